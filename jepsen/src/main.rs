@@ -58,7 +58,8 @@ fn stdout_failed(error: &io::Error) -> ExitCode {
 
 /// Checks a saved history.
 fn check_history(file: &Path) -> Result<ExitCode, String> {
-    let text = fs::read_to_string(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+    let bytes = fs::read(file).map_err(|error| format!("cannot read {}: {error}", file.display()))?;
+    let text = tidelog_text::decode(&bytes).map_err(|error| format!("{}: {error}", file.display()))?;
     let history = History::from_json_lines(&text).map_err(|error| format!("{}: {error}", file.display()))?;
     let report = Report::judge(&history, true);
     out::print(&report);

@@ -1,6 +1,7 @@
 //! The admin port: a minimal HTTP server for health checks and Prometheus metrics.
 //!
-//! [`ROUTES`] defines everything that it serves. `docs/reference/metrics.md` lists them.
+//! [`ROUTES`] defines everything that it serves. `docs/reference/metrics.md` lists them. The routes are open to all
+//! clients, whatever their headers. Any other request passes the HTTP guard first.
 
 use std::io;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use tokio::time::timeout;
 use tracing::debug;
 
 use crate::host::{TcpListener, TcpStream};
+use crate::http_guard::{Guard, RESPONSE_HEADERS};
 use crate::inbox::{Inbox, Message};
 use crate::limits::HEALTH_REQUEST_BYTES_MAX;
 use crate::metrics::Scraper;
@@ -61,14 +63,15 @@ pub(crate) async fn serve(
     scraper: Scraper,
 ) {
     let scraper = Arc::new(scraper);
+    let guard = Arc::new(Guard::new(socket.local_addr().ok(), None, Vec::new()));
     let slots = Arc::new(Semaphore::new(connections_max));
     let mut acceptor = Acceptor::new(socket, "health checks");
     loop {
         let slot = Arc::clone(&slots).acquire_owned().await.expect("the semaphore is never closed");
         let (stream, peer) = acceptor.accept().await;
-        let (inbox, port, scraper) = (inbox.clone(), port.clone(), Arc::clone(&scraper));
+        let (guard, inbox, port, scraper) = (Arc::clone(&guard), inbox.clone(), port.clone(), Arc::clone(&scraper));
         tokio::spawn(async move {
-            if let Err(error) = handle_request(stream, &inbox, &port, &scraper).await {
+            if let Err(error) = handle_request(stream, &guard, &inbox, &port, &scraper).await {
                 debug!(%peer, %error, "a request to the admin port failed");
             }
             drop(slot);
@@ -113,9 +116,19 @@ async fn read_request(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
     Ok(request)
 }
 
+/// Returns the value of a header in the head of a request.
+fn header<'a>(request: &'a [u8], name: &str) -> Option<&'a [u8]> {
+    let lines = request.split(|byte| *byte == b'\n').skip(1).map(<[u8]>::trim_ascii);
+    lines.take_while(|line| !line.is_empty()).find_map(|line| {
+        let (found, rest) = line.split_at_checked(name.len())?;
+        rest.strip_prefix(b":").filter(|_| found.eq_ignore_ascii_case(name.as_bytes()))
+    })
+}
+
 /// Serves one request. Reading and writing have timeouts, and each handler limits its own wait for the driver.
 async fn handle_request(
     mut stream: TcpStream,
+    guard: &Guard,
     inbox: &Inbox,
     port: &watch::Receiver<Port>,
     scraper: &Scraper,
@@ -132,15 +145,19 @@ async fn handle_request(
             Err(reason) => ("503 Service Unavailable", reason),
         },
         Some(_) => ("405 Method Not Allowed", "only GET is supported".to_owned()),
-        None => {
-            let paths: Vec<_> = ROUTES.iter().map(|route| route.path).collect();
-            ("404 Not Found", format!("unknown path; available paths: {}", paths.join(", ")))
-        }
+        None => match guard.admit(|name| header(&request, name)) {
+            Ok(()) => {
+                let paths: Vec<_> = ROUTES.iter().map(|route| route.path).collect();
+                ("404 Not Found", format!("unknown path; available paths: {}", paths.join(", ")))
+            }
+            Err(refusal) => ("403 Forbidden", refusal.to_string()),
+        },
     };
     let length = text.len() + 1;
+    let headers = RESPONSE_HEADERS.map(|(name, value)| format!("{name}: {value}\r\n")).concat();
     let response = format!(
         "HTTP/1.1 {code}\r\nContent-Type: text/plain; charset=utf-8\r\nContent-Length: {length}\r\n\
-         Connection: close\r\n\r\n{text}\n"
+         {headers}Connection: close\r\n\r\n{text}\n"
     );
     timeout(TRANSFER_MAX, stream.write_all(response.as_bytes())).await??;
     stream.shutdown().await

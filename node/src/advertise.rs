@@ -1,5 +1,7 @@
 //! Parses and prints `HOST:PORT` addresses.
 
+use tidelog_core::connect::strip_listener_name;
+
 /// A host and port that clients connect to.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Advertise {
@@ -10,8 +12,10 @@ pub struct Advertise {
 }
 
 impl Advertise {
-    /// Parses `HOST:PORT`, with an IPv6 address in brackets. Rejects port 0 and wildcard addresses.
+    /// Parses `HOST:PORT`, with an IPv6 address in brackets. Ignores a listener name such as `PLAINTEXT://`. Rejects
+    /// port 0 and wildcard addresses.
     pub fn parse(text: &str) -> Result<Self, String> {
+        let text = strip_listener_name(text).map_err(|error| error.to_string())?;
         let usage = "expected HOST:PORT, for example broker1.example.com:9092";
         let (host, port) = text.rsplit_once(':').ok_or(usage)?;
         let bare = match host.strip_prefix('[') {

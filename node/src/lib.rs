@@ -68,11 +68,13 @@ mod clock;
 mod compat;
 #[cfg(not(madsim))]
 mod fd_budget;
+mod http_guard;
 mod inbox;
 mod link;
 mod metrics;
 mod net;
 mod tasks;
+mod text_file;
 
 #[cfg(not(madsim))]
 pub mod cli;
@@ -86,6 +88,8 @@ mod disk_full;
 mod disk_monitor;
 #[cfg(not(madsim))]
 mod host;
+#[cfg(not(madsim))]
+mod log_levels;
 #[cfg(all(test, not(madsim)))]
 mod reference;
 #[cfg(not(madsim))]

@@ -59,6 +59,18 @@ fn a_broker_that_serves_is_ready() {
 }
 
 #[test]
+fn only_probes_and_metrics_are_served_to_foreign_pages() {
+    let scratch = Scratch::new();
+    let (server, address) = node(&scratch, Status::default());
+    for header in ["Host: page.example", "origin: http://page.example"] {
+        let status = |path| http(address, &format!("GET {path} HTTP/1.1\r\n{header}\r\n\r\n")).0;
+        assert_eq!(["/livez", "/metrics"].map(status), ["HTTP/1.1 200 OK"; 2]);
+        assert_eq!(status("/"), "HTTP/1.1 403 Forbidden");
+    }
+    server.kill();
+}
+
+#[test]
 fn other_questions_are_refused() {
     let scratch = Scratch::new();
     let (server, address) = node(&scratch, Status::default());

@@ -27,8 +27,14 @@ fn what_is_no_history_is_refused() {
         Err(ReadError::Line { number, .. }) => number,
         other => panic!("{other:?}"),
     };
-    assert_eq!(line("{\"tidelog_history\":1}\n\n"), 2);
+    assert_eq!(line("{\"tidelog_history\":1}\n\n{\n"), 3);
     let invoke = r#"{"invoke":{"id":1,"process":1,"time":0,"op":{"delete_topic":{"topic":"t"}}}}"#;
     assert_eq!(line(&format!("{{\"tidelog_history\":1}}\n{invoke}\n")), 2);
     assert_eq!(line("{\"tidelog_history\":1}\n{\"retry\":{\"id\":0,\"time\":0}}\n{\"reboot\":{}}\n"), 3);
+}
+
+#[test]
+fn whitespace_that_editors_add_does_not_change_a_history() {
+    let edited = format!("\u{feff}\r\n{}", GOLDEN.replace('\n', " \r\n\r\n  "));
+    assert_eq!(History::from_json_lines(&edited).expect("valid"), History::from_json_lines(GOLDEN).expect("valid"));
 }

@@ -13,8 +13,9 @@ use super::convert::{Format, HeaderFormat};
 use super::keys::{self, DLQ_HEADERS, DLQ_REPLICAS, DLQ_TOPIC, LOG_ENABLE, PATTERN, TOLERANCE};
 use super::new_topics::NewTopics;
 use super::overrides::Overrides;
-use super::settings::Settings;
+use super::settings::address::strip_listener_name;
 use super::settings::providers::Providers;
+use super::settings::{Settings, nearest};
 use crate::client;
 use crate::time::Duration;
 
@@ -145,7 +146,9 @@ impl WorkerConfig {
             Some((host.to_owned(), port.parse().ok().filter(|port| *port > 0)?)).filter(|_| !host.is_empty())
         };
         let servers = servers.filter(|it| !it.is_empty()).map(|it| {
-            server(it).ok_or_else(|| format!("bootstrap.servers has an invalid entry {it:?}: expected HOST:PORT"))
+            let invalid = |why: &str| format!("bootstrap.servers has an invalid entry {it:?}: {why}");
+            let address = strip_listener_name(it).map_err(|error| invalid(&error.to_string()))?;
+            server(address).ok_or_else(|| invalid("expected HOST:PORT"))
         });
         let (overrides, unrecognized) = Overrides::read(settings, "")?;
         let config = Self {
@@ -166,6 +169,13 @@ impl WorkerConfig {
         let mut unknown = settings.unknown(&WORKER_KEYS, &["config.providers.", "producer.", "consumer."]);
         unknown.extend(unrecognized);
         Ok((config, unknown))
+    }
+
+    /// Returns the worker setting that an unrecognized `key` is probably a misspelling of.
+    pub fn nearest_key(key: &str) -> Option<String> {
+        let overrides = Overrides::keys("");
+        let known: Vec<&str> = WORKER_KEYS.into_iter().chain(overrides.iter().map(String::as_str)).collect();
+        nearest(key, &known).map(str::to_owned)
     }
 }
 
@@ -276,13 +286,14 @@ impl ConnectorConfig {
     }
 
     fn of(settings: &Settings) -> Result<(Self, Vec<String>), String> {
-        let name = settings.get("name").ok_or("the connector name is missing: add name=...")?;
+        let name = settings.get("name");
+        let name = name
+            .ok_or_else(|| format!("the connector name is missing: add name=...{}", settings.misspelling_of("name")))?;
         if name.chars().any(char::is_control) {
             return Err(format!("the connector name {name:?} contains control characters: remove them"));
         }
         let with_name = |why: String| format!("connector {name}: {why}");
-        let class = settings.get("connector.class");
-        let class = class.ok_or_else(|| with_name("connector.class is missing: add connector.class=...".to_owned()))?;
+        let class = settings.required("connector.class").map_err(with_name)?;
         if let Some(key) =
             settings.unknown(&[], &[]).iter().find(|key| UNSUPPORTED.iter().any(|it| key.starts_with(it)))
         {
@@ -296,7 +307,10 @@ impl ConnectorConfig {
         let topics: Vec<String> = topics.filter(|topic| !topic.is_empty()).map(str::to_owned).collect();
         let pattern = settings.get(PATTERN).filter(|_| plugin.descriptor.is_sink());
         match (plugin.descriptor.is_sink(), topics.is_empty(), pattern) {
-            (true, true, None) => return Err(with_name("a sink needs at least one topic: add topics=...".to_owned())),
+            (true, true, None) => {
+                let hint = settings.misspelling_of("topics");
+                return Err(with_name(format!("a sink needs at least one topic: add topics=...{hint}")));
+            }
             (true, false, Some(_)) => {
                 return Err(with_name(format!("topics and {PATTERN} are mutually exclusive: remove one of them")));
             }
@@ -309,7 +323,7 @@ impl ConnectorConfig {
         };
         let (overrides, unrecognized) = Overrides::read(settings, "override.").map_err(with_name)?;
         if let Some(key) = unrecognized.first() {
-            return Err(with_name(format!("{key} is not supported yet: remove it")));
+            return Err(with_name(Overrides::unsupported(key)));
         }
         let errors = Errors::read(settings).map_err(with_name)?;
         if let Some(DeadLetters { topic, .. }) = &errors.letters

@@ -32,6 +32,7 @@
 
 mod api;
 pub mod builtin;
+mod cluster_id;
 mod config;
 mod connectors;
 mod convert;
@@ -54,6 +55,7 @@ pub use new_topics::NewTopics;
 pub use offsets::{is_java, sidecar_path};
 pub use overrides::Overrides;
 pub use rest::{BODY_BYTES_MAX, encoded};
+pub use settings::address::{SecuredAddress, strip_listener_name};
 pub use settings::providers::{ProviderValues, Providers, Reference};
 pub use settings::{Settings, properties};
 pub use task::{FromTask, State, Task, TaskEffect, TaskInput, TaskSpec, ToTask};

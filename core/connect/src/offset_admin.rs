@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use serde_json::{Value as Json, json};
 
 use super::api::{RestResponse, WorkerEffect};
+use super::cluster_id::{self, ClusterId};
 use super::connectors::{Connectors, TargetState};
 use super::offsets::OffsetWriter;
 use super::{SourceOffset, SourcePartition};
@@ -59,6 +60,8 @@ pub(super) struct OffsetAdmin {
     alarm: Option<Instant>,
     pending: Vec<PendingRequest>,
     last_call: u64,
+    /// Shares the Kafka client.
+    pub(super) cluster_id: ClusterId,
 }
 
 /// Returns Kafka's error for modifying the offsets of a connector that is not stopped.
@@ -142,7 +145,7 @@ impl OffsetAdmin {
     pub(super) fn new(client: &client::Config) -> Self {
         let client_id = "connect-worker".to_owned();
         let client = Client::new(client::Config { client_id, delivery_timeout: REQUEST_TIMEOUT, ..client.clone() });
-        Self { client, alarm: None, pending: Vec::new(), last_call: 0 }
+        Self { client, alarm: None, pending: Vec::new(), last_call: 0, cluster_id: ClusterId::default() }
     }
 
     /// Queues a request. The response is sent later.
@@ -176,6 +179,7 @@ impl OffsetAdmin {
             self.step(now, client::Input::Wake, out);
             return self.drive(now, connectors, offset_writer, out);
         }
+        self.cluster_id.respond(now.mono, out);
         for expired in self.pending.extract_if(.., |request| request.deadline <= now.mono) {
             let (seconds, last_error) =
                 (REQUEST_TIMEOUT.as_millis() / 1_000, self.client.retriable_errors().into_iter().next());
@@ -227,7 +231,7 @@ impl OffsetAdmin {
 
     /// Returns the operations that are due, if any.
     fn next_calls(&mut self, now: Instant) -> Option<Vec<(CallId, Operation)>> {
-        let mut calls = Vec::new();
+        let mut calls = Vec::from_iter(self.cluster_id.next_call());
         for request in self.pending.iter_mut().filter(|request| request.is_ready() && request.next_at <= now) {
             self.last_call += 1;
             request.call = Some(CallId(self.last_call));
@@ -243,6 +247,9 @@ impl OffsetAdmin {
         for effect in effects {
             match effect {
                 client::Effect::WakeAt(at) => self.alarm = Some(at),
+                client::Effect::Completed { call: cluster_id::CALL, result } => {
+                    self.cluster_id.on_completed(now.mono, result, out);
+                }
                 client::Effect::Completed { call, result } => {
                     let Some(nth) = self.pending.iter().position(|request| request.call == Some(call)) else {
                         continue;
@@ -260,7 +267,8 @@ impl OffsetAdmin {
     /// Returns when [`Self::drive`] must be called next.
     pub(super) fn deadline(&self) -> Option<Instant> {
         let retries = self.pending.iter().filter(|request| request.is_ready()).map(|request| request.next_at);
-        self.pending.iter().map(|request| request.deadline).chain(retries).chain(self.alarm).min()
+        let deadlines = self.pending.iter().map(|request| request.deadline).chain(self.cluster_id.deadline());
+        deadlines.chain(retries).chain(self.alarm).min()
     }
 }
 

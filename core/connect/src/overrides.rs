@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use super::settings::Settings;
+use super::settings::{Settings, nearest};
 use crate::client::{self, OffsetSpec};
 use crate::kafka::batch::{Compression, Compressor};
 use crate::time::Duration;
@@ -84,6 +84,24 @@ impl Overrides {
             }
         }
         Ok((read, unknown))
+    }
+
+    /// Returns the supported keys, with `infix` after `producer.` or `consumer.`.
+    pub(super) fn keys(infix: &str) -> Vec<String> {
+        let levels = Compression::ALL.map(|codec| format!("producer.compression.{}.level", codec.name()));
+        let levels = levels.iter().map(String::as_str).filter(|name| level_setting(name).is_some());
+        let names = NUMBERS.map(|(name, ..)| name).into_iter().chain(FIXED.map(|(name, _)| name));
+        let names = names.chain([RESET, COMPRESSION]).chain(levels);
+        names.map(|name| name.replacen('.', &format!(".{infix}"), 1)).collect()
+    }
+
+    /// Returns the error for an override that a connector cannot have.
+    pub(super) fn unsupported(key: &str) -> String {
+        let known = Self::keys("override.");
+        match nearest(key, &known.iter().map(String::as_str).collect::<Vec<_>>()) {
+            Some(suggestion) => format!("{key} is unknown; did you mean {suggestion}?"),
+            None => format!("{key} is not supported yet: remove it"),
+        }
     }
 
     /// Fills in unset values from `defaults`.

@@ -68,8 +68,9 @@ impl Worker {
                 match rest::handle(context, &mut self.connectors, self.offset_writer.offsets(), &mut notes) {
                     Reply::Now(response) => out.push(WorkerEffect::Answer { id, answer: response }),
                     Reply::Later(connector, kind) => self.offset_admin.submit(now.mono, id, connector, kind),
+                    Reply::ServerInfo => self.offset_admin.cluster_id.submit(now.mono, id),
                 }
-                out.extend(notes.into_iter().map(WorkerEffect::Note));
+                out.extend(notes.into_iter().map(WorkerEffect::Warning));
             }
             WorkerInput::Stop => self.connectors.shut_down(),
         }

@@ -100,25 +100,14 @@ impl Key {
 /// The largest edit distance at which a name is treated as a typo.
 const EDIT_DISTANCE_MAX: usize = 2;
 
-/// Returns the entry of `known` that is most similar to `name`, if it is close enough to suggest.
+/// Returns the entry of `known` that is most similar to `name`, if it is close enough to suggest. Differences in case
+/// and between the separators `.`, `_` and `-` do not count.
 pub fn nearest<'a>(name: &str, known: &[&'a str]) -> Option<&'a str> {
-    let near = known.iter().map(|known| (distance(name, known), *known));
+    let normalize = |name: &str| name.to_lowercase().replace(['_', '-'], ".");
+    let name = normalize(name);
+    let comparable = known.iter().filter(|known| known.len().abs_diff(name.len()) <= 4 * EDIT_DISTANCE_MAX);
+    let near = comparable.map(|known| (strsim::osa_distance(&name, &normalize(known)), *known));
     near.filter(|(distance, _)| *distance <= EDIT_DISTANCE_MAX).min().map(|(_, known)| known)
-}
-
-/// Returns the Levenshtein distance.
-fn distance(from: &str, to: &str) -> usize {
-    let to: Vec<char> = to.chars().collect();
-    let mut row: Vec<usize> = (0..=to.len()).collect();
-    for (nth, one) in from.chars().enumerate() {
-        let mut before = std::mem::replace(&mut row[0], nth + 1);
-        for (at, other) in to.iter().enumerate() {
-            let changed = before + usize::from(one != *other);
-            before = row[at + 1];
-            row[at + 1] = changed.min(before + 1).min(row[at] + 1);
-        }
-    }
-    row[to.len()]
 }
 
 #[cfg(test)]
@@ -130,6 +119,7 @@ mod tests {
         let known = ["topic", "file", "batch.size"];
         assert_eq!(nearest("topics", &known), Some("topic"));
         assert_eq!(nearest("btach.size", &known), Some("batch.size"));
+        assert_eq!(nearest("BATCH_SIZE", &known), Some("batch.size"));
         assert_eq!(nearest("database", &known), None);
     }
 }

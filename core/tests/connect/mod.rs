@@ -1,6 +1,7 @@
 //! Connectors and tasks, through the doors that hosts use.
 
 mod datagen;
+mod edited_files;
 mod files;
 mod http;
 mod offsets;

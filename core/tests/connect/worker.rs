@@ -198,3 +198,29 @@ fn what_stands_elsewhere_is_in_no_state_and_in_no_note() {
     let status = world.ask("GET", "/connectors/s/status", &Json::Null).body.expect("a body");
     assert_eq!(status["tasks"][0]["trace"], "could not write ${env:OUT}/lines");
 }
+
+#[test]
+fn only_the_first_request_waits_for_the_cluster_id() {
+    let mut world = World::new();
+    let request = RestRequest { method: "GET".into(), path: "/".into(), query: String::new(), body: Bytes::new() };
+    world.step(WorkerInput::Ask { id: 7, request, found: ProviderValues::new() });
+    let is_answered = |world: &World| world.effects.iter().any(|it| matches!(it, WorkerEffect::Answer { id: 7, .. }));
+    assert!(!is_answered(&world));
+    world.now.mono = world.now.mono + Duration::from_secs(2);
+    world.step(WorkerInput::Wake);
+    assert!(is_answered(&world), "the brokers are unreachable");
+    assert_eq!(world.ask("GET", "/", &Json::Null).body.expect("a body").get("kafka_cluster_id"), Some(&Json::Null));
+}
+
+#[test]
+fn status_shows_tasks_that_are_still_stopping_or_restarting() {
+    let mut world = World::new();
+    let status = |world: &mut World| world.ask("GET", "/connectors/s/status", &Json::Null).body.expect("a body");
+    world.ask("PUT", "/connectors/s/config", &sink(1));
+    world.ask("POST", "/connectors/s/tasks/0/restart", &Json::Null);
+    assert_eq!(status(&mut world)["tasks"][0]["state"], "RESTARTING");
+    world.ask("PUT", "/connectors/s/stop", &Json::Null);
+    assert_eq!(status(&mut world)["tasks_stopping"], true);
+    world.stopped("s", 0);
+    assert_eq!(status(&mut world).get("tasks_stopping"), None);
+}

@@ -15,6 +15,7 @@ use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
 
 use super::error::CommandError;
+use super::output;
 use crate::advertise::Advertise;
 use crate::client::Driver;
 use crate::limits;
@@ -193,7 +194,7 @@ fn hint(error: ErrorCode) -> &'static str {
 
 /// Prints a command's result: `value` with `--json`, otherwise `text`.
 pub(super) fn print_result(json: bool, value: &Value, text: &str) -> Result<(), CommandError> {
-    let mut out = io::stdout().lock();
+    let mut out = output::stdout();
     if json {
         print_json(&mut out, value)?;
     } else {
@@ -204,5 +205,5 @@ pub(super) fn print_result(json: bool, value: &Value, text: &str) -> Result<(), 
 
 /// Prints one line of JSON.
 pub(super) fn print_json(out: &mut impl Write, value: &Value) -> io::Result<()> {
-    writeln!(out, "{value}")
+    writeln!(out, "{}", tidelog_text::escape(&value.to_string()))
 }

@@ -1,6 +1,6 @@
 //! `tidelog cluster`: shows the cluster's status, admits brokers with an empty disk, and raises the feature level.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -11,6 +11,7 @@ use tidelog_core::time::Duration;
 
 use super::client::{ClientArgs, operation_error, print_json};
 use super::error::CommandError;
+use super::output;
 use crate::client::Driver;
 
 /// Arguments of `tidelog cluster`.
@@ -198,7 +199,7 @@ fn status_json(state: &ClusterState) -> serde_json::Value {
 
 async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
     let state = fetch_state(driver).await?;
-    let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut out = output::stdout();
     if json {
         print_json(&mut out, &status_json(&state))?;
         return Ok(out.flush()?);
@@ -269,7 +270,7 @@ async fn admit(driver: &mut Driver, node: NodeId, json: bool) -> Result<(), Comm
     let is_lost = |it: &Partition| it.replicas.len() <= 2 && it.replicas.contains(&pending.node);
     let lost = state.topics.iter().filter(|topic| topic.partitions.iter().any(is_lost));
     let lost: Vec<&str> = lost.map(|topic| topic.name.as_str()).collect();
-    let mut out = io::stdout().lock();
+    let mut out = output::stdout();
     if json {
         let directory = pending.directory.to_string();
         print_json(
@@ -294,7 +295,7 @@ async fn upgrade(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
     let level = FeatureLevel::NEWEST;
     let operation = Operation::Upgrade { level };
     driver.run(operation).await.map_err(|failure| operation_error("raise the feature level", &failure))?;
-    let mut out = io::stdout().lock();
+    let mut out = output::stdout();
     if json {
         print_json(&mut out, &json!({"feature_level": level.0}))?;
     } else {

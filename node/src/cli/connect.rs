@@ -14,6 +14,10 @@ use crate::limits;
 /// Arguments of `tidelog connect`.
 #[derive(Clone, Debug, Args)]
 pub struct ConnectArgs {
+    /// Accept this name in the Host header of requests to a Connect REST API that listens on loopback without a
+    /// password; can be repeated [default: only IP addresses and names without dots]
+    #[arg(long = "http-host", value_name = "NAME", global = true)]
+    pub http_hosts: Vec<String>,
     /// The subcommand.
     #[command(subcommand)]
     pub command: ConnectCommand,
@@ -38,6 +42,7 @@ pub enum ConnectCommand {
 pub(super) fn run(args: ConnectArgs) -> Result<(), CommandError> {
     let ConnectCommand::Standalone { worker, connectors } = args.command;
     let mut plan = Plan::read(&worker, &connectors)?;
+    plan.allow_http_hosts(args.http_hosts);
     wait_for_broker(plan.bootstrap(), limits::CLIENT_REACH_MAX, "bootstrap.servers=HOST:PORT")?;
     let worker = plan.prepare()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();

@@ -1,7 +1,7 @@
 //! `tidelog group`: lists, describes and deletes consumer groups, and resets their offsets.
 
 use std::collections::BTreeMap;
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -12,6 +12,7 @@ use tidelog_core::time::Timestamp;
 use super::client::lookup::{TopicPartition, UNREACHABLE_MAX, find_topic, list_offsets, require_leaders};
 use super::client::{ClientArgs, operation_error, print_json, print_result};
 use super::error::CommandError;
+use super::output;
 use crate::client::Driver;
 use crate::limits;
 
@@ -148,7 +149,7 @@ async fn list(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
         );
     }
     all.sort_unstable();
-    let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut out = output::stdout();
     for (name, kind, state) in all {
         if json {
             print_json(&mut out, &json!({"group": name, "kind": kind, "state": state}))?;
@@ -187,7 +188,7 @@ async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), Com
     let rows: Vec<PartitionLag> = partitions.into_iter().map(row).collect();
     let assignee = |row: &PartitionLag| assignees.get(&(row.topic.clone(), row.partition)).copied();
     let lag = |row: &PartitionLag| row.position.zip(row.end).map(|(position, end)| (end - position).max(0));
-    let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut out = output::stdout();
     if json {
         let rows = rows.iter().map(|row| {
             json!({
@@ -325,7 +326,7 @@ async fn reset(driver: &mut Driver, args: &ResetArgs) -> Result<(), CommandError
 
 /// Prints the old and the new offset of each partition.
 fn print_plan(args: &ResetArgs, plan: &[(String, i32, Option<i64>, i64)]) -> Result<(), CommandError> {
-    let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut out = output::stdout();
     for (topic, partition, now, to) in plan {
         if args.client.json {
             let value = json!({"topic": topic, "partition": partition, "from": now, "to": to, "done": args.execute});

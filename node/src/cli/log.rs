@@ -1,14 +1,27 @@
 //! The log on stderr: its filter and its two formats.
+//!
+//! One event is one line. Events quote text from records, clients and servers, so their control characters are escaped.
 
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::fmt;
 use std::io::{self, IsTerminal, Write as _};
+use std::panic::PanicHookInfo;
 use std::sync::OnceLock;
 
 use clap::ValueEnum;
+use tidelog_text::escape;
 use tracing::Level;
-use tracing_subscriber::EnvFilter;
+use tracing::field::Field;
+use tracing_subscriber::field::MakeExt as _;
 use tracing_subscriber::filter::LevelFilter;
-use tracing_subscriber::fmt::format::Writer;
+use tracing_subscriber::fmt::format::{Writer, debug_fn};
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime};
+use tracing_subscriber::layer::SubscriberExt as _;
+use tracing_subscriber::util::SubscriberInitExt as _;
+use tracing_subscriber::{EnvFilter, reload};
+
+use super::output::Escaping;
+use crate::log_levels::LogLevels;
 
 /// The format of the log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
@@ -43,22 +56,45 @@ pub(super) fn parse_filter(text: &str) -> Result<String, String> {
 }
 
 /// Starts the log. If this process already has a `tracing` subscriber, that one stays in place.
-pub(super) fn start(filter: &str, format: LogFormat) {
-    let builder = tracing_subscriber::fmt()
-        .with_env_filter(EnvFilter::new(filter))
-        .with_writer(io::stderr)
-        // Reporting a failed log write on stderr would fail too, and panic. A full log disk must not stop the broker.
-        .log_internal_errors(false);
+pub(super) fn start(directives: &str, format: LogFormat) {
+    let (filter, handle) = reload::Layer::new(EnvFilter::new(directives));
+    let registry = tracing_subscriber::registry().with(filter);
+    // Reporting a failed log write on stderr would fail too, and panic. A full log disk must not stop the broker.
+    let layer = tracing_subscriber::fmt::layer().log_internal_errors(false);
     let started = match format {
-        LogFormat::Text => builder.with_ansi(io::stderr().is_terminal()).try_init(),
-        LogFormat::Json => builder.json().flatten_event(true).try_init(),
+        // Only the fields are escaped, because the colours of the other parts are control sequences.
+        LogFormat::Text => {
+            let layer = layer.fmt_fields(debug_fn(write_field).delimited(" ")).with_ansi(io::stderr().is_terminal());
+            registry.with(layer.with_writer(io::stderr)).try_init()
+        }
+        LogFormat::Json => {
+            registry.with(layer.json().flatten_event(true).with_writer(|| Escaping(io::stderr()))).try_init()
+        }
     };
-    if started.is_ok() && FORMAT.set(format).is_ok() && is_json() {
-        std::panic::set_hook(Box::new(|panic| {
-            let thread = std::thread::current();
-            let backtrace = std::backtrace::Backtrace::capture();
-            report_error(&format!("thread {} {panic}\nbacktrace: {backtrace}", thread.name().unwrap_or("<unnamed>")));
-        }));
+    if started.is_ok() && FORMAT.set(format).is_ok() {
+        LogLevels::new(directives, handle).install();
+        std::panic::set_hook(Box::new(report_panic));
+    }
+}
+
+fn write_field(writer: &mut Writer<'_>, field: &Field, value: &dyn fmt::Debug) -> fmt::Result {
+    let value = format!("{value:?}");
+    match field.name() {
+        "message" => writer.write_str(&escape(&value)),
+        name => write!(writer, "{name}={}", escape(&value)),
+    }
+}
+
+/// Reports a panic as one event, because its message may quote a record.
+fn report_panic(panic: &PanicHookInfo<'_>) {
+    let (thread, backtrace) = (std::thread::current(), Backtrace::capture());
+    let message = format!("thread {} {panic}", thread.name().unwrap_or("<unnamed>"));
+    if is_json() {
+        return report_error(&format!("{message}\nbacktrace: {backtrace}"));
+    }
+    report_error(&message);
+    if backtrace.status() == BacktraceStatus::Captured {
+        let _ = writeln!(io::stderr(), "{backtrace}");
     }
 }
 
@@ -71,7 +107,7 @@ pub(super) fn is_json() -> bool {
 pub(super) fn report_error(message: &str) {
     let line = if is_json() { json_line(Level::ERROR, message) } else { format!("tidelog: {message}\n") };
     // If stderr cannot be written, the exit status still reports the failure.
-    let _ = io::stderr().write_all(line.as_bytes());
+    let _ = Escaping(io::stderr()).write_all(line.as_bytes());
 }
 
 /// Formats a message like a line of the JSON log.
@@ -79,10 +115,8 @@ pub(super) fn json_line(level: Level, message: &str) -> String {
     let mut timestamp = String::new();
     SystemTime.format_time(&mut Writer::new(&mut timestamp)).expect("writing to a String cannot fail");
     let level = level.as_str();
-    format!(
-        "{}\n",
-        serde_json::json!({ "timestamp": timestamp, "level": level, "message": message, "target": "tidelog" })
-    )
+    let event = serde_json::json!({ "timestamp": timestamp, "level": level, "message": message, "target": "tidelog" });
+    format!("{}\n", escape(&event.to_string()))
 }
 
 #[cfg(test)]

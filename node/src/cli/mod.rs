@@ -15,6 +15,7 @@ mod format;
 mod group;
 mod log;
 mod node;
+mod output;
 mod produce;
 mod replay;
 mod signals;

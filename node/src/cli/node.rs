@@ -17,7 +17,7 @@ use super::topic::key_value;
 use crate::advertise::Advertise;
 use crate::cluster::Cluster;
 use crate::connect::{EmbeddedWorker, Plan};
-use crate::kafka_settings::{KafkaSettings, ParsedSettings};
+use crate::kafka_settings::{self, KafkaSettings, ParsedSettings};
 use crate::options::Options;
 use crate::server::{self, Server};
 
@@ -67,6 +67,10 @@ pub struct NodeArgs {
     /// `tidelog connect standalone` [default: none]
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub connect: Vec<PathBuf>,
+    /// Accept this name in the Host header of requests to a Connect REST API that listens on loopback without a
+    /// password; can be repeated [default: only IP addresses and names without dots]
+    #[arg(long = "http-host", value_name = "NAME")]
+    pub http_hosts: Vec<String>,
     /// Record every input of this broker to a new file for `tidelog replay`; the file grows quickly [default: none]
     #[arg(long, value_name = "FILE")]
     pub record: Option<PathBuf>,
@@ -107,9 +111,7 @@ impl NodeArgs {
 
     fn into_options(self, settings: &KafkaSettings) -> Result<Options, String> {
         let ParsedSettings { options, unused } = settings.options()?;
-        if !unused.is_empty() {
-            info!("ignoring settings that tidelog does not use: {}", unused.join(", "));
-        }
+        kafka_settings::log_unused(&unused);
         Ok(Options {
             node: self.node_id.map_or(options.node, NodeId),
             listen: self.listen.unwrap_or(options.listen),
@@ -131,8 +133,11 @@ impl NodeArgs {
 
 /// Runs a node until it receives a stop signal or fails.
 pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
-    let connectors =
+    let mut connectors =
         args.connect.split_first().map(|(worker, connectors)| Plan::read(worker, connectors)).transpose()?;
+    if let Some(plan) = &mut connectors {
+        plan.allow_http_hosts(args.http_hosts.clone());
+    }
     let settings = args.settings()?;
     let broker = args.broker_options(settings.clone())?;
     let options = args.into_options(&settings)?;
@@ -166,6 +171,7 @@ fn start_worker(mut plan: Plan, server: &Server) -> Result<EmbeddedWorker, Strin
     let address = server.address();
     let host = if address.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { address.ip() };
     *plan.bootstrap() = vec![(host.to_string(), address.port())];
+    plan.allow_http_hosts([server.advertised().host.clone()]);
     plan.set_default_offsets_file(&server.directory().path().join("connect.offsets"));
     plan.prepare()?.start().map_err(|error| {
         format!("could not start the Connect worker's threads ({error}): check the limits on memory and threads")

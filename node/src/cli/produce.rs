@@ -11,7 +11,9 @@ use tidelog_core::client::{CallId, Operation, Outcome, Record};
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::batch::{Compression, Compressor};
 use tidelog_core::time::{Duration, Timestamp};
+use tidelog_text::{UTF8_BOM, is_utf16};
 use tokio::sync::mpsc;
+use tracing::warn;
 
 use super::client::{ClientArgs, find_topic, operation_error, print_json};
 use super::error::CommandError;
@@ -249,33 +251,46 @@ fn to_record(line: Bytes, separator: Option<&str>) -> Record {
     }
 }
 
-/// Reads the lines of stdin, without their newlines, on a separate thread, because stdin cannot be read asynchronously.
+/// Reads the lines of stdin on a separate thread, because stdin cannot be read asynchronously.
 fn read_lines() -> mpsc::Receiver<io::Result<Vec<u8>>> {
     let (sender, receiver) = mpsc::channel(limits::CLIENT_INPUTS_MAX);
     std::thread::spawn(move || {
-        let mut stdin = io::stdin().lock();
-        loop {
-            let mut line = Vec::new();
-            let read = (&mut stdin).take(limits::CLIENT_LINE_BYTES_MAX).read_until(b'\n', &mut line);
-            let item = match read {
-                Ok(0) => return,
-                Ok(_) if line.last() == Some(&b'\n') => {
-                    line.pop();
-                    Ok(line)
-                }
-                Ok(read) if read as u64 == limits::CLIENT_LINE_BYTES_MAX => {
-                    Err(io::Error::other("a line exceeds the maximum record size"))
-                }
-                Ok(_) => Ok(line),
-                Err(error) => Err(error),
-            };
-            let last = item.is_err();
-            if sender.blocking_send(item).is_err() || last {
+        let (mut stdin, mut is_first) = (io::stdin().lock(), true);
+        while let Some(line) = read_line(&mut stdin, std::mem::take(&mut is_first)).transpose() {
+            let failed = line.is_err();
+            if sender.blocking_send(line).is_err() || failed {
                 return;
             }
         }
     });
     receiver
+}
+
+/// Reads a line without its LF or CRLF, and the first line without a byte order mark. Returns `None` at the end.
+fn read_line(input: &mut impl BufRead, is_first: bool) -> io::Result<Option<Vec<u8>>> {
+    let mut line = Vec::new();
+    let read = input.take(limits::CLIENT_LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
+    if is_first {
+        if line.starts_with(UTF8_BOM) {
+            line.drain(..UTF8_BOM.len());
+        } else if is_utf16(&line) {
+            warn!(
+                "stdin appears to be UTF-16, so the records will be garbled: convert it with `iconv -f UTF-16 -t UTF-8`"
+            );
+        } else if line.contains(&b'\r') && !line.ends_with(b"\n") {
+            warn!(
+                "stdin has CR but no LF, so it is produced as one record: convert its line ends with `tr '\\r' '\\n'`"
+            );
+        }
+    }
+    if line.pop_if(|last| *last == b'\n').is_some() {
+        line.pop_if(|last| *last == b'\r');
+        return Ok(Some(line));
+    }
+    if read as u64 == limits::CLIENT_LINE_BYTES_MAX {
+        return Err(io::Error::other("a line exceeds the maximum record size"));
+    }
+    Ok(Some(line).filter(|line| !line.is_empty()))
 }
 
 #[cfg(test)]

@@ -42,10 +42,12 @@ pub(super) fn run(args: &ReplayArgs) -> Result<(), CommandError> {
         Err(error @ ReplayError::Format) => Err(CommandError::Failed(format!(
             "{name}: {error}: pass a file written by `tidelog node --record` of this version"
         ))),
-        Err(error @ ReplayError::Differs { .. }) => Err(CommandError::Failed(format!(
-            "{name}: {error}\nreplay it with the version of tidelog that recorded it; if it still differs, \
-             please report a bug"
-        ))),
+        Err(error @ ReplayError::Differs { .. }) => {
+            format!("{name}: {error}").lines().for_each(super::log::report_error);
+            let hint =
+                "replay it with the version of tidelog that recorded it; if it still differs, please report a bug";
+            Err(CommandError::Failed(hint.to_owned()))
+        }
         Err(error @ (ReplayError::Io(_) | ReplayError::Malformed { .. })) => {
             Err(CommandError::Failed(format!("{name}: {error}: copy the file again from the machine that recorded it")))
         }

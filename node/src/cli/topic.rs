@@ -3,7 +3,7 @@
 mod describe;
 mod sizes;
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -14,6 +14,7 @@ use tidelog_core::kafka::ErrorCode;
 use super::client::lookup::{find_topic, list_offsets, require_leaders};
 use super::client::{ClientArgs, operation_error, print_json, print_result};
 use super::error::CommandError;
+use super::output;
 use crate::client::Driver;
 use crate::limits;
 pub use describe::TopicFilters;
@@ -243,7 +244,7 @@ async fn list(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
     let outcome = driver.run(Operation::Describe { topics: None }).await;
     let outcome = outcome.map_err(|failure| operation_error("list the topics", &failure))?;
     let Outcome::Cluster { topics, .. } = outcome else { unreachable!("unexpected outcome of Describe") };
-    let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut out = output::stdout();
     for topic in topics {
         if json {
             let value = json!({"topic": topic.name, "id": topic.id.to_string(), "partitions": topic.partitions.len()});

@@ -1,4 +1,4 @@
-//! The HTTP server of the Connect REST API. It authenticates requests and forwards them to the worker.
+//! The HTTP server of the Connect REST API. It applies the HTTP guard and forwards requests to the worker.
 
 use std::io;
 use std::net::{TcpListener as Bound, ToSocketAddrs as _};
@@ -7,16 +7,18 @@ use std::sync::Arc;
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::rejection::BytesRejection;
-use axum::extract::{DefaultBodyLimit, State};
-use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE};
+use axum::extract::{DefaultBodyLimit, Request, State};
+use axum::http::header::{CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
+use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
-use tidelog_core::connect::builtin::Secret;
 use tidelog_core::connect::{BODY_BYTES_MAX, RestRequest, RestResponse};
-use tidelog_spi::json::base64;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
-use tracing::info;
+use tracing::{debug, info};
+
+use super::loggers;
+use crate::http_guard::{Guard, RESPONSE_HEADERS, Refusal};
 
 /// A request and the channel for its response.
 pub(super) type PendingRequest = (RestRequest, oneshot::Sender<RestResponse>);
@@ -29,29 +31,10 @@ pub(super) fn bind(host: &str, port: u16) -> io::Result<Bound> {
     Ok(bound)
 }
 
-/// The channel to the worker, and the expected `Authorization` header if basic authentication (RFC 7617) is on.
-#[derive(Clone)]
-struct RestState {
-    requests: mpsc::UnboundedSender<PendingRequest>,
-    credentials: Option<Arc<str>>,
-}
-
-impl RestState {
-    /// Checks the credentials. The time taken does not depend on how much of the password matches.
-    fn is_authorized(&self, headers: &HeaderMap) -> bool {
-        let Some(credentials) = &self.credentials else { return true };
-        let given = headers.get(AUTHORIZATION).map(HeaderValue::as_bytes).unwrap_or_default();
-        let differ =
-            given.iter().zip(credentials.bytes()).fold(0, |differ, (given, expected)| differ | (given ^ expected));
-        given.len() == credentials.len() && differ == 0
-    }
-}
-
-/// Serves requests until the task is aborted. Requires basic authentication if `credentials` is set.
-pub(super) async fn serve(bound: Bound, requests: mpsc::UnboundedSender<PendingRequest>, credentials: Option<Secret>) {
-    let credentials = credentials.map(|Secret(credentials)| format!("Basic {}", base64(credentials.as_bytes())).into());
+/// Serves the requests that `guard` admits, until the task is aborted.
+pub(super) async fn serve(bound: Bound, requests: mpsc::UnboundedSender<PendingRequest>, guard: Guard) {
     let router = Router::new().fallback(handle).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
-    let router = router.with_state(RestState { requests, credentials });
+    let router = router.layer(from_fn_with_state(Arc::new(guard), apply_guard)).with_state(requests);
     let served = match TcpListener::from_std(bound) {
         Ok(listener) => axum::serve(listener, router).await,
         Err(error) => Err(error),
@@ -61,19 +44,46 @@ pub(super) async fn serve(bound: Bound, requests: mpsc::UnboundedSender<PendingR
     }
 }
 
+/// Refuses a request before its body is read, and adds the guard's headers to every response.
+async fn apply_guard(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
+    let (method, uri) = (request.method().clone(), request.uri().clone());
+    let mut response = match admit(&guard, &request) {
+        Ok(()) => next.run(request).await,
+        Err(refusal) => refuse(&refusal),
+    };
+    for (name, value) in RESPONSE_HEADERS {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
+    }
+    debug!("{method} {} returned {}", uri.path(), response.status());
+    response
+}
+
+fn admit(guard: &Guard, request: &Request) -> Result<(), Refusal> {
+    let header = |name: &str| request.headers().get(name).map(HeaderValue::as_bytes);
+    // Monitoring systems reach the worker under any name.
+    let is_probe = request.method().is_safe() && matches!(request.uri().path(), "/health" | "/metrics");
+    if is_probe { guard.authenticate(header("authorization")) } else { guard.admit(header) }
+}
+
+fn refuse(refusal: &Refusal) -> Response {
+    let error = |code, hint: &str| respond(RestResponse::error(code, format!("{refusal}{hint}")));
+    match refusal {
+        Refusal::Unauthorized => {
+            let response = error(401, ": send the user and password from the worker's tidelog.rest.auth setting");
+            ([(WWW_AUTHENTICATE, "Basic realm=\"connect\"")], response).into_response()
+        }
+        Refusal::ForeignHost(name) => error(403, &format!("; use localhost, or start tidelog with --http-host {name}")),
+        Refusal::CrossOrigin => error(403, ""),
+    }
+}
+
 async fn handle(
-    State(state): State<RestState>,
+    State(requests): State<mpsc::UnboundedSender<PendingRequest>>,
     method: Method,
     uri: Uri,
     headers: HeaderMap,
     body: Result<Bytes, BytesRejection>,
 ) -> Response {
-    if !state.is_authorized(&headers) {
-        let why = "HTTP 401 Unauthorized: send the user and password from the worker's tidelog.rest.auth setting";
-        let mut rejection = respond(RestResponse::error(401, why));
-        rejection.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"connect\""));
-        return rejection;
-    }
     let body = match body {
         Ok(body) => body,
         Err(rejection) if rejection.status() == StatusCode::PAYLOAD_TOO_LARGE => {
@@ -91,6 +101,11 @@ async fn handle(
             "HTTP 415 Unsupported Media Type: send Content-Type: application/json",
         ));
     }
+    // `curl --data-binary @FILE` sends a file as its editor saved it.
+    let body = match tidelog_text::decode(&body) {
+        Ok(text) => text.into(),
+        Err(error) => return respond(RestResponse::error(400, format!("the request body is not JSON: {error}"))),
+    };
     let request = RestRequest {
         // The worker handles HEAD as GET, and axum strips the body.
         method: if method == Method::HEAD { "GET".to_owned() } else { method.as_str().to_owned() },
@@ -98,8 +113,11 @@ async fn handle(
         query: uri.query().unwrap_or_default().to_owned(),
         body,
     };
+    if let Some(response) = loggers::handle(&request) {
+        return respond(response);
+    }
     let (sender, receiver) = oneshot::channel();
-    let _ = state.requests.send((request, sender));
+    let _ = requests.send((request, sender));
     let stopped = || RestResponse::error(503, "the worker is stopping");
     respond(receiver.await.unwrap_or_else(|_| stopped()))
 }

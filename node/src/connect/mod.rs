@@ -2,8 +2,10 @@
 //!
 //! A connector that blocks on I/O delays only its own task. This module does not interpret task messages or offsets.
 
+mod config_files;
 mod files;
 mod http;
+mod loggers;
 mod providers;
 mod task;
 
@@ -17,48 +19,30 @@ use rustix::fs::{FlockOperation, flock};
 use rustix::io::Errno;
 use tidelog_core::connect::builtin::Secret;
 use tidelog_core::connect::{
-    ConnectorConfig, FromTask, Listener, Providers, RestResponse, Settings, TargetState, TaskId, TaskInput, Worker,
-    WorkerConfig, WorkerEffect, WorkerInput, is_java, sidecar_path,
+    ConnectorConfig, FromTask, Listener, RestResponse, TargetState, TaskId, TaskInput, Worker, WorkerConfig,
+    WorkerEffect, WorkerInput, is_java, sidecar_path,
 };
 use tokio::runtime::{self, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
+pub(crate) use self::config_files::read_connector;
 use crate::client::{Connections, sleep};
 use crate::clock::Clock;
 use crate::host::random;
+use crate::http_guard::Guard;
+
+/// The worker setting that names the host under which clients reach the REST API.
+const ADVERTISED_HOST: &str = "rest.advertised.host.name";
 
 /// The validated configuration of a worker and its initial connectors.
 pub struct Plan {
     file: PathBuf,
     config: WorkerConfig,
     connectors: Vec<(ConnectorConfig, TargetState)>,
-}
-
-/// Reads a configuration file as UTF-8.
-///
-/// # Errors
-///
-/// Returns a message for the user.
-pub(crate) fn read_text(file: &Path) -> Result<String, String> {
-    let name = file.display();
-    let bytes = fs::read(file)
-        .map_err(|error| format!("could not read {name} ({error}): check the path and its permissions"))?;
-    String::from_utf8(bytes).map_err(|_| format!("{name} is not UTF-8 text: pass a properties or JSON file"))
-}
-
-/// Reads a worker configuration and resolves its config provider references. Also returns the unused keys.
-fn read_worker_config(file: &Path) -> Result<(WorkerConfig, Vec<String>), String> {
-    let text = read_text(file)?;
-    let read = || {
-        let mut settings = Settings::read(&text)?;
-        let mut known = Providers::read(&settings)?;
-        known.set_values(providers::look_up(settings.references(&known)));
-        settings.resolve(&known)?;
-        WorkerConfig::read(&settings)
-    };
-    read().map_err(|why| format!("{}: {why}", file.display()))
+    /// The host names that REST requests may use, besides those that are always allowed.
+    http_hosts: Vec<String>,
 }
 
 impl Plan {
@@ -69,31 +53,32 @@ impl Plan {
     /// Returns a message for the user if a file is unreadable or invalid, or if two connectors have the same name.
     pub fn read(file: &Path, connectors: &[PathBuf]) -> Result<Self, String> {
         let in_file = |file: &Path, why: String| format!("{}: {why}", file.display());
-        let (mut config, unused) = read_worker_config(file)?;
-        if !unused.is_empty() {
-            info!("ignoring worker settings that tidelog does not use: {}", unused.join(", "));
-        }
+        let (mut config, settings) = config_files::read_worker(file)?;
+        let http_hosts = settings.get(ADVERTISED_HOST).map(str::to_owned).into_iter().collect();
         let mut known = Vec::new();
         for file in connectors {
-            let text = read_text(file)?;
-            let settings = Settings::read(&text).map_err(|why| in_file(file, why))?;
-            let target = TargetState::initial(&text).map_err(|why| in_file(file, why))?;
+            let (settings, target) = read_connector(file)?;
             config.providers.set_values(providers::look_up(settings.references(&config.providers)));
             let (connector, notes) =
                 ConnectorConfig::read(&settings, &config.providers).map_err(|why| in_file(file, why))?;
-            notes.iter().for_each(|note| info!("{note}"));
+            notes.iter().for_each(|note| warn!("{note}"));
             if known.iter().any(|(before, _): &(ConnectorConfig, _)| before.name == connector.name) {
                 let why = format!("connector {} is also defined in another file: rename one of them", connector.name);
                 return Err(in_file(file, why));
             }
             known.push((connector, target));
         }
-        Ok(Self { file: file.to_owned(), config, connectors: known })
+        Ok(Self { file: file.to_owned(), config, connectors: known, http_hosts })
     }
 
     /// The bootstrap servers, as host and port.
     pub fn bootstrap(&mut self) -> &mut Vec<(String, u16)> {
         &mut self.config.bootstrap
+    }
+
+    /// Lets requests to the REST API use these names in their `Host` header.
+    pub(crate) fn allow_http_hosts(&mut self, hosts: impl IntoIterator<Item = String>) {
+        self.http_hosts.extend(hosts);
     }
 
     /// Stores source offsets in `file`, unless the configuration sets `offset.storage.file.filename`.
@@ -151,7 +136,13 @@ impl Plan {
         let client = self.config.client(u64::from_ne_bytes(random()));
         let worker = Worker::new(&self.config, &self.connectors, &known, &client, &name)
             .map_err(|why| format!("{}: {why}", file.display()))?;
-        Ok(Prepared { worker, file, rest, account: self.config.listener.account, _lock: lock })
+        let Listener { host, account, .. } = self.config.listener;
+        let rest = rest.map(|bound| {
+            let hosts = self.http_hosts.into_iter().chain([host]).collect();
+            let guard = Guard::new(bound.local_addr().ok(), account.map(|Secret(account)| account), hosts);
+            (bound, guard)
+        });
+        Ok(Prepared { worker, file, rest, _lock: lock })
     }
 }
 
@@ -159,8 +150,7 @@ impl Plan {
 pub struct Prepared {
     worker: Worker,
     file: PathBuf,
-    rest: Option<TcpListener>,
-    account: Option<Secret>,
+    rest: Option<(TcpListener, Guard)>,
     /// Keeps other workers from using the offsets file.
     _lock: Option<File>,
 }
@@ -170,7 +160,7 @@ impl Prepared {
     pub async fn run(self, stop: impl Future<Output = ()>) {
         let (outbox, inbox) = mpsc::unbounded_channel();
         let (request_sender, requests) = mpsc::unbounded_channel();
-        let rest = self.rest.map(|bound| tokio::spawn(http::serve(bound, request_sender.clone(), self.account)));
+        let rest = self.rest.map(|(bound, guard)| tokio::spawn(http::serve(bound, request_sender.clone(), guard)));
         let host = Host {
             worker: self.worker,
             clock: Clock::start(),

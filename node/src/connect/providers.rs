@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::{env, fs, io};
 
-use tidelog_core::connect::{ProviderValues, Reference, properties};
+use tidelog_core::connect::{ProviderValues, Reference};
+use tidelog_spi::definition::nearest;
+
+use crate::text_file::{self, FileError};
 
 /// Reads the current value of each reference.
 pub(super) fn look_up(references: BTreeSet<Reference>) -> ProviderValues {
@@ -12,24 +15,21 @@ pub(super) fn look_up(references: BTreeSet<Reference>) -> ProviderValues {
 }
 
 fn value(reference: &Reference) -> Result<String, String> {
-    let read = |path: &Path| {
-        let text = match fs::metadata(path) {
-            // Reading a device or a pipe might never finish.
-            Ok(known) if !known.is_file() => Err(io::Error::other("not a regular file")),
-            Ok(_) => fs::read_to_string(path),
-            Err(error) => Err(error),
-        };
-        text.map_err(|error| format!("could not read {} ({error}): check the path and its permissions", path.display()))
-    };
+    let describe = |error: FileError| error.to_string();
     match reference {
         Reference::File { path, key } => {
-            let entries = properties::parse(&read(Path::new(path))?);
-            let found = entries.into_iter().rev().find(|(known, _)| known == key);
-            found
-                .map(|(_, value)| value)
-                .ok_or_else(|| format!("key {key} is missing from {path}: add it to that file"))
+            let entries = read_regular(Path::new(path), text_file::read_properties).map_err(describe)?;
+            if let Some((_, value)) = entries.iter().rev().find(|(known, _)| known == key) {
+                return Ok(value.clone());
+            }
+            // A line that holds only a password is parsed as a key without a value, and must not be suggested.
+            let keys: Vec<&str> = entries.iter().filter(|it| !it.1.is_empty()).map(|it| it.0.as_str()).collect();
+            let hint = nearest(key, &keys).map(|other| format!("; did you mean {other}?")).unwrap_or_default();
+            Err(format!("key {key} is missing from {path}: add it to that file{hint}"))
         }
-        Reference::Directory { path, name } => read(&Path::new(path).join(name)),
+        Reference::Directory { path, name } => {
+            read_regular(&Path::new(path).join(name), text_file::read).map_err(describe)
+        }
         Reference::Environment { name } => {
             let found = env::var_os(name)
                 .ok_or_else(|| format!("environment variable {name} is not set: set it for the worker"))?;
@@ -38,4 +38,12 @@ fn value(reference: &Reference) -> Result<String, String> {
                 .map_err(|_| format!("environment variable {name} is not valid UTF-8: correct its value"))
         }
     }
+}
+
+/// Reads `path` unless it is a device or a pipe, where the read might never finish.
+fn read_regular<T>(path: &Path, read: fn(&Path) -> Result<T, FileError>) -> Result<T, FileError> {
+    if fs::metadata(path).is_ok_and(|metadata| !metadata.is_file()) {
+        return Err(FileError::Unreadable(path.to_owned(), io::Error::other("not a regular file")));
+    }
+    read(path)
 }

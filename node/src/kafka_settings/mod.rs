@@ -13,12 +13,15 @@ use tidelog_core::broker;
 use tidelog_core::connect::properties;
 use tidelog_core::controller::configs;
 use tidelog_core::level::FeatureLevel;
+use tidelog_spi::definition::nearest;
+use tracing::{info, warn};
 
 pub(crate) use self::startup::startup_setting;
 use self::table::{Parser, REJECTIONS, SCALED_TOPIC_DEFAULTS, SETTINGS, Setting};
 use crate::advertise::Advertise;
 use crate::cluster::Cluster;
 use crate::options::Options;
+use crate::text_file;
 
 /// The only supported security protocol.
 const PLAINTEXT: &str = "PLAINTEXT";
@@ -46,18 +49,12 @@ impl KafkaSettings {
     ///
     /// # Errors
     ///
-    /// Returns a message for the user if the file is unreadable or is not text.
+    /// Returns a message for the user if the file is unreadable, is not text, or has a malformed escape.
     pub fn read(file: &Path) -> Result<Self, String> {
-        let name = file.display();
-        let bytes = std::fs::read(file)
-            .map_err(|error| format!("could not read {name} ({error}): check the path and its permissions"))?;
-        // Java reads properties files as Latin-1, but most are written in UTF-8. Accept both.
-        let text =
-            String::from_utf8(bytes).unwrap_or_else(|error| error.as_bytes().iter().copied().map(char::from).collect());
-        if text.contains('\0') {
-            return Err(format!("{name} is not a text file: pass a properties file"));
-        }
-        Ok(Self::parse(&text))
+        let mut settings = Self::default();
+        let entries = text_file::read_properties(file).map_err(|error| error.to_string())?;
+        entries.into_iter().for_each(|(key, value)| settings.set(&key, &value));
+        Ok(settings)
     }
 
     /// Parses text in the format of Java's `Properties`.
@@ -241,6 +238,25 @@ impl KafkaSettings {
             Ok((name.to_owned(), address))
         };
         value.split(',').map(listener).collect()
+    }
+}
+
+/// Logs the keys that were ignored. One that Kafka does not know either gets a warning, because it is likely a mistake.
+#[cfg_attr(madsim, allow(dead_code, reason = "only the command line uses it"))]
+pub(crate) fn log_unused(unused: &[String]) {
+    let known = startup::kafka_names();
+    let (of_kafka, unknown): (Vec<&str>, Vec<&str>) =
+        unused.iter().map(String::as_str).partition(|key| known.contains(key));
+    if !of_kafka.is_empty() {
+        info!("ignoring settings that tidelog does not use: {}", of_kafka.join(", "));
+    }
+    for key in unknown {
+        // A topic config has another name as a broker setting.
+        let broker_name = configs::DEFINITIONS.iter().find(|config| config.name == key).and_then(|it| it.broker_name);
+        match broker_name.or_else(|| nearest(key, &known)) {
+            Some(suggestion) => warn!("{key} is unknown and will be ignored; did you mean {suggestion}?"),
+            None => warn!("{key} is unknown and will be ignored"),
+        }
     }
 }
 

@@ -14,6 +14,11 @@ pub(crate) fn startup_setting(name: &str, value: &str) -> StartupSetting {
     StartupSetting::new(code.map(|_| value.to_owned()), code.unwrap_or(0))
 }
 
+/// Returns the names of Kafka's broker settings that hold no secret.
+pub(super) fn kafka_names() -> Vec<&'static str> {
+    TYPES.lines().filter(|line| !line.starts_with(['#', '['])).flat_map(str::split_whitespace).collect()
+}
+
 fn type_code(name: &str) -> Option<i8> {
     TYPES.split("\n[").skip(1).find_map(|section| {
         let (code, _) = section.split_once(']')?;

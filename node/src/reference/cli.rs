@@ -49,7 +49,7 @@ fn render_command(page: &mut Page, command: &Command, path: &str) {
 
     let is_listed = |arg: &&Arg| {
         let is_builtin = matches!(arg.get_action(), ArgAction::Help | ArgAction::Version);
-        let is_inherited = arg.is_global_set() && depth > 0;
+        let is_inherited = depth > 0 && matches!(arg.get_long(), Some("log" | "log-format"));
         !(is_builtin || is_inherited || arg.is_hide_set())
     };
     page.table(["Argument", "Default", "Description"], command.get_arguments().filter(is_listed).map(argument_row));

@@ -34,7 +34,7 @@ fn broker_settings_page_is_current() {
     page.block("## Ignored settings");
     page.block(
         "Every other key, such as `num.network.threads`, is ignored. The broker logs the ignored keys at startup, at \
-         level info. Check that line for misspelled keys.",
+         level info. A key that Kafka does not have either gets a warning, with the nearest known key.",
     );
     page.check("broker-settings.md");
 }

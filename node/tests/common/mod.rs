@@ -1,6 +1,8 @@
 //! Shared fixtures of the node's tests: temporary directories, a minimal Kafka client and a scripted broker.
 #![allow(dead_code, reason = "each test file uses a part")]
 
+pub(crate) mod worker;
+
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};

@@ -2,7 +2,7 @@
 
 mod data_dir;
 mod interface;
-mod process;
+pub(crate) mod process;
 mod snapshot;
 
 #[test]

@@ -58,9 +58,9 @@ impl History {
         text
     }
 
-    /// Parses a history from JSON lines.
+    /// Parses a history from JSON lines. Skips blank lines, `#` comments and byte order marks.
     pub fn from_json_lines(text: &str) -> Result<Self, ReadError> {
-        let mut lines = (1u64..).zip(text.lines());
+        let mut lines = tidelog_text::content_lines(text).map(|(line, number)| (number as u64, line));
         let (_, header) = lines.next().ok_or(ReadError::NoHeader)?;
         let header: Header = serde_json::from_str(header).map_err(|_| ReadError::NoHeader)?;
         if header.tidelog_history != VERSION {

@@ -20,11 +20,12 @@ const SEARCH_SEEDS: u64 = 300;
 pub(super) fn ablate(file: &Path, budget: u64, seed_of: &dyn Fn(&str) -> Option<u64>) -> Result<u8, String> {
     let text = out::read(file).map_err(|error| format!("{}: {error}", file.display()))?;
     let (mut rows, mut uncovered) = (Vec::new(), Without::names().collect::<Vec<_>>());
-    for (line, at) in text.lines().zip(1..).filter(|(line, _)| !line.starts_with('#')) {
+    for (line, at) in tidelog_text::content_lines(&text) {
         let at_line = |reason: String| format!("{}, line {at}: {reason}", file.display());
         let (name, bug) = line
-            .split_once('\t')
+            .split_once(char::is_whitespace)
             .ok_or_else(|| at_line("expected an oracle or fault, a tab, and a planted bug".into()))?;
+        let bug = bug.trim_start();
         let (mutants, without) = (args::planted(bug).map_err(at_line)?, Without::new(&[name]).map_err(at_line)?);
         uncovered.retain(|other| *other != name);
         let seed = seed_of(bug).unwrap_or(1);

@@ -106,8 +106,8 @@ impl Campaign {
 
     /// Parses and validates the JSON of a report.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let campaign: Self =
-            serde_json::from_str(text).map_err(|error| format!("not a complete campaign report ({error})"))?;
+        let campaign: Self = serde_json::from_str(&tidelog_text::json::strict(text))
+            .map_err(|error| format!("not a complete campaign report ({error})"))?;
         if campaign.version != VERSION {
             let found = campaign.version;
             return Err(format!("report version {found} is not supported; this build reads version {VERSION}"));

@@ -27,17 +27,13 @@ impl Expected {
     }
 
     fn parse(text: &str) -> Result<Self, String> {
-        let text = text.strip_prefix('\u{feff}').unwrap_or(text);
-        if text.trim_start().starts_with('{') {
+        if tidelog_text::json::strict(text).trim_start().starts_with('{') {
             return Ok(Self::Report(Box::new(Campaign::parse(text)?)));
         }
         let known = || Tally::situation_names().chain(Tally::fault_names());
         let mut names = BTreeSet::new();
-        for (line, number) in text.lines().zip(1..) {
+        for (line, number) in tidelog_text::content_lines(text) {
             let name = line.split_once('#').map_or(line, |(name, _)| name).trim();
-            if name.is_empty() {
-                continue;
-            }
             if !known().any(|known| known == name) {
                 let similar = near::nearest(name, known(), 3).join(", ");
                 return Err(format!("line {number}: unknown situation or fault `{name}`; similar names: {similar}"));

@@ -408,15 +408,15 @@ fn all(args: &MutantsArgs, first: u64, bugs: &[Bug], controls: &[Control]) -> Va
 type Table = BTreeMap<String, Recorded>;
 
 fn read(text: &str) -> Result<Table, String> {
-    let row = |(at, line): (usize, &str)| {
-        let columns: Vec<&str> = line.split('\t').collect();
-        let malformed = || format!("line {}: expected a name, a seed (0x...) and an oracle, separated by tabs", at + 1);
+    let row = |(line, number): (&str, usize)| {
+        let columns: Vec<&str> = line.split('\t').map(str::trim).collect();
+        let malformed = || format!("line {number}: expected a name, a seed (0x...) and an oracle, separated by tabs");
         let [name, seed, oracle] = columns[..] else { return Err(malformed()) };
         let digits = seed.strip_prefix("0x").ok_or_else(malformed)?;
         let seed = u64::from_str_radix(digits, 16).map_err(|_| malformed())?;
         Ok((name.to_owned(), Recorded { seed, oracle: oracle.to_owned() }))
     };
-    text.lines().enumerate().filter(|(_, line)| !line.is_empty()).map(row).collect()
+    tidelog_text::content_lines(text).map(row).collect()
 }
 
 fn write(file: &Path, table: &Table) -> Result<(), String> {

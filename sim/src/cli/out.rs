@@ -38,16 +38,17 @@ pub(crate) fn exit_on_stdout_error(error: &io::Error) -> ! {
     process::exit(super::USAGE.into());
 }
 
-/// Reads a file or pipe as text. Fails at [`FILE_MIB_MAX`] MiB.
+/// Reads a file or pipe as text, in any encoding that editors use. Fails at [`FILE_MIB_MAX`] MiB.
 pub(crate) fn read(file: &Path) -> io::Result<String> {
     let mut limited = fs::File::open(file)?.take(FILE_MIB_MAX << 20);
-    let text = io::read_to_string(&mut limited)?;
+    let mut bytes = Vec::new();
+    limited.read_to_end(&mut bytes)?;
     if limited.limit() == 0 {
         return Err(io::Error::other(format!(
             "the file has {FILE_MIB_MAX} MiB or more, too much for a simulator file"
         )));
     }
-    Ok(text)
+    tidelog_text::decode(&bytes).map_err(io::Error::other)
 }
 
 /// Replaces a file atomically, following symbolic links. A device or pipe is written directly.

@@ -34,7 +34,7 @@ impl SeedArg {
             Self::Number(number) => Ok(number),
             Self::Last => {
                 let file = last_seed_file();
-                let text = std::fs::read_to_string(&file).map_err(|error| {
+                let text = super::out::read(&file).map_err(|error| {
                     format!("cannot read the last seed from {}: {error}; give a seed instead", file.display())
                 })?;
                 match text.trim().parse() {

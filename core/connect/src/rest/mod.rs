@@ -9,6 +9,7 @@ mod show;
 
 use std::collections::BTreeMap;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde_json::{Value as Json, json};
 
 use super::TaskId;
@@ -33,6 +34,8 @@ pub(super) enum Reply {
     Now(RestResponse),
     /// An offsets request for the named connector, which completes asynchronously.
     Later(String, OffsetRequest),
+    /// A request for `/`, whose response needs the id of the Kafka cluster.
+    ServerInfo,
 }
 
 /// Handles a request. Warnings about unknown settings are appended to `notes`.
@@ -50,33 +53,22 @@ pub(super) fn handle(
     if let ["connectors", name, "offsets"] = segments[..] {
         return offsets::handle(request, name, connectors, offsets).unwrap_or_else(Reply::Now);
     }
+    if segments.is_empty() && request.method == "GET" {
+        return Reply::ServerInfo;
+    }
     let mut handler = Handler { request, worker, now, connectors, notes };
     Reply::Now(handler.route(&segments).unwrap_or_else(|error| error))
 }
 
 /// Percent-decodes a path segment. Returns `None` if the result is not UTF-8.
 fn decoded(part: &str) -> Option<String> {
-    let (mut bytes, mut rest) = (Vec::new(), part.as_bytes());
-    while let Some((byte, after)) = rest.split_first() {
-        let hex = after.get(..2).filter(|_| *byte == b'%').and_then(|hex| std::str::from_utf8(hex).ok());
-        match hex.and_then(|hex| u8::from_str_radix(hex, 16).ok()) {
-            Some(coded) => {
-                bytes.push(coded);
-                rest = &after[2..];
-            }
-            None => {
-                bytes.push(*byte);
-                rest = after;
-            }
-        }
-    }
-    String::from_utf8(bytes).ok()
+    percent_decode_str(part).decode_utf8().ok().map(String::from)
 }
 
 /// Percent-encodes a path segment, such as a connector name.
 pub fn encoded(part: &str) -> String {
-    let plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._~".contains(byte);
-    part.bytes().map(|byte| if plain(&byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(part, RESERVED).to_string()
 }
 
 /// A request and the worker state that it operates on.
@@ -91,7 +83,6 @@ struct Handler<'a> {
 impl Handler<'_> {
     fn route(&mut self, path: &[&str]) -> RestResult {
         match (self.request.method.as_str(), path) {
-            ("GET", []) => Ok(RestResponse::new(200, show::worker())),
             ("GET", ["health"]) => Ok(RestResponse::new(200, show::health())),
             ("GET", ["connector-plugins"]) => {
                 Ok(RestResponse::new(200, plugins::list(self.flag("connectorsOnly", true))))

@@ -12,10 +12,6 @@ type Worker<'a> = (&'a str, Instant);
 /// The version reported for the worker and all plugins.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-pub(super) fn worker() -> Json {
-    json!({ "version": VERSION, "commit": "tidelog" })
-}
-
 pub(super) fn health() -> Json {
     json!({ "status": "healthy", "message": "Worker has completed startup and is ready to handle requests." })
 }
@@ -60,23 +56,23 @@ pub(super) fn status(connector: &Connector, connectors: &Connectors, worker: Wor
         TargetState::Stopped => "STOPPED",
     };
     let tasks: Vec<Json> = ids(connector).map(|id| task(&id, connectors, worker)).collect();
-    json!({
+    let mut status = json!({
         "name": connector.config.name,
         "connector": { "state": state, "worker_id": worker.0, "version": VERSION },
         "tasks": tasks,
         "type": kind(connector),
-    })
+    });
+    if connector.target == TargetState::Stopped && connectors.has_tasks(&connector.config.name) {
+        // A tidelog extension: the tasks are no longer listed, but are still flushing and committing.
+        status["tasks_stopping"] = json!(true);
+    }
+    status
 }
 
 /// Like [`status`], for a connector whose restart has just been requested.
 pub(super) fn restarting(connector: &Connector, connectors: &Connectors, worker: Worker<'_>) -> Json {
     let mut status = status(connector, connectors, worker);
     status["connector"]["state"] = json!("RESTARTING");
-    for task in status["tasks"].as_array_mut().into_iter().flatten() {
-        if connectors.restarts(&connector.config.name, task["id"].as_u64().unwrap_or_default() as u32) {
-            task["state"] = json!("RESTARTING");
-        }
-    }
     status
 }
 
@@ -84,6 +80,7 @@ pub(super) fn task(id: &TaskId, connectors: &Connectors, worker: Worker<'_>) -> 
     let current = connectors.state(id);
     let (state, trace) = match current {
         None => ("UNASSIGNED", None),
+        Some(_) if connectors.restarts(&id.connector, id.nth) => ("RESTARTING", None),
         Some((State::Running, _)) => ("RUNNING", None),
         Some((State::Paused, _)) => ("PAUSED", None),
         // RESTARTING is the closest Kafka state for a task that is waiting to retry.

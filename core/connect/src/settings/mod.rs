@@ -1,5 +1,7 @@
 //! Raw key-value settings, with parsers for their file formats and typed accessors.
 
+pub(super) mod address;
+mod json;
 pub mod properties;
 pub(super) mod providers;
 
@@ -22,18 +24,18 @@ pub struct Settings {
 
 impl Settings {
     /// Parses Java properties, a flat JSON object, or the body of `POST /connectors`: `{"name": ..., "config": {...}}`.
+    /// JSON may have comments and trailing commas.
     ///
     /// # Errors
     ///
-    /// Fails if the JSON is malformed, has nested values, or gives two different names.
+    /// Fails if the text is malformed, or if the JSON has nested values or gives two different names.
     pub fn read(text: &str) -> Result<Self, String> {
-        if !text.trim_start().starts_with('{') {
+        let Some(mut object) = json::object(text).map_err(|error| error.to_string())? else {
             let mut settings = Self::default();
-            properties::parse(text).into_iter().for_each(|(key, value)| settings.set(&key, &value));
+            let entries = properties::read(text).map_err(|error| error.to_string())?;
+            entries.into_iter().for_each(|(key, value)| settings.set(&key, &value));
             return Ok(settings);
-        }
-        let mut object: BTreeMap<String, Json> = serde_json::from_str(text)
-            .map_err(|error| format!("invalid JSON ({error}): correct it, or use KEY=VALUE lines"))?;
+        };
         let Some(Json::Object(config)) = object.remove("config") else { return Self::of_json(object) };
         let mut settings = Self::of_json(config.into_iter().collect())?;
         if let Some(Json::String(name)) = object.remove("name") {
@@ -109,7 +111,13 @@ impl Settings {
 
     /// Returns the value of a required key.
     pub(super) fn required(&self, key: &str) -> Result<&str, String> {
-        self.get(key).ok_or_else(|| format!("{key} is missing: add {key}=..."))
+        self.get(key).ok_or_else(|| format!("{key} is missing: add {key}=...{}", self.misspelling_of(key)))
+    }
+
+    /// Returns a hint to append to the error for a missing `key`, if a similar key is set. Otherwise it is empty.
+    pub fn misspelling_of(&self, key: &str) -> String {
+        let others: Vec<&str> = self.written.keys().map(String::as_str).filter(|other| *other != key).collect();
+        nearest(key, &others).map(|other| format!("; is {other} a misspelling of {key}?")).unwrap_or_default()
     }
 
     pub(super) fn number(&self, key: &str, default: u64, (min, max): (u64, u64)) -> Result<u64, String> {

@@ -1,28 +1,66 @@
 //! A parser for Java's `Properties` format.
 //!
 //! A key is separated from its value by `=`, `:` or whitespace. Comment lines start with `#` or `!`, and a trailing `\`
-//! continues a line.
+//! continues a line. Lines end with LF, CRLF or CR. Unlike Java, the parser skips byte order marks.
 
 use std::str::Chars;
 
-/// Returns the keys and values in file order. Malformed input is parsed leniently and never causes an error.
+/// A `\u` that is not followed by four hexadecimal digits. Java rejects it too.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("line {line} has a \\u without four hexadecimal digits: write a backslash as \\\\, or use / in paths")]
+#[non_exhaustive]
+pub struct MalformedEscape {
+    /// The number of the line on which the setting starts, from 1.
+    pub line: usize,
+}
+
+/// Returns the keys and values in file order.
+///
+/// # Errors
+///
+/// Fails on a malformed Unicode escape, as in the path `C:\users`.
+pub fn read(text: &str) -> Result<Vec<(String, String)>, MalformedEscape> {
+    let entry = |(joined, line): (String, usize)| match has_malformed_escape(&joined) {
+        true => Err(MalformedEscape { line }),
+        false => Ok(key_and_value(&joined)),
+    };
+    logical_lines(text).map(entry).collect()
+}
+
+/// Like [`read`], but replaces a malformed Unicode escape with U+FFFD.
 pub fn parse(text: &str) -> Vec<(String, String)> {
-    let mut settings = Vec::new();
-    let mut lines = text.lines().map(str::trim_start);
-    while let Some(line) = lines.next() {
-        if line.is_empty() || line.starts_with(['#', '!']) {
-            continue;
-        }
+    logical_lines(text).map(|(joined, _)| key_and_value(&joined)).collect()
+}
+
+/// Skips comments and blank lines, and joins continued lines. Each result has the number of its first line.
+fn logical_lines(text: &str) -> impl Iterator<Item = (String, usize)> {
+    let mut lines = tidelog_text::lines(text).zip(1..);
+    std::iter::from_fn(move || {
+        // A lone backslash continues an empty line, so a comment can still follow.
+        let (line, number) = lines.find(|(line, _)| !matches!(*line, "" | "\\") && !line.starts_with(['#', '!']))?;
         let mut joined = line.to_owned();
         // Only an odd number of trailing backslashes continues the line.
         while joined.bytes().rev().take_while(|byte| *byte == b'\\').count() % 2 == 1 {
             joined.pop();
-            joined.push_str(lines.next().unwrap_or_default());
+            joined.push_str(lines.next().map_or("", |(line, _)| line));
         }
-        let (key, value) = split(&joined);
-        settings.push((unescape(key), unescape(value)));
+        Some((joined, number))
+    })
+}
+
+fn key_and_value(line: &str) -> (String, String) {
+    let (key, value) = split(line);
+    (unescape(key), unescape(value))
+}
+
+fn has_malformed_escape(line: &str) -> bool {
+    let mut rest = line.chars();
+    while rest.any(|it| it == '\\') {
+        if rest.next() == Some('u') && rest.clone().take(4).filter(char::is_ascii_hexdigit).count() < 4 {
+            return true;
+        }
     }
-    settings
+    false
 }
 
 /// Splits a line into its key and value.

@@ -3,15 +3,17 @@
 //! `apply` changes nothing unless every file is valid, and applying the same files twice has no further effect.
 
 use std::collections::BTreeSet;
-use std::io::{self, Write as _};
+use std::io::Write as _;
 
-use serde_json::{Map, Value as Json, json};
-use tidelog_core::connect::{Settings, encoded};
+use serde_json::{Value as Json, json};
+use tidelog_core::connect::{Settings, TargetState, encoded};
 
 use super::FileArgs;
+use super::lifecycle::await_status;
 use super::rest::{RestClient, connector_path};
 use crate::cli::client::{print_json, print_result};
 use crate::cli::error::CommandError;
+use crate::cli::output;
 use crate::connect;
 
 /// A connector's configuration file, with the worker's validation result and the differences from the running
@@ -21,7 +23,7 @@ struct ConnectorFile {
     name: String,
     settings: Settings,
     /// The `initial_state` of a JSON file (KIP-980), used only when the connector is created.
-    initial_state: Option<Json>,
+    initial_state: TargetState,
     /// Validation errors, as (key, message).
     errors: Vec<(String, String)>,
     notes: Vec<String>,
@@ -44,14 +46,13 @@ fn check(args: &FileArgs, client: &mut RestClient) -> Result<Vec<ConnectorFile>,
     let (mut all, mut names) = (Vec::new(), BTreeSet::new());
     for file in &args.files {
         let in_file = |why: &str| format!("{}: {why}", file.display());
-        let text = connect::read_text(file)?;
-        let settings = Settings::read(&text).map_err(|why| in_file(&why))?;
-        let name = settings.get("name").ok_or_else(|| in_file("the connector has no name: add name=..."))?.to_owned();
+        let (settings, initial_state) = connect::read_connector(file)?;
+        let no_name =
+            || in_file(&format!("the connector has no name: add name=...{}", settings.misspelling_of("name")));
+        let name = settings.get("name").ok_or_else(no_name)?.to_owned();
         if !names.insert(name.clone()) {
             return Err(in_file(&format!("connector {name} is also defined in another file: rename one of them")));
         }
-        let state = serde_json::from_str::<Map<String, Json>>(&text).ok().filter(|body| body.contains_key("config"));
-        let initial_state = state.and_then(|mut body| body.remove("initial_state"));
         let (errors, notes, changes) = (Vec::new(), Vec::new(), Vec::new());
         let file = file.display().to_string();
         all.push(ConnectorFile { file, name, settings, initial_state, errors, notes, before: None, changes });
@@ -66,7 +67,10 @@ impl ConnectorFile {
     fn check(&mut self, client: &mut RestClient) -> Result<(), String> {
         let in_file = |why: String| format!("{}: {why}", self.file);
         let class = self.settings.get("connector.class");
-        let class = class.ok_or_else(|| in_file("the connector has no class: add connector.class=...".to_owned()))?;
+        let class = class.ok_or_else(|| {
+            let hint = self.settings.misspelling_of("connector.class");
+            in_file(format!("the connector has no class: add connector.class=...{hint}"))
+        })?;
         let path = format!("/connector-plugins/{}/config/validate", encoded(class));
         let response =
             client.call("validate the configuration", "PUT", &path, Some(&body(&self.settings))).map_err(in_file)?;
@@ -99,10 +103,14 @@ impl ConnectorFile {
         let (name, config) = (&self.name, body(&self.settings));
         if self.before.is_none() {
             let mut body = json!({ "name": name, "config": config });
-            if let Some(state) = &self.initial_state {
-                body["initial_state"] = state.clone();
+            match self.initial_state {
+                // Older Kafka workers do not know the field.
+                TargetState::Started => {}
+                TargetState::Paused => body["initial_state"] = json!("PAUSED"),
+                TargetState::Stopped => body["initial_state"] = json!("STOPPED"),
             }
             client.call(&format!("create connector {name}"), "POST", "/connectors", Some(&body))?;
+            await_status(client, name);
         } else if !self.changes.is_empty() {
             client.call(&format!("update connector {name}"), "PUT", &connector_path(name, "/config"), Some(&config))?;
         }
@@ -134,7 +142,7 @@ pub(super) fn apply(args: &FileArgs) -> Result<(), CommandError> {
 /// Prints the changes that `apply` would make.
 pub(super) fn diff(args: &FileArgs) -> Result<(), CommandError> {
     let all = check(args, &mut RestClient::new(&args.worker.url))?;
-    let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut out = output::stdout();
     for connector in &all {
         let (name, result) = (&connector.name, connector.result());
         let before = connector.before.as_ref().map(Settings::shown).unwrap_or_default();
@@ -167,7 +175,7 @@ pub(super) fn diff(args: &FileArgs) -> Result<(), CommandError> {
 /// Prints the validation errors of each file.
 pub(super) fn validate(args: &FileArgs) -> Result<(), CommandError> {
     let all = check(args, &mut RestClient::new(&args.worker.url))?;
-    let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut out = output::stdout();
     for ConnectorFile { name, errors, notes, .. } in &all {
         if args.worker.json {
             let errors: Vec<Json> = errors.iter().map(|(key, why)| json!({ "key": key, "error": why })).collect();

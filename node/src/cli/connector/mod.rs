@@ -1,6 +1,7 @@
 //! `tidelog connector`: manages connectors through the REST API of a tidelog or Apache Kafka Connect worker.
 
 mod files;
+mod lifecycle;
 mod rest;
 mod show;
 
@@ -11,11 +12,15 @@ use serde_json::json;
 
 use super::client::print_result;
 use super::error::CommandError;
+use lifecycle::Action;
 use rest::{RestClient, connector_path};
 
 /// Arguments of `tidelog connector`.
 #[derive(Clone, Debug, Args)]
 pub struct ConnectorArgs {
+    /// The flags before the subcommand. The parser copies them into the subcommand's own flags, which take effect.
+    #[command(flatten)]
+    pub worker: WorkerArgs,
     /// The subcommand.
     #[command(subcommand)]
     pub command: ConnectorCommand,
@@ -27,6 +32,7 @@ pub struct WorkerArgs {
     /// Connect to the worker's REST API at this URL; for basic authentication, put USER:PASSWORD@ before the host
     #[arg(
         long,
+        global = true,
         env = "TIDELOG_CONNECT_URL",
         hide_env_values = true,
         value_name = "URL",
@@ -35,8 +41,17 @@ pub struct WorkerArgs {
     )]
     pub url: String,
     /// Print one JSON object per line
-    #[arg(long)]
+    #[arg(long, global = true)]
     pub json: bool,
+    /// Wait this many seconds for a connector to reach the requested state
+    #[arg(
+        long,
+        global = true,
+        value_name = "SECONDS",
+        default_value_t = 30,
+        value_parser = clap::value_parser!(u32).range(1..=86_400)
+    )]
+    pub timeout: u32,
 }
 
 /// Arguments of the subcommands that operate on one connector.
@@ -100,22 +115,17 @@ pub enum ConnectorCommand {
 }
 
 pub(super) fn run(args: ConnectorArgs) -> Result<(), CommandError> {
-    let call = |args: &NameArgs, method: &'static str, path: &str, verb: &str, done: &str| {
-        let verb = format!("{verb} connector {}", args.name);
-        RestClient::new(&args.worker.url).call(&verb, method, &connector_path(&args.name, path), None)?;
-        args.print_result(done)
-    };
     match &args.command {
         ConnectorCommand::List { worker } => show::list(worker),
         ConnectorCommand::Status(args) => show::status(args),
         ConnectorCommand::Apply(args) => files::apply(args),
         ConnectorCommand::Diff(args) => files::diff(args),
         ConnectorCommand::Validate(args) => files::validate(args),
-        ConnectorCommand::Pause(args) => call(args, "PUT", "/pause", "pause", "paused"),
-        ConnectorCommand::Resume(args) => call(args, "PUT", "/resume", "resume", "resumed"),
-        ConnectorCommand::Stop(args) => call(args, "PUT", "/stop", "stop", "stopped"),
-        ConnectorCommand::Restart(args) => restart(args),
-        ConnectorCommand::Delete(args) => call(args, "DELETE", "", "delete", "deleted"),
+        ConnectorCommand::Pause(args) => lifecycle::run(Action::Pause, args),
+        ConnectorCommand::Resume(args) => lifecycle::run(Action::Resume, args),
+        ConnectorCommand::Stop(args) => lifecycle::run(Action::Stop, args),
+        ConnectorCommand::Restart(args) => lifecycle::run(Action::Restart, args),
+        ConnectorCommand::Delete(args) => lifecycle::run(Action::Delete, args),
         ConnectorCommand::Offsets { reset: true, of } => reset(of),
         ConnectorCommand::Offsets { reset: false, of } => show::offsets(of),
     }
@@ -127,17 +137,6 @@ impl NameArgs {
         let Self { name, worker } = self;
         print_result(worker.json, &json!({"connector": name, "done": done}), &format!("{name}: {done}"))
     }
-}
-
-fn restart(args: &NameArgs) -> Result<(), CommandError> {
-    let (name, path) = (&args.name, connector_path(&args.name, "/restart?includeTasks=true"));
-    let status = RestClient::new(&args.worker.url).call(&format!("restart connector {name}"), "POST", &path, None)?;
-    if status["tasks"].as_array().is_some_and(Vec::is_empty) {
-        return Err(CommandError::Failed(format!(
-            "connector {name} has no tasks to restart: start them with `tidelog connector resume`"
-        )));
-    }
-    args.print_result("restarted")
 }
 
 fn reset(args: &NameArgs) -> Result<(), CommandError> {

@@ -1,6 +1,6 @@
 //! `tidelog connector list`, `status` and `offsets`.
 
-use std::io::{self, Write};
+use std::io::Write;
 
 use serde_json::Value as Json;
 
@@ -8,6 +8,7 @@ use super::rest::{RestClient, connector_path};
 use super::{NameArgs, WorkerArgs};
 use crate::cli::client::print_json;
 use crate::cli::error::CommandError;
+use crate::cli::output;
 
 fn text(value: &Json) -> &str {
     value.as_str().unwrap_or("-")
@@ -29,7 +30,7 @@ pub(super) fn status(args: &NameArgs) -> Result<(), CommandError> {
 }
 
 fn print(all: &[&Json], json: bool, show_all_tasks: bool) -> Result<(), CommandError> {
-    let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut out = output::stdout();
     if json {
         all.iter().try_for_each(|status| print_json(&mut out, status))?;
         return Ok(out.flush()?);
@@ -78,7 +79,7 @@ pub(super) fn offsets(args: &NameArgs) -> Result<(), CommandError> {
     let action = format!("read the offsets of connector {}", args.name);
     let response =
         RestClient::new(&args.worker.url).call(&action, "GET", &connector_path(&args.name, "/offsets"), None)?;
-    let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut out = output::stdout();
     let format_object = |value: &Json| {
         let pairs = value.as_object().into_iter().flatten();
         let format_value = |value: &Json| value.as_str().map_or_else(|| value.to_string(), str::to_owned);

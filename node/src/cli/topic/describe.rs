@@ -11,6 +11,7 @@ use tidelog_core::kafka::ErrorCode;
 use crate::cli::client::lookup::{OfflineReplicas, select_topics};
 use crate::cli::client::{operation_error, print_json};
 use crate::cli::error::CommandError;
+use crate::cli::output;
 use crate::client::Driver;
 
 /// The filters of `tidelog topic describe`. A partition is shown if it matches any of the partition filters.
@@ -75,7 +76,7 @@ pub(super) async fn run(
     let (topics, offline) = select_topics(driver, name).await?;
     let operation = |topic: &Topic| Operation::DescribeTopicConfigs { name: topic.name.clone() };
     let results = driver.run_all(topics.iter().map(operation).collect(), std::time::Duration::MAX).await;
-    let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut out = output::stdout();
     for (topic, result) in topics.iter().zip(results) {
         let (configs, overrides) = match result {
             Some(Ok(Outcome::TopicConfigs { entries, overrides })) => (entries, overrides),

@@ -1,7 +1,7 @@
 //! `tidelog topic describe --sizes`: shows each partition's offset range and its size on each broker.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, Write};
+use std::io::Write;
 
 use serde_json::{Value, json};
 use tidelog_core::client::{OffsetSpec, Operation, Outcome, PartitionSize};
@@ -10,6 +10,7 @@ use tidelog_core::id::Offset;
 use crate::cli::client::lookup::{TopicPartition, UNREACHABLE_MAX, list_offsets, select_topics};
 use crate::cli::client::print_json;
 use crate::cli::error::CommandError;
+use crate::cli::output;
 use crate::client::Driver;
 
 /// One partition of the output.
@@ -37,7 +38,7 @@ pub(super) async fn run(driver: &mut Driver, name: Option<&str>, json: bool) -> 
     let starts = list_offsets(driver, &partitions, OffsetSpec::Earliest, UNREACHABLE_MAX).await?;
     partitions.retain(|partition| starts.contains_key(partition));
     let ends = list_offsets(driver, &partitions, OffsetSpec::Latest, UNREACHABLE_MAX).await?;
-    let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut out = output::stdout();
     for topic in &topics {
         if name.is_none() && !json {
             writeln!(out, "topic {}", topic.name)?;

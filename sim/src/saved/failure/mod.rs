@@ -9,7 +9,7 @@
 //! ```
 //!
 //! A file without `end` is rejected as truncated. Version 1, which had no such line, is still accepted. Lines that
-//! start with `#` are comments.
+//! start with `#` are comments. Blank lines, indentation and the amount of whitespace between words do not matter.
 //!
 //! Optional `failed` lines record how the run failed, along with a sample of its trace hashes. Another version of
 //! tidelog may produce a different trace, and the sample shows at which step it diverges.
@@ -22,6 +22,7 @@ use std::collections::BTreeMap;
 
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
+use tidelog_text::content_lines;
 
 use crate::scenario::Scenario;
 use crate::scenario::plan::{Fault, Plan, TimedFault};
@@ -99,11 +100,11 @@ impl SavedFailure {
     /// Reads the `failed` lines of a text that [`parse`] accepts. Returns `None` if it has no `failed by` line.
     pub fn read(text: &str) -> Option<Self> {
         let mut saved_failure = Self::default();
-        for line in text.lines().filter_map(|line| line.strip_prefix("failed ")) {
-            match line.split_once(' ') {
-                Some(("by", fingerprint)) => fingerprint.clone_into(&mut saved_failure.what),
-                Some(("mutant", name)) => saved_failure.mutant = Some(name.to_owned()),
-                Some(("course", part)) => saved_failure.course += part,
+        for (line, _) in content_lines(text) {
+            match split_line(line) {
+                Some(("failed", "by", fingerprint)) => fingerprint.clone_into(&mut saved_failure.what),
+                Some(("failed", "mutant", name)) => saved_failure.mutant = Some(name.to_owned()),
+                Some(("failed", "course", part)) => saved_failure.course += part,
                 _ => {}
             }
         }
@@ -136,9 +137,10 @@ fn fields_of(scenario: &Scenario) -> Map<String, Value> {
 ///
 /// Returns a message that names the offending line, where there is one.
 pub fn parse(text: &str) -> Result<(Scenario, Plan), String> {
-    let mut lines = text.lines().zip(1..).filter(|(line, _)| !line.is_empty() && !line.starts_with('#'));
-    match lines.next() {
-        Some((HEADER, _)) if !text.lines().any(|line| line == END) => {
+    let mut lines = content_lines(text);
+    let first = lines.next().map(|(line, number)| (line.split_whitespace().collect::<Vec<_>>().join(" "), number));
+    match first.as_ref().map(|(line, number)| (line.as_str(), number)) {
+        Some((HEADER, _)) if !content_lines(text).any(|(line, _)| line == END) => {
             return Err(format!("the file is truncated: it has no `{END}` line; save the run again"));
         }
         Some((HEADER | HEADER_WITHOUT_END, _)) => {}
@@ -150,6 +152,13 @@ pub fn parse(text: &str) -> Result<(Scenario, Plan), String> {
         parser.line(number, line).map_err(|reason| format!("line {number}{reason}"))?;
     }
     parser.finish()
+}
+
+/// Splits a line into its keyword, name and value.
+fn split_line(line: &str) -> Option<(&str, &str, &str)> {
+    let (keyword, rest) = line.split_once(char::is_whitespace)?;
+    let (name, value) = rest.trim_start().split_once(char::is_whitespace)?;
+    Some((keyword, name, value.trim_start()))
 }
 
 /// Whether a run can be simulated.
@@ -177,8 +186,7 @@ impl Parser {
 
     /// Parses one line. An error starts with `: ` or `, column N: `, so that it can follow the line number.
     fn line(&mut self, number: usize, line: &str) -> Result<(), String> {
-        let mut words = line.splitn(3, ' ');
-        let (Some(kind), Some(name), Some(value)) = (words.next(), words.next(), words.next()) else {
+        let Some((kind, name, value)) = split_line(line) else {
             return Err(": expected a keyword, a name and a value".to_owned());
         };
         if kind == "failed" {

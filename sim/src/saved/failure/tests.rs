@@ -188,3 +188,15 @@ fn variations_are_optional_and_validated() {
     let error = parse(&text.replace(&variations, r#"scenario variations {"empty_values":1001}"#)).unwrap_err();
     assert!(error.starts_with(&format!("line {number}: empty_values (per thousand) is 1001")), "{error}");
 }
+
+#[test]
+fn whitespace_that_editors_add_does_not_change_a_run() {
+    let scenario = Scenario::draw(1);
+    let saved_failure = SavedFailure { what: "stuck".to_owned(), mutant: None, course: "0123".to_owned() };
+    let text = write_with(&scenario, &Plan::draw(&scenario), Some(&saved_failure));
+    let line_ends = ["\r\n", "\r", " \t\n", "\n  \n    "].map(|end| text.replace('\n', end));
+    for edited in line_ends.into_iter().chain([format!("\u{feff}{text}"), text.replace(' ', " \t")]) {
+        assert_eq!(parse(&edited), Ok((scenario.clone(), Plan::draw(&scenario))));
+        assert_eq!(SavedFailure::read(&edited).as_ref(), Some(&saved_failure));
+    }
+}

@@ -1,0 +1,68 @@
+//! JSON as people edit it.
+
+use crate::is_blank;
+
+/// Converts edited JSON to strict JSON: blanks out `//`, `#` and `/* */` comments, trailing commas, and whitespace that
+/// JSON does not allow. Strings are not changed, and a parser's errors keep their line numbers.
+pub fn strict(text: &str) -> String {
+    let (mut json, mut rest) = (String::with_capacity(text.len()), text);
+    // The position of a comma that only blanks have followed so far.
+    let mut comma = None;
+    while let Some(first) = rest.chars().next() {
+        let blank = blank_length(rest, first);
+        let length = blank.unwrap_or_else(|| if first == '"' { string_length(rest) } else { first.len_utf8() });
+        let (token, after) = rest.split_at(length);
+        if blank.is_some() {
+            json.extend(token.chars().map(|it| if it == '\n' { it } else { ' ' }));
+        } else {
+            if let (Some(at), '}' | ']') = (comma, first) {
+                json.replace_range(at..=at, " ");
+            }
+            comma = (first == ',').then_some(json.len());
+            json.push_str(token);
+        }
+        rest = after;
+    }
+    json
+}
+
+/// Returns the length of the comment or blank character that `text` starts with.
+fn blank_length(text: &str, first: char) -> Option<usize> {
+    if first == '#' || text.starts_with("//") {
+        Some(text.find(['\n', '\r']).unwrap_or(text.len()))
+    } else if let Some(comment) = text.strip_prefix("/*") {
+        // An unterminated comment is left for the parser to reject.
+        Some(comment.find("*/").map_or(0, |end| end + "/**/".len())).filter(|length| *length > 0)
+    } else {
+        is_blank(first).then(|| first.len_utf8())
+    }
+}
+
+/// Returns the length of the string that `text` starts with, including its quotes.
+fn string_length(text: &str) -> usize {
+    let mut escaped = false;
+    let end = text[1..].find(|it| {
+        let ends = it == '"' && !escaped;
+        escaped = it == '\\' && !escaped;
+        ends
+    });
+    end.map_or(text.len(), |end| end + 2)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn comments_and_trailing_commas_become_blanks() {
+        let json = strict("\u{feff}// a\n{\u{a0}\"k\": [1, /* b\n */ 2,], # c\r\n}");
+        assert_eq!(json.replace(' ', ""), "\n{\"k\":[1,\n2]\n}");
+    }
+
+    #[test]
+    fn strings_and_unterminated_tokens_are_not_changed() {
+        for json in [r##"{"a\"//": "http://h/#x,}", "b": "\\", "c": "/* */"}"##, "{\"open", "{} /* open"] {
+            assert_eq!(strict(json), json);
+        }
+    }
+}

@@ -1,0 +1,39 @@
+//! Reads the configuration files that users write.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::{Path, PathBuf};
+
+use tidelog_core::connect::properties::{self, MalformedEscape};
+use tidelog_text::NotText;
+
+/// Far above any real file. It ends the read of a device such as `/dev/zero`.
+const FILE_BYTES_MAX: u64 = 16 * 1024 * 1024;
+
+/// The reason that a configuration file cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum FileError {
+    #[error("could not read {0} ({1}): check the path and its permissions")]
+    Unreadable(PathBuf, io::Error),
+    #[error("{0} is larger than {FILE_BYTES_MAX} bytes: pass a configuration file")]
+    TooLarge(PathBuf),
+    #[error("{0}: {1}")]
+    NotText(PathBuf, NotText),
+    #[error("{0}: {1}")]
+    Malformed(PathBuf, MalformedEscape),
+}
+
+/// Reads a text file in any encoding that [`tidelog_text::decode`] accepts.
+pub(crate) fn read(file: &Path) -> Result<String, FileError> {
+    let mut bytes = Vec::new();
+    let read = File::open(file).and_then(|open| open.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+    if read.map_err(|error| FileError::Unreadable(file.to_owned(), error))? as u64 > FILE_BYTES_MAX {
+        return Err(FileError::TooLarge(file.to_owned()));
+    }
+    tidelog_text::decode(&bytes).map_err(|error| FileError::NotText(file.to_owned(), error))
+}
+
+/// Reads the keys and values of a properties file, in file order.
+pub(crate) fn read_properties(file: &Path) -> Result<Vec<(String, String)>, FileError> {
+    properties::read(&read(file)?).map_err(|error| FileError::Malformed(file.to_owned(), error))
+}
