@@ -122,6 +122,7 @@ fn topics_are_listed_described_and_deleted() {
     assert!(text.contains("partitions 2") && text.contains("partition 1  leader 1"), "{text}");
     assert!(text.contains("config max.message.bytes=500000\n"), "{text}");
     assert!(!text.contains("(default)"), "{text}");
+    assert!(text.contains("config retention.ms=-1  (broker default)\n"), "{text}");
     assert!(cluster.ok(&["topic", "describe", "b", "--all"], "").contains("config cleanup.policy=delete  (default)\n"));
     assert!(cluster.ok(&["topic", "describe", "b", "--json"], "").contains("cleanup.policy"));
     assert_eq!(cluster.ok(&["topic", "describe"], ""), cluster.ok(&["topic", "describe", "a"], "") + &text);

@@ -57,7 +57,7 @@ pub enum TopicCommand {
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Show the partitions, leaders, replicas and config overrides of topics
+    /// Show the partitions, leaders, replicas and non-default configs of topics
     Describe {
         /// Name of the topic [default: all topics]
         #[arg(value_name = "TOPIC", default_value = "", hide_default_value = true)]
@@ -65,7 +65,7 @@ pub enum TopicCommand {
         /// Show each partition's offset range and its size on each broker instead
         #[arg(long, conflicts_with_all = ["all", "TopicFilters"])]
         sizes: bool,
-        /// Show the configs that the topic does not override too; --json always includes them
+        /// Show the configs with default values too; --json always includes them
         #[arg(long)]
         all: bool,
         /// Filters for the topics and partitions to show.

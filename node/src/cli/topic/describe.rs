@@ -76,6 +76,8 @@ pub(super) async fn run(
     let (topics, offline) = select_topics(driver, name).await?;
     let operation = |topic: &Topic| Operation::DescribeTopicConfigs { name: topic.name.clone() };
     let results = driver.run_all(topics.iter().map(operation).collect(), std::time::Duration::MAX).await;
+    // Like kafka-topics, show the values that a broker's settings have changed, such as its retention.
+    let shows = |entry: &ConfigEntry| with_defaults || (!entry.is_default && !filters.filters_partitions());
     let mut out = output::stdout();
     for (topic, result) in topics.iter().zip(results) {
         let (configs, overrides) = match result {
@@ -98,7 +100,7 @@ pub(super) async fn run(
         let description = Description { topic, partitions, offline: &offline, configs, overrides };
         match json {
             true => description.print_json(&mut out)?,
-            false => description.print_text(&mut out, with_defaults)?,
+            false => description.print_text(&mut out, shows)?,
         }
     }
     Ok(out.flush()?)
@@ -130,7 +132,7 @@ impl Description<'_> {
         print_json(out, &value)
     }
 
-    fn print_text(&self, out: &mut impl Write, with_defaults: bool) -> io::Result<()> {
+    fn print_text(&self, out: &mut impl Write, shows: impl Fn(&ConfigEntry) -> bool) -> io::Result<()> {
         let list = |ids: &[i32]| match ids {
             [] => "none".to_owned(),
             ids => ids.iter().map(i32::to_string).collect::<Vec<_>>().join(","),
@@ -148,7 +150,7 @@ impl Description<'_> {
                 offline => writeln!(out, "  offline {}", list(offline))?,
             }
         }
-        for entry in self.configs.iter().filter(|entry| with_defaults || self.overrides.contains(&entry.name)) {
+        for entry in self.configs.iter().filter(|entry| shows(entry) || self.overrides.contains(&entry.name)) {
             let value = entry.value.as_deref().unwrap_or("(null)");
             let source = match (entry.is_default, self.overrides.contains(&entry.name)) {
                 (true, _) => "  (default)",
