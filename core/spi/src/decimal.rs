@@ -1,10 +1,13 @@
 //! Arbitrary-precision decimals, compatible with `java.math.BigDecimal`.
 //!
-//! The text form matches `BigDecimal`, and the binary form matches `org.apache.kafka.connect.data.Decimal`. Arithmetic
-//! is not supported.
+//! The text form matches `BigDecimal`, and the binary form matches `org.apache.kafka.connect.data.Decimal`. The
+//! `bigdecimal` crate does the arithmetic; this module adds limits on its cost.
 
 use std::fmt;
 use std::sync::Arc;
+
+use bigdecimal::num_bigint::BigInt;
+use bigdecimal::{BigDecimal, Signed as _, ToPrimitive as _, Zero as _};
 
 use crate::data::{Kind, Schema, Value};
 
@@ -14,15 +17,15 @@ pub const DECIMAL: &str = "org.apache.kafka.connect.data.Decimal";
 const SCALE: &str = "scale";
 /// Longer numbers are rejected, because base conversion takes quadratic time.
 const DIGITS_MAX: usize = 4_096;
+/// The length of the binary form of the largest such number.
+const BYTES_MAX: usize = 1_701;
 /// 10^64 is a multiple of 2^64, so further trailing zeros do not change the low 64 bits.
-const BITS: u32 = 64;
+const BITS: i64 = 64;
 
-/// The number `unscaled * 10^-scale`, where `unscaled` is an integer.
+/// The number `unscaled * 10^-scale`, where `unscaled` is an integer. Numbers with different scales are not equal.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Decimal {
-    negative: bool,
-    /// The unscaled value in ASCII digits, without leading zeros.
-    digits: String,
+    unscaled: BigInt,
     scale: i32,
 }
 
@@ -30,114 +33,64 @@ impl Decimal {
     /// Parses digits with an optional sign, decimal point and exponent. Returns `None` if the text is malformed or has
     /// more than 4,096 digits.
     pub fn parse(text: &str) -> Option<Self> {
-        let (mantissa, exponent) = match text.split_once(['e', 'E']) {
-            Some((mantissa, exponent)) => (mantissa, exponent.parse::<i32>().ok()?),
-            None => (text, 0),
-        };
-        let unsigned = mantissa.strip_prefix(['+', '-']).unwrap_or(mantissa);
-        let (integer, rest) = unsigned.split_once('.').unwrap_or((unsigned, ""));
-        let digits = format!("{integer}{rest}");
-        if digits.is_empty() || digits.len() > DIGITS_MAX || !digits.bytes().all(|digit| digit.is_ascii_digit()) {
+        // `bigdecimal` has no limits, and also accepts underscores.
+        let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+        let digits = mantissa.strip_prefix(['+', '-']).unwrap_or(mantissa).replacen('.', "", 1);
+        if !(1..=DIGITS_MAX).contains(&digits.len()) || !digits.bytes().all(|digit| digit.is_ascii_digit()) {
             return None;
         }
-        let scale = i32::try_from(rest.len()).ok()?.checked_sub(exponent)?;
-        Some(Self::new(mantissa.starts_with('-'), &digits, scale))
-    }
-
-    fn new(negative: bool, digits: &str, scale: i32) -> Self {
-        let digits = digits.trim_start_matches('0');
-        let digits = if digits.is_empty() { "0" } else { digits };
-        Self { negative: negative && digits != "0", digits: digits.to_owned(), scale }
+        let (unscaled, scale) = mantissa.parse::<BigDecimal>().ok()?.into_bigint_and_exponent();
+        Some(Self { unscaled, scale: i32::try_from(scale).ok()?.checked_sub(exponent.parse().ok()?)? })
     }
 
     /// Decodes the binary form: the unscaled value in big-endian two's complement.
     ///
     /// # Errors
     ///
-    /// Fails if `bytes` is empty or longer than 1,365 bytes, which keeps the number below 4,096 digits.
+    /// Fails if `bytes` is empty or longer than 1,701 bytes, which is enough for 4,096 digits.
     pub fn from_bytes(bytes: &[u8], scale: i32) -> Result<Self, String> {
-        if bytes.is_empty() || bytes.len() > DIGITS_MAX / 3 {
+        if !(1..=BYTES_MAX).contains(&bytes.len()) {
             return Err(format!(
-                "invalid decimal of {} bytes: the length must be between 1 and {}",
-                bytes.len(),
-                DIGITS_MAX / 3
+                "invalid decimal of {} bytes: the length must be between 1 and {BYTES_MAX}",
+                bytes.len()
             ));
         }
-        let negative = bytes[0] >= 0x80;
-        let mut rest = bytes.to_vec();
-        if negative {
-            negate(&mut rest);
-        }
-        let mut digits = Vec::new();
-        while rest.iter().any(|byte| *byte != 0) {
-            let mut remainder = 0;
-            for byte in &mut rest {
-                let value = remainder << 8 | u32::from(*byte);
-                *byte = (value / 10) as u8;
-                remainder = value % 10;
-            }
-            digits.push(b'0' + remainder as u8);
-        }
-        digits.reverse();
-        Ok(Self::new(negative, &String::from_utf8_lossy(&digits), scale))
+        Ok(Self { unscaled: BigInt::from_signed_bytes_be(bytes), scale })
     }
 
     /// Returns the shortest encoding that [`Decimal::from_bytes`] accepts.
     pub fn to_bytes(&self) -> Vec<u8> {
-        // Little-endian until it is reversed below.
-        let mut bytes: Vec<u8> = Vec::new();
-        for digit in self.digits.bytes() {
-            let mut carry = u32::from(digit - b'0');
-            for byte in &mut bytes {
-                carry += u32::from(*byte) * 10;
-                *byte = carry as u8;
-                carry >>= 8;
-            }
-            if carry > 0 {
-                bytes.push(carry as u8);
-            }
-        }
-        bytes.push(0);
-        bytes.reverse();
-        if self.negative {
-            negate(&mut bytes);
-        }
-        let is_redundant = |pair: &[u8]| matches!((pair[0], pair[1] >= 0x80), (0, false) | (0xff, true));
-        let first = bytes.windows(2).take_while(|pair| is_redundant(pair)).count();
-        bytes.split_off(first)
+        self.unscaled.to_signed_bytes_be()
+    }
+
+    fn number(&self) -> BigDecimal {
+        BigDecimal::new(self.unscaled.clone(), self.scale.into())
     }
 
     /// Rescales the number. Returns `None` if that would need rounding or more than 4,096 digits.
     #[must_use]
     pub fn with_scale(&self, scale: i32) -> Option<Self> {
-        let more = i64::from(scale) - i64::from(self.scale);
-        let count = usize::try_from(more.unsigned_abs()).ok()?;
-        if self.digits == "0" {
+        if self.unscaled.is_zero() || scale == self.scale {
             return Some(Self { scale, ..self.clone() });
         }
-        let digits = if more >= 0 {
-            (self.digits.len() + count <= DIGITS_MAX).then(|| self.digits.clone() + &"0".repeat(count))?
-        } else {
-            let (kept, cut) = self.digits.split_at(self.digits.len().checked_sub(count)?);
-            (!kept.is_empty() && cut.bytes().all(|digit| digit == b'0')).then(|| kept.to_owned())?
-        };
-        Some(Self { negative: self.negative, digits, scale })
+        // Count the digits first, because a large difference in scale would take unbounded time and memory.
+        let number = self.number();
+        let digits = number.digits() as i64 + i64::from(scale) - i64::from(self.scale);
+        let rescaled = (1..=DIGITS_MAX as i64).contains(&digits).then(|| number.with_scale(scale.into()))?;
+        (rescaled == number).then(|| Self { unscaled: rescaled.into_bigint_and_exponent().0, scale })
     }
 
     /// Returns the low 64 bits of the integer part, like `BigDecimal.longValue`.
     pub fn low_bits(&self) -> i64 {
-        let integer = (self.digits.len() as i64 - i64::from(self.scale.max(0))).max(0) as usize;
-        let add = |sum: i64, digit: u8| sum.wrapping_mul(10).wrapping_add(i64::from(digit - b'0'));
-        let number = self.digits.bytes().take(integer).fold(0, add);
-        let zeros = self.scale.min(0).unsigned_abs().min(BITS);
-        let number = (0..zeros).fold(number, |sum, _| sum.wrapping_mul(10));
-        if self.negative { number.wrapping_neg() } else { number }
+        let scale = i64::from(self.scale).clamp(-BITS, self.number().digits() as i64);
+        let (integer, _) = BigDecimal::new(self.unscaled.clone(), scale).with_scale(0).into_bigint_and_exponent();
+        let low = integer.iter_u64_digits().next().unwrap_or(0) as i64;
+        if integer.is_negative() { low.wrapping_neg() } else { low }
     }
 
     /// Returns the number if it is an integer that fits in `i64`.
     pub fn as_i64(&self) -> Option<i64> {
-        let integer = self.with_scale(0)?;
-        format!("{}{}", if self.negative { "-" } else { "" }, integer.digits).parse().ok()
+        self.with_scale(0)?.unscaled.to_i64()
     }
 
     /// Returns the number of digits after the decimal point. A negative scale counts implied trailing zeros.
@@ -156,7 +109,7 @@ impl Decimal {
     }
 
     fn scientific(&self) -> String {
-        format!("{}{}e{}", if self.negative { "-" } else { "" }, self.digits, -i64::from(self.scale))
+        format!("{}e{}", self.unscaled, -i64::from(self.scale))
     }
 
     /// Returns the schema for this number's scale, like `Decimal.schema`.
@@ -176,31 +129,23 @@ pub fn scale(schema: &Schema) -> Option<i32> {
     (schema.name.as_deref() == Some(DECIMAL)).then(|| parameter?.1.parse().ok()).flatten()
 }
 
-/// Negates a big-endian two's complement integer in place.
-fn negate(bytes: &mut [u8]) {
-    let mut carry = true;
-    for byte in bytes.iter_mut().rev() {
-        let (sum, over) = (!*byte).overflowing_add(u8::from(carry));
-        (*byte, carry) = (sum, over);
-    }
-}
-
 /// Formats like `BigDecimal.toString`: with an exponent if the scale is negative or the magnitude is below 10^-6.
 impl fmt::Display for Decimal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.negative {
+        if self.unscaled.is_negative() {
             f.write_str("-")?;
         }
-        let exponent = self.digits.len() as i64 - 1 - i64::from(self.scale);
-        let (first, rest) = self.digits.split_at(1);
+        let digits = self.unscaled.magnitude().to_string();
+        let exponent = digits.len() as i64 - 1 - i64::from(self.scale);
+        let (first, rest) = digits.split_at(1);
         let Some(scale) = usize::try_from(self.scale).ok().filter(|_| exponent >= -6) else {
             let point = if rest.is_empty() { "" } else { "." };
             return write!(f, "{first}{point}{rest}E{exponent:+}");
         };
-        match self.digits.len().checked_sub(scale) {
-            _ if scale == 0 => f.write_str(&self.digits),
-            Some(integer @ 1..) => write!(f, "{}.{}", &self.digits[..integer], &self.digits[integer..]),
-            _ => write!(f, "0.{:0>scale$}", self.digits),
+        match digits.len().checked_sub(scale) {
+            _ if scale == 0 => f.write_str(&digits),
+            Some(integer @ 1..) => write!(f, "{}.{}", &digits[..integer], &digits[integer..]),
+            _ => write!(f, "0.{digits:0>scale$}"),
         }
     }
 }

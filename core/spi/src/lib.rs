@@ -34,6 +34,8 @@ pub mod header;
 pub mod json;
 pub mod numbers;
 pub mod outbox;
+pub mod size;
+mod text;
 pub mod time_format;
 
 #[doc(hidden)]

@@ -65,10 +65,11 @@ fn values() -> impl Strategy<Value = Value> {
         any::<String>().prop_map(|text| Value::String(Text::from(text))),
     ];
     leaf.prop_recursive(4, 32, 6, |inner| {
-        let entry = (any::<String>().prop_map(|key| Value::String(Text::from(key))), inner.clone());
+        let entries = prop::collection::btree_map(any::<String>(), inner.clone(), 0..6);
+        let entry = |(key, value): (String, Value)| (Value::String(Text::from(key)), value);
         prop_oneof![
             prop::collection::vec(inner, 0..6).prop_map(Value::Array),
-            prop::collection::vec(entry, 0..6).prop_map(Value::Map),
+            entries.prop_map(move |entries| Value::Map(entries.into_iter().map(entry).collect())),
         ]
     })
 }
@@ -115,8 +116,12 @@ fn a_decimal_may_come_as_a_number() {
         (read("12.5"), read("12"), read("-0.07"), read("\"BOI=\"")),
         (cents("12.50"), cents("12.00"), cents("-0.07"), cents("12.50"))
     );
-    for payload in ["12.505", "1234567890123456789.25", "10000000000000000.01", "10000000000000000001"] {
-        assert!(read(payload).is_err(), "{payload}");
+    for payload in ["1234567890123456789.25", "10000000000000000.01", "-123456789012345678901234567890.00"] {
+        assert_eq!(read(payload), cents(payload));
+    }
+    assert_eq!((read("1e3"), read("0e-999999999")), (cents("1000.00"), cents("0.00")));
+    for payload in ["12.505", "1e999999999", "1e-999999999", "1e9999999999"] {
+        assert!(read(payload).is_err_and(|why| why.contains("a decimal with scale 2")), "{payload}");
     }
 }
 

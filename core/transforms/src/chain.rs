@@ -91,7 +91,7 @@ impl Transforms {
     ///
     /// # Errors
     ///
-    /// Returns the first transform that fails, and the reason.
+    /// Returns the first transform that fails or makes the record [too large](Record::size), and the reason.
     pub fn apply(&mut self, mut record: Record) -> Result<Option<Record>, Failed> {
         for stage in &mut self.stages {
             let failed = |why| Failed { alias: stage.alias.clone(), class: stage.class, why };
@@ -104,6 +104,7 @@ impl Transforms {
                 Some(changed) => record = changed,
                 None => return Ok(None),
             }
+            record.size().map_err(|error| failed(error.into()))?;
         }
         Ok(Some(record))
     }

@@ -3,10 +3,11 @@
 use std::sync::Arc;
 
 use tidelog_spi::definition::{Importance, Key, Type};
+use tidelog_spi::size::Budget;
 use tidelog_spi::{Datum, Field, Kind, Schema, Text, Value};
 
 use crate::Change;
-use crate::fields::{Fields, SchemaCache, fields, map, put, read, structure, unique, with_fields};
+use crate::fields::{Entries, Fields, SchemaCache, fields, map, put, read, structure, unique, with_fields};
 use crate::settings::Settings;
 
 pub(crate) const KEYS: &[Key] =
@@ -31,13 +32,13 @@ impl Change for Flatten {
         match Fields::of(datum)? {
             Fields::Map(entries) => {
                 let mut all = Vec::new();
-                self.entries(entries, "", &mut all)?;
+                self.entries(entries, "", &mut all, &mut Budget::record())?;
                 Ok(map(unique(all.into_iter())))
             }
             Fields::Struct(schema, values) => {
                 let output = self.cache.of(&schema, |schema| {
                     let mut all = Vec::new();
-                    flat_fields(schema, schema.optional, "", &self.delimiter, &mut all)?;
+                    flat_fields(schema, schema.optional, "", &self.delimiter, &mut all, &mut Budget::schema())?;
                     Ok(Arc::new(with_fields(schema, all)?))
                 })?;
                 let mut all = Vec::with_capacity(fields(output).len());
@@ -50,15 +51,23 @@ impl Change for Flatten {
 }
 
 impl Flatten {
-    fn entries(&self, entries: Vec<(Value, Value)>, parent: &str, all: &mut Vec<(Text, Value)>) -> Result<(), String> {
+    /// Appends the leaves of a map. Each name repeats the names of its parents, so the names are charged to `budget`.
+    fn entries(
+        &self,
+        entries: Entries,
+        parent: &str,
+        all: &mut Vec<(Text, Value)>,
+        budget: &mut Budget,
+    ) -> Result<(), String> {
         for (key, value) in entries {
             let Value::String(key) = key else {
                 return Err("cannot flatten a map with non-string keys: remove it before this transform".to_owned());
             };
+            budget.charge(parent.len() + self.delimiter.len() + key.as_bytes().len())?;
             let name =
                 if parent.is_empty() { key } else { Text::from(join_name(parent, &self.delimiter, &key.to_str())) };
             match value {
-                Value::Map(inner) => self.entries(inner, &name.to_str(), all)?,
+                Value::Map(inner) => self.entries(inner, &name.to_str(), all, budget)?,
                 value => all.push((name, value)),
             }
         }
@@ -77,12 +86,14 @@ fn flat_fields(
     parent: &str,
     delimiter: &str,
     all: &mut Vec<Field>,
+    budget: &mut Budget,
 ) -> Result<(), String> {
     for field in fields(schema) {
         let name = join_name(parent, delimiter, &field.name);
+        budget.charge(name.len())?;
         let optional = optional || field.schema.optional;
         match &field.schema.kind {
-            Kind::Struct(_) => flat_fields(&field.schema, optional, &name, delimiter, all)?,
+            Kind::Struct(_) => flat_fields(&field.schema, optional, &name, delimiter, all, budget)?,
             Kind::Map(..) => {
                 return Err(format!(
                     "cannot flatten field {name:?}, because it is a map with a schema: remove it before this \

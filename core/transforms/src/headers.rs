@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tidelog_spi::definition::{Importance, Key, Type};
+use tidelog_spi::size::Budget;
 use tidelog_spi::{Datum, Schema, Value, header};
 
 use crate::fields::{Fields, SchemaCache, fields, get, is, map, position, put, read, structure, with_fields};
@@ -106,10 +107,13 @@ struct HeaderFrom {
 impl Transform for HeaderFrom {
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>, String> {
         let datum = std::mem::take(record.side(self.side));
+        // Many headers may copy the same field.
+        let mut budget = Budget::record();
         *record.side(self.side) = match Fields::of(datum)? {
             Fields::Map(mut entries) => {
                 for (field, header) in &self.names {
                     let value = get(&entries, field).cloned().unwrap_or_default();
+                    budget.charge_value(&value, None)?;
                     record.headers.push((header.clone(), Datum { schema: None, value }));
                 }
                 if self.moves {
@@ -125,6 +129,7 @@ impl Transform for HeaderFrom {
                         at.ok_or_else(|| format!("field {field:?} does not exist: correct the \"fields\" setting"))?;
                     let field = &fields(&schema)[at];
                     let value = put(field, read(at, values[at].clone()))?;
+                    budget.charge_value(&value, Some(&field.schema))?;
                     record.headers.push((header.clone(), Datum { schema: Some(Arc::clone(&field.schema)), value }));
                 }
                 if self.moves {

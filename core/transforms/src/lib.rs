@@ -55,6 +55,7 @@ mod timestamp;
 use std::sync::Arc;
 
 use tidelog_spi::Datum;
+use tidelog_spi::size::{Budget, TooLarge};
 
 pub use chain::{Failed, Transforms};
 pub use classes::{CLASSES, Class};
@@ -87,6 +88,20 @@ enum Side {
 }
 
 impl Record {
+    /// Returns the [size](tidelog_spi::size) of the key, the value and the headers.
+    ///
+    /// # Errors
+    ///
+    /// Fails if that exceeds the limit for a record.
+    pub fn size(&self) -> Result<usize, TooLarge> {
+        let mut budget = Budget::record();
+        for datum in [&self.key, &self.value].into_iter().chain(self.headers.iter().map(|(_, datum)| datum)) {
+            budget.charge_value(&datum.value, datum.schema.as_deref())?;
+        }
+        budget.charge(self.headers.iter().map(|(name, _)| name.len()).sum())?;
+        Ok(budget.used())
+    }
+
     fn side(&mut self, side: Side) -> &mut Datum {
         match side {
             Side::Key => &mut self.key,

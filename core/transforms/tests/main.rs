@@ -4,4 +4,5 @@ mod records_as_kafka_changes_them;
 mod released;
 #[path = "../../spi/tests/show.rs"]
 mod show;
+mod size_limits;
 mod what_people_write_wrong;

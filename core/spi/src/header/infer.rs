@@ -13,12 +13,14 @@ use crate::decimal::Decimal;
 
 /// The maximum nesting depth of lists and maps.
 const DEPTH_MAX: usize = 64;
+/// A longer header is read as a string, because a parsed list needs a hundred times the memory of its text.
+const PARSED_BYTES_MAX: usize = 64 * 1024;
 
 pub(super) fn infer(bytes: &Bytes) -> Datum {
     let string =
         || Datum { schema: Some(Arc::new(Schema::new(Kind::String))), value: Value::String(Text::from(bytes.clone())) };
     let Ok(text) = std::str::from_utf8(bytes) else { return string() };
-    if text.is_empty() {
+    if text.is_empty() || text.len() > PARSED_BYTES_MAX {
         return string();
     }
     let mut parser = Parser { text, at: 0, depth: 0, needs_schema: false };

@@ -1,0 +1,306 @@
+//! A JSON parser that accepts what Kafka's `JsonConverter` accepts.
+//!
+//! `serde_json` cannot be used: it rounds decimals, and rejects unpaired surrogates, leading zeros and deep nesting.
+//! Unlike Kafka, this parser rejects text after the value instead of dropping it.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::data::{Text, Value};
+use crate::size::{Budget, TooLarge, VALUE_BYTES};
+
+/// The maximum nesting depth, as in Kafka.
+const DEPTH_MAX: usize = 1_000;
+/// Up to this many keys, comparing all pairs is faster than building an index.
+pub(super) const LINEAR_SEARCH_MAX: usize = 16;
+
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ParseError {
+    #[error("invalid JSON at byte {at}: expected {expected}")]
+    Syntax { at: usize, expected: &'static str },
+    #[error("the JSON is nested more than {DEPTH_MAX} levels deep: flatten it")]
+    TooDeep,
+    #[error(transparent)]
+    TooLarge(#[from] TooLarge),
+}
+
+/// How to represent a number that is not an `i64`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Numbers {
+    Float,
+    /// As its text, so that no digit is lost before the schema is known. The text is a [`Value::Bytes`], which JSON has
+    /// no other use for.
+    Text,
+}
+
+/// Parses one value. Input without a value is null.
+pub(super) fn parse(bytes: &Bytes, numbers: Numbers, budget: &mut Budget) -> Result<Value, ParseError> {
+    let mut parser = Parser { bytes, at: 0, numbers, budget };
+    if parser.peek().is_none() {
+        return Ok(Value::Null);
+    }
+    let value = parser.value()?;
+    // Producers that are written in C often include the string's terminating zero.
+    while parser.accept(0) {}
+    match parser.peek() {
+        None => Ok(value),
+        Some(_) => Err(parser.expected("the end of the input")),
+    }
+}
+
+/// Removes a byte order mark, and converts UTF-16 and UTF-32. Without a mark, the zero bytes of the first character
+/// reveal the encoding (RFC 4627, section 3).
+pub(super) fn to_utf8(bytes: &Bytes) -> Result<Cow<'_, Bytes>, ParseError> {
+    let (width, big_endian) = match bytes[..] {
+        [0xef, 0xbb, 0xbf, ..] => return Ok(Cow::Owned(bytes.slice(3..))),
+        [0, 0, 0xfe, 0xff, ..] | [0, 0, 0, 1..=127, ..] => (4, true),
+        [0xff, 0xfe, 0, 0, ..] | [1..=127, 0, 0, 0, ..] => (4, false),
+        [0xfe, 0xff, ..] | [0, 1..=127, ..] => (2, true),
+        [0xff, 0xfe, ..] | [1..=127, 0, ..] => (2, false),
+        _ => return Ok(Cow::Borrowed(bytes)),
+    };
+    if !bytes.len().is_multiple_of(width) {
+        return Err(ParseError::Syntax { at: 0, expected: "text in UTF-8, UTF-16 or UTF-32" });
+    }
+    let append = |unit: u32, byte: &u8| unit << 8 | u32::from(*byte);
+    let units = bytes.chunks_exact(width);
+    let units = units.map(|unit| if big_endian { unit.iter().fold(0, append) } else { unit.iter().rfold(0, append) });
+    let text: String = match width {
+        2 => decode_utf16(units.map(|unit| unit as u16)).collect(),
+        _ => units.map(|unit| char::from_u32(unit).unwrap_or(char::REPLACEMENT_CHARACTER)).collect(),
+    };
+    let mark = if text.starts_with('\u{feff}') { 3 } else { 0 };
+    Ok(Cow::Owned(Bytes::from(text).slice(mark..)))
+}
+
+fn decode_utf16(units: impl IntoIterator<Item = u16>) -> impl Iterator<Item = char> {
+    char::decode_utf16(units).map(|decoded| decoded.unwrap_or(char::REPLACEMENT_CHARACTER))
+}
+
+/// Converts the text of a number to the nearest float. Kafka has no negative zero, because it parses a `BigDecimal`.
+pub(super) fn float<T: std::str::FromStr + std::ops::Add<Output = T> + Default>(text: &[u8]) -> Option<T> {
+    Some(std::str::from_utf8(text).ok()?.parse::<T>().ok()? + T::default())
+}
+
+/// Removes duplicate keys. A duplicate keeps its first position and takes the last value.
+pub(super) fn without_duplicates(entries: Vec<(Value, Value)>) -> Vec<(Value, Value)> {
+    let repeats = |at: usize| entries[..at].iter().any(|(key, _)| *key == entries[at].0);
+    if entries.len() <= LINEAR_SEARCH_MAX && !(1..entries.len()).any(repeats) {
+        return entries;
+    }
+    let (mut positions, mut distinct) = (BTreeMap::new(), Vec::<(Value, Value)>::with_capacity(entries.len()));
+    for (key, value) in entries {
+        let identity = match &key {
+            Value::String(text) => (true, text.as_bytes().clone()),
+            other => {
+                let mut json = Vec::new();
+                // A key that cannot be written fails later, when the record is.
+                let _ = super::write(other, None, &mut json);
+                (false, json.into())
+            }
+        };
+        let at = *positions.entry(identity).or_insert(distinct.len());
+        match distinct.get_mut(at) {
+            Some((_, earlier)) => *earlier = value,
+            None => distinct.push((key, value)),
+        }
+    }
+    distinct
+}
+
+struct Parser<'a> {
+    bytes: &'a Bytes,
+    at: usize,
+    numbers: Numbers,
+    budget: &'a mut Budget,
+}
+
+/// An array or object whose end has not been reached. An object also has the key of the value that is being parsed.
+enum Open {
+    Array(Vec<Value>),
+    Object(Vec<(Value, Value)>, Value),
+}
+
+impl Parser<'_> {
+    fn expected(&self, expected: &'static str) -> ParseError {
+        ParseError::Syntax { at: self.at, expected }
+    }
+
+    /// Skips whitespace and returns the next byte.
+    fn peek(&mut self) -> Option<u8> {
+        loop {
+            match self.bytes.get(self.at) {
+                Some(b' ' | b'\t' | b'\n' | b'\r') => self.at += 1,
+                byte => return byte.copied(),
+            }
+        }
+    }
+
+    /// Skips whitespace, and consumes `byte` if it is next.
+    fn accept(&mut self, byte: u8) -> bool {
+        let found = self.peek() == Some(byte);
+        self.at += usize::from(found);
+        found
+    }
+
+    /// Consumes `text` if it is next.
+    fn accept_text(&mut self, text: &[u8]) -> bool {
+        let found = self.bytes[self.at..].starts_with(text);
+        self.at += if found { text.len() } else { 0 };
+        found
+    }
+
+    /// Parses a value without recursion, so that nesting needs no stack.
+    fn value(&mut self) -> Result<Value, ParseError> {
+        let mut open = Vec::new();
+        loop {
+            let Some(mut value) = self.begin_value(&mut open)? else { continue };
+            // Add the value to its parent, and close each parent that ends here.
+            loop {
+                let (end, expected) = match open.last_mut() {
+                    None => return Ok(value),
+                    Some(Open::Array(values)) => {
+                        values.push(value);
+                        (b']', "',' or ']'")
+                    }
+                    Some(Open::Object(entries, key)) => {
+                        entries.push((std::mem::take(key), value));
+                        (b'}', "',' or '}'")
+                    }
+                };
+                if self.accept(b',') {
+                    if let Some(Open::Object(_, key)) = open.last_mut() {
+                        *key = self.key()?;
+                    }
+                    break;
+                }
+                value = match open.pop().filter(|_| self.accept(end)) {
+                    Some(Open::Array(values)) => Value::Array(values),
+                    Some(Open::Object(entries, _)) => Value::Map(without_duplicates(entries)),
+                    None => return Err(self.expected(expected)),
+                };
+            }
+        }
+    }
+
+    /// Parses a value that has no elements. Otherwise opens an array or object, and returns `None`.
+    fn begin_value(&mut self, open: &mut Vec<Open>) -> Result<Option<Value>, ParseError> {
+        self.budget.charge(VALUE_BYTES)?;
+        Ok(Some(match self.peek() {
+            Some(b'"') => self.string()?,
+            Some(b'-' | b'0'..=b'9') => self.number()?,
+            Some(b'[' | b'{') if open.len() == DEPTH_MAX => return Err(ParseError::TooDeep),
+            _ if self.accept(b'[') => {
+                if self.accept(b']') {
+                    return Ok(Some(Value::Array(Vec::new())));
+                }
+                open.push(Open::Array(Vec::with_capacity(1)));
+                return Ok(None);
+            }
+            _ if self.accept(b'{') => {
+                if self.accept(b'}') {
+                    return Ok(Some(Value::Map(Vec::new())));
+                }
+                open.push(Open::Object(Vec::with_capacity(1), self.key()?));
+                return Ok(None);
+            }
+            _ if self.accept_text(b"null") => Value::Null,
+            _ if self.accept_text(b"true") => Value::Boolean(true),
+            _ if self.accept_text(b"false") => Value::Boolean(false),
+            _ => return Err(self.expected("a value")),
+        }))
+    }
+
+    /// Parses an object key and the colon after it.
+    fn key(&mut self) -> Result<Value, ParseError> {
+        if self.peek() != Some(b'"') {
+            return Err(self.expected("a name in double quotes"));
+        }
+        self.budget.charge(VALUE_BYTES)?;
+        let key = self.string()?;
+        if self.accept(b':') { Ok(key) } else { Err(self.expected("':'")) }
+    }
+
+    fn digits(&mut self) -> Result<(), ParseError> {
+        let count = self.bytes[self.at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
+        self.at += count;
+        if count == 0 { Err(self.expected("a digit")) } else { Ok(()) }
+    }
+
+    fn number(&mut self) -> Result<Value, ParseError> {
+        let start = self.at;
+        self.accept_text(b"-");
+        self.digits()?;
+        if self.accept_text(b".") {
+            self.digits()?;
+        }
+        if self.accept_text(b"e") || self.accept_text(b"E") {
+            self.at += usize::from(matches!(self.bytes.get(self.at), Some(b'+' | b'-')));
+            self.digits()?;
+        }
+        let text = &self.bytes[start..self.at];
+        match std::str::from_utf8(text).ok().and_then(|text| text.parse().ok()) {
+            Some(integer) => Ok(Value::Int64(integer)),
+            None if self.numbers == Numbers::Text => Ok(Value::Bytes(self.bytes.slice(start..self.at))),
+            None => float(text).map(Value::Float64).ok_or_else(|| self.expected("a number")),
+        }
+    }
+
+    /// Parses the string whose opening quote is next. A string without escapes shares memory with the input.
+    fn string(&mut self) -> Result<Value, ParseError> {
+        self.at += 1;
+        let (bytes, mut unescaped) = (self.bytes, String::new());
+        loop {
+            let rest = &bytes[self.at..];
+            let length = rest.iter().position(|byte| matches!(byte, b'"' | b'\\' | ..b' ')).unwrap_or(rest.len());
+            self.budget.charge(length)?;
+            let plain = std::str::from_utf8(&rest[..length]).map_err(|_| self.expected("a string in UTF-8"))?;
+            self.at += length;
+            let is_end = self.accept_text(b"\"");
+            if is_end && unescaped.is_empty() {
+                return Ok(Value::String(Text::from(bytes.slice_ref(plain.as_bytes()))));
+            }
+            unescaped.push_str(plain);
+            if is_end {
+                return Ok(Value::String(Text::from(unescaped)));
+            }
+            let before = unescaped.len();
+            self.escape(&mut unescaped)?;
+            self.budget.charge(unescaped.len() - before)?;
+        }
+    }
+
+    /// Parses an escape, or a run of `\u` escapes. Half of a surrogate pair becomes U+FFFD.
+    fn escape(&mut self, out: &mut String) -> Result<(), ParseError> {
+        let simple = match self.bytes[self.at..] {
+            [b'\\', b'u', ..] => {
+                let start = self.at;
+                out.extend(decode_utf16(std::iter::from_fn(|| self.code_unit())));
+                return if self.at > start { Ok(()) } else { Err(self.expected("four hexadecimal digits after \\u")) };
+            }
+            [b'\\', literal @ (b'"' | b'\\' | b'/'), ..] => char::from(literal),
+            [b'\\', b'b', ..] => '\u{8}',
+            [b'\\', b'f', ..] => '\u{c}',
+            [b'\\', b'n', ..] => '\n',
+            [b'\\', b'r', ..] => '\r',
+            [b'\\', b't', ..] => '\t',
+            [b'\\', ..] => return Err(self.expected("a valid escape")),
+            [] => return Err(self.expected("a closing quote")),
+            _ => return Err(self.expected("an escape instead of a control character")),
+        };
+        out.push(simple);
+        self.at += 2;
+        Ok(())
+    }
+
+    /// Consumes a valid `\u` escape if one is next.
+    fn code_unit(&mut self) -> Option<u16> {
+        let digits = self.bytes.get(self.at..self.at + 6)?.strip_prefix(b"\\u")?;
+        let unit =
+            digits.iter().try_fold(0, |unit, digit| Some(unit << 4 | char::from(*digit).to_digit(16)? as u16))?;
+        self.at += 6;
+        Some(unit)
+    }
+}
