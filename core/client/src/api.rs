@@ -357,6 +357,14 @@ pub struct Consumed {
     pub headers: Vec<(String, Option<Bytes>)>,
 }
 
+impl Consumed {
+    /// The maximum number of headers that are decoded for one record.
+    pub const HEADERS_MAX: usize = 500_000;
+    /// The name of the header that replaces the headers of a record if there are more than [`Self::HEADERS_MAX`], or if
+    /// they exceed 99 MiB. Its value is their number.
+    pub const OMITTED_HEADERS: &str = "tidelog.omitted.headers";
+}
+
 /// An offset to commit for one partition.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct OffsetToCommit {

@@ -1,6 +1,6 @@
 //! Client limits that are not configurable.
 
-use tidelog_protocol::limits::{DECOMPRESSED_BYTES_MAX, REQUEST_BYTES_MAX};
+use tidelog_protocol::limits::REQUEST_BYTES_MAX;
 use tidelog_protocol::time::Duration;
 
 /// The maximum reconnect backoff, unless `retry_backoff` is longer.
@@ -14,8 +14,10 @@ pub(super) const PRODUCE_BYTES_MAX: usize = 1024 * 1024;
 pub(super) const BATCH_RECORDS_MAX: usize = 100_000;
 /// The maximum record size, which leaves 1 MiB of the largest request for overhead.
 pub(super) const RECORD_BYTES_MAX: usize = REQUEST_BYTES_MAX as usize - 1024 * 1024;
-/// The maximum number of bytes decoded from one Fetch response. The rest is fetched again.
-pub(super) const FETCHED_BYTES_MAX: usize = DECOMPRESSED_BYTES_MAX;
+/// No further batch of a Fetch response is decoded once its records use this much memory. The rest is fetched again.
+pub(super) const FETCHED_BYTES_MAX: usize = 128 * 1024 * 1024;
+/// The same limit for the records within one batch, without their keys and values.
+pub(super) const BATCH_DECODED_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// The maximum number of brokers to connect to at once when no connection is ready.
 pub(super) const CANDIDATES_MAX: usize = 3;
 /// The maximum interval between metadata refreshes while a topic is missing.

@@ -8,6 +8,9 @@
 //! under the old epoch fail as [`Failure::Unknown`]. Each of them either precedes all batches of the new epoch in the
 //! log, or is never appended.
 //!
+//! A batch that is too large or has an invalid record is split, and its parts share out its sequence numbers (KIP-126).
+//! Those errors therefore fail only records that were sent alone.
+//!
 //! Brokers track sequences and epochs per partition, so each partition bumps its epoch independently.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -17,7 +20,7 @@ use bytes::Bytes;
 use super::api::{CallId, Config, Failure, Outcome, Record, RetriableError};
 use super::limits;
 use super::partitioner::Partitioner;
-use super::settle::{Disposition, Reply, classify};
+use super::settle::{Disposition, Reply, classify, depends_on_records};
 use tidelog_protocol::id::{Offset, ProducerId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::batch::{Builder, Compressor};
@@ -74,7 +77,8 @@ struct Batch {
 #[derive(Debug)]
 struct Sealed {
     bytes: Bytes,
-    sequenced: bool,
+    /// The producer id and the first sequence number, if the producer is idempotent.
+    sequence: Option<(Identity, i32)>,
 }
 
 /// One partition's batches, oldest first.
@@ -84,6 +88,7 @@ struct Sealed {
 /// - While `draining` is set, nothing is sent. The epoch is bumped once no batch is in flight.
 /// - `epoch_acked` is set once a batch of this epoch is acknowledged. From then on the broker rejects sequence gaps, so
 ///   pipelining is safe.
+/// - `split_bytes` lowers the batch size after a batch was too large, until the queue is empty.
 #[derive(Debug, Default)]
 struct Queue {
     batches: VecDeque<Batch>,
@@ -94,6 +99,7 @@ struct Queue {
     epoch_acked: bool,
     draining: bool,
     retry_at: Instant,
+    split_bytes: Option<usize>,
 }
 
 /// An encoded batch that is ready to send.
@@ -214,10 +220,14 @@ impl Producer {
     fn append(&mut self, now: Instant, tp: TopicPartition, entry: Entry) -> bool {
         let queue = self.queues.entry(tp).or_default();
         let bytes = entry.bytes();
+        if queue.batches.is_empty() {
+            queue.split_bytes = None;
+        }
+        let bytes_max = queue.split_bytes.unwrap_or(self.config.batch_bytes);
         let open = queue.batches.back_mut().filter(|batch| !batch.closed && batch.sealed.is_none());
         let had_open = open.is_some();
         if let Some(batch) = open {
-            if batch.bytes + bytes <= self.config.batch_bytes && batch.entries.len() < limits::BATCH_RECORDS_MAX {
+            if batch.bytes + bytes <= bytes_max && batch.entries.len() < limits::BATCH_RECORDS_MAX {
                 batch.bytes += bytes;
                 batch.entries.push(entry);
                 return false;
@@ -225,18 +235,7 @@ impl Producer {
             batch.closed = true;
         }
         self.last_batch += 1;
-        queue.batches.push_back(Batch {
-            id: self.last_batch,
-            entries: vec![entry],
-            bytes,
-            created: now,
-            closed: bytes >= self.config.batch_bytes,
-            sealed: None,
-            in_flight: false,
-            attempts: 0,
-            maybe_appended: false,
-            last_error: None,
-        });
+        queue.batches.push_back(Batch { closed: bytes >= bytes_max, ..Batch::new(self.last_batch, entry, now) });
         had_open
     }
 
@@ -264,7 +263,7 @@ impl Producer {
                 let failure = batch.failure(tp, "it was not acknowledged in time");
                 done.extend(batch.entries.drain(..).map(|entry| (entry.call, Err(failure.clone()))));
                 // Abandoning a sequenced batch may leave a sequence gap, so the epoch must be bumped.
-                queue.draining |= batch.sealed.as_ref().is_some_and(|sealed| sealed.sequenced);
+                queue.draining |= batch.sequence().is_some();
             }
             queue.batches.retain(|batch| batch.in_flight || !batch.entries.is_empty());
             freed += queue.settle(tp, done);
@@ -349,7 +348,7 @@ impl Producer {
         let mut stale = false;
         let batch = &mut queue.batches[at];
         batch.in_flight = false;
-        let sequenced = batch.sealed.as_ref().is_some_and(|sealed| sealed.sequenced);
+        let sequenced = batch.sequence().is_some();
         // A sequence gap is expected after an unfinished or abandoned batch.
         let disposition = classify(&reply, sequenced, at > 0 || queue.draining);
         let finished = match disposition {
@@ -371,6 +370,10 @@ impl Producer {
                 queue.draining |= broken;
                 queue.retry_at = now + self.config.retry_backoff;
                 batch.entries.is_empty() || batch.attempts > self.config.retries
+            }
+            Disposition::Rejected { error, .. } if batch.entries.len() > 1 && depends_on_records(error) => {
+                queue.split(at, error, &mut self.last_batch, self.compressor);
+                false
             }
             Disposition::Rejected { error, message, maybe_appended } => {
                 batch.maybe_appended |= maybe_appended;
@@ -437,6 +440,38 @@ impl Queue {
         (!self.draining && now >= self.retry_at && all_in_flight_before && window && gathered).then_some(at)
     }
 
+    /// Replaces a rejected batch with parts of at most half its size, or of one record.
+    ///
+    /// The size is that of the uncompressed records, so repeated splits find the limit whatever the compression ratio.
+    /// If an earlier attempt was appended after all, the broker rejects the parts as out of sequence.
+    fn split(&mut self, at: usize, error: ErrorCode, last_id: &mut u64, compressor: Compressor) {
+        let Some(whole) = self.batches.remove(at) else { return };
+        let bytes_max = self.split_bytes.unwrap_or(usize::MAX).min(whole.bytes / 2);
+        if error != ErrorCode::InvalidRecord {
+            self.split_bytes = Some(bytes_max);
+        }
+        let (mut sequence, mut parts) = (whole.sequence(), Vec::<Batch>::new());
+        for entry in whole.entries {
+            match parts.last_mut().filter(|part| part.bytes + entry.bytes() <= bytes_max) {
+                Some(part) => {
+                    part.bytes += entry.bytes();
+                    part.entries.push(entry);
+                }
+                None => {
+                    *last_id += 1;
+                    let part = Batch::new(*last_id, entry, whole.created);
+                    parts.push(Batch { closed: true, maybe_appended: whole.maybe_appended, ..part });
+                }
+            }
+        }
+        for part in &mut parts {
+            part.sealed = Some(seal_batch(&part.entries, sequence, compressor));
+            sequence = sequence.map(|(identity, first)| (identity, sequence_after(first, part.entries.len())));
+        }
+        let later = self.batches.split_off(at);
+        self.batches.extend(parts.into_iter().chain(later));
+    }
+
     /// Ends a broken sequence once no batch is in flight. Batches that may have been appended fail as unknown, and the
     /// others are re-encoded under the next epoch. Returns the number of buffer bytes freed.
     fn settle(&mut self, tp: &TopicPartition, done: &mut Vec<Completion>) -> usize {
@@ -477,6 +512,25 @@ impl Queue {
 }
 
 impl Batch {
+    fn new(id: u64, first: Entry, created: Instant) -> Self {
+        Self {
+            id,
+            bytes: first.bytes(),
+            entries: vec![first],
+            created,
+            closed: false,
+            sealed: None,
+            in_flight: false,
+            attempts: 0,
+            maybe_appended: false,
+            last_error: None,
+        }
+    }
+
+    fn sequence(&self) -> Option<(Identity, i32)> {
+        self.sealed.as_ref()?.sequence
+    }
+
     /// Returns the failure to report for the batch's records if it is abandoned now.
     fn failure(&self, (topic, partition): &TopicPartition, reason: &str) -> Failure {
         let (error, last) = match &self.last_error {
@@ -510,7 +564,7 @@ fn seal_batch(entries: &[Entry], sequence: Option<(Identity, i32)>, compressor: 
     for Entry { record, timestamp, .. } in entries {
         builder.push(*timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
     }
-    Sealed { bytes: builder.build_with(compressor), sequenced: sequence.is_some() }
+    Sealed { bytes: builder.build_with(compressor), sequence }
 }
 
 #[cfg(test)]

@@ -89,6 +89,11 @@ pub(super) fn classify(reply: &Reply, sequenced: bool, preceded: bool) -> Dispos
     }
 }
 
+/// Whether a broker that rejects a batch with this error may accept some of its records in a smaller batch.
+pub(super) fn depends_on_records(error: ErrorCode) -> bool {
+    matches!(error, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidRecord)
+}
+
 /// Whether this retriable error guarantees that the batch was not appended. `NOT_LEADER_OR_FOLLOWER` does not, because
 /// a deposed leader returns it for batches that its successor may commit.
 fn is_rejected_before_append(error: ErrorCode) -> bool {

@@ -36,12 +36,17 @@ pub(crate) struct Partition {
     pub(crate) next_offset: i64,
     /// Whether producers that it does not know go on here wherever they are in their sequences.
     pub(crate) heirs: bool,
+    /// The topic's `max.message.bytes`.
+    pub(crate) batch_bytes_max: usize,
     /// By producer id.
     producers: BTreeMap<i64, Remembered>,
 }
 
 impl Partition {
     fn append(&mut self, batch: &Batch) -> (ErrorCode, i64) {
+        if batch.len() > self.batch_bytes_max {
+            return (ErrorCode::MessageTooLarge, -1);
+        }
         if let Some(id) = batch.producer_id() {
             let (epoch, remembered) = self.producers.entry(id.0).or_default();
             if batch.producer_epoch() < *epoch {
@@ -121,6 +126,7 @@ impl Cluster {
             log: Vec::new(),
             next_offset: 0,
             heirs: false,
+            batch_bytes_max: usize::MAX,
             producers: BTreeMap::new(),
         };
         let topic =

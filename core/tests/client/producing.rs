@@ -2,6 +2,7 @@
 
 use tidelog_core::client::{CallId, Config, Failure, Outcome, SEQUENCE_BROKEN};
 use tidelog_core::id::Offset;
+use tidelog_core::kafka::batch::{Compression, Compressor};
 use tidelog_core::kafka::{ApiKey, ErrorCode};
 use tidelog_core::time::Duration;
 
@@ -163,6 +164,59 @@ fn a_refusal_before_the_append_is_definite_and_stops_nobody_else() {
     }
     assert_eq!(world.cluster.partition("t", 0).values(), numbered(4));
     assert_eq!(world.cluster.partition("t", 0).epochs(), [1], "the sequence has a gap: the next epoch");
+}
+
+/// Produces to a partition that accepts batches of 300 bytes, and returns whether each record was acknowledged.
+fn produce_with_size_limit(world: &mut World, values: &[String]) -> Vec<bool> {
+    world.cluster.partition("t", 0).batch_bytes_max = 300;
+    let calls: Vec<CallId> = values.iter().map(|value| world.call(produce("t", 0, value))).collect();
+    let is_acknowledged = |call| match world.wait(call) {
+        Ok(_) => true,
+        Err(Failure::Definite { error: ErrorCode::MessageTooLarge, .. }) => false,
+        Err(failure) => panic!("{failure}"),
+    };
+    calls.into_iter().map(is_acknowledged).collect()
+}
+
+#[test]
+fn batch_that_is_too_large_is_split_in_order_without_duplicates() {
+    for codec in [Compression::None, Compression::Gzip, Compression::Zstd] {
+        for lost_response in 0..12 {
+            let mut world = world(Config { batch_bytes: 6_000, ..config() });
+            world.client.set_compressor(Compressor::new(codec));
+            world.run(produce("t", 0, "0")).unwrap();
+            world.script = on_produce(vec![(lost_response, Deed::CarryOutAndClose)]);
+            assert_eq!(produce_with_size_limit(&mut world, &numbered(600)[1..]), [true; 599]);
+            assert_eq!(world.cluster.partition("t", 0).values(), numbered(600), "{codec:?} {lost_response}");
+            assert_eq!(world.cluster.partition("t", 0).epochs(), [0], "the sequence continues");
+        }
+    }
+}
+
+#[test]
+fn only_the_record_that_is_too_large_fails() {
+    let (mut world, mut values) = (world(config()), numbered(20));
+    values.insert(7, "x".repeat(400));
+    let expected: Vec<bool> = (0..21).map(|nth| nth != 7).collect();
+    assert_eq!(produce_with_size_limit(&mut world, &values), expected);
+    assert_eq!(world.cluster.partition("t", 0).values(), numbered(20));
+}
+
+#[test]
+fn batch_that_was_appended_before_the_limit_was_lowered_is_not_appended_again() {
+    let mut world = world(Config { linger: Duration::from_millis(20), ..config() });
+    world.script = Box::new(|cluster, _, request| {
+        let partition = cluster.partition("t", 0);
+        if request.header.api_key == ApiKey::Produce && partition.log.is_empty() {
+            return Deed::CarryOutAndClose;
+        }
+        partition.batch_bytes_max = if partition.log.is_empty() { usize::MAX } else { 300 };
+        Deed::Answer
+    });
+    for call in produce_all(&mut world, 40) {
+        assert!(matches!(world.wait(call), Err(Failure::Unknown { .. })));
+    }
+    assert_eq!(world.cluster.partition("t", 0).values(), numbered(40));
 }
 
 #[test]
