@@ -10,12 +10,14 @@ use tidelog_transforms::{Pattern, Transforms};
 
 use super::builtin::{Builtin, Plugin, Secret};
 use super::convert::{Format, HeaderFormat};
+use super::converter_settings;
 use super::keys::{self, DLQ_HEADERS, DLQ_REPLICAS, DLQ_TOPIC, LOG_ENABLE, PATTERN, TOLERANCE};
 use super::new_topics::NewTopics;
 use super::overrides::Overrides;
 use super::settings::address::strip_listener_name;
 use super::settings::providers::Providers;
 use super::settings::{Settings, nearest};
+use super::worker_options::WorkerOptions;
 use crate::client;
 use crate::time::Duration;
 
@@ -150,11 +152,12 @@ impl WorkerConfig {
             let address = strip_listener_name(it).map_err(|error| invalid(&error.to_string()))?;
             server(address).ok_or_else(|| invalid("expected HOST:PORT"))
         });
-        let (overrides, unrecognized) = Overrides::read(settings, "")?;
+        let (mut overrides, unrecognized) = Overrides::read(settings, "")?;
+        overrides.worker = WorkerOptions::read(settings)?;
         let config = Self {
             bootstrap: servers.collect::<Result<_, _>>()?,
-            key: settings.format("key")?.unwrap_or_default(),
-            value: settings.format("value")?.unwrap_or_default(),
+            key: converter_settings::format(settings, "key", Format::default())?,
+            value: converter_settings::format(settings, "value", Format::default())?,
             offsets_file: settings.get("offset.storage.file.filename").map(str::to_owned),
             flush_every: settings.millis("offset.flush.interval.ms", 1_000)?,
             grace: settings.millis("task.shutdown.graceful.timeout.ms", 5_000)?,
@@ -168,13 +171,15 @@ impl WorkerConfig {
         }
         let mut unknown = settings.unknown(&WORKER_KEYS, &["config.providers.", "producer.", "consumer."]);
         unknown.extend(unrecognized);
+        unknown.retain(|key| !converter_settings::is_checked(key) && WorkerOptions::keys().all(|known| known != key));
         Ok((config, unknown))
     }
 
     /// Returns the worker setting that an unrecognized `key` is probably a misspelling of.
     pub fn nearest_key(key: &str) -> Option<String> {
         let overrides = Overrides::keys("");
-        let known: Vec<&str> = WORKER_KEYS.into_iter().chain(overrides.iter().map(String::as_str)).collect();
+        let known: Vec<&str> = WORKER_KEYS.into_iter().chain(WorkerOptions::keys()).collect();
+        let known: Vec<&str> = known.into_iter().chain(overrides.iter().map(String::as_str)).collect();
         nearest(key, &known).map(str::to_owned)
     }
 }
@@ -218,9 +223,9 @@ pub struct ConnectorConfig {
     pub new_topics: NewTopics,
     /// The handling of records that fail.
     pub errors: Errors,
-    /// The key converter, if it overrides the worker's.
+    /// The key converter, if the connector names its class.
     pub key: Option<Format>,
-    /// The value converter, if it overrides the worker's.
+    /// The value converter, if the connector names its class.
     pub value: Option<Format>,
     /// The header converter.
     pub headers: HeaderFormat,
@@ -269,9 +274,6 @@ impl Errors {
     }
 }
 
-/// Prefixes of unsupported settings. Ignoring them would weaken the requested delivery guarantee, so they are rejected.
-const UNSUPPORTED: [&str; 2] = ["exactly.once.support", "transaction.boundary"];
-
 impl ConnectorConfig {
     /// Resolves config provider references and parses connector settings. Also returns warnings, for example about
     /// unknown keys.
@@ -294,11 +296,7 @@ impl ConnectorConfig {
         }
         let with_name = |why: String| format!("connector {name}: {why}");
         let class = settings.required("connector.class").map_err(with_name)?;
-        if let Some(key) =
-            settings.unknown(&[], &[]).iter().find(|key| UNSUPPORTED.iter().any(|it| key.starts_with(it)))
-        {
-            return Err(with_name(format!("{key} is not supported yet: remove it")));
-        }
+        keys::check_guarantee(settings).map_err(with_name)?;
         let plugin = Plugin::named(class).map_err(with_name)?;
         let keys = keys::of(plugin);
         keys.iter().try_for_each(|key| keys::check(key, settings)).map_err(with_name)?;
@@ -337,9 +335,9 @@ impl ConnectorConfig {
         let unused = (settings.get(DLQ_TOPIC).is_some() && !errors.tolerates).then(|| {
             format!("{DLQ_TOPIC} has no effect, because the first bad record fails the task: add {TOLERANCE}=all")
         });
-        let notes = keys::unknown(&keys, settings).into_iter().chain(unused);
+        let notes = keys::unknown(&keys, settings).into_iter().chain(unused).chain(keys::ignored(settings));
         let notes = notes.map(|note| format!("connector {name}: {note}")).collect();
-        let headers = settings.get("header.converter").map(HeaderFormat::named);
+        converter_settings::check(settings).map_err(with_name)?;
         let transforms =
             settings.all().filter(|(key, _)| key.starts_with("transforms") || key.starts_with("predicates"));
         let config = Self {
@@ -352,9 +350,9 @@ impl ConnectorConfig {
             builtin,
             errors,
             overrides,
-            key: settings.format("key").map_err(with_name)?,
-            value: settings.format("value").map_err(with_name)?,
-            headers: headers.transpose().map_err(with_name)?.unwrap_or_default(),
+            key: converter_settings::own_format(settings, "key").map_err(with_name)?,
+            value: converter_settings::own_format(settings, "value").map_err(with_name)?,
+            headers: converter_settings::header_format(settings).map_err(with_name)?.unwrap_or_default(),
             transforms: transforms.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
         };
         Transforms::read(&config.transforms).map_err(with_name)?;

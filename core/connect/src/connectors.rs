@@ -6,13 +6,16 @@
 //! that are not durable, and would mistake the save's acknowledgement for one of its own.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use serde_json::Value as Json;
 
 use super::api::WorkerEffect;
 use super::config::{ConnectorConfig, WorkerConfig};
+use super::converter_settings;
 use super::offsets::{OffsetWriter, Offsets};
-use super::{ProviderValues, Providers, Settings, State, TaskId, TaskSpec, ToTask};
+use super::worker_options::{CREATION, WorkerOptions};
+use super::{ProviderValues, Providers, Settings, State, TaskId, TaskMetrics, TaskSpec, TaskStatus, ToTask};
 use crate::client;
 use crate::mutants::Mutants;
 use crate::time::Instant;
@@ -53,6 +56,16 @@ pub(super) struct Connector {
     pub(super) target: TargetState,
     /// Changes with each new configuration.
     version: u64,
+    pub(super) activity: Activity,
+}
+
+/// What the tasks of a connector have done. It outlasts new configurations.
+#[derive(Default, Debug)]
+pub(super) struct Activity {
+    /// The topics that records came from or went to, since the connector was created or they were reset (KIP-558).
+    pub(super) topics: BTreeSet<Arc<str>>,
+    /// The metrics by task number.
+    tasks: BTreeMap<u32, TaskMetrics>,
 }
 
 impl Connector {
@@ -76,6 +89,8 @@ struct LiveTask {
     /// Whether the task must leave its consumer group when it stops. Its successor has a different subscription, but
     /// would inherit the old assignment as the same static member.
     leaves: bool,
+    /// Whether the task's connector was deleted. Its activity must not count for a new connector of the same name.
+    is_orphan: bool,
 }
 
 /// The configured connectors and their live tasks.
@@ -97,6 +112,10 @@ impl Connectors {
 
     pub(super) fn providers(&self) -> &Providers {
         &self.config.providers
+    }
+
+    pub(super) fn options(&self) -> &WorkerOptions {
+        &self.config.overrides.worker
     }
 
     /// Replaces the values that the host has looked up for config providers.
@@ -122,6 +141,20 @@ impl Connectors {
         self.live.get(task).map(|live_task| (&live_task.state, live_task.since))
     }
 
+    /// Returns the name of a task's state, which is one of [`TaskStatus::STATES`].
+    pub(super) fn state_name(&self, task: &TaskId) -> &'static str {
+        let [unassigned, running, paused, restarting, failed] = TaskStatus::STATES;
+        match self.live.get(task) {
+            None => unassigned,
+            Some(LiveTask { version: 0, .. }) => restarting,
+            Some(LiveTask { state: State::Running, .. }) => running,
+            Some(LiveTask { state: State::Paused, .. }) => paused,
+            // This is the closest Kafka state for a task that is waiting to retry.
+            Some(LiveTask { state: State::Waiting { .. } | State::Restarting { .. }, .. }) => restarting,
+            Some(LiveTask { state: State::Failed { .. }, .. }) => failed,
+        }
+    }
+
     /// Returns the settings that a task was started with.
     pub(super) fn settings(&self, task: &TaskId) -> Option<&Settings> {
         self.live.get(task).map(|live_task| &live_task.settings)
@@ -140,11 +173,42 @@ impl Connectors {
         }
         self.versions += 1;
         let target = target.or(existing.map(|existing| existing.target)).unwrap_or(TargetState::Started);
-        self.all.insert(config.name.clone(), Connector { config, target, version: self.versions });
+        let activity = self.all.remove(&config.name).map(|existing| existing.activity).unwrap_or_default();
+        self.all.insert(config.name.clone(), Connector { config, target, version: self.versions, activity });
     }
 
     pub(super) fn remove(&mut self, name: &str) {
         self.all.remove(name);
+        self.live.iter_mut().filter(|(task, _)| task.connector == name).for_each(|(_, task)| task.is_orphan = true);
+    }
+
+    fn activity(&mut self, task: &TaskId) -> Option<&mut Activity> {
+        self.live.get(task).filter(|live_task| !live_task.is_orphan)?;
+        Some(&mut self.all.get_mut(&task.connector)?.activity)
+    }
+
+    /// Adds what a task has reported to the totals of its connector.
+    pub(super) fn add_activity(&mut self, task: &TaskId, metrics: TaskMetrics, topics: BTreeSet<Arc<str>>) {
+        if let Some(activity) = self.activity(task) {
+            activity.tasks.entry(task.nth).or_default().add(metrics);
+            activity.topics.extend(topics);
+        }
+    }
+
+    /// Forgets the topics that a connector has used so far.
+    pub(super) fn reset_topics(&mut self, name: &str) {
+        self.all.get_mut(name).into_iter().for_each(|connector| connector.activity.topics.clear());
+    }
+
+    /// Returns the state and the metrics of every task that should exist.
+    pub(super) fn statuses(&self) -> Vec<TaskStatus> {
+        let tasks = self.all.values().flat_map(|connector| (0..connector.tasks()).map(move |nth| (connector, nth)));
+        let status = |(connector, nth): (&Connector, u32)| {
+            let id = TaskId { connector: connector.config.name.clone(), nth };
+            let state = self.state_name(&id);
+            TaskStatus { id, state, metrics: connector.activity.tasks.get(&nth).copied().unwrap_or_default() }
+        };
+        tasks.map(status).collect()
     }
 
     pub(super) fn set_target(&mut self, name: &str, target: TargetState) {
@@ -159,7 +223,12 @@ impl Connectors {
             self.live.iter_mut().filter(|(task, _)| task.connector == name && nth.is_none_or(|nth| nth == task.nth));
         let own = own.filter(|(_, live_task)| !only_failed || matches!(live_task.state, State::Failed { .. }));
         // No configuration has version 0, so `reconcile` stops these tasks and starts new ones.
-        own.for_each(|(_, live_task)| live_task.version = 0);
+        for (task, live_task) in own {
+            if let Some(connector) = self.all.get_mut(name).filter(|_| live_task.version != 0) {
+                connector.activity.tasks.entry(task.nth).or_default().restarts += 1;
+            }
+            live_task.version = 0;
+        }
     }
 
     /// Returns whether a task is being restarted.
@@ -182,8 +251,14 @@ impl Connectors {
     }
 
     pub(super) fn set_state(&mut self, now: Instant, task: &TaskId, state: State) {
-        if let Some(live_task) = self.live.get_mut(task) {
-            (live_task.state, live_task.since) = (state, now);
+        let Some(live_task) = self.live.get_mut(task) else { return };
+        let has_failed = |state: &State| matches!(state, State::Restarting { .. } | State::Failed { .. });
+        let (failed, restarted) = (has_failed(&state), has_failed(&live_task.state) && state == State::Running);
+        (live_task.state, live_task.since) = (state, now);
+        if let Some(activity) = self.activity(task) {
+            let metrics = activity.tasks.entry(task.nth).or_default();
+            metrics.failures += u64::from(failed);
+            metrics.restarts += u64::from(restarted);
         }
     }
 
@@ -230,16 +305,30 @@ impl Connectors {
         for (task, connector) in to_start {
             self.started += 1;
             let spec = spec(&self.config, &self.client, offsets, &task, &connector.config, self.started);
+            if task.nth == 0 {
+                let warnings = settings_without_effect(&spec, &connector.config.settings).into_iter();
+                out.extend(warnings.map(|why| WorkerEffect::Warning(format!("connector {}: {why}", task.connector))));
+            }
             out.push(WorkerEffect::Start(Box::new(spec)));
             out.push(WorkerEffect::Task(task.clone(), ToTask::Start(offsets.of(&task.connector))));
             if connector.target == TargetState::Paused {
                 out.push(WorkerEffect::Task(task.clone(), ToTask::Pause));
             }
             let (version, target, settings) = (connector.version, connector.target, connector.config.settings.clone());
-            live.push((task, LiveTask { version, state: State::Running, since: now, target, settings, leaves: false }));
+            let (state, leaves, is_orphan) = (State::Running, false, false);
+            live.push((task, LiveTask { version, state, since: now, target, settings, leaves, is_orphan }));
         }
         self.live.extend(live);
     }
+}
+
+/// Returns a warning for each setting of a connector that has no effect with the worker's settings.
+fn settings_without_effect(spec: &TaskSpec, settings: &Settings) -> Vec<String> {
+    let mut warnings = converter_settings::without_effect(settings, [spec.key, spec.value]);
+    if !spec.overrides.worker.creates_topics && settings.all().any(|(key, _)| key.starts_with("topic.creation.")) {
+        warnings.push(format!("topic.creation.* has no effect, because the worker has {CREATION}=false"));
+    }
+    warnings.into_iter().map(|warning| settings.redact(warning)).collect()
 }
 
 fn spec(
@@ -254,6 +343,9 @@ fn spec(
     let overrides = config.overrides.clone().or(&worker.overrides);
     let mut client = client::Config { client_id, seed: client.seed.wrapping_add(nth), ..client.clone() };
     overrides.apply(&mut client);
+    // The settings were validated with the connector configuration.
+    let format = |part, inherited| converter_settings::format(&config.settings, part, inherited).unwrap_or(inherited);
+    let headers = converter_settings::header_format(&config.settings).ok().flatten();
     TaskSpec {
         id: task.clone(),
         builtin: config.builtin.clone(),
@@ -262,9 +354,9 @@ fn spec(
         new_topics: config.new_topics.clone(),
         errors: config.errors.clone(),
         member: format!("{}/{task}", offsets.id()),
-        key: config.key.unwrap_or(worker.key),
-        value: config.value.unwrap_or(worker.value),
-        headers: config.headers,
+        key: config.key.unwrap_or_else(|| format("key", worker.key)),
+        value: config.value.unwrap_or_else(|| format("value", worker.value)),
+        headers: headers.map_or(overrides.worker.headers, |_| config.headers),
         transforms: config.transforms.clone(),
         client,
         overrides,

@@ -9,6 +9,7 @@ use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::header;
 use tidelog_spi::json::{self, Envelope, Style};
 use tidelog_spi::numbers::Number;
+use tidelog_spi::size::Budget;
 
 /// The supported converter classes and their settings.
 pub(super) const CLASSES: [(&str, &[Key]); 10] = [
@@ -103,9 +104,9 @@ impl HeaderFormat {
             (Self::ByteArray, _) => {
                 Err("ByteArrayConverter accepts only byte arrays: use SimpleHeaderConverter".to_owned())
             }
-            (Self::String, value) => {
+            (Self::String, _) => {
                 let mut text = Vec::new();
-                value.write_text(&mut text);
+                datum.write_text(&mut text);
                 Ok(Some(text.into()))
             }
         }
@@ -119,10 +120,10 @@ impl Default for Format {
 }
 
 impl Format {
-    /// Looks up a converter by its Kafka class name. `schemas` and `style` apply only to JSON.
-    pub(super) fn named(class: &str, schemas: bool, style: Style) -> Result<Self, String> {
+    /// Looks up a converter by its Kafka class name. It has its default options.
+    pub(super) fn named(class: &str) -> Result<Self, String> {
         match class.rsplit('.').next().unwrap_or(class) {
-            "JsonConverter" => Ok(Self::Json { schemas, style }),
+            "JsonConverter" => Ok(Self::default()),
             "StringConverter" => Ok(Self::String),
             "ByteArrayConverter" => Ok(Self::ByteArray),
             _ => Number::named(class).map(Self::Number).ok_or_else(|| {
@@ -173,7 +174,7 @@ impl Converter {
 
     /// Serializes a key or value, appending to `out` unless the bytes can be shared.
     pub(super) fn write(&mut self, datum: &Datum, out: &mut Vec<u8>) -> Result<Serialized, String> {
-        if datum.value == Value::Null && (datum.schema.is_none() || !matches!(self.format, Format::Json { .. })) {
+        if datum.value == Value::Null && (datum.schema.is_none() || !self.is_json()) {
             return Ok(Serialized::Null);
         }
         let from = out.len();
@@ -185,7 +186,7 @@ impl Converter {
             (Format::Number(number), value) => {
                 return Ok(number.write(value)?.map_or(Serialized::Null, Serialized::Shared));
             }
-            (Format::String, value) => value.write_text(out),
+            (Format::String, _) => datum.write_text(out),
             (Format::ByteArray, _) => {
                 let hint = "use StringConverter";
                 return Err(format!("ByteArrayConverter accepts only byte arrays: {hint}"));
@@ -194,21 +195,28 @@ impl Converter {
         Ok(Serialized::Buffered(from..out.len()))
     }
 
-    /// Deserializes a key or value.
-    pub(super) fn read(&mut self, bytes: Option<&Bytes>) -> Result<Datum, String> {
+    /// Returns whether this is a `JsonConverter`.
+    pub(super) fn is_json(&self) -> bool {
+        matches!(self.format, Format::Json { .. })
+    }
+
+    /// Deserializes a key or value, and charges the result to `budget`.
+    pub(super) fn read(&mut self, bytes: Option<&Bytes>, budget: &mut Budget) -> Result<Datum, String> {
         if let Format::Number(number) = self.format {
             return number.read(bytes);
         }
         let Some(bytes) = bytes else { return Ok(Datum::default()) };
         match self.format {
             Format::Number(_) => unreachable!("number formats are handled above"),
-            Format::Json { schemas: true, .. } => self.envelope.read(bytes),
-            Format::Json { schemas: false, .. } => Ok(Datum { schema: None, value: json::read(bytes)? }),
+            Format::Json { schemas: true, .. } => self.envelope.read_within(bytes, budget),
+            Format::Json { schemas: false, .. } => Ok(Datum { schema: None, value: json::read_within(bytes, budget)? }),
             Format::String => {
+                budget.charge(bytes.len())?;
                 let value = Value::String(Text::from(bytes.clone()));
                 Ok(Datum { schema: Some(Arc::clone(&self.string)), value })
             }
             Format::ByteArray => {
+                budget.charge(bytes.len())?;
                 Ok(Datum { schema: Some(Arc::clone(&self.bytes)), value: Value::Bytes(bytes.clone()) })
             }
         }

@@ -8,6 +8,7 @@ use tidelog_spi::definition::{Absent, Key, Type};
 use tidelog_transforms::Transforms;
 
 use super::builtin::Plugin;
+use super::converter_settings;
 use super::new_topics::{TOPIC_GROUPS, prefixes};
 use super::settings::{Settings, nearest};
 
@@ -17,6 +18,9 @@ pub(super) const LOG_ENABLE: &str = "errors.log.enable";
 pub(super) const DLQ_TOPIC: &str = "errors.deadletterqueue.topic.name";
 pub(super) const DLQ_REPLICAS: &str = "errors.deadletterqueue.topic.replication.factor";
 pub(super) const DLQ_HEADERS: &str = "errors.deadletterqueue.context.headers.enable";
+const LOG_MESSAGES: &str = "errors.log.include.messages";
+/// The settings for exactly-once delivery, with Kafka's defaults, which promise nothing.
+const GUARANTEES: [(&str, &str); 2] = [("exactly.once.support", "requested"), ("transaction.boundary", "poll")];
 
 const COMMON_KEYS: [Key; 23] = [
     Key::new("name", Type::String, High, "The unique name of the connector.").required().in_group("Common", "Name"),
@@ -92,9 +96,8 @@ const COMMON_KEYS: [Key; 23] = [
         "header.converter",
         Type::Class,
         Low,
-        "The converter class for record headers. Used only if the connector has transforms.",
+        "The converter class for record headers. Defaults to the worker's, and is used only if there are transforms.",
     )
-    .or("org.apache.kafka.connect.storage.SimpleHeaderConverter")
     .in_group("Common", "Headers"),
     Key::new(
         "transforms",
@@ -126,7 +129,7 @@ const COMMON_KEYS: [Key; 23] = [
         .in_group("Errors", "Log"),
     // The next four have no effect: retriable errors are retried indefinitely, and records are never logged.
     Key::new(
-        "errors.log.include.messages",
+        LOG_MESSAGES,
         Type::Boolean,
         Medium,
         "Accepted for compatibility and ignored. Records are never written to the worker's log.",
@@ -247,6 +250,26 @@ pub(super) fn check(key: &Key, settings: &Settings) -> Result<(), String> {
     }
 }
 
+/// Rejects a request for exactly-once delivery.
+pub(super) fn check_guarantee(settings: &Settings) -> Result<(), String> {
+    let is_default = |key: &str, value: &str| {
+        GUARANTEES.iter().any(|(known, default)| *known == key && default.eq_ignore_ascii_case(value))
+    };
+    let requests = settings.all().filter(|(key, _)| GUARANTEES.iter().any(|(prefix, _)| key.starts_with(prefix)));
+    match requests.into_iter().find(|(key, value)| !value.is_empty() && !is_default(key, value)) {
+        Some((key, _)) => Err(format!("{key} is not supported yet: remove it")),
+        None => Ok(()),
+    }
+}
+
+/// Returns a warning if the settings ask for records in the log.
+pub(super) fn ignored(settings: &Settings) -> Option<String> {
+    let is_set = settings.flag(LOG_MESSAGES, false) == Ok(true);
+    is_set.then(|| {
+        format!("{LOG_MESSAGES} has no effect, because records are never logged: set {DLQ_TOPIC} to keep them")
+    })
+}
+
 /// Returns a warning for each unknown setting, with a suggestion if it looks like a typo.
 pub(super) fn unknown(keys: &[Key], settings: &Settings) -> Vec<String> {
     let all = settings.all().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
@@ -266,5 +289,7 @@ pub(super) fn unknown(keys: &[Key], settings: &Settings) -> Vec<String> {
         Some(suggestion) => format!("{key} is unknown and will be ignored; did you mean {suggestion}?"),
         None => format!("{key} is unknown and will be ignored"),
     };
-    settings.unknown(&known, &known_prefixes).into_iter().map(note).collect()
+    known_prefixes.extend(GUARANTEES.map(|(key, _)| key));
+    let unknown = settings.unknown(&known, &known_prefixes).into_iter();
+    unknown.filter(|key| !converter_settings::is_checked(key)).map(note).collect()
 }

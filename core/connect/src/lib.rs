@@ -36,6 +36,7 @@ mod cluster_id;
 mod config;
 mod connectors;
 mod convert;
+mod converter_settings;
 mod keys;
 mod new_topics;
 mod offset_admin;
@@ -46,6 +47,7 @@ mod secrets;
 mod settings;
 mod task;
 mod worker;
+mod worker_options;
 
 pub use api::{RestRequest, RestResponse, WorkerEffect, WorkerInput};
 pub use config::{ConnectorConfig, DeadLetters, Errors, Listener, WorkerConfig};
@@ -58,7 +60,7 @@ pub use rest::{BODY_BYTES_MAX, encoded};
 pub use settings::address::{SecuredAddress, strip_listener_name};
 pub use settings::providers::{ProviderValues, Providers, Reference};
 pub use settings::{Settings, properties};
-pub use task::{FromTask, State, Task, TaskEffect, TaskInput, TaskSpec, ToTask};
+pub use task::{FromTask, State, Task, TaskEffect, TaskInput, TaskMetrics, TaskSpec, TaskStatus, ToTask};
 pub use worker::Worker;
 
 // Former names, kept for compatibility.

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use super::settings::{Settings, nearest};
+use super::worker_options::WorkerOptions;
 use crate::client::{self, OffsetSpec};
 use crate::kafka::batch::{Compression, Compressor};
 use crate::time::Duration;
@@ -42,6 +43,9 @@ pub struct Overrides {
     compression: Option<Compression>,
     /// The codecs whose level is set, by codec name.
     levels: BTreeMap<&'static str, Compressor>,
+    /// The worker's other settings for all tasks. They are here because the public configuration structs cannot gain
+    /// fields.
+    pub(super) worker: WorkerOptions,
 }
 
 impl Overrides {
@@ -109,6 +113,7 @@ impl Overrides {
         defaults.numbers.iter().for_each(|(name, number)| {
             self.numbers.entry(name).or_insert(*number);
         });
+        self.worker = defaults.worker.clone();
         self.reset = self.reset.or(defaults.reset);
         self.compression = self.compression.or(defaults.compression);
         self.levels = defaults.levels.clone().into_iter().chain(self.levels).collect();
@@ -126,6 +131,7 @@ impl Overrides {
 
     /// Applies the overrides to a client configuration.
     pub(super) fn apply(&self, client: &mut client::Config) {
+        client.allow_auto_topic_creation |= !self.worker.creates_topics;
         self.set("producer.batch.size", &mut client.batch_bytes);
         self.millis("producer.linger.ms", &mut client.linger);
         self.set("consumer.fetch.max.bytes", &mut client.fetch_max_bytes);

@@ -8,7 +8,7 @@ use super::connectors::{Connectors, TargetState};
 use super::offset_admin::OffsetAdmin;
 use super::offsets::{OffsetWriter, Offsets};
 use super::rest::{self, Reply};
-use super::{FromTask, Reference, Settings, State, TaskId};
+use super::{FromTask, Reference, Settings, State, TaskId, TaskStatus};
 use crate::client;
 use crate::time::{Instant, Now};
 
@@ -56,7 +56,10 @@ impl Worker {
     /// Handles one input and appends the resulting effects to `out`, in order.
     pub fn step(&mut self, now: Now, input: WorkerInput, out: &mut Vec<WorkerEffect>) {
         match input {
-            WorkerInput::Begin => out.extend(self.notes.drain(..).map(WorkerEffect::Note)),
+            WorkerInput::Begin => {
+                out.extend(self.notes.drain(..).map(WorkerEffect::Note));
+                out.extend(self.connectors.options().warnings.iter().cloned().map(WorkerEffect::Warning));
+            }
             WorkerInput::Wake => self.offset_writer.wake(now.mono),
             WorkerInput::Task(task, message) => self.on_task_message(now.mono, task, message, out),
             WorkerInput::Saved(result) => self.offset_writer.saved(now.mono, result, out),
@@ -92,6 +95,11 @@ impl Worker {
         existing.chain(&submitted).flat_map(|settings| settings.references(self.connectors.providers())).collect()
     }
 
+    /// Returns the state and the metrics of every task, ordered by id.
+    pub fn task_statuses(&self) -> Vec<TaskStatus> {
+        self.connectors.statuses()
+    }
+
     fn schedule_wake(&mut self, now: Instant, out: &mut Vec<WorkerEffect>) {
         let next = self.offset_writer.deadline().into_iter().chain(self.offset_admin.deadline()).min();
         if let Some(at) = next
@@ -116,6 +124,7 @@ impl Worker {
             FromTask::Is(State::Waiting { why }) => FromTask::Is(State::Waiting { why: redact(why) }),
             FromTask::Is(State::Failed { why }) => FromTask::Is(State::Failed { why: redact(why) }),
             FromTask::Note(text) => FromTask::Note(redact(text)),
+            FromTask::Warning(text) => FromTask::Warning(redact(text)),
             message => message,
         };
         let effect = match message {
@@ -138,6 +147,8 @@ impl Worker {
                 effect
             }
             FromTask::Note(text) => WorkerEffect::Note(format!("task {task}: {text}")),
+            FromTask::Warning(text) => WorkerEffect::Warning(format!("task {task}: {text}")),
+            FromTask::Activity { metrics, topics } => return self.connectors.add_activity(&task, metrics, topics),
             FromTask::Save { attempt, through, positions } => {
                 return self.offset_writer.add(task, attempt, through, positions);
             }

@@ -1,13 +1,16 @@
 //! Connectors and tasks, through the doors that hosts use.
 
+mod bad_records;
 mod datagen;
 mod edited_files;
 mod files;
 mod http;
+mod inherited_settings;
 mod offsets;
 mod plugins;
 mod registered;
 mod settings;
 mod sharing;
 mod task;
+mod with_broker;
 mod worker;

@@ -4,13 +4,13 @@ use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use tidelog_core::client::Config;
 use tidelog_core::connect::{
-    FromTask, ProviderValues, Reference, RestRequest, RestResponse, Settings, State, TaskId, ToTask, Worker,
-    WorkerConfig, WorkerEffect, WorkerInput,
+    FromTask, ProviderValues, Reference, RestRequest, RestResponse, Settings, State, TaskId, TaskMetrics, ToTask,
+    Worker, WorkerConfig, WorkerEffect, WorkerInput,
 };
 use tidelog_core::time::{Duration, Instant, Now, Timestamp};
 
 pub(super) struct World {
-    worker: Worker,
+    pub(super) worker: Worker,
     pub(super) now: Now,
     pub(super) effects: Vec<WorkerEffect>,
     /// What stands elsewhere.
@@ -23,7 +23,7 @@ impl World {
     }
 
     /// One with these settings.
-    fn of(settings: &str) -> Self {
+    pub(super) fn of(settings: &str) -> Self {
         let (config, _) = WorkerConfig::read(&Settings::read(settings).expect("settings")).expect("a worker");
         let worker =
             Worker::new(&config, &[], &[], &Config::new(vec![("b".to_owned(), 9092)]), "here").expect("a worker");
@@ -223,4 +223,53 @@ fn status_shows_tasks_that_are_still_stopping_or_restarting() {
     assert_eq!(status(&mut world)["tasks_stopping"], true);
     world.stopped("s", 0);
     assert_eq!(status(&mut world).get("tasks_stopping"), None);
+}
+
+/// Reports that task 0 of the connector `s` has delivered three records from `topic`.
+fn report_activity(world: &mut World, topic: &str) {
+    let mut metrics = TaskMetrics::default();
+    (metrics.records, metrics.lag) = (3, 7);
+    let task = TaskId { connector: "s".to_owned(), nth: 0 };
+    world.step(WorkerInput::Task(task, FromTask::Activity { metrics, topics: [topic.into()].into() }));
+}
+
+fn active_topics(world: &mut World) -> Json {
+    world.ask("GET", "/connectors/s/topics", &Json::Null).body.expect("a body")["s"]["topics"].clone()
+}
+
+#[test]
+fn active_topics_last_until_they_are_reset_or_the_connector_is_deleted() {
+    let mut world = World::new();
+    world.ask("PUT", "/connectors/s/config", &sink(1));
+    assert_eq!(active_topics(&mut world), json!([]));
+    report_activity(&mut world, "b");
+    world.ask("PUT", "/connectors/s/config", &sink(2));
+    report_activity(&mut world, "a");
+    assert_eq!(active_topics(&mut world), json!(["a", "b"]));
+    assert_eq!(world.ask("PUT", "/connectors/s/topics/reset", &Json::Null).code, 202);
+    report_activity(&mut world, "a");
+    assert_eq!(active_topics(&mut world), json!(["a"]));
+    world.ask("DELETE", "/connectors/s", &Json::Null);
+    world.ask("PUT", "/connectors/s/config", &sink(1));
+    report_activity(&mut world, "of-the-deleted-connector");
+    assert_eq!(active_topics(&mut world), json!([]));
+}
+
+#[test]
+fn metrics_add_up_across_restarts() {
+    let mut world = World::new();
+    world.ask("PUT", "/connectors/s/config", &sink(1));
+    let task = TaskId { connector: "s".to_owned(), nth: 0 };
+    report_activity(&mut world, "t");
+    let restarting = State::Restarting { why: String::new(), pause: Duration::ZERO };
+    for state in [restarting, State::Running, State::Failed { why: String::new() }] {
+        world.step(WorkerInput::Task(task.clone(), FromTask::Is(state)));
+    }
+    assert_eq!(world.worker.task_statuses()[0].state, "FAILED");
+    world.ask("POST", "/connectors/s/tasks/0/restart", &Json::Null);
+    world.stopped("s", 0);
+    report_activity(&mut world, "t");
+    let [status] = &world.worker.task_statuses()[..] else { panic!("expected one task") };
+    let TaskMetrics { records, lag, failures, restarts, .. } = status.metrics;
+    assert_eq!((status.state, records, lag, failures, restarts), ("RUNNING", 6, 7, 2, 2));
 }

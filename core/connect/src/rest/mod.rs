@@ -19,6 +19,7 @@ use super::connectors::{Connector, Connectors, TargetState};
 use super::offset_admin::OffsetRequest;
 use super::offsets::Offsets;
 use super::settings::Settings;
+use super::worker_options::{TRACKING, TRACKING_RESET};
 use crate::mutants::Mutant;
 use crate::time::Instant;
 
@@ -129,6 +130,8 @@ impl Handler<'_> {
             ("GET", ["config"]) => ok(json!(connector.config.settings.shown())),
             ("GET", ["status"]) => ok(show::status(connector, self.connectors, (self.worker, self.now))),
             ("GET", ["tasks"]) => ok(show::tasks(connector)),
+            (_, ["topics", ..]) if !self.connectors.options().tracks_topics => Err(disabled(TRACKING)),
+            (_, ["topics", "reset"]) if !self.connectors.options().allows_topic_reset => Err(disabled(TRACKING_RESET)),
             ("GET", ["topics"]) => ok(show::topics(connector)),
             ("GET", ["tasks", nth, "status"]) => {
                 let task = task(connector, nth, "No status found for task")?;
@@ -136,8 +139,10 @@ impl Handler<'_> {
             }
             ("PATCH", ["config"]) => self.patch(name),
             ("PUT", ["pause"]) => self.set_target(name, TargetState::Paused, 202),
-            // Active topics are derived from the configuration, so there is nothing to reset.
-            ("PUT", ["topics", "reset"]) => Ok(RestResponse::done(202)),
+            ("PUT", ["topics", "reset"]) => {
+                self.connectors.reset_topics(name);
+                Ok(RestResponse::done(202))
+            }
             ("PUT", ["resume"]) => self.set_target(name, TargetState::Started, 202),
             ("PUT", ["stop"]) => self.set_target(name, TargetState::Stopped, 204),
             ("POST", ["tasks", nth, "restart"]) => {
@@ -281,6 +286,10 @@ fn task(connector: &Connector, nth: &str, missing: &str) -> Result<TaskId, RestR
 
 fn bad(why: String) -> RestResponse {
     RestResponse::error(400, why)
+}
+
+fn disabled(setting: &str) -> RestResponse {
+    RestResponse::error(403, format!("this request is disabled, because the worker has {setting}=false"))
 }
 
 fn not_found() -> RestResponse {

@@ -44,8 +44,7 @@ pub(super) fn tasks(connector: &Connector) -> Json {
 }
 
 pub(super) fn topics(connector: &Connector) -> Json {
-    let written = connector.config.builtin.topic();
-    let topics = written.as_deref().into_iter().chain(connector.config.topics.iter().map(String::as_str));
+    let topics = connector.activity.topics.iter().map(|topic| &**topic);
     json!({ connector.config.name.clone(): { "topics": topics.collect::<Vec<_>>() } })
 }
 
@@ -78,17 +77,11 @@ pub(super) fn restarting(connector: &Connector, connectors: &Connectors, worker:
 
 pub(super) fn task(id: &TaskId, connectors: &Connectors, worker: Worker<'_>) -> Json {
     let current = connectors.state(id);
-    let (state, trace) = match current {
-        None => ("UNASSIGNED", None),
-        Some(_) if connectors.restarts(&id.connector, id.nth) => ("RESTARTING", None),
-        Some((State::Running, _)) => ("RUNNING", None),
-        Some((State::Paused, _)) => ("PAUSED", None),
-        // RESTARTING is the closest Kafka state for a task that is waiting to retry.
-        Some((State::Waiting { why } | State::Restarting { why, .. }, _)) => ("RESTARTING", Some(why)),
-        Some((State::Failed { why }, _)) => ("FAILED", Some(why)),
-    };
+    let state = connectors.state_name(id);
     let mut body = json!({ "id": id.nth, "state": state, "worker_id": worker.0, "version": VERSION });
-    if let Some(why) = trace {
+    if let Some((State::Waiting { why } | State::Restarting { why, .. } | State::Failed { why }, _)) = current
+        && !connectors.restarts(&id.connector, id.nth)
+    {
         body["trace"] = json!(why);
     }
     if let Some((State::Restarting { pause, .. }, since)) = current {

@@ -8,9 +8,7 @@ pub(super) mod providers;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value as Json;
-use tidelog_spi::json::Style;
 
-use super::convert::Format;
 use crate::time::Duration;
 pub(super) use tidelog_spi::definition::nearest;
 
@@ -145,23 +143,6 @@ impl Settings {
             Some(value) if value.eq_ignore_ascii_case("false") => Ok(false),
             Some(value) => Err(format!("{key}={value} is invalid: must be true or false")),
         }
-    }
-
-    /// Parses the `key` or `value` converter, depending on `which`. Returns `None` if it is not set.
-    pub(super) fn format(&self, which: &str) -> Result<Option<Format>, String> {
-        let Some(class) = self.get(&format!("{which}.converter")) else { return Ok(None) };
-        let key = format!("{which}.converter.schemas.enable");
-        let schemas = self.flag(&key, true)?;
-        let key = format!("{which}.converter.decimal.format");
-        let numbers = match self.get(&key).unwrap_or("BASE64").to_uppercase().as_str() {
-            "BASE64" => false,
-            "NUMERIC" => true,
-            other => return Err(format!("{key}={other} is invalid: must be BASE64 or NUMERIC")),
-        };
-        let nulls = !self.flag(&format!("{which}.converter.replace.null.with.default"), true)?;
-        Format::named(class, schemas, Style { numbers, nulls })
-            .map(Some)
-            .map_err(|why| format!("{which}.converter={class} {why}"))
     }
 
     /// Returns the keys that are not in `known` and start with none of `prefixes`.

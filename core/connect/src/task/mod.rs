@@ -5,6 +5,8 @@
 //! failed attempt is restarted with exponential backoff, unless the failure needs an operator. Tasks are independent of
 //! each other and leave the storage of source offsets to the worker.
 
+mod bad_records;
+mod metrics;
 mod pipeline;
 mod restarts;
 mod sink;
@@ -12,6 +14,7 @@ mod source;
 mod topics;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use tidelog_spi::contract::{Class, FromConnector, ToConnector};
 
@@ -21,6 +24,7 @@ use crate::client::{self, CallId, Client, Failure, Operation, Outcome};
 use crate::kafka::ErrorCode;
 use crate::mutants::Mutant;
 use crate::time::{Duration, Instant, Now};
+pub use metrics::{TaskMetrics, TaskStatus};
 use restarts::Restarts;
 use sink::Sink;
 use source::Source;
@@ -111,6 +115,15 @@ pub enum FromTask {
     Note(String),
     /// The task has stopped in response to [`ToTask::Stop`]. This is its last message.
     Stopped,
+    /// A message for the worker's log that needs an operator's attention.
+    Warning(String),
+    /// What the task has done since its last such message.
+    Activity {
+        /// The increase of each counter, and the current lag.
+        metrics: TaskMetrics,
+        /// The topics that records came from or went to.
+        topics: BTreeSet<Arc<str>>,
+    },
 }
 
 /// The state of a task.
@@ -199,6 +212,17 @@ struct Actions {
     calls: Vec<(CallId, Operation)>,
     connector: Vec<ToConnector>,
     worker: Vec<FromTask>,
+    metrics: TaskMetrics,
+    topics: BTreeSet<Arc<str>>,
+}
+
+impl Actions {
+    /// Records that a record came from this topic or went to it.
+    fn use_topic(&mut self, topic: &Arc<str>) {
+        if !self.topics.contains(topic) {
+            self.topics.insert(Arc::clone(topic));
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -219,6 +243,8 @@ struct Attempt {
     standstill: Stall,
     /// The progress counter at the last stall check.
     progress: u64,
+    /// The last lag that was reported to the worker.
+    lag: Option<u64>,
     flow: Flow,
 }
 
@@ -337,6 +363,16 @@ impl Attempt {
         }
     }
 
+    /// Reports the metrics and the active topics to the worker if they have changed.
+    fn report_activity(&mut self, actions: &mut Actions) {
+        let Some(lag) = self.flow.lag() else { return };
+        if self.lag.replace(lag) != Some(lag) || actions.metrics != TaskMetrics::default() || !actions.topics.is_empty()
+        {
+            let metrics = TaskMetrics { lag, ..actions.metrics };
+            actions.worker.push(FromTask::Activity { metrics, topics: std::mem::take(&mut actions.topics) });
+        }
+    }
+
     /// Reports a persistent stall to the worker, and later the recovery from it.
     fn check_stall(&mut self, now: Instant, actions: &mut Actions) {
         if now < self.check_at {
@@ -387,7 +423,7 @@ impl Flow {
         }
     }
 
-    fn on_message(&mut self, message: FromConnector, actions: &mut Actions) -> Result<(), End> {
+    fn on_message(&mut self, now: Now, message: FromConnector, actions: &mut Actions) -> Result<(), End> {
         match message {
             FromConnector::Note(text) => {
                 actions.worker.push(FromTask::Note(text));
@@ -401,7 +437,7 @@ impl Flow {
                 Self::Sink(_) => Err(End::Failed(class, why)),
             },
             message => match self {
-                Self::Source(source) => source.on_message(message, actions),
+                Self::Source(source) => source.on_message(now.wall, message, actions),
                 Self::Sink(sink) => sink.on_message(message, actions),
             },
         }
@@ -443,6 +479,15 @@ impl Flow {
         match self {
             Self::Source(source) => source.progress(),
             Self::Sink(sink) => sink.progress(),
+        }
+    }
+
+    /// Returns the number of records that the attempt knows of and has not delivered yet, or `None` before a
+    /// sink has polled.
+    fn lag(&self) -> Option<u64> {
+        match self {
+            Self::Source(source) => Some(source.lag()),
+            Self::Sink(sink) => sink.lag(),
         }
     }
 
@@ -511,7 +556,8 @@ impl Task {
             }
             TaskInput::Connector { attempt, said } => {
                 if let Some(attempt) = self.attempt(attempt) {
-                    result = said.into_iter().try_for_each(|message| attempt.flow.on_message(message, &mut actions));
+                    result =
+                        said.into_iter().try_for_each(|message| attempt.flow.on_message(now, message, &mut actions));
                 }
             }
         }
@@ -521,6 +567,7 @@ impl Task {
         if let Phase::Active(attempt) = &mut self.phase {
             let result = result.and_then(|()| attempt.drive(now, &mut actions, out));
             attempt.check_stall(now.mono, &mut actions);
+            attempt.report_activity(&mut actions);
             let number = attempt.number;
             let to_connector = |message| TaskEffect::Connector { attempt: number, message };
             out.extend(actions.connector.into_iter().map(to_connector));
@@ -554,15 +601,12 @@ impl Task {
         let number = self.attempts;
         let spec = &self.spec;
         let seed = spec.client.seed.wrapping_add(number.into());
-        // The topic may have a lower size limit than the batch size. Each data failure divides the batch size by 32,
-        // until all but the smallest records are sent alone.
-        let batch_bytes = (spec.client.batch_bytes >> self.restarts.data_failures().saturating_mul(5).min(31)).max(1);
         let flow = if spec.builtin.is_sink() {
             Flow::Sink(Box::new(Sink::new(spec)))
         } else {
-            Flow::Source(Box::new(Source::new(spec, number, batch_bytes)))
+            Flow::Source(Box::new(Source::new(spec, number)))
         };
-        let mut client = Client::new(client::Config { seed, batch_bytes, ..spec.client.clone() });
+        let mut client = Client::new(client::Config { seed, ..spec.client.clone() });
         client.set_compressor(spec.overrides.compressor());
         let attempt = Attempt {
             number,
@@ -573,6 +617,7 @@ impl Task {
             check_at: now.mono + STALL_CHECK_INTERVAL,
             standstill: Stall::No,
             progress: 0,
+            lag: None,
             flow,
         };
         self.phase = Phase::Active(Box::new(attempt));

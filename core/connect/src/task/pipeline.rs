@@ -4,14 +4,25 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tidelog_spi::Datum;
 use tidelog_spi::contract::{SinkRecord, SourceRecord, TopicPartition};
-use tidelog_transforms::{Failed, Record, Transforms};
+use tidelog_spi::size::{Budget, VALUE_BYTES};
+use tidelog_transforms::{Record, Transforms};
 
-use super::{TaskId, TaskSpec};
+use super::TaskSpec;
 use crate::client::Consumed;
 use crate::convert::{Converter, HeaderFormat, Serialized};
+use crate::time::Timestamp;
 
 const DATA: &str = "org.apache.kafka.connect.errors.DataException";
+/// The maximum length of the error of a converter or a transform, which may quote the record.
+const ERROR_CHARS_MAX: usize = 1_000;
+/// The memory that a converted header needs for its schema.
+const HEADER_SCHEMA_BYTES: usize = 256;
+
+type Headers = Vec<(String, Option<Bytes>)>;
+/// A key, a value and headers.
+type Deserialized = (Datum, Datum, Vec<(String, Datum)>);
 
 /// The failure of one record, with the details for Kafka's dead letter headers.
 #[derive(Debug)]
@@ -30,7 +41,7 @@ pub(super) struct ConvertedRecord {
     pub(super) partition: Option<i32>,
     pub(super) key: Serialized,
     pub(super) value: Serialized,
-    pub(super) headers: Vec<(String, Option<Bytes>)>,
+    pub(super) headers: Headers,
     pub(super) timestamp: Option<i64>,
 }
 
@@ -41,11 +52,41 @@ pub(super) struct Pipeline {
     value: Converter,
     headers: HeaderFormat,
     transforms: Transforms,
-    task: TaskId,
 }
 
-fn record_error(stage: &'static str) -> impl Fn(String) -> RecordError {
-    move |why| RecordError { stage, exception: DATA, why }
+/// The part of a record that a converter handles.
+#[derive(Clone, Copy)]
+enum Part {
+    Key,
+    Value,
+    Headers,
+}
+
+impl Part {
+    /// Builds the error of a converter that cannot `verb` this part.
+    fn error(self, verb: &str, why: String) -> RecordError {
+        let (stage, setting, part) = match self {
+            Self::Key => ("KEY_CONVERTER", "key", "key"),
+            Self::Value => ("VALUE_CONVERTER", "value", "value"),
+            Self::Headers => ("HEADER_CONVERTER", "header", "headers"),
+        };
+        let why = format!("{setting}.converter cannot {verb} the {part}: {}", clipped(why, ERROR_CHARS_MAX));
+        RecordError { stage, exception: DATA, why }
+    }
+}
+
+/// Shortens a text to `max` characters, and marks the cut.
+pub(super) fn clipped(mut text: String, max: usize) -> String {
+    if let Some((at, _)) = text.char_indices().nth(max) {
+        text.replace_range(at.., "...");
+        text.shrink_to_fit();
+    }
+    text
+}
+
+/// Returns the size of a serialized key and value.
+pub(super) fn serialized_bytes(key: Option<&Bytes>, value: Option<&Bytes>) -> usize {
+    key.map_or(0, Bytes::len) + value.map_or(0, Bytes::len)
 }
 
 impl Pipeline {
@@ -58,110 +99,114 @@ impl Pipeline {
             headers: spec.headers,
             transforms: transforms(&spec.transforms)
                 .expect("the transforms were validated with the connector configuration"),
-            task: spec.id.clone(),
         }
-    }
-
-    /// Returns Kafka's `__connect.errors.*` headers, which describe the origin of a record and its failure.
-    pub(super) fn dead_letter_headers(
-        &self,
-        record_error: &RecordError,
-        [topic, partition, offset]: [String; 3],
-    ) -> impl Iterator<Item = (String, Option<Bytes>)> + use<> {
-        let context = [
-            ("topic", topic),
-            ("partition", partition),
-            ("offset", offset),
-            ("connector.name", self.task.connector.clone()),
-            ("task.id", self.task.nth.to_string()),
-            ("stage", record_error.stage.to_owned()),
-            ("exception.class.name", record_error.exception.to_owned()),
-            ("exception.message", record_error.why.clone()),
-        ];
-        context.into_iter().map(|(name, value)| (format!("__connect.errors.{name}"), Some(Bytes::from(value))))
     }
 
     /// Converts and transforms a consumed record for a sink. Returns `None` if it is filtered out. On success, the
     /// headers may have been moved out of `record`.
+    ///
+    /// Adds the memory that this has used to `bytes`, even on failure.
     pub(super) fn read(
         &mut self,
         record: &mut Consumed,
         place: &TopicPartition,
+        bytes: &mut usize,
     ) -> Result<Option<SinkRecord>, RecordError> {
-        let key = self.key.read(record.key.as_ref()).map_err(record_error("KEY_CONVERTER"))?;
-        let value = self.value.read(record.value.as_ref()).map_err(record_error("VALUE_CONVERTER"))?;
+        let mut budget = Budget::record();
+        let converted = self.deserialize(record, &mut budget);
+        *bytes += budget.used();
+        let (key, value, headers) = converted?;
         let (offset, timestamp) = (record.offset.0, record.timestamp.0);
         let (place, topic) = (place.clone(), Arc::clone(&place.topic));
         if self.transforms.is_empty() {
             let headers = std::mem::take(&mut record.headers);
             return Ok(Some(SinkRecord { place, offset, topic, timestamp, key, value, headers }));
         }
-        let changed = self.transform(Record {
-            topic,
-            partition: Some(place.partition),
-            offset: Some(offset),
-            key,
-            value,
-            headers: record
-                .headers
-                .iter()
-                .map(|(name, value)| (name.clone(), self.headers.read(value.as_ref())))
-                .collect(),
-            timestamp: Some(timestamp),
-        })?;
-        let Some(Record { topic, key, value, headers, timestamp: changed, .. }) = changed else { return Ok(None) };
+        let partition = Some(place.partition);
+        let record = Record { topic, partition, offset: Some(offset), key, value, headers, timestamp: Some(timestamp) };
+        let Some(record) = self.transform(record)? else { return Ok(None) };
+        // The chain has checked the size.
+        *bytes += record.size().unwrap_or_default().saturating_sub(budget.used());
+        let Record { topic, key, value, headers, timestamp: changed, .. } = record;
         let headers = self.write_headers(headers)?;
         Ok(Some(SinkRecord { place, offset, topic, timestamp: changed.unwrap_or(timestamp), key, value, headers }))
     }
 
+    /// Converts the key and the value, and the headers if there are transforms.
+    fn deserialize(&mut self, record: &Consumed, budget: &mut Budget) -> Result<Deserialized, RecordError> {
+        let key = self.key.read(record.key.as_ref(), budget).map_err(|why| {
+            let hint =
+                if self.key.is_json() { "; for keys in plain text, set key.converter=StringConverter" } else { "" };
+            Part::Key.error("read", why + hint)
+        })?;
+        let value = self.value.read(record.value.as_ref(), budget).map_err(|why| Part::Value.error("read", why))?;
+        Ok((key, value, self.read_headers(&record.headers, budget)?))
+    }
+
+    /// Charges the headers to `budget`, and converts them if there are transforms.
+    fn read_headers(&self, headers: &Headers, budget: &mut Budget) -> Result<Vec<(String, Datum)>, RecordError> {
+        if let [(name, _)] = &headers[..]
+            && name == Consumed::OMITTED_HEADERS
+        {
+            let why = format!("there are more than {}, or they are too large", Consumed::HEADERS_MAX);
+            return Err(Part::Headers.error("read", why));
+        }
+        let mut converted = Vec::new();
+        for (name, value) in headers {
+            let charged = if self.transforms.is_empty() {
+                budget.charge(VALUE_BYTES + name.len() + value.as_ref().map_or(0, Bytes::len))
+            } else {
+                let datum = self.headers.read(value.as_ref());
+                let charged = budget.charge_value(&datum.value, None);
+                converted.push((name.clone(), datum));
+                charged.and_then(|()| budget.charge(HEADER_SCHEMA_BYTES + name.len()))
+            };
+            charged.map_err(|error| Part::Headers.error("read", error.into()))?;
+        }
+        Ok(converted)
+    }
+
     /// Transforms and converts a source record, appending serialized data to `out`. Returns `None` if it is filtered
-    /// out.
+    /// out. Transforms see `now` as the timestamp of a record that has none, which is the one that it is produced with.
     pub(super) fn write(
         &mut self,
         record: SourceRecord,
+        now: Timestamp,
         out: &mut Vec<u8>,
     ) -> Result<Option<ConvertedRecord>, RecordError> {
         let SourceRecord { topic, partition, key, value, headers, timestamp, .. } = record;
+        let mut record = Record { topic, partition, offset: None, key, value, headers: Vec::new(), timestamp };
         if self.transforms.is_empty() {
-            return self.convert(
-                Record { topic, partition, offset: None, key, value, headers: Vec::new(), timestamp },
-                headers,
-                out,
-            );
+            return self.convert(record, headers, out).map(Some);
         }
-        let headers = headers.into_iter().map(|(name, value)| (name, self.headers.read(value.as_ref()))).collect();
-        let record = Record { topic, partition, offset: None, key, value, headers, timestamp };
+        record.headers = self.read_headers(&headers, &mut Budget::record())?;
+        record.timestamp.get_or_insert(now.0);
         let Some(mut record) = self.transform(record)? else { return Ok(None) };
         let headers = self.write_headers(std::mem::take(&mut record.headers))?;
-        self.convert(record, headers, out)
+        self.convert(record, headers, out).map(Some)
     }
 
-    fn convert(
-        &mut self,
-        record: Record,
-        headers: Vec<(String, Option<Bytes>)>,
-        out: &mut Vec<u8>,
-    ) -> Result<Option<ConvertedRecord>, RecordError> {
+    fn convert(&mut self, record: Record, headers: Headers, out: &mut Vec<u8>) -> Result<ConvertedRecord, RecordError> {
         let Record { topic, partition, key, value, timestamp, .. } = record;
         let from = out.len();
-        let key = self.key.write(&key, out).map_err(record_error("KEY_CONVERTER"))?;
-        let value = self.value.write(&value, out).map_err(record_error("VALUE_CONVERTER"));
-        if value.is_err() {
-            out.truncate(from);
-        }
-        Ok(Some(ConvertedRecord { topic, partition, key, value: value?, headers, timestamp }))
+        let key = self.key.write(&key, out).map_err(|why| Part::Key.error("write", why));
+        let converted = key.and_then(|key| {
+            let value = self.value.write(&value, out).map_err(|why| Part::Value.error("write", why))?;
+            Ok(ConvertedRecord { topic, partition, key, value, headers, timestamp })
+        });
+        converted.inspect_err(|_| out.truncate(from))
     }
 
     fn transform(&mut self, record: Record) -> Result<Option<Record>, RecordError> {
-        let failed = |failed: Failed| record_error("TRANSFORMATION")(failed.to_string());
-        self.transforms.apply(record).map_err(failed)
+        self.transforms.apply(record).map_err(|failed| RecordError {
+            stage: "TRANSFORMATION",
+            exception: DATA,
+            why: clipped(failed.to_string(), ERROR_CHARS_MAX),
+        })
     }
 
-    fn write_headers(
-        &self,
-        headers: Vec<(String, tidelog_spi::Datum)>,
-    ) -> Result<Vec<(String, Option<Bytes>)>, RecordError> {
+    fn write_headers(&self, headers: Vec<(String, Datum)>) -> Result<Headers, RecordError> {
         let written = headers.into_iter().map(|(name, value)| Ok((name, self.headers.write(&value)?)));
-        written.collect::<Result<_, String>>().map_err(record_error("HEADER_CONVERTER"))
+        written.collect::<Result<_, String>>().map_err(|why| Part::Headers.error("write", why))
     }
 }

@@ -2,6 +2,8 @@
 
 use tidelog_spi::contract::Class;
 
+use crate::client::Failure;
+use crate::kafka::ErrorCode;
 use crate::rng::Rng;
 use crate::time::Duration;
 
@@ -29,11 +31,6 @@ pub(super) struct Restarts {
 impl Restarts {
     pub(super) fn new(seed: u64, pause_max: Duration) -> Self {
         Self { failed: 0, streak: (Class::Retriable, 0), replaced: false, pause_max, rng: Rng::stream(seed, &[]) }
-    }
-
-    /// Returns the number of consecutive [`Class::Data`] failures.
-    pub(super) fn data_failures(&self) -> u32 {
-        if self.streak.0 == Class::Data { self.streak.1 } else { 0 }
     }
 
     /// Records that an attempt was fenced, and returns the backoff if the task should restart.
@@ -67,6 +64,24 @@ impl Restarts {
         // Jitter keeps tasks that failed together from restarting together.
         let pause = Duration(self.rng.between(pause.0 * 3 / 4, pause.0));
         (self.streak.1 < tries).then_some(pause)
+    }
+}
+
+/// Returns whether a broker has rejected a record for its size.
+pub(super) fn is_size(error: ErrorCode) -> bool {
+    matches!(error, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)
+}
+
+/// Classifies the failure of a client call for the restart policy.
+pub(super) fn class(failure: &Failure) -> Class {
+    let Failure::Definite { error, .. } = *failure else { return Class::Retriable };
+    match error {
+        ErrorCode::InvalidRecord => Class::Data,
+        error if is_size(error) => Class::Data,
+        // Usually caused by clock skew, which is expected to be corrected.
+        ErrorCode::InvalidTimestamp => Class::Retriable,
+        error if error.is_retriable() => Class::Retriable,
+        _ => Class::Config,
     }
 }
 

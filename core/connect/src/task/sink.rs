@@ -2,17 +2,20 @@
 //!
 //! The task delivers one batch to the connector while it fetches the next. It periodically requests a flush, and
 //! commits offsets to the consumer group only after the connector has confirmed that flush.
+//!
+//! A small record can expand to a large value, so fetched records are converted only as the connector takes them, in
+//! batches of a limited size. That limit also bounds the time that one step spends on conversion.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use tidelog_spi::contract::{Class, FromConnector, Refused, SinkRecord, ToConnector, TopicPartition};
 
-use super::pipeline::{Pipeline, RecordError};
-use super::source::class;
-use super::topics::{TOPIC_CHECK_INTERVAL, Topics};
-use super::{Actions, End, FromTask, TaskSpec};
-use crate::Errors;
+use super::bad_records::{BadRecords, Origin};
+use super::pipeline::{Pipeline, RecordError, serialized_bytes};
+use super::restarts::class;
+use super::topics::Topics;
+use super::{Actions, End, TaskSpec};
 use crate::client::{
     CallId, Consumed, Failure, GroupConfig, OffsetSpec, OffsetToCommit, Operation, Outcome, Progress, Record,
 };
@@ -30,8 +33,12 @@ const SESSION: Duration = Duration::from_secs(10);
 /// How long a rebalance waits for in-flight records. Records that are still uncommitted are then redelivered to the new
 /// owner.
 const REVOKE_TIMEOUT: Duration = Duration::from_secs(10);
-/// The backoff after a failed commit or topic creation.
+/// The backoff after a failed commit.
 const RETRY: Duration = Duration::from_secs(1);
+/// A batch is complete once converting its records has used this much memory.
+const BATCH_BYTES: usize = 16 * 1024 * 1024;
+/// A bad record counts as this many times its size, because conversion may have failed only after much work.
+const BAD_RECORD_WEIGHT: usize = 64;
 
 /// The topic id and the next offset of each partition.
 type NextOffsets = BTreeMap<TopicPartition, (TopicId, i64)>;
@@ -42,9 +49,6 @@ enum Call {
     Subscribe,
     Poll,
     Commit(NextOffsets),
-    /// Produces the record from this topic, partition and offset to the dead letter queue.
-    DeadLetter(String, i32, i64),
-    CreateDlqTopic,
     ListTopics,
     Leave,
 }
@@ -57,18 +61,18 @@ pub(super) struct Sink {
     topics: Topics,
     flush_every: Duration,
     pipeline: Pipeline,
-    /// When to create the dead letter queue topic, or to check again that it exists.
-    dlq_create_at: Option<Instant>,
-    /// Whether to create that topic without configs, because the broker has rejected them.
-    dlq_default_configs: bool,
-    dlq_create_error: Option<String>,
     opened: bool,
     subscribed: bool,
     calls: BTreeMap<CallId, Call>,
     last_call: u64,
-    errors: Errors,
-    /// Records that are fetched but not yet delivered to the connector.
+    bad_records: BadRecords,
+    /// Records that a poll has returned. They count as `fetched` once they are converted.
+    unconverted: VecDeque<Consumed>,
+    /// The number of records behind those that the last poll returned.
+    unfetched: Option<u64>,
+    /// Records that are converted but not yet delivered to the connector, and their size.
     batch: Vec<SinkRecord>,
+    batch_bytes: usize,
     batch_max: usize,
     /// The unconverted records of `batch` and of the `Put` in flight, kept for the dead letter queue.
     originals: Vec<Consumed>,
@@ -78,6 +82,8 @@ pub(super) struct Sink {
     polled: bool,
     /// Whether the last `Put` is still unacknowledged.
     putting: bool,
+    /// The number and the size of the records of that `Put`.
+    put_size: (usize, usize),
     put: NextOffsets,
     /// The offsets covered by the flush in flight.
     flushing: Option<NextOffsets>,
@@ -117,15 +123,15 @@ impl Sink {
             topics: Topics::new(spec),
             flush_every: spec.flush_every,
             pipeline: Pipeline::new(spec),
-            dlq_create_at: Some(Instant(0)),
-            dlq_default_configs: false,
-            dlq_create_error: None,
             opened: false,
             subscribed: false,
             calls: BTreeMap::new(),
             last_call: 0,
-            errors: spec.errors.clone(),
+            bad_records: BadRecords::new(spec),
+            unconverted: VecDeque::new(),
+            unfetched: None,
             batch: Vec::new(),
+            batch_bytes: 0,
             batch_max: spec.overrides.max_put_records(spec.builtin.max_put_records()),
             originals: Vec::new(),
             originals_put: Vec::new(),
@@ -133,6 +139,7 @@ impl Sink {
             last_put: 0,
             polled: false,
             putting: false,
+            put_size: (0, 0),
             put: NextOffsets::new(),
             flushing: None,
             flushed: NextOffsets::new(),
@@ -160,6 +167,8 @@ impl Sink {
             FromConnector::Opened => self.opened = true,
             FromConnector::Accepted { id, refused } if id == self.last_put && self.putting => {
                 self.putting = false;
+                let (records, _) = std::mem::take(&mut self.put_size);
+                actions.metrics.records += records.saturating_sub(refused.len()) as u64;
                 self.on_rejected(refused, actions);
             }
             FromConnector::Flushed if self.flushing.is_some() => {
@@ -179,20 +188,18 @@ impl Sink {
         if refused.is_empty() {
             return;
         }
-        if self.errors.tolerates {
+        if self.bad_records.are_tolerated() {
             for Refused { place, offset, why } in refused {
-                self.log_skipped(&place, offset, &why, actions);
-                let is_match = |it: &&Consumed| {
-                    it.offset.0 == offset && it.partition == place.partition && *it.topic == *place.topic
-                };
-                if let Some(original) = originals.iter().find(is_match) {
-                    let exception = "org.apache.kafka.connect.errors.ConnectException";
-                    self.send_to_dlq(original.clone(), &RecordError { stage: "TASK_PUT", exception, why }, actions);
-                }
+                let original = originals.iter().find(|it| it.offset.0 == offset && is_in(it, &place));
+                let exception = "org.apache.kafka.connect.errors.ConnectException";
+                let error = RecordError { stage: "TASK_PUT", exception, why };
+                self.bad_records.skip(origin(&place, offset), error, original.cloned().map(dead_letter), actions);
             }
             return;
         }
         // Rewind to the first rejected record of each partition, so that only earlier records are committed.
+        actions.metrics.record_errors += refused.len() as u64;
+        self.unconverted.clear();
         self.batch.clear();
         self.originals.clear();
         self.fetched = self.put.clone();
@@ -213,6 +220,9 @@ impl Sink {
         result: Result<Outcome, Failure>,
         actions: &mut Actions,
     ) -> Result<(), End> {
+        if BadRecords::owns(call) {
+            return self.bad_records.on_completed(now, call, result, actions).map_or(Ok(()), |(_, written)| written);
+        }
         let Some(kind) = self.calls.remove(&call) else { return Ok(()) };
         match (kind, result) {
             (_, Err(Failure::Definite { error: ErrorCode::FencedInstanceId, .. })) => {
@@ -229,7 +239,10 @@ impl Sink {
             (Call::Poll, Ok(Outcome::Polled { records, progress }))
                 if !self.closing && self.pending_failure.is_none() =>
             {
-                self.convert_fetched(records, actions);
+                let behind = |at: &Progress| Some(at.high_watermark?.0.saturating_sub(at.position.0).max(0) as u64);
+                self.unfetched = Some(progress.iter().filter_map(behind).fold(0, u64::saturating_add));
+                self.unconverted = records.into();
+                self.convert_batch(actions);
                 self.pin_start_offsets(progress);
             }
             (Call::Poll, Ok(Outcome::Rebalances)) => self.revoke_deadline = Some(now + REVOKE_TIMEOUT),
@@ -254,70 +267,58 @@ impl Sink {
             (Call::ListTopics, Ok(Outcome::Cluster { topics, .. })) => self.topics.update(&topics),
             // The next refresh retries.
             (Call::ListTopics, _) => {}
-            (Call::CreateDlqTopic, Ok(_) | Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. })) => {
-                self.dlq_create_error = None;
-            }
-            (Call::CreateDlqTopic, Err(Failure::Definite { error: ErrorCode::InvalidConfig, .. }))
-                if !self.dlq_default_configs =>
-            {
-                (self.dlq_default_configs, self.dlq_create_at) = (true, Some(now));
-            }
-            // Dead letters wait until a retry succeeds or another client creates the topic.
-            (Call::CreateDlqTopic, Err(failure)) => {
-                self.dlq_create_at = Some(now + RETRY);
-                let why = failure.to_string();
-                if self.dlq_create_error.as_ref() != Some(&why) {
-                    let note = format!("failed to create the dead letter queue topic, will retry: {why}");
-                    actions.worker.push(FromTask::Note(note));
-                    self.dlq_create_error = Some(why);
-                }
-            }
-            (Call::Poll | Call::DeadLetter(..) | Call::Commit(_), Ok(_)) => {}
-            (Call::DeadLetter(topic, partition, offset), Err(failure)) => {
-                let why = format!(
-                    "cannot write the record at offset {offset} of {topic}-{partition} to the dead letter \
-                         queue: {failure}"
-                );
-                let hint = "configure that topic to accept it, or remove errors.deadletterqueue.topic.name";
-                return Err(End::Failed(class_of(&failure), format!("{why}; {hint}")));
-            }
+            (Call::Poll | Call::Commit(_), Ok(_)) => {}
             (Call::Subscribe | Call::Poll, Err(_)) if self.closing => {}
             (Call::Subscribe | Call::Poll, Err(failure)) => {
-                return Err(End::Failed(class_of(&failure), failure.to_string()));
+                return Err(End::Failed(class(&failure), failure.to_string()));
             }
         }
         Ok(())
     }
 
-    /// Converts fetched records. Stops at the first bad record, unless errors are tolerated.
-    fn convert_fetched(&mut self, records: Vec<Consumed>, actions: &mut Actions) {
-        self.batch.reserve(records.len());
-        for mut record in records {
+    /// Returns whether the memory budget allows another batch. Dead letters, and a `Put` with a very large record, must
+    /// be acknowledged first.
+    fn wants_records(&self) -> bool {
+        self.batch.is_empty() && !self.bad_records.are_pending() && self.put_size.1 < 2 * BATCH_BYTES
+    }
+
+    fn may_convert(&self) -> bool {
+        !self.unconverted.is_empty() && self.wants_records()
+    }
+
+    /// Converts the records of the next batch. Stops at the first bad record, unless errors are tolerated.
+    fn convert_batch(&mut self, actions: &mut Actions) {
+        self.batch.reserve(self.unconverted.len());
+        self.batch_bytes = 0;
+        while self.batch_bytes < BATCH_BYTES
+            && let Some(mut record) = self.unconverted.pop_front()
+        {
             let topic = match self.topics.names().iter().find(|name| ***name == *record.topic) {
                 Some(name) => Arc::clone(name),
                 None => Arc::from(record.topic.as_str()),
             };
-            let place = TopicPartition { topic, partition: record.partition };
-            let next = (record.topic_id, record.offset.0 + 1);
-            self.start_offsets.entry(place.clone()).or_insert((record.topic_id, record.offset.0));
-            let original = self.errors.letters.as_ref().map(|_| record.clone());
-            match self.pipeline.read(&mut record, &place) {
+            let (place, offset) = (TopicPartition { topic, partition: record.partition }, record.offset.0);
+            let (next, bytes) =
+                ((record.topic_id, offset + 1), serialized_bytes(record.key.as_ref(), record.value.as_ref()));
+            self.start_offsets.entry(place.clone()).or_insert((record.topic_id, offset));
+            actions.use_topic(&place.topic);
+            actions.metrics.bytes += bytes as u64;
+            let original = self.bad_records.are_kept().then(|| record.clone());
+            match self.pipeline.read(&mut record, &place, &mut self.batch_bytes) {
                 Ok(Some(record)) => {
                     self.originals.extend(original);
                     self.batch.push(record);
                 }
                 Ok(None) => {}
-                Err(record_error) if self.errors.tolerates => {
-                    self.log_skipped(&place, record.offset.0, &record_error.why, actions);
-                    self.send_to_dlq(record, &record_error, actions);
+                Err(error) if self.bad_records.are_tolerated() => {
+                    self.batch_bytes += BAD_RECORD_WEIGHT * bytes;
+                    self.bad_records.skip(origin(&place, offset), error, original.map(dead_letter), actions);
                 }
-                Err(record_error) => {
-                    self.pending_failure = Some(bad_record(
-                        &place,
-                        record.offset.0,
-                        "cannot be converted or transformed",
-                        &record_error.why,
-                    ));
+                Err(error) => {
+                    actions.metrics.record_errors += 1;
+                    self.unconverted.clear();
+                    let kind = "cannot be converted or transformed";
+                    self.pending_failure = Some(bad_record(&place, offset, kind, &error.why));
                     return;
                 }
             }
@@ -333,46 +334,21 @@ impl Sink {
         }
         for at in progress.into_iter().filter(|at| at.position.0 >= 0) {
             let place = TopicPartition { topic: Arc::from(at.topic), partition: at.partition };
-            self.fetched.entry(place).or_insert((TopicId::ZERO, at.position.0));
+            self.fetched.entry(place).or_insert_with_key(|place| {
+                let waiting = self.unconverted.iter().find(|record| is_in(record, place));
+                (TopicId::ZERO, waiting.map_or(at.position, |record| record.offset).0)
+            });
         }
-    }
-
-    /// Logs a skipped record if `errors.log.enable` is set.
-    fn log_skipped(
-        &self,
-        TopicPartition { topic, partition }: &TopicPartition,
-        offset: i64,
-        why: &str,
-        actions: &mut Actions,
-    ) {
-        if self.errors.tells {
-            let note = format!("skipped the record at offset {offset} of {topic}-{partition}: {why}");
-            actions.worker.push(FromTask::Note(note));
-        }
-    }
-
-    /// Produces a record to the dead letter queue, if one is configured.
-    fn send_to_dlq(&mut self, record: Consumed, record_error: &RecordError, actions: &mut Actions) {
-        let (topic, partition, offset) = (record.topic, record.partition, record.offset.0);
-        let Some(dlq) = self.errors.letters.clone() else { return };
-        let mut headers = record.headers;
-        if dlq.headers {
-            headers.extend(
-                self.pipeline
-                    .dead_letter_headers(record_error, [topic.clone(), partition.to_string(), offset.to_string()]),
-            );
-        }
-        let (key, value, timestamp) = (record.key, record.value, Some(record.timestamp));
-        let dead_letter = Record { key, value, headers, timestamp };
-        let call = Call::DeadLetter(topic, partition, offset);
-        self.call(call, Operation::Produce { topic: dlq.topic, partition: None, record: dead_letter }, actions);
     }
 
     pub(super) fn drive(&mut self, now: Instant, actions: &mut Actions) -> Result<(), End> {
         if !self.opened {
             return Ok(());
         }
-        self.create_dlq_topic(now, actions);
+        if self.may_convert() {
+            self.convert_batch(actions);
+        }
+        self.bad_records.drive(now, actions);
         self.update_subscription(now, actions);
         if self.calls.is_empty() && !self.subscribed && !self.closing && !self.topics.names().is_empty() {
             let topics = self.topics.names().iter().map(ToString::to_string).collect();
@@ -387,13 +363,14 @@ impl Sink {
                 records.reverse();
             }
             self.originals_put = std::mem::take(&mut self.originals);
+            self.put_size = (records.len(), self.batch_bytes);
             (self.last_put, self.putting) = (self.last_put + 1, true);
             actions.connector.push(ToConnector::Put { id: self.last_put, records });
         }
-        // Pending dead letters pause polling, which bounds their memory.
-        let is_polled = || self.calls.values().any(|call| matches!(call, Call::Poll | Call::DeadLetter(..)));
+        let is_polled = || self.calls.values().any(|call| matches!(call, Call::Poll));
         self.revoke_deadline = self.revoke_deadline.filter(|until| now < *until && !self.is_done());
-        if self.subscribed && !is_polled() && self.batch.is_empty() && !self.is_draining() {
+        if self.subscribed && !is_polled() && self.unconverted.is_empty() && self.wants_records() && !self.is_draining()
+        {
             // The first poll returns immediately, to report the start offsets.
             let max_wait = if self.polled { POLL_MAX } else { Duration::ZERO };
             self.polled = true;
@@ -442,32 +419,12 @@ impl Sink {
 
     /// Returns the cause of a stall, other than unavailable brokers.
     pub(super) fn stall_reason(&self) -> Option<String> {
-        let why = self.dlq_create_error.as_ref().filter(|_| self.has_pending_dead_letters())?;
-        Some(format!("the dead letter queue topic does not exist and cannot be created: {why}"))
+        self.bad_records.stall_reason()
     }
 
     /// Returns whether the task may be a group member, which includes while it is joining or leaving.
     fn is_member(&self) -> bool {
         self.subscribed || self.calls.values().any(|call| matches!(call, Call::Subscribe | Call::Leave))
-    }
-
-    /// Creates the dead letter queue topic while dead letters are pending.
-    fn create_dlq_topic(&mut self, now: Instant, actions: &mut Actions) {
-        let Some(dlq) = self.errors.letters.clone().filter(|_| self.has_pending_dead_letters()) else { return };
-        if self.dlq_create_at.take_if(|at| *at <= now).is_none() {
-            return;
-        }
-        // Repeat periodically, in case the topic is deleted.
-        self.dlq_create_at = Some(now + TOPIC_CHECK_INTERVAL);
-        // Dead letters keep their original timestamps, which may be far in the future.
-        let times = ("message.timestamp.after.max.ms".to_owned(), i64::MAX.to_string());
-        let configs = if self.dlq_default_configs { Vec::new() } else { vec![times] };
-        let (name, replication_factor) = (dlq.topic, dlq.replicas);
-        self.call(
-            Call::CreateDlqTopic,
-            Operation::CreateTopic { name, partitions: 1, replication_factor, configs },
-            actions,
-        );
     }
 
     /// Returns whether polling is suspended until the fetched records are committed.
@@ -479,7 +436,7 @@ impl Sink {
     }
 
     fn is_done(&self) -> bool {
-        self.batch.is_empty() && !self.putting && self.committed == self.fetched
+        self.unconverted.is_empty() && self.batch.is_empty() && !self.putting && self.committed == self.fetched
     }
 
     /// Requests a flush if one is due, and commits the flushed offsets.
@@ -516,7 +473,7 @@ impl Sink {
         if self.mutants.planted(Mutant::DeadLetterUnacked) {
             return false;
         }
-        self.calls.values().any(|call| matches!(call, Call::DeadLetter(..)))
+        self.bad_records.are_pending()
     }
 
     /// Returns the offsets that are safe to commit.
@@ -532,6 +489,13 @@ impl Sink {
 
     pub(super) fn close(&mut self) {
         self.closing = true;
+        self.unconverted.clear();
+    }
+
+    /// Returns the number of records that the connector has not accepted yet, as of the last poll.
+    pub(super) fn lag(&self) -> Option<u64> {
+        let fetched = self.unconverted.len() + self.batch.len() + self.put_size.0;
+        Some(self.unfetched?.saturating_add(fetched as u64))
     }
 
     /// Returns a counter that increases with each `Put`.
@@ -553,30 +517,37 @@ impl Sink {
     pub(super) fn deadline(&self) -> Option<Instant> {
         let flush = self.may_flush().then_some(self.flush_at);
         let commit = self.may_commit().then_some(self.retry_at);
-        let create = self.dlq_create_at.filter(|_| self.has_pending_dead_letters());
         flush
             .into_iter()
             .chain(commit)
-            .chain(create)
+            .chain(self.bad_records.deadline())
+            .chain(self.may_convert().then_some(Instant(0)))
             .chain(self.revoke_deadline)
             .chain(self.topics.deadline().filter(|_| self.opened && !self.closing))
             .min()
     }
 }
 
-fn class_of(failure: &Failure) -> Class {
-    match failure {
-        Failure::Definite { error, .. } => class(*error),
-        Failure::Unknown { .. } => Class::Retriable,
-    }
+fn is_in(record: &Consumed, place: &TopicPartition) -> bool {
+    record.partition == place.partition && *record.topic == *place.topic
+}
+
+fn origin(TopicPartition { topic, partition }: &TopicPartition, offset: i64) -> Origin {
+    let description = format!("the record at offset {offset} of {topic}-{partition}");
+    Origin { position: [topic.to_string(), partition.to_string(), offset.to_string()], description, number: 0 }
+}
+
+/// Returns a consumed record unchanged, to be produced again.
+fn dead_letter(Consumed { key, value, headers, timestamp, .. }: Consumed) -> Record {
+    Record { key, value, headers, timestamp: Some(timestamp) }
 }
 
 /// Builds the failure for a record that the task cannot get past.
-fn bad_record(TopicPartition { topic, partition }: &TopicPartition, offset: i64, kind: &str, why: &str) -> End {
+fn bad_record(place: &TopicPartition, offset: i64, kind: &str, why: &str) -> End {
     let hint = format!(
         "Fix the cause, skip such records with errors.tolerance=all (set errors.deadletterqueue.topic.name to \
              keep them), or stop the connector and alter its offset to {}",
         offset + 1
     );
-    End::Failed(Class::Data, format!("the record at offset {offset} of {topic}-{partition} {kind}: {why}. {hint}"))
+    End::Failed(Class::Data, format!("{} {kind}: {why}. {hint}", origin(place, offset).description))
 }

@@ -9,9 +9,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::Value as Json;
+use tidelog_spi::Datum;
 use tidelog_spi::contract::{Class, FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector};
 
-use super::pipeline::{ConvertedRecord, Pipeline, RecordError};
+use super::bad_records::{BadRecords, Origin};
+use super::pipeline::{ConvertedRecord, Pipeline, RecordError, serialized_bytes};
+use super::restarts::{class, is_size};
 use super::topics::TOPIC_CHECK_INTERVAL;
 use super::{Actions, End, FromTask, TaskSpec};
 use crate::client::{CallId, Failure, Operation, Outcome, Record};
@@ -19,7 +22,7 @@ use crate::convert::Converter;
 use crate::kafka::ErrorCode;
 use crate::mutants::{Mutant, Mutants};
 use crate::time::{Duration, Instant, Timestamp};
-use crate::{Errors, Format, NewTopics, SourceOffsets};
+use crate::{Format, NewTopics, SourceOffsets};
 
 /// The limit on in-flight records and on their size in bytes.
 const BUDGET: (u64, u64) = (100_000, 16 * 1024 * 1024);
@@ -33,8 +36,10 @@ const CREATE_RETRY: Duration = Duration::from_secs(1);
 struct InFlight {
     bytes: u64,
     acked: bool,
-    /// Whether the record is large enough to have its own batch.
-    alone: bool,
+    /// The index of the destination in [`Source::topics`], and the size of the key and the value that were produced.
+    produced: Option<(usize, usize)>,
+    /// The record as the connector sent it, kept for the dead letter queue.
+    original: Option<Box<SourceRecord>>,
 }
 
 /// A destination topic, which is created on demand.
@@ -48,22 +53,23 @@ struct Topic {
     creating: bool,
     /// The number of settled records at the last check.
     settled: Option<u64>,
+    /// Whether the topic has accepted a record of this attempt.
+    has_accepted: bool,
 }
 
 /// The source side of one attempt.
 #[derive(Debug)]
 pub(super) struct Source {
     attempt: u32,
-    /// A record of at least this size has its own batch.
-    batch_bytes: usize,
     mutants: Mutants,
     flush_every: Duration,
     pipeline: Pipeline,
     /// The converter for dead letters.
     json: Converter,
     topics: Vec<Topic>,
-    new_topics: NewTopics,
-    errors: Errors,
+    /// `None` if the brokers create missing topics.
+    new_topics: Option<NewTopics>,
+    bad_records: BadRecords,
     /// The records that are not settled yet. The first one has the number `settled`.
     sent: VecDeque<InFlight>,
     settled: u64,
@@ -87,18 +93,16 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// `batch_bytes` must be the batch size of the attempt's client.
-    pub(super) fn new(spec: &TaskSpec, attempt: u32, batch_bytes: usize) -> Self {
+    pub(super) fn new(spec: &TaskSpec, attempt: u32) -> Self {
         Self {
             attempt,
             mutants: spec.client.mutants,
             flush_every: spec.flush_every,
             pipeline: Pipeline::new(spec),
             json: Converter::new(Format::default()),
-            batch_bytes,
             topics: Vec::new(),
-            new_topics: spec.new_topics.clone(),
-            errors: spec.errors.clone(),
+            new_topics: spec.overrides.worker.creates_topics.then(|| spec.new_topics.clone()),
+            bad_records: BadRecords::new(spec),
             sent: VecDeque::new(),
             settled: 0,
             settled_bytes: 0,
@@ -120,7 +124,12 @@ impl Source {
         self.settled + self.sent.len() as u64
     }
 
-    pub(super) fn on_message(&mut self, message: FromConnector, actions: &mut Actions) -> Result<(), End> {
+    pub(super) fn on_message(
+        &mut self,
+        now: Timestamp,
+        message: FromConnector,
+        actions: &mut Actions,
+    ) -> Result<(), End> {
         match message {
             FromConnector::Opened => self.grant(actions),
             FromConnector::Closed => self.closed = true,
@@ -134,7 +143,7 @@ impl Source {
                 if self.next() >= self.granted.0 || self.sent_bytes >= self.granted.1 {
                     return Err(bug("the connector sent records without credit".to_owned()));
                 }
-                self.send(records, actions);
+                self.send(now, records, actions);
             }
             FromConnector::Batch { .. } => {}
             other => return Err(bug(format!("unexpected message from a source connector: {other:?}"))),
@@ -142,77 +151,94 @@ impl Source {
         Ok(())
     }
 
-    fn send(&mut self, records: Vec<SourceRecord>, actions: &mut Actions) {
+    fn send(&mut self, now: Timestamp, records: Vec<SourceRecord>, actions: &mut Actions) {
         let (mut buffer, mut written, first) = (Vec::new(), Vec::with_capacity(records.len()), self.next());
         for record in records {
             let (number, bytes, offset) = (self.next(), record.bytes(), record.offset.clone());
             let (source, topic) = (Arc::clone(&record.source), Arc::clone(&record.topic));
-            let original = self.errors.letters.as_ref().map(|_| record.clone());
-            let converted = match self.pipeline.write(record, &mut buffer) {
-                Ok(converted) => converted,
-                Err(record_error) if self.errors.tolerates => {
-                    self.log_skipped(&record_error.why, actions);
-                    original.and_then(|original| self.dead_letter(original, &record_error, &mut buffer))
+            let mut original = self.bad_records.are_kept().then(|| Box::new(record.clone()));
+            let is_pending = match self.pipeline.write(record, now, &mut buffer) {
+                Ok(Some(converted)) => {
+                    written.push((number, converted));
+                    true
                 }
-                Err(record_error) => {
-                    self.pending_failure = Some((number, failed(Class::Data, &source, &topic, &record_error.why)));
+                Ok(None) => false,
+                Err(error) if self.bad_records.are_tolerated() => {
+                    self.skip(origin(number, &topic, &source, offset.as_deref()), error, original.take(), actions)
+                }
+                Err(error) => {
+                    let Origin { description, .. } = origin(number, &topic, &source, offset.as_deref());
+                    let why = format!("cannot write {description} to topic {topic}: {}", error.why);
+                    actions.metrics.record_errors += 1;
+                    self.fail_at(number, End::Failed(Class::Data, why));
                     break;
                 }
             };
             self.sent_bytes += bytes;
-            let acked = if self.mutants.planted(Mutant::DroppedNeverSettles) { false } else { converted.is_none() };
-            self.sent.push_back(InFlight { bytes, acked, alone: false });
+            let acked = !is_pending && !self.mutants.planted(Mutant::DroppedNeverSettles);
+            self.sent.push_back(InFlight { bytes, acked, produced: None, original });
             if let Some(offset) = offset {
                 let covers = if self.mutants.planted(Mutant::TieSplit) { first } else { number };
                 self.unsaved.push_back((covers + 1, source, offset));
             }
-            written.extend(converted.map(|converted| (CallId(number), converted)));
         }
         let buffer = Bytes::from(buffer);
         actions.calls.reserve(written.len());
-        for (call, ConvertedRecord { topic, partition, key, value, headers, timestamp }) in written {
-            if !self.topics.iter().any(|known| known.name == topic) {
-                self.topics.push(Topic {
-                    name: Arc::clone(&topic),
-                    create_error: None,
-                    create_at: Some(Instant(0)),
-                    settled: None,
-                    creating: false,
-                });
-            }
-            let timestamp = timestamp.map(Timestamp);
-            let record = Record { key: key.bytes(&buffer), value: value.bytes(&buffer), headers, timestamp };
-            let bytes = record.key.as_ref().map_or(0, Bytes::len) + record.value.as_ref().map_or(0, Bytes::len);
-            self.sent[(call.0 - self.settled) as usize].alone = bytes >= self.batch_bytes;
-            actions.calls.push((call, Operation::Produce { topic: topic.to_string(), partition, record }));
+        for (number, ConvertedRecord { topic, partition, key, value, headers, timestamp }) in written {
+            let (key, value) = (key.bytes(&buffer), value.bytes(&buffer));
+            let produced = (self.topic_index(&topic), serialized_bytes(key.as_ref(), value.as_ref()));
+            self.sent[(number - self.settled) as usize].produced = Some(produced);
+            let record = Record { key, value, headers, timestamp: timestamp.map(Timestamp) };
+            actions.calls.push((CallId(number), Operation::Produce { topic: topic.to_string(), partition, record }));
         }
         self.settle(actions);
     }
 
-    /// Builds the dead letter for a failed record, with its key and value as JSON. Returns `None` if no dead letter
-    /// queue is configured.
-    fn dead_letter(
-        &mut self,
-        record: SourceRecord,
-        record_error: &RecordError,
-        out: &mut Vec<u8>,
-    ) -> Option<ConvertedRecord> {
-        let dlq = self.errors.letters.as_ref()?;
-        let SourceRecord { source, offset, topic, key, value, mut headers, timestamp, .. } = record;
-        if dlq.headers {
-            let text = |of: &BTreeMap<String, Json>| serde_json::to_string(of).unwrap_or_default();
-            let offset = offset.map(|offset| text(&offset)).unwrap_or_default();
-            headers.extend(self.pipeline.dead_letter_headers(record_error, [topic.to_string(), text(&source), offset]));
-        }
-        // A record that cannot be written as JSON either is dropped.
-        let (key, value) = (self.json.write(&key, out).ok()?, self.json.write(&value, out).ok()?);
-        Some(ConvertedRecord { topic: Arc::from(dlq.topic.as_str()), partition: None, key, value, headers, timestamp })
+    /// Returns the index of a destination topic, which is added if it is new.
+    fn topic_index(&mut self, name: &Arc<str>) -> usize {
+        self.topics.iter().position(|known| known.name == *name).unwrap_or_else(|| {
+            self.topics.push(Topic {
+                name: Arc::clone(name),
+                create_error: None,
+                create_at: self.new_topics.as_ref().map(|_| Instant(0)),
+                creating: false,
+                settled: None,
+                has_accepted: false,
+            });
+            self.topics.len() - 1
+        })
     }
 
-    /// Logs a skipped record if `errors.log.enable` is set.
-    fn log_skipped(&self, why: &str, actions: &mut Actions) {
-        if self.errors.tells {
-            actions.worker.push(FromTask::Note(format!("skipped a record: {why}")));
+    /// Skips a bad record. Returns whether it has to wait for its dead letter.
+    fn skip(
+        &mut self,
+        origin: Origin,
+        error: RecordError,
+        original: Option<Box<SourceRecord>>,
+        actions: &mut Actions,
+    ) -> bool {
+        let letter = original.and_then(|record| {
+            let (key, value) = (self.as_json(record.key)?, self.as_json(record.value)?);
+            Some(Record { key, value, headers: record.headers, timestamp: record.timestamp.map(Timestamp) })
+        });
+        self.bad_records.skip(origin, error, letter, actions);
+        self.bad_records.are_kept()
+    }
+
+    /// Serializes a key or value for the dead letter queue, without its schema if it does not match that. Returns `None`
+    /// if it cannot be written at all.
+    fn as_json(&mut self, datum: Datum) -> Option<Option<Bytes>> {
+        let mut write = |datum: &Datum| {
+            let mut out = Vec::new();
+            Some(self.json.write(datum, &mut out).ok()?.bytes(&out.into()))
+        };
+        write(&datum).or_else(|| write(&Datum { schema: None, ..datum }))
+    }
+
+    /// Schedules the end of the attempt at this record, unless an earlier one has failed.
+    fn fail_at(&mut self, number: u64, end: End) {
+        if self.pending_failure.as_ref().is_none_or(|(first, _)| number < *first) {
+            self.pending_failure = Some((number, end));
         }
     }
 
@@ -223,37 +249,64 @@ impl Source {
         result: Result<Outcome, Failure>,
         actions: &mut Actions,
     ) -> Result<(), End> {
-        if let Some(nth) = call.0.checked_sub(FIRST_TOPIC_CALL) {
+        if BadRecords::owns(call) {
+            match self.bad_records.on_completed(now, call, result, actions) {
+                Some((number, Ok(()))) => self.ack(number, actions),
+                Some((number, Err(end))) => self.fail_at(number, end),
+                None => {}
+            }
+        } else if let Some(nth) = call.0.checked_sub(FIRST_TOPIC_CALL) {
             self.on_create_topic(now, nth as usize, result, actions);
-            return Ok(());
-        }
-        match result {
-            Ok(_) => self.ack(call.0, actions),
-            Err(_) if self.pending_failure.as_ref().is_some_and(|(first, _)| *first <= call.0) => {}
-            Err(failure) => {
-                let (class, why, too_large) = match failure {
-                    Failure::Definite { error, message } => (class(error), message, is_size(error)),
-                    Failure::Unknown { why } => (Class::Retriable, why, false),
-                };
-                let sent = call.0.checked_sub(self.settled).and_then(|at| self.sent.get(at as usize));
-                let is_alone = sent.is_some_and(|sent| sent.alone);
-                if class != Class::Data {
-                    self.pending_failure = Some((call.0, End::Failed(class, why)));
-                } else if self.errors.tolerates && is_alone {
-                    self.log_skipped(&format!("{}: {why}", self.describe_record(call.0)), actions);
+        } else if let Some((topic, bytes)) = self.in_flight(call.0).and_then(|sent| sent.produced) {
+            match result {
+                Ok(_) => {
+                    self.topics[topic].has_accepted = true;
+                    actions.use_topic(&self.topics[topic].name);
+                    actions.metrics.records += 1;
+                    actions.metrics.bytes += bytes as u64;
                     self.ack(call.0, actions);
-                } else {
-                    let hints = [
-                        Some("raise the topic's max.message.bytes").filter(|_| too_large),
-                        Some("skip such records with errors.tolerance=all").filter(|_| !self.errors.tolerates),
-                    ];
-                    let hints: Vec<&str> = hints.into_iter().flatten().collect();
-                    let why = format!("{}: {why}: {}", self.describe_record(call.0), hints.join(", or "));
-                    self.pending_failure = Some((call.0, End::Failed(class, why)));
                 }
+                Err(_) if self.pending_failure.as_ref().is_some_and(|(first, _)| *first <= call.0) => {}
+                Err(failure) => self.on_rejected(call.0, topic, failure, actions),
             }
         }
         Ok(())
+    }
+
+    /// Handles a record that was not produced. The client splits batches, so an error about the size or the content
+    /// concerns this very record.
+    fn on_rejected(&mut self, number: u64, topic: usize, failure: Failure, actions: &mut Actions) {
+        let class = class(&failure);
+        let (too_large, why) = match failure {
+            Failure::Definite { error, message } => (is_size(error), message),
+            Failure::Unknown { why } => (false, why),
+        };
+        if class != Class::Data {
+            return self.fail_at(number, End::Failed(class, why));
+        }
+        // A compacted topic rejects every record of a source that has no keys, which is not the fault of any of them.
+        if !too_large && !self.topics[topic].has_accepted {
+            let hint = "give the records keys, or write to a topic that accepts them";
+            return self.fail_at(number, End::Failed(Class::Config, format!("{why}; {hint}")));
+        }
+        let next_offset = self.unsaved.get(self.unsaved.partition_point(|(end_number, ..)| *end_number <= number));
+        let (source, offset) = next_offset.map(|(_, source, offset)| (Arc::clone(source), &**offset)).unzip();
+        let origin = origin(number, &self.topics[topic].name, &source.unwrap_or_default(), offset);
+        if self.bad_records.are_tolerated() {
+            let exception = match too_large {
+                true => "org.apache.kafka.common.errors.RecordTooLargeException",
+                false => "org.apache.kafka.common.InvalidRecordException",
+            };
+            let original = self.in_flight(number).and_then(|sent| sent.original.take());
+            if !self.skip(origin, RecordError { stage: "KAFKA_PRODUCE", exception, why }, original, actions) {
+                self.ack(number, actions);
+            }
+        } else {
+            let raise = if too_large { "raise the topic's max.message.bytes, or " } else { "" };
+            let why = format!("{}: {why}: {raise}skip such records with errors.tolerance=all", origin.description);
+            actions.metrics.record_errors += 1;
+            self.fail_at(number, End::Failed(class, why));
+        }
     }
 
     /// Handles the result of creating a topic. After a failure, its records wait until a retry succeeds or another
@@ -275,25 +328,20 @@ impl Source {
         }
     }
 
-    /// Describes a record by its source partition and offset, for error messages.
-    fn describe_record(&self, number: u64) -> String {
-        let text = |of: &BTreeMap<String, Json>| serde_json::to_string(of).unwrap_or_default();
-        let known = self.unsaved.iter().find(|(end_number, ..)| *end_number > number);
-        let known = known.map(|(_, source, offset)| {
-            format!(" from source partition {} before offset {}", text(source), text(offset))
-        });
-        format!("a record{}", known.unwrap_or_default())
-    }
-
     /// Returns the cause of a stall, other than unavailable brokers.
     pub(super) fn stall_reason(&self) -> Option<String> {
         let create_error = |topic: &Topic| Some((Arc::clone(&topic.name), topic.create_error.clone()?));
-        let (name, why) = self.topics.iter().find_map(create_error).filter(|_| !self.sent.is_empty())?;
-        Some(format!("topic {name} does not exist and cannot be created: {why}"))
+        let missing = self.topics.iter().find_map(create_error).filter(|_| !self.sent.is_empty());
+        let missing = missing.map(|(name, why)| format!("topic {name} does not exist and cannot be created: {why}"));
+        missing.or_else(|| self.bad_records.stall_reason())
+    }
+
+    fn in_flight(&mut self, number: u64) -> Option<&mut InFlight> {
+        self.sent.get_mut(number.checked_sub(self.settled)? as usize)
     }
 
     fn ack(&mut self, number: u64, actions: &mut Actions) {
-        if let Some(sent) = number.checked_sub(self.settled).and_then(|at| self.sent.get_mut(at as usize)) {
+        if let Some(sent) = self.in_flight(number) {
             sent.acked = true;
         }
         self.settle(actions);
@@ -331,7 +379,9 @@ impl Source {
         if self.mutants.planted(Mutant::SourceOffsetAhead) { self.next() } else { self.settled }
     }
 
-    pub(super) fn drive(&mut self, now: Instant, actions: &mut Actions) -> Result<(), End> {
+    /// Creates the topics that records are waiting for.
+    fn create_topics(&mut self, now: Instant, actions: &mut Actions) {
+        let Some(new_topics) = &self.new_topics else { return };
         for (nth, topic) in (FIRST_TOPIC_CALL..).zip(&mut self.topics) {
             if topic.create_at.is_none() && !self.sent.is_empty() {
                 topic.create_at = Some(now + TOPIC_CHECK_INTERVAL);
@@ -343,17 +393,18 @@ impl Source {
                     topic.create_error = None;
                     continue;
                 }
-                let dlq = self.errors.letters.as_ref().filter(|dlq| dlq.topic == *topic.name);
-                let (partitions, replicas, configs) = match dlq {
-                    Some(dlq) => (1, dlq.replicas, Vec::new()),
-                    None => self.new_topics.named(&topic.name),
-                };
+                let (partitions, replicas, configs) = new_topics.named(&topic.name);
                 topic.creating = true;
                 let name = topic.name.to_string();
                 let operation = Operation::CreateTopic { name, partitions, replication_factor: replicas, configs };
                 actions.calls.push((CallId(nth), operation));
             }
         }
+    }
+
+    pub(super) fn drive(&mut self, now: Instant, actions: &mut Actions) -> Result<(), End> {
+        self.bad_records.drive(now, actions);
+        self.create_topics(now, actions);
         let safe = self.safe();
         if self.wants_flush() && (now >= self.flush_at || self.closing || self.pending_failure.is_some()) {
             let (mut positions, mut through) = (SourceOffsets::new(), safe);
@@ -419,6 +470,11 @@ impl Source {
         self.settled
     }
 
+    /// Returns the number of records that are not settled.
+    pub(super) fn lag(&self) -> u64 {
+        self.sent.len() as u64
+    }
+
     /// Returns whether this attempt has committed any records.
     pub(super) fn has_committed(&self) -> bool {
         self.has_saved
@@ -430,7 +486,11 @@ impl Source {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let creates = self.topics.iter().filter_map(|topic| topic.create_at);
-        creates.chain(self.wants_flush().then_some(self.flush_at)).chain(self.fails_at).min()
+        creates
+            .chain(self.bad_records.deadline())
+            .chain(self.wants_flush().then_some(self.flush_at))
+            .chain(self.fails_at)
+            .min()
     }
 
     /// Returns whether settled records have unsaved offsets and no save is in flight.
@@ -443,23 +503,11 @@ fn bug(why: String) -> End {
     End::Failed(Class::Bug, why)
 }
 
-fn failed(class: Class, source: &SourcePartition, topic: &str, why: &str) -> End {
-    let source = serde_json::to_string(source).unwrap_or_default();
-    End::Failed(class, format!("cannot write a record from source partition {source} to topic {topic}: {why}"))
-}
-
-fn is_size(error: ErrorCode) -> bool {
-    matches!(error, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge)
-}
-
-/// Classifies a broker error for the restart policy.
-pub(super) fn class(error: ErrorCode) -> Class {
-    match error {
-        ErrorCode::InvalidRecord => Class::Data,
-        error if is_size(error) => Class::Data,
-        // Usually caused by clock skew, which is expected to be corrected.
-        ErrorCode::InvalidTimestamp => Class::Retriable,
-        error if error.is_retriable() => Class::Retriable,
-        _ => Class::Config,
-    }
+/// Describes a record by its source partition and the offset after it.
+fn origin(number: u64, topic: &str, source: &SourcePartition, offset: Option<&SourceOffset>) -> Origin {
+    let text = |of: &BTreeMap<String, Json>| serde_json::to_string(of).unwrap_or_default();
+    let (source, offset) = (text(source), offset.map(text));
+    let before = offset.as_ref().map(|offset| format!(" before offset {offset}")).unwrap_or_default();
+    let description = format!("a record from source partition {source}{before}");
+    Origin { position: [topic.to_owned(), source, offset.unwrap_or_default()], description, number }
 }

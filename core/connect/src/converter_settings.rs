@@ -1,0 +1,81 @@
+//! The settings under `key.converter.`, `value.converter.` and `header.converter.`, of a worker or a connector.
+//!
+//! Settings that name a class configure a new converter, as in Kafka. Settings without a class change the converter that
+//! they inherit: a connector's is the worker's, and the worker's is the default.
+
+use tidelog_spi::json::Style;
+
+use super::convert::{Format, HeaderFormat};
+use super::settings::Settings;
+
+/// The settings of `JsonConverter` that change records, each with the value at which it changes nothing.
+const JSON_OPTIONS: [(&str, &str); 3] =
+    [("schemas.enable", "false"), ("decimal.format", "BASE64"), ("replace.null.with.default", "true")];
+/// The other settings of Kafka's converters, which [`check`] accepts if they change nothing.
+const OTHER_OPTIONS: [&str; 3] = ["converter.encoding", "schema.content", "schemas.cache.size"];
+const PARTS: [&str; 3] = ["key", "value", "header"];
+
+/// Returns whether `key` is one of the settings that only [`check`] reads.
+pub(super) fn is_checked(key: &str) -> bool {
+    key.split_once(".converter.").is_some_and(|(part, option)| PARTS.contains(&part) && OTHER_OPTIONS.contains(&option))
+}
+
+/// Rejects the converter settings that are not supported.
+pub(super) fn check(settings: &Settings) -> Result<(), String> {
+    for part in PARTS {
+        let [encoding, schema, _] = OTHER_OPTIONS.map(|option| format!("{part}.converter.{option}"));
+        if let Some(name) = settings.get(&encoding).filter(|name| !name.replace('-', "").eq_ignore_ascii_case("UTF8")) {
+            return Err(format!("{encoding}={name} is not supported: the only supported value is UTF-8"));
+        }
+        if settings.get(&schema).is_some() {
+            return Err(format!(
+                "{schema} is not supported: put the schema into each record, or set schemas.enable=false"
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the converter of a `part`, which is `key` or `value`.
+pub(super) fn format(settings: &Settings, part: &str, inherited: Format) -> Result<Format, String> {
+    let base = match settings.get(&format!("{part}.converter")) {
+        Some(class) => Format::named(class).map_err(|why| format!("{part}.converter={class} {why}"))?,
+        None => inherited,
+    };
+    let (schemas, style) =
+        if let Format::Json { schemas, style } = base { (schemas, style) } else { Default::default() };
+    let [schemas_key, decimals_key, defaults_key] =
+        JSON_OPTIONS.map(|(option, _)| format!("{part}.converter.{option}"));
+    let numbers = match settings.get(&decimals_key) {
+        None => style.numbers,
+        Some(name) if name.eq_ignore_ascii_case("BASE64") => false,
+        Some(name) if name.eq_ignore_ascii_case("NUMERIC") => true,
+        Some(name) => return Err(format!("{decimals_key}={name} is invalid: must be BASE64 or NUMERIC")),
+    };
+    let (schemas, nulls) = (settings.flag(&schemas_key, schemas)?, !settings.flag(&defaults_key, !style.nulls)?);
+    Ok(if let Format::Json { .. } = base { Format::Json { schemas, style: Style { numbers, nulls } } } else { base })
+}
+
+/// Like [`format()`], but returns `None` if the settings name no class.
+pub(super) fn own_format(settings: &Settings, part: &str) -> Result<Option<Format>, String> {
+    let format = format(settings, part, Format::default())?;
+    Ok(settings.get(&format!("{part}.converter")).map(|_| format))
+}
+
+/// Returns the header converter, if the settings name one.
+pub(super) fn header_format(settings: &Settings) -> Result<Option<HeaderFormat>, String> {
+    settings.get("header.converter").map(HeaderFormat::named).transpose()
+}
+
+/// Returns a warning for each setting of `JsonConverter` that the key or value converter does not have.
+pub(super) fn without_effect(settings: &Settings, formats: [Format; 2]) -> Vec<String> {
+    let parts = PARTS.into_iter().zip(formats).filter(|(_, format)| !matches!(format, Format::Json { .. }));
+    let warnings = parts.flat_map(|(part, _)| {
+        JSON_OPTIONS.into_iter().filter_map(move |(option, neutral)| {
+            let key = format!("{part}.converter.{option}");
+            let value = settings.get(&key).filter(|value| !value.eq_ignore_ascii_case(neutral))?;
+            Some(format!("{key}={value} has no effect: remove it, or set {part}.converter=JsonConverter"))
+        })
+    });
+    warnings.collect()
+}

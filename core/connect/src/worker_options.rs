@@ -1,0 +1,74 @@
+//! The worker settings that apply to all connectors, other than converters for keys and values and client settings.
+
+use super::convert::HeaderFormat;
+use super::converter_settings;
+use super::settings::Settings;
+
+pub(super) const TRACKING: &str = "topic.tracking.enable";
+pub(super) const TRACKING_RESET: &str = "topic.tracking.allow.reset";
+pub(super) const CREATION: &str = "topic.creation.enable";
+
+/// Settings that must not be ignored, because they change where records go, the delivery guarantee or who has access.
+/// Each has the value that matches the worker's behaviour, or an empty one if only its absence does.
+const FIXED: [(&str, &str); 9] = [
+    ("admin.security.protocol", "PLAINTEXT"),
+    ("connector.client.config.override.policy", "All"),
+    ("consumer.enable.auto.commit", "false"),
+    ("consumer.group.id", ""),
+    ("exactly.once.source.support", "disabled"),
+    ("producer.partitioner.class", ""),
+    ("producer.partitioner.ignore.keys", "false"),
+    ("producer.transactional.id", ""),
+    ("rest.extension.classes", ""),
+];
+/// Settings that are accepted only with the value of `bootstrap.servers`.
+const SERVERS: [&str; 3] = ["admin.bootstrap.servers", "consumer.bootstrap.servers", "producer.bootstrap.servers"];
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct WorkerOptions {
+    /// The header converter of connectors that name none.
+    pub(super) headers: HeaderFormat,
+    /// Whether the REST API shows the active topics of connectors (KIP-558), and whether it may reset them.
+    pub(super) tracks_topics: bool,
+    pub(super) allows_topic_reset: bool,
+    /// Whether sources create their topics (KIP-158). Otherwise that is left to the brokers.
+    pub(super) creates_topics: bool,
+    /// Warnings about settings that have no effect.
+    pub(super) warnings: Vec<String>,
+}
+
+impl Default for WorkerOptions {
+    fn default() -> Self {
+        let (headers, warnings) = Default::default();
+        Self { headers, tracks_topics: true, allows_topic_reset: true, creates_topics: true, warnings }
+    }
+}
+
+impl WorkerOptions {
+    pub(super) fn read(settings: &Settings) -> Result<Self, String> {
+        converter_settings::check(settings)?;
+        let servers = settings.get("bootstrap.servers").unwrap_or_default();
+        for (key, supported) in FIXED.into_iter().chain(SERVERS.map(|key| (key, servers))) {
+            if let Some(value) = settings.get(key).filter(|value| !value.eq_ignore_ascii_case(supported)) {
+                let or_set = if supported.is_empty() { String::new() } else { format!(", or set it to {supported}") };
+                return Err(format!("{key}={value} is not supported: remove it{or_set}"));
+            }
+        }
+        let format = |part| converter_settings::format(settings, part, Default::default());
+        Ok(Self {
+            headers: converter_settings::header_format(settings)?.unwrap_or_default(),
+            tracks_topics: settings.flag(TRACKING, true)?,
+            allows_topic_reset: settings.flag(TRACKING_RESET, true)?,
+            creates_topics: settings.flag(CREATION, true)?,
+            warnings: converter_settings::without_effect(settings, [format("key")?, format("value")?]),
+        })
+    }
+
+    /// Returns the keys that [`WorkerOptions::read`] reads.
+    pub(super) fn keys() -> impl Iterator<Item = &'static str> {
+        ["header.converter", TRACKING, TRACKING_RESET, CREATION]
+            .into_iter()
+            .chain(FIXED.map(|(key, _)| key))
+            .chain(SERVERS)
+    }
+}

@@ -1,0 +1,224 @@
+//! Tasks skip bad records, count them and write them to the dead letter queue, but never skip for a fault of a topic.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde_json::{Value as Json, json};
+use tidelog_core::client::Consumed;
+use tidelog_core::connect::{FromTask, State, TaskInput, TaskMetrics};
+use tidelog_core::id::ConnId;
+use tidelog_core::kafka::batch::{Builder, Check, Compression, Compressor, Record, views};
+use tidelog_core::time::{Duration, Timestamp};
+use tidelog_spi::contract::{FromConnector, SourceRecord};
+use tidelog_spi::data::{Datum, Value};
+
+use super::with_broker::{NODE, World};
+
+const CONN: ConnId = ConnId(1);
+
+/// Creates a task that skips bad records into the topic `letters`, and the given topics with one config each.
+fn world(connector: &Json, more: &Json, topics: &[(&str, &str, &str)]) -> World {
+    let mut config = json!({
+        "errors.tolerance": "all",
+        "errors.deadletterqueue.topic.name": "letters",
+        "errors.deadletterqueue.context.headers.enable": true,
+    });
+    for settings in [connector, more] {
+        config.as_object_mut().expect("an object").extend(settings.as_object().expect("an object").clone());
+    }
+    let mut world = World::of(&config);
+    world.states = Some(Vec::new());
+    for (topic, name, value) in topics {
+        assert_eq!(world.house.create(NODE, CONN, (topic, 1, 1), &[(name, value)]), 0);
+    }
+    world
+}
+
+fn sink() -> Json {
+    json!({ "topics": "t", "value.converter": "JsonConverter", "value.converter.schemas.enable": false })
+}
+
+fn source() -> Json {
+    json!({ "connector.class": "FileStreamSource", "topic": "out" })
+}
+
+/// Writes compressed records to the topic `t`. Each has a key, a value and a number of headers.
+fn fill(world: &mut World, records: &[(Option<&str>, &str, usize)]) {
+    world.house.pass(Duration::from_secs(1));
+    let mut builder = Builder::new();
+    for (key, value, headers) in records {
+        let headers = vec![(String::new(), None); *headers];
+        builder.push(Timestamp(1), key.map(str::as_bytes), Some(value.as_bytes()), &headers);
+    }
+    assert_eq!(
+        world.house.produce(NODE, CONN, "t", builder.build_with(Compressor::new(Compression::Zstd))).error_code,
+        0
+    );
+}
+
+/// Starts a source whose connector sends these values.
+fn run_source(world: &mut World, values: Vec<Value>) {
+    world.start(0);
+    let record = |(value, position): (Value, u64)| SourceRecord {
+        topic: "out".into(),
+        offset: Some(Arc::new([("position".to_owned(), json!(position))].into())),
+        value: Datum { schema: None, value },
+        ..SourceRecord::default()
+    };
+    let records = values.into_iter().zip(1..).map(record).collect();
+    world.step(0, TaskInput::Connector { attempt: 1, said: vec![FromConnector::Batch { first: 0, records }] });
+    world.pass(Duration::from_secs(70));
+}
+
+fn read(world: &mut World, topic: &str) -> Vec<Record> {
+    let batches = world.house.fetch(NODE, CONN, topic, 0, 0).records.map(|it| it.to_bytes()).unwrap_or_default();
+    views(batches, Check::Crc).flat_map(|view| view.expect("a batch").records().expect("records")).collect()
+}
+
+fn header(record: &Record, name: &str) -> String {
+    let found = record.headers.iter().find(|(known, _)| known.strip_prefix("__connect.errors.") == Some(name));
+    String::from_utf8_lossy(found.and_then(|(_, value)| value.as_deref()).unwrap_or_default()).into_owned()
+}
+
+/// Returns the total of one counter.
+fn total(world: &World, counter: fn(&TaskMetrics) -> u64) -> u64 {
+    let messages = world.tasks[0].messages.iter();
+    messages.map(|it| if let FromTask::Activity { metrics, .. } = it { counter(metrics) } else { 0 }).sum()
+}
+
+/// Returns the numbers of delivered records, skipped records and dead letters.
+fn counts(world: &World) -> [u64; 3] {
+    [total(world, |it| it.records), total(world, |it| it.skipped), total(world, |it| it.dead_letters)]
+}
+
+fn saved_through(world: &World) -> Option<u64> {
+    let mut messages = world.tasks[0].messages.iter().rev();
+    messages.find_map(|it| if let FromTask::Save { through, .. } = it { Some(*through) } else { None })
+}
+
+fn failure(world: &World) -> Option<&str> {
+    world.states.iter().flatten().find_map(|state| match state {
+        State::Restarting { why, .. } | State::Failed { why } => Some(why.as_str()),
+        _ => None,
+    })
+}
+
+fn text(text: &str) -> Value {
+    Value::String(text.into())
+}
+
+#[test]
+fn sink_keeps_and_counts_each_skipped_record_and_names_the_part_that_failed() {
+    let mut world = world(&sink(), &json!({}), &[]);
+    let too_many = Consumed::HEADERS_MAX + 1;
+    fill(&mut world, &[(None, "0", 0), (Some("k"), "1", 0), (None, "x", 0), (None, "3", too_many), (None, "4", 0)]);
+    world.tasks[0].rejects = Some(4);
+    world.start(0);
+    assert_eq!((counts(&world), total(&world, |it| it.bytes), failure(&world)), ([1, 4, 4], 6, None));
+    let letters = read(&mut world, "letters");
+    let messages: Vec<String> = letters.iter().map(|letter| header(letter, "exception.message")).collect();
+    let starts =
+        ["key.converter cannot read the key", "value.converter cannot read the value", "header.converter", "no"];
+    assert!(
+        messages.len() == 4 && messages.iter().zip(starts).all(|(it, start)| it.starts_with(start)),
+        "{messages:?}"
+    );
+    assert_eq!((letters[0].key.as_deref(), letters[0].value.as_deref()), (Some(&b"k"[..]), Some(&b"1"[..])));
+}
+
+#[test]
+fn dead_letter_topic_that_the_task_creates_accepts_large_records() {
+    let (mut world, large) = (world(&sink(), &json!({}), &[]), "x".repeat(1_500_000));
+    fill(&mut world, &[(None, &large, 0), (None, "1", 0)]);
+    world.start(0);
+    assert_eq!((counts(&world), failure(&world)), ([1, 1, 1], None));
+    assert!(read(&mut world, "letters")[0].value == Some(large.into()));
+}
+
+#[test]
+fn dead_letter_that_is_too_large_is_replaced_by_its_origin() {
+    for (limit, stage) in [("1000", "VALUE_CONVERTER"), ("250", "")] {
+        let mut world = world(&sink(), &json!({}), &[("letters", "max.message.bytes", limit)]);
+        fill(&mut world, &[(None, "0", 0), (None, &"x".repeat(2_000), 0), (None, "2", 0)]);
+        world.start(0);
+        assert_eq!((counts(&world), failure(&world)), ([2, 1, 1], None));
+        assert!(
+            world.tasks[0].messages.iter().any(|it| matches!(it, FromTask::Warning(why) if why.contains("1 of t-0")))
+        );
+        let [letter] = &read(&mut world, "letters")[..] else { panic!("expected one dead letter") };
+        let headers = ["topic", "offset", "record.omitted", "stage"].map(|name| header(letter, name));
+        assert_eq!((&letter.value, headers), (&None, ["t", "1", "true", stage].map(String::from)));
+    }
+}
+
+#[test]
+fn dead_letter_with_a_rejected_timestamp_gets_the_current_time() {
+    let mut world = world(&sink(), &json!({}), &[("letters", "message.timestamp.before.max.ms", "60000")]);
+    fill(&mut world, &[(None, "x", 0)]);
+    world.start(0);
+    assert_eq!((counts(&world), failure(&world)), ([0, 1, 1], None));
+}
+
+#[test]
+fn record_is_not_done_while_the_dead_letter_topic_rejects_it() {
+    let more = json!({ "value.converter": "ByteArrayConverter" });
+    let mut world = world(&source(), &more, &[("letters", "cleanup.policy", "compact")]);
+    run_source(&mut world, vec![Value::Bytes(Bytes::new()), text("not bytes")]);
+    assert!(failure(&world).is_some_and(|why| why.contains("to the dead letter queue")), "{:?}", world.states);
+    assert_eq!(saved_through(&world), Some(1));
+}
+
+#[test]
+fn sink_delivers_records_that_expand_in_small_batches() {
+    let mut world = world(&json!({ "topics": "t" }), &json!({ "value.converter": "JsonConverter" }), &[]);
+    let expanding = |megabytes: usize| {
+        let items = json!({ "type": "string", "default": "x".repeat(1 << 16) });
+        json!({ "schema": { "type": "array", "items": items }, "payload": vec![Json::Null; megabytes * 16] })
+            .to_string()
+    };
+    let (large, too_large) = (expanding(10), expanding(101));
+    fill(&mut world, &[&large, &large, &large, &too_large, &large, &large].map(|value| (None, value.as_str(), 0)));
+    world.start(0);
+    assert_eq!((&world.tasks[0].put_sizes[..], counts(&world)), (&[2, 1, 2][..], [5, 1, 1]));
+    assert!(header(&read(&mut world, "letters")[0], "exception.message").contains("limit of 100 MiB"));
+}
+
+#[test]
+fn source_skips_only_the_record_that_is_too_large_for_its_topic() {
+    let mut world = world(&source(), &json!({}), &[("out", "max.message.bytes", "500")]);
+    let mut values: Vec<Value> = (0..200).map(|nth| text(&nth.to_string())).collect();
+    values.insert(50, text(&"x".repeat(600)));
+    run_source(&mut world, values);
+    assert_eq!((counts(&world), saved_through(&world), failure(&world)), ([200, 1, 1], Some(201), None));
+    let written: Vec<_> = read(&mut world, "out").into_iter().filter_map(|record| record.value).collect();
+    assert_eq!(written, (0..200).map(|nth| nth.to_string()).collect::<Vec<_>>());
+    let [letter] = &read(&mut world, "letters")[..] else { panic!("expected one dead letter") };
+    assert_eq!(letter.value, Some(format!(r#"{{"schema":null,"payload":"{}"}}"#, "x".repeat(600)).into()));
+    assert_eq!(["stage", "offset"].map(|name| header(letter, name)), ["KAFKA_PRODUCE", r#"{"position":51}"#]);
+}
+
+#[test]
+fn source_without_keys_skips_nothing_for_a_compacted_topic() {
+    let mut world = world(&source(), &json!({}), &[("out", "cleanup.policy", "compact")]);
+    run_source(&mut world, vec![text("a"), text("b")]);
+    assert!(failure(&world).is_some_and(|why| why.contains("give the records keys")), "{:?}", world.states);
+    assert_eq!((counts(&world), saved_through(&world)), ([0, 0, 0], None));
+}
+
+#[test]
+fn source_routes_by_the_current_time_and_reports_the_topic_that_it_used() {
+    let router = json!({
+        "transforms": "route",
+        "transforms.route.type": "TimestampRouter",
+        "transforms.route.timestamp.format": "yyyy",
+    });
+    let mut world = world(&source(), &router, &[]);
+    run_source(&mut world, vec![text("a")]);
+    let used = world.tasks[0].messages.iter().filter_map(|message| match message {
+        FromTask::Activity { topics, .. } => Some(topics.iter().map(ToString::to_string)),
+        _ => None,
+    });
+    let year = &tidelog_spi::header::iso(world.house.now.wall.0)[..4];
+    assert_eq!(used.flatten().collect::<BTreeSet<_>>(), [format!("out-{year}")].into());
+}

@@ -1,0 +1,107 @@
+//! How the settings of a worker and of a connector combine. Each one takes effect, is rejected or causes a warning.
+
+use serde_json::{Value as Json, json};
+use tidelog_core::connect::{Format, HeaderFormat, Settings, TaskSpec, WorkerConfig, WorkerEffect};
+use tidelog_spi::json::Style;
+
+use super::worker::World;
+
+fn sink(more: &Json) -> Json {
+    let mut config = json!({ "connector.class": "FileStreamSink", "topics": "t" });
+    config.as_object_mut().expect("an object").extend(more.as_object().expect("an object").clone());
+    config
+}
+
+fn logged(world: &World) -> Vec<String> {
+    let lines = world.effects.iter().filter_map(|effect| match effect {
+        WorkerEffect::Note(text) | WorkerEffect::Warning(text) => Some(text.clone()),
+        _ => None,
+    });
+    lines.collect()
+}
+
+/// Returns the task of a sink, and what the worker has logged.
+fn start(worker: &str, connector: &Json) -> (TaskSpec, Vec<String>) {
+    let mut world = World::of(worker);
+    let mut log = logged(&world);
+    let response = world.ask("PUT", "/connectors/s/config", &sink(connector));
+    log.extend(logged(&world));
+    let spec = world.effects.iter().find_map(|it| if let WorkerEffect::Start(spec) = it { Some(spec) } else { None });
+    (*spec.unwrap_or_else(|| panic!("{response:?}")).clone(), log)
+}
+
+#[test]
+fn converter_settings_apply_without_a_class() {
+    let json = |schemas, numbers, nulls| Format::Json { schemas, style: Style { numbers, nulls } };
+    let worker = "key.converter.decimal.format=numeric\nvalue.converter.schemas.enable=false";
+    let (spec, log) = start(worker, &json!({}));
+    assert_eq!((spec.key, spec.value, log), (json(true, true, false), json(false, false, false), vec![]));
+    let changes = json!({ "key.converter.schemas.enable": false, "value.converter.replace.null.with.default": false });
+    let (spec, _) = start(worker, &changes);
+    assert_eq!((spec.key, spec.value), (json(false, true, false), json(false, false, true)));
+    let (spec, _) = start(worker, &json!({ "value.converter": "JsonConverter" }));
+    assert_eq!(spec.value, Format::default(), "a class starts from the defaults");
+}
+
+#[test]
+fn connector_inherits_the_header_converter() {
+    let worker = "header.converter=org.apache.kafka.connect.storage.StringConverter";
+    assert_eq!(start(worker, &json!({})).0.headers, HeaderFormat::String);
+    assert_eq!(start(worker, &json!({ "header.converter": "SimpleHeaderConverter" })).0.headers, HeaderFormat::Simple);
+}
+
+#[test]
+fn settings_without_effect_cause_a_warning() {
+    let cases = [
+        ("value.converter=StringConverter", json!({ "value.converter.schemas.enable": true }), "schemas.enable"),
+        ("key.converter=LongConverter\nkey.converter.decimal.format=NUMERIC", json!({}), "decimal.format"),
+        ("", json!({ "errors.log.include.messages": true }), "errors.log.include.messages"),
+    ];
+    for (worker, connector, key) in cases {
+        let (_, log) = start(worker, &connector);
+        assert!(matches!(&log[..], [line] if line.contains(key) && line.contains("has no effect")), "{log:?}");
+    }
+}
+
+#[test]
+fn harmless_values_are_accepted_without_a_warning() {
+    let worker = "bootstrap.servers=b:1\nproducer.bootstrap.servers=b:1\nexactly.once.source.support=disabled\n\
+        value.converter=StringConverter\nvalue.converter.schemas.enable=false\nvalue.converter.converter.encoding=utf-8";
+    assert!(WorkerConfig::read(&Settings::read(worker).expect("properties")).expect("valid").1.is_empty());
+    let connector = json!({ "exactly.once.support": "requested", "key.converter.schemas.cache.size": 5 });
+    assert_eq!(start(worker, &connector).1, [""; 0]);
+}
+
+#[test]
+fn unsupported_settings_that_would_change_records_are_rejected() {
+    let converters = [
+        ("value.converter.converter.encoding", "UTF-16"),
+        ("header.converter.converter.encoding", "ISO-8859-1"),
+        ("value.converter.schema.content", "{}"),
+        ("key.converter.schemas.enable", "maybe"),
+        ("key.converter.decimal.format", "HEX"),
+        ("header.converter", "AvroConverter"),
+    ];
+    for (key, value) in converters {
+        let response = World::new().ask("PUT", "/connectors/s/config", &sink(&json!({ key: value })));
+        assert!(response.code == 400 && format!("{response:?}").contains(key), "{response:?}");
+    }
+    let others = [("producer.bootstrap.servers", "other:1"), ("exactly.once.source.support", "enabled")];
+    for (key, value) in converters.into_iter().chain(others) {
+        let read = WorkerConfig::read(&Settings::read(&format!("{key}={value}")).expect("properties"));
+        assert!(read.is_err_and(|why| why.starts_with(key)), "{key}");
+    }
+}
+
+#[test]
+fn worker_can_disable_topic_tracking_and_creation() {
+    for (worker, codes) in
+        [("topic.tracking.enable=false", [403, 403]), ("topic.tracking.allow.reset=false", [200, 403])]
+    {
+        let mut world = World::of(worker);
+        world.ask("PUT", "/connectors/s/config", &sink(&json!({})));
+        let requests = [("GET", "/connectors/s/topics"), ("PUT", "/connectors/s/topics/reset")];
+        assert_eq!(requests.map(|(method, path)| world.ask(method, path, &Json::Null).code), codes);
+    }
+    assert!(start("topic.creation.enable=false", &json!({})).0.client.allow_auto_topic_creation);
+}
