@@ -53,6 +53,9 @@ dispatch::register! {
     space: full_disks::FullDisksOracle,
 }
 
+/// The rules for the Connect worker.
+pub(crate) const CONNECT_RULES: &str = "busy-task hot-loop letter-lost row-lost row-skipped row-unknown secret-told";
+
 /// The other names for `--without`, each with its rules. These rules are checked by the world, which has to drive the
 /// run for them, by the history checkers after the run, or as a by-product of the `consensus` oracle.
 const OTHER_RULE_SETS: &[(&str, &str)] = &[
@@ -73,7 +76,7 @@ const OTHER_RULE_SETS: &[(&str, &str)] = &[
     ("formats", "misread"),
     ("model", "unlike-model"),
     ("tables", "deleted-record lost-key table-disorder undeleted-key wrong-tombstone"),
-    ("connect", "busy-task hot-loop letter-lost row-lost row-skipped row-unknown secret-told"),
+    ("connect", CONNECT_RULES),
     ("progress", "stuck lost-leader-awaited"),
     (
         "acts",

@@ -1,5 +1,7 @@
 //! The timeline of a run: its faults, elections and restarts. A failure report shows the few most relevant events.
 
+use std::collections::BTreeMap;
+
 use crate::report::invariants;
 
 /// One event in the timeline.
@@ -21,11 +23,39 @@ pub struct Moment {
 #[derive(Clone, Debug, Default)]
 pub struct Story {
     moments: Vec<Moment>,
+    /// The indices of the Connect worker's events, each with whether it is a failure.
+    connect: BTreeMap<usize, bool>,
+    /// The client that is the Connect worker.
+    connect_client: Option<u32>,
 }
 
 impl Story {
     pub(crate) fn record(&mut self, at: u64, step: u64, node: Option<u32>, text: String) {
         self.moments.push(Moment { at, step, node, text, lasts: false });
+    }
+
+    /// Records an event of the Connect worker or one of its tasks.
+    pub(crate) fn record_connect(&mut self, at: u64, step: u64, client: u32, is_failure: bool, text: &str) {
+        self.connect_client = Some(client);
+        self.connect.insert(self.moments.len(), is_failure);
+        self.record(at, step, None, format!("Connect: {text}"));
+    }
+
+    /// Returns whether the Connect worker is among these subjects.
+    pub(crate) fn is_about_connect(&self, about: &[String]) -> bool {
+        self.connect_client.is_some_and(|client| about.contains(&format!("client {client}")))
+    }
+
+    /// Returns the Connect worker's last `count` failures and last `count` other events up to the time `until`, oldest
+    /// first.
+    pub(crate) fn connect_chain(&self, until: u64, count: usize) -> Vec<Moment> {
+        let latest = |failures: bool| {
+            let events = self.connect.iter().rev().filter(move |(_, is_failure)| **is_failure == failures);
+            events.map(|(at, _)| *at).filter(|at| self.moments[*at].at <= until).take(count)
+        };
+        let mut chosen: Vec<usize> = latest(true).chain(latest(false)).collect();
+        chosen.sort_unstable();
+        chosen.into_iter().map(|at| self.moments[at].clone()).collect()
     }
 
     /// Marks the most recent event as permanent damage.
@@ -39,6 +69,8 @@ impl Story {
     pub(crate) fn translated(&self, translate: impl Fn(&str) -> String) -> Self {
         Self {
             moments: self.moments.iter().map(|moment| Moment { text: translate(&moment.text), ..*moment }).collect(),
+            connect: self.connect.clone(),
+            connect_client: self.connect_client,
         }
     }
 
@@ -53,6 +85,7 @@ impl Story {
     /// - A fault that involves a subject ranks above other faults, regardless of its age.
     /// - Permanent damage, such as a flipped bit, ranks above a transient fault, such as a pause.
     /// - Older events rank lower. The penalty stops growing after twenty events.
+    /// - The events of the Connect worker are left out.
     pub fn chain(&self, about: &[String], until: u64, count: usize) -> Vec<Moment> {
         let mut subjects: Vec<&str> = about.iter().map(|subject| subject.trim_end_matches([' ', ','])).collect();
         subjects.sort_unstable();
@@ -69,14 +102,16 @@ impl Story {
                 (false, _) => (2 * matches as i64).min(4),
             }
         };
-        let before = self.moments.iter().take_while(|moment| moment.at <= until).count();
+        let others = self.moments.iter().enumerate().filter(|(at, _)| !self.connect.contains_key(at));
+        let moments: Vec<&Moment> = others.map(|(_, moment)| moment).take_while(|moment| moment.at <= until).collect();
+        let before = moments.len();
         let age = |at: usize| ((before - at) as i64).min(AGE_MAX);
-        let rank = |at: usize| relevance(&self.moments[at]) * RELEVANCE_WEIGHT - age(at);
+        let rank = |at: usize| relevance(moments[at]) * RELEVANCE_WEIGHT - age(at);
         let mut ranked: Vec<(i64, usize)> = (0..before).map(|at| (rank(at), at)).collect();
         ranked.sort_unstable_by(|a, b| b.cmp(a));
         let mut chosen: Vec<usize> = ranked.into_iter().take(count).map(|(_, at)| at).collect();
         chosen.sort_unstable();
-        chosen.into_iter().map(|at| self.moments[at].clone()).collect()
+        chosen.into_iter().map(|at| moments[at].clone()).collect()
     }
 }
 

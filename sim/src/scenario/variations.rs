@@ -1,5 +1,5 @@
-//! Variations of the workloads: unusual records, the configs that decide when data is removed, and subscriptions that
-//! change.
+//! Variations of the workloads: unusual records, the configs that decide when data is removed, subscriptions that
+//! change, and failing writes of source offsets.
 
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
@@ -33,6 +33,8 @@ pub struct Variations {
     pub timestamp_spread_ms: u64,
     /// The time after which group members subscribe to other topics, in microseconds. 0 keeps them subscribed to all.
     pub resubscribe_after: u64,
+    /// The share of the Connect worker's writes of source offsets, per thousand, that fail even if its disk is not full.
+    pub offset_write_failures: u64,
 }
 
 impl Scenario {
@@ -54,6 +56,7 @@ impl Scenario {
             alters_retention_bytes: some(600, 1, 1) > 0,
             timestamp_spread_ms: some(400, 500, 10_000),
             resubscribe_after: some(500, 8 * SECOND, 20 * SECOND),
+            offset_write_failures: 0,
         };
         // The deadlines of these checks leave no time for cleanup that the configs postpone.
         let is_timed = |check: &LivenessCheck| matches!(check, LivenessCheck::Compact | LivenessCheck::Silence { .. });
@@ -69,5 +72,6 @@ impl Scenario {
         if let Some(group) = self.groups.first_mut().filter(|_| kept > 0 && can_expire) {
             (group.kept, group.look) = (kept, SECOND / 2);
         }
+        self.variations.offset_write_failures = some(600, 50, 400);
     }
 }

@@ -26,6 +26,8 @@ pub(crate) struct Recorder {
     reading: BTreeMap<(u64, String, i32), TopicId>,
     /// The checker for compacted topics.
     tables: Tables,
+    /// The Connect worker's events that are not in the timeline yet, each with whether it is a failure.
+    connect_events: Vec<(bool, String)>,
     /// The checker for Connect.
     rows: Rows,
 }
@@ -95,6 +97,15 @@ impl Recorder {
     /// Returns the checker for compacted topics.
     pub(crate) fn tables(&mut self) -> &mut Tables {
         &mut self.tables
+    }
+
+    /// Records an event of the Connect worker or one of its tasks, for the timeline.
+    pub(crate) fn connect_event(&mut self, is_failure: bool, text: String) {
+        self.connect_events.push((is_failure, text));
+    }
+
+    pub(crate) fn take_connect_events(&mut self) -> Vec<(bool, String)> {
+        std::mem::take(&mut self.connect_events)
     }
 
     /// Returns the checker for Connect.

@@ -83,6 +83,11 @@ impl World {
         if let Some(at) = wake.and_then(|at| state.program_alarm.set(at.max(self.now + 1))) {
             self.queue.push(at, SimEvent::ProgramWake { client, at });
         }
+        // Unlike other timeline entries, these are not hashed, so that rewording the worker's log changes no trace.
+        for (is_failure, text) in self.record.take_connect_events() {
+            self.trace_line(None, || format!("*** Connect: {text}"));
+            self.story.record_connect(self.now, self.steps, client, is_failure, &text);
+        }
         for effect in wires {
             match effect {
                 client::Effect::Connect { conn, host, .. } => self.connect(client, conn, &host),

@@ -4,6 +4,7 @@ use tidelog_properties::history::{self, Op};
 
 use super::World;
 use super::attribution::{Actor, Cause};
+use crate::oracle::CONNECT_RULES;
 use crate::report::finding::Finding;
 use crate::report::verdict::{Outcome, Verdict};
 use crate::scenario::{SECOND, TopicSpec};
@@ -122,6 +123,11 @@ impl World {
             | Verdict::Vacuous => self.now,
         };
         let mut chain = self.story.chain(&about, until, 5);
+        let is_connect_rule = |finding: &Finding| CONNECT_RULES.split(' ').any(|rule| rule == finding.property);
+        if findings.first().is_some_and(is_connect_rule) || self.story.is_about_connect(&about) {
+            chain.extend(self.story.connect_chain(until, 6));
+            chain.sort_by_key(|moment| moment.at);
+        }
         // A broker that panicked may have created partitions in the step whose events were lost.
         (0..self.scenario.brokers).for_each(|broker_index| self.learn_partition_names(broker_index));
         self.translated_story.take();
@@ -152,6 +158,26 @@ mod tests {
     use crate::scenario::Scenario;
     use crate::scenario::plan::Plan;
     use crate::world::Options;
+
+    #[test]
+    fn only_reports_about_connect_show_the_events_of_the_worker() {
+        let mut scenario = (1..).map(Scenario::draw).find(|it| it.connect.is_some()).expect("some seed has a worker");
+        (scenario.chaos, scenario.late, scenario.ending) = (10 * SECOND, 0, Vec::new());
+        scenario.topics.iter_mut().for_each(|topic| topic.late = 0);
+        scenario.variations.offset_write_failures = 900;
+        let mut world = World::new(scenario, Plan::default(), Options::default());
+        world.run();
+        assert_eq!(world.record.check(), []);
+        let failed_write = "Connect: failed to save source offsets, will retry: the disk reports an I/O error";
+        assert!(world.story().moments().iter().any(|moment| moment.text == failed_write));
+
+        let mut report = |kind| {
+            let violation = Violation { kind, sentence: String::new(), evidence: Vec::new() };
+            let chain = world.build_outcome(Verdict::History, vec![Finding::from(violation)]).chain;
+            chain.iter().any(|moment| moment.text.starts_with("Connect: task "))
+        };
+        assert_eq!((report("row-lost"), report("lost-write")), (true, false));
+    }
 
     #[test]
     fn reports_name_every_partition_even_of_deleted_topics() {

@@ -148,6 +148,7 @@ fn check_variations(variations: &Variations) -> Result<(), String> {
         ("table_alterations (per thousand)", variations.table_alterations, PER_MILLE),
         ("timestamp_spread_ms", variations.timestamp_spread_ms, millis),
         ("resubscribe_after (microseconds)", variations.resubscribe_after, 0..=DURATION_MAX),
+        ("offset_write_failures (per thousand)", variations.offset_write_failures, PER_MILLE),
     ];
     all.into_iter().try_for_each(|(label, value, range)| within(label, value, range))
 }

@@ -6,6 +6,7 @@
 //! power at any time.
 
 mod disk;
+mod offsets_file;
 mod server;
 mod upstream;
 
@@ -22,9 +23,10 @@ use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 use tidelog_spi::contract::ToConnector;
 
-use crate::scenario::ConnectSpec;
+use crate::scenario::{ConnectSpec, Scenario};
 use crate::workload::program::{Program, WorkloadContext, config_for_incarnation};
 use disk::Disk;
+use offsets_file::OffsetsFile;
 use server::Server;
 use upstream::{Lines, System};
 
@@ -109,7 +111,7 @@ pub(super) struct Worker {
     /// The file to which a second sink copies the dead letter queue of the first.
     letters: Disk,
     server: Server,
-    offsets: Disk,
+    offsets: OffsetsFile,
     machine: Option<Machine>,
     tasks: Vec<RunningTask>,
     conns: Vec<u64>,
@@ -134,20 +136,20 @@ pub(super) struct Worker {
 }
 
 impl Worker {
-    pub(super) fn new(spec: ConnectSpec, brokers: u32, mut config: Config, mut rng: Rng) -> Self {
+    pub(super) fn new(spec: ConnectSpec, scenario: &Scenario, mut config: Config, mut rng: Rng) -> Self {
         (config.idempotent, config.acks) = (true, -1);
         config.delivery_timeout = Duration::from_secs(1_000_000);
         Self {
             server: Server::new(spec.moods, Rng::stream(rng.next_u64(), &[])),
             spec,
-            replicas: brokers.min(3),
+            replicas: scenario.brokers.min(3),
             config,
             rng,
             source: Disk::default(),
             confirmed: 0,
             sink: Disk::default(),
             letters: Disk::default(),
-            offsets: Disk::default(),
+            offsets: OffsetsFile::new(scenario),
             machine: None,
             tasks: Vec::new(),
             conns: Vec::new(),
@@ -312,9 +314,10 @@ impl Worker {
         let connectors: Vec<_> = connectors.filter_map(connector).collect();
         let (worker, _) = WorkerConfig::read(&settings(&worker)).expect("the worker config is valid");
         let client = config_for_incarnation(&self.config, self.incarnation);
-        let machine = Machine::new(&worker, &connectors, &self.offsets.bytes, &client, "simulated")
+        let machine = Machine::new(&worker, &connectors, &self.offsets.disk.bytes, &client, "simulated")
             .expect("the worker can read its own offsets file");
         self.machine = Some(machine);
+        cx.recorder.connect_event(false, "the worker starts".to_owned());
         self.schedule(cx.now, Event::Worker(WorkerInput::Begin));
         if self.arrived {
             self.schedule(cx.now, Event::Worker(WorkerInput::Stop));
@@ -326,32 +329,40 @@ impl Worker {
 
     /// Crashes the worker process.
     fn crash(&mut self, cx: &mut WorkloadContext<'_>) {
-        self.discard_volatile_state();
+        let power = self.discard_volatile_state();
+        cx.recorder.connect_event(true, format!("the worker {}", if power { "loses power" } else { "is killed" }));
         cx.net_effects.extend(std::mem::take(&mut self.conns).into_iter().map(|conn| Effect::Disconnect { conn }));
         self.start_or_crash_at = Some(cx.now + self.rng.between(1_000, 1_000_000));
     }
 
-    fn discard_volatile_state(&mut self) {
+    /// Ends the process, and returns whether its machine has lost power.
+    fn discard_volatile_state(&mut self) -> bool {
         let power = self.rng.per_mille(self.spec.power);
         let writing = self.due.values().find_map(|event| match event {
             Event::Saved(bytes, anew) => Some((bytes.clone(), *anew)),
             _ => None,
         });
         match writing {
-            Some((bytes, true)) if self.rng.per_mille(500) => self.offsets.bytes = bytes,
-            Some((bytes, false)) => drop(self.offsets.append(&bytes)),
+            Some((bytes, true)) if self.rng.per_mille(500) => self.offsets.disk.bytes = bytes,
+            Some((bytes, false)) => drop(self.offsets.disk.append(&bytes)),
             _ => {}
         }
-        self.offsets.end(power, &mut self.rng);
+        self.offsets.disk.end(power, &mut self.rng);
         self.sink.end(power, &mut self.rng);
         self.letters.end(power, &mut self.rng);
         self.due.clear();
         self.tasks.clear();
         (self.machine, self.incarnation) = (None, self.incarnation + 1);
+        power
     }
 
     fn step_worker(&mut self, input: WorkerInput, cx: &mut WorkloadContext<'_>) {
         let Some(machine) = &mut self.machine else { return };
+        if let WorkerInput::Ask { request, .. } = &input
+            && request.method != "GET"
+        {
+            cx.recorder.connect_event(false, format!("the worker receives {} {}", request.method, request.path));
+        }
         let mut effects = Vec::new();
         machine.step(cx.clocks, input, &mut effects);
         for effect in effects {
@@ -387,32 +398,16 @@ impl Worker {
                         self.rest_request(cx.now, "PUT", &format!("/connectors/{name}/config"), &body.to_string());
                     }
                 }
-                WorkerEffect::Note(note) | WorkerEffect::Warning(note) => {
-                    if server::leaks_secret(note.as_bytes()) {
-                        cx.recorder.rows().secret_leaked("the worker's log");
-                    }
-                }
+                WorkerEffect::Note(note) => log(false, note, cx),
+                WorkerEffect::Warning(warning) => log(true, warning, cx),
                 WorkerEffect::Halt => self.halted = true,
             }
         }
     }
 
     fn saved(&mut self, bytes: &[u8], anew: bool, cx: &mut WorkloadContext<'_>) {
-        self.offsets.full = self.rng.per_mille(self.spec.full) && !self.draining;
-        let done = if anew {
-            self.offsets.bytes = bytes.to_vec();
-            Ok(())
-        } else {
-            // An append that fails on a full disk leaves a partial write.
-            let part = if self.offsets.full { &bytes[..bytes.len() / 2] } else { bytes };
-            let full = std::mem::take(&mut self.offsets.full);
-            let done = self.offsets.append(part).map_err(|(_, why)| why);
-            if full { Err("the disk is full".to_owned()) } else { done }
-        };
-        if done.is_ok() {
-            self.offsets.durable = self.offsets.bytes.len();
-        }
-        self.offsets.writing = None;
+        let is_full = self.rng.per_mille(self.spec.full) && !self.draining;
+        let done = self.offsets.write(bytes, anew, is_full, !self.draining);
         self.step_worker(WorkerInput::Saved(done), cx);
     }
 
@@ -507,6 +502,14 @@ impl Worker {
             self.tasks[nth].failed = Some(cx.now);
         }
         let id = self.tasks[nth].id.clone();
+        match &message {
+            FromTask::Save { through, .. } => {
+                cx.recorder
+                    .connect_event(false, format!("task {id} submits the offsets of its first {through} records"));
+            }
+            FromTask::Stopped => cx.recorder.connect_event(false, format!("task {id} has stopped")),
+            _ => {}
+        }
         self.schedule(cx.now, Event::Worker(WorkerInput::Task(id, message)));
     }
 
@@ -590,6 +593,14 @@ impl Worker {
             self.schedule(cx.now, Event::Worker(WorkerInput::Stop));
         }
     }
+}
+
+/// Checks a line of the worker's log, and adds it to the timeline.
+fn log(is_warning: bool, line: String, cx: &mut WorkloadContext<'_>) {
+    if server::leaks_secret(line.as_bytes()) {
+        cx.recorder.rows().secret_leaked("the worker's log");
+    }
+    cx.recorder.connect_event(is_warning, line);
 }
 
 impl Program for Worker {
