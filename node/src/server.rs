@@ -10,7 +10,7 @@
 use std::fmt;
 use std::io;
 use std::net::{self, SocketAddr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -35,6 +35,7 @@ use crate::host::{Disk, Reserved, TcpListener};
 use crate::inbox::{Inbox, Message};
 use crate::limits::{DRAIN_TIMEOUT, FRAMES_BYTES_MAX, INBOX_BYTES_MAX, PEER_INBOX_BYTES_MAX};
 use crate::metrics::Counters;
+use crate::metrics::connect::WorkerScraper;
 use crate::net::Port;
 use crate::options::{Options, resolve};
 use crate::peer;
@@ -54,6 +55,7 @@ pub struct Server {
     running: Option<Running>,
     /// Declared last, so that the directory stays locked until everything else has been dropped.
     directory: DataDir,
+    worker: Arc<OnceLock<WorkerScraper>>,
 }
 
 struct Running {
@@ -124,7 +126,7 @@ fn start_machine<M: Machine>(
     let machine = machine(config, broker, &directory);
     let (peers, links) = peer::queues(options.node, directory.directory(), options.cluster.as_ref());
     let (port_signal, open_port) = oneshot::channel();
-    let elections = Arc::clone(&counters.elections);
+    let (elections, worker) = (Arc::clone(&counters.elections), Arc::clone(&counters.worker));
     let mut driver = Driver::new(options.node, machine, peers, disk, compute, elections, port_signal);
     driver.set_data_dir(directory.path());
     if let Some(recorder) = recorder {
@@ -154,6 +156,7 @@ fn start_machine<M: Machine>(
         inbox,
         running: Some(Running { driver, tasks, runtime }),
         directory,
+        worker,
     })
 }
 
@@ -181,6 +184,12 @@ impl Server {
     /// The node's data directory.
     pub fn directory(&self) -> &DataDir {
         &self.directory
+    }
+
+    /// Adds the metrics of the Connect worker in this process to those of the admin port.
+    #[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes have no worker"))]
+    pub(crate) fn add_worker_metrics(&self, scraper: WorkerScraper) {
+        self.worker.get_or_init(|| scraper);
     }
 
     /// Returns the broker's status, or `None` if the broker has stopped or does not respond in time.

@@ -19,7 +19,7 @@ pub(crate) fn http(address: SocketAddr, request: &str) -> (String, String) {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("text");
     let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
-    assert!(head.contains(&format!("Content-Length: {}", body.len())), "{head}");
+    assert!(head.to_lowercase().contains(&format!("content-length: {}", body.len())), "{head}");
     (head.lines().next().unwrap_or_default().to_owned(), body.to_owned())
 }
 

@@ -11,8 +11,10 @@ use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{RequestBody, ResponseBody};
 use tidelog_core::time::Timestamp;
 
+use crate::common::worker::Worker;
 use crate::common::{Client, Scratch, api_versions, options, scripted};
 use crate::health::http;
+use crate::released::process::{eventually, free_address};
 
 fn admin_options(scratch: &Scratch) -> Options {
     let mut options = Options { admin_listen: Some("127.0.0.1:0".to_owned()), ..options(scratch.path()) };
@@ -160,5 +162,44 @@ fn every_metric_in_the_alert_rules_and_the_manual_exists() {
         assert!(used.len() > 10, "{file}: {used:?}");
         let unknown: Vec<_> = used.iter().filter(|name| !declared.contains(name.trim_end_matches("_bucket"))).collect();
         assert!(unknown.is_empty(), "{file} uses unknown metrics: {unknown:?}");
+    }
+}
+
+#[test]
+fn worker_serves_task_metrics_on_its_rest_listener_and_on_the_admin_port() {
+    let mut worker = Worker::new("");
+    worker.write("in", "1\nnot JSON\n3\n");
+    worker.write("source", "name=in\nconnector.class=FileStreamSource\nfile=in\ntopic=t");
+    let errors = "errors.tolerance=all\nerrors.deadletterqueue.topic.name=letters";
+    let converter = "value.converter=JsonConverter\nvalue.converter.schemas.enable=false";
+    worker
+        .write("sink", format!("name=out\nconnector.class=FileStreamSink\nfile=out\ntopics=t\n{errors}\n{converter}"));
+    let admin = free_address();
+    worker.start(&["source", "sink", &format!("--admin-listen={admin}")]);
+
+    let series = |metric: &str, connector: &str, more: &str| {
+        format!("tidelog_connect_task_{metric}{{connector=\"{connector}\",task=\"0\"{more}}}")
+    };
+    let expected = [
+        (series("state", "in", ",state=\"RUNNING\""), 1),
+        (series("state", "in", ",state=\"FAILED\""), 0),
+        (series("records_total", "in", ""), 3),
+        (series("bytes_total", "in", ""), 10),
+        (series("records_total", "out", ""), 2),
+        (series("errors_total", "out", ",scope=\"record\""), 1),
+        (series("skipped_records_total", "out", ""), 1),
+        (series("dead_letters_total", "out", ""), 1),
+        (series("lag", "out", ""), 0),
+        (series("restarts_total", "out", ""), 0),
+    ];
+    for address in [worker.rest, admin] {
+        eventually(|| {
+            let (_, body) = http(address, "GET /metrics HTTP/1.1\r\nHost: any.example\r\nConnection: close\r\n\r\n");
+            if expected.iter().all(|(series, number)| value(&body, series) == Some(*number)) {
+                Ok(())
+            } else {
+                Err(body)
+            }
+        });
     }
 }

@@ -173,7 +173,9 @@ fn start_worker(mut plan: Plan, server: &Server) -> Result<EmbeddedWorker, Strin
     *plan.bootstrap() = vec![(host.to_string(), address.port())];
     plan.allow_http_hosts([server.advertised().host.clone()]);
     plan.set_default_offsets_file(&server.directory().path().join("connect.offsets"));
-    plan.prepare()?.start().map_err(|error| {
+    let worker = plan.prepare()?;
+    server.add_worker_metrics(worker.scraper.clone());
+    worker.start().map_err(|error| {
         format!("could not start the Connect worker's threads ({error}): check the limits on memory and threads")
     })
 }

@@ -12,6 +12,7 @@ use axum::http::header::{CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
+use axum::routing::get;
 use tidelog_core::connect::{BODY_BYTES_MAX, RestRequest, RestResponse};
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
@@ -19,6 +20,7 @@ use tracing::{debug, info};
 
 use super::loggers;
 use crate::http_guard::{Guard, RESPONSE_HEADERS, Refusal};
+use crate::metrics::connect::WorkerScraper;
 
 /// A request and the channel for its response.
 pub(super) type PendingRequest = (RestRequest, oneshot::Sender<RestResponse>);
@@ -32,8 +34,14 @@ pub(super) fn bind(host: &str, port: u16) -> io::Result<Bound> {
 }
 
 /// Serves the requests that `guard` admits, until the task is aborted.
-pub(super) async fn serve(bound: Bound, requests: mpsc::UnboundedSender<PendingRequest>, guard: Guard) {
-    let router = Router::new().fallback(handle).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
+pub(super) async fn serve(
+    bound: Bound,
+    requests: mpsc::UnboundedSender<PendingRequest>,
+    scraper: WorkerScraper,
+    guard: Guard,
+) {
+    let router = Router::new().route("/metrics", get(metrics).with_state(scraper));
+    let router = router.fallback(handle).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
     let router = router.layer(from_fn_with_state(Arc::new(guard), apply_guard)).with_state(requests);
     let served = match TcpListener::from_std(bound) {
         Ok(listener) => axum::serve(listener, router).await,
@@ -74,6 +82,13 @@ fn refuse(refusal: &Refusal) -> Response {
         }
         Refusal::ForeignHost(name) => error(403, &format!("; use localhost, or start tidelog with --http-host {name}")),
         Refusal::CrossOrigin => error(403, ""),
+    }
+}
+
+async fn metrics(State(scraper): State<WorkerScraper>) -> Response {
+    match scraper.scrape().await {
+        Some(text) => ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response(),
+        None => respond(RestResponse::error(503, "the worker is not responding")),
     }
 }
 

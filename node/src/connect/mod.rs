@@ -32,6 +32,7 @@ use crate::client::{Connections, sleep};
 use crate::clock::Clock;
 use crate::host::random;
 use crate::http_guard::Guard;
+use crate::metrics::connect::{Scrapes, WorkerScraper};
 
 /// The worker setting that names the host under which clients reach the REST API.
 const ADVERTISED_HOST: &str = "rest.advertised.host.name";
@@ -142,7 +143,8 @@ impl Plan {
             let guard = Guard::new(bound.local_addr().ok(), account.map(|Secret(account)| account), hosts);
             (bound, guard)
         });
-        Ok(Prepared { worker, file, rest, _lock: lock })
+        let (scraper, scrapes) = WorkerScraper::new();
+        Ok(Prepared { worker, file, rest, scraper, scrapes, _lock: lock })
     }
 }
 
@@ -151,6 +153,8 @@ pub struct Prepared {
     worker: Worker,
     file: PathBuf,
     rest: Option<(TcpListener, Guard)>,
+    pub(crate) scraper: WorkerScraper,
+    scrapes: Scrapes,
     /// Keeps other workers from using the offsets file.
     _lock: Option<File>,
 }
@@ -160,7 +164,8 @@ impl Prepared {
     pub async fn run(self, stop: impl Future<Output = ()>) {
         let (outbox, inbox) = mpsc::unbounded_channel();
         let (request_sender, requests) = mpsc::unbounded_channel();
-        let rest = self.rest.map(|(bound, guard)| tokio::spawn(http::serve(bound, request_sender.clone(), guard)));
+        let serve = |(bound, guard)| tokio::spawn(http::serve(bound, request_sender.clone(), self.scraper, guard));
+        let rest = self.rest.map(serve);
         let host = Host {
             worker: self.worker,
             clock: Clock::start(),
@@ -171,6 +176,7 @@ impl Prepared {
             inbox,
             outbox,
             requests,
+            scrapes: self.scrapes,
             pending_responses: BTreeMap::new(),
             last_request_id: 0,
         };
@@ -290,6 +296,7 @@ struct Host {
     inbox: mpsc::UnboundedReceiver<WorkerInput>,
     outbox: mpsc::UnboundedSender<WorkerInput>,
     requests: mpsc::UnboundedReceiver<http::PendingRequest>,
+    scrapes: Scrapes,
     /// The response channels of the pending REST requests, by request ID.
     pending_responses: BTreeMap<u64, oneshot::Sender<RestResponse>>,
     last_request_id: u64,
@@ -317,6 +324,11 @@ impl Host {
                     let needed = if is_write { self.worker.references(&request.body) } else { BTreeSet::new() };
                     let found = providers::look_up(needed);
                     WorkerInput::Ask { id: self.last_request_id, request, found }
+                }
+                Some(reply) = self.scrapes.recv() => {
+                    // The scrape may have timed out.
+                    let _ = reply.send(self.worker.task_statuses());
+                    WorkerInput::Wake
                 }
                 () = sleep(wait) => {
                     self.wake = None;

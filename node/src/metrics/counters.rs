@@ -1,13 +1,14 @@
 //! The counters that the node maintains outside the broker. Updating one takes no lock and allocates nothing.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tidelog_core::event::Event;
 use tidelog_core::id::RaftGroupId;
 use tidelog_core::kafka::{ApiKey, ErrorCode, Response, SUPPORTED};
 
+use super::connect::WorkerScraper;
 use super::histogram::Histogram;
 use crate::disk::Counts;
 
@@ -20,6 +21,8 @@ pub(crate) struct Counters {
     pub(crate) elections: Arc<Elections>,
     /// Inter-broker connections closed after a failed handshake or an invalid message.
     pub(crate) peers_refused: Arc<AtomicU64>,
+    /// The Connect worker in this process, once it has started.
+    pub(crate) worker: Arc<OnceLock<WorkerScraper>>,
 }
 
 /// How long the disk threads take to make data durable.

@@ -1,4 +1,4 @@
-//! Encodes a [`Snapshot`] in the Prometheus text format.
+//! Encodes metrics in the Prometheus text format.
 
 use std::fmt;
 
@@ -9,33 +9,44 @@ use prometheus_client::registry::Registry;
 
 use super::table::{METRICS, Metric, Sample, Snapshot, Value};
 
-/// Encodes every metric that the snapshot has a source for.
-pub(super) fn encode(snapshot: Snapshot) -> String {
+/// Encodes the metrics of a collector.
+pub(super) fn encode(collector: impl Collector) -> String {
     let mut registry = Registry::default();
-    registry.register_collector(Box::new(snapshot));
+    registry.register_collector(Box::new(collector));
     let mut text = String::new();
     prometheus_text::encode(&mut text, &registry).expect("writing to a String cannot fail");
     text
 }
 
+/// Collects every metric that the snapshot has a source for.
 impl Collector for Snapshot {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
         for metric in METRICS.iter().flat_map(|(_, metrics)| *metrics) {
-            let Some(samples) = metric.samples(self) else { continue };
-            // The encoder appends this suffix to the name of a counter.
-            let name = metric.name.strip_suffix("_total").unwrap_or(metric.name);
-            let mut family = encoder.encode_descriptor(name, metric.help, None, metric.kind)?;
-            for Sample { labels, value } in samples {
-                let labels: Vec<_> = metric.labels.iter().copied().zip(labels).collect();
-                encode_value(metric, &value, family.encode_family(&labels)?)?;
+            if let Some(samples) = metric.samples(self) {
+                encode_metric(metric, samples, &mut encoder)?;
             }
         }
         Ok(())
     }
 }
 
-fn encode_value(metric: &Metric, value: &Value, mut encoder: MetricEncoder<'_>) -> fmt::Result {
-    match (value, metric.kind) {
+pub(super) fn encode_metric<S>(
+    metric: &Metric<S>,
+    samples: Vec<Sample<'_>>,
+    encoder: &mut DescriptorEncoder<'_>,
+) -> fmt::Result {
+    // The encoder appends this suffix to the name of a counter.
+    let name = metric.name.strip_suffix("_total").unwrap_or(metric.name);
+    let mut family = encoder.encode_descriptor(name, metric.help, None, metric.kind)?;
+    for Sample { labels, value } in samples {
+        let labels: Vec<_> = metric.labels.iter().copied().zip(labels).collect();
+        encode_value(metric.kind, &value, family.encode_family(&labels)?)?;
+    }
+    Ok(())
+}
+
+fn encode_value(kind: MetricType, value: &Value, mut encoder: MetricEncoder<'_>) -> fmt::Result {
+    match (value, kind) {
         (Value::Number(number), MetricType::Counter) => encoder.encode_counter::<NoLabelSet, _, u64>(number, None),
         (Value::Number(number), _) => encoder.encode_gauge(&i64::try_from(*number).unwrap_or(i64::MAX)),
         (Value::Distribution(it), _) => {

@@ -3,7 +3,9 @@
 //! They have two sources. The network, disk and driver threads update [`Counters`] as they work. Everything else is
 //! read from the broker during a scrape, so an idle or unscraped node does no work for it, and the series of a deleted
 //! topic or group disappear with it. [`METRICS`] defines every metric, and `prometheus-client` encodes them.
+//! A Connect worker has its own table, in [`connect`].
 
+pub(crate) mod connect;
 mod counters;
 mod encode;
 pub(crate) mod histogram;
@@ -13,4 +15,4 @@ mod table;
 pub(crate) use counters::{ClientCounters, Counters, Elections, SyncDurations};
 pub(crate) use scrape::Scraper;
 #[cfg(all(test, not(madsim)))]
-pub(crate) use table::METRICS;
+pub(crate) use table::{METRICS, Metric};

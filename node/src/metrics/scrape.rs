@@ -40,10 +40,11 @@ impl Scraper {
             return Arc::clone(text);
         }
         let started = Instant::now();
-        let broker = self.scan(requested + METRICS_SCAN_MAX).await;
+        let worker = async { self.counters.worker.get()?.scrape().await };
+        let (broker, worker) = tokio::join!(self.scan(requested + METRICS_SCAN_MAX), worker);
         let snapshot = Snapshot { node: self.counters.clone(), connections_max: self.connections_max, broker };
         // Thousands of series take milliseconds, during which this thread would serve no connection.
-        let text: Arc<str> = run_blocking(move || encode(snapshot).into()).await;
+        let text: Arc<str> = run_blocking(move || (encode(snapshot) + &worker.unwrap_or_default()).into()).await;
         *latest = Some((started, Arc::clone(&text)));
         text
     }

@@ -13,23 +13,23 @@ use super::histogram::Distribution;
 
 /// The values of one scrape.
 #[derive(Debug)]
-pub(super) struct Snapshot {
+pub(crate) struct Snapshot {
     pub(super) node: Counters,
     pub(super) connections_max: u64,
     /// `None` if the broker did not respond in time.
     pub(super) broker: Option<Metrics>,
 }
 
-/// A Prometheus metric.
-pub(crate) struct Metric {
+/// A Prometheus metric, and where its values come from.
+pub(crate) struct Metric<S = Source> {
     pub(crate) name: &'static str,
     pub(crate) kind: MetricType,
     pub(crate) labels: &'static [&'static str],
     pub(crate) help: &'static str,
-    source: Source,
+    pub(super) source: S,
 }
 
-enum Source {
+pub(crate) enum Source {
     /// One value, which is available even if the broker does not respond.
     Node(fn(&Snapshot) -> u64),
     NodeSeries(fn(&Counters) -> Vec<Sample<'_>>),
@@ -40,7 +40,7 @@ enum Source {
 }
 
 /// One series of a metric.
-pub(super) struct Sample<'a> {
+pub(crate) struct Sample<'a> {
     /// The value of each of [`Metric::labels`].
     pub(super) labels: Vec<Cow<'a, str>>,
     pub(super) value: Value,
@@ -416,7 +416,7 @@ fn load(counter: &AtomicU64) -> u64 {
     counter.load(Ordering::Relaxed)
 }
 
-fn number<const N: usize>(labels: [Cow<'_, str>; N], value: u64) -> Sample<'_> {
+pub(super) fn number<const N: usize>(labels: [Cow<'_, str>; N], value: u64) -> Sample<'_> {
     Sample { labels: labels.into(), value: Value::Number(value) }
 }
 

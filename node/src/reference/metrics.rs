@@ -6,12 +6,12 @@ use super::{Page, code, escape};
 use crate::admin::ROUTES;
 use crate::disk_monitor::DISK_SPACE_INTERVAL;
 use crate::limits::{HEALTH_WAIT_MAX, METRICS_SCAN_MAX};
-use crate::metrics::METRICS;
 use crate::metrics::histogram::{BOUNDS_MICROS, seconds};
+use crate::metrics::{METRICS, Metric, connect};
 
 #[test]
 fn metrics_page_is_current() {
-    let mut page = Page::new("Metrics and health checks", "node/src/admin.rs and node/src/metrics/table.rs");
+    let mut page = Page::new("Metrics and health checks", "node/src/admin.rs and node/src/metrics");
     page.block(
         "A broker serves health checks and metrics over HTTP if it is started with `--admin-listen HOST:PORT`. The \
          port has no authentication or TLS. [Operations](../operations.md#what-to-alert-on) lists what to alert on.",
@@ -39,20 +39,31 @@ fn metrics_page_is_current() {
     ));
     for (heading, metrics) in METRICS {
         page.block(format!("### {heading}"));
-        let rows = metrics.iter().map(|metric| {
-            let labels: Vec<_> = metric.labels.iter().map(|label| code(label)).collect();
-            [code(metric.name), metric.kind.as_str().to_owned(), labels.join(", "), escape(metric.help)]
-        });
-        page.table(["Metric", "Type", "Labels", "Description"], rows);
+        table(&mut page, metrics);
     }
+    page.block("### Connect");
+    page.block(
+        "A [Connect worker](../connect.md#metrics) serves these metrics at `/metrics` on its REST listener. If it runs \
+         inside a broker process, the admin port has them too. The counters last until the connector is deleted or the \
+         process ends. Records that are processed again after a restart count again.",
+    );
+    table(&mut page, connect::METRICS);
     limits(&mut page);
     page.check("metrics.md");
+}
+
+fn table<S>(page: &mut Page, metrics: &[Metric<S>]) {
+    let rows = metrics.iter().map(|metric| {
+        let labels: Vec<_> = metric.labels.iter().map(|label| code(label)).collect();
+        [code(metric.name), metric.kind.as_str().to_owned(), labels.join(", "), escape(metric.help)]
+    });
+    page.table(["Metric", "Type", "Labels", "Description"], rows);
 }
 
 fn limits(page: &mut Page) {
     page.block("## Limits");
     page.table(
-        ["Series", "Limit per broker", "Beyond the limit"],
+        ["Series", "Limit per process", "Beyond the limit"],
         [
             [
                 "`tidelog_topic_*`".to_owned(),
@@ -65,6 +76,11 @@ fn limits(page: &mut Page) {
                 code("tidelog_consumer_group_lag"),
                 format!("{} pairs of group and topic", Metrics::LAGS_MAX),
                 "The smallest lags are omitted.".to_owned(),
+            ],
+            [
+                code("tidelog_connect_task_*"),
+                format!("{} tasks, and connector names of {} bytes", connect::TASKS_MAX, connect::NAME_BYTES_MAX),
+                "Tasks with longer names are omitted, and then the running tasks with the highest numbers.".to_owned(),
             ],
         ],
     );
