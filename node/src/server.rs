@@ -35,7 +35,7 @@ use crate::host::{Disk, Reserved, TcpListener};
 use crate::inbox::{Inbox, Message};
 use crate::limits::{DRAIN_TIMEOUT, FRAMES_BYTES_MAX, INBOX_BYTES_MAX, PEER_INBOX_BYTES_MAX};
 use crate::metrics::Counters;
-use crate::metrics::connect::WorkerScraper;
+use crate::metrics::worker::WorkerScraper;
 use crate::net::Port;
 use crate::options::{Options, resolve};
 use crate::peer;

@@ -20,7 +20,8 @@ use tracing::{debug, info};
 
 use super::loggers;
 use crate::http_guard::{Guard, RESPONSE_HEADERS, Refusal};
-use crate::metrics::connect::WorkerScraper;
+use crate::metrics::connect;
+use crate::metrics::worker::WorkerScraper;
 
 /// A request and the channel for its response.
 pub(super) type PendingRequest = (RestRequest, oneshot::Sender<RestResponse>);
@@ -86,7 +87,7 @@ fn refuse(refusal: &Refusal) -> Response {
 }
 
 async fn metrics(State(scraper): State<WorkerScraper>) -> Response {
-    match scraper.scrape().await {
+    match connect::scrape(&scraper).await {
         Some(text) => ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response(),
         None => respond(RestResponse::error(503, "the worker is not responding")),
     }

@@ -32,7 +32,7 @@ use crate::client::{Connections, sleep};
 use crate::clock::Clock;
 use crate::host::random;
 use crate::http_guard::Guard;
-use crate::metrics::connect::{Scrapes, WorkerScraper};
+use crate::metrics::worker::{Scrapes, WorkerScraper};
 
 /// The worker setting that names the host under which clients reach the REST API.
 const ADVERTISED_HOST: &str = "rest.advertised.host.name";

@@ -8,13 +8,11 @@ use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType::{self, Counter, Gauge};
 use tidelog_core::connect::{TaskMetrics, TaskStatus};
-use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
 
 use super::encode::{encode, encode_metric};
 use super::table::{Metric, Sample, number};
+use super::worker::WorkerScraper;
 use crate::host::run_blocking;
-use crate::limits::HEALTH_WAIT_MAX;
 
 /// The maximum number of tasks that have series.
 pub(crate) const TASKS_MAX: usize = 1_000;
@@ -133,27 +131,10 @@ impl Collector for Snapshot {
     }
 }
 
-/// The scrapes that wait for a worker. The worker responds to each with the status of its tasks.
-pub(crate) type Scrapes = mpsc::UnboundedReceiver<oneshot::Sender<Vec<TaskStatus>>>;
-
-/// Produces the metrics of a worker, for its REST listener and for the admin port of a broker in the same process.
-#[derive(Clone, Debug)]
-pub(crate) struct WorkerScraper(mpsc::UnboundedSender<oneshot::Sender<Vec<TaskStatus>>>);
-
-impl WorkerScraper {
-    #[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes have no worker"))]
-    pub(crate) fn new() -> (Self, Scrapes) {
-        let (sender, scrapes) = mpsc::unbounded_channel();
-        (Self(sender), scrapes)
-    }
-
-    /// Returns the metrics in the Prometheus text format, or `None` if the worker does not respond.
-    pub(crate) async fn scrape(&self) -> Option<String> {
-        let (reply, tasks) = oneshot::channel();
-        self.0.send(reply).ok()?;
-        let tasks = timeout(HEALTH_WAIT_MAX, tasks).await.ok()?.ok()?;
-        Some(run_blocking(move || encode(Snapshot::new(tasks))).await)
-    }
+/// Returns a worker's metrics in the Prometheus text format, or `None` if it does not respond.
+pub(crate) async fn scrape(worker: &WorkerScraper) -> Option<String> {
+    let tasks = worker.tasks().await?;
+    Some(run_blocking(move || encode(Snapshot::new(tasks))).await)
 }
 
 #[cfg(all(test, not(madsim)))]

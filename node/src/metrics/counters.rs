@@ -8,8 +8,8 @@ use tidelog_core::event::Event;
 use tidelog_core::id::RaftGroupId;
 use tidelog_core::kafka::{ApiKey, ErrorCode, Response, SUPPORTED};
 
-use super::connect::WorkerScraper;
 use super::histogram::Histogram;
+use super::worker::WorkerScraper;
 use crate::disk::Counts;
 
 /// Handles to all of the node's counters. They can be read even if the broker does not respond.

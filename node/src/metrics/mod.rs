@@ -11,6 +11,7 @@ mod encode;
 pub(crate) mod histogram;
 mod scrape;
 mod table;
+pub(crate) mod worker;
 
 pub(crate) use counters::{ClientCounters, Counters, Elections, SyncDurations};
 pub(crate) use scrape::Scraper;

@@ -9,6 +9,7 @@ use tidelog_core::broker::{Metrics, MetricsScan};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
+use super::connect;
 use super::counters::Counters;
 use super::encode::encode;
 use super::table::Snapshot;
@@ -40,7 +41,7 @@ impl Scraper {
             return Arc::clone(text);
         }
         let started = Instant::now();
-        let worker = async { self.counters.worker.get()?.scrape().await };
+        let worker = async { connect::scrape(self.counters.worker.get()?).await };
         let (broker, worker) = tokio::join!(self.scan(requested + METRICS_SCAN_MAX), worker);
         let snapshot = Snapshot { node: self.counters.clone(), connections_max: self.connections_max, broker };
         // Thousands of series take milliseconds, during which this thread would serve no connection.
