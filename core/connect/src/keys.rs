@@ -98,6 +98,7 @@ const COMMON_KEYS: [Key; 23] = [
         Low,
         "The converter class for record headers. Defaults to the worker's, and is used only if there are transforms.",
     )
+    .or("org.apache.kafka.connect.storage.SimpleHeaderConverter")
     .in_group("Common", "Headers"),
     Key::new(
         "transforms",
