@@ -1,7 +1,7 @@
 //! The settings under `key.converter.`, `value.converter.` and `header.converter.`, of a worker or a connector.
 //!
-//! Settings that name a class configure a new converter, as in Kafka. Settings without a class change the converter that
-//! they inherit: a connector's is the worker's, and the worker's is the default.
+//! Settings that name a class configure a new converter, as in Kafka. Settings without a class change the converter
+//! that they inherit: a connector's is the worker's, and the worker's is the default.
 
 use tidelog_spi::json::Style;
 

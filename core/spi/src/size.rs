@@ -1,8 +1,8 @@
 //! Limits on the size that a record may expand to.
 //!
-//! A small record can describe a large value: a struct has all fields of its schema, and every null can stand for a long
-//! default. Code that expands a record charges a [`Budget`] before it allocates, so such a record fails like any other
-//! bad record instead of exhausting the memory of the process.
+//! A small record can describe a large value: a struct has all fields of its schema, and every null can stand for a
+//! long default. Code that expands a record charges a [`Budget`] before it allocates, so such a record fails like any
+//! other bad record instead of exhausting the memory of the process.
 //!
 //! The size of a value covers both its memory and its text form. It therefore counts shared strings and the field names
 //! of structs each time that they occur.

@@ -66,7 +66,8 @@ fn settings_without_effect_cause_a_warning() {
 #[test]
 fn harmless_values_are_accepted_without_a_warning() {
     let worker = "bootstrap.servers=b:1\nproducer.bootstrap.servers=b:1\nexactly.once.source.support=disabled\n\
-        value.converter=StringConverter\nvalue.converter.schemas.enable=false\nvalue.converter.converter.encoding=utf-8";
+        value.converter=StringConverter\nvalue.converter.schemas.enable=false\n\
+        value.converter.converter.encoding=utf-8";
     assert!(WorkerConfig::read(&Settings::read(worker).expect("properties")).expect("valid").1.is_empty());
     let connector = json!({ "exactly.once.support": "requested", "key.converter.schemas.cache.size": 5 });
     assert_eq!(start(worker, &connector).1, [""; 0]);

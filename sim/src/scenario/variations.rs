@@ -33,7 +33,7 @@ pub struct Variations {
     pub timestamp_spread_ms: u64,
     /// The time after which group members subscribe to other topics, in microseconds. 0 keeps them subscribed to all.
     pub resubscribe_after: u64,
-    /// The share of the Connect worker's writes of source offsets, per thousand, that fail even if its disk is not full.
+    /// The share of the Connect worker's writes of source offsets, per thousand, that fail with an I/O error.
     pub offset_write_failures: u64,
 }
 

@@ -225,8 +225,8 @@ impl Source {
         self.bad_records.are_kept()
     }
 
-    /// Serializes a key or value for the dead letter queue, without its schema if it does not match that. Returns `None`
-    /// if it cannot be written at all.
+    /// Serializes a key or value for the dead letter queue, without its schema if it does not match that. Returns
+    /// `None` if it cannot be written at all.
     fn as_json(&mut self, datum: Datum) -> Option<Option<Bytes>> {
         let mut write = |datum: &Datum| {
             let mut out = Vec::new();

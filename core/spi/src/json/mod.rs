@@ -122,8 +122,8 @@ impl Envelope {
         self.read_within(bytes, &mut Budget::record())
     }
 
-    /// Like [`Envelope::read`], for a value that shares `budget` with the other parts of its record. A schema is charged
-    /// too, unless it is the cached one.
+    /// Like [`Envelope::read`], for a value that shares `budget` with the other parts of its record. A schema is
+    /// charged too, unless it is the cached one.
     ///
     /// # Errors
     ///
