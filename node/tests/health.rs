@@ -19,7 +19,7 @@ pub(crate) fn http(address: SocketAddr, request: &str) -> (String, String) {
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("text");
     let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
-    assert!(head.contains(&format!("Content-Length: {}", body.len())), "{head}");
+    assert!(head.to_lowercase().contains(&format!("content-length: {}", body.len())), "{head}");
     (head.lines().next().unwrap_or_default().to_owned(), body.to_owned())
 }
 
@@ -55,6 +55,18 @@ fn a_broker_that_serves_is_ready() {
     let (server, address) = node(&scratch, status);
     let ready = http(address, "GET /readyz?verbose HTTP/1.0\r\n\r\n");
     assert_eq!(ready, ("HTTP/1.1 200 OK".to_owned(), "ready\n".to_owned()));
+    server.kill();
+}
+
+#[test]
+fn only_probes_and_metrics_are_served_to_foreign_pages() {
+    let scratch = Scratch::new();
+    let (server, address) = node(&scratch, Status::default());
+    for header in ["Host: page.example", "origin: http://page.example"] {
+        let status = |path| http(address, &format!("GET {path} HTTP/1.1\r\n{header}\r\n\r\n")).0;
+        assert_eq!(["/livez", "/metrics"].map(status), ["HTTP/1.1 200 OK"; 2]);
+        assert_eq!(status("/"), "HTTP/1.1 403 Forbidden");
+    }
     server.kill();
 }
 

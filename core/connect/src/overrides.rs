@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use super::settings::Settings;
+use super::settings::{Settings, nearest};
+use super::worker_options::WorkerOptions;
 use crate::client::{self, OffsetSpec};
 use crate::kafka::batch::{Compression, Compressor};
 use crate::time::Duration;
@@ -42,6 +43,9 @@ pub struct Overrides {
     compression: Option<Compression>,
     /// The codecs whose level is set, by codec name.
     levels: BTreeMap<&'static str, Compressor>,
+    /// The worker's other settings for all tasks. They are here because the public configuration structs cannot gain
+    /// fields.
+    pub(super) worker: WorkerOptions,
 }
 
 impl Overrides {
@@ -86,11 +90,30 @@ impl Overrides {
         Ok((read, unknown))
     }
 
+    /// Returns the supported keys, with `infix` after `producer.` or `consumer.`.
+    pub(super) fn keys(infix: &str) -> Vec<String> {
+        let levels = Compression::ALL.map(|codec| format!("producer.compression.{}.level", codec.name()));
+        let levels = levels.iter().map(String::as_str).filter(|name| level_setting(name).is_some());
+        let names = NUMBERS.map(|(name, ..)| name).into_iter().chain(FIXED.map(|(name, _)| name));
+        let names = names.chain([RESET, COMPRESSION]).chain(levels);
+        names.map(|name| name.replacen('.', &format!(".{infix}"), 1)).collect()
+    }
+
+    /// Returns the error for an override that a connector cannot have.
+    pub(super) fn unsupported(key: &str) -> String {
+        let known = Self::keys("override.");
+        match nearest(key, &known.iter().map(String::as_str).collect::<Vec<_>>()) {
+            Some(suggestion) => format!("{key} is unknown; did you mean {suggestion}?"),
+            None => format!("{key} is not supported yet: remove it"),
+        }
+    }
+
     /// Fills in unset values from `defaults`.
     pub(super) fn or(mut self, defaults: &Self) -> Self {
         defaults.numbers.iter().for_each(|(name, number)| {
             self.numbers.entry(name).or_insert(*number);
         });
+        self.worker = defaults.worker.clone();
         self.reset = self.reset.or(defaults.reset);
         self.compression = self.compression.or(defaults.compression);
         self.levels = defaults.levels.clone().into_iter().chain(self.levels).collect();
@@ -108,6 +131,7 @@ impl Overrides {
 
     /// Applies the overrides to a client configuration.
     pub(super) fn apply(&self, client: &mut client::Config) {
+        client.allow_auto_topic_creation |= !self.worker.creates_topics;
         self.set("producer.batch.size", &mut client.batch_bytes);
         self.millis("producer.linger.ms", &mut client.linger);
         self.set("consumer.fetch.max.bytes", &mut client.fetch_max_bytes);

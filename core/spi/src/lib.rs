@@ -25,6 +25,7 @@
 //! # Ok::<(), String>(())
 //! ```
 
+pub mod connector;
 pub mod contract;
 pub mod data;
 pub mod decimal;
@@ -33,6 +34,8 @@ pub mod header;
 pub mod json;
 pub mod numbers;
 pub mod outbox;
+pub mod size;
+mod text;
 pub mod time_format;
 
 #[doc(hidden)]

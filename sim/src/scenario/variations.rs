@@ -1,5 +1,5 @@
-//! Variations of the workloads: unusual records, recompression, the configs that decide when data is removed, and
-//! subscriptions that change.
+//! Variations of the workloads: unusual records, recompression, the configs that decide when data is removed,
+//! subscriptions that change, and failing writes of source offsets.
 
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
@@ -35,6 +35,8 @@ pub struct Variations {
     pub resubscribe_after: u64,
     /// The id of the codec that the topics have as their `compression.type`. 0 keeps the producer's codec.
     pub topic_codec: u16,
+    /// The share of the Connect worker's writes of source offsets, per thousand, that fail with an I/O error.
+    pub offset_write_failures: u64,
 }
 
 impl Scenario {
@@ -57,6 +59,7 @@ impl Scenario {
             timestamp_spread_ms: some(400, 500, 10_000),
             resubscribe_after: some(500, 8 * SECOND, 20 * SECOND),
             topic_codec: 0,
+            offset_write_failures: 0,
         };
         // The deadlines of these checks leave no time for cleanup that the configs postpone.
         let is_timed = |check: &LivenessCheck| matches!(check, LivenessCheck::Compact | LivenessCheck::Silence { .. });
@@ -76,5 +79,6 @@ impl Scenario {
         if !self.older {
             self.variations.topic_codec = some(200, 1, 4) as u16;
         }
+        self.variations.offset_write_failures = some(600, 50, 400);
     }
 }

@@ -9,6 +9,7 @@ mod show;
 
 use std::collections::BTreeMap;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde_json::{Value as Json, json};
 
 use super::TaskId;
@@ -18,6 +19,7 @@ use super::connectors::{Connector, Connectors, TargetState};
 use super::offset_admin::OffsetRequest;
 use super::offsets::Offsets;
 use super::settings::Settings;
+use super::worker_options::{TRACKING, TRACKING_RESET};
 use crate::mutants::Mutant;
 use crate::time::Instant;
 
@@ -33,6 +35,8 @@ pub(super) enum Reply {
     Now(RestResponse),
     /// An offsets request for the named connector, which completes asynchronously.
     Later(String, OffsetRequest),
+    /// A request for `/`, whose response needs the id of the Kafka cluster.
+    ServerInfo,
 }
 
 /// Handles a request. Warnings about unknown settings are appended to `notes`.
@@ -50,33 +54,22 @@ pub(super) fn handle(
     if let ["connectors", name, "offsets"] = segments[..] {
         return offsets::handle(request, name, connectors, offsets).unwrap_or_else(Reply::Now);
     }
+    if segments.is_empty() && request.method == "GET" {
+        return Reply::ServerInfo;
+    }
     let mut handler = Handler { request, worker, now, connectors, notes };
     Reply::Now(handler.route(&segments).unwrap_or_else(|error| error))
 }
 
 /// Percent-decodes a path segment. Returns `None` if the result is not UTF-8.
 fn decoded(part: &str) -> Option<String> {
-    let (mut bytes, mut rest) = (Vec::new(), part.as_bytes());
-    while let Some((byte, after)) = rest.split_first() {
-        let hex = after.get(..2).filter(|_| *byte == b'%').and_then(|hex| std::str::from_utf8(hex).ok());
-        match hex.and_then(|hex| u8::from_str_radix(hex, 16).ok()) {
-            Some(coded) => {
-                bytes.push(coded);
-                rest = &after[2..];
-            }
-            None => {
-                bytes.push(*byte);
-                rest = after;
-            }
-        }
-    }
-    String::from_utf8(bytes).ok()
+    percent_decode_str(part).decode_utf8().ok().map(String::from)
 }
 
 /// Percent-encodes a path segment, such as a connector name.
 pub fn encoded(part: &str) -> String {
-    let plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"-._~".contains(byte);
-    part.bytes().map(|byte| if plain(&byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") }).collect()
+    const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(part, RESERVED).to_string()
 }
 
 /// A request and the worker state that it operates on.
@@ -91,7 +84,6 @@ struct Handler<'a> {
 impl Handler<'_> {
     fn route(&mut self, path: &[&str]) -> RestResult {
         match (self.request.method.as_str(), path) {
-            ("GET", []) => Ok(RestResponse::new(200, show::worker())),
             ("GET", ["health"]) => Ok(RestResponse::new(200, show::health())),
             ("GET", ["connector-plugins"]) => {
                 Ok(RestResponse::new(200, plugins::list(self.flag("connectorsOnly", true))))
@@ -138,6 +130,8 @@ impl Handler<'_> {
             ("GET", ["config"]) => ok(json!(connector.config.settings.shown())),
             ("GET", ["status"]) => ok(show::status(connector, self.connectors, (self.worker, self.now))),
             ("GET", ["tasks"]) => ok(show::tasks(connector)),
+            (_, ["topics", ..]) if !self.connectors.options().tracks_topics => Err(disabled(TRACKING)),
+            (_, ["topics", "reset"]) if !self.connectors.options().allows_topic_reset => Err(disabled(TRACKING_RESET)),
             ("GET", ["topics"]) => ok(show::topics(connector)),
             ("GET", ["tasks", nth, "status"]) => {
                 let task = task(connector, nth, "No status found for task")?;
@@ -145,8 +139,10 @@ impl Handler<'_> {
             }
             ("PATCH", ["config"]) => self.patch(name),
             ("PUT", ["pause"]) => self.set_target(name, TargetState::Paused, 202),
-            // Active topics are derived from the configuration, so there is nothing to reset.
-            ("PUT", ["topics", "reset"]) => Ok(RestResponse::done(202)),
+            ("PUT", ["topics", "reset"]) => {
+                self.connectors.reset_topics(name);
+                Ok(RestResponse::done(202))
+            }
             ("PUT", ["resume"]) => self.set_target(name, TargetState::Started, 202),
             ("PUT", ["stop"]) => self.set_target(name, TargetState::Stopped, 204),
             ("POST", ["tasks", nth, "restart"]) => {
@@ -290,6 +286,10 @@ fn task(connector: &Connector, nth: &str, missing: &str) -> Result<TaskId, RestR
 
 fn bad(why: String) -> RestResponse {
     RestResponse::error(400, why)
+}
+
+fn disabled(setting: &str) -> RestResponse {
+    RestResponse::error(403, format!("this request is disabled, because the worker has {setting}=false"))
 }
 
 fn not_found() -> RestResponse {
