@@ -258,7 +258,7 @@ pub struct DeadLetters {
 }
 
 impl Errors {
-    fn read(settings: &Settings) -> Result<Self, String> {
+    fn read(settings: &Settings, connector: &Builtin) -> Result<Self, String> {
         let tolerates = match settings.get(TOLERANCE) {
             None | Some("none") => false,
             Some("all") => true,
@@ -269,8 +269,9 @@ impl Errors {
             Ok(DeadLetters { topic: topic.to_owned(), replicas, headers: settings.flag(DLQ_HEADERS, false)? })
         });
         let letters = letters.transpose().map_err(|why: String| why)?;
-        // Without tolerance no record is skipped, so the dead letter queue is unused.
-        Ok(Self { tolerates, tells: settings.flag(LOG_ENABLE, false)?, letters: letters.filter(|_| tolerates) })
+        // If no record is ever skipped, the dead letter queue is unused.
+        let letters = letters.filter(|_| tolerates || connector.skips_rejected_records());
+        Ok(Self { tolerates, tells: settings.flag(LOG_ENABLE, false)?, letters })
     }
 }
 
@@ -323,7 +324,7 @@ impl ConnectorConfig {
         if let Some(key) = unrecognized.first() {
             return Err(with_name(Overrides::unsupported(key)));
         }
-        let errors = Errors::read(settings).map_err(with_name)?;
+        let errors = Errors::read(settings, &builtin).map_err(with_name)?;
         if let Some(DeadLetters { topic, .. }) = &errors.letters
             && (reads(topic) || builtin.topic().as_deref() == Some(topic))
         {
@@ -332,7 +333,7 @@ impl ConnectorConfig {
                      topic for the dead letter queue"
             )));
         }
-        let unused = (settings.get(DLQ_TOPIC).is_some() && !errors.tolerates).then(|| {
+        let unused = (settings.get(DLQ_TOPIC).is_some() && errors.letters.is_none()).then(|| {
             format!("{DLQ_TOPIC} has no effect, because the first bad record fails the task: add {TOLERANCE}=all")
         });
         let notes = keys::unknown(&keys, settings).into_iter().chain(unused).chain(keys::ignored(settings));

@@ -109,6 +109,21 @@ fn text(text: &str) -> Value {
 }
 
 #[test]
+fn record_that_a_setting_of_the_connector_skips_is_kept_and_counted_without_tolerance() {
+    let settings = json!({
+        "connector.class": "ElasticsearchSink",
+        "connection.url": "http://host",
+        "behavior.on.malformed.documents": "warn",
+        "errors.tolerance": "none",
+    });
+    let mut world = world(&sink(), &settings, &[]);
+    fill(&mut world, &[(None, "0", 0), (None, "1", 0), (None, "2", 0)]);
+    world.tasks[0].rejects = Some(1);
+    world.start(0);
+    assert_eq!((counts(&world), failure(&world)), ([2, 1, 1], None));
+}
+
+#[test]
 fn sink_keeps_and_counts_each_skipped_record_and_names_the_part_that_failed() {
     let mut world = world(&sink(), &json!({}), &[]);
     let too_many = Consumed::HEADERS_MAX + 1;

@@ -62,3 +62,20 @@ fn each_theme_has_its_fields() {
         assert!(String::from_utf8_lossy(&text).contains(field), "{text:?}");
     }
 }
+
+#[test]
+fn key_field_and_negative_numbers_mean_what_they_do_in_the_original() {
+    let (records, _) = made("max.interval=0\niterations=-1\nrandom.seed=-5\nschema.keyfield=regionid", Vec::new());
+    let mut key = Vec::new();
+    records[0].key.value.write_text(&mut key);
+    assert!(records.len() == 10_000 && key.starts_with(b"Region_"), "{key:?}");
+}
+
+#[test]
+fn custom_schema_and_unknown_key_field_are_rejected() {
+    for key in ["schema.string", "schema.filename", "schema.keyfield"] {
+        let settings = Settings::read(&format!("name=d\nconnector.class=Datagen\nkafka.topic=t\n{key}=x"));
+        let why = ConnectorConfig::read(&settings.expect("settings"), &Providers::default()).expect_err(key);
+        assert!(why.contains(key), "{why}");
+    }
+}

@@ -43,6 +43,12 @@ pub trait Connector: Debug + Send + Sync + RefUnwindSafe {
         100_000
     }
 
+    /// Returns whether the records that a sink rejects are skipped even without `errors.tolerance=all`, because one of
+    /// its own settings says so. Such a sink must fail by itself on a record that is not to be skipped.
+    fn skips_rejected_records(&self) -> bool {
+        false
+    }
+
     /// Returns the path that [`ConnectorIo::file`] refers to. `None` means a standard stream.
     fn file(&self) -> Option<&str> {
         None

@@ -11,6 +11,7 @@ use tidelog_spi::contract::{FromConnector, SourceOffset, SourcePartition, Source
 use tidelog_spi::data::{Datum, Field, Kind, Schema, Text, Value};
 use tidelog_spi::definition::{Importance, Key, Type};
 
+use super::compatibility::Restrictions;
 use super::connector::{Connector, ConnectorTask, InvalidOffset};
 use super::{Builtin, ConnectorIo, Next, Plugin};
 use crate::rng::Rng;
@@ -23,7 +24,7 @@ pub(super) const SOURCE: Plugin = Plugin {
     read: |settings| Datagen::read(settings).map(Builtin::Datagen),
 };
 
-const KEYS: [Key; 5] = [
+const KEYS: [Key; 6] = [
     Key::new("kafka.topic", Type::String, Importance::High, "The topic to write records to.").required(),
     Key::new(
         "quickstart",
@@ -39,9 +40,20 @@ const KEYS: [Key; 5] = [
         "The maximum interval between records, in milliseconds. 0 generates records as fast as possible.",
     )
     .or("500"),
-    Key::new("iterations", Type::Long, Importance::High, "The number of records to generate. Unlimited if not set."),
+    Key::new(
+        "iterations",
+        Type::Long,
+        Importance::High,
+        "The number of records to generate. Unlimited if less than 1.",
+    )
+    .or("-1"),
+    Key::new("schema.keyfield", Type::String, Importance::High, "The field of the value to use as the record key."),
     Key::new("random.seed", Type::Long, Importance::Low, "The seed from which records are generated.").or("0"),
 ];
+
+const RESTRICTIONS: Restrictions =
+    Restrictions { fixed: &[], rejected: &[("schema.string", USE_QUICKSTART), ("schema.filename", USE_QUICKSTART)] };
+const USE_QUICKSTART: &str = "remove it, and set quickstart to users, pageviews or orders";
 
 /// The maximum number of records per batch.
 const BATCH: u64 = 1_000;
@@ -64,10 +76,13 @@ pub struct Datagen {
     max_interval: Duration,
     iterations: u64,
     seed: u64,
+    /// The position of the field that is also the record key.
+    key_field: usize,
 }
 
 impl Datagen {
     fn read(settings: &Settings) -> Result<Self, String> {
+        RESTRICTIONS.check(settings).map_err(|error| error.to_string())?;
         let topic = settings.required("kafka.topic")?;
         let quickstart = match settings.get("quickstart").unwrap_or("users").to_lowercase().as_str() {
             "users" => Quickstart::Users,
@@ -75,21 +90,34 @@ impl Datagen {
             "orders" => Quickstart::Orders,
             other => return Err(format!("quickstart={other} is not supported: use users, pageviews or orders")),
         };
-        Ok(Self {
+        // The settings have been checked against their types.
+        let integer = |key| settings.get(key).and_then(|value| value.parse::<i64>().ok());
+        let mut config = Self {
             topic: Arc::from(topic),
             quickstart,
             max_interval: Duration::from_millis(settings.number("max.interval", 500, (0, 86_400_000))?),
-            iterations: settings.number("iterations", u64::MAX, (1, u64::MAX))?,
-            seed: settings.number("random.seed", 0, (0, u64::MAX))?,
-        })
+            iterations: integer("iterations").filter(|count| *count > 0).map_or(u64::MAX, i64::unsigned_abs),
+            seed: integer("random.seed").unwrap_or_default() as u64,
+            key_field: 0,
+        };
+        let names: Vec<&str> = config.fields(0).into_iter().map(|(name, _)| name).collect();
+        let key = settings.get("schema.keyfield").unwrap_or(match quickstart {
+            Quickstart::Users => "userid",
+            Quickstart::Pageviews => "viewtime",
+            Quickstart::Orders => "orderid",
+        });
+        config.key_field = names.iter().position(|name| *name == key).ok_or_else(|| {
+            format!("schema.keyfield={key} is not a field of these records: use one of {}", names.join(", "))
+        })?;
+        Ok(config)
     }
 
-    /// Generates the key and the value fields of record `nth`.
-    fn record(&self, nth: u64) -> (Datum, Vec<(&'static str, Value)>) {
+    /// Generates the fields of the value of record `nth`.
+    fn fields(&self, nth: u64) -> Vec<(&'static str, Value)> {
         let mut rng = Rng::stream(self.seed, &[nth]);
         let mut one_of = |name: &str, count| text(&format!("{name}_{}", rng.between(1, count)));
-        let time = Value::Int64(START_TIME_MS.saturating_add(nth as i64 * 1_000));
-        let (key, fields) = match self.quickstart {
+        let time = Value::Int64(START_TIME_MS.saturating_add((nth as i64).saturating_mul(1_000)));
+        match self.quickstart {
             Quickstart::Users => {
                 let user = one_of("User", 9);
                 let gender = one_of("", 3);
@@ -100,34 +128,24 @@ impl Datagen {
                 } else {
                     "OTHER"
                 };
-                let fields = vec![
+                vec![
                     ("registertime", time),
-                    ("userid", user.clone()),
+                    ("userid", user),
                     ("regionid", one_of("Region", 9)),
                     ("gender", text(gender)),
-                ];
-                (user, fields)
+                ]
             }
             Quickstart::Pageviews => {
-                let key = time.clone();
-                (key, vec![("viewtime", time), ("userid", one_of("User", 9)), ("pageid", one_of("Page", 99))])
+                vec![("viewtime", time), ("userid", one_of("User", 9)), ("pageid", one_of("Page", 99))]
             }
             Quickstart::Orders => {
                 let item = one_of("Item", 999);
                 let city = one_of("City", 99);
                 let units = Value::Int32(rng.between(1, 100) as i32);
                 let order = Value::Int32((nth % (1 << 31)) as i32);
-                let fields = vec![
-                    ("ordertime", time),
-                    ("orderid", order.clone()),
-                    ("itemid", item),
-                    ("orderunits", units),
-                    ("city", city),
-                ];
-                (order, fields)
+                vec![("ordertime", time), ("orderid", order), ("itemid", item), ("orderunits", units), ("city", city)]
             }
-        };
-        (Datum { schema: Some(Arc::new(schema(&key))), value: key }, fields)
+        }
     }
 }
 
@@ -200,7 +218,9 @@ impl Source {
     }
 
     fn next_record(&mut self) -> SourceRecord {
-        let (key, fields) = self.config.record(self.next);
+        let fields = self.config.fields(self.next);
+        let (_, key) = &fields[self.config.key_field];
+        let key = Datum { schema: Some(Arc::new(schema(key))), value: key.clone() };
         self.next += 1;
         let schema = self.schema.get_or_insert_with(|| {
             let field =

@@ -2,6 +2,7 @@
 //!
 //! Each connector implements the traits in [`connector`] and has one entry in the registry.
 
+mod compatibility;
 pub mod connector;
 mod datagen;
 mod file;
@@ -29,6 +30,7 @@ use connector::ConnectorTask;
 
 /// The parsed configuration of a connector.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(clippy::large_enum_variant, reason = "there is one value for each connector")]
 pub enum Builtin {
     /// Kafka's `FileStreamSource`: each line of a file becomes a record.
     FileSource {
@@ -118,6 +120,11 @@ impl Builtin {
     /// Returns the maximum number of records per `Put`.
     pub(super) fn max_put_records(&self) -> usize {
         self.connector().max_put_records()
+    }
+
+    /// Returns whether the records that the sink rejects are skipped even without `errors.tolerance=all`.
+    pub(super) fn skips_rejected_records(&self) -> bool {
+        self.connector().skips_rejected_records()
     }
 
     /// Returns the timeouts and retry settings, if the connector uses HTTP.

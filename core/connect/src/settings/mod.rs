@@ -12,6 +12,9 @@ use serde_json::Value as Json;
 use crate::time::Duration;
 pub(super) use tidelog_spi::definition::nearest;
 
+/// The settings in which whitespace is part of the value. Kafka trims all others.
+const UNTRIMMED: [&str; 3] = ["batch.prefix", "batch.separator", "batch.suffix"];
+
 /// The key-value settings of a worker or connector.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Settings {
@@ -68,10 +71,11 @@ impl Settings {
         Ok(settings)
     }
 
-    /// Sets a key, replacing any previous value. Both strings are trimmed.
+    /// Sets a key, replacing any previous value. Both strings are trimmed, unless whitespace is part of the value.
     pub fn set(&mut self, key: &str, value: &str) {
+        let value = if UNTRIMMED.contains(&key.trim()) { value } else { value.trim() };
         self.resolved.remove(key.trim());
-        self.written.insert(key.trim().to_owned(), value.trim().to_owned());
+        self.written.insert(key.trim().to_owned(), value.to_owned());
     }
 
     pub(super) fn remove(&mut self, key: &str) {

@@ -66,6 +66,8 @@ pub(super) struct Sink {
     calls: BTreeMap<CallId, Call>,
     last_call: u64,
     bad_records: BadRecords,
+    /// Whether the connector's own settings skip the records that it rejects.
+    skips_rejected: bool,
     /// Records that a poll has returned. They count as `fetched` once they are converted.
     unconverted: VecDeque<Consumed>,
     /// The number of records behind those that the last poll returned.
@@ -128,6 +130,7 @@ impl Sink {
             calls: BTreeMap::new(),
             last_call: 0,
             bad_records: BadRecords::new(spec),
+            skips_rejected: spec.builtin.skips_rejected_records(),
             unconverted: VecDeque::new(),
             unfetched: None,
             batch: Vec::new(),
@@ -188,7 +191,7 @@ impl Sink {
         if refused.is_empty() {
             return;
         }
-        if self.bad_records.are_tolerated() {
+        if self.bad_records.are_tolerated() || self.skips_rejected {
             for Refused { place, offset, why } in refused {
                 let original = originals.iter().find(|it| it.offset.0 == offset && is_in(it, &place));
                 let exception = "org.apache.kafka.connect.errors.ConnectException";

@@ -291,7 +291,10 @@ impl Worker {
         let sink = match self.spec.outlet {
             0 => "FileStreamSink\nfile=out",
             1 => "HttpSink\nhttp.url=http://server/\nbatching.enabled=true\nbatch.max.size=20\nretry.backoff.ms=100",
-            _ => "ElasticsearchSink\nconnection.url=http://server\nkey.ignore=true\nbatch.size=20",
+            _ => {
+                "ElasticsearchSink\nconnection.url=http://server\nkey.ignore=true\nschema.ignore=true\nbatch.size=20\n\
+                 transforms=hoist\ntransforms.hoist.type=HoistField$Value\ntransforms.hoist.field=line"
+            }
         };
         let secret = format!("http.authorization.type=static\nhttp.headers.authorization={}", server::SECRET);
         let errors = "errors.tolerance=all\nerrors.deadletterqueue.topic.name=letters";

@@ -74,7 +74,8 @@ impl Server {
                 (errors, self.needs_retry) = (true, true);
                 continue;
             }
-            let line: String = serde_json::from_slice(document).expect("a document is JSON");
+            let document: Json = serde_json::from_slice(document).expect("a document is JSON");
+            let line = document["line"].as_str().expect("the document has a line").to_owned();
             if rejects(line.as_bytes()) {
                 items.push(json!({ "index": { "status": 400, "error": { "type": "document_parsing_exception" } } }));
                 errors = true;

@@ -1,0 +1,204 @@
+//! The configuration of the Elasticsearch and OpenSearch sinks.
+
+use super::keys::RESTRICTIONS;
+use super::naming::Naming;
+use crate::builtin::compatibility::{choice, list, name_in_use};
+use crate::builtin::http::destination::{Delivery, OnError};
+use crate::builtin::http::endpoint::{Endpoint, basic_authentication};
+use crate::builtin::http::retry::RetryPolicy;
+use crate::settings::Settings;
+
+/// The default of `http.max_content_length`, above which a cluster accepts no request.
+const REQUEST_BYTES_MAX: u64 = 100 * 1024 * 1024;
+
+/// Whose defaults apply where they differ.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(in crate::builtin::http) enum Vendor {
+    Confluent,
+    Aiven,
+}
+
+/// The source of a document's id.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Ids {
+    Key,
+    Offset,
+    Generated,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum OnNull {
+    Fail,
+    Ignore,
+    Delete,
+}
+
+/// What to do about a version conflict that no replay explains.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum OnConflict {
+    Handle(OnError),
+    Overwrite,
+}
+
+/// The source of a document's routing value.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Routing {
+    None,
+    Key,
+    /// The part of the document that this JSON pointer selects.
+    Value(String),
+}
+
+/// A flag that is set for all topics or for some.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct TopicFlag {
+    all: bool,
+    topics: Vec<String>,
+}
+
+impl TopicFlag {
+    fn read(settings: &Settings, key: &str) -> Result<Self, String> {
+        let topics = list(settings, &format!("topic.{key}")).map(str::to_owned).collect();
+        Ok(Self { all: settings.flag(key, false)?, topics })
+    }
+
+    pub(super) fn is_set(&self, topic: &str) -> bool {
+        self.all || self.topics.iter().any(|listed| listed == topic)
+    }
+}
+
+/// The configuration of an Elasticsearch or OpenSearch sink.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Elasticsearch {
+    pub(in crate::builtin::http) delivery: Delivery,
+    pub(super) max_bytes: usize,
+    pub(super) compresses: bool,
+    pub(super) naming: Naming,
+    ignores_key: TopicFlag,
+    ids_without_key: Ids,
+    generates_ids: bool,
+    pub(super) version_header: Option<String>,
+    pub(super) routing: Routing,
+    pub(super) upserts: bool,
+    pub(super) ignores_schema: TopicFlag,
+    pub(super) compacts_maps: bool,
+    pub(super) on_null: OnNull,
+    /// What to do with a record that cannot be turned into a bulk action.
+    pub(super) on_invalid: OnError,
+    pub(super) on_malformed: OnError,
+    pub(super) on_conflict: OnConflict,
+}
+
+impl Elasticsearch {
+    pub(in crate::builtin::http) fn read(settings: &Settings, vendor: Vendor) -> Result<(Self, RetryPolicy), String> {
+        RESTRICTIONS.check(settings).map_err(|error| error.to_string())?;
+        let on_error = [
+            ("fail", OnError::Fail),
+            ("warn", OnError::Warn),
+            ("report", OnError::Ignore),
+            ("ignore", OnError::Ignore),
+        ];
+        let on_malformed = choice(settings, "behavior.on.malformed.documents", &on_error)?.unwrap_or(OnError::Fail);
+        let on_conflict = on_error.map(|(name, on_error)| (name, OnConflict::Handle(on_error)));
+        let on_conflict = [&on_conflict[..], &[("overwrite", OnConflict::Overwrite)]].concat();
+        let on_conflict = choice(settings, "behavior.on.version.conflict", &on_conflict)?;
+        let on_invalid = if settings.flag("drop.invalid.message", false)? { OnError::Warn } else { OnError::Fail };
+        let on_null = [("fail", OnNull::Fail), ("ignore", OnNull::Ignore), ("delete", OnNull::Delete)];
+        let on_null = choice(settings, "behavior.on.null.values", &on_null)?;
+        let ids = [("topic.partition.offset", Ids::Offset), ("record.key", Ids::Key), ("none", Ids::Generated)];
+        let method = name_in_use(settings, &["write.method", "index.write.method"])?;
+        let batch_size = settings.number("batch.size", 2_000, (1, 1_000_000))?;
+        let buffered = settings.number("max.buffered.records", batch_size, (1, u64::MAX))?;
+        let max_bytes = match settings.get("bulk.size.bytes") {
+            Some("-1") => REQUEST_BYTES_MAX,
+            _ => settings.number("bulk.size.bytes", 5 * 1024 * 1024, (1, i32::MAX.unsigned_abs().into()))?,
+        };
+        let config = Self {
+            delivery: Delivery {
+                endpoint: endpoint(settings)?,
+                max_records: batch_size.min(buffered) as usize,
+                tolerates: settings.get("errors.tolerance") == Some("all"),
+                skips: on_malformed != OnError::Fail
+                    || on_invalid != OnError::Fail
+                    || matches!(on_conflict, Some(OnConflict::Handle(OnError::Warn | OnError::Ignore))),
+            },
+            max_bytes: max_bytes as usize,
+            compresses: settings.flag("connection.compression", false)?,
+            naming: Naming::read(settings, vendor == Vendor::Aiven)?,
+            ignores_key: TopicFlag::read(settings, "key.ignore")?,
+            ids_without_key: choice(settings, "key.ignore.id.strategy", &ids)?.unwrap_or(Ids::Offset),
+            generates_ids: settings.flag("use.autogenerated.ids", false)?,
+            version_header: settings.get("external.version.header").map(str::to_owned),
+            routing: routing(settings)?,
+            upserts: choice(settings, method, &[("insert", false), ("upsert", true)])? == Some(true),
+            ignores_schema: TopicFlag::read(settings, "schema.ignore")?,
+            compacts_maps: settings.flag("compact.map.entries", true)?,
+            on_null: on_null.unwrap_or(if vendor == Vendor::Aiven { OnNull::Ignore } else { OnNull::Fail }),
+            on_invalid,
+            on_malformed,
+            on_conflict: on_conflict.unwrap_or(OnConflict::Handle(OnError::Warn)),
+        };
+        config.check_combinations()?;
+        let timeouts = (settings.millis("connection.timeout.ms", 1_000)?, settings.millis("read.timeout.ms", 3_000)?);
+        Ok((config, RetryPolicy::read(settings, timeouts, (5, 100))?))
+    }
+
+    /// Rejects settings that the others would make ineffective.
+    fn check_combinations(&self) -> Result<(), String> {
+        let is_stream = self.naming.stream.is_some();
+        let changes_documents = self.upserts || self.on_null == OnNull::Delete;
+        let changes = "write.method=upsert and behavior.on.null.values=delete";
+        if changes_documents && is_stream {
+            return Err(format!("{changes} do not work with a data stream, which is append-only: remove them"));
+        }
+        if changes_documents && (self.generates_ids || self.ids_without_key == Ids::Generated) {
+            return Err(format!(
+                "{changes} need document ids: remove use.autogenerated.ids and key.ignore.id.strategy=none"
+            ));
+        }
+        if self.on_null == OnNull::Delete && matches!(self.routing, Routing::Value(_)) {
+            return Err("routing.type=value cannot route a delete, which has no value: use routing.type=key".to_owned());
+        }
+        let has_no_keys = self.generates_ids || (self.ignores_key.all && self.ids_without_key != Ids::Key);
+        if self.version_header.is_some() && (is_stream || self.upserts || has_no_keys) {
+            return Err("external.version.header applies only to inserts into an index by key: remove it".to_owned());
+        }
+        Ok(())
+    }
+
+    pub(super) fn ids(&self, topic: &str) -> Ids {
+        match (self.generates_ids, self.ignores_key.is_set(topic)) {
+            (true, _) => Ids::Generated,
+            (false, true) => self.ids_without_key,
+            (false, false) => Ids::Key,
+        }
+    }
+}
+
+fn endpoint(settings: &Settings) -> Result<Endpoint, String> {
+    let with_scheme = |url: &str| {
+        let url = url.trim_end_matches('/');
+        if url.contains("://") { url.to_owned() } else { format!("http://{url}") }
+    };
+    let urls: Vec<String> = list(settings, "connection.url").map(with_scheme).collect();
+    let endpoint = basic_authentication(settings, "connection.username", "connection.password")
+        .and_then(|credentials| Endpoint::new("connection.url", &urls, Vec::from_iter(credentials)))
+        .map_err(|error| error.to_string())?;
+    let needs_tls = choice(settings, "elastic.security.protocol", &[("PLAINTEXT", false), ("SSL", true)])?;
+    if needs_tls == Some(true) && !endpoint.is_encrypted() {
+        return Err("elastic.security.protocol=SSL needs URLs that start with https://: change them".to_owned());
+    }
+    Ok(endpoint)
+}
+
+fn routing(settings: &Settings) -> Result<Routing, String> {
+    const PATH: &str = "routing.type.record.value.path";
+    let kind = choice(settings, "routing.type", &["none", "key", "value"].map(|name| (name, name)))?;
+    match (kind, settings.get(PATH)) {
+        (Some("value"), Some(path)) if path.starts_with('/') => Ok(Routing::Value(path.to_owned())),
+        (Some("value"), _) => Err(format!("routing.type=value needs a JSON pointer: add {PATH}=/FIELD")),
+        (_, Some(_)) => Err(format!("{PATH} has no effect without routing.type=value: add that, or remove the path")),
+        (Some("key"), None) => Ok(Routing::Key),
+        (_, None) => Ok(Routing::None),
+    }
+}
