@@ -9,14 +9,12 @@ use tidelog_core::id::{DirectoryId, NodeId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::mutants::Mutants;
 use tidelog_core::time::Duration;
-use tracing::level_filters::LevelFilter;
 use tracing::warn;
 
 use crate::cluster::Cluster;
 #[doc(hidden)]
 pub use crate::compat::Advertise;
 use crate::error::StartError;
-use crate::kafka_settings::startup_setting;
 use crate::record::Recorder;
 
 /// The startup options of a node. [`Options::default`] matches the defaults of the command line.
@@ -112,19 +110,6 @@ impl Options {
             newest_level: FeatureLevel::NEWEST,
             mutants: Mutants::default(),
         }
-    }
-
-    /// Adds what only the node knows to the broker's options, for DescribeConfigs: the log level, and the addresses
-    /// unless a startup setting has them. `clients` and `peers` are the addresses that were bound.
-    pub(crate) fn describe_to(&self, options: &mut broker::Options, clients: SocketAddr, peers: Option<SocketAddr>) {
-        let host = self.listen.rsplit_once(':').map_or("", |(host, _)| host);
-        let controller = peers.map(|address| format!(",CONTROLLER://{address}")).unwrap_or_default();
-        let listeners = ("listeners", format!("PLAINTEXT://{host}:{}{controller}", clients.port()));
-        let voters = self.cluster.as_ref().map(|cluster| ("controller.quorum.voters", cluster.to_string()));
-        for (name, value) in voters.into_iter().chain([listeners]) {
-            options.startup_settings.entry(name.to_owned()).or_insert_with(|| startup_setting(name, &value));
-        }
-        options.log_level = Some(LevelFilter::current().to_string().to_uppercase());
     }
 
     /// Starts the recording, if one was requested. If its disk is full, the node starts without it.

@@ -33,6 +33,7 @@ use crate::error::StartError;
 use crate::fd_budget::FdBudget;
 use crate::host::{Disk, Reserved, TcpListener};
 use crate::inbox::{Inbox, Message};
+use crate::kafka_settings::describe_node;
 use crate::limits::{DRAIN_TIMEOUT, FRAMES_BYTES_MAX, INBOX_BYTES_MAX, PEER_INBOX_BYTES_MAX};
 use crate::metrics::Counters;
 use crate::metrics::worker::WorkerScraper;
@@ -121,7 +122,7 @@ fn start_machine<M: Machine>(
     let counters = Counters { disk: Arc::clone(disk.counts()), syncs, ..Counters::default() };
     let compute = Compute::start(&inbox).map_err(thread_error)?;
     let config = options.config(directory.directory(), &advertised);
-    options.describe_to(&mut broker, address, peer_address);
+    describe_node(options, &mut broker, address, peer_address);
     let recorder = options.recorder(&config, &broker, &directory.boot())?;
     let machine = machine(config, broker, &directory);
     let (peers, links) = peer::queues(options.node, directory.directory(), options.cluster.as_ref());

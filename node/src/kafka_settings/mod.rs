@@ -16,7 +16,8 @@ use tidelog_core::level::FeatureLevel;
 use tidelog_spi::definition::nearest;
 use tracing::{info, warn};
 
-pub(crate) use self::startup::startup_setting;
+pub(crate) use self::startup::describe_node;
+use self::startup::startup_setting;
 use self::table::{Parser, REJECTIONS, SCALED_TOPIC_DEFAULTS, SETTINGS, Setting};
 use crate::advertise::Advertise;
 use crate::cluster::Cluster;

@@ -3,15 +3,39 @@
 //! As in Kafka, a value is hidden unless the setting is known to hold no secret. Hidden values never reach the broker,
 //! so they are not in its recordings either.
 
+use std::net::SocketAddr;
+
+use tidelog_core::broker;
 use tidelog_core::controller::describe::StartupSetting;
+use tracing::level_filters::LevelFilter;
+
+use crate::options::Options;
 
 /// The names of Kafka's broker settings, in sections by type.
 const TYPES: &str = include_str!("types.txt");
 
 /// Returns a setting as the broker reports it.
-pub(crate) fn startup_setting(name: &str, value: &str) -> StartupSetting {
+pub(super) fn startup_setting(name: &str, value: &str) -> StartupSetting {
     let code = type_code(name);
     StartupSetting::new(code.map(|_| value.to_owned()), code.unwrap_or(0))
+}
+
+/// Adds what only the node knows to the broker's options, for DescribeConfigs: the log level, and the addresses
+/// unless a startup setting has them. `clients` and `peers` are the addresses that were bound.
+pub(crate) fn describe_node(
+    node: &Options,
+    options: &mut broker::Options,
+    clients: SocketAddr,
+    peers: Option<SocketAddr>,
+) {
+    let host = node.listen.rsplit_once(':').map_or("", |(host, _)| host);
+    let controller = peers.map(|address| format!(",CONTROLLER://{address}")).unwrap_or_default();
+    let listeners = ("listeners", format!("PLAINTEXT://{host}:{}{controller}", clients.port()));
+    let voters = node.cluster.as_ref().map(|cluster| ("controller.quorum.voters", cluster.to_string()));
+    for (name, value) in voters.into_iter().chain([listeners]) {
+        options.startup_settings.entry(name.to_owned()).or_insert_with(|| startup_setting(name, &value));
+    }
+    options.log_level = Some(LevelFilter::current().to_string().to_uppercase());
 }
 
 /// Returns the names of Kafka's broker settings that hold no secret.

@@ -10,7 +10,7 @@
 use std::cell::OnceCell;
 
 use super::removals::build_tombstones;
-use super::shard::WriteWaiter;
+use super::shard::{Scan, WriteWaiter};
 use super::slices::Budget;
 use super::{Cx, GroupCoordinator};
 use crate::coordinator::groups::classic::Group;
@@ -22,15 +22,6 @@ use crate::time::Timestamp;
 
 /// The number of offsets that a scan examines per unit of work.
 const OFFSETS_PER_UNIT: usize = 4;
-
-/// A scan in progress.
-#[derive(Debug, Default)]
-pub(super) struct Scan {
-    /// The last group that was visited.
-    after: Option<String>,
-    /// Whether expired offsets and empty groups are deleted.
-    by_age: bool,
-}
 
 impl GroupCoordinator {
     /// Starts the scans that are due.

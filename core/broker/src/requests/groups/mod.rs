@@ -7,6 +7,7 @@
 
 mod expiry;
 mod holding;
+mod limit_warnings;
 mod membership;
 mod offset_fetch;
 mod offsets;
@@ -25,7 +26,7 @@ use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::TopicKind;
 use crate::coordinator::ConsumerGroups;
 use crate::coordinator::groups::classic::{self, Group, GroupConfig, Output, Reply, Sync, Ticket};
-use crate::coordinator::groups::limit::{Limit, LimitWarnings};
+use crate::coordinator::groups::limit::Limit;
 use crate::coordinator::groups::records::Record;
 use crate::coordinator::groups::write::{GroupWrite, Guard, Identity};
 use crate::event::Event;
@@ -36,6 +37,7 @@ use crate::limits::{GROUP_NAME_BYTES_MAX, GROUPS_ENTRY_BYTES_MAX};
 use crate::mutants::Mutant;
 use crate::time::{Duration, Instant, Timestamp};
 use holding::Held;
+use limit_warnings::LimitWarnings;
 use membership::{MembershipApi, reject, respond};
 use queries::Query;
 use shard::{Shard, WriteWaiter};

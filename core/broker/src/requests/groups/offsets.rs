@@ -123,8 +123,7 @@ impl GroupCoordinator {
         let mut budget = CommitBudget::new(&group, table, requested, cx.config.settings.groups.metadata_bytes_max);
         let (mut records, mut topics) = (Vec::new(), Vec::new());
         for topic in request.topics {
-            let known = topic_of(cx.view.image(), &topic);
-            let mut partitions = Vec::new();
+            let (known, mut partitions) = (topic_of(cx.view.image(), &topic), Vec::new());
             for item in topic.partitions {
                 let (partition_index, metadata) = (item.partition_index, item.committed_metadata.unwrap_or_default());
                 let admitted = known.and_then(|topic| {

@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::expiry::Scan;
 use super::{Key, Kind, View, Waiter};
 use crate::coordinator::groups::classic::Group;
 use crate::coordinator::groups::table;
@@ -38,6 +37,15 @@ impl Tombstones {
     pub(super) fn units(self) -> usize {
         4 + self.offsets
     }
+}
+
+/// A scan of the group table that is in progress.
+#[derive(Debug, Default)]
+pub(super) struct Scan {
+    /// The last group that was visited.
+    pub(super) after: Option<String>,
+    /// Whether expired offsets and empty groups are deleted.
+    pub(super) by_age: bool,
 }
 
 /// The state of one partition. It lasts for one term of its leader.
