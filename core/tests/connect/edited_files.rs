@@ -30,6 +30,7 @@ fn errors_name_the_cause() {
         ("name=a\nfile=C:\\users\\me", r"line 2 has a \u without four hexadecimal digits"),
         ("{“name”: “a”}", "straight double quotes"),
         ("[{\"name\": \"a\"}]", "JSON array"),
+        ("```json\n{}\n```", "Markdown code block"),
         ("Name=a", "is Name a misspelling of name?"),
         ("name=a\nconector.class=FileStreamSink", "is conector.class a misspelling of connector.class?"),
         (&format!("{sink}\ntopic=t"), "is topic a misspelling of topics?"),

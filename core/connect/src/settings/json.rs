@@ -13,11 +13,17 @@ pub(super) enum InvalidJson {
     Quotes(serde_json::Error),
     #[error("the file is a JSON array: put each object into a file of its own")]
     Array,
+    #[error("the JSON is inside a Markdown code block: remove the lines with ```")]
+    Fenced,
 }
 
 /// Parses a JSON object. Returns `None` if the text is not JSON.
 pub(super) fn object(text: &str) -> Result<Option<BTreeMap<String, Json>>, InvalidJson> {
     let json = tidelog_text::json::strict(text);
+    let mut lines = tidelog_text::content_lines(text).map(|(line, _)| line);
+    if lines.next().is_some_and(|line| line.starts_with("```")) && lines.next().is_some_and(|it| it.starts_with('{')) {
+        return Err(InvalidJson::Fenced);
+    }
     if !json.trim_start().starts_with('{') {
         // Java reads `[section]` as a key, so a bracket alone does not make the file JSON.
         let is_array = serde_json::from_str::<Vec<Json>>(&json).is_ok();
