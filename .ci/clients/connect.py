@@ -408,7 +408,8 @@ def ask(port, method, path, body=None):
         if isinstance(value, list):
             return [common(one) for one in value]
         if isinstance(value, dict):
-            own = ("version", "worker_id", "message", "trace", "mark")
+            own = ("version", "worker_id", "message", "trace", "tasks_stopping")
+            own += ("mark", "head", "start", "inode", "modified", "finished")
             return {key: common(one) for key, one in value.items() if key not in own}
         return value
 

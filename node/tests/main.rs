@@ -10,6 +10,7 @@ mod disk_commands;
 mod edited_files;
 mod end_to_end;
 mod few_files;
+mod file_rotation;
 mod flags;
 mod health;
 mod log_format;

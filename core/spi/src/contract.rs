@@ -154,6 +154,8 @@ pub enum FromConnector {
     },
     /// The reply to [`ToConnector::Close`].
     Closed,
+    /// Like [`FromConnector::Note`], for a problem that may need an operator's attention.
+    Warning(String),
 }
 
 /// The kind of failure that ended an attempt.

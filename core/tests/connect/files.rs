@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use serde_json::json;
 use tidelog_core::connect::builtin::{Builtin, Connector, ConnectorIo, File, FileResult, HttpClient, Next, OpenedFile};
 use tidelog_spi::contract::{
     Class, FromConnector, SinkRecord, SourceOffset, SourcePartition, ToConnector, TopicPartition,
@@ -110,7 +111,7 @@ impl Source {
                             other => panic!("{other:?}"),
                         }));
                     }
-                    FromConnector::Note(_) => self.notes += 1,
+                    FromConnector::Note(_) | FromConnector::Warning(_) => self.notes += 1,
                     FromConnector::Opened => {}
                     other => panic!("{other:?}"),
                 }
@@ -179,6 +180,37 @@ fn a_file_that_was_cut_or_replaced_while_nobody_looked_is_read_from_its_start() 
     *longer.names.now() = b"other\nand longer\n".to_vec();
     let mut longer = longer.again();
     assert_eq!((longer.lines(), longer.notes), (vec!["other".to_owned(), "and longer".to_owned()], 1));
+}
+
+#[test]
+fn source_skips_a_byte_order_mark_and_warns_of_utf16() {
+    let mut source = Source::new(Names::of("\u{feff}one\r\n\u{feff}two\r\n"), None);
+    assert_eq!(source.lines(), ["one", "\u{feff}two"]);
+    assert_eq!(source.notes, 0);
+    source.names.files.push(b"\xff\xfea\0\n\0".to_vec());
+    assert_eq!((source.lines().len(), source.notes), (1, 1));
+}
+
+#[test]
+fn source_resumes_from_offsets_of_kafka_and_of_earlier_releases() {
+    let resumed = |text: &str, offset: serde_json::Value| {
+        let partition = SourcePartition::from([("filename".to_owned(), "in".into())]);
+        Source::new(Names::of(text), Some((partition, serde_json::from_value(offset).expect("an object")))).lines()
+    };
+    let (java, marked) = (json!({"position": 4}), json!({"position": 4, "mark": crc32c::crc32c(b"one\n")}));
+    assert_eq!([resumed("one\ntwo\n", java.clone()), resumed("one\ntwo\n", marked.clone())], [["two"], ["two"]]);
+    assert_eq!(resumed("a\n", java), ["a"]);
+    assert_eq!(resumed("new\ntwo\n", marked), ["new", "two"]);
+}
+
+#[test]
+fn source_waits_for_a_preallocated_file_to_be_filled() {
+    let mut source = Source::new(Names { files: vec![vec![0; 600_000]], ..Names::default() }, None);
+    assert_eq!(source.lines(), [""; 0]);
+    source.names.now()[..4].copy_from_slice(b"one\n");
+    assert_eq!(source.lines(), ["one"]);
+    source.names.files.push(b"two\n".to_vec());
+    assert_eq!(source.lines(), ["two"]);
 }
 
 #[test]

@@ -61,7 +61,7 @@ fn what_cannot_be_heeded_is_refused_with_its_cure() {
         (String::new(), "add name="),
         ("name=a".to_owned(), "connector.class is missing"),
         (source.replace("topic=t", ""), "add topic="),
-        (source.replace("file=f", ""), "add file="),
+        (source.replace("file=f", "fiel=f"), "add file="),
         (source.replace("Source", "Sink"), "add topics="),
         (source.replace("Source", "Sorce"), "did you mean FileStreamSource?"),
         (

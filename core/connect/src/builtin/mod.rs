@@ -11,7 +11,7 @@ mod registry;
 
 pub use connector::{ConnectorIo, Next};
 pub use datagen::Datagen;
-pub use file::{File, FileResult, OpenedFile};
+pub use file::{File, FileInfo, FileResult, OpenedFile};
 pub use http::{HttpClient, Request, Response, RetryPolicy, Secret, Target};
 pub(super) use registry::{Plugin, REGISTRY};
 
@@ -110,7 +110,7 @@ impl Builtin {
     pub fn file(&self) -> Option<&str> {
         // The result borrows from the variant, so it cannot come from `connector`.
         match self {
-            Self::FileSource { file, .. } => Some(file),
+            Self::FileSource { file, .. } => Some(file.as_str()).filter(|file| !file.is_empty()),
             Self::FileSink { file } => file.as_deref(),
             Self::HttpSink { .. } | Self::Datagen(_) => None,
             Self::Registered(Registered(connector)) => connector.file(),

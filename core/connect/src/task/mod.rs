@@ -425,6 +425,10 @@ impl Flow {
 
     fn on_message(&mut self, now: Now, message: FromConnector, actions: &mut Actions) -> Result<(), End> {
         match message {
+            FromConnector::Warning(text) => {
+                actions.worker.push(FromTask::Warning(text));
+                Ok(())
+            }
             FromConnector::Note(text) => {
                 actions.worker.push(FromTask::Note(text));
                 Ok(())

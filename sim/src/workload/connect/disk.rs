@@ -1,12 +1,17 @@
 //! A simulated file on the Connect worker's machine. Writes can fail on a full disk, and a power loss can drop unsynced
-//! data.
+//! data. A source's file can be rotated, which starts a new file at the end of its content.
+
+use std::ops::Range;
 
 use bytes::Bytes;
-use tidelog_core::connect::builtin::{File, FileResult, OpenedFile};
+use tidelog_core::connect::builtin::{File, FileInfo, FileResult, OpenedFile};
 use tidelog_core::rng::Rng;
 use tidelog_spi::contract::Class;
 
-/// The content of a file, and the length of its durable prefix.
+/// The clock of file times advances once per this many written bytes, so that consecutive files can have the same time.
+const BYTES_PER_TICK: usize = 128;
+
+/// The content of a file with all its rotated files, and the length of its durable prefix.
 #[derive(Debug, Default)]
 pub(super) struct Disk {
     pub(super) bytes: Vec<u8>,
@@ -15,9 +20,38 @@ pub(super) struct Disk {
     pub(super) writing: Option<usize>,
     /// Whether the next write fails because the disk is full.
     pub(super) full: bool,
+    /// The inode number and the part of `bytes` of each rotated file, oldest first.
+    rotated: Vec<(u64, Range<usize>)>,
+    /// The inode numbers of the file at the path, and of the open file.
+    live: u64,
+    open: u64,
 }
 
 impl Disk {
+    /// Renames the file or copies and truncates it, unless it is empty or ends within a line.
+    pub(super) fn rotate(&mut self, copies: bool) {
+        let range = self.range(self.live);
+        if self.bytes[range.clone()].ends_with(b"\n") {
+            let new = self.rotated.len() as u64 + 1;
+            self.rotated.push((if copies { new } else { std::mem::replace(&mut self.live, new) }, range));
+        }
+    }
+
+    /// Returns the part of `bytes` that the file with this inode number holds.
+    fn range(&self, id: u64) -> Range<usize> {
+        let live = self.rotated.last().map_or(0, |(_, range)| range.end)..self.bytes.len();
+        self.rotated.iter().find(|(other, _)| *other == id).map_or(live, |(_, range)| range.clone())
+    }
+
+    fn metadata(id: u64, range: &Range<usize>) -> FileInfo {
+        FileInfo::new(id, range.len() as u64, (1 + range.end / BYTES_PER_TICK) as u64)
+    }
+
+    fn read_file(&self, id: u64, at: u64, max_len: usize) -> Bytes {
+        let rest = self.bytes[self.range(id)].get(at as usize..).unwrap_or_default();
+        Bytes::copy_from_slice(&rest[..rest.len().min(max_len)])
+    }
+
     /// Simulates a crash of the worker, which is a power loss if `power` is set.
     pub(super) fn end(&mut self, power: bool, rng: &mut Rng) {
         let least = if power { self.durable } else { self.writing.unwrap_or(self.bytes.len()) };
@@ -30,7 +64,8 @@ impl Disk {
 
 impl File for Disk {
     fn open(&mut self) -> FileResult<Option<u64>> {
-        Ok(Some(self.bytes.len() as u64))
+        self.open = self.live;
+        Ok(Some(self.range(self.open).len() as u64))
     }
 
     fn open_to_write(&mut self) -> FileResult<OpenedFile> {
@@ -38,12 +73,12 @@ impl File for Disk {
     }
 
     fn read(&mut self, at: u64, max_len: usize) -> FileResult<Bytes> {
-        let rest = self.bytes.get(at as usize..).unwrap_or_default();
-        Ok(Bytes::copy_from_slice(&rest[..rest.len().min(max_len)]))
+        Ok(self.read_file(self.open, at, max_len))
     }
 
     fn is_replaced(&mut self, length: u64) -> FileResult<bool> {
-        Ok((self.bytes.len() as u64) < length)
+        let has_successor = self.open != self.live && !self.range(self.live).is_empty();
+        Ok(has_successor || (self.range(self.open).len() as u64) < length)
     }
 
     fn cut(&mut self, from: u64, to: u64) -> FileResult<()> {
@@ -66,5 +101,24 @@ impl File for Disk {
     fn sync(&mut self) -> FileResult<()> {
         self.durable = self.bytes.len();
         Ok(())
+    }
+
+    fn info(&mut self) -> FileResult<Option<FileInfo>> {
+        Ok(Some(Self::metadata(self.open, &self.range(self.open))))
+    }
+
+    fn is_at_path(&mut self) -> FileResult<bool> {
+        Ok(self.open == self.live)
+    }
+
+    fn siblings(&mut self) -> FileResult<(String, Vec<(String, FileInfo)>)> {
+        // As with logrotate, the newest file has the number 1.
+        let numbered = self.rotated.iter().rev().zip(1..);
+        let files = numbered.map(|((id, range), number)| (format!("in.{number}"), Self::metadata(*id, range)));
+        Ok(("in".to_owned(), files.collect()))
+    }
+
+    fn read_sibling(&mut self, id: u64, at: u64, max_bytes: usize) -> FileResult<Option<Bytes>> {
+        Ok(Some(self.read_file(id, at, max_bytes)))
     }
 }

@@ -2,6 +2,8 @@
 //!
 //! A crash can leave a partial last line. If only sinks have written the file, that line is truncated, because its
 //! record will be redelivered. In any other file the line is kept and terminated with a newline.
+//!
+//! The sink checks its path before each write, and opens it again if the file has been renamed or removed.
 
 use tidelog_spi::contract::{Class, FromConnector, SinkRecord, ToConnector};
 
@@ -63,6 +65,11 @@ fn partial_line_start(file: &mut dyn File, length: u64) -> FileResult<u64> {
 }
 
 fn put(file: &mut dyn File, records: &[SinkRecord]) -> FileResult<()> {
+    if !file.is_at_path()? {
+        // The next flush covers only the new file, but confirms the records in the old one too.
+        file.sync()?;
+        open(file)?;
+    }
     let mut text = Vec::new();
     for record in records {
         record.value.value.write_text(&mut text);

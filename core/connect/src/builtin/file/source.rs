@@ -1,86 +1,71 @@
-//! Tails a file and emits each line as a record.
+//! Tails a file and emits each line as a record, following log rotation.
 //!
-//! A source offset holds a byte position and a checksum (`mark`) of the bytes just before it. If the checksum matches,
-//! the source treats the file as the same one and resumes. Otherwise it reads the file from the start.
+//! The source reads the *live* file, which it opened at the configured path, until a newer file has data. Whenever it
+//! has no live file, it first finishes the file of its last offset, wherever that is now, and then the files that were
+//! rotated after it. Starting from a stored offset and noticing a truncation both lead to that same search.
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-use serde_json::Value as Json;
 use tidelog_spi::Outbox;
-use tidelog_spi::contract::{Class, FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector};
-use tidelog_spi::data::{Datum, Kind, Schema, Text, Value};
+use tidelog_spi::contract::{Class, FromConnector, ToConnector};
 
-use super::{File, FileResult, failed};
-use crate::builtin::Next;
+use super::cursor::Cursor;
+use super::lines::{Backoff, Lines, PAUSE_MAX, RecordFactory, Split};
+use super::rotation::{RotatedFile, Rotation, Sibling};
+use super::{File, FileInfo, FileResult, failed, names};
+use crate::builtin::connector::ConnectorTask;
+use crate::builtin::{ConnectorIo, Next};
 use crate::time::Duration;
 
-/// The initial size of each read.
-const CHUNK_BYTES: usize = 256 * 1024;
-/// The maximum line length, which is above any record size limit.
-const LINE_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The number of bytes before the position that the checksum covers.
-const CHECKSUM_BYTES: usize = 256;
-/// The bounds of the polling backoff at the end of the file. It starts short, because an active writer is likely to
-/// write again soon.
-const PAUSE_MIN: Duration = Duration::from_millis(20);
-const PAUSE_MAX: Duration = Duration::from_secs(2);
+/// How long the source is idle between two listings of the directory.
+const SCAN_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The file that was opened at the configured path.
+#[derive(Clone, Copy, Debug)]
+struct LiveFile {
+    cursor: Cursor,
+    /// Whether a newer file has data. The writer has then moved on, and an unterminated last line is complete.
+    is_superseded: bool,
+    /// Whether the path was seen without any data. The next file there is then not an updated copy of this one.
+    was_vacated: bool,
+    /// Whether the log says that the source waits for the end of a line.
+    has_reported_partial_line: bool,
+}
+
+/// The file to look for when there is no live file.
+#[derive(Clone, Copy, Debug)]
+enum Previous {
+    /// It may have unread lines.
+    Unfinished(Cursor),
+    /// It was read to its end, but may have been replaced by a longer version of itself, as by `rsync`.
+    Finished(Cursor),
+}
 
 /// One attempt of a file source task.
 #[derive(Debug)]
-pub(in crate::builtin) struct Source {
+pub(super) struct Source {
     name: String,
-    topic: Arc<str>,
-    partition: Arc<SourcePartition>,
-    schema: Arc<Schema>,
-    /// Whether a file is open. After a rotation, the old file stays open and is read to its end once the writer has
-    /// switched to the new one.
-    open: bool,
-    replaced: bool,
-    /// The source has waited for data or credit, so the file may have been rewritten in the meantime.
-    was_idle: bool,
-    missing: bool,
-    position: u64,
-    /// Up to [`CHECKSUM_BYTES`] bytes that precede `position`.
-    tail: Vec<u8>,
-    /// The checksum from the stored offset, until it has been verified against the file.
-    checksum: Option<u32>,
-    read_size: usize,
-    pause: Duration,
+    factory: RecordFactory,
     outbox: Outbox,
+    live: Option<LiveFile>,
+    /// Takes precedence over the live file.
+    rotated: Option<RotatedFile>,
+    previous: Option<Previous>,
+    rotation: Rotation,
+    /// The cursor of the source offset.
+    checkpoint: Cursor,
+    is_missing: bool,
+    backoff: Backoff,
+    idle_since_scan: Duration,
 }
 
-impl Source {
-    pub(in crate::builtin) fn new(name: &str, topic: &Arc<str>) -> Self {
-        Self {
-            name: name.to_owned(),
-            topic: Arc::clone(topic),
-            partition: Arc::new(SourcePartition::from([("filename".to_owned(), Json::from(name))])),
-            schema: Arc::new(Schema::new(Kind::String)),
-            open: false,
-            replaced: false,
-            was_idle: false,
-            missing: false,
-            position: 0,
-            tail: Vec::new(),
-            checksum: None,
-            read_size: CHUNK_BYTES,
-            pause: PAUSE_MIN,
-            outbox: Outbox::default(),
-        }
-    }
-
-    pub(in crate::builtin) fn step(
-        &mut self,
-        file: &mut dyn File,
-        messages: Vec<ToConnector>,
-        out: &mut Vec<FromConnector>,
-    ) -> Next {
-        if let Some(offsets) = self.outbox.handle(messages, out) {
-            let stored = offsets.into_iter().find(|(partition, _)| *partition == *self.partition);
-            if let Some((_, offset)) = stored {
-                self.position = offset.get("position").and_then(Json::as_u64).unwrap_or_default();
-                self.checksum = offset.get("mark").and_then(Json::as_u64).map(|checksum| checksum as u32);
+impl ConnectorTask for Source {
+    fn step(&mut self, io: &mut dyn ConnectorIo, messages: Vec<ToConnector>, out: &mut Vec<FromConnector>) -> Next {
+        let opened = self.outbox.handle(messages, out);
+        if let Some(offsets) = &opened {
+            if let Some((_, offset)) = offsets.iter().find(|(partition, _)| *partition == *self.factory.partition) {
+                (self.checkpoint, self.rotation) = (Cursor::from_offset(offset), Rotation::from_offset(offset));
+                self.previous = Some(Previous::Unfinished(self.checkpoint));
             }
             out.push(FromConnector::Opened);
         }
@@ -88,155 +73,239 @@ impl Source {
             self.outbox.close(out);
             return Next::End;
         }
-        if self.outbox.credit() == 0 {
-            self.was_idle = true;
-            return Next::Listen;
-        }
-        self.read(file, out).unwrap_or_else(|failure| {
+        let next = match self.outbox.credit() {
+            // An open file can still be read after it has been removed.
+            0 if opened.is_some() => self.choose_file(io.file(), out).map(|_| Next::Listen),
+            0 => Ok(Next::Listen),
+            _ => self.read(io.file(), out),
+        };
+        next.unwrap_or_else(|failure| {
             out.push(failed(failure));
             Next::End
         })
     }
+}
+
+impl Source {
+    pub(super) fn new(name: &str, topic: &Arc<str>) -> Self {
+        Self {
+            name: name.to_owned(),
+            factory: RecordFactory::new(Some(name), topic),
+            outbox: Outbox::default(),
+            live: None,
+            rotated: None,
+            previous: None,
+            rotation: Rotation::default(),
+            checkpoint: Cursor::default(),
+            is_missing: false,
+            backoff: Backoff::default(),
+            idle_since_scan: Duration(0),
+        }
+    }
 
     /// Reads up to one chunk and sends its complete lines.
     fn read(&mut self, file: &mut dyn File, out: &mut Vec<FromConnector>) -> FileResult<Next> {
-        if !self.open && !self.open(file, out)? {
-            return Ok(Next::Look(PAUSE_MAX));
+        match (self.rotated.take(), self.live) {
+            (Some(rotated), _) => self.read_rotated(file, rotated, out),
+            (None, Some(live)) => self.read_live(file, live, out),
+            (None, None) => self.choose_file(file, out),
         }
-        let chunk = file.read(self.position, self.read_size)?;
-        if std::mem::take(&mut self.was_idle) && !chunk.is_empty() && !self.tail_is_unchanged(file)? {
-            self.open = false;
+    }
+
+    /// Opens the path, and decides whether a rotated file must be read before it.
+    fn choose_file(&mut self, file: &mut dyn File, out: &mut Vec<FromConnector>) -> FileResult<Next> {
+        let exists = file.open()?.is_some();
+        let id = if exists { file.info()?.map(|info| info.id) } else { None };
+        let siblings = self.rotation.scan(file, id)?;
+        if exists && !file.is_at_path()? {
+            // The listing may contain files that are newer than the open one.
             return Ok(Next::Work);
         }
-        let is_last = chunk.len() < self.read_size && self.replaced;
-        if chunk.len() < self.read_size && !self.replaced && file.is_replaced(self.position + chunk.len() as u64)? {
-            // Read the old file once more, in case it has grown since the read above.
-            self.replaced = true;
+        let mut cursor = Cursor::new(id);
+        if let Some(previous) = self.previous {
+            let (Previous::Unfinished(old) | Previous::Finished(old)) = previous;
+            let at_path = if exists { old.resume(id, &mut |at, max_bytes| file.read(at, max_bytes))? } else { None };
+            let resumed = match previous {
+                Previous::Unfinished(_) => self.find_unfinished(file, &siblings, old, (exists, at_path), out),
+                Previous::Finished(_) => {
+                    self.previous = None;
+                    let was_renamed = siblings.iter().any(|sibling| Some(sibling.info.id) == old.id);
+                    at_path.filter(|_| !was_renamed && !self.rotation.has_unread(&siblings))
+                }
+            };
+            cursor = resumed.unwrap_or(cursor);
+        }
+        if self.previous.is_none() {
+            self.rotation.ignore_earlier(&siblings);
+        }
+        if self.rotated.is_none() && cursor.is_unread() {
+            self.rotated = self.rotation.next(file, &siblings, out);
+        }
+        if self.rotated.is_some() {
             return Ok(Next::Work);
         }
-        let (lines, used) = lines(&chunk, is_last);
-        if used > 0 {
-            self.send(&chunk, &lines, used, out);
-            (self.read_size, self.pause) = (CHUNK_BYTES, PAUSE_MIN);
-            return Ok(Next::Work);
+        if !exists && !self.is_missing {
+            out.push(FromConnector::Note(format!("{} does not exist; waiting for it to be created", self.name)));
         }
-        if is_last {
-            // The old file is exhausted, including any unterminated last line.
-            self.open = false;
-            return Ok(Next::Work);
+        self.is_missing = !exists;
+        self.live = exists.then_some(LiveFile {
+            cursor,
+            is_superseded: false,
+            was_vacated: false,
+            has_reported_partial_line: false,
+        });
+        Ok(if exists { Next::Work } else { Next::Look(PAUSE_MAX) })
+    }
+
+    /// Looks for the file of `old`. Returns `at_path`, the cursor for the file at the path, if that is the one.
+    fn find_unfinished(
+        &mut self,
+        file: &mut dyn File,
+        siblings: &[Sibling],
+        old: Cursor,
+        (exists, at_path): (bool, Option<Cursor>),
+        out: &mut Vec<FromConnector>,
+    ) -> Option<Cursor> {
+        let previous = self.previous.take();
+        self.rotated = self.rotation.find(file, siblings, &old, false);
+        if self.rotated.is_none() && !at_path.is_some_and(|cursor| old.id.is_none() || old.id == cursor.id) {
+            self.rotated = self.rotation.find(file, siblings, &old, true);
         }
-        if chunk.len() < self.read_size {
-            let pause = self.pause;
-            self.pause = Duration(pause.0 * 2).min(PAUSE_MAX);
-            self.was_idle = true;
-            return Ok(Next::Look(pause));
+        if let Some(RotatedFile { sibling, .. }) = &self.rotated {
+            out.push(FromConnector::Note(format!("{} was rotated; continuing in {}", self.name, sibling.name)));
+            return None;
         }
-        if self.read_size >= LINE_BYTES_MAX {
-            let why = format!(
-                "{} has a line longer than {LINE_BYTES_MAX} bytes at byte {}, which is too large for a \
-                     record: remove the line",
-                self.name, self.position
-            );
-            return Err((Class::Data, why));
+        if at_path.is_some() || old.is_unread() || self.rotation.finish_shorter_copy(file, siblings, &old) {
+            return at_path;
         }
-        self.read_size *= 2;
+        if exists || self.rotation.has_unread(siblings) {
+            out.push(FromConnector::Warning(format!(
+                "{} was truncated or replaced, and its directory has no copy of it; any lines after byte {} of the old \
+                 file are lost, and the new file is read from the start",
+                self.name, old.position
+            )));
+        } else {
+            // The file system may not be mounted yet.
+            self.previous = previous;
+        }
+        None
+    }
+
+    fn read_rotated(
+        &mut self,
+        file: &mut dyn File,
+        mut rotated: RotatedFile,
+        out: &mut Vec<FromConnector>,
+    ) -> FileResult<Next> {
+        let (Sibling { name, info, .. }, mut exists) = (rotated.sibling.clone(), true);
+        let mut read = |at, max_bytes| {
+            let bytes = file.read_sibling(info.id, at, max_bytes)?;
+            exists = bytes.is_some();
+            Ok(bytes.unwrap_or_default())
+        };
+        let split = rotated.cursor.advance(&mut read, true).map_err(|error| in_file(&name, error))?;
+        let RotatedFile { cursor, is_revisited, .. } = rotated;
+        // Other rotated files may be waiting.
+        self.idle_since_scan = SCAN_INTERVAL;
+        match split.filter(|_| exists) {
+            // The file has been compressed or removed.
+            None if is_revisited || cursor.is_unread() => {}
+            None => (self.live, self.previous) = (None, Some(Previous::Unfinished(cursor))),
+            Some(Split::Again) => self.rotated = Some(rotated),
+            Some(Split::End) => self.rotation.finish(info, cursor),
+            Some(Split::Lines(lines)) => {
+                // Finishing before the offset is built keeps a restart from reading the file again.
+                if cursor.position == info.length && !names::is_compressed(&name) {
+                    self.rotation.finish(info, cursor);
+                } else {
+                    self.rotated = Some(rotated);
+                }
+                self.send(lines, if is_revisited { self.checkpoint } else { cursor }, out);
+            }
+        }
         Ok(Next::Work)
     }
 
-    /// Returns whether the bytes before the position are still the ones that were read.
-    fn tail_is_unchanged(&self, file: &mut dyn File) -> FileResult<bool> {
-        let from = self.position - self.tail.len() as u64;
-        Ok(file.read(from, self.tail.len())? == self.tail)
-    }
-
-    /// Opens the file that is currently at the path. Returns `false` if there is none.
-    fn open(&mut self, file: &mut dyn File, out: &mut Vec<FromConnector>) -> FileResult<bool> {
-        let Some(length) = file.open()? else {
-            if !std::mem::replace(&mut self.missing, true) {
-                out.push(FromConnector::Note(format!("{} does not exist; waiting for it to be created", self.name)));
+    fn read_live(&mut self, file: &mut dyn File, live: LiveFile, out: &mut Vec<FromConnector>) -> FileResult<Next> {
+        // The read below confirms that this metadata belongs to the content that the cursor knows.
+        let (info, is_at_path) = (file.info()?, file.is_at_path()?);
+        let mut cursor = live.cursor;
+        let split = cursor.advance(&mut |at, max_bytes| file.read(at, max_bytes), live.is_superseded);
+        match split.map_err(|error| in_file(&self.name, error))? {
+            None => {
+                (self.live, self.previous) = (None, Some(Previous::Unfinished(cursor)).filter(|_| !cursor.is_unread()))
             }
-            return Ok(false);
-        };
-        (self.open, self.missing, self.replaced) = (true, false, false);
-        if self.position == 0 {
-            return Ok(true);
+            Some(Split::Again) => self.live = Some(LiveFile { cursor, ..live }),
+            Some(Split::End) => return self.on_live_end(file, LiveFile { cursor, ..live }, info, out),
+            // No checksum reveals that a file was copied and truncated before its first line was read.
+            Some(Split::Lines(_)) if live.cursor.is_unread() && self.scan(file, out)? => {}
+            Some(Split::Lines(lines)) => {
+                // A writer may append to a renamed file after a newer one was completed.
+                if let Some(info) = info.filter(|_| is_at_path) {
+                    self.rotation.advance_to(info.modified);
+                }
+                self.live = self.live.map(|live| LiveFile { cursor, ..live });
+                self.send(lines, cursor, out);
+            }
         }
-        let from = self.position.saturating_sub(CHECKSUM_BYTES as u64);
-        let tail =
-            if length < self.position { Bytes::new() } else { file.read(from, (self.position - from) as usize)? };
-        let checksum =
-            self.checksum.take().or_else(|| Some(&self.tail).filter(|it| !it.is_empty()).map(|it| crc32c::crc32c(it)));
-        if length < self.position || checksum.is_some_and(|checksum| crc32c::crc32c(&tail) != checksum) {
-            let reason = if length < self.position { "was truncated" } else { "was replaced" };
-            out.push(FromConnector::Note(format!("{} {reason}; reading it from the start", self.name)));
-            self.position = 0;
-            self.tail.clear();
-        } else {
-            self.tail = tail.to_vec();
-        }
-        Ok(true)
+        Ok(Next::Work)
     }
 
-    /// Sends `lines` and advances the position by `used` bytes.
-    fn send(&mut self, chunk: &Bytes, lines: &[(usize, usize)], used: usize, out: &mut Vec<FromConnector>) {
-        self.position += used as u64;
-        self.tail.extend_from_slice(&chunk[used.saturating_sub(CHECKSUM_BYTES)..used]);
-        self.tail.drain(..self.tail.len().saturating_sub(CHECKSUM_BYTES));
-        let checksum = crc32c::crc32c(&self.tail);
-        let offset = [("position".to_owned(), Json::from(self.position)), ("mark".to_owned(), Json::from(checksum))];
-        let offset = Arc::new(SourceOffset::from(offset));
-        let record = |(nth, (from, to)): (usize, &(usize, usize))| SourceRecord {
-            source: Arc::clone(&self.partition),
-            offset: (nth + 1 == lines.len()).then(|| Arc::clone(&offset)),
-            topic: Arc::clone(&self.topic),
-            partition: None,
-            key: Datum::default(),
-            value: Datum {
-                schema: Some(Arc::clone(&self.schema)),
-                value: Value::String(Text::from(chunk.slice(*from..*to))),
-            },
-            headers: Vec::new(),
-            timestamp: None,
+    /// Handles the end of the live file. `info` is from before the last read.
+    fn on_live_end(
+        &mut self,
+        file: &mut dyn File,
+        mut live: LiveFile,
+        info: Option<FileInfo>,
+        out: &mut Vec<FromConnector>,
+    ) -> FileResult<Next> {
+        if live.is_superseded {
+            info.into_iter().for_each(|info| self.rotation.finish(info, live.cursor));
+            (self.live, self.previous) = (None, Some(Previous::Finished(live.cursor)).filter(|_| !live.was_vacated));
+            return Ok(Next::Work);
+        }
+        let is_at_path = file.is_at_path()?;
+        live.is_superseded = file.is_replaced(0)?;
+        live.was_vacated |= !is_at_path && !live.is_superseded;
+        let is_stalled = self.backoff.0 == PAUSE_MAX && info.is_some_and(|info| info.length > live.cursor.position);
+        if is_stalled && !live.is_superseded && !std::mem::replace(&mut live.has_reported_partial_line, true) {
+            let note = format!("the last line of {} does not end with a newline; waiting for its end", self.name);
+            out.push(FromConnector::Note(note));
+        }
+        self.live = Some(live);
+        let is_scan_due = !live.is_superseded && self.idle_since_scan >= SCAN_INTERVAL;
+        if (is_scan_due && self.scan(file, out)?) || self.live.is_some_and(|live| live.is_superseded) {
+            return Ok(Next::Work);
+        }
+        self.idle_since_scan = Duration(self.idle_since_scan.0 + self.backoff.0.0);
+        Ok(self.backoff.wait())
+    }
+
+    /// Lists the directory while there is a live file. Returns whether a rotated file must be read now.
+    fn scan(&mut self, file: &mut dyn File, out: &mut Vec<FromConnector>) -> FileResult<bool> {
+        let Some(live) = &mut self.live else { return Ok(false) };
+        self.idle_since_scan = Duration(0);
+        let siblings = self.rotation.scan(file, live.cursor.id)?;
+        let is_at_path = file.is_at_path()?;
+        self.rotated = match is_at_path && live.cursor.is_unread() {
+            true => self.rotation.next(file, &siblings, out),
+            // Any other new file is newer than the live one, or is a copy that precedes a truncation.
+            false => self.rotation.next_revisited(file, &siblings),
         };
-        let records: Vec<SourceRecord> = lines.iter().enumerate().map(record).collect();
+        live.is_superseded |= !is_at_path && self.rotated.is_none() && self.rotation.has_unread(&siblings);
+        Ok(self.rotated.is_some())
+    }
+
+    fn send(&mut self, lines: Lines, checkpoint: Cursor, out: &mut Vec<FromConnector>) {
+        (self.checkpoint, self.backoff) = (checkpoint, Backoff::default());
+        let mut offset = checkpoint.to_offset();
+        self.rotation.add_to_offset(&mut offset);
+        let records = self.factory.records(lines, offset, out);
         out.push(self.outbox.send(records));
     }
 }
 
-/// Returns the byte range of each line, and the number of bytes consumed including terminators (`\n`, `\r\n` or `\r`).
-/// Unterminated text counts as a line only if `is_last` is set.
-fn lines(chunk: &[u8], is_last: bool) -> (Vec<(usize, usize)>, usize) {
-    let (mut lines, mut from) = (Vec::new(), 0);
-    while let Some(length) = chunk[from..].iter().position(|byte| matches!(byte, b'\n' | b'\r')) {
-        let to = from + length;
-        let next = match (chunk[to], chunk.get(to + 1)) {
-            (b'\r', Some(b'\n')) => to + 2,
-            // A `\n` may follow in the next chunk.
-            (b'\r', None) if !is_last => break,
-            _ => to + 1,
-        };
-        lines.push((from, to));
-        from = next;
-    }
-    if is_last && from < chunk.len() {
-        lines.push((from, chunk.len()));
-        from = chunk.len();
-    }
-    (lines, from)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn line_terminators_match_java() {
-        let text = b"a\nb\r\nc\rd\n\ne\r";
-        let cut = |(from, to): &(usize, usize)| String::from_utf8_lossy(&text[*from..*to]).into_owned();
-        let (found, used) = lines(text, false);
-        assert_eq!(found.iter().map(cut).collect::<Vec<_>>(), ["a", "b", "c", "d", ""]);
-        assert_eq!(&text[used..], b"e\r");
-        let (found, used) = lines(text, true);
-        assert_eq!((found.len(), used), (6, text.len()));
-    }
+/// Adds the file's name to an error about its content.
+fn in_file(name: &str, (class, why): (Class, String)) -> (Class, String) {
+    (class, if class == Class::Data { format!("{name}: {why}") } else { why })
 }

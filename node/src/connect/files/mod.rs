@@ -1,17 +1,50 @@
 //! File access for the file connectors.
 
-use std::fs::{self, File as Handle, OpenOptions};
+mod siblings;
+mod stdin;
+
+use std::fs::{self, File as Handle, Metadata, OpenOptions};
 use std::io::{self, Write as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use rustix::fs::{FlockOperation, XattrFlags, fgetxattr, flock, fsetxattr};
-use tidelog_core::connect::builtin::{File, FileResult, OpenedFile};
+use tidelog_core::connect::builtin::{File, FileInfo, FileResult, OpenedFile};
 use tidelog_spi::contract::Class;
+
+use siblings::Siblings;
+use stdin::Stdin;
 
 /// The extended attribute that marks a file as created by a sink.
 const SINK_XATTR: &str = "user.tidelog.sink";
+
+fn info(metadata: &Metadata) -> FileInfo {
+    let micros = metadata.mtime().saturating_mul(1_000_000).saturating_add(metadata.mtime_nsec() / 1_000);
+    FileInfo::new(metadata.ino(), metadata.len(), u64::try_from(micros).unwrap_or_default())
+}
+
+fn directory_of(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+/// Reads up to `max_bytes` bytes, and fewer only at the end of the file.
+fn read_at(handle: &Handle, at: u64, max_bytes: usize) -> io::Result<Bytes> {
+    // Size the buffer by the available data, since most polls find none.
+    let available = handle.metadata()?.len().saturating_sub(at);
+    let mut bytes = vec![0; max_bytes.min(usize::try_from(available).unwrap_or(max_bytes))];
+    let mut length = 0;
+    while length < bytes.len() {
+        match handle.read_at(&mut bytes[length..], at + length as u64) {
+            Ok(0) => break,
+            Ok(read) => length += read,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+    bytes.truncate(length);
+    Ok(Bytes::from(bytes))
+}
 
 /// Runs `work` under an exclusive `flock`, so that sinks which share a file do not interleave their writes.
 fn with_lock(handle: &Handle, work: impl FnOnce(&Handle) -> io::Result<()>) -> io::Result<()> {
@@ -39,22 +72,25 @@ fn append_lines(mut handle: &Handle, bytes: &[u8]) -> io::Result<()> {
     let length = metadata.len();
     let end: &[u8] = if ends_with_newline(handle, length)? { b"" } else { b"\n" };
     let written = handle.write_all(end).and_then(|()| handle.write_all(bytes));
-    if written.is_err() {
+    // Log rotation may have truncated the file meanwhile, and it must not grow back.
+    if written.is_err() && handle.metadata()?.len() > length {
         handle.set_len(length)?;
     }
     written
 }
 
-/// A connector's file. Without a path, writes go to stdout and reads return nothing.
+/// A connector's file. Without a path, it is standard input or standard output.
 #[derive(Debug)]
 pub(super) struct Disk {
     path: Option<PathBuf>,
     handle: Option<Handle>,
+    siblings: Siblings,
+    stdin: Option<Stdin>,
 }
 
 impl Disk {
     pub(super) fn new(path: Option<&str>) -> Self {
-        Self { path: path.map(PathBuf::from), handle: None }
+        Self { path: path.map(PathBuf::from), handle: None, siblings: Siblings::default(), stdin: None }
     }
 
     fn classify(&self, action: &str, error: &io::Error) -> (Class, String) {
@@ -90,11 +126,15 @@ impl File for Disk {
                 Class::Config,
                 format!(
                     "{name} is not a regular file, so the connector cannot track offsets in it: configure a \
-                     regular file"
+                     regular file, or remove the setting to read standard input"
                 ),
             ));
         }
-        let handle = Handle::open(path).map_err(|error| self.classify("open", &error))?;
+        let handle = match Handle::open(path) {
+            // The file was rotated just now.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            handle => handle.map_err(|error| self.classify("open", &error))?,
+        };
         let length = handle.metadata().map_err(|error| self.classify("open", &error))?.len();
         self.handle = Some(handle);
         Ok(Some(length))
@@ -107,6 +147,8 @@ impl File for Disk {
         let length = handle.metadata().map_err(|error| self.classify("open", &error))?.len();
         // On a file system without extended attributes, the file counts as not created by a sink.
         let own = if length == 0 {
+            // Syncing a new file does not make its name durable. Not every directory can be opened or synced.
+            let _ = Handle::open(directory_of(path)).and_then(|directory| directory.sync_all());
             fsetxattr(&handle, SINK_XATTR, b"1", XattrFlags::empty()).is_ok()
         } else {
             fgetxattr(&handle, SINK_XATTR, &mut [0_u8; 8]).is_ok()
@@ -119,21 +161,7 @@ impl File for Disk {
         if self.path.is_none() {
             return Ok(Bytes::new());
         }
-        // Size the buffer by the available data, since most polls find none.
-        let end = self.handle("read")?.metadata().map_err(|error| self.classify("read", &error))?.len();
-        let max_bytes = max_bytes.min(usize::try_from(end.saturating_sub(at)).unwrap_or(max_bytes));
-        let mut bytes = vec![0; max_bytes];
-        let mut length = 0;
-        while length < max_bytes {
-            match self.handle("read")?.read_at(&mut bytes[length..], at + length as u64) {
-                Ok(0) => break,
-                Ok(read) => length += read,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-                Err(error) => return Err(self.classify("read", &error)),
-            }
-        }
-        bytes.truncate(length);
-        Ok(Bytes::from(bytes))
+        read_at(self.handle("read")?, at, max_bytes).map_err(|error| self.classify("read", &error))
     }
 
     fn is_replaced(&mut self, length: u64) -> FileResult<bool> {
@@ -174,5 +202,47 @@ impl File for Disk {
         // Pipes and terminals cannot be synced.
         let synced = handle.metadata().and_then(|file| if file.is_file() { handle.sync_data() } else { Ok(()) });
         synced.map_err(|error| self.classify("write to", &error))
+    }
+
+    fn info(&mut self) -> FileResult<Option<FileInfo>> {
+        let metadata = self.handle.as_ref().map(Handle::metadata).transpose();
+        Ok(metadata.map_err(|error| self.classify("read", &error))?.as_ref().map(info))
+    }
+
+    fn is_at_path(&mut self) -> FileResult<bool> {
+        let (Some(path), Some(handle)) = (&self.path, &self.handle) else { return Ok(true) };
+        match fs::metadata(path).and_then(|named| Ok((named, handle.metadata()?))) {
+            Ok((named, open)) => Ok((named.dev(), named.ino()) == (open.dev(), open.ino())),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
+            Err(error) => Err(self.classify("open", &error)),
+        }
+    }
+
+    fn siblings(&mut self) -> FileResult<(String, Vec<(String, FileInfo)>)> {
+        let Some(path) = &self.path else { return Ok(Default::default()) };
+        self.siblings.list(path).map_err(|error| self.classify("list the directory of", &error))
+    }
+
+    fn read_sibling(&mut self, id: u64, at: u64, max_bytes: usize) -> FileResult<Option<Bytes>> {
+        self.siblings.read(id, at, max_bytes).map_err(|error| match error.kind() {
+            io::ErrorKind::InvalidInput | io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
+                (Class::Data, format!("the gzip data is damaged ({error}): move this file out of its directory"))
+            }
+            _ => self.classify("read a rotated file of", &error),
+        })
+    }
+
+    fn peek_stdin(&mut self, skip: usize, max_bytes: usize) -> FileResult<(Bytes, bool)> {
+        let failed = |error| (Class::Config, format!("could not read standard input ({error}): add file=..."));
+        if self.stdin.is_none() {
+            self.stdin = Stdin::take().map_err(failed)?;
+        }
+        // The other reader may be an earlier attempt of this task, which is about to end.
+        let taken = || (Class::Retriable, "another task reads standard input: stop it, or add file=...".to_owned());
+        self.stdin.as_ref().ok_or_else(taken)?.peek(skip, max_bytes).map_err(failed)
+    }
+
+    fn consume_stdin(&mut self, bytes: usize) {
+        self.stdin.iter().for_each(|stdin| stdin.consume(bytes));
     }
 }

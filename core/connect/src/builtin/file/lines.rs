@@ -1,0 +1,181 @@
+//! Splits chunks of a file or stream into lines, and turns lines into records.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde_json::Value as Json;
+use tidelog_spi::contract::{Class, FromConnector, SourceOffset, SourcePartition, SourceRecord};
+use tidelog_spi::data::{Datum, Kind, Schema, Text, Value};
+
+use super::FileResult;
+use crate::builtin::Next;
+use crate::time::Duration;
+
+/// The initial size of each read.
+const CHUNK_BYTES: usize = 256 * 1024;
+/// The maximum line length, which is above any record size limit.
+const LINE_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// The bounds of the polling backoff at the end of the input. It starts short, because an active writer is likely to
+/// write again soon.
+const PAUSE_MIN: Duration = Duration::from_millis(20);
+pub(super) const PAUSE_MAX: Duration = Duration::from_secs(2);
+
+/// The complete lines at the start of a chunk.
+#[derive(Debug)]
+pub(super) struct Lines {
+    chunk: Bytes,
+    ranges: Vec<Range<usize>>,
+    /// The number of bytes that the lines take, including their terminators.
+    pub(super) bytes: usize,
+    /// Whether the chunk is the start of a UTF-16 file.
+    is_utf16: bool,
+}
+
+/// The result of splitting a chunk.
+#[derive(Debug)]
+pub(super) enum Split {
+    Lines(Lines),
+    /// The chunk has no complete line, but more data follows.
+    Again,
+    /// The input has no further complete line.
+    End,
+}
+
+/// Splits chunks at `\n`, `\r\n` and `\r`, and chooses their size.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Splitter {
+    pub(super) read_size: usize,
+}
+
+impl Default for Splitter {
+    fn default() -> Self {
+        Self { read_size: CHUNK_BYTES }
+    }
+}
+
+impl Splitter {
+    /// Splits the result of a read of `read_size` bytes. The first line of the input loses its byte order mark. Text
+    /// without a terminator counts as a line only at the end of an input that `has_ended`.
+    pub(super) fn split(&mut self, chunk: Bytes, is_first: bool, has_ended: bool) -> FileResult<Split> {
+        let is_full = chunk.len() >= self.read_size;
+        let from = if is_first && chunk.starts_with(tidelog_text::UTF8_BOM) { tidelog_text::UTF8_BOM.len() } else { 0 };
+        let (ranges, bytes) = find_lines(&chunk, from, has_ended && !is_full);
+        if !ranges.is_empty() {
+            self.read_size = CHUNK_BYTES;
+            let is_utf16 = is_first && tidelog_text::is_utf16(&chunk);
+            return Ok(Split::Lines(Lines { chunk, ranges, bytes, is_utf16 }));
+        }
+        if !is_full {
+            return Ok(Split::End);
+        }
+        if self.read_size >= LINE_BYTES_MAX {
+            let why = format!("a line is longer than {LINE_BYTES_MAX} bytes, too large for a record: remove it");
+            return Err((Class::Data, why));
+        }
+        self.read_size *= 2;
+        Ok(Split::Again)
+    }
+}
+
+/// Returns the range of each line after `from`, and the position after the last one.
+fn find_lines(chunk: &[u8], mut from: usize, is_last: bool) -> (Vec<Range<usize>>, usize) {
+    let mut lines = Vec::new();
+    while let Some(length) = chunk[from..].iter().position(|byte| matches!(byte, b'\n' | b'\r')) {
+        let to = from + length;
+        let next = match (chunk[to], chunk.get(to + 1)) {
+            (b'\r', Some(b'\n')) => to + 2,
+            // A `\n` may follow in the next chunk.
+            (b'\r', None) if !is_last => break,
+            _ => to + 1,
+        };
+        lines.push(from..to);
+        from = next;
+    }
+    // A writer that preallocates its file leaves NUL bytes after the last line.
+    if is_last && let Some(last) = chunk[from..].iter().rposition(|byte| *byte != 0) {
+        lines.push(from..from + last + 1);
+        from += last + 1;
+    }
+    (lines, from)
+}
+
+/// The parts that all records of one source share.
+#[derive(Debug)]
+pub(super) struct RecordFactory {
+    topic: Arc<str>,
+    pub(super) partition: Arc<SourcePartition>,
+    schema: Arc<Schema>,
+}
+
+impl RecordFactory {
+    /// `filename` is `None` for standard input.
+    pub(super) fn new(filename: Option<&str>, topic: &Arc<str>) -> Self {
+        let partition = SourcePartition::from([("filename".to_owned(), Json::from(filename))]);
+        Self { topic: Arc::clone(topic), partition: Arc::new(partition), schema: Arc::new(Schema::new(Kind::String)) }
+    }
+
+    /// Returns a record for each line, the last of them with `offset`. Warns if the lines are UTF-16.
+    pub(super) fn records(
+        &self,
+        lines: Lines,
+        offset: SourceOffset,
+        out: &mut Vec<FromConnector>,
+    ) -> Vec<SourceRecord> {
+        if lines.is_utf16 {
+            let name = self.partition["filename"].as_str().unwrap_or("standard input");
+            let why = format!("{name} appears to be UTF-16, so its records will be garbled: write it as UTF-8");
+            out.push(FromConnector::Warning(why));
+        }
+        let record = |range: Range<usize>| SourceRecord {
+            source: Arc::clone(&self.partition),
+            offset: None,
+            topic: Arc::clone(&self.topic),
+            partition: None,
+            key: Datum::default(),
+            value: Datum {
+                schema: Some(Arc::clone(&self.schema)),
+                value: Value::String(Text::from(lines.chunk.slice(range))),
+            },
+            headers: Vec::new(),
+            timestamp: None,
+        };
+        let mut records: Vec<SourceRecord> = lines.ranges.into_iter().map(record).collect();
+        if let Some(last) = records.last_mut() {
+            last.offset = Some(Arc::new(offset));
+        }
+        records
+    }
+}
+
+/// The delay between polls of an input that has no new line.
+#[derive(Debug)]
+pub(super) struct Backoff(pub(super) Duration);
+
+impl Default for Backoff {
+    fn default() -> Self {
+        Self(PAUSE_MIN)
+    }
+}
+
+impl Backoff {
+    pub(super) fn wait(&mut self) -> Next {
+        let doubled = Duration(self.0.0 * 2).min(PAUSE_MAX);
+        Next::Look(std::mem::replace(&mut self.0, doubled))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn line_terminators_match_java() {
+        let text = "a\nb\r\nc\rd\n\ne\r";
+        let (found, used) = find_lines(text.as_bytes(), 0, false);
+        assert_eq!(found.into_iter().map(|range| &text[range]).collect::<Vec<_>>(), ["a", "b", "c", "d", ""]);
+        assert_eq!(&text[used..], "e\r");
+        let (found, used) = find_lines(text.as_bytes(), 0, true);
+        assert_eq!((found.len(), used), (6, text.len()));
+    }
+}
