@@ -24,6 +24,7 @@ mod command;
 mod compaction;
 mod determinism;
 mod draws;
+mod file_rotation;
 mod planted_bugs;
 mod released;
 mod saved_runs;

@@ -35,6 +35,8 @@ pub struct Variations {
     pub resubscribe_after: u64,
     /// The share of the Connect worker's writes of source offsets, per thousand, that fail with an I/O error.
     pub offset_write_failures: u64,
+    /// The share of writes to the Connect source's file, per thousand, that are preceded by a rotation of the file.
+    pub file_rotations: u64,
 }
 
 impl Scenario {
@@ -57,6 +59,7 @@ impl Scenario {
             timestamp_spread_ms: some(400, 500, 10_000),
             resubscribe_after: some(500, 8 * SECOND, 20 * SECOND),
             offset_write_failures: 0,
+            file_rotations: 0,
         };
         // The deadlines of these checks leave no time for cleanup that the configs postpone.
         let is_timed = |check: &LivenessCheck| matches!(check, LivenessCheck::Compact | LivenessCheck::Silence { .. });
@@ -73,5 +76,6 @@ impl Scenario {
             (group.kept, group.look) = (kept, SECOND / 2);
         }
         self.variations.offset_write_failures = some(600, 50, 400);
+        self.variations.file_rotations = some(700, 20, 300);
     }
 }

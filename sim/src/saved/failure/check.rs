@@ -149,6 +149,7 @@ fn check_variations(variations: &Variations) -> Result<(), String> {
         ("timestamp_spread_ms", variations.timestamp_spread_ms, millis),
         ("resubscribe_after (microseconds)", variations.resubscribe_after, 0..=DURATION_MAX),
         ("offset_write_failures (per thousand)", variations.offset_write_failures, PER_MILLE),
+        ("file_rotations (per thousand)", variations.file_rotations, PER_MILLE),
     ];
     all.into_iter().try_for_each(|(label, value, range)| within(label, value, range))
 }

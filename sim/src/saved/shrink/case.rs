@@ -35,6 +35,7 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| (it.variations.empty_keys, it.variations.timestamp_spread_ms) = (0, 0),
     |it| it.variations.resubscribe_after = 0,
     |it| it.variations.offset_write_failures = 0,
+    |it| it.variations.file_rotations = 0,
     |it| it.inquiries = 0,
     |it| it.groups.iter_mut().for_each(|group| group.strays = 0),
     |it| it.groups.iter_mut().for_each(|group| group.members = group.members.min(1)),

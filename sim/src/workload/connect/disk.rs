@@ -28,13 +28,15 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// Renames the file or copies and truncates it, unless it is empty or ends within a line.
-    pub(super) fn rotate(&mut self, copies: bool) {
+    /// Renames the file or copies and truncates it, unless it is empty or ends within a line. Returns whether it did.
+    pub(super) fn rotate(&mut self, copies: bool) -> bool {
         let range = self.range(self.live);
-        if self.bytes[range.clone()].ends_with(b"\n") {
+        let can_rotate = self.bytes[range.clone()].ends_with(b"\n");
+        if can_rotate {
             let new = self.rotated.len() as u64 + 1;
             self.rotated.push((if copies { new } else { std::mem::replace(&mut self.live, new) }, range));
         }
+        can_rotate
     }
 
     /// Returns the part of `bytes` that the file with this inode number holds.

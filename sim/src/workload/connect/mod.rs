@@ -6,6 +6,7 @@
 //! power at any time.
 
 mod disk;
+mod log_rotation;
 mod offsets_file;
 mod server;
 mod upstream;
@@ -26,6 +27,7 @@ use tidelog_spi::contract::ToConnector;
 use crate::scenario::{ConnectSpec, Scenario};
 use crate::workload::program::{Program, WorkloadContext, config_for_incarnation};
 use disk::Disk;
+use log_rotation::LogRotation;
 use offsets_file::OffsetsFile;
 use server::Server;
 use upstream::{Lines, System};
@@ -105,6 +107,7 @@ pub(super) struct Worker {
     config: Config,
     rng: Rng,
     source: Disk,
+    rotation: LogRotation,
     /// The number of source bytes that were confirmed as committed. A slot or a queue has discarded them.
     confirmed: usize,
     sink: Disk,
@@ -146,6 +149,7 @@ impl Worker {
             config,
             rng,
             source: Disk::default(),
+            rotation: LogRotation::new(scenario),
             confirmed: 0,
             sink: Disk::default(),
             letters: Disk::default(),
@@ -255,6 +259,9 @@ impl Worker {
         }
         if self.rng.per_mille(200) {
             self.partial_line = text.split_off(text.len() / 2);
+        }
+        if let Some(rotation) = self.rotation.before_write(&mut self.source, &self.offsets.disk) {
+            cx.recorder.connect_event(false, rotation.to_owned());
         }
         self.source.bytes.extend(text);
         self.source.durable = self.source.bytes.len();
