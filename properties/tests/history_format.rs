@@ -35,6 +35,6 @@ fn what_is_no_history_is_refused() {
 
 #[test]
 fn whitespace_that_editors_add_does_not_change_a_history() {
-    let edited = format!("\u{feff}\r\n{}", GOLDEN.replace('\n', " \r\n\r\n  "));
+    let edited = format!("\u{feff}// title\r\n{}", GOLDEN.replace('\n', " \r\n\r\n  "));
     assert_eq!(History::from_json_lines(&edited).expect("valid"), History::from_json_lines(GOLDEN).expect("valid"));
 }

@@ -58,18 +58,19 @@ impl History {
         text
     }
 
-    /// Parses a history from JSON lines. Skips blank lines, `#` comments and byte order marks.
+    /// Parses a history from JSON lines. Skips blank lines, comments, trailing commas and byte order marks.
     pub fn from_json_lines(text: &str) -> Result<Self, ReadError> {
-        let mut lines = tidelog_text::content_lines(text).map(|(line, number)| (number as u64, line));
+        let lines = (1u64..).zip(tidelog_text::lines(text).map(tidelog_text::json::strict));
+        let mut lines = lines.filter(|(_, line)| !line.trim().is_empty());
         let (_, header) = lines.next().ok_or(ReadError::NoHeader)?;
-        let header: Header = serde_json::from_str(header).map_err(|_| ReadError::NoHeader)?;
+        let header: Header = serde_json::from_str(&header).map_err(|_| ReadError::NoHeader)?;
         if header.tidelog_history != VERSION {
             return Err(ReadError::Version(header.tidelog_history));
         }
         let mut history = Self::new();
         for (number, line) in lines {
             let invalid = |reason: String| ReadError::Line { number, reason };
-            let line: Line = serde_json::from_str(line).map_err(|error| invalid(error.to_string()))?;
+            let line: Line = serde_json::from_str(&line).map_err(|error| invalid(error.to_string()))?;
             match line {
                 Line::Invoke { id, process, time, op } => {
                     let expected = history.invoke(process, time, op);
