@@ -37,6 +37,8 @@ pub struct Variations {
     pub topic_codec: u16,
     /// The share of the Connect worker's writes of source offsets, per thousand, that fail with an I/O error.
     pub offset_write_failures: u64,
+    /// The share of writes to the Connect source's file, per thousand, that are preceded by a rotation of the file.
+    pub file_rotations: u64,
 }
 
 impl Scenario {
@@ -60,6 +62,7 @@ impl Scenario {
             resubscribe_after: some(500, 8 * SECOND, 20 * SECOND),
             topic_codec: 0,
             offset_write_failures: 0,
+            file_rotations: 0,
         };
         // The deadlines of these checks leave no time for cleanup that the configs postpone.
         let is_timed = |check: &LivenessCheck| matches!(check, LivenessCheck::Compact | LivenessCheck::Silence { .. });
@@ -80,5 +83,6 @@ impl Scenario {
             self.variations.topic_codec = some(200, 1, 4) as u16;
         }
         self.variations.offset_write_failures = some(600, 50, 400);
+        self.variations.file_rotations = some(700, 20, 300);
     }
 }

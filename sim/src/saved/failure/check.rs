@@ -150,6 +150,7 @@ fn check_variations(variations: &Variations) -> Result<(), String> {
         ("topic_codec", variations.topic_codec.into(), 0..=4),
         ("resubscribe_after (microseconds)", variations.resubscribe_after, 0..=DURATION_MAX),
         ("offset_write_failures (per thousand)", variations.offset_write_failures, PER_MILLE),
+        ("file_rotations (per thousand)", variations.file_rotations, PER_MILLE),
     ];
     all.into_iter().try_for_each(|(label, value, range)| within(label, value, range))
 }
