@@ -92,7 +92,7 @@ fn report_panic(panic: &PanicHookInfo<'_>) {
     if backtrace.status() == BacktraceStatus::Captured {
         let _ = writeln!(io::stderr(), "{backtrace}");
     }
-    if let Some(word) = unknown_word(filter) {
+    if let Some(word) = unknown_word(directives) {
         report(Level::WARN, &format!("\"{word}\" is not a log level, so it selects a module of that name; {EXPECTED}"));
     }
 }
