@@ -68,7 +68,10 @@ struct Verifier {
 
 impl Verifier {
     fn new(pem: &[u8]) -> Result<Self, VerifierBuilderError> {
-        let trusted: Vec<_> = CertificateDer::pem_slice_iter(pem).filter_map(Result::ok).collect();
+        // A byte order mark or an indentation would hide a certificate from the parser.
+        let text = tidelog_text::decode(pem).unwrap_or_else(|_| String::from_utf8_lossy(pem).into_owned());
+        let pem: String = tidelog_text::lines(&text).flat_map(|line| [line, "\n"]).collect();
+        let trusted: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes()).filter_map(Result::ok).collect();
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
         Ok(Self { chains: WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build()?, trusted })
@@ -219,6 +222,11 @@ mod tests {
         let presented = CertificateDer::from_pem_slice(presented).expect("a certificate");
         let (name, now) = (name.try_into().expect("a name"), UnixTime::since_unix_epoch(now));
         Verifier::new(trusted).expect("a trust file").verify_server_cert(&presented, &[], &name, &[], now).is_ok()
+    }
+
+    #[test]
+    fn trust_file_may_start_with_a_byte_order_mark() {
+        assert!(accepts(&[tidelog_text::UTF8_BOM, WITH_ADDRESS].concat(), WITH_ADDRESS, "127.0.0.1", VALID_AT));
     }
 
     #[test]
