@@ -44,7 +44,7 @@ pub(super) struct World {
     conns: u64,
     /// What clients call their requests.
     asked: BTreeMap<(ConnId, i32), i32>,
-    /// Whether nobody can connect, and the states of tasks since that was first so.
+    /// Whether connections fail, and the states of the tasks since they first did.
     away: bool,
     pub(super) states: Option<Vec<State>>,
 }

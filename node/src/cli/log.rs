@@ -71,6 +71,9 @@ pub(super) fn start(directives: &str, format: LogFormat) {
         LogLevels::new(directives, handle).install();
         std::panic::set_hook(Box::new(report_panic));
     }
+    if let Some(word) = unknown_word(directives) {
+        report(Level::WARN, &format!("\"{word}\" is not a log level, so it selects a module of that name; {EXPECTED}"));
+    }
 }
 
 fn write_field(writer: &mut Writer<'_>, field: &Field, value: &dyn fmt::Debug) -> fmt::Result {
@@ -91,9 +94,6 @@ fn report_panic(panic: &PanicHookInfo<'_>) {
     report_error(&message);
     if backtrace.status() == BacktraceStatus::Captured {
         let _ = writeln!(io::stderr(), "{backtrace}");
-    }
-    if let Some(word) = unknown_word(directives) {
-        report(Level::WARN, &format!("\"{word}\" is not a log level, so it selects a module of that name; {EXPECTED}"));
     }
 }
 
