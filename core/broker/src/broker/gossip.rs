@@ -18,8 +18,10 @@ impl Broker {
         let controller = self.replicas.get(RaftGroupId::CONTROLLER).filter(|replica| replica.raft.serving());
         let members = self.replicas.image().into_iter().flat_map(|image| image.controllers().values());
         let log_ends = members.filter_map(|member| Some((member.replica, controller?.raft.matched(member.replica)?)));
+        let mut controller_log_ends: Vec<_> = log_ends.collect();
+        controller_log_ends.sort_unstable();
         BrokerStatus {
-            controller_log_ends: log_ends.collect(),
+            controller_log_ends,
             disk_full: self.storage.full.is_some() || self.storage.has_full_journal(),
             stopping: self.stopping.map(|_| self.boot.counter),
             ..BrokerStatus::default()

@@ -20,8 +20,8 @@ pub struct BrokerStatus {
     /// replica, in ascending order of Raft group. Coordinators need them for consumer lag. `None` leaves the previous
     /// list in effect.
     pub high_watermarks: Option<Vec<(RaftGroupId, Offset)>>,
-    /// The log end of each controller replica, if the sender is the controller leader. Any broker may have to respond
-    /// to DescribeQuorum.
+    /// The log end of each controller replica in ascending order of id, if the sender is the controller leader. Any
+    /// broker may have to respond to DescribeQuorum.
     pub controller_log_ends: Vec<(ReplicaId, Index)>,
 }
 
