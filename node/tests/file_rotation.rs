@@ -122,6 +122,16 @@ fn source_follows_renames_to_a_pattern_that_it_has_to_learn() {
 }
 
 #[test]
+fn source_finishes_a_truncated_file_from_a_manual_copy() {
+    let mut log = Log::start();
+    log.stop();
+    log.append("app.log");
+    log.copy_and_truncate("app.log.bak");
+    log.append("app.log");
+    log.resume();
+}
+
+#[test]
 fn source_reads_copies_and_archives_that_were_made_while_it_was_down() {
     let mut log = Log::start();
     log.stop();

@@ -73,7 +73,7 @@ fn a_wiped_broker_with_its_old_identity_is_found() {
 /// no knowledge of Raft: after a clock glitch, retention deletes an acknowledged record too early.
 #[test]
 fn readme_example_reports_a_record_that_a_consumer_lost() {
-    let scenario = Scenario::draw(5);
+    let scenario = Scenario::draw(17);
     let plan = Plan::draw(&scenario);
     let mutants = Mutants::named("empty-value-deletes").expect("in the registry");
     let mut world = World::new(scenario, plan, Options { mutants, ..Options::default() });

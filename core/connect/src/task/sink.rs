@@ -171,7 +171,7 @@ impl Sink {
             FromConnector::Accepted { id, refused } if id == self.last_put && self.putting => {
                 self.putting = false;
                 let (records, _) = std::mem::take(&mut self.put_size);
-                actions.metrics.records += records.saturating_sub(refused.len()) as u64;
+                actions.metrics.records += (records as u64).saturating_sub(self.undelivered(&refused));
                 self.on_rejected(refused, actions);
             }
             FromConnector::Flushed if self.flushing.is_some() => {
@@ -183,6 +183,16 @@ impl Sink {
             }
         }
         Ok(())
+    }
+
+    /// Returns the number of records of the last `Put` that were not written. Unless rejected records are skipped, that
+    /// includes the later records of their partitions.
+    fn undelivered(&self, refused: &[Refused]) -> u64 {
+        if self.bad_records.are_tolerated() || self.skips_rejected {
+            return refused.len() as u64;
+        }
+        let from_there = |it: &Refused| self.put.get(&it.place).map_or(1, |(_, next)| next.abs_diff(it.offset));
+        refused.iter().map(from_there).sum()
     }
 
     /// Handles the records of a `Put` that the external system has rejected.

@@ -37,6 +37,12 @@ pub(super) fn is_rotated(live: &str, name: &str) -> bool {
     })
 }
 
+/// Returns whether `name` is one that people give to a manual copy of `live`.
+pub(super) fn is_backup(live: &str, name: &str) -> bool {
+    let suffix = without_compression(name).strip_prefix(live);
+    suffix.is_some_and(|suffix| [".bak", ".backup", ".old", ".orig", ".prev", ".save"].contains(&suffix))
+}
+
 /// Returns a name with each number replaced by `0`. The files of one rotation scheme have the same pattern.
 pub(super) fn pattern(name: &str) -> Vec<u8> {
     let bytes = without_compression(name).bytes().map(|byte| if byte.is_ascii_digit() { b'0' } else { byte });

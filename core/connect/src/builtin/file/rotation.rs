@@ -26,6 +26,8 @@ pub(super) struct Sibling {
     pub(super) info: FileInfo,
     /// Whether the name is that of a rotated file.
     is_rotated: bool,
+    /// Whether the name is that of a manual copy. It is read only to finish a file that was truncated.
+    is_backup: bool,
 }
 
 impl Sibling {
@@ -116,7 +118,7 @@ impl Rotation {
         let complete = listed.iter().filter(|(name, _)| !names::is_compressed_copy(name, |name| all.contains(name)));
         let siblings = complete.filter(|(_, info)| Some(info.id) != open).map(|(name, info)| {
             let is_rotated = names::is_rotated(&live, name) || self.patterns.contains(&names::pattern(name));
-            Sibling { name: name.clone(), info: *info, is_rotated }
+            Sibling { name: name.clone(), info: *info, is_rotated, is_backup: names::is_backup(&live, name) }
         });
         let mut siblings: Vec<Sibling> = siblings.collect();
         // File times are coarser than a rotation can be. The successor of a file has the nearest number.
@@ -139,9 +141,9 @@ impl Rotation {
     fn possible_copies<'a>(&self, siblings: &'a [Sibling]) -> Vec<&'a Sibling> {
         let (mut unread, others): (Vec<_>, Vec<_>) = siblings.iter().partition(|sibling| self.is_unread(sibling));
         // The original can be written to after it was copied, which makes the copy look old.
-        // Only rotated names count, because a sink that copies the file has the same content too.
+        // Other names do not count, because a sink that copies the file has the same content too.
         let newest_first = others.into_iter().rev();
-        unread.extend(newest_first.filter(|it| it.is_rotated).take(WATCHED_MAX));
+        unread.extend(newest_first.filter(|it| it.is_rotated || it.is_backup).take(WATCHED_MAX));
         unread
     }
 
