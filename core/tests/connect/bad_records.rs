@@ -124,6 +124,16 @@ fn record_that_a_setting_of_the_connector_skips_is_kept_and_counted_without_tole
 }
 
 #[test]
+fn records_after_one_that_fails_the_task_are_not_counted_as_delivered() {
+    let mut world = world(&sink(), &json!({ "errors.tolerance": "none" }), &[]);
+    fill(&mut world, &[(None, "0", 0), (None, "1", 0), (None, "2", 0)]);
+    world.tasks[0].rejects = Some(1);
+    world.start(0);
+    assert!(failure(&world).is_some());
+    assert_eq!(counts(&world), [1, 0, 0]);
+}
+
+#[test]
 fn sink_keeps_and_counts_each_skipped_record_and_names_the_part_that_failed() {
     let mut world = world(&sink(), &json!({}), &[]);
     let too_many = Consumed::HEADERS_MAX + 1;
