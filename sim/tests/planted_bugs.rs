@@ -69,8 +69,8 @@ fn a_wiped_broker_with_its_old_identity_is_found() {
     assert_eq!(caught.findings[0].property, "identity-reused");
 }
 
-/// The README shows `run --seed 4 --mutant due-by-group-time-alone` as its first planted bug, because the report needs
-/// no knowledge of Raft: after a clock glitch, retention deletes an acknowledged record too early.
+/// The README shows `run --seed 17 --mutant empty-value-deletes` as its first planted bug, because the report needs
+/// no knowledge of Raft: compaction removes the latest value of a key.
 #[test]
 fn readme_example_reports_a_record_that_a_consumer_lost() {
     let scenario = Scenario::draw(17);
