@@ -101,6 +101,8 @@ impl TopicLifecycle {
 
     fn create(&mut self, at: usize, cx: &mut WorkloadContext<'_>) {
         let spec = self.topics[at].spec.clone();
+        // The timestamp oracle uses the clock at a batch's arrival, but a recompressed batch is validated later.
+        let codec = self.codec.filter(|_| !spec.bounds_times());
         let TopicSpec {
             name,
             partitions,
@@ -133,7 +135,7 @@ impl TopicLifecycle {
         for (key, value) in [("retention.ms", kept_ms), ("retention.bytes", kept_bytes)] {
             configs.extend((value > 0).then(|| (key.to_owned(), value.to_string())));
         }
-        configs.extend(self.codec.map(|codec| ("compression.type".to_owned(), codec.name().to_owned())));
+        configs.extend(codec.map(|codec| ("compression.type".to_owned(), codec.name().to_owned())));
         let replication_factor = if self.default_replication { -1 } else { replication as i16 };
         self.call_client(at, op, Operation::CreateTopic { name, partitions, replication_factor, configs }, cx);
     }
