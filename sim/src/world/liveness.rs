@@ -608,6 +608,8 @@ impl World {
         let (from, before) = baseline.unwrap_or_default();
         let (after, settings) = (self.idle_snapshots(), self.scenario.settings());
         let ticks = (self.now - from) / settings.tick.0;
+        // The expiry of an idle producer is a write, and with a short expiration time it happens during the silence.
+        let expires_producers = self.scenario.sizes.producer_silence <= self.now;
         for (broker_index, (before, after)) in before.iter().zip(&after).enumerate() {
             let node = broker_index as u32 + 1;
             if before.leaders.is_empty() && after.leaders.is_empty() {
@@ -624,7 +626,7 @@ impl World {
                 ))
             } else if steps > ticks * around * STEPS_PER_TICK_MAX {
                 Some(("busy-idle", format!("idle broker {node} took {steps} steps in {ticks} ticks")))
-            } else if writes > SILENT_WRITES_MAX && !before.compacts {
+            } else if writes > SILENT_WRITES_MAX && !before.compacts && !expires_producers {
                 Some(("busy-idle", format!("idle broker {node} wrote to its journal {writes} times")))
             } else {
                 None
