@@ -119,6 +119,7 @@ pub(crate) struct Driver<M> {
     machine: M,
     clock: Clock,
     alarm: Option<Instant>,
+    last_step: Option<time::Now>,
     /// Signals the listener, once, that the broker can serve clients.
     open_port: Option<oneshot::Sender<()>>,
     ready_waiters: Vec<oneshot::Sender<()>>,
@@ -132,6 +133,18 @@ pub(crate) struct Driver<M> {
     event_log: EventLog,
     elections: Arc<Elections>,
     out: Effects,
+}
+
+/// How far the time of a step may be behind the clock while the alarm is overdue.
+const CLOCK_LAG_MAX: time::Duration = time::Duration::from_millis(500);
+
+/// Returns the time to pass to a step. While the alarm is overdue, that is the time of the previous step.
+///
+/// The broker ticks in any step at which a tick is due. With thousands of busy partitions a tick can take longer than
+/// the tick interval, and each queued message would then cost a whole tick. This leaves the tick to the alarm.
+fn step_time(now: time::Now, last: Option<time::Now>, alarm: Option<Instant>) -> time::Now {
+    let is_overdue = alarm.is_some_and(|alarm| alarm <= now.mono);
+    last.filter(|last| is_overdue && now.mono.since(last.mono) < CLOCK_LAG_MAX).unwrap_or(now)
 }
 
 impl<M: Machine> Driver<M> {
@@ -149,6 +162,7 @@ impl<M: Machine> Driver<M> {
             machine,
             clock: Clock::start(),
             alarm: None,
+            last_step: None,
             open_port: Some(open_port),
             ready_waiters: Vec::new(),
             next_ready_check: Instant::default(),
@@ -274,7 +288,8 @@ impl<M: Machine> Driver<M> {
 
     /// Like [`Self::step`], with the raw frame of a request for the recorder.
     fn step_framed(&mut self, input: Input, frame: Option<&Bytes>) -> Option<Halt> {
-        let now = self.clock.now();
+        let now = step_time(self.clock.now(), self.last_step, self.alarm);
+        self.last_step = Some(now);
         if let Some(recorder) = &mut self.recorder {
             recorder.input(now, &input, frame);
         }
@@ -338,4 +353,16 @@ fn respond<T>(reply: oneshot::Sender<T>, response: impl FnOnce() -> T) -> Option
         let _ = reply.send(response());
     }
     None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_do_not_advance_the_time_past_an_overdue_alarm() {
+        let at = |ms: u64| time::Now { mono: Instant(ms * 1_000), wall: time::Timestamp(ms.cast_signed()) };
+        let time = |now, alarm: Option<u64>| step_time(at(now), Some(at(0)), alarm.map(|ms| at(ms).mono)).wall.0;
+        assert_eq!([time(5, Some(10)), time(30, Some(10)), time(30, None), time(900, Some(10))], [5, 0, 30, 900]);
+    }
 }
