@@ -25,7 +25,7 @@ pub(super) struct Running {
     streams: BTreeMap<ConnId, (u64, FrameReader)>,
     /// Whether it makes durable what it is told to.
     pub(super) flushes: bool,
-    /// Whether it was told to end, and did.
+    /// Whether the connector has closed.
     pub(super) closed: bool,
     /// Partitions and offsets of what was put.
     pub(super) put: Vec<(i32, i64)>,

@@ -36,7 +36,7 @@ struct Sent {
     nth: usize,
     operation: Operation,
     name: String,
-    /// What was known about the index at the time.
+    /// The known state of the index when the request was sent.
     index: Index,
 }
 
