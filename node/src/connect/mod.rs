@@ -236,6 +236,13 @@ impl EmbeddedWorker {
 fn load_offsets(named: &Path) -> io::Result<(PathBuf, Vec<u8>)> {
     let read = |path: &Path| match fs::read(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        // A killed worker may have left offsets that are not durable, and a source may discard everything before them.
+        Ok(bytes) if !bytes.is_empty() => {
+            if let Err(error) = File::open(path).and_then(|file| file.sync_data()).and_then(|()| sync_directory(path)) {
+                warn!("could not sync {} ({error}): a power loss may undo its last offsets", path.display());
+            }
+            Ok(bytes)
+        }
         read => read,
     };
     let known = read(named)?;
@@ -281,6 +288,11 @@ fn save(file: &Path, bytes: &[u8], anew: bool) -> io::Result<()> {
     written.write_all(bytes)?;
     written.sync_all()?;
     fs::rename(&new, file)?;
+    sync_directory(file)
+}
+
+/// Syncs the directory that contains `file`.
+fn sync_directory(file: &Path) -> io::Result<()> {
     let directory = file.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     File::open(directory)?.sync_all()
 }

@@ -324,6 +324,8 @@ impl Worker {
         let connectors: Vec<_> = connectors.filter_map(connector).collect();
         let (worker, _) = WorkerConfig::read(&settings(&worker)).expect("the worker config is valid");
         let client = config_for_incarnation(&self.config, self.incarnation);
+        // The host syncs the offsets file when it loads it.
+        self.offsets.disk.durable = self.offsets.disk.bytes.len();
         let machine = Machine::new(&worker, &connectors, &self.offsets.disk.bytes, &client, "simulated")
             .expect("the worker can read its own offsets file");
         self.machine = Some(machine);
