@@ -50,7 +50,14 @@ pub const fn version(body: &RequestBody) -> i16 {
         | RequestBody::ConsumerGroupHeartbeat(_)
         | RequestBody::ShareGroupHeartbeat(_)
         | RequestBody::DescribeClusterV2(_)
+        | RequestBody::DescribeTransactions(_)
+        | RequestBody::ListTransactions(_)
         | RequestBody::DescribeProducers(_) => 0,
+        RequestBody::WriteTxnMarkers(_) => 1,
+        RequestBody::AddPartitionsToTxn(_)
+        | RequestBody::AddOffsetsToTxn(_)
+        | RequestBody::EndTxn(_)
+        | RequestBody::TxnOffsetCommit(_) => 3,
     }
 }
 

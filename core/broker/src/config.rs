@@ -59,6 +59,41 @@ pub struct Options {
     pub startup_settings: BTreeMap<String, StartupSetting>,
     /// The level of the host's log, such as `INFO`. Only DescribeConfigs uses it.
     pub log_level: Option<String>,
+    /// Settings of the transaction coordinator.
+    pub transactions: TransactionSettings,
+}
+
+/// Settings of the transaction coordinator. Start from [`TransactionSettings::default`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct TransactionSettings {
+    /// The longest transaction timeout that a producer may request (Kafka: `transaction.max.timeout.ms`).
+    pub timeout_max: Duration,
+    /// How long an unused transactional id is kept (Kafka: `transactional.id.expiration.ms`).
+    pub id_expiration: Duration,
+    /// The partition count of `__transaction_state`, fixed when the topic is created (Kafka:
+    /// `transaction.state.log.num.partitions`).
+    pub log_partitions: i32,
+    /// The replication factor of `__transaction_state`. Zero means three, or the number of controller members if that is
+    /// smaller (Kafka: `transaction.state.log.replication.factor`).
+    pub log_replicas: u16,
+    /// The `segment.bytes` with which `__transaction_state` is created (Kafka: `transaction.state.log.segment.bytes`).
+    pub log_segment_bytes: i32,
+    /// The highest epoch that a producer gets before it moves to a new producer id. Tests lower it.
+    pub epoch_max: i16,
+}
+
+impl Default for TransactionSettings {
+    fn default() -> Self {
+        Self {
+            timeout_max: Duration::from_secs(15 * 60),
+            id_expiration: Duration::from_secs(7 * 24 * 60 * 60),
+            log_partitions: 50,
+            log_replicas: 0,
+            log_segment_bytes: 100 * 1024 * 1024,
+            epoch_max: i16::MAX - 1,
+        }
+    }
 }
 
 impl Default for Options {
@@ -69,6 +104,7 @@ impl Default for Options {
             offsets_segment_bytes: 100 * 1024 * 1024,
             startup_settings: BTreeMap::new(),
             log_level: None,
+            transactions: TransactionSettings::default(),
         }
     }
 }

@@ -63,13 +63,16 @@ impl FeatureLevel {
     /// The level written by versions that predate feature levels.
     pub const FIRST: Self = Self(0);
     /// The newest level that this version supports.
-    pub const NEWEST: Self = Self(5);
+    pub const NEWEST: Self = Self(6);
     /// The first level with retention, compaction and alterable topic configs.
     #[doc(hidden)]
     pub const RETENTION: Self = Self(4);
     /// The first level with broker status messages, fencing, rack-aware placement and cluster-wide topic defaults.
     #[doc(hidden)]
     pub const BROKER_STATE: Self = Self(5);
+    /// The first level with transactions.
+    #[doc(hidden)]
+    pub const TRANSACTIONS: Self = Self(6);
 
     /// Returns the formats written at this level.
     ///
@@ -112,6 +115,7 @@ impl FeatureLevel {
                 retention: true,
             },
             5 => Formats { envelope: 7, image: 4, command: 5, formation: 7, ..Self::RETENTION.formats() },
+            6 => Formats { envelope: 8, formation: 8, ..Self::BROKER_STATE.formats() },
             _ => panic!("unsupported feature level"),
         }
     }

@@ -117,3 +117,18 @@ pub const GROUP_NAME_BYTES_MAX: usize = 1_024;
 pub const GROUP_PROTOCOLS_MAX: usize = 100;
 /// The maximum number of partitions for which a consumer group may have committed offsets.
 pub const GROUP_POSITIONS_MAX: usize = 100_000;
+
+/// The maximum length of a transactional id, in bytes.
+pub const TRANSACTIONAL_ID_BYTES_MAX: usize = 1_024;
+/// The maximum number of partitions in one transaction.
+pub const TRANSACTION_PARTITIONS_MAX: usize = 10_000;
+/// The maximum number of transactional ids in one partition of `__transaction_state`.
+pub const TRANSACTIONAL_IDS_MAX: usize = 100_000;
+/// The maximum size of the state of one partition of `__transaction_state`.
+pub const TRANSACTION_STATE_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// The maximum number of open transactions in one partition of `__transaction_state`.
+pub const OPEN_TRANSACTIONS_MAX: usize = 10_000;
+/// The maximum number of client requests that wait for the same transactional id.
+pub const TRANSACTION_REQUESTS_MAX: usize = 16;
+/// The maximum size of the pattern in a ListTransactions request, in bytes.
+pub const TRANSACTIONAL_ID_PATTERN_BYTES_MAX: usize = 1_024;

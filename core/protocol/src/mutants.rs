@@ -403,6 +403,30 @@ pub enum Mutant {
     NewSubscriptionIgnored,
     /// A broker with a full disk keeps its leaderships.
     FullDiskKeepsLeading,
+    /// A delayed EndTxn from an old connection ends a later transaction.
+    StaleEndTxnAccepted,
+    /// Commit markers are sent before the decision to commit is applied.
+    MarkerBeforePrepare,
+    /// A repeated marker ends the next transaction of the same epoch.
+    MarkerMatchedByEpoch,
+    /// A new batch counts as a duplicate of one in an aborted transaction.
+    DuplicateWindowKept,
+    /// Compaction lets an aborted record replace a committed one.
+    AbortedRecordInKeyMap,
+    /// Compaction removes an abort marker but not its index entry.
+    IndexEntryOutlivesMarker,
+    /// A new transactional producer gets the epoch of the previous one.
+    InitWithoutEpochBump,
+    /// A Fetch that reads from disk lists no aborted transactions.
+    AbortedListMissing,
+    /// OffsetFetch returns an offset although a newer one is pending.
+    RequireStableIgnored,
+    /// A late batch opens a transaction that no coordinator will end.
+    VerificationSkipped,
+    /// A producer is evicted although it has an open transaction.
+    OpenProducerEvicted,
+    /// A new coordinator gives each transaction its full timeout again.
+    TimeoutRestartsOnFailover,
 }
 
 /// Selects the planted bug, if any.

@@ -89,6 +89,13 @@ fn any_request_through(api_key: ApiKey, bytes: Bytes, version: i16) -> Vec<u8> {
             request_through::<theirs::AlterUserScramCredentialsRequest>(bytes, version)
         }
         ApiKey::ConsumerGroupHeartbeat => request_through::<theirs::ConsumerGroupHeartbeatRequest>(bytes, version),
+        ApiKey::AddPartitionsToTxn => request_through::<theirs::AddPartitionsToTxnRequest>(bytes, version),
+        ApiKey::AddOffsetsToTxn => request_through::<theirs::AddOffsetsToTxnRequest>(bytes, version),
+        ApiKey::EndTxn => request_through::<theirs::EndTxnRequest>(bytes, version),
+        ApiKey::WriteTxnMarkers => request_through::<theirs::WriteTxnMarkersRequest>(bytes, version),
+        ApiKey::TxnOffsetCommit => request_through::<theirs::TxnOffsetCommitRequest>(bytes, version),
+        ApiKey::DescribeTransactions => request_through::<theirs::DescribeTransactionsRequest>(bytes, version),
+        ApiKey::ListTransactions => request_through::<theirs::ListTransactionsRequest>(bytes, version),
         ApiKey::ShareGroupHeartbeat => request_through::<theirs::ShareGroupHeartbeatRequest>(bytes, version),
     }
 }
@@ -146,6 +153,13 @@ fn any_answer_through(api_key: ApiKey, bytes: Bytes, version: i16) -> Vec<u8> {
             answer_through::<theirs::AlterUserScramCredentialsResponse>(bytes, version)
         }
         ApiKey::ConsumerGroupHeartbeat => answer_through::<theirs::ConsumerGroupHeartbeatResponse>(bytes, version),
+        ApiKey::AddPartitionsToTxn => answer_through::<theirs::AddPartitionsToTxnResponse>(bytes, version),
+        ApiKey::AddOffsetsToTxn => answer_through::<theirs::AddOffsetsToTxnResponse>(bytes, version),
+        ApiKey::EndTxn => answer_through::<theirs::EndTxnResponse>(bytes, version),
+        ApiKey::WriteTxnMarkers => answer_through::<theirs::WriteTxnMarkersResponse>(bytes, version),
+        ApiKey::TxnOffsetCommit => answer_through::<theirs::TxnOffsetCommitResponse>(bytes, version),
+        ApiKey::DescribeTransactions => answer_through::<theirs::DescribeTransactionsResponse>(bytes, version),
+        ApiKey::ListTransactions => answer_through::<theirs::ListTransactionsResponse>(bytes, version),
         ApiKey::ShareGroupHeartbeat => answer_through::<theirs::ShareGroupHeartbeatResponse>(bytes, version),
     }
 }

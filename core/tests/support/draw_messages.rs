@@ -31,6 +31,11 @@ pub(crate) fn draw_request(api_key: ApiKey, d: &mut Drawer) -> RequestBody {
         ApiKey::DeleteRecords => RequestBody::DeleteRecords(d.draw()),
         ApiKey::InitProducerId => RequestBody::InitProducerId(d.draw()),
         ApiKey::OffsetForLeaderEpoch => RequestBody::OffsetForLeaderEpoch(d.draw()),
+        ApiKey::AddPartitionsToTxn => RequestBody::AddPartitionsToTxn(d.draw()),
+        ApiKey::AddOffsetsToTxn => RequestBody::AddOffsetsToTxn(d.draw()),
+        ApiKey::EndTxn => RequestBody::EndTxn(d.draw()),
+        ApiKey::WriteTxnMarkers => RequestBody::WriteTxnMarkers(d.draw()),
+        ApiKey::TxnOffsetCommit => RequestBody::TxnOffsetCommit(d.draw()),
         ApiKey::DescribeAcls => RequestBody::DescribeAcls(d.draw()),
         ApiKey::CreateAcls => RequestBody::CreateAcls(d.draw()),
         ApiKey::DeleteAcls => RequestBody::DeleteAcls(d.draw()),
@@ -52,6 +57,8 @@ pub(crate) fn draw_request(api_key: ApiKey, d: &mut Drawer) -> RequestBody {
         ApiKey::UpdateFeatures => RequestBody::UpdateFeatures(d.draw()),
         ApiKey::DescribeCluster => RequestBody::DescribeCluster(d.draw()),
         ApiKey::DescribeProducers => RequestBody::DescribeProducers(d.draw()),
+        ApiKey::DescribeTransactions => RequestBody::DescribeTransactions(d.draw()),
+        ApiKey::ListTransactions => RequestBody::ListTransactions(d.draw()),
         ApiKey::ConsumerGroupHeartbeat => RequestBody::ConsumerGroupHeartbeat(d.draw()),
         ApiKey::ShareGroupHeartbeat => RequestBody::ShareGroupHeartbeat(d.draw()),
         ApiKey::AddRaftVoter => RequestBody::AddRaftVoter(d.draw()),
@@ -81,6 +88,11 @@ pub(crate) fn draw_response(api_key: ApiKey, d: &mut Drawer) -> ResponseBody {
         ApiKey::DeleteRecords => ResponseBody::DeleteRecords(d.draw()),
         ApiKey::InitProducerId => ResponseBody::InitProducerId(d.draw()),
         ApiKey::OffsetForLeaderEpoch => ResponseBody::OffsetForLeaderEpoch(d.draw()),
+        ApiKey::AddPartitionsToTxn => ResponseBody::AddPartitionsToTxn(d.draw()),
+        ApiKey::AddOffsetsToTxn => ResponseBody::AddOffsetsToTxn(d.draw()),
+        ApiKey::EndTxn => ResponseBody::EndTxn(d.draw()),
+        ApiKey::WriteTxnMarkers => ResponseBody::WriteTxnMarkers(d.draw()),
+        ApiKey::TxnOffsetCommit => ResponseBody::TxnOffsetCommit(d.draw()),
         ApiKey::DescribeAcls => ResponseBody::DescribeAcls(d.draw()),
         ApiKey::CreateAcls => ResponseBody::CreateAcls(d.draw()),
         ApiKey::DeleteAcls => ResponseBody::DeleteAcls(d.draw()),
@@ -102,6 +114,8 @@ pub(crate) fn draw_response(api_key: ApiKey, d: &mut Drawer) -> ResponseBody {
         ApiKey::UpdateFeatures => ResponseBody::UpdateFeatures(d.draw()),
         ApiKey::DescribeCluster => ResponseBody::DescribeCluster(d.draw()),
         ApiKey::DescribeProducers => ResponseBody::DescribeProducers(d.draw()),
+        ApiKey::DescribeTransactions => ResponseBody::DescribeTransactions(d.draw()),
+        ApiKey::ListTransactions => ResponseBody::ListTransactions(d.draw()),
         ApiKey::ConsumerGroupHeartbeat => ResponseBody::ConsumerGroupHeartbeat(d.draw()),
         ApiKey::ShareGroupHeartbeat => ResponseBody::ShareGroupHeartbeat(d.draw()),
         ApiKey::AddRaftVoter => ResponseBody::AddRaftVoter(d.draw()),
@@ -110,12 +124,7 @@ pub(crate) fn draw_response(api_key: ApiKey, d: &mut Drawer) -> ResponseBody {
 
 impl Draw for ProduceRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            transactional_id: d.draw(),
-            acks: d.draw(),
-            timeout_ms: d.draw(),
-            topic_data: d.draw(),
-        }
+        Self { transactional_id: d.draw(), acks: d.draw(), timeout_ms: d.draw(), topic_data: d.draw() }
     }
 }
 
@@ -132,21 +141,14 @@ impl Draw for TopicProduceData {
 
 impl Draw for PartitionProduceData {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            index: d.draw(),
-            records: d.draw(),
-        }
+        Self { index: d.draw(), records: d.draw() }
     }
 }
 
 impl Draw for ProduceResponse {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            responses: d.draw(),
-            throttle_time_ms: d.draw(),
-            node_endpoints: d.draw_if(v >= 10, Vec::new()),
-        }
+        Self { responses: d.draw(), throttle_time_ms: d.draw(), node_endpoints: d.draw_if(v >= 10, Vec::new()) }
     }
 }
 
@@ -179,30 +181,19 @@ impl Draw for PartitionProduceResponse {
 
 impl Draw for BatchIndexAndErrorMessage {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            batch_index: d.draw(),
-            batch_index_error_message: d.draw(),
-        }
+        Self { batch_index: d.draw(), batch_index_error_message: d.draw() }
     }
 }
 
 impl Draw for LeaderIdAndEpoch {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            leader_id: d.draw(),
-            leader_epoch: d.draw(),
-        }
+        Self { leader_id: d.draw(), leader_epoch: d.draw() }
     }
 }
 
 impl Draw for NodeEndpoint {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            node_id: d.draw(),
-            host: d.draw(),
-            port: d.draw(),
-            rack: d.draw(),
-        }
+        Self { node_id: d.draw(), host: d.draw(), port: d.draw(), rack: d.draw() }
     }
 }
 
@@ -228,10 +219,7 @@ impl Draw for FetchRequest {
 
 impl Draw for ReplicaState {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            replica_id: d.draw(),
-            replica_epoch: d.draw(),
-        }
+        Self { replica_id: d.draw(), replica_epoch: d.draw() }
     }
 }
 
@@ -316,78 +304,52 @@ impl Draw for PartitionData {
 
 impl Draw for AbortedTransaction {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            producer_id: d.draw(),
-            first_offset: d.draw(),
-        }
+        Self { producer_id: d.draw(), first_offset: d.draw() }
     }
 }
 
 impl Draw for EpochEndOffset {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            epoch: d.draw(),
-            end_offset: d.draw(),
-        }
+        Self { epoch: d.draw(), end_offset: d.draw() }
     }
 }
 
 impl Draw for SnapshotId {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            end_offset: d.draw(),
-            epoch: d.draw(),
-        }
+        Self { end_offset: d.draw(), epoch: d.draw() }
     }
 }
 
 impl Draw for ListOffsetsRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            replica_id: d.draw(),
-            isolation_level: d.draw_if(v >= 2, 0),
-            topics: d.draw(),
-        }
+        Self { replica_id: d.draw(), isolation_level: d.draw_if(v >= 2, 0), topics: d.draw() }
     }
 }
 
 impl Draw for ListOffsetsTopic {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            partitions: d.draw(),
-        }
+        Self { name: d.draw(), partitions: d.draw() }
     }
 }
 
 impl Draw for ListOffsetsPartition {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            partition_index: d.draw(),
-            current_leader_epoch: d.draw_if(v >= 4, -1),
-            timestamp: d.draw(),
-        }
+        Self { partition_index: d.draw(), current_leader_epoch: d.draw_if(v >= 4, -1), timestamp: d.draw() }
     }
 }
 
 impl Draw for ListOffsetsResponse {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            throttle_time_ms: d.draw_if(v >= 2, 0),
-            topics: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw_if(v >= 2, 0), topics: d.draw() }
     }
 }
 
 impl Draw for ListOffsetsTopicResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            partitions: d.draw(),
-        }
+        Self { name: d.draw(), partitions: d.draw() }
     }
 }
 
@@ -419,10 +381,7 @@ impl Draw for MetadataRequest {
 impl Draw for MetadataRequestTopic {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            topic_id: d.draw_if(v >= 10, TopicId::ZERO),
-            name: d.draw_nullable(v >= 10),
-        }
+        Self { topic_id: d.draw_if(v >= 10, TopicId::ZERO), name: d.draw_nullable(v >= 10) }
     }
 }
 
@@ -444,12 +403,7 @@ impl Draw for MetadataResponse {
 impl Draw for MetadataResponseBroker {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            node_id: d.draw(),
-            host: d.draw(),
-            port: d.draw(),
-            rack: d.draw_if(v >= 1, None),
-        }
+        Self { node_id: d.draw(), host: d.draw(), port: d.draw(), rack: d.draw_if(v >= 1, None) }
     }
 }
 
@@ -522,10 +476,7 @@ impl Draw for OffsetCommitRequestPartition {
 impl Draw for OffsetCommitResponse {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            throttle_time_ms: d.draw_if(v >= 3, 0),
-            topics: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw_if(v >= 3, 0), topics: d.draw() }
     }
 }
 
@@ -542,10 +493,7 @@ impl Draw for OffsetCommitResponseTopic {
 
 impl Draw for OffsetCommitResponsePartition {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            partition_index: d.draw(),
-            error_code: d.draw(),
-        }
+        Self { partition_index: d.draw(), error_code: d.draw() }
     }
 }
 
@@ -564,10 +512,7 @@ impl Draw for OffsetFetchRequest {
 impl Draw for OffsetFetchRequestTopic {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            name: d.draw_if(v <= 7, String::new()),
-            partition_indexes: d.draw_if(v <= 7, Vec::new()),
-        }
+        Self { name: d.draw_if(v <= 7, String::new()), partition_indexes: d.draw_if(v <= 7, Vec::new()) }
     }
 }
 
@@ -609,10 +554,7 @@ impl Draw for OffsetFetchResponse {
 impl Draw for OffsetFetchResponseTopic {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            name: d.draw_if(v <= 7, String::new()),
-            partitions: d.draw_if(v <= 7, Vec::new()),
-        }
+        Self { name: d.draw_if(v <= 7, String::new()), partitions: d.draw_if(v <= 7, Vec::new()) }
     }
 }
 
@@ -722,10 +664,7 @@ impl Draw for JoinGroupRequest {
 
 impl Draw for JoinGroupRequestProtocol {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            metadata: d.draw(),
-        }
+        Self { name: d.draw(), metadata: d.draw() }
     }
 }
 
@@ -749,11 +688,7 @@ impl Draw for JoinGroupResponse {
 impl Draw for JoinGroupResponseMember {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            member_id: d.draw(),
-            group_instance_id: d.draw_if(v >= 5, None),
-            metadata: d.draw(),
-        }
+        Self { member_id: d.draw(), group_instance_id: d.draw_if(v >= 5, None), metadata: d.draw() }
     }
 }
 
@@ -772,21 +707,14 @@ impl Draw for HeartbeatRequest {
 impl Draw for HeartbeatResponse {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            throttle_time_ms: d.draw_if(v >= 1, 0),
-            error_code: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw_if(v >= 1, 0), error_code: d.draw() }
     }
 }
 
 impl Draw for LeaveGroupRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            group_id: d.draw(),
-            member_id: d.draw_if(v <= 2, String::new()),
-            members: d.draw_if(v >= 3, Vec::new()),
-        }
+        Self { group_id: d.draw(), member_id: d.draw_if(v <= 2, String::new()), members: d.draw_if(v >= 3, Vec::new()) }
     }
 }
 
@@ -804,11 +732,7 @@ impl Draw for MemberIdentity {
 impl Draw for LeaveGroupResponse {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            throttle_time_ms: d.draw_if(v >= 1, 0),
-            error_code: d.draw(),
-            members: d.draw_if(v >= 3, Vec::new()),
-        }
+        Self { throttle_time_ms: d.draw_if(v >= 1, 0), error_code: d.draw(), members: d.draw_if(v >= 3, Vec::new()) }
     }
 }
 
@@ -840,10 +764,7 @@ impl Draw for SyncGroupRequest {
 
 impl Draw for SyncGroupRequestAssignment {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            member_id: d.draw(),
-            assignment: d.draw(),
-        }
+        Self { member_id: d.draw(), assignment: d.draw() }
     }
 }
 
@@ -863,20 +784,14 @@ impl Draw for SyncGroupResponse {
 impl Draw for DescribeGroupsRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            groups: d.draw(),
-            include_authorized_operations: d.draw_if(v >= 3, false),
-        }
+        Self { groups: d.draw(), include_authorized_operations: d.draw_if(v >= 3, false) }
     }
 }
 
 impl Draw for DescribeGroupsResponse {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            throttle_time_ms: d.draw_if(v >= 1, 0),
-            groups: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw_if(v >= 1, 0), groups: d.draw() }
     }
 }
 
@@ -913,21 +828,14 @@ impl Draw for DescribedGroupMember {
 impl Draw for ListGroupsRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            states_filter: d.draw_if(v >= 4, Vec::new()),
-            types_filter: d.draw_if(v >= 5, Vec::new()),
-        }
+        Self { states_filter: d.draw_if(v >= 4, Vec::new()), types_filter: d.draw_if(v >= 5, Vec::new()) }
     }
 }
 
 impl Draw for ListGroupsResponse {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            throttle_time_ms: d.draw_if(v >= 1, 0),
-            error_code: d.draw(),
-            groups: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw_if(v >= 1, 0), error_code: d.draw(), groups: d.draw() }
     }
 }
 
@@ -987,41 +895,25 @@ impl Draw for ApiVersionsResponse {
 
 impl Draw for ApiVersion {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            api_key: d.draw(),
-            min_version: d.draw(),
-            max_version: d.draw(),
-        }
+        Self { api_key: d.draw(), min_version: d.draw(), max_version: d.draw() }
     }
 }
 
 impl Draw for SupportedFeatureKey {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            min_version: d.draw(),
-            max_version: d.draw(),
-        }
+        Self { name: d.draw(), min_version: d.draw(), max_version: d.draw() }
     }
 }
 
 impl Draw for FinalizedFeatureKey {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            max_version_level: d.draw(),
-            min_version_level: d.draw(),
-        }
+        Self { name: d.draw(), max_version_level: d.draw(), min_version_level: d.draw() }
     }
 }
 
 impl Draw for CreateTopicsRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            topics: d.draw(),
-            timeout_ms: d.draw(),
-            validate_only: d.draw(),
-        }
+        Self { topics: d.draw(), timeout_ms: d.draw(), validate_only: d.draw() }
     }
 }
 
@@ -1039,28 +931,19 @@ impl Draw for CreatableTopic {
 
 impl Draw for CreatableReplicaAssignment {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            partition_index: d.draw(),
-            broker_ids: d.draw(),
-        }
+        Self { partition_index: d.draw(), broker_ids: d.draw() }
     }
 }
 
 impl Draw for CreatableTopicConfig {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            value: d.draw(),
-        }
+        Self { name: d.draw(), value: d.draw() }
     }
 }
 
 impl Draw for CreateTopicsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            throttle_time_ms: d.draw(),
-            topics: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw(), topics: d.draw() }
     }
 }
 
@@ -1082,42 +965,26 @@ impl Draw for CreatableTopicResult {
 
 impl Draw for CreatableTopicConfigs {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            value: d.draw(),
-            read_only: d.draw(),
-            config_source: d.draw(),
-            is_sensitive: d.draw(),
-        }
+        Self { name: d.draw(), value: d.draw(), read_only: d.draw(), config_source: d.draw(), is_sensitive: d.draw() }
     }
 }
 
 impl Draw for DeleteTopicsRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            topics: d.draw_if(v >= 6, Vec::new()),
-            topic_names: d.draw_if(v <= 5, Vec::new()),
-            timeout_ms: d.draw(),
-        }
+        Self { topics: d.draw_if(v >= 6, Vec::new()), topic_names: d.draw_if(v <= 5, Vec::new()), timeout_ms: d.draw() }
     }
 }
 
 impl Draw for DeleteTopicState {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            topic_id: d.draw(),
-        }
+        Self { name: d.draw(), topic_id: d.draw() }
     }
 }
 
 impl Draw for DeleteTopicsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            throttle_time_ms: d.draw(),
-            responses: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw(), responses: d.draw() }
     }
 }
 
@@ -1135,56 +1002,37 @@ impl Draw for DeletableTopicResult {
 
 impl Draw for DeleteRecordsRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            topics: d.draw(),
-            timeout_ms: d.draw(),
-        }
+        Self { topics: d.draw(), timeout_ms: d.draw() }
     }
 }
 
 impl Draw for DeleteRecordsTopic {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            partitions: d.draw(),
-        }
+        Self { name: d.draw(), partitions: d.draw() }
     }
 }
 
 impl Draw for DeleteRecordsPartition {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            partition_index: d.draw(),
-            offset: d.draw(),
-        }
+        Self { partition_index: d.draw(), offset: d.draw() }
     }
 }
 
 impl Draw for DeleteRecordsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            throttle_time_ms: d.draw(),
-            topics: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw(), topics: d.draw() }
     }
 }
 
 impl Draw for DeleteRecordsTopicResult {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            partitions: d.draw(),
-        }
+        Self { name: d.draw(), partitions: d.draw() }
     }
 }
 
 impl Draw for DeleteRecordsPartitionResult {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            partition_index: d.draw(),
-            low_watermark: d.draw(),
-            error_code: d.draw(),
-        }
+        Self { partition_index: d.draw(), low_watermark: d.draw(), error_code: d.draw() }
     }
 }
 
@@ -1202,70 +1050,245 @@ impl Draw for InitProducerIdRequest {
 
 impl Draw for InitProducerIdResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            throttle_time_ms: d.draw(),
-            error_code: d.draw(),
-            producer_id: d.draw(),
-            producer_epoch: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw(), error_code: d.draw(), producer_id: d.draw(), producer_epoch: d.draw() }
     }
 }
 
 impl Draw for OffsetForLeaderEpochRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            replica_id: d.draw_if(v >= 3, -2),
-            topics: d.draw(),
-        }
+        Self { replica_id: d.draw_if(v >= 3, -2), topics: d.draw() }
     }
 }
 
 impl Draw for OffsetForLeaderTopic {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            topic: d.draw(),
-            partitions: d.draw(),
-        }
+        Self { topic: d.draw(), partitions: d.draw() }
     }
 }
 
 impl Draw for OffsetForLeaderPartition {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            partition: d.draw(),
-            current_leader_epoch: d.draw(),
-            leader_epoch: d.draw(),
-        }
+        Self { partition: d.draw(), current_leader_epoch: d.draw(), leader_epoch: d.draw() }
     }
 }
 
 impl Draw for OffsetForLeaderEpochResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            throttle_time_ms: d.draw(),
-            topics: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw(), topics: d.draw() }
     }
 }
 
 impl Draw for OffsetForLeaderTopicResult {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            topic: d.draw(),
-            partitions: d.draw(),
-        }
+        Self { topic: d.draw(), partitions: d.draw() }
     }
 }
 
 impl Draw for OffsetForLeaderPartitionResult {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            error_code: d.draw(),
-            partition: d.draw(),
-            leader_epoch: d.draw(),
-            end_offset: d.draw(),
-        }
+        Self { error_code: d.draw(), partition: d.draw(), leader_epoch: d.draw(), end_offset: d.draw() }
+    }
+}
+
+impl Draw for AddPartitionsToTxnRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.transactions = d.draw_if(v >= 4, Vec::new());
+        this.v3_and_below_transactional_id = d.draw_if(v <= 3, String::new());
+        this.v3_and_below_producer_id = d.draw_if(v <= 3, 0);
+        this.v3_and_below_producer_epoch = d.draw_if(v <= 3, 0);
+        this.v3_and_below_topics = d.draw_if(v <= 3, Vec::new());
+        this
+    }
+}
+
+impl Draw for AddPartitionsToTxnTransaction {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.transactional_id = d.draw();
+        this.producer_id = d.draw();
+        this.producer_epoch = d.draw();
+        this.verify_only = d.draw();
+        this.topics = d.draw();
+        this
+    }
+}
+
+impl Draw for TxnTopic {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.name = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for AddPartitionsToTxnResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.error_code = d.draw_if(v >= 4, 0);
+        this.results_by_transaction = d.draw_if(v >= 4, Vec::new());
+        this.results_by_topic_v3_and_below = d.draw_if(v <= 3, Vec::new());
+        this
+    }
+}
+
+impl Draw for AddPartitionsToTxnResult {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.transactional_id = d.draw();
+        this.topic_results = d.draw();
+        this
+    }
+}
+
+impl Draw for TxnTopicResult {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.name = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for TxnPartitionResult {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.partition_index = d.draw();
+        this.error_code = d.draw();
+        this
+    }
+}
+
+impl Draw for AddOffsetsToTxnRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.transactional_id = d.draw();
+        this.producer_id = d.draw();
+        this.producer_epoch = d.draw();
+        this.group_id = d.draw();
+        this
+    }
+}
+
+impl Draw for AddOffsetsToTxnResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.error_code = d.draw();
+        this
+    }
+}
+
+impl Draw for EndTxnRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.transactional_id = d.draw();
+        this.producer_id = d.draw();
+        this.producer_epoch = d.draw();
+        this.committed = d.draw();
+        this
+    }
+}
+
+impl Draw for EndTxnResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.error_code = d.draw();
+        this.producer_id = d.draw_if(v >= 5, -1);
+        this.producer_epoch = d.draw_if(v >= 5, -1);
+        this
+    }
+}
+
+impl Draw for WriteTxnMarkersRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.markers = d.draw();
+        this
+    }
+}
+
+impl Draw for WritableTxnMarker {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.producer_id = d.draw();
+        this.producer_epoch = d.draw();
+        this.transaction_result = d.draw();
+        this.topics = d.draw();
+        this.coordinator_epoch = d.draw();
+        this.transaction_version = d.draw_if(v >= 2, 0);
+        this
+    }
+}
+
+impl Draw for WriteTxnMarkersResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.markers = d.draw();
+        this
+    }
+}
+
+impl Draw for WritableTxnMarkerResult {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.producer_id = d.draw();
+        this.topics = d.draw();
+        this
+    }
+}
+
+impl Draw for TxnOffsetCommitRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.transactional_id = d.draw();
+        this.group_id = d.draw();
+        this.producer_id = d.draw();
+        this.producer_epoch = d.draw();
+        this.generation_id = d.draw_if(v >= 3, -1);
+        this.member_id = d.draw_if(v >= 3, String::new());
+        this.group_instance_id = d.draw_if(v >= 3, None);
+        this.topics = d.draw();
+        this
+    }
+}
+
+impl Draw for TxnOffsetCommitRequestTopic {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.name = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for TxnOffsetCommitRequestPartition {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.partition_index = d.draw();
+        this.committed_offset = d.draw();
+        this.committed_leader_epoch = d.draw_if(v >= 2, -1);
+        this.committed_metadata = d.draw();
+        this
+    }
+}
+
+impl Draw for TxnOffsetCommitResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.topics = d.draw();
+        this
     }
 }
 
@@ -1285,34 +1308,19 @@ impl Draw for DescribeAclsRequest {
 
 impl Draw for DescribeAclsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            throttle_time_ms: d.draw(),
-            error_code: d.draw(),
-            error_message: d.draw(),
-            resources: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw(), error_code: d.draw(), error_message: d.draw(), resources: d.draw() }
     }
 }
 
 impl Draw for DescribeAclsResource {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            resource_type: d.draw(),
-            resource_name: d.draw(),
-            pattern_type: d.draw(),
-            acls: d.draw(),
-        }
+        Self { resource_type: d.draw(), resource_name: d.draw(), pattern_type: d.draw(), acls: d.draw() }
     }
 }
 
 impl Draw for AclDescription {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            principal: d.draw(),
-            host: d.draw(),
-            operation: d.draw(),
-            permission_type: d.draw(),
-        }
+        Self { principal: d.draw(), host: d.draw(), operation: d.draw(), permission_type: d.draw() }
     }
 }
 
@@ -1416,30 +1424,19 @@ impl Draw for DeleteAclsMatchingAcl {
 impl Draw for DescribeConfigsRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            resources: d.draw(),
-            include_synonyms: d.draw(),
-            include_documentation: d.draw_if(v >= 3, false),
-        }
+        Self { resources: d.draw(), include_synonyms: d.draw(), include_documentation: d.draw_if(v >= 3, false) }
     }
 }
 
 impl Draw for DescribeConfigsResource {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            resource_type: d.draw(),
-            resource_name: d.draw(),
-            configuration_keys: d.draw(),
-        }
+        Self { resource_type: d.draw(), resource_name: d.draw(), configuration_keys: d.draw() }
     }
 }
 
 impl Draw for DescribeConfigsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            throttle_time_ms: d.draw(),
-            results: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw(), results: d.draw() }
     }
 }
 
@@ -1473,87 +1470,56 @@ impl Draw for DescribeConfigsResourceResult {
 
 impl Draw for DescribeConfigsSynonym {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            value: d.draw(),
-            source: d.draw(),
-        }
+        Self { name: d.draw(), value: d.draw(), source: d.draw() }
     }
 }
 
 impl Draw for AlterConfigsRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            resources: d.draw(),
-            validate_only: d.draw(),
-        }
+        Self { resources: d.draw(), validate_only: d.draw() }
     }
 }
 
 impl Draw for AlterConfigsResource {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            resource_type: d.draw(),
-            resource_name: d.draw(),
-            configs: d.draw(),
-        }
+        Self { resource_type: d.draw(), resource_name: d.draw(), configs: d.draw() }
     }
 }
 
 impl Draw for AlterableConfig {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            value: d.draw(),
-        }
+        Self { name: d.draw(), value: d.draw() }
     }
 }
 
 impl Draw for AlterConfigsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            throttle_time_ms: d.draw(),
-            responses: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw(), responses: d.draw() }
     }
 }
 
 impl Draw for AlterConfigsResourceResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            error_code: d.draw(),
-            error_message: d.draw(),
-            resource_type: d.draw(),
-            resource_name: d.draw(),
-        }
+        Self { error_code: d.draw(), error_message: d.draw(), resource_type: d.draw(), resource_name: d.draw() }
     }
 }
 
 impl Draw for DescribeLogDirsRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            topics: d.draw(),
-        }
+        Self { topics: d.draw() }
     }
 }
 
 impl Draw for DescribableLogDirTopic {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            topic: d.draw(),
-            partitions: d.draw(),
-        }
+        Self { topic: d.draw(), partitions: d.draw() }
     }
 }
 
 impl Draw for DescribeLogDirsResponse {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            throttle_time_ms: d.draw(),
-            error_code: d.draw_if(v >= 3, 0),
-            results: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw(), error_code: d.draw_if(v >= 3, 0), results: d.draw() }
     }
 }
 
@@ -1573,10 +1539,7 @@ impl Draw for DescribeLogDirsResult {
 
 impl Draw for DescribeLogDirsTopic {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            partitions: d.draw(),
-        }
+        Self { name: d.draw(), partitions: d.draw() }
     }
 }
 
@@ -1596,74 +1559,49 @@ impl Draw for DescribeLogDirsPartition {
 
 impl Draw for CreatePartitionsRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            topics: d.draw(),
-            timeout_ms: d.draw(),
-            validate_only: d.draw(),
-        }
+        Self { topics: d.draw(), timeout_ms: d.draw(), validate_only: d.draw() }
     }
 }
 
 impl Draw for CreatePartitionsTopic {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            count: d.draw(),
-            assignments: d.draw(),
-        }
+        Self { name: d.draw(), count: d.draw(), assignments: d.draw() }
     }
 }
 
 impl Draw for CreatePartitionsAssignment {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            broker_ids: d.draw(),
-        }
+        Self { broker_ids: d.draw() }
     }
 }
 
 impl Draw for CreatePartitionsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            throttle_time_ms: d.draw(),
-            results: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw(), results: d.draw() }
     }
 }
 
 impl Draw for CreatePartitionsTopicResult {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            error_code: d.draw(),
-            error_message: d.draw(),
-        }
+        Self { name: d.draw(), error_code: d.draw(), error_message: d.draw() }
     }
 }
 
 impl Draw for DeleteGroupsRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            groups_names: d.draw(),
-        }
+        Self { groups_names: d.draw() }
     }
 }
 
 impl Draw for DeleteGroupsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            throttle_time_ms: d.draw(),
-            results: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw(), results: d.draw() }
     }
 }
 
 impl Draw for DeletableGroupResult {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            group_id: d.draw(),
-            error_code: d.draw(),
-        }
+        Self { group_id: d.draw(), error_code: d.draw() }
     }
 }
 
@@ -1719,39 +1657,25 @@ impl Draw for ElectLeadersPartitionResult {
 
 impl Draw for IncrementalAlterConfigsRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            resources: d.draw(),
-            validate_only: d.draw(),
-        }
+        Self { resources: d.draw(), validate_only: d.draw() }
     }
 }
 
 impl Draw for IncrementalAlterConfigsResource {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            resource_type: d.draw(),
-            resource_name: d.draw(),
-            configs: d.draw(),
-        }
+        Self { resource_type: d.draw(), resource_name: d.draw(), configs: d.draw() }
     }
 }
 
 impl Draw for IncrementalAlterableConfig {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            config_operation: d.draw(),
-            value: d.draw(),
-        }
+        Self { name: d.draw(), config_operation: d.draw(), value: d.draw() }
     }
 }
 
 impl Draw for IncrementalAlterConfigsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            throttle_time_ms: d.draw(),
-            responses: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw(), responses: d.draw() }
     }
 }
 
@@ -1814,161 +1738,103 @@ impl Draw for ReassignablePartitionResponse {
 
 impl Draw for ListPartitionReassignmentsRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            timeout_ms: d.draw(),
-            topics: d.draw(),
-        }
+        Self { timeout_ms: d.draw(), topics: d.draw() }
     }
 }
 
 impl Draw for ListPartitionReassignmentsTopics {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            partition_indexes: d.draw(),
-        }
+        Self { name: d.draw(), partition_indexes: d.draw() }
     }
 }
 
 impl Draw for ListPartitionReassignmentsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            throttle_time_ms: d.draw(),
-            error_code: d.draw(),
-            error_message: d.draw(),
-            topics: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw(), error_code: d.draw(), error_message: d.draw(), topics: d.draw() }
     }
 }
 
 impl Draw for OngoingTopicReassignment {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            partitions: d.draw(),
-        }
+        Self { name: d.draw(), partitions: d.draw() }
     }
 }
 
 impl Draw for OngoingPartitionReassignment {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            partition_index: d.draw(),
-            replicas: d.draw(),
-            adding_replicas: d.draw(),
-            removing_replicas: d.draw(),
-        }
+        Self { partition_index: d.draw(), replicas: d.draw(), adding_replicas: d.draw(), removing_replicas: d.draw() }
     }
 }
 
 impl Draw for OffsetDeleteRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            group_id: d.draw(),
-            topics: d.draw(),
-        }
+        Self { group_id: d.draw(), topics: d.draw() }
     }
 }
 
 impl Draw for OffsetDeleteRequestTopic {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            partitions: d.draw(),
-        }
+        Self { name: d.draw(), partitions: d.draw() }
     }
 }
 
 impl Draw for OffsetDeleteRequestPartition {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            partition_index: d.draw(),
-        }
+        Self { partition_index: d.draw() }
     }
 }
 
 impl Draw for OffsetDeleteResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            error_code: d.draw(),
-            throttle_time_ms: d.draw(),
-            topics: d.draw(),
-        }
+        Self { error_code: d.draw(), throttle_time_ms: d.draw(), topics: d.draw() }
     }
 }
 
 impl Draw for OffsetDeleteResponseTopic {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            partitions: d.draw(),
-        }
+        Self { name: d.draw(), partitions: d.draw() }
     }
 }
 
 impl Draw for OffsetDeleteResponsePartition {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            partition_index: d.draw(),
-            error_code: d.draw(),
-        }
+        Self { partition_index: d.draw(), error_code: d.draw() }
     }
 }
 
 impl Draw for DescribeClientQuotasRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            components: d.draw(),
-            strict: d.draw(),
-        }
+        Self { components: d.draw(), strict: d.draw() }
     }
 }
 
 impl Draw for ComponentData {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            entity_type: d.draw(),
-            match_type: d.draw(),
-            match_name: d.draw(),
-        }
+        Self { entity_type: d.draw(), match_type: d.draw(), match_name: d.draw() }
     }
 }
 
 impl Draw for DescribeClientQuotasResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            throttle_time_ms: d.draw(),
-            error_code: d.draw(),
-            error_message: d.draw(),
-            entries: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw(), error_code: d.draw(), error_message: d.draw(), entries: d.draw() }
     }
 }
 
 impl Draw for EntryData {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            entity: d.draw(),
-            values: d.draw(),
-        }
+        Self { entity: d.draw(), values: d.draw() }
     }
 }
 
 impl Draw for EntityData {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            entity_type: d.draw(),
-            entity_name: d.draw(),
-        }
+        Self { entity_type: d.draw(), entity_name: d.draw() }
     }
 }
 
 impl Draw for ValueData {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            key: d.draw(),
-            value: d.draw(),
-        }
+        Self { key: d.draw(), value: d.draw() }
     }
 }
 
@@ -2021,48 +1887,31 @@ impl Draw for ClientQuotaAlterationResult {
 
 impl Draw for DescribeUserScramCredentialsRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            users: d.draw(),
-        }
+        Self { users: d.draw() }
     }
 }
 
 impl Draw for UserName {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-        }
+        Self { name: d.draw() }
     }
 }
 
 impl Draw for DescribeUserScramCredentialsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            throttle_time_ms: d.draw(),
-            error_code: d.draw(),
-            error_message: d.draw(),
-            results: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw(), error_code: d.draw(), error_message: d.draw(), results: d.draw() }
     }
 }
 
 impl Draw for DescribeUserScramCredentialsResult {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            user: d.draw(),
-            error_code: d.draw(),
-            error_message: d.draw(),
-            credential_infos: d.draw(),
-        }
+        Self { user: d.draw(), error_code: d.draw(), error_message: d.draw(), credential_infos: d.draw() }
     }
 }
 
 impl Draw for CredentialInfo {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            mechanism: d.draw(),
-            iterations: d.draw(),
-        }
+        Self { mechanism: d.draw(), iterations: d.draw() }
     }
 }
 
@@ -2117,26 +1966,19 @@ impl Draw for AlterUserScramCredentialsResult {
 
 impl Draw for DescribeQuorumRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            topics: d.draw(),
-        }
+        Self { topics: d.draw() }
     }
 }
 
 impl Draw for DescribeQuorumTopic {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            topic_name: d.draw(),
-            partitions: d.draw(),
-        }
+        Self { topic_name: d.draw(), partitions: d.draw() }
     }
 }
 
 impl Draw for DescribeQuorumPartition {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            partition_index: d.draw(),
-        }
+        Self { partition_index: d.draw() }
     }
 }
 
@@ -2154,10 +1996,7 @@ impl Draw for DescribeQuorumResponse {
 
 impl Draw for DescribeQuorumTopicState {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            topic_name: d.draw(),
-            partitions: d.draw(),
-        }
+        Self { topic_name: d.draw(), partitions: d.draw() }
     }
 }
 
@@ -2192,31 +2031,20 @@ impl Draw for DescribeQuorumReplica {
 
 impl Draw for DescribeQuorumNode {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            node_id: d.draw(),
-            listeners: d.draw(),
-        }
+        Self { node_id: d.draw(), listeners: d.draw() }
     }
 }
 
 impl Draw for DescribeQuorumListener {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            host: d.draw(),
-            port: d.draw(),
-        }
+        Self { name: d.draw(), host: d.draw(), port: d.draw() }
     }
 }
 
 impl Draw for UpdateFeaturesRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            timeout_ms: d.draw(),
-            feature_updates: d.draw(),
-            validate_only: d.draw_if(v >= 1, false),
-        }
+        Self { timeout_ms: d.draw(), feature_updates: d.draw(), validate_only: d.draw_if(v >= 1, false) }
     }
 }
 
@@ -2246,21 +2074,14 @@ impl Draw for UpdateFeaturesResponse {
 
 impl Draw for UpdatableFeatureResult {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            feature: d.draw(),
-            error_code: d.draw(),
-            error_message: d.draw(),
-        }
+        Self { feature: d.draw(), error_code: d.draw(), error_message: d.draw() }
     }
 }
 
 impl Draw for DescribeClusterRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self {
-            include_cluster_authorized_operations: d.draw(),
-            endpoint_type: d.draw_if(v >= 1, 1),
-        }
+        Self { include_cluster_authorized_operations: d.draw(), endpoint_type: d.draw_if(v >= 1, 1) }
     }
 }
 
@@ -2282,12 +2103,7 @@ impl Draw for DescribeClusterResponse {
 
 impl Draw for DescribeClusterBroker {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            broker_id: d.draw(),
-            host: d.draw(),
-            port: d.draw(),
-            rack: d.draw(),
-        }
+        Self { broker_id: d.draw(), host: d.draw(), port: d.draw(), rack: d.draw() }
     }
 }
 
@@ -2333,47 +2149,31 @@ impl Draw for DescribeClusterV2Broker {
 
 impl Draw for DescribeProducersRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            topics: d.draw(),
-        }
+        Self { topics: d.draw() }
     }
 }
 
 impl Draw for TopicRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            partition_indexes: d.draw(),
-        }
+        Self { name: d.draw(), partition_indexes: d.draw() }
     }
 }
 
 impl Draw for DescribeProducersResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            throttle_time_ms: d.draw(),
-            topics: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw(), topics: d.draw() }
     }
 }
 
 impl Draw for TopicResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            partitions: d.draw(),
-        }
+        Self { name: d.draw(), partitions: d.draw() }
     }
 }
 
 impl Draw for PartitionResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            partition_index: d.draw(),
-            error_code: d.draw(),
-            error_message: d.draw(),
-            active_producers: d.draw(),
-        }
+        Self { partition_index: d.draw(), error_code: d.draw(), error_message: d.draw(), active_producers: d.draw() }
     }
 }
 
@@ -2387,6 +2187,71 @@ impl Draw for ProducerState {
             coordinator_epoch: d.draw(),
             current_txn_start_offset: d.draw(),
         }
+    }
+}
+
+impl Draw for DescribeTransactionsRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.transactional_ids = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribeTransactionsResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.transaction_states = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribedTransaction {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.error_code = d.draw();
+        this.transactional_id = d.draw();
+        this.transaction_state = d.draw();
+        this.transaction_timeout_ms = d.draw();
+        this.transaction_start_time_ms = d.draw();
+        this.producer_id = d.draw();
+        this.producer_epoch = d.draw();
+        this.topics = d.draw();
+        this
+    }
+}
+
+impl Draw for ListTransactionsRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.state_filters = d.draw();
+        this.producer_id_filters = d.draw();
+        this.duration_filter = d.draw_if(v >= 1, -1);
+        this.transactional_id_pattern = d.draw_if(v >= 2, None);
+        this
+    }
+}
+
+impl Draw for ListTransactionsResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.error_code = d.draw();
+        this.unknown_state_filters = d.draw();
+        this.transaction_states = d.draw();
+        this
+    }
+}
+
+impl Draw for ListedTransaction {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.transactional_id = d.draw();
+        this.producer_id = d.draw();
+        this.transaction_state = d.draw();
+        this
     }
 }
 
@@ -2479,20 +2344,12 @@ impl Draw for AddRaftVoterRequest {
 
 impl Draw for AddRaftVoterListener {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            name: d.draw(),
-            host: d.draw(),
-            port: d.draw(),
-        }
+        Self { name: d.draw(), host: d.draw(), port: d.draw() }
     }
 }
 
 impl Draw for AddRaftVoterResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self {
-            throttle_time_ms: d.draw(),
-            error_code: d.draw(),
-            error_message: d.draw(),
-        }
+        Self { throttle_time_ms: d.draw(), error_code: d.draw(), error_message: d.draw() }
     }
 }

@@ -100,6 +100,24 @@ fn errors(response: &ResponseBody) -> Vec<i16> {
         }
         ResponseBody::SaslHandshake(response) => vec![response.error_code],
         ResponseBody::ConsumerGroupHeartbeat(response) => vec![response.error_code],
+        ResponseBody::AddOffsetsToTxn(response) => vec![response.error_code],
+        ResponseBody::EndTxn(response) => vec![response.error_code],
+        ResponseBody::ListTransactions(response) => vec![response.error_code],
+        ResponseBody::DescribeTransactions(response) => {
+            response.transaction_states.iter().map(|state| state.error_code).collect()
+        }
+        ResponseBody::AddPartitionsToTxn(response) => {
+            let batched = response.results_by_transaction.iter().flat_map(|result| &result.topic_results);
+            let topics = batched.chain(&response.results_by_topic_v3_and_below);
+            topics.flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect()
+        }
+        ResponseBody::WriteTxnMarkers(response) => {
+            let topics = response.markers.iter().flat_map(|marker| &marker.topics);
+            topics.flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect()
+        }
+        ResponseBody::TxnOffsetCommit(response) => {
+            response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect()
+        }
         ResponseBody::ShareGroupHeartbeat(response) => vec![response.error_code],
         ResponseBody::DescribeClusterV2(response) => vec![response.error_code],
         ResponseBody::CreateAcls(response) => response.results.iter().map(|result| result.error_code).collect(),

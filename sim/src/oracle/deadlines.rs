@@ -67,9 +67,8 @@ pub(super) fn allowed(request: &Request, request_timeout: u64) -> u64 {
         RequestBody::AlterConfigs(_) | RequestBody::IncrementalAlterConfigs(_) => ALTER_CONFIGS,
         RequestBody::AddRaftVoter(add) => millis(add.timeout_ms),
         RequestBody::UpdateFeatures(update) => millis(update.timeout_ms),
-        RequestBody::ListOffsets(_) | RequestBody::OffsetForLeaderEpoch(_) | RequestBody::InitProducerId(_) => {
-            request_timeout
-        }
+        RequestBody::ListOffsets(_) | RequestBody::OffsetForLeaderEpoch(_) => request_timeout,
+        RequestBody::InitProducerId(init) if init.transactional_id.is_none() => request_timeout,
         // These wait for the other members to join and for the group leader's assignment.
         RequestBody::JoinGroup(join) => {
             millis(join.rebalance_timeout_ms).max(REBALANCE) + request_timeout + COORDINATOR_WAIT
@@ -84,6 +83,14 @@ pub(super) fn allowed(request: &Request, request_timeout: u64) -> u64 {
         | RequestBody::DescribeGroups(_)
         | RequestBody::ListGroups(_)
         | RequestBody::DeleteGroups(_)
+        | RequestBody::InitProducerId(_)
+        | RequestBody::AddPartitionsToTxn(_)
+        | RequestBody::AddOffsetsToTxn(_)
+        | RequestBody::EndTxn(_)
+        | RequestBody::WriteTxnMarkers(_)
+        | RequestBody::TxnOffsetCommit(_)
+        | RequestBody::DescribeTransactions(_)
+        | RequestBody::ListTransactions(_)
         | RequestBody::OffsetDelete(_) => request_timeout + COORDINATOR_WAIT,
         RequestBody::Metadata(_)
         | RequestBody::ApiVersions(_)

@@ -74,7 +74,7 @@ mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub use crate::config::{Boot, Config, GroupSettings, Options, Settings};
+pub use crate::config::{Boot, Config, GroupSettings, Options, Settings, TransactionSettings};
 pub use crate::controller::command::Defaults;
 pub use crate::coordinator::ConsumerGroups;
 pub use crate::requests::traffic::Traffic;

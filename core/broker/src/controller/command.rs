@@ -118,6 +118,8 @@ pub enum TopicKind {
     Records = 1,
     /// The internal topic that stores consumer group metadata and committed offsets.
     Offsets = 2,
+    /// The internal topic that stores the state of transactional ids.
+    Transactions = 3,
 }
 
 impl TopicKind {
@@ -125,6 +127,7 @@ impl TopicKind {
         match code {
             1 => Ok(Self::Records),
             2 => Ok(Self::Offsets),
+            3 => Ok(Self::Transactions),
             _ => Err(CommandError::Field("topic kind")),
         }
     }

@@ -37,6 +37,7 @@ pub(crate) fn topic(kind: TopicKind) -> Option<&'static str> {
     match kind {
         TopicKind::Records => None,
         TopicKind::Offsets => Some("__consumer_offsets"),
+        TopicKind::Transactions => Some("__transaction_state"),
     }
 }
 

@@ -37,6 +37,7 @@
 //! The log knows nothing about Raft or producers, and never decompresses a batch. The owner decides when to checkpoint,
 //! roll, compact and delete.
 
+mod aborted;
 mod allocation;
 mod check;
 mod checkpoint;
@@ -68,6 +69,7 @@ use crate::kafka::batch::Stored;
 use crate::mutants::{Mutant, Mutants};
 use crate::time::Timestamp;
 
+pub(crate) use aborted::AbortedTxn;
 pub use compaction::CompactionNotStarted;
 pub use manifest::{Compacted, Manifest, ManifestError};
 pub use op::SnapshotReadId;

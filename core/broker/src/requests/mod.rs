@@ -336,6 +336,13 @@ impl Requests {
             RequestBody::AddRaftVoter(request) => handlers.voters.start(cx, key, caller, &request),
             RequestBody::UpdateFeatures(request) => handlers.upgrades.start(cx, key, caller, &request),
             RequestBody::FindCoordinator(request) => handlers.finds.start(cx, key, caller, request),
+            RequestBody::AddPartitionsToTxn(_)
+            | RequestBody::AddOffsetsToTxn(_)
+            | RequestBody::EndTxn(_)
+            | RequestBody::WriteTxnMarkers(_)
+            | RequestBody::TxnOffsetCommit(_)
+            | RequestBody::DescribeTransactions(_)
+            | RequestBody::ListTransactions(_) => cx.close_as_starting(&caller),
             body @ (RequestBody::JoinGroup(_)
             | RequestBody::SyncGroup(_)
             | RequestBody::Heartbeat(_)

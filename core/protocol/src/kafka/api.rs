@@ -51,6 +51,16 @@ pub enum ApiKey {
     InitProducerId = 22,
     /// OffsetForLeaderEpoch (23).
     OffsetForLeaderEpoch = 23,
+    /// AddPartitionsToTxn (24).
+    AddPartitionsToTxn = 24,
+    /// AddOffsetsToTxn (25).
+    AddOffsetsToTxn = 25,
+    /// EndTxn (26).
+    EndTxn = 26,
+    /// WriteTxnMarkers (27).
+    WriteTxnMarkers = 27,
+    /// TxnOffsetCommit (28).
+    TxnOffsetCommit = 28,
     /// DescribeAcls (29).
     DescribeAcls = 29,
     /// CreateAcls (30).
@@ -93,6 +103,10 @@ pub enum ApiKey {
     DescribeCluster = 60,
     /// DescribeProducers (61).
     DescribeProducers = 61,
+    /// DescribeTransactions (65).
+    DescribeTransactions = 65,
+    /// ListTransactions (66).
+    ListTransactions = 66,
     /// ConsumerGroupHeartbeat (68).
     ConsumerGroupHeartbeat = 68,
     /// ShareGroupHeartbeat (76).
@@ -123,6 +137,11 @@ pub const SUPPORTED: &[(ApiKey, i16, i16)] = &[
     (ApiKey::DeleteRecords, 0, 2),
     (ApiKey::InitProducerId, 0, 5),
     (ApiKey::OffsetForLeaderEpoch, 2, 4),
+    (ApiKey::AddPartitionsToTxn, 0, 5),
+    (ApiKey::AddOffsetsToTxn, 0, 4),
+    (ApiKey::EndTxn, 0, 5),
+    (ApiKey::WriteTxnMarkers, 1, 2),
+    (ApiKey::TxnOffsetCommit, 0, 5),
     (ApiKey::DescribeAcls, 1, 3),
     (ApiKey::CreateAcls, 1, 3),
     (ApiKey::DeleteAcls, 1, 3),
@@ -144,6 +163,8 @@ pub const SUPPORTED: &[(ApiKey, i16, i16)] = &[
     (ApiKey::UpdateFeatures, 0, 2),
     (ApiKey::DescribeCluster, 0, 2),
     (ApiKey::DescribeProducers, 0, 0),
+    (ApiKey::DescribeTransactions, 0, 0),
+    (ApiKey::ListTransactions, 0, 2),
     (ApiKey::ConsumerGroupHeartbeat, 0, 1),
     (ApiKey::ShareGroupHeartbeat, 1, 1),
     (ApiKey::AddRaftVoter, 0, 0),
@@ -173,6 +194,11 @@ impl ApiKey {
             21 => Some(Self::DeleteRecords),
             22 => Some(Self::InitProducerId),
             23 => Some(Self::OffsetForLeaderEpoch),
+            24 => Some(Self::AddPartitionsToTxn),
+            25 => Some(Self::AddOffsetsToTxn),
+            26 => Some(Self::EndTxn),
+            27 => Some(Self::WriteTxnMarkers),
+            28 => Some(Self::TxnOffsetCommit),
             29 => Some(Self::DescribeAcls),
             30 => Some(Self::CreateAcls),
             31 => Some(Self::DeleteAcls),
@@ -194,6 +220,8 @@ impl ApiKey {
             57 => Some(Self::UpdateFeatures),
             60 => Some(Self::DescribeCluster),
             61 => Some(Self::DescribeProducers),
+            65 => Some(Self::DescribeTransactions),
+            66 => Some(Self::ListTransactions),
             68 => Some(Self::ConsumerGroupHeartbeat),
             76 => Some(Self::ShareGroupHeartbeat),
             80 => Some(Self::AddRaftVoter),
@@ -224,6 +252,11 @@ impl ApiKey {
             Self::DeleteRecords => 0..=2,
             Self::InitProducerId => 0..=5,
             Self::OffsetForLeaderEpoch => 2..=4,
+            Self::AddPartitionsToTxn => 0..=5,
+            Self::AddOffsetsToTxn => 0..=4,
+            Self::EndTxn => 0..=5,
+            Self::WriteTxnMarkers => 1..=2,
+            Self::TxnOffsetCommit => 0..=5,
             Self::DescribeAcls => 1..=3,
             Self::CreateAcls => 1..=3,
             Self::DeleteAcls => 1..=3,
@@ -245,6 +278,8 @@ impl ApiKey {
             Self::UpdateFeatures => 0..=2,
             Self::DescribeCluster => 0..=2,
             Self::DescribeProducers => 0..=0,
+            Self::DescribeTransactions => 0..=0,
+            Self::ListTransactions => 0..=2,
             Self::ConsumerGroupHeartbeat => 0..=1,
             Self::ShareGroupHeartbeat => 1..=1,
             Self::AddRaftVoter => 0..=0,
@@ -274,6 +309,11 @@ impl ApiKey {
             Self::DeleteRecords => 2,
             Self::InitProducerId => 2,
             Self::OffsetForLeaderEpoch => 4,
+            Self::AddPartitionsToTxn => 3,
+            Self::AddOffsetsToTxn => 3,
+            Self::EndTxn => 3,
+            Self::WriteTxnMarkers => 1,
+            Self::TxnOffsetCommit => 3,
             Self::DescribeAcls => 2,
             Self::CreateAcls => 2,
             Self::DeleteAcls => 2,
@@ -295,6 +335,8 @@ impl ApiKey {
             Self::UpdateFeatures => 0,
             Self::DescribeCluster => 0,
             Self::DescribeProducers => 0,
+            Self::DescribeTransactions => 0,
+            Self::ListTransactions => 0,
             Self::ConsumerGroupHeartbeat => 0,
             Self::ShareGroupHeartbeat => 0,
             Self::AddRaftVoter => 0,
@@ -345,6 +387,16 @@ pub enum RequestBody {
     InitProducerId(InitProducerIdRequest),
     /// OffsetForLeaderEpoch (23).
     OffsetForLeaderEpoch(OffsetForLeaderEpochRequest),
+    /// AddPartitionsToTxn (24).
+    AddPartitionsToTxn(AddPartitionsToTxnRequest),
+    /// AddOffsetsToTxn (25).
+    AddOffsetsToTxn(AddOffsetsToTxnRequest),
+    /// EndTxn (26).
+    EndTxn(EndTxnRequest),
+    /// WriteTxnMarkers (27).
+    WriteTxnMarkers(WriteTxnMarkersRequest),
+    /// TxnOffsetCommit (28).
+    TxnOffsetCommit(TxnOffsetCommitRequest),
     /// DescribeAcls (29).
     DescribeAcls(DescribeAclsRequest),
     /// CreateAcls (30).
@@ -389,6 +441,10 @@ pub enum RequestBody {
     DescribeClusterV2(DescribeClusterV2Request),
     /// DescribeProducers (61).
     DescribeProducers(DescribeProducersRequest),
+    /// DescribeTransactions (65).
+    DescribeTransactions(DescribeTransactionsRequest),
+    /// ListTransactions (66).
+    ListTransactions(ListTransactionsRequest),
     /// ConsumerGroupHeartbeat (68).
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest),
     /// ShareGroupHeartbeat (76).
@@ -423,6 +479,11 @@ impl RequestBody {
             Self::DeleteRecords(_) => ApiKey::DeleteRecords,
             Self::InitProducerId(_) => ApiKey::InitProducerId,
             Self::OffsetForLeaderEpoch(_) => ApiKey::OffsetForLeaderEpoch,
+            Self::AddPartitionsToTxn(_) => ApiKey::AddPartitionsToTxn,
+            Self::AddOffsetsToTxn(_) => ApiKey::AddOffsetsToTxn,
+            Self::EndTxn(_) => ApiKey::EndTxn,
+            Self::WriteTxnMarkers(_) => ApiKey::WriteTxnMarkers,
+            Self::TxnOffsetCommit(_) => ApiKey::TxnOffsetCommit,
             Self::DescribeAcls(_) => ApiKey::DescribeAcls,
             Self::CreateAcls(_) => ApiKey::CreateAcls,
             Self::DeleteAcls(_) => ApiKey::DeleteAcls,
@@ -445,6 +506,8 @@ impl RequestBody {
             Self::DescribeCluster(_) => ApiKey::DescribeCluster,
             Self::DescribeClusterV2(_) => ApiKey::DescribeCluster,
             Self::DescribeProducers(_) => ApiKey::DescribeProducers,
+            Self::DescribeTransactions(_) => ApiKey::DescribeTransactions,
+            Self::ListTransactions(_) => ApiKey::ListTransactions,
             Self::ConsumerGroupHeartbeat(_) => ApiKey::ConsumerGroupHeartbeat,
             Self::ShareGroupHeartbeat(_) => ApiKey::ShareGroupHeartbeat,
             Self::AddRaftVoter(_) => ApiKey::AddRaftVoter,
@@ -474,6 +537,11 @@ impl RequestBody {
             Self::DeleteRecords(body) => w.put(body),
             Self::InitProducerId(body) => w.put(body),
             Self::OffsetForLeaderEpoch(body) => w.put(body),
+            Self::AddPartitionsToTxn(body) => w.put(body),
+            Self::AddOffsetsToTxn(body) => w.put(body),
+            Self::EndTxn(body) => w.put(body),
+            Self::WriteTxnMarkers(body) => w.put(body),
+            Self::TxnOffsetCommit(body) => w.put(body),
             Self::DescribeAcls(body) => w.put(body),
             Self::CreateAcls(body) => w.put(body),
             Self::DeleteAcls(body) => w.put(body),
@@ -496,6 +564,8 @@ impl RequestBody {
             Self::DescribeCluster(body) => w.put(body),
             Self::DescribeClusterV2(body) => w.put(body),
             Self::DescribeProducers(body) => w.put(body),
+            Self::DescribeTransactions(body) => w.put(body),
+            Self::ListTransactions(body) => w.put(body),
             Self::ConsumerGroupHeartbeat(body) => w.put(body),
             Self::ShareGroupHeartbeat(body) => w.put(body),
             Self::AddRaftVoter(body) => w.put(body),
@@ -525,6 +595,11 @@ impl RequestBody {
             ApiKey::DeleteRecords => r.get().map(Self::DeleteRecords),
             ApiKey::InitProducerId => r.get().map(Self::InitProducerId),
             ApiKey::OffsetForLeaderEpoch => r.get().map(Self::OffsetForLeaderEpoch),
+            ApiKey::AddPartitionsToTxn => r.get().map(Self::AddPartitionsToTxn),
+            ApiKey::AddOffsetsToTxn => r.get().map(Self::AddOffsetsToTxn),
+            ApiKey::EndTxn => r.get().map(Self::EndTxn),
+            ApiKey::WriteTxnMarkers => r.get().map(Self::WriteTxnMarkers),
+            ApiKey::TxnOffsetCommit => r.get().map(Self::TxnOffsetCommit),
             ApiKey::DescribeAcls => r.get().map(Self::DescribeAcls),
             ApiKey::CreateAcls => r.get().map(Self::CreateAcls),
             ApiKey::DeleteAcls => r.get().map(Self::DeleteAcls),
@@ -546,6 +621,8 @@ impl RequestBody {
             ApiKey::UpdateFeatures => r.get().map(Self::UpdateFeatures),
             ApiKey::DescribeCluster => r.get().map(Self::DescribeClusterV2),
             ApiKey::DescribeProducers => r.get().map(Self::DescribeProducers),
+            ApiKey::DescribeTransactions => r.get().map(Self::DescribeTransactions),
+            ApiKey::ListTransactions => r.get().map(Self::ListTransactions),
             ApiKey::ConsumerGroupHeartbeat => r.get().map(Self::ConsumerGroupHeartbeat),
             ApiKey::ShareGroupHeartbeat => r.get().map(Self::ShareGroupHeartbeat),
             ApiKey::AddRaftVoter => r.get().map(Self::AddRaftVoter),
@@ -670,6 +747,36 @@ impl From<InitProducerIdRequest> for RequestBody {
 impl From<OffsetForLeaderEpochRequest> for RequestBody {
     fn from(body: OffsetForLeaderEpochRequest) -> Self {
         Self::OffsetForLeaderEpoch(body)
+    }
+}
+
+impl From<AddPartitionsToTxnRequest> for RequestBody {
+    fn from(body: AddPartitionsToTxnRequest) -> Self {
+        Self::AddPartitionsToTxn(body)
+    }
+}
+
+impl From<AddOffsetsToTxnRequest> for RequestBody {
+    fn from(body: AddOffsetsToTxnRequest) -> Self {
+        Self::AddOffsetsToTxn(body)
+    }
+}
+
+impl From<EndTxnRequest> for RequestBody {
+    fn from(body: EndTxnRequest) -> Self {
+        Self::EndTxn(body)
+    }
+}
+
+impl From<WriteTxnMarkersRequest> for RequestBody {
+    fn from(body: WriteTxnMarkersRequest) -> Self {
+        Self::WriteTxnMarkers(body)
+    }
+}
+
+impl From<TxnOffsetCommitRequest> for RequestBody {
+    fn from(body: TxnOffsetCommitRequest) -> Self {
+        Self::TxnOffsetCommit(body)
     }
 }
 
@@ -805,6 +912,18 @@ impl From<DescribeProducersRequest> for RequestBody {
     }
 }
 
+impl From<DescribeTransactionsRequest> for RequestBody {
+    fn from(body: DescribeTransactionsRequest) -> Self {
+        Self::DescribeTransactions(body)
+    }
+}
+
+impl From<ListTransactionsRequest> for RequestBody {
+    fn from(body: ListTransactionsRequest) -> Self {
+        Self::ListTransactions(body)
+    }
+}
+
 impl From<ConsumerGroupHeartbeatRequest> for RequestBody {
     fn from(body: ConsumerGroupHeartbeatRequest) -> Self {
         Self::ConsumerGroupHeartbeat(body)
@@ -866,6 +985,16 @@ pub enum ResponseBody {
     InitProducerId(InitProducerIdResponse),
     /// OffsetForLeaderEpoch (23).
     OffsetForLeaderEpoch(OffsetForLeaderEpochResponse),
+    /// AddPartitionsToTxn (24).
+    AddPartitionsToTxn(AddPartitionsToTxnResponse),
+    /// AddOffsetsToTxn (25).
+    AddOffsetsToTxn(AddOffsetsToTxnResponse),
+    /// EndTxn (26).
+    EndTxn(EndTxnResponse),
+    /// WriteTxnMarkers (27).
+    WriteTxnMarkers(WriteTxnMarkersResponse),
+    /// TxnOffsetCommit (28).
+    TxnOffsetCommit(TxnOffsetCommitResponse),
     /// DescribeAcls (29).
     DescribeAcls(DescribeAclsResponse),
     /// CreateAcls (30).
@@ -910,6 +1039,10 @@ pub enum ResponseBody {
     DescribeClusterV2(DescribeClusterV2Response),
     /// DescribeProducers (61).
     DescribeProducers(DescribeProducersResponse),
+    /// DescribeTransactions (65).
+    DescribeTransactions(DescribeTransactionsResponse),
+    /// ListTransactions (66).
+    ListTransactions(ListTransactionsResponse),
     /// ConsumerGroupHeartbeat (68).
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
     /// ShareGroupHeartbeat (76).
@@ -942,6 +1075,11 @@ impl ResponseBody {
             Self::DeleteRecords(_) => ApiKey::DeleteRecords,
             Self::InitProducerId(_) => ApiKey::InitProducerId,
             Self::OffsetForLeaderEpoch(_) => ApiKey::OffsetForLeaderEpoch,
+            Self::AddPartitionsToTxn(_) => ApiKey::AddPartitionsToTxn,
+            Self::AddOffsetsToTxn(_) => ApiKey::AddOffsetsToTxn,
+            Self::EndTxn(_) => ApiKey::EndTxn,
+            Self::WriteTxnMarkers(_) => ApiKey::WriteTxnMarkers,
+            Self::TxnOffsetCommit(_) => ApiKey::TxnOffsetCommit,
             Self::DescribeAcls(_) => ApiKey::DescribeAcls,
             Self::CreateAcls(_) => ApiKey::CreateAcls,
             Self::DeleteAcls(_) => ApiKey::DeleteAcls,
@@ -964,6 +1102,8 @@ impl ResponseBody {
             Self::DescribeCluster(_) => ApiKey::DescribeCluster,
             Self::DescribeClusterV2(_) => ApiKey::DescribeCluster,
             Self::DescribeProducers(_) => ApiKey::DescribeProducers,
+            Self::DescribeTransactions(_) => ApiKey::DescribeTransactions,
+            Self::ListTransactions(_) => ApiKey::ListTransactions,
             Self::ConsumerGroupHeartbeat(_) => ApiKey::ConsumerGroupHeartbeat,
             Self::ShareGroupHeartbeat(_) => ApiKey::ShareGroupHeartbeat,
             Self::AddRaftVoter(_) => ApiKey::AddRaftVoter,
@@ -992,6 +1132,11 @@ impl ResponseBody {
             Self::DeleteRecords(body) => w.put(body),
             Self::InitProducerId(body) => w.put(body),
             Self::OffsetForLeaderEpoch(body) => w.put(body),
+            Self::AddPartitionsToTxn(body) => w.put(body),
+            Self::AddOffsetsToTxn(body) => w.put(body),
+            Self::EndTxn(body) => w.put(body),
+            Self::WriteTxnMarkers(body) => w.put(body),
+            Self::TxnOffsetCommit(body) => w.put(body),
             Self::DescribeAcls(body) => w.put(body),
             Self::CreateAcls(body) => w.put(body),
             Self::DeleteAcls(body) => w.put(body),
@@ -1014,6 +1159,8 @@ impl ResponseBody {
             Self::DescribeCluster(body) => w.put(body),
             Self::DescribeClusterV2(body) => w.put(body),
             Self::DescribeProducers(body) => w.put(body),
+            Self::DescribeTransactions(body) => w.put(body),
+            Self::ListTransactions(body) => w.put(body),
             Self::ConsumerGroupHeartbeat(body) => w.put(body),
             Self::ShareGroupHeartbeat(body) => w.put(body),
             Self::AddRaftVoter(body) => w.put(body),
@@ -1042,6 +1189,11 @@ impl ResponseBody {
             ApiKey::DeleteRecords => r.get().map(Self::DeleteRecords),
             ApiKey::InitProducerId => r.get().map(Self::InitProducerId),
             ApiKey::OffsetForLeaderEpoch => r.get().map(Self::OffsetForLeaderEpoch),
+            ApiKey::AddPartitionsToTxn => r.get().map(Self::AddPartitionsToTxn),
+            ApiKey::AddOffsetsToTxn => r.get().map(Self::AddOffsetsToTxn),
+            ApiKey::EndTxn => r.get().map(Self::EndTxn),
+            ApiKey::WriteTxnMarkers => r.get().map(Self::WriteTxnMarkers),
+            ApiKey::TxnOffsetCommit => r.get().map(Self::TxnOffsetCommit),
             ApiKey::DescribeAcls => r.get().map(Self::DescribeAcls),
             ApiKey::CreateAcls => r.get().map(Self::CreateAcls),
             ApiKey::DeleteAcls => r.get().map(Self::DeleteAcls),
@@ -1063,6 +1215,8 @@ impl ResponseBody {
             ApiKey::UpdateFeatures => r.get().map(Self::UpdateFeatures),
             ApiKey::DescribeCluster => r.get().map(Self::DescribeClusterV2),
             ApiKey::DescribeProducers => r.get().map(Self::DescribeProducers),
+            ApiKey::DescribeTransactions => r.get().map(Self::DescribeTransactions),
+            ApiKey::ListTransactions => r.get().map(Self::ListTransactions),
             ApiKey::ConsumerGroupHeartbeat => r.get().map(Self::ConsumerGroupHeartbeat),
             ApiKey::ShareGroupHeartbeat => r.get().map(Self::ShareGroupHeartbeat),
             ApiKey::AddRaftVoter => r.get().map(Self::AddRaftVoter),
@@ -1187,6 +1341,36 @@ impl From<InitProducerIdResponse> for ResponseBody {
 impl From<OffsetForLeaderEpochResponse> for ResponseBody {
     fn from(body: OffsetForLeaderEpochResponse) -> Self {
         Self::OffsetForLeaderEpoch(body)
+    }
+}
+
+impl From<AddPartitionsToTxnResponse> for ResponseBody {
+    fn from(body: AddPartitionsToTxnResponse) -> Self {
+        Self::AddPartitionsToTxn(body)
+    }
+}
+
+impl From<AddOffsetsToTxnResponse> for ResponseBody {
+    fn from(body: AddOffsetsToTxnResponse) -> Self {
+        Self::AddOffsetsToTxn(body)
+    }
+}
+
+impl From<EndTxnResponse> for ResponseBody {
+    fn from(body: EndTxnResponse) -> Self {
+        Self::EndTxn(body)
+    }
+}
+
+impl From<WriteTxnMarkersResponse> for ResponseBody {
+    fn from(body: WriteTxnMarkersResponse) -> Self {
+        Self::WriteTxnMarkers(body)
+    }
+}
+
+impl From<TxnOffsetCommitResponse> for ResponseBody {
+    fn from(body: TxnOffsetCommitResponse) -> Self {
+        Self::TxnOffsetCommit(body)
     }
 }
 
@@ -1319,6 +1503,18 @@ impl From<DescribeClusterV2Response> for ResponseBody {
 impl From<DescribeProducersResponse> for ResponseBody {
     fn from(body: DescribeProducersResponse) -> Self {
         Self::DescribeProducers(body)
+    }
+}
+
+impl From<DescribeTransactionsResponse> for ResponseBody {
+    fn from(body: DescribeTransactionsResponse) -> Self {
+        Self::DescribeTransactions(body)
+    }
+}
+
+impl From<ListTransactionsResponse> for ResponseBody {
+    fn from(body: ListTransactionsResponse) -> Self {
+        Self::ListTransactions(body)
     }
 }
 

@@ -4,6 +4,7 @@
 //! - [`Stored`] is a batch with assigned offsets: a rewritten 61-byte header and the producer's payload.
 //! - [`views`] parses stored bytes into [`StoredView`]s, which give access to the records.
 //! - [`Builder`] encodes a batch for a client.
+//! - [`Marker`] is the control batch that ends a transaction.
 //! - [`LastOffsets`] and [`Survivors`] implement log compaction.
 //!
 //! Payloads are shared by reference count. They are copied only if a header field covered by the CRC has to change.
@@ -11,6 +12,7 @@
 mod build;
 mod compact;
 mod header;
+mod marker;
 mod record;
 mod stored;
 mod time;
@@ -20,6 +22,7 @@ pub use super::compress::{Compression, Compressor};
 pub use build::Builder;
 pub use compact::{LastOffsets, Survivors};
 pub use header::{Damage, HEADER_BYTES, Header, NO_PRODUCER, NO_SEQUENCE, NO_TIMESTAMP};
+pub use marker::Marker;
 pub use record::Record;
 pub use stored::{Check, Stored, StoredView, Views, views};
 pub use time::{find_max_timestamp, find_timestamp, find_timestamp_from};

@@ -8,7 +8,11 @@ use crate::kafka::{Response, ResponseBody};
 impl Response {
     /// Calls `visit` with each nonzero error code that the response carries in its version.
     pub fn for_each_error(&self, mut visit: impl FnMut(i16)) {
-        let mut visit = |code| if code != 0 { visit(code) };
+        let mut visit = |code| {
+            if code != 0 {
+                visit(code)
+            }
+        };
         match &self.body {
             ResponseBody::Produce(body) => produce_response(body, self.api_version, &mut visit),
             ResponseBody::Fetch(body) => fetch_response(body, self.api_version, &mut visit),
@@ -29,7 +33,16 @@ impl Response {
             ResponseBody::DeleteTopics(body) => delete_topics_response(body, self.api_version, &mut visit),
             ResponseBody::DeleteRecords(body) => delete_records_response(body, self.api_version, &mut visit),
             ResponseBody::InitProducerId(body) => init_producer_id_response(body, self.api_version, &mut visit),
-            ResponseBody::OffsetForLeaderEpoch(body) => offset_for_leader_epoch_response(body, self.api_version, &mut visit),
+            ResponseBody::OffsetForLeaderEpoch(body) => {
+                offset_for_leader_epoch_response(body, self.api_version, &mut visit)
+            }
+            ResponseBody::AddPartitionsToTxn(body) => {
+                add_partitions_to_txn_response(body, self.api_version, &mut visit)
+            }
+            ResponseBody::AddOffsetsToTxn(body) => add_offsets_to_txn_response(body, self.api_version, &mut visit),
+            ResponseBody::EndTxn(body) => end_txn_response(body, self.api_version, &mut visit),
+            ResponseBody::WriteTxnMarkers(body) => write_txn_markers_response(body, self.api_version, &mut visit),
+            ResponseBody::TxnOffsetCommit(body) => txn_offset_commit_response(body, self.api_version, &mut visit),
             ResponseBody::DescribeAcls(body) => describe_acls_response(body, self.api_version, &mut visit),
             ResponseBody::CreateAcls(body) => create_acls_response(body, self.api_version, &mut visit),
             ResponseBody::DeleteAcls(body) => delete_acls_response(body, self.api_version, &mut visit),
@@ -39,21 +52,41 @@ impl Response {
             ResponseBody::CreatePartitions(body) => create_partitions_response(body, self.api_version, &mut visit),
             ResponseBody::DeleteGroups(body) => delete_groups_response(body, self.api_version, &mut visit),
             ResponseBody::ElectLeaders(body) => elect_leaders_response(body, self.api_version, &mut visit),
-            ResponseBody::IncrementalAlterConfigs(body) => incremental_alter_configs_response(body, self.api_version, &mut visit),
-            ResponseBody::AlterPartitionReassignments(body) => alter_partition_reassignments_response(body, self.api_version, &mut visit),
-            ResponseBody::ListPartitionReassignments(body) => list_partition_reassignments_response(body, self.api_version, &mut visit),
+            ResponseBody::IncrementalAlterConfigs(body) => {
+                incremental_alter_configs_response(body, self.api_version, &mut visit)
+            }
+            ResponseBody::AlterPartitionReassignments(body) => {
+                alter_partition_reassignments_response(body, self.api_version, &mut visit)
+            }
+            ResponseBody::ListPartitionReassignments(body) => {
+                list_partition_reassignments_response(body, self.api_version, &mut visit)
+            }
             ResponseBody::OffsetDelete(body) => offset_delete_response(body, self.api_version, &mut visit),
-            ResponseBody::DescribeClientQuotas(body) => describe_client_quotas_response(body, self.api_version, &mut visit),
+            ResponseBody::DescribeClientQuotas(body) => {
+                describe_client_quotas_response(body, self.api_version, &mut visit)
+            }
             ResponseBody::AlterClientQuotas(body) => alter_client_quotas_response(body, self.api_version, &mut visit),
-            ResponseBody::DescribeUserScramCredentials(body) => describe_user_scram_credentials_response(body, self.api_version, &mut visit),
-            ResponseBody::AlterUserScramCredentials(body) => alter_user_scram_credentials_response(body, self.api_version, &mut visit),
+            ResponseBody::DescribeUserScramCredentials(body) => {
+                describe_user_scram_credentials_response(body, self.api_version, &mut visit)
+            }
+            ResponseBody::AlterUserScramCredentials(body) => {
+                alter_user_scram_credentials_response(body, self.api_version, &mut visit)
+            }
             ResponseBody::DescribeQuorum(body) => describe_quorum_response(body, self.api_version, &mut visit),
             ResponseBody::UpdateFeatures(body) => update_features_response(body, self.api_version, &mut visit),
             ResponseBody::DescribeCluster(body) => describe_cluster_response(body, self.api_version, &mut visit),
             ResponseBody::DescribeClusterV2(body) => describe_cluster_v2_response(body, self.api_version, &mut visit),
             ResponseBody::DescribeProducers(body) => describe_producers_response(body, self.api_version, &mut visit),
-            ResponseBody::ConsumerGroupHeartbeat(body) => consumer_group_heartbeat_response(body, self.api_version, &mut visit),
-            ResponseBody::ShareGroupHeartbeat(body) => share_group_heartbeat_response(body, self.api_version, &mut visit),
+            ResponseBody::DescribeTransactions(body) => {
+                describe_transactions_response(body, self.api_version, &mut visit)
+            }
+            ResponseBody::ListTransactions(body) => list_transactions_response(body, self.api_version, &mut visit),
+            ResponseBody::ConsumerGroupHeartbeat(body) => {
+                consumer_group_heartbeat_response(body, self.api_version, &mut visit)
+            }
+            ResponseBody::ShareGroupHeartbeat(body) => {
+                share_group_heartbeat_response(body, self.api_version, &mut visit)
+            }
             ResponseBody::AddRaftVoter(body) => add_raft_voter_response(body, self.api_version, &mut visit),
         }
     }
@@ -278,6 +311,50 @@ fn offset_for_leader_partition_result(this: &OffsetForLeaderPartitionResult, _: 
     visit(this.error_code);
 }
 
+fn add_partitions_to_txn_response(this: &AddPartitionsToTxnResponse, v: i16, visit: &mut impl FnMut(i16)) {
+    if v >= 4 {
+        visit(this.error_code);
+    }
+    if v >= 4 {
+        this.results_by_transaction.iter().for_each(|it| add_partitions_to_txn_result(it, v, visit));
+    }
+    if v <= 3 {
+        this.results_by_topic_v3_and_below.iter().for_each(|it| txn_topic_result(it, v, visit));
+    }
+}
+
+fn add_partitions_to_txn_result(this: &AddPartitionsToTxnResult, v: i16, visit: &mut impl FnMut(i16)) {
+    this.topic_results.iter().for_each(|it| txn_topic_result(it, v, visit));
+}
+
+fn txn_topic_result(this: &TxnTopicResult, v: i16, visit: &mut impl FnMut(i16)) {
+    this.partitions.iter().for_each(|it| txn_partition_result(it, v, visit));
+}
+
+fn txn_partition_result(this: &TxnPartitionResult, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
+fn add_offsets_to_txn_response(this: &AddOffsetsToTxnResponse, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
+fn end_txn_response(this: &EndTxnResponse, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
+fn write_txn_markers_response(this: &WriteTxnMarkersResponse, v: i16, visit: &mut impl FnMut(i16)) {
+    this.markers.iter().for_each(|it| writable_txn_marker_result(it, v, visit));
+}
+
+fn writable_txn_marker_result(this: &WritableTxnMarkerResult, v: i16, visit: &mut impl FnMut(i16)) {
+    this.topics.iter().for_each(|it| txn_topic_result(it, v, visit));
+}
+
+fn txn_offset_commit_response(this: &TxnOffsetCommitResponse, v: i16, visit: &mut impl FnMut(i16)) {
+    this.topics.iter().for_each(|it| txn_topic_result(it, v, visit));
+}
+
 fn describe_acls_response(this: &DescribeAclsResponse, _: i16, visit: &mut impl FnMut(i16)) {
     visit(this.error_code);
 }
@@ -365,7 +442,11 @@ fn incremental_alter_configs_response(this: &IncrementalAlterConfigsResponse, v:
     this.responses.iter().for_each(|it| alter_configs_resource_response(it, v, visit));
 }
 
-fn alter_partition_reassignments_response(this: &AlterPartitionReassignmentsResponse, v: i16, visit: &mut impl FnMut(i16)) {
+fn alter_partition_reassignments_response(
+    this: &AlterPartitionReassignmentsResponse,
+    v: i16,
+    visit: &mut impl FnMut(i16),
+) {
     visit(this.error_code);
     this.responses.iter().for_each(|it| reassignable_topic_response(it, v, visit));
 }
@@ -378,7 +459,11 @@ fn reassignable_partition_response(this: &ReassignablePartitionResponse, _: i16,
     visit(this.error_code);
 }
 
-fn list_partition_reassignments_response(this: &ListPartitionReassignmentsResponse, _: i16, visit: &mut impl FnMut(i16)) {
+fn list_partition_reassignments_response(
+    this: &ListPartitionReassignmentsResponse,
+    _: i16,
+    visit: &mut impl FnMut(i16),
+) {
     visit(this.error_code);
 }
 
@@ -407,16 +492,28 @@ fn client_quota_alteration_result(this: &ClientQuotaAlterationResult, _: i16, vi
     visit(this.error_code);
 }
 
-fn describe_user_scram_credentials_response(this: &DescribeUserScramCredentialsResponse, v: i16, visit: &mut impl FnMut(i16)) {
+fn describe_user_scram_credentials_response(
+    this: &DescribeUserScramCredentialsResponse,
+    v: i16,
+    visit: &mut impl FnMut(i16),
+) {
     visit(this.error_code);
     this.results.iter().for_each(|it| describe_user_scram_credentials_result(it, v, visit));
 }
 
-fn describe_user_scram_credentials_result(this: &DescribeUserScramCredentialsResult, _: i16, visit: &mut impl FnMut(i16)) {
+fn describe_user_scram_credentials_result(
+    this: &DescribeUserScramCredentialsResult,
+    _: i16,
+    visit: &mut impl FnMut(i16),
+) {
     visit(this.error_code);
 }
 
-fn alter_user_scram_credentials_response(this: &AlterUserScramCredentialsResponse, v: i16, visit: &mut impl FnMut(i16)) {
+fn alter_user_scram_credentials_response(
+    this: &AlterUserScramCredentialsResponse,
+    v: i16,
+    visit: &mut impl FnMut(i16),
+) {
     this.results.iter().for_each(|it| alter_user_scram_credentials_result(it, v, visit));
 }
 
@@ -465,6 +562,18 @@ fn topic_response(this: &TopicResponse, v: i16, visit: &mut impl FnMut(i16)) {
 }
 
 fn partition_response(this: &PartitionResponse, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
+fn describe_transactions_response(this: &DescribeTransactionsResponse, v: i16, visit: &mut impl FnMut(i16)) {
+    this.transaction_states.iter().for_each(|it| described_transaction(it, v, visit));
+}
+
+fn described_transaction(this: &DescribedTransaction, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
+fn list_transactions_response(this: &ListTransactionsResponse, _: i16, visit: &mut impl FnMut(i16)) {
     visit(this.error_code);
 }
 

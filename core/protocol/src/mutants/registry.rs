@@ -479,6 +479,58 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
         "new-subscription-ignored",
         "a member that rejoins with other topics causes no rebalance",
     ),
+    (
+        Mutant::StaleEndTxnAccepted,
+        "stale-end-txn-accepted",
+        "a delayed EndTxn from an old connection ends a later transaction",
+    ),
+    (
+        Mutant::MarkerBeforePrepare,
+        "marker-before-prepare",
+        "commit markers are sent before the decision to commit is applied",
+    ),
+    (
+        Mutant::MarkerMatchedByEpoch,
+        "marker-matched-by-epoch",
+        "a repeated marker ends the next transaction of the same epoch",
+    ),
+    (
+        Mutant::DuplicateWindowKept,
+        "duplicate-window-kept",
+        "a new batch counts as a duplicate of one in an aborted transaction",
+    ),
+    (
+        Mutant::AbortedRecordInKeyMap,
+        "aborted-record-in-key-map",
+        "compaction lets an aborted record replace a committed one",
+    ),
+    (
+        Mutant::IndexEntryOutlivesMarker,
+        "index-entry-outlives-marker",
+        "compaction removes an abort marker but not its index entry",
+    ),
+    (
+        Mutant::InitWithoutEpochBump,
+        "init-without-epoch-bump",
+        "a new transactional producer gets the epoch of the previous one",
+    ),
+    (Mutant::AbortedListMissing, "aborted-list-missing", "a Fetch that reads from disk lists no aborted transactions"),
+    (
+        Mutant::RequireStableIgnored,
+        "require-stable-ignored",
+        "OffsetFetch returns an offset although a newer one is pending",
+    ),
+    (
+        Mutant::VerificationSkipped,
+        "verification-skipped",
+        "a late batch opens a transaction that no coordinator will end",
+    ),
+    (Mutant::OpenProducerEvicted, "open-producer-evicted", "a producer is evicted although it has an open transaction"),
+    (
+        Mutant::TimeoutRestartsOnFailover,
+        "timeout-restarts-on-failover",
+        "a new coordinator gives each transaction its full timeout again",
+    ),
 ];
 
 /// A harmless change in behaviour. A test that fails because of it has a false positive.

@@ -60,6 +60,12 @@ impl Builder {
         self
     }
 
+    /// Marks the batch as a control batch.
+    pub(super) fn control(mut self) -> Self {
+        self.header.set_control();
+        self
+    }
+
     /// Adds a record. A negative timestamp means that the record has none.
     ///
     /// # Panics

@@ -197,6 +197,10 @@ impl Header {
         self.attributes |= TRANSACTIONAL_BIT;
     }
 
+    pub(super) fn set_control(&mut self) {
+        self.attributes |= CONTROL_BIT;
+    }
+
     /// Returns the size of the whole batch, in bytes.
     pub fn total_bytes(&self) -> usize {
         self.batch_length as usize + LENGTH_EXCLUDES
