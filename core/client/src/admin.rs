@@ -2,10 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::api::{Broker, ConfigEntry, OffsetSpec, Operation, Outcome, Partition, QuorumMember, Resource, Topic};
+use super::api::{
+    Broker, ConfigEntry, IsolationLevel, OffsetSpec, Operation, Outcome, Partition, QuorumMember, Resource, Topic,
+};
+use super::connections::Outgoing;
+use super::coordinator::CoordinatorKey;
 use super::groups::{self, GroupRequest};
 use super::replies::{AdminReply, classify_error, incomplete_response};
 use super::topics::{self, TopicRequest};
+use super::transaction_admin::{self, TransactionRequest};
 use tidelog_protocol::id::{DirectoryId, NodeId, Offset, TopicId};
 use tidelog_protocol::kafka::messages::{
     AddRaftVoterRequest, ApiVersionsRequest, ApiVersionsResponse, CreatableTopic, CreatableTopicConfig,
@@ -34,7 +39,7 @@ const CONTROLLER_TOPIC: &str = "__cluster_metadata";
 /// An admin operation that takes one request to one broker.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum AdminRequest {
-    Offset { topic: String, partition: i32, at: OffsetSpec },
+    Offset { topic: String, partition: i32, at: OffsetSpec, level: IsolationLevel },
     Create { name: String, partitions: i32, replication_factor: i16, configs: Vec<(String, String)> },
     Delete { name: String },
     DeleteById { id: TopicId },
@@ -47,16 +52,21 @@ pub(super) enum AdminRequest {
     Upgrade { level: FeatureLevel },
     Group(GroupRequest),
     Topic(TopicRequest),
+    Transaction(TransactionRequest),
 }
 
 impl AdminRequest {
-    /// Converts an operation. `may_create` lets a Metadata request create missing topics.
+    /// Converts an operation. `may_create` lets a Metadata request create missing topics, and `level` is the
+    /// client's isolation level.
     ///
     /// # Panics
-    /// If `operation` is a producer or consumer operation.
-    pub(super) fn of(operation: Operation, may_create: bool) -> Self {
+    /// If `operation` is a producer or consumer operation, or takes several requests.
+    pub(super) fn of(operation: Operation, may_create: bool, level: IsolationLevel) -> Self {
         match operation {
-            Operation::ListOffsets { topic, partition, at } => Self::Offset { topic, partition, at },
+            Operation::ListOffsets { topic, partition, at } => Self::Offset { topic, partition, at, level },
+            Operation::ListOffsetsWithIsolation { topic, partition, at, level } => {
+                Self::Offset { topic, partition, at, level }
+            }
             Operation::CreateTopic { name, partitions, replication_factor, configs } => {
                 Self::Create { name, partitions, replication_factor, configs }
             }
@@ -72,7 +82,10 @@ impl AdminRequest {
             Operation::DescribeTopics { topics } => Self::Describe { topics, may_create, with_offline: true },
             Operation::ListGroups { broker } => Self::Group(GroupRequest::List { broker }),
             Operation::DescribeGroup { group } => Self::Group(GroupRequest::Describe { group }),
-            Operation::GroupPositions { group } => Self::Group(GroupRequest::FetchOffsets { group }),
+            Operation::GroupPositions { group } => Self::Group(GroupRequest::FetchOffsets {
+                group,
+                require_stable: level == IsolationLevel::ReadCommitted,
+            }),
             Operation::SetGroupPositions { group, positions } => {
                 Self::Group(GroupRequest::SetOffsets { group, positions })
             }
@@ -89,14 +102,19 @@ impl AdminRequest {
             Operation::Admit { node, directory } => Self::Admit { node, directory },
             Operation::DescribeFeatures => Self::Features,
             Operation::Upgrade { level } => Self::Upgrade { level },
-            Operation::Produce { .. }
-            | Operation::Assign { .. }
-            | Operation::AssignEach { .. }
-            | Operation::Seek { .. }
-            | Operation::Poll { .. }
-            | Operation::Subscribe { .. }
-            | Operation::Commit { .. }
-            | Operation::Unsubscribe { .. } => unreachable!("producer and consumer operations are not admin requests"),
+            Operation::ListTransactions { broker, filter } => {
+                Self::Transaction(TransactionRequest::List { broker, filter })
+            }
+            Operation::DescribeTransaction { transactional_id } => {
+                Self::Transaction(TransactionRequest::Describe { transactional_id })
+            }
+            Operation::DescribeProducers { topic, partition } => {
+                Self::Transaction(TransactionRequest::Producers { topic, partition })
+            }
+            Operation::AbortProducerTransaction { topic, partition, producer } => {
+                Self::Transaction(TransactionRequest::Abort { topic, partition, producer })
+            }
+            other => unreachable!("{other:?} is not a single admin request"),
         }
     }
 
@@ -110,6 +128,7 @@ impl AdminRequest {
             | Self::Upgrade { .. } => true,
             Self::Group(request) => request.is_mutation(),
             Self::Topic(request) => request.is_mutation(),
+            Self::Transaction(request) => request.is_mutation(),
             Self::Offset { .. }
             | Self::Describe { .. }
             | Self::Configs { .. }
@@ -121,14 +140,17 @@ impl AdminRequest {
 
     /// Whether the request should go to the controller.
     pub(super) fn is_for_controller(&self) -> bool {
-        (self.is_mutation() || matches!(self, Self::Quorum | Self::RegisteredBrokers)) && self.group().is_none()
+        (self.is_mutation() || matches!(self, Self::Quorum | Self::RegisteredBrokers)) && self.coordinator().is_none()
     }
 
     /// The partition whose leader must receive the request.
     pub(super) fn partition(&self) -> Option<(&str, i32)> {
         match self {
             Self::Offset { topic, partition, .. }
-            | Self::Topic(TopicRequest::DeleteRecords { topic, partition, .. }) => Some((topic, *partition)),
+            | Self::Topic(TopicRequest::DeleteRecords { topic, partition, .. })
+            | Self::Transaction(
+                TransactionRequest::Producers { topic, partition } | TransactionRequest::Abort { topic, partition, .. },
+            ) => Some((topic, *partition)),
             _ => None,
         }
     }
@@ -136,22 +158,40 @@ impl AdminRequest {
     /// The broker that must receive the request.
     pub(super) fn broker(&self) -> Option<i32> {
         match self {
-            Self::Group(GroupRequest::List { broker }) | Self::Topic(TopicRequest::Sizes { broker }) => Some(*broker),
+            Self::Group(GroupRequest::List { broker })
+            | Self::Topic(TopicRequest::Sizes { broker })
+            | Self::Transaction(TransactionRequest::List { broker, .. }) => Some(*broker),
             _ => None,
         }
     }
 
-    /// The consumer group whose coordinator must receive the request.
-    pub(super) fn group(&self) -> Option<&str> {
-        if let Self::Group(request) = self { request.group() } else { None }
+    /// The group or transactional id whose coordinator must receive the request.
+    pub(super) fn coordinator(&self) -> Option<CoordinatorKey> {
+        match self {
+            Self::Group(request) => request.group().map(|group| CoordinatorKey::Group(group.to_owned())),
+            Self::Transaction(request) => request.coordinator(),
+            _ => None,
+        }
+    }
+}
+
+/// Builds the request, with the range of versions that can carry it.
+pub(super) fn encode(request: &AdminRequest, leader_epoch: i32, timeout: Duration) -> Outgoing {
+    let outgoing = Outgoing::new(to_body(request, leader_epoch, timeout));
+    match request {
+        AdminRequest::Group(request) => Outgoing { version_max: groups::version_max(request), ..outgoing },
+        AdminRequest::Transaction(request) => Outgoing { version_min: request.version_min(), ..outgoing },
+        _ => outgoing,
     }
 }
 
 /// Builds the request. The broker gets 80% of `timeout`, so that its error arrives before the client times out.
-pub(super) fn to_body(request: &AdminRequest, leader_epoch: i32, timeout: Duration) -> RequestBody {
+fn to_body(request: &AdminRequest, leader_epoch: i32, timeout: Duration) -> RequestBody {
     let timeout_ms = i32::try_from(timeout.as_millis() / 5 * 4).unwrap_or(i32::MAX).max(1);
     match request {
-        AdminRequest::Offset { topic, partition, at } => offset_request(topic, *partition, *at, leader_epoch).into(),
+        AdminRequest::Offset { topic, partition, at, level } => {
+            offset_request(topic, *partition, *at, *level, leader_epoch).into()
+        }
         AdminRequest::Create { name, partitions, replication_factor, configs } => {
             create_request(name, *partitions, *replication_factor, configs, timeout_ms).into()
         }
@@ -195,6 +235,7 @@ pub(super) fn to_body(request: &AdminRequest, leader_epoch: i32, timeout: Durati
         AdminRequest::Configs { resource, .. } => configs_request(resource).into(),
         AdminRequest::Group(request) => groups::to_body(request),
         AdminRequest::Topic(request) => topics::to_body(request, timeout_ms),
+        AdminRequest::Transaction(request) => transaction_admin::to_body(request),
         AdminRequest::Features => ApiVersionsRequest {
             client_software_name: "tidelog".to_owned(),
             client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -213,10 +254,16 @@ pub(super) fn to_body(request: &AdminRequest, leader_epoch: i32, timeout: Durati
     }
 }
 
-fn offset_request(topic: &str, partition: i32, at: OffsetSpec, leader_epoch: i32) -> ListOffsetsRequest {
+fn offset_request(
+    topic: &str,
+    partition: i32,
+    at: OffsetSpec,
+    level: IsolationLevel,
+    leader_epoch: i32,
+) -> ListOffsetsRequest {
     ListOffsetsRequest {
         replica_id: -1,
-        isolation_level: 0,
+        isolation_level: level.code(),
         topics: vec![ListOffsetsTopic {
             name: topic.to_owned(),
             partitions: vec![ListOffsetsPartition {
@@ -277,14 +324,11 @@ fn configs_request(resource: &Resource) -> DescribeConfigsRequest {
 
 /// Converts a response into an outcome, a rejection or a retry.
 pub(super) fn interpret(request: &AdminRequest, body: &ResponseBody) -> AdminReply {
-    if let AdminRequest::Group(request) = request {
-        return groups::interpret(request, body);
-    }
-    if let AdminRequest::Topic(request) = request {
-        return topics::interpret(request, body);
-    }
     match (request, body) {
-        (AdminRequest::Offset { topic, partition, at }, ResponseBody::ListOffsets(response)) => {
+        (AdminRequest::Group(request), _) => groups::interpret(request, body),
+        (AdminRequest::Topic(request), _) => topics::interpret(request, body),
+        (AdminRequest::Transaction(request), _) => transaction_admin::interpret(request, body),
+        (AdminRequest::Offset { topic, partition, at, .. }, ResponseBody::ListOffsets(response)) => {
             interpret_offset(topic, *partition, *at, response)
         }
         (AdminRequest::Create { name, .. }, ResponseBody::CreateTopics(response)) => {

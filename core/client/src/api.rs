@@ -4,17 +4,24 @@
 //! Every other case is [`Failure::Unknown`].
 
 mod config;
+mod operation;
+mod outcome;
+mod transactions;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use bytes::Bytes;
 pub use config::{Assignor, Config, GroupConfig};
+pub use operation::Operation;
+pub use outcome::Outcome;
+pub use transactions::{
+    ActiveProducer, GroupMetadata, IsolationLevel, TransactionConfig, TransactionDescription, TransactionFailure,
+    TransactionFilter, TransactionListing, TransactionProtocol,
+};
 
 use tidelog_protocol::id::{DirectoryId, NodeId, Offset, TopicId};
 use tidelog_protocol::kafka::ErrorCode;
-use tidelog_protocol::level::FeatureLevel;
-use tidelog_protocol::time::{Duration, Instant, Timestamp};
+use tidelog_protocol::time::{Instant, Timestamp};
 
 /// An id that the caller chooses for an operation. The client returns it in [`Effect::Completed`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -89,204 +96,6 @@ pub enum Effect {
     },
 }
 
-/// A producer, consumer or admin operation.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Operation {
-    /// Appends a record. Returns [`Outcome::Produced`].
-    Produce {
-        /// The topic name.
-        topic: String,
-        /// The partition index. `None` partitions by key, as Kafka's Java client does.
-        partition: Option<i32>,
-        /// The record to append.
-        record: Record,
-    },
-    /// Replaces the consumer's assignment. Returns [`Outcome::Assigned`] once every start offset is resolved. If it
-    /// fails, no partition is assigned.
-    Assign {
-        /// The partitions and their start offsets.
-        partitions: Vec<Assignment>,
-    },
-    /// Moves the consumer's position in an assigned partition. Returns [`Outcome::Assigned`].
-    Seek {
-        /// The partition and its new position.
-        to: Assignment,
-    },
-    /// Reads records from the assigned partitions. Returns [`Outcome::Polled`] as soon as records are available, or
-    /// with no records after `max_wait`. Only one poll may be pending.
-    ///
-    /// An error in one partition fails the poll and moves no position, so the next poll can fail in the same way. A
-    /// group member that commits manually may get [`Outcome::Rebalances`].
-    Poll {
-        /// The maximum number of records to return.
-        max_records: usize,
-        /// How long to wait for the first record.
-        max_wait: Duration,
-    },
-    /// Joins a consumer group and subscribes to topics until [`Operation::Unsubscribe`]. Replaces any manual
-    /// assignment.
-    ///
-    /// Returns [`Outcome::Subscribed`] once the first assignment has arrived and its start offsets are resolved. It
-    /// waits at most a second for those offsets, because a partition may have no leader. Partitions are revoked only
-    /// during a poll.
-    Subscribe {
-        /// The topic names. The topics need not exist yet.
-        topics: Vec<String>,
-        /// The consumer group's settings.
-        group: GroupConfig,
-    },
-    /// Commits offsets for the consumer group. Returns [`Outcome::Committed`].
-    Commit {
-        /// The offsets to commit. `None` commits everything that polls have returned.
-        at: Option<Vec<OffsetToCommit>>,
-    },
-    /// Leaves the consumer group without committing. Returns [`Outcome::Unsubscribed`].
-    Unsubscribe {
-        /// Whether a static member (KIP-345) leaves permanently, so that the group rebalances without waiting for it.
-        for_good: bool,
-    },
-    /// Looks up an offset. Returns [`Outcome::Offset`].
-    ListOffsets {
-        /// The topic name.
-        topic: String,
-        /// The partition index.
-        partition: i32,
-        /// The offset to look up.
-        at: OffsetSpec,
-    },
-    /// Creates a topic. Returns [`Outcome::Created`].
-    CreateTopic {
-        /// The topic name.
-        name: String,
-        /// The number of partitions, or -1 for the broker's default.
-        partitions: i32,
-        /// The number of replicas per partition, or -1 for the broker's default.
-        replication_factor: i16,
-        /// Topic configs that override the defaults.
-        configs: Vec<(String, String)>,
-    },
-    /// Deletes a topic. Returns [`Outcome::Deleted`].
-    DeleteTopic {
-        /// The topic name.
-        name: String,
-    },
-    /// Deletes a topic by id, which cannot affect a recreated topic of the same name. Returns [`Outcome::Deleted`].
-    DeleteTopicById {
-        /// The topic id.
-        id: TopicId,
-    },
-    /// Changes topic configs. Returns [`Outcome::Altered`].
-    AlterTopic {
-        /// The topic name.
-        name: String,
-        /// The configs to change. A value of `None` restores the default.
-        configs: Vec<(String, Option<String>)>,
-    },
-    /// Adds partitions to a topic. Returns [`Outcome::Altered`].
-    CreatePartitions {
-        /// The topic name.
-        name: String,
-        /// The new total number of partitions.
-        partitions: i32,
-    },
-    /// Deletes the oldest records of a partition. Returns [`Outcome::RecordsDeleted`].
-    DeleteRecords {
-        /// The topic name.
-        topic: String,
-        /// The partition index.
-        partition: i32,
-        /// The new log start offset. `None` deletes all records.
-        before: Option<Offset>,
-    },
-    /// Reads the sizes of the partitions on a broker. Returns [`Outcome::Sizes`].
-    DescribeSizes {
-        /// The broker id.
-        broker: i32,
-    },
-    /// Describes the brokers and topics. Returns [`Outcome::Cluster`].
-    ///
-    /// A missing topic is listed with an error code. If `allow_auto_topic_creation` is set, the request may create it.
-    Describe {
-        /// The topics to describe. `None` means all topics, and an empty list means none.
-        topics: Option<Vec<String>>,
-    },
-    /// Describes the controller quorum and each member's replication progress. Returns [`Outcome::Quorum`].
-    DescribeQuorum,
-    /// Lists all registered brokers, fenced ones included. Returns [`Outcome::RegisteredBrokers`].
-    DescribeRegisteredBrokers,
-    /// Admits a broker with this data directory to the cluster, under new replica ids. It replaces any earlier
-    /// directory of the same broker id. Returns [`Outcome::Admitted`].
-    Admit {
-        /// The broker id.
-        node: NodeId,
-        /// The id of the broker's data directory.
-        directory: DirectoryId,
-    },
-    /// Reads the feature level from any broker. Returns [`Outcome::Features`].
-    DescribeFeatures,
-    /// Raises the cluster's feature level. Returns [`Outcome::Upgraded`].
-    Upgrade {
-        /// The new level.
-        level: FeatureLevel,
-    },
-    /// Lists the consumer groups that a broker coordinates. Returns [`Outcome::Groups`].
-    ListGroups {
-        /// The broker id.
-        broker: i32,
-    },
-    /// Describes a consumer group and its members. Returns [`Outcome::Group`].
-    DescribeGroup {
-        /// The group id.
-        group: String,
-    },
-    /// Reads all committed offsets of a consumer group. Returns [`Outcome::Positions`].
-    GroupPositions {
-        /// The group id.
-        group: String,
-    },
-    /// Sets the committed offsets of a consumer group, which must be empty. Returns [`Outcome::PositionsSet`].
-    SetGroupPositions {
-        /// The group id.
-        group: String,
-        /// Topic, partition, and the next offset to read.
-        positions: Vec<(String, i32, Offset)>,
-    },
-    /// Deletes the group's committed offsets for these partitions. No member may be subscribed to their topics. Returns
-    /// [`Outcome::PositionsSet`].
-    ForgetGroupPositions {
-        /// The group id.
-        group: String,
-        /// The partitions, as topic name and index.
-        places: Vec<(String, i32)>,
-    },
-    /// Deletes an empty consumer group and its committed offsets. Returns [`Outcome::Deleted`].
-    DeleteGroup {
-        /// The group id.
-        group: String,
-    },
-    /// Reads the configs of a topic or broker. Returns [`Outcome::Configs`].
-    DescribeConfigs {
-        /// The topic or broker.
-        resource: Resource,
-    },
-    /// Like [`Operation::Describe`], but also reports offline replicas. Returns [`Outcome::Topics`].
-    DescribeTopics {
-        /// The topics to describe. `None` means all topics.
-        topics: Option<Vec<String>>,
-    },
-    /// Reads the configs of a topic, and which of them it overrides. Returns [`Outcome::TopicConfigs`].
-    DescribeTopicConfigs {
-        /// The topic name.
-        name: String,
-    },
-    /// Like [`Operation::Assign`], but returns [`Outcome::Assigned`] at once. Each partition is consumed as soon as its
-    /// own start offset is resolved, so one without a leader does not delay the others.
-    AssignEach {
-        /// The partitions and their start offsets.
-        partitions: Vec<Assignment>,
-    },
-}
-
 /// A partition to consume, and where to start.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Assignment {
@@ -305,12 +114,12 @@ pub enum OffsetSpec {
     Offset(Offset),
     /// The log start offset.
     Earliest,
-    /// The high watermark.
+    /// The high watermark, or the last stable offset with [`IsolationLevel::ReadCommitted`].
     Latest,
     /// The record with the largest timestamp (KIP-734).
     MaxTimestamp,
-    /// The first record with a timestamp at or after this one. If there is none, a consumer starts at the high
-    /// watermark.
+    /// The first record with a timestamp at or after this one. If there is none, a consumer starts at
+    /// [`Self::Latest`].
     Timestamp(Timestamp),
 }
 
@@ -455,154 +264,6 @@ pub struct PartitionSize {
     pub compacted_to: Offset,
     /// The size of the records below `compacted_to`, in bytes.
     pub compacted_bytes: i64,
-}
-
-/// The result of a successful operation.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Outcome {
-    /// The record was acknowledged as `acks` requires.
-    Produced {
-        /// The partition that the record was appended to.
-        partition: i32,
-        /// The record's offset. `None` with `acks` 0, or for a duplicate whose offset the broker no longer has.
-        offset: Option<Offset>,
-        /// The record's timestamp in the log.
-        timestamp: Timestamp,
-    },
-    /// The assignment or seek has taken effect.
-    Assigned {
-        /// The position in every assigned partition.
-        progress: Vec<Progress>,
-    },
-    /// The result of a poll.
-    Polled {
-        /// The records, in offset order within each partition.
-        records: Vec<Consumed>,
-        /// The position in every assigned partition after this poll.
-        progress: Vec<Progress>,
-    },
-    /// The group is rebalancing, and the next poll may revoke partitions. Commit the processed records first.
-    Rebalances,
-    /// The consumer has joined its group and received an assignment.
-    Subscribed,
-    /// The offsets were committed.
-    Committed {
-        /// The committed offsets, without those of deleted topics.
-        positions: Vec<Progress>,
-    },
-    /// The consumer has left its group.
-    Unsubscribed,
-    /// The result of an offset lookup.
-    Offset {
-        /// The offset, or `None` if no record matches.
-        offset: Option<Offset>,
-        /// The record's timestamp, if the lookup was by timestamp and found a record.
-        timestamp: Option<Timestamp>,
-        /// The leader epoch in the response, or -1 if there was none.
-        leader_epoch: i32,
-    },
-    /// The topic was created.
-    Created {
-        /// The topic id, or zero if the broker did not report one.
-        id: TopicId,
-    },
-    /// The topic or consumer group was deleted.
-    Deleted,
-    /// The topic's configs or partition count were changed.
-    Altered,
-    /// The records were deleted.
-    RecordsDeleted {
-        /// The new log start offset.
-        log_start: Offset,
-    },
-    /// The sizes of a broker's partitions.
-    Sizes {
-        /// The partitions, in no particular order.
-        partitions: Vec<PartitionSize>,
-    },
-    /// The cluster metadata.
-    Cluster {
-        /// The cluster id, if the broker reported one.
-        cluster_id: Option<String>,
-        /// The controller's broker id, or `None` if it is unknown.
-        controller: Option<i32>,
-        /// The brokers, sorted by id.
-        brokers: Vec<Broker>,
-        /// The topics, sorted by name.
-        topics: Vec<Topic>,
-    },
-    /// The registered brokers, sorted by id.
-    RegisteredBrokers {
-        /// Each broker, with the time since the responding broker last received a message from it, if it ever has. The
-        /// responding broker is the controller leader if there is one.
-        brokers: Vec<(Broker, Option<Duration>)>,
-    },
-    /// The state of the controller quorum.
-    Quorum {
-        /// The leader's broker id, or `None` if there is no leader.
-        leader: Option<i32>,
-        /// The leader epoch.
-        epoch: i32,
-        /// The high watermark of the controller's log.
-        committed: i64,
-        /// The voters, followed by the observers and the brokers waiting to be admitted.
-        members: Vec<QuorumMember>,
-    },
-    /// The broker was admitted.
-    Admitted,
-    /// The feature levels that a broker reports.
-    Features {
-        /// The cluster's current level.
-        level: FeatureLevel,
-        /// The highest level that the broker supports.
-        newest: FeatureLevel,
-    },
-    /// The feature level was raised.
-    Upgraded,
-    /// The consumer groups that a broker coordinates.
-    Groups {
-        /// The id, protocol type and state of each group, sorted by id.
-        groups: Vec<(String, String, String)>,
-    },
-    /// The description of a consumer group.
-    Group {
-        /// The group state, such as `Stable` or `Empty`.
-        state: String,
-        /// The protocol type, such as `consumer`.
-        kind: String,
-        /// The selected assignor, or empty if there is none.
-        protocol: String,
-        /// The coordinator's broker id.
-        coordinator: i32,
-        /// The current members.
-        members: Vec<GroupMember>,
-    },
-    /// The committed offsets of a consumer group.
-    Positions {
-        /// Topic, partition, and the next offset to read.
-        positions: Vec<(String, i32, Offset)>,
-    },
-    /// The committed offsets were set or deleted.
-    PositionsSet,
-    /// The configs of a topic or broker.
-    Configs {
-        /// The configs, in the order that the broker returned them.
-        entries: Vec<ConfigEntry>,
-    },
-    /// The configs of a topic.
-    TopicConfigs {
-        /// The configs, in the order that the broker returned them.
-        entries: Vec<ConfigEntry>,
-        /// The names of the configs that are set on the topic itself, not by a broker or cluster default.
-        overrides: BTreeSet<String>,
-    },
-    /// The metadata of topics.
-    Topics {
-        /// The topics, sorted by name.
-        topics: Vec<Topic>,
-        /// The brokers whose replicas are offline, by topic name and partition. Other partitions are omitted.
-        offline: BTreeMap<(String, i32), Vec<i32>>,
-    },
 }
 
 /// A member of a consumer group.

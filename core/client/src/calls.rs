@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use super::admin::{self, AdminRequest};
 use super::api::{CallId, Config, Effect, Failure, Outcome, Resource, RetriableError};
 use super::connections::{Channel, Connections, Lost, Node, Outgoing, RequestTag};
-use super::groups;
 use super::metadata::{BrokerRotation, Metadata};
 use super::replies::AdminReply;
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
@@ -27,6 +26,8 @@ pub(super) enum Owner {
 #[derive(Debug)]
 struct Call {
     owner: Owner,
+    /// Whether the owner's operation has other requests too.
+    is_part: bool,
     request: AdminRequest,
     deadline: Instant,
     not_before: Instant,
@@ -36,7 +37,7 @@ struct Call {
     last_error: Option<(ErrorCode, String)>,
     /// The broker that the last attempt went to.
     node: Option<Node>,
-    /// The coordinator of the request's consumer group, once it is known.
+    /// The coordinator of the request's group or transactional id, once it is known.
     coordinator: Option<Node>,
 }
 
@@ -62,20 +63,46 @@ impl Calls {
         }
     }
 
-    pub(super) fn begin(&mut self, now: Instant, owner: Owner, request: AdminRequest) {
-        self.last += 1;
-        let call = Call {
-            owner,
-            request,
-            deadline: now + self.timeout,
-            not_before: now,
-            in_flight: false,
-            maybe_applied: false,
-            last_error: None,
-            node: None,
-            coordinator: None,
-        };
-        self.calls.insert(self.last, call);
+    pub(super) fn begin(&mut self, now: Instant, owner: &Owner, request: AdminRequest) {
+        self.begin_all(now, owner, vec![request]);
+    }
+
+    /// Starts several requests with one result: the first failure, or else the last outcome.
+    pub(super) fn begin_all(&mut self, now: Instant, owner: &Owner, requests: Vec<AdminRequest>) {
+        let is_part = requests.len() > 1;
+        for request in requests {
+            self.last += 1;
+            let call = Call {
+                owner: owner.clone(),
+                is_part,
+                // If one part fails, another may have been applied.
+                maybe_applied: is_part && request.is_mutation(),
+                request,
+                deadline: now + self.timeout,
+                not_before: now,
+                in_flight: false,
+                last_error: None,
+                node: None,
+                coordinator: None,
+            };
+            self.calls.insert(self.last, call);
+        }
+    }
+
+    /// Removes a request, and reports its result unless the owner still waits for other parts.
+    fn finish(
+        &mut self,
+        number: u64,
+        result: Result<Outcome, Failure>,
+        done: &mut Vec<(Owner, Result<Outcome, Failure>)>,
+    ) {
+        let Some(Call { owner, is_part, .. }) = self.calls.remove(&number) else { return };
+        if is_part && result.is_err() {
+            self.calls.retain(|_, call| call.owner != owner);
+        }
+        if !is_part || self.calls.values().all(|call| call.owner != owner) {
+            done.push((owner, result));
+        }
     }
 
     /// Drops the offset lookups that the consumer no longer needs.
@@ -97,8 +124,8 @@ impl Calls {
         let expired: Vec<u64> =
             self.calls.iter().filter(|(_, call)| now >= call.deadline).map(|(number, _)| *number).collect();
         for number in expired {
-            if let Some(call) = self.calls.remove(&number) {
-                done.push(call.time_out());
+            if let Some(failure) = self.calls.get(&number).map(Call::time_out) {
+                self.finish(number, Err(failure), done);
             }
         }
         for (number, call) in &mut self.calls {
@@ -138,19 +165,20 @@ impl Calls {
                 }
                 (_, None) => self.rotation.pick(now, net, out),
             };
-            let Some(node) = node else { continue };
+            let Some(node) = node else {
+                // An unreachable coordinator may have moved.
+                if call.coordinator.take_if(|node| net.is_failing(*node, Channel::Main)).is_some() {
+                    call.not_before = now + self.retry_backoff;
+                }
+                continue;
+            };
             let epoch = leader.map_or(-1, |(_, epoch)| epoch);
-            let body = match call.request.group().filter(|_| call.coordinator.is_none()) {
-                Some(group) => groups::find_coordinator(group),
-                None => admin::to_body(&call.request, epoch, self.request_timeout),
+            let request = match call.request.coordinator().filter(|_| call.coordinator.is_none()) {
+                Some(key) => Outgoing::new(key.to_request()),
+                None => admin::encode(&call.request, epoch, self.request_timeout),
             };
             call.in_flight = true;
             call.node = Some(node);
-            let version_max = match &call.request {
-                AdminRequest::Group(request) => groups::version_max(request),
-                _ => i16::MAX,
-            };
-            let request = Outgoing { version_max, ..Outgoing::new(body) };
             net.send(now, (node, Channel::Main), RequestTag::Call(*number), request, out);
         }
     }
@@ -173,26 +201,27 @@ impl Calls {
                 if let ResponseBody::Metadata(response) = &body {
                     metadata.update(now, response, net, out);
                 }
-                match body {
-                    ResponseBody::FindCoordinator(response) => match groups::coordinator_of(&response) {
+                match (body, call.request.coordinator()) {
+                    (ResponseBody::FindCoordinator(response), Some(key)) => match key.interpret(&response) {
                         Ok(node) => {
                             call.coordinator = Some(node);
                             return;
                         }
                         Err(reply) => reply,
                     },
-                    body => admin::interpret(&call.request, &body),
+                    (body, _) => admin::interpret(&call.request, &body),
                 }
             }
-            Err(lost @ Lost::Connection(_)) => {
-                AdminReply::Retry { error: ErrorCode::NetworkException, message: lost.to_string(), maybe_applied: true }
-            }
-            Err(lost @ Lost::Unsupported(_)) => AdminReply::Rejected(ErrorCode::UnsupportedVersion, lost.to_string()),
+            Err(lost) => lost.into(),
         };
         let outcome = match reply {
             AdminReply::Done(Outcome::Group { state, kind, protocol, members, .. }) => {
                 let coordinator = call.coordinator.unwrap_or(-1);
                 Ok(Outcome::Group { state, kind, protocol, coordinator, members })
+            }
+            AdminReply::Done(Outcome::Transaction { mut description }) => {
+                description.coordinator = call.coordinator.unwrap_or(-1);
+                Ok(Outcome::Transaction { description })
             }
             AdminReply::Done(outcome) => Ok(outcome),
             // The rejection may be the result of an earlier attempt that succeeded, as with TOPIC_ALREADY_EXISTS.
@@ -207,9 +236,7 @@ impl Calls {
                 return;
             }
         };
-        if let Some(call) = self.calls.remove(&number) {
-            done.push((call.owner, outcome));
-        }
+        self.finish(number, outcome, done);
     }
 
     /// Returns the caller's calls whose request has been sent and awaits its response.
@@ -237,16 +264,15 @@ impl Calls {
 }
 
 impl Call {
-    fn time_out(self) -> (Owner, Result<Outcome, Failure>) {
-        let (error, why) = match self.last_error {
-            Some((error, why)) => (error, format!("the request timed out; last error: {why}")),
+    fn time_out(&self) -> Failure {
+        let (error, why) = match &self.last_error {
+            Some((error, why)) => (*error, format!("the request timed out; last error: {why}")),
             None => (ErrorCode::RequestTimedOut, "the request timed out: no broker responded".to_owned()),
         };
-        let failure = if self.maybe_applied || (self.in_flight && self.request.is_mutation()) {
+        if self.maybe_applied || (self.in_flight && self.request.is_mutation()) {
             Failure::unknown(why)
         } else {
             Failure::definite(error, why)
-        };
-        (self.owner, Err(failure))
+        }
     }
 }

@@ -23,13 +23,14 @@ use tidelog_protocol::time::{Duration, Instant};
 /// A broker id. Negative values are placeholders for the bootstrap addresses.
 pub(super) type Node = i32;
 
-/// One of the connections to a broker. Responses arrive in order, so Fetch and group requests, which can wait at the
-/// broker, have their own connections.
+/// One of the connections to a broker. Responses arrive in order, so Fetch, group and transaction requests, which can
+/// wait at the broker, have their own connections.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Channel {
     Main,
     Fetch,
     Group,
+    Transaction,
 }
 
 /// The kind of a consumer group request. At most one of each kind is in flight.
@@ -54,6 +55,9 @@ pub(super) enum RequestTag {
     Fetch(u64),
     Call(u64),
     Group(GroupApi, u64),
+    /// The transactional producer's coordinator lookup.
+    FindCoordinator,
+    Transaction,
 }
 
 /// The reason why a request got no response.
@@ -108,7 +112,7 @@ enum State {
     Idle,
     Connecting { conn: u64, deadline: Instant },
     Negotiating { conn: u64, stream: Stream },
-    Ready { conn: u64, stream: Stream, versions: BTreeMap<ApiKey, (i16, i16)> },
+    Ready { conn: u64, stream: Stream, versions: BTreeMap<ApiKey, (i16, i16)>, transaction_version: i16 },
 }
 
 #[derive(Debug)]
@@ -159,7 +163,7 @@ impl Connections {
             .map(|(node, _)| *node)
             .collect();
         for node in moved {
-            for channel in [Channel::Main, Channel::Fetch, Channel::Group] {
+            for channel in [Channel::Main, Channel::Fetch, Channel::Group, Channel::Transaction] {
                 self.drop_connection(now, (node, channel), "the broker was removed or changed its address", out);
                 self.connections.remove(&(node, channel));
             }
@@ -179,6 +183,14 @@ impl Connections {
 
     pub(super) fn is_ready(&self, node: Node, channel: Channel) -> bool {
         matches!(self.connections.get(&(node, channel)), Some(Connection { state: State::Ready { .. }, .. }))
+    }
+
+    /// Returns the finalized `transaction.version` that a ready connection's broker reported, or else 0.
+    pub(super) fn transaction_version(&self, node: Node, channel: Channel) -> i16 {
+        match self.connections.get(&(node, channel)) {
+            Some(Connection { state: State::Ready { transaction_version, .. }, .. }) => *transaction_version,
+            _ => 0,
+        }
     }
 
     /// Whether the last connection attempt or request failed.
@@ -217,7 +229,7 @@ impl Connections {
         }
     }
 
-    /// Sends a request on a ready connection, in the highest version up to `version_max` that both sides support.
+    /// Sends a request on a ready connection, in the highest of its versions that both sides support.
     ///
     /// Returns whether it was sent. If not, a [`Lost`] result is queued for it.
     pub(super) fn send(
@@ -229,13 +241,14 @@ impl Connections {
         out: &mut Vec<Effect>,
     ) -> bool {
         let api_key = request.body.api_key();
-        let Some(Connection { state: State::Ready { conn, stream, versions }, .. }) = self.connections.get_mut(&to)
+        let Some(Connection { state: State::Ready { conn, stream, versions, .. }, .. }) = self.connections.get_mut(&to)
         else {
             let reason = "the connection closed before the request was sent".to_owned();
             self.results.push_back(RequestResult { tag, result: Err(Lost::Connection(reason)) });
             return false;
         };
-        let version = (versions.get(&api_key)).map(|(low, high)| (*low, (*high).min(request.version_max)));
+        let version = (versions.get(&api_key))
+            .map(|(low, high)| ((*low).max(request.version_min), (*high).min(request.version_max)));
         let Some((_, api_version)) = version.filter(|(low, high)| low <= high) else {
             self.results.push_back(RequestResult { tag, result: Err(Lost::Unsupported(api_key)) });
             return false;
@@ -385,6 +398,7 @@ impl Connections {
 pub(super) struct Outgoing {
     pub(super) body: RequestBody,
     pub(super) extra_timeout: Duration,
+    pub(super) version_min: i16,
     pub(super) version_max: i16,
     /// False for a Produce request with `acks` 0.
     pub(super) expects_response: bool,
@@ -392,7 +406,13 @@ pub(super) struct Outgoing {
 
 impl Outgoing {
     pub(super) fn new(body: impl Into<RequestBody>) -> Self {
-        Self { body: body.into(), extra_timeout: Duration::ZERO, version_max: i16::MAX, expects_response: true }
+        Self {
+            body: body.into(),
+            extra_timeout: Duration::ZERO,
+            version_min: 0,
+            version_max: i16::MAX,
+            expects_response: true,
+        }
     }
 }
 
@@ -442,7 +462,9 @@ impl Connection {
             return Err(format!("the broker rejected ApiVersions with error code {}", response.error_code));
         }
         if let State::Negotiating { conn, stream } = std::mem::replace(&mut self.state, State::Idle) {
-            self.state = State::Ready { conn, stream, versions };
+            let feature = response.finalized_features.iter().find(|feature| feature.name == "transaction.version");
+            let transaction_version = feature.map_or(0, |feature| feature.max_version_level);
+            self.state = State::Ready { conn, stream, versions, transaction_version };
         }
         Ok(())
     }

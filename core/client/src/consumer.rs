@@ -6,8 +6,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use super::aborted::AbortedTransactions;
 use super::admin::AdminRequest;
-use super::api::{Assignment, CallId, Config, Consumed, Failure, OffsetSpec, Outcome, Progress, RetriableError};
+use super::api::{
+    Assignment, CallId, Config, Consumed, Failure, IsolationLevel, OffsetSpec, Outcome, Progress, RetriableError,
+};
 use super::calls::Owner;
 use super::decode::{Fetched, decode};
 use super::producer::{Completion, TopicPartition};
@@ -31,6 +34,7 @@ struct PartitionState {
     fetched: i64,
     buffered: VecDeque<Consumed>,
     high_watermark: Option<Offset>,
+    last_stable: Option<Offset>,
     error: Option<Failure>,
     in_flight: bool,
     retry_at: Instant,
@@ -78,6 +82,7 @@ pub(super) struct FetchTarget {
 #[derive(Debug)]
 pub(super) struct Consumer {
     retry_backoff: Duration,
+    isolation_level: IsolationLevel,
     assigned: BTreeMap<TopicPartition, PartitionState>,
     /// The partition whose records were returned last. The next poll starts after it, for fairness.
     served: Option<TopicPartition>,
@@ -93,6 +98,7 @@ impl Consumer {
     pub(super) fn new(config: &Config) -> Self {
         Self {
             retry_backoff: config.retry_backoff,
+            isolation_level: IsolationLevel::default(),
             assigned: BTreeMap::new(),
             served: None,
             last_incarnation: 0,
@@ -101,6 +107,24 @@ impl Consumer {
             lookup_requests: BTreeMap::new(),
             last_lookup_id: 0,
         }
+    }
+
+    pub(super) fn isolation_level(&self) -> IsolationLevel {
+        self.isolation_level
+    }
+
+    /// Sets the isolation level, and discards the records that were fetched at another one.
+    pub(super) fn set_isolation_level(&mut self, now: Instant, level: IsolationLevel) {
+        if std::mem::replace(&mut self.isolation_level, level) != level {
+            for (tp, state) in std::mem::take(&mut self.assigned) {
+                self.read(now, tp, Offset(state.position));
+            }
+        }
+    }
+
+    /// Returns the last stable offsets in the latest Fetch responses.
+    pub(super) fn last_stable_offsets(&self) -> BTreeMap<TopicPartition, Offset> {
+        self.assigned.iter().filter_map(|(tp, state)| Some((tp.clone(), state.last_stable?))).collect()
     }
 
     /// Replaces the assignment. The call completes once all start offsets are known.
@@ -172,6 +196,7 @@ impl Consumer {
             fetched: position,
             buffered: VecDeque::new(),
             high_watermark: None,
+            last_stable: None,
             error: None,
             in_flight: false,
             retry_at: now,
@@ -187,7 +212,12 @@ impl Consumer {
             self.last_lookup_id += 1;
             lookup.in_flight_id = Some(self.last_lookup_id);
             self.lookup_requests.insert(self.last_lookup_id, (topic.clone(), *partition));
-            let request = AdminRequest::Offset { topic: topic.clone(), partition: *partition, at: lookup.at };
+            let request = AdminRequest::Offset {
+                topic: topic.clone(),
+                partition: *partition,
+                at: lookup.at,
+                level: self.isolation_level,
+            };
             (Owner::Consumer(self.last_lookup_id), request)
         });
         requests.collect()
@@ -295,10 +325,11 @@ impl Consumer {
     }
 
     /// Completes the pending poll if it has records or an error, or has timed out. Without `may_deliver` it can only
-    /// time out.
-    pub(super) fn complete_poll(&mut self, now: Instant, may_deliver: bool, done: &mut Vec<Completion>) {
-        let Some(poll) = self.poll.take() else { return };
+    /// time out. Returns whether it delivered records.
+    pub(super) fn complete_poll(&mut self, now: Instant, may_deliver: bool, done: &mut Vec<Completion>) -> bool {
+        let Some(poll) = self.poll.take() else { return false };
         let records = if may_deliver { self.take_records(poll.max_records) } else { Vec::new() };
+        let has_records = !records.is_empty();
         let error = if may_deliver && records.is_empty() {
             let mut errors = self.assigned.values_mut().map(|state| &mut state.error);
             let mut lookups = self.lookups.values_mut().map(|lookup| &mut lookup.error);
@@ -308,11 +339,12 @@ impl Consumer {
         };
         if let Some(failure) = error {
             done.push((poll.call, Err(failure)));
-        } else if !records.is_empty() || now >= poll.deadline {
+        } else if has_records || now >= poll.deadline {
             done.push((poll.call, Ok(Outcome::Polled { records, progress: self.progress() })));
         } else {
             self.poll = Some(poll);
         }
+        has_records
     }
 
     fn take_records(&mut self, max: usize) -> Vec<Consumed> {
@@ -429,6 +461,7 @@ impl Consumer {
         budget: &mut usize,
     ) -> bool {
         let retry_at = now + self.retry_backoff;
+        let is_read_committed = self.isolation_level == IsolationLevel::ReadCommitted;
         let Some(state) = self.state(wanted) else {
             return false;
         };
@@ -444,11 +477,15 @@ impl Consumer {
         match known.unwrap_or(ErrorCode::UnknownServerError) {
             ErrorCode::None => {
                 state.high_watermark = Some(Offset(data.high_watermark)).filter(|at| at.0 >= 0);
+                state.last_stable = Some(Offset(data.last_stable_offset)).filter(|at| at.0 >= 0);
+                let end = if is_read_committed { data.last_stable_offset } else { data.high_watermark };
+                let aborted = data.aborted_transactions.as_deref().filter(|_| is_read_committed);
+                let aborted = AbortedTransactions::new(aborted.unwrap_or_default());
                 let records = data.records.as_ref().map(|records| records.to_bytes()).unwrap_or_default();
-                match decode(&wanted.tp, topic_id, wanted.offset, records, budget) {
+                match decode(&wanted.tp, topic_id, wanted.offset, records, aborted, budget) {
                     Ok(Fetched { records, next }) => {
-                        if next == wanted.offset && data.high_watermark > wanted.offset {
-                            // The response was empty below the high watermark. Back off to avoid a busy loop.
+                        if next == wanted.offset && end > wanted.offset {
+                            // The response was empty before the readable end. Back off to avoid a busy loop.
                             state.retry_at = retry_at;
                         }
                         state.fetched = next;

@@ -1,6 +1,7 @@
 //! Decodes the batches of one fetched partition into records.
 //!
-//! The records are in increasing offset order, starting at the fetch offset. Offset gaps are skipped.
+//! The records are in increasing offset order, starting at the fetch offset. Offset gaps, transaction markers
+//! and aborted batches are skipped.
 //!
 //! A compressed batch of a few kilobytes can hold millions of records or headers, each of which needs far more memory
 //! than its encoding. Records are therefore decoded one at a time, and decoding can stop inside a batch.
@@ -9,6 +10,7 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
+use super::aborted::AbortedTransactions;
 use super::api::Consumed;
 use super::limits::{BATCH_DECODED_BYTES_MAX, RECORD_BYTES_MAX};
 use super::producer::TopicPartition;
@@ -36,6 +38,7 @@ pub(super) fn decode(
     topic_id: TopicId,
     from: i64,
     bytes: Bytes,
+    mut aborted: AbortedTransactions,
     budget: &mut usize,
 ) -> Result<Fetched, Damage> {
     let mut fetched = Fetched { records: VecDeque::new(), next: from };
@@ -44,7 +47,7 @@ pub(super) fn decode(
             break;
         }
         let (count, next) = (fetched.records.len(), fetched.next);
-        match view.and_then(|view| fetched.add_batch((tp, topic_id), &view, budget)) {
+        match view.and_then(|view| fetched.add_batch((tp, topic_id), &view, aborted.advance(&view), budget)) {
             Ok(()) => {}
             Err(damage) if next == from => return Err(damage),
             Err(_) => {
@@ -63,12 +66,13 @@ impl Fetched {
         &mut self,
         (tp, topic_id): (&TopicPartition, TopicId),
         view: &StoredView,
+        is_aborted: bool,
         budget: &mut usize,
     ) -> Result<(), Damage> {
         let header = view.header();
         let end = view.last_offset().0.checked_add(1).ok_or(Damage::Record("the offset overflows"))?;
         // Transaction markers take up an offset but are not returned to the caller.
-        if header.is_control() || end <= self.next {
+        if header.is_control() || is_aborted || end <= self.next {
             self.next = self.next.max(end);
             return Ok(());
         }
@@ -189,7 +193,8 @@ mod tests {
     }
 
     fn decoded(batch: &Bytes, from: i64, mut budget: usize) -> Fetched {
-        decode(&("t".to_owned(), 0), TopicId::ZERO, from, batch.clone(), &mut budget).expect("a valid batch")
+        decode(&("t".to_owned(), 0), TopicId::ZERO, from, batch.clone(), AbortedTransactions::default(), &mut budget)
+            .expect("a valid batch")
     }
 
     #[test]

@@ -7,20 +7,19 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::api::{CallId, Config, Effect, Failure, Record, RetriableError};
+use super::api::{Config, Effect, RetriableError, TransactionProtocol};
 use super::connections::{Channel, Connections, Lost, Node, Outgoing, RequestTag};
 use super::limits;
 use super::metadata::{BrokerRotation, Metadata};
 use super::producer::{Completion, Hold, Identity, Producer, Ready, TopicPartition};
 use super::settle::Reply;
 use tidelog_protocol::id::ProducerId;
-use tidelog_protocol::kafka::batch::Compressor;
 use tidelog_protocol::kafka::messages::{
     InitProducerIdRequest, PartitionProduceData, PartitionProduceResponse, ProduceRequest, TopicProduceData,
 };
 use tidelog_protocol::kafka::{ErrorCode, Records, ResponseBody};
 use tidelog_protocol::rng::Rng;
-use tidelog_protocol::time::{Duration, Instant, Timestamp};
+use tidelog_protocol::time::{Duration, Instant};
 
 #[derive(Debug)]
 struct InFlightRequest {
@@ -44,6 +43,8 @@ pub(super) struct Delivery {
     /// The lowest producer id generation that satisfies every waiting partition.
     identity_wanted: Option<u64>,
     rotation: BrokerRotation,
+    /// The partitions whose batches wait to be added to the transaction.
+    unadded: Vec<TopicPartition>,
 }
 
 impl Delivery {
@@ -63,22 +64,17 @@ impl Delivery {
             identity_not_before: Instant(0),
             identity_wanted: None,
             rotation: BrokerRotation::new(&mut Rng::stream(config.seed, &[super::STREAM_PRODUCER])),
+            unadded: Vec::new(),
         }
     }
 
-    pub(super) fn set_compressor(&mut self, compressor: Compressor) {
-        self.producer.set_compressor(compressor);
+    pub(super) fn producer(&mut self) -> &mut Producer {
+        &mut self.producer
     }
 
-    pub(super) fn take(
-        &mut self,
-        now: Instant,
-        call: CallId,
-        to: (String, Option<i32>),
-        record: Record,
-        timestamp: Timestamp,
-    ) -> Result<(), Failure> {
-        self.producer.take(now, call, to, record, timestamp)
+    /// Returns the producer, and the partitions whose batches the last [`Self::drive`] held back for AddPartitionsToTxn.
+    pub(super) fn producer_and_unadded(&mut self) -> (&mut Producer, &[TopicPartition]) {
+        (&mut self.producer, &self.unadded)
     }
 
     pub(super) fn drive(
@@ -98,9 +94,13 @@ impl Delivery {
         }
         self.producer.expire(now, |topic| metadata.topic_error(topic), done);
         let mut by_leader: BTreeMap<Node, Vec<TopicPartition>> = BTreeMap::new();
+        self.producer.close_flushed_batches();
+        self.unadded.clear();
         for tp in self.producer.due(now) {
-            if let Some((leader, _)) = metadata.leader(now, &tp.0, tp.1) {
-                by_leader.entry(leader).or_default().push(tp.clone());
+            match metadata.leader(now, &tp.0, tp.1) {
+                Some(_) if self.producer.must_add(tp) => self.unadded.push(tp.clone()),
+                Some((leader, _)) => by_leader.entry(leader).or_default().push(tp.clone()),
+                None => {}
             }
         }
         self.identity_wanted = None;
@@ -157,15 +157,20 @@ impl Delivery {
             partition_data,
             ..TopicProduceData::default()
         });
+        let transaction = self.producer.transaction();
+        let (version_min, version_max) = match transaction.map(|transaction| transaction.protocol) {
+            None => (0, VERSION_WITH_NAMES),
+            Some(TransactionProtocol::V1) => (0, VERSION_THAT_ADDS - 1),
+            Some(TransactionProtocol::V2) => (VERSION_THAT_ADDS, VERSION_WITH_NAMES),
+        };
         let body = ProduceRequest {
-            transactional_id: None,
+            transactional_id: transaction.map(|transaction| transaction.transactional_id.clone()),
             acks: self.acks,
             timeout_ms: self.timeout_ms,
             topic_data: topics.collect(),
         };
         self.last_request += 1;
-        let request =
-            Outgoing { expects_response: self.acks != 0, version_max: VERSION_WITH_NAMES, ..Outgoing::new(body) };
+        let request = Outgoing { expects_response: self.acks != 0, version_min, version_max, ..Outgoing::new(body) };
         let sent = net.send(now, (leader, Channel::Main), RequestTag::Produce(self.last_request), request, out);
         if sent && self.acks == 0 {
             for (tp, batch) in pending.batches {
@@ -287,6 +292,8 @@ impl Delivery {
 
 /// The last Produce version that identifies topics by name. Later versions use topic ids.
 const VERSION_WITH_NAMES: i16 = 12;
+/// The first Produce version that adds its partitions to the transaction (KIP-890).
+const VERSION_THAT_ADDS: i16 = 12;
 
 /// Whether a retry cannot succeed.
 fn is_permanent(error: ErrorCode) -> bool {

@@ -91,6 +91,7 @@ impl Fetcher {
                 max_wait_ms: i32::try_from(wait.as_millis()).unwrap_or(i32::MAX),
                 min_bytes: self.min_bytes,
                 max_bytes: self.max_bytes,
+                isolation_level: consumer.isolation_level().code(),
                 topics,
                 ..FetchRequest::default()
             };

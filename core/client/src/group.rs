@@ -10,13 +10,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::api::{
-    Assignment, Assignor, CallId, Config, Effect, Failure, GroupConfig, OffsetSpec, OffsetToCommit, Outcome, Progress,
-    RetriableError,
+    Assignment, Assignor, CallId, Config, Effect, Failure, GroupConfig, GroupMetadata, IsolationLevel, OffsetSpec,
+    OffsetToCommit, Outcome, Progress, RetriableError,
 };
 use super::assignors::{Subscription, TopicLayouts, assign, decode_assignment, decode_layouts, encode_assignment};
 use super::connections::{Channel, Connections, GroupApi, Lost, Outgoing};
 use super::consumer::{Consumer, UNKNOWN};
-use super::groups::VERSION_WITH_NAMES;
+use super::groups::{VERSION_WITH_NAMES, offset_fetch_error};
 use super::member::{Event, Member, error_of, is_coordinator_error};
 use super::metadata::Metadata;
 use super::producer::{Completion, TopicPartition};
@@ -90,6 +90,9 @@ pub(super) struct GroupConsumer {
     committing: Vec<Progress>,
     /// The fatal error that ended the membership, until a poll reports it.
     failed: Option<Failure>,
+    /// The membership under which the latest records were polled. A member that lost its partitions may rejoin at any
+    /// time, and must not commit the offsets of those records under its new generation.
+    polled_as: Option<GroupMetadata>,
 }
 
 impl GroupConsumer {
@@ -111,12 +114,23 @@ impl GroupConsumer {
             commit: None,
             committing: Vec::new(),
             failed: None,
+            polled_as: None,
         }
     }
 
     /// Whether polls may return records. They may not once a rejoin is due, as the partitions are about to be revoked.
     pub(super) fn is_consuming(&self) -> bool {
         self.stage == Stage::Consuming && !self.needs_rejoin
+    }
+
+    pub(super) fn on_records_polled(&mut self) {
+        let (member_id, generation) = self.member.identity();
+        let (group, instance) = (self.config.group.clone(), self.config.instance.clone());
+        self.polled_as = Some(GroupMetadata { group, generation, member_id, instance });
+    }
+
+    pub(super) fn polled_as(&self) -> Option<GroupMetadata> {
+        self.polled_as.clone()
     }
 
     /// Starts a commit of `at`, or of the current positions if it is `None`.
@@ -229,7 +243,7 @@ impl GroupConsumer {
             Stage::Revoking => self.send_commit(now, (metadata, net), out),
             Stage::FetchingOffsets(new) => {
                 let new = new.clone();
-                self.fetch_offsets(now, &new, (metadata, net), out);
+                self.fetch_offsets(now, &new, consumer.isolation_level(), (metadata, net), out);
             }
             Stage::Consuming if self.commit.is_some() => {
                 if self.committing.is_empty() {
@@ -346,6 +360,7 @@ impl GroupConsumer {
         &mut self,
         now: Instant,
         new: &BTreeSet<TopicPartition>,
+        level: IsolationLevel,
         (metadata, net): (&mut Metadata, &mut Connections),
         out: &mut Vec<Effect>,
     ) {
@@ -367,8 +382,8 @@ impl GroupConsumer {
             topics: Some(named.collect()),
             ..OffsetFetchRequestGroup::default()
         };
-        let body =
-            OffsetFetchRequest { group_id, topics: Some(topics.collect()), groups: vec![group], require_stable: false };
+        let require_stable = level == IsolationLevel::ReadCommitted;
+        let body = OffsetFetchRequest { group_id, topics: Some(topics.collect()), groups: vec![group], require_stable };
         let request = Outgoing { version_max: VERSION_WITH_NAMES, ..Outgoing::new(body) };
         self.member.send(now, (node, Channel::Group), GroupApi::OffsetFetch, request, net, out);
     }
@@ -503,7 +518,7 @@ impl GroupConsumer {
     ) {
         let Stage::FetchingOffsets(new) = &self.stage else { return };
         let of_group = response.groups.first();
-        let error = of_group.map_or(response.error_code, |group| group.error_code);
+        let error = offset_fetch_error(response);
         if error != 0 {
             self.member.retry_later(now, error_of(error));
             return;

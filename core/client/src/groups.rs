@@ -4,14 +4,12 @@ use std::collections::BTreeMap;
 
 use super::api::{GroupMember, Outcome};
 use super::assignors::decode_assignment;
-use super::connections::Node;
 use super::replies::{AdminReply, classify_error, incomplete_response};
 use tidelog_protocol::id::{Offset, TopicId};
 use tidelog_protocol::kafka::messages::{
-    DeleteGroupsRequest, DescribeGroupsRequest, DescribeGroupsResponse, FindCoordinatorRequest,
-    FindCoordinatorResponse, ListGroupsRequest, OffsetCommitRequest, OffsetCommitRequestPartition,
-    OffsetCommitRequestTopic, OffsetDeleteRequest, OffsetDeleteRequestPartition, OffsetDeleteRequestTopic,
-    OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse,
+    DeleteGroupsRequest, DescribeGroupsRequest, DescribeGroupsResponse, ListGroupsRequest, OffsetCommitRequest,
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetDeleteRequest, OffsetDeleteRequestPartition,
+    OffsetDeleteRequestTopic, OffsetFetchRequest, OffsetFetchRequestGroup, OffsetFetchResponse,
 };
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 
@@ -23,7 +21,7 @@ pub(super) const VERSION_WITH_NAMES: i16 = 9;
 pub(super) enum GroupRequest {
     List { broker: i32 },
     Describe { group: String },
-    FetchOffsets { group: String },
+    FetchOffsets { group: String, require_stable: bool },
     SetOffsets { group: String, positions: Vec<(String, i32, Offset)> },
     DeleteOffsets { group: String, places: Vec<(String, i32)> },
     Delete { group: String },
@@ -40,7 +38,7 @@ impl GroupRequest {
         match self {
             Self::List { .. } => None,
             Self::Describe { group }
-            | Self::FetchOffsets { group }
+            | Self::FetchOffsets { group, .. }
             | Self::SetOffsets { group, .. }
             | Self::DeleteOffsets { group, .. }
             | Self::Delete { group } => Some(group),
@@ -56,28 +54,16 @@ pub(super) fn version_max(request: &GroupRequest) -> i16 {
     }
 }
 
-pub(super) fn find_coordinator(group: &str) -> RequestBody {
-    let (key, coordinator_keys) = (group.to_owned(), vec![group.to_owned()]);
-    FindCoordinatorRequest { key, key_type: 0, coordinator_keys }.into()
-}
-
-/// Extracts the coordinator's broker id.
-pub(super) fn coordinator_of(response: &FindCoordinatorResponse) -> Result<Node, AdminReply> {
-    let one = response.coordinators.first().map(|one| (one.error_code, one.error_message.as_ref(), one.node_id));
-    let (error, message, node) =
-        one.unwrap_or((response.error_code, response.error_message.as_ref(), response.node_id));
-    classify_error(error, message, "the group coordinator", false).map_or(Ok(node), Err)
-}
-
 pub(super) fn to_body(request: &GroupRequest) -> RequestBody {
     match request {
         GroupRequest::Describe { group } => {
             DescribeGroupsRequest { groups: vec![group.clone()], include_authorized_operations: false }.into()
         }
-        GroupRequest::FetchOffsets { group } => {
+        GroupRequest::FetchOffsets { group, require_stable } => {
             let group = group.clone();
             let one = OffsetFetchRequestGroup { group_id: group.clone(), topics: None, ..Default::default() };
-            OffsetFetchRequest { group_id: group, topics: None, groups: vec![one], require_stable: false }.into()
+            OffsetFetchRequest { group_id: group, topics: None, groups: vec![one], require_stable: *require_stable }
+                .into()
         }
         GroupRequest::SetOffsets { group, positions } => {
             let mut topics: BTreeMap<&String, Vec<OffsetCommitRequestPartition>> = BTreeMap::new();
@@ -127,8 +113,7 @@ pub(super) fn interpret(request: &GroupRequest, body: &ResponseBody) -> AdminRep
             interpret_description(response, check_error)
         }
         (GroupRequest::FetchOffsets { .. }, ResponseBody::OffsetFetch(response)) => {
-            let error = response.groups.first().map_or(response.error_code, |group| group.error_code);
-            check_error(error, None)
+            check_error(offset_fetch_error(response), None)
                 .unwrap_or_else(|| AdminReply::Done(Outcome::Positions { positions: positions(response) }))
         }
         (GroupRequest::SetOffsets { .. }, ResponseBody::OffsetCommit(response)) => {
@@ -178,6 +163,18 @@ fn interpret_description(
             members: members.collect(),
         })
     })
+}
+
+/// Returns the error code of the group, or else UNSTABLE_OFFSET_COMMIT if any partition has it. Such a partition is
+/// reported without an offset, although it may have one.
+pub(super) fn offset_fetch_error(response: &OffsetFetchResponse) -> i16 {
+    let several = response.groups.iter().flat_map(|group| &group.topics).flat_map(|topic| &topic.partitions);
+    let one = response.topics.iter().flat_map(|topic| &topic.partitions);
+    let mut errors = several.map(|one| one.error_code).chain(one.map(|one| one.error_code));
+    match response.groups.first().map_or(response.error_code, |group| group.error_code) {
+        0 => errors.find(|error| *error == ErrorCode::UnstableOffsetCommit.code()).unwrap_or(0),
+        error => error,
+    }
 }
 
 fn positions(response: &OffsetFetchResponse) -> Vec<(String, i32, Offset)> {

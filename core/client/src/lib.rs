@@ -1,7 +1,8 @@
 //! A Kafka client as a state machine without I/O. The command line, Connect, the simulator and the tests all use it.
 //!
 //! [`Client::step`] takes the current time and an [`Input`], and appends [`Effect`]s for the host to perform. One
-//! [`Client`] is a producer, a consumer and an admin client. Transactions and authentication are not supported.
+//! [`Client`] is a producer, a consumer and an admin client. Authentication is not supported.
+//! [`Operation::InitTransactions`] makes the producer transactional.
 //!
 //! - Every call completes exactly once, when its outcome is known or it times out.
 //! - A failed operation that may have taken effect is reported as [`Failure::Unknown`].
@@ -25,12 +26,14 @@
 // Integer arithmetic gives the same result on every machine.
 #![warn(clippy::float_arithmetic)]
 
+mod aborted;
 mod admin;
 mod api;
 mod assignors;
 mod calls;
 mod connections;
 mod consumer;
+mod coordinator;
 mod decode;
 mod deliver;
 mod fetch;
@@ -44,13 +47,17 @@ mod producer;
 mod replies;
 mod settle;
 mod topics;
+mod transaction_admin;
+mod transactions;
+mod validate;
 
 use std::collections::BTreeSet;
 
 pub use api::{
-    Assignment, Assignor, Broker, CallId, Config, ConfigEntry, Consumed, Effect, Failure, GroupConfig, GroupMember,
-    Input, OffsetSpec, OffsetToCommit, Operation, Outcome, Partition, PartitionSize, Progress, QuorumMember, Record,
-    Resource, RetriableError, Topic,
+    ActiveProducer, Assignment, Assignor, Broker, CallId, Config, ConfigEntry, Consumed, Effect, Failure, GroupConfig,
+    GroupMember, GroupMetadata, Input, IsolationLevel, OffsetSpec, OffsetToCommit, Operation, Outcome, Partition,
+    PartitionSize, Progress, QuorumMember, Record, Resource, RetriableError, Topic, TransactionConfig,
+    TransactionDescription, TransactionFailure, TransactionFilter, TransactionListing, TransactionProtocol,
 };
 
 #[doc(hidden)]
@@ -67,7 +74,11 @@ use group::GroupConsumer;
 use metadata::Metadata;
 use producer::Completion;
 pub use producer::SEQUENCE_BROKEN;
+use transaction_admin::TransactionRequest;
+use transactions::Transactions;
+use validate::validate;
 
+use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::batch::Compressor;
 use tidelog_protocol::time::{Instant, Now};
@@ -79,6 +90,7 @@ const STREAM_PARTITIONS: u64 = 3;
 const STREAM_PRODUCER: u64 = 4;
 const STREAM_CALLS: u64 = 5;
 const STREAM_GROUP: u64 = 6;
+const STREAM_TRANSACTIONS: u64 = 7;
 
 /// A producer, consumer and admin client. See the [crate documentation](crate) for its guarantees.
 #[derive(Debug)]
@@ -86,6 +98,7 @@ pub struct Client {
     net: Connections,
     metadata: Metadata,
     delivery: Delivery,
+    transactions: Transactions,
     consumer: Consumer,
     fetcher: Fetcher,
     calls: Calls,
@@ -105,6 +118,7 @@ impl Client {
             net: Connections::new(&config),
             metadata: Metadata::new(&config),
             delivery: Delivery::new(&config),
+            transactions: Transactions::new(&config),
             consumer: Consumer::new(&config),
             fetcher: Fetcher::new(&config),
             calls: Calls::new(&config),
@@ -118,7 +132,7 @@ impl Client {
 
     /// Sets the compression of the batches that have not been sent yet. By default they are not compressed.
     pub fn set_compressor(&mut self, compressor: Compressor) {
-        self.delivery.set_compressor(compressor);
+        self.delivery.producer().set_compressor(compressor);
     }
 
     /// Returns the number of pending calls.
@@ -145,6 +159,7 @@ impl Client {
             .consumer
             .retriable_errors()
             .chain(self.delivery.retriable_errors())
+            .chain(self.transactions.retriable_error())
             .chain(self.calls.retriable_errors());
         errors.chain(of_group).chain(self.metadata.last_error()).collect()
     }
@@ -200,37 +215,62 @@ impl Client {
 
     fn call(&mut self, now: Now, call: CallId, operation: Operation, done: &mut Vec<Completion>) {
         assert!(self.open.insert(call), "{call:?} is already pending");
-        if let Some(failure) = validate(&operation) {
+        if let Err(failure) = self.admit(call, &operation, done).and_then(|()| self.start(now, call, operation, done)) {
             done.push((call, Err(failure)));
-            return;
         }
-        let mono = now.mono;
+    }
+
+    /// Validates an operation. An invalid record or offset also prevents its transaction from committing.
+    fn admit(&mut self, call: CallId, operation: &Operation, done: &mut Vec<Completion>) -> Result<(), Failure> {
+        if matches!(operation, Operation::Produce { .. }) {
+            self.transactions.add_record(call)?;
+        }
+        match validate(operation) {
+            Some(failure) if matches!(operation, Operation::SendOffsetsToTransaction { .. }) => {
+                Err(self.transactions.reject_offsets(&failure, self.delivery.producer(), done))
+            }
+            Some(failure) => Err(failure),
+            None => Ok(()),
+        }
+    }
+
+    fn start(
+        &mut self,
+        now: Now,
+        call: CallId,
+        operation: Operation,
+        done: &mut Vec<Completion>,
+    ) -> Result<(), Failure> {
+        let (mono, producer) = (now.mono, self.delivery.producer());
         match operation {
             Operation::Produce { topic, partition, record } => {
                 let timestamp = record.timestamp.unwrap_or(now.wall);
-                if let Err(failure) = self.delivery.take(mono, call, (topic, partition), record, timestamp) {
-                    done.push((call, Err(failure)));
-                }
+                producer.take(mono, call, (topic, partition), record, timestamp)?;
             }
+            Operation::InitTransactions { config } => self.transactions.init((mono, call), config, producer, done)?,
+            Operation::BeginTransaction => done.push((call, self.transactions.begin(producer))),
+            Operation::SendOffsetsToTransaction { mut offsets, group } => {
+                // TxnOffsetCommit has no topic ids, so only the client can leave out a recreated topic.
+                offsets.retain(|it| {
+                    it.topic_id == TopicId::ZERO || self.metadata.topic_id(&it.topic).is_none_or(|id| id == it.topic_id)
+                });
+                self.transactions.send_offsets((mono, call), offsets, group, done)?;
+            }
+            Operation::CommitTransaction => self.transactions.commit((mono, call), producer)?,
+            Operation::AbortTransaction => self.transactions.abort((mono, call), producer, done)?,
             Operation::Subscribe { .. } if self.group.as_ref().is_some_and(|group| !group.is_leaving()) => {
                 let message = "the consumer is already in a group; unsubscribe first";
-                done.push((call, Err(Failure::definite(ErrorCode::InvalidRequest, message))));
+                return Err(Failure::definite(ErrorCode::InvalidRequest, message));
             }
             Operation::Subscribe { topics, group } => {
                 self.consumer.assign_for_group(mono, Vec::new(), done);
                 self.group = Some(GroupConsumer::new(mono, call, group, topics, &self.config));
             }
-            Operation::Commit { at } => match &mut self.group {
-                Some(group) => group.commit(mono, call, at, done),
-                None => done.push((call, Err(no_group()))),
-            },
-            Operation::Unsubscribe { for_good } => match &mut self.group {
-                Some(group) => {
-                    group.leave(mono, call, for_good, done);
-                    self.consumer.assign_for_group(mono, Vec::new(), done);
-                }
-                None => done.push((call, Err(no_group()))),
-            },
+            Operation::Commit { at } => self.group.as_mut().ok_or_else(no_group)?.commit(mono, call, at, done),
+            Operation::Unsubscribe { for_good } => {
+                self.group.as_mut().ok_or_else(no_group)?.leave(mono, call, for_good, done);
+                self.consumer.assign_for_group(mono, Vec::new(), done);
+            }
             Operation::Assign { partitions } => self.consumer.assign(mono, call, partitions, done),
             Operation::AssignEach { partitions } => {
                 self.consumer.assign_for_group(mono, partitions, done);
@@ -238,11 +278,28 @@ impl Client {
             }
             Operation::Seek { to } => self.consumer.seek(mono, call, to, done),
             Operation::Poll { max_records, max_wait } => self.consumer.poll(mono, call, max_records, max_wait, done),
+            Operation::SetIsolationLevel { level } => {
+                self.consumer.set_isolation_level(mono, level);
+                done.push((call, Ok(Outcome::IsolationLevelSet)));
+            }
+            Operation::DescribeConsumer => {
+                let group = self.group.as_ref().and_then(GroupConsumer::polled_as);
+                done.push((call, Ok(Outcome::Consumer { group, last_stable: self.consumer.last_stable_offsets() })));
+            }
+            Operation::FenceProducers { transactional_ids } if transactional_ids.is_empty() => {
+                done.push((call, Ok(Outcome::ProducersFenced)));
+            }
+            Operation::FenceProducers { transactional_ids } => {
+                let fence =
+                    |transactional_id| AdminRequest::Transaction(TransactionRequest::Fence { transactional_id });
+                self.calls.begin_all(mono, &Owner::Caller(call), transactional_ids.into_iter().map(fence).collect());
+            }
             operation => {
-                let request = AdminRequest::of(operation, self.may_create);
-                self.calls.begin(mono, Owner::Caller(call), request);
+                let request = AdminRequest::of(operation, self.may_create, self.consumer.isolation_level());
+                self.calls.begin(mono, &Owner::Caller(call), request);
             }
         }
+        Ok(())
     }
 
     fn on_result(&mut self, now: Instant, finished: RequestResult, done: &mut Vec<Completion>, out: &mut Vec<Effect>) {
@@ -263,6 +320,12 @@ impl Client {
                 let Some(group) = &mut self.group else { return };
                 let consumer = (&mut self.consumer, &mut self.metadata);
                 group.on_result(now, (api, number), result, consumer, done);
+            }
+            RequestTag::FindCoordinator => {
+                self.transactions.on_lookup(now, result, self.delivery.producer_and_unadded(), done);
+            }
+            RequestTag::Transaction => {
+                self.transactions.on_result(now, result, (self.delivery.producer(), &mut self.metadata), done);
             }
             RequestTag::Call(number) => {
                 let mut results = Vec::new();
@@ -288,10 +351,16 @@ impl Client {
         }
         let lookups = self.consumer.due_lookups(now);
         let again = !lookups.is_empty();
-        lookups.into_iter().for_each(|(owner, request)| self.calls.begin(now, owner, request));
-        self.consumer.complete_poll(now, may_deliver, done);
+        lookups.into_iter().for_each(|(owner, request)| self.calls.begin(now, &owner, request));
+        if self.consumer.complete_poll(now, may_deliver, done)
+            && let Some(group) = &mut self.group
+        {
+            group.on_records_polled();
+        }
         self.fetcher.drive(now, &mut self.consumer, &mut self.metadata, &mut self.net, out);
         self.delivery.drive(now, &mut self.metadata, &mut self.net, done, out);
+        let cluster = (&mut self.metadata, &mut self.net);
+        self.transactions.drive(now, self.delivery.producer_and_unadded(), cluster, done, out);
         self.metadata.drive(now, &mut self.net, out);
         again || self.net.has_results()
     }
@@ -311,6 +380,7 @@ impl Client {
             self.net.deadline(now),
             self.metadata.deadline(),
             self.delivery.deadline(now),
+            self.transactions.deadline(now),
             self.consumer.deadline(now),
             self.calls.deadline(now),
             self.group.as_ref().and_then(|group| group.deadline(now)),
@@ -328,58 +398,4 @@ impl Client {
 
 fn no_group() -> Failure {
     Failure::definite(ErrorCode::InvalidRequest, "the consumer is not in a group; subscribe first")
-}
-
-/// Returns a failure if the operation is invalid and must not be sent.
-fn validate(operation: &Operation) -> Option<Failure> {
-    let check_name = |name: &str| {
-        let fits = !name.is_empty() && name.len() <= tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX;
-        let message = format!(
-            "invalid topic name {name:?}: must be 1 to {} bytes long",
-            tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX
-        );
-        (!fits).then(|| Failure::definite(ErrorCode::InvalidTopicException, message))
-    };
-    match operation {
-        Operation::Produce { topic, .. } | Operation::ListOffsets { topic, .. } => check_name(topic),
-        Operation::AlterTopic { name, .. } | Operation::CreatePartitions { name, .. } => check_name(name),
-        Operation::DeleteRecords { topic, .. } => check_name(topic),
-        Operation::CreateTopic { name, configs, .. } => check_name(name).or_else(|| {
-            let long = configs.iter().find(|(key, value)| key.len().max(value.len()) > limits::STRING_BYTES_MAX)?;
-            let message =
-                format!("the name or value of config {} is too long", long.0.chars().take(80).collect::<String>());
-            Some(Failure::definite(ErrorCode::InvalidConfig, message))
-        }),
-        Operation::DeleteTopic { name } | Operation::DescribeTopicConfigs { name } => check_name(name),
-        Operation::Assign { partitions } | Operation::AssignEach { partitions } => {
-            partitions.iter().find_map(|it| check_name(&it.topic)).or_else(|| {
-                let distinct: BTreeSet<_> = partitions.iter().map(|it| (&it.topic, it.partition)).collect();
-                let message = "a partition is assigned twice";
-                (distinct.len() < partitions.len()).then(|| Failure::definite(ErrorCode::InvalidRequest, message))
-            })
-        }
-        Operation::Subscribe { topics, .. } => topics.iter().find_map(|topic| check_name(topic)),
-        Operation::Seek { to } => check_name(&to.topic),
-        Operation::Describe { topics } | Operation::DescribeTopics { topics } => {
-            topics.iter().flatten().find_map(|topic| check_name(topic))
-        }
-        Operation::DescribeConfigs { resource: Resource::Topic(topic) } => check_name(topic),
-        Operation::DescribeConfigs { resource: Resource::Broker(_) }
-        | Operation::DeleteTopicById { .. }
-        | Operation::DescribeSizes { .. }
-        | Operation::DescribeQuorum
-        | Operation::DescribeRegisteredBrokers
-        | Operation::Admit { .. }
-        | Operation::DescribeFeatures
-        | Operation::Upgrade { .. }
-        | Operation::ListGroups { .. }
-        | Operation::DescribeGroup { .. }
-        | Operation::GroupPositions { .. }
-        | Operation::SetGroupPositions { .. }
-        | Operation::ForgetGroupPositions { .. }
-        | Operation::DeleteGroup { .. }
-        | Operation::Commit { .. }
-        | Operation::Unsubscribe { .. }
-        | Operation::Poll { .. } => None,
-    }
 }

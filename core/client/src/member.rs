@@ -9,10 +9,11 @@ use bytes::Bytes;
 
 use super::api::{Config, Effect, Failure, GroupConfig};
 use super::connections::{Channel, Connections, GroupApi, Lost, Node, Outgoing, RequestTag};
+use super::coordinator::CoordinatorKey;
 use super::metadata::{BrokerRotation, Metadata};
 use tidelog_protocol::kafka::messages::{
-    FindCoordinatorRequest, HeartbeatRequest, JoinGroupRequest, JoinGroupRequestProtocol, LeaveGroupRequest,
-    MemberIdentity, SyncGroupRequest, SyncGroupRequestAssignment,
+    HeartbeatRequest, JoinGroupRequest, JoinGroupRequestProtocol, LeaveGroupRequest, MemberIdentity, SyncGroupRequest,
+    SyncGroupRequestAssignment,
 };
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_protocol::rng::Rng;
@@ -182,8 +183,7 @@ impl Member {
             self.last_error.get_or_insert(ErrorCode::CoordinatorNotAvailable);
             return;
         };
-        let key = self.config.group.clone();
-        let body = FindCoordinatorRequest { key: key.clone(), key_type: 0, coordinator_keys: vec![key] };
+        let body = CoordinatorKey::Group(self.config.group.clone()).to_request();
         self.send(now, (node, Channel::Main), GroupApi::FindCoordinator, Outgoing::new(body), net, out);
     }
 
@@ -331,11 +331,12 @@ impl Member {
         None
     }
 
-    /// Backs off after a retriable error. Looks up the coordinator again unless it is only loading.
+    /// Backs off after a retriable error. Looks up the coordinator again unless it is loading or waiting for a
+    /// transaction.
     pub(super) fn retry_later(&mut self, now: Instant, error: ErrorCode) {
         self.last_error = Some(error);
         self.not_before = now + self.retry_backoff;
-        if error != ErrorCode::CoordinatorLoadInProgress {
+        if !matches!(error, ErrorCode::CoordinatorLoadInProgress | ErrorCode::UnstableOffsetCommit) {
             self.coordinator = None;
         }
     }

@@ -11,7 +11,10 @@
 //! A batch that is too large or has an invalid record is split, and its parts share out its sequence numbers (KIP-126).
 //! Those errors therefore fail only records that were sent alone.
 //!
-//! Brokers track sequences and epochs per partition, so each partition bumps its epoch independently.
+//! Brokers track sequences and epochs per partition, so each partition bumps its epoch independently. A
+//! transactional producer never does, as [`transaction`] explains.
+
+mod transaction;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -25,6 +28,7 @@ use tidelog_protocol::id::{Offset, ProducerId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::batch::{Builder, Compressor};
 use tidelog_protocol::time::{Instant, Timestamp};
+use transaction::TransactionScope;
 
 /// A topic name and partition index.
 pub(super) type TopicPartition = (String, i32);
@@ -81,6 +85,12 @@ struct Sealed {
     sequence: Option<(Identity, i32)>,
 }
 
+#[derive(Clone, Copy, Debug)]
+struct Encoding {
+    compressor: Compressor,
+    transactional: bool,
+}
+
 /// One partition's batches, oldest first.
 ///
 /// - The batches in flight are a prefix of the queue and share one connection, except while a failed batch waits for
@@ -130,6 +140,7 @@ pub(super) struct Producer {
     partitioner: Partitioner,
     last_batch: u64,
     buffered: usize,
+    transaction: Option<TransactionScope>,
 }
 
 impl Producer {
@@ -144,11 +155,16 @@ impl Producer {
             partitioner: Partitioner::new(config),
             last_batch: 0,
             buffered: 0,
+            transaction: None,
         }
     }
 
     pub(super) fn set_compressor(&mut self, compressor: Compressor) {
         self.compressor = compressor;
+    }
+
+    fn encoding(&self) -> Encoding {
+        Encoding { compressor: self.compressor, transactional: self.transaction.is_some() }
     }
 
     /// The maximum number of Produce requests in flight per connection.
@@ -266,7 +282,9 @@ impl Producer {
                 queue.draining |= batch.sequence().is_some();
             }
             queue.batches.retain(|batch| batch.in_flight || !batch.entries.is_empty());
-            freed += queue.settle(tp, done);
+            if self.transaction.is_none() {
+                freed += queue.settle(tp, done);
+            }
         }
         // Keep every queue that has had a producer id. A new queue would reuse its sequence numbers.
         self.queues
@@ -297,12 +315,14 @@ impl Producer {
         identity: Option<Identity>,
         budget: usize,
     ) -> Result<Ready, Hold> {
+        let encoding = self.encoding();
         let queue = self.queues.get_mut(tp).ok_or(Hold::Wait)?;
         let at = queue.due(now, &self.config, self.in_flight_max).ok_or(Hold::Wait)?;
         if at > 0 && queue.node != Some(leader) {
             return Err(Hold::Wait);
         }
         if self.config.idempotent && queue.identity.is_none() {
+            let identity = self.transaction.as_ref().map(|transaction| transaction.identity).or(identity);
             let usable = identity.filter(|identity| identity.generation >= queue.generation_min);
             queue.identity = Some(usable.ok_or(Hold::Identity(queue.generation_min))?);
             queue.next_sequence = 0;
@@ -316,7 +336,7 @@ impl Producer {
                 if sequence.is_some() {
                     queue.next_sequence = sequence_after(queue.next_sequence, batch.entries.len());
                 }
-                batch.sealed.insert(seal_batch(&batch.entries, sequence, self.compressor))
+                batch.sealed.insert(seal_batch(&batch.entries, sequence, encoding))
             }
         };
         if sealed.bytes.len() > budget {
@@ -339,6 +359,7 @@ impl Producer {
         reply: Reply,
         done: &mut Vec<Completion>,
     ) -> bool {
+        let encoding = self.encoding();
         let Some(queue) = self.queues.get_mut(tp) else {
             return false;
         };
@@ -351,6 +372,7 @@ impl Producer {
         let sequenced = batch.sequence().is_some();
         // A sequence gap is expected after an unfinished or abandoned batch.
         let disposition = classify(&reply, sequenced, at > 0 || queue.draining);
+        let disposition = if encoding.transactional { disposition.in_transaction() } else { disposition };
         let finished = match disposition {
             Disposition::Appended { base, stamp } => {
                 let partition = tp.1;
@@ -372,7 +394,7 @@ impl Producer {
                 batch.entries.is_empty() || batch.attempts > self.config.retries
             }
             Disposition::Rejected { error, .. } if batch.entries.len() > 1 && depends_on_records(error) => {
-                queue.split(at, error, &mut self.last_batch, self.compressor);
+                queue.split(at, error, &mut self.last_batch, encoding);
                 false
             }
             Disposition::Rejected { error, message, maybe_appended } => {
@@ -389,7 +411,9 @@ impl Producer {
             queue.draining |= sequenced && !batch.entries.is_empty();
             done.extend(batch.entries.drain(..).map(|entry| (entry.call, Err(failure.clone()))));
         }
-        freed += queue.settle(tp, done);
+        if self.transaction.is_none() {
+            freed += queue.settle(tp, done);
+        }
         self.buffered -= freed;
         stale
     }
@@ -444,7 +468,7 @@ impl Queue {
     ///
     /// The size is that of the uncompressed records, so repeated splits find the limit whatever the compression ratio.
     /// If an earlier attempt was appended after all, the broker rejects the parts as out of sequence.
-    fn split(&mut self, at: usize, error: ErrorCode, last_id: &mut u64, compressor: Compressor) {
+    fn split(&mut self, at: usize, error: ErrorCode, last_id: &mut u64, encoding: Encoding) {
         let Some(whole) = self.batches.remove(at) else { return };
         let bytes_max = self.split_bytes.unwrap_or(usize::MAX).min(whole.bytes / 2);
         if error != ErrorCode::InvalidRecord {
@@ -465,7 +489,7 @@ impl Queue {
             }
         }
         for part in &mut parts {
-            part.sealed = Some(seal_batch(&part.entries, sequence, compressor));
+            part.sealed = Some(seal_batch(&part.entries, sequence, encoding));
             sequence = sequence.map(|(identity, first)| (identity, sequence_after(first, part.entries.len())));
         }
         let later = self.batches.split_off(at);
@@ -556,15 +580,15 @@ fn sequence_after(sequence: i32, count: usize) -> i32 {
     ((i64::from(sequence) + count as i64) & i64::from(i32::MAX)) as i32
 }
 
-fn seal_batch(entries: &[Entry], sequence: Option<(Identity, i32)>, compressor: Compressor) -> Sealed {
-    let mut builder = Builder::new();
+fn seal_batch(entries: &[Entry], sequence: Option<(Identity, i32)>, encoding: Encoding) -> Sealed {
+    let mut builder = if encoding.transactional { Builder::new().transactional() } else { Builder::new() };
     if let Some((identity, base)) = sequence {
         builder = builder.producer(identity.id, identity.epoch, base);
     }
     for Entry { record, timestamp, .. } in entries {
         builder.push(*timestamp, record.key.as_deref(), record.value.as_deref(), &record.headers);
     }
-    Sealed { bytes: builder.build_with(compressor), sequence }
+    Sealed { bytes: builder.build_with(encoding.compressor), sequence }
 }
 
 #[cfg(test)]

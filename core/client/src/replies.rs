@@ -1,6 +1,7 @@
 //! Classifies the response to an admin request as a success, a final rejection or a reason to retry.
 
 use super::api::Outcome;
+use super::connections::Lost;
 use tidelog_protocol::kafka::ErrorCode;
 
 #[derive(Debug)]
@@ -14,6 +15,16 @@ pub(super) enum AdminReply {
         message: String,
         maybe_applied: bool,
     },
+}
+
+impl From<Lost> for AdminReply {
+    fn from(lost: Lost) -> Self {
+        let message = lost.to_string();
+        match lost {
+            Lost::Connection(_) => Self::Retry { error: ErrorCode::NetworkException, message, maybe_applied: true },
+            Lost::Unsupported(_) => Self::Rejected(ErrorCode::UnsupportedVersion, message),
+        }
+    }
 }
 
 pub(super) fn incomplete_response() -> AdminReply {

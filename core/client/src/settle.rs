@@ -41,6 +41,18 @@ pub(super) enum Disposition {
     Rejected { error: ErrorCode, message: String, maybe_appended: bool },
 }
 
+impl Disposition {
+    /// Adapts the disposition to a transactional producer, which cannot bump its epoch to retry a batch.
+    pub(super) fn in_transaction(self) -> Self {
+        match self {
+            Self::Retry { broken: true, maybe_appended, error, message } => {
+                Self::Rejected { error, message, maybe_appended }
+            }
+            other => other,
+        }
+    }
+}
+
 /// Appended to INVALID_TIMESTAMP errors.
 const TIMESTAMP_HINT: &str = "check the record timestamps and the clocks of this machine and the broker, or \
     raise message.timestamp.after.max.ms or message.timestamp.before.max.ms on the topic";
@@ -78,6 +90,10 @@ pub(super) fn classify(reply: &Reply, sequenced: bool, preceded: bool) -> Dispos
         {
             let gap = preceded && error == ErrorCode::OutOfOrderSequenceNumber;
             Disposition::Retry { maybe_appended: false, broken: !gap, error, message }
+        }
+        // The producer's previous transaction has not ended yet.
+        ErrorCode::ConcurrentTransactions => {
+            Disposition::Retry { maybe_appended: false, broken: false, error, message }
         }
         error if error.is_retriable() => {
             Disposition::Retry { maybe_appended: !is_rejected_before_append(error), broken: false, error, message }

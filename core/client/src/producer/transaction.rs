@@ -1,0 +1,95 @@
+//! Ties the producer's queues to the open transaction.
+//!
+//! The coordinator owns the epoch of a transactional producer. A partition whose sequence breaks therefore sends nothing
+//! more, and its records fail with the transaction.
+
+use std::collections::BTreeSet;
+
+use super::{Completion, Identity, Producer, TopicPartition};
+use crate::api::{Failure, TransactionProtocol};
+use tidelog_protocol::kafka::ErrorCode;
+
+/// The transaction to which the queued records belong.
+#[derive(Debug)]
+pub(crate) struct TransactionScope {
+    pub(crate) transactional_id: String,
+    pub(crate) protocol: TransactionProtocol,
+    pub(super) identity: Identity,
+    /// The partitions that AddPartitionsToTxn has added.
+    added: BTreeSet<TopicPartition>,
+    /// Whether a commit is waiting for the records, so that batches do not linger.
+    flushing: bool,
+}
+
+impl Producer {
+    /// Returns the latest transaction, if the producer is transactional.
+    pub(crate) fn transaction(&self) -> Option<&TransactionScope> {
+        self.transaction.as_ref()
+    }
+
+    /// Whether every record has completed.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.buffered == 0
+    }
+
+    /// Starts a transaction. The producer must be idle. Sequence numbers continue only within the same epoch.
+    pub(crate) fn begin_transaction(
+        &mut self,
+        transactional_id: &str,
+        identity: Identity,
+        protocol: TransactionProtocol,
+    ) {
+        if self.transaction.as_ref().is_none_or(|last| last.identity != identity) {
+            self.queues.clear();
+        }
+        // A partition may have forgotten the producer since its last marker, and would then accept a sequence gap.
+        self.queues.values_mut().for_each(|queue| queue.epoch_acked = false);
+        let transactional_id = transactional_id.to_owned();
+        self.transaction =
+            Some(TransactionScope { transactional_id, protocol, identity, added: BTreeSet::new(), flushing: false });
+    }
+
+    /// Whether the partition must be added to the transaction before its batches are sent.
+    pub(crate) fn must_add(&self, tp: &TopicPartition) -> bool {
+        self.transaction.as_ref().is_some_and(|it| it.protocol == TransactionProtocol::V1 && !it.added.contains(tp))
+    }
+
+    pub(crate) fn on_partitions_added(&mut self, partitions: Vec<TopicPartition>) {
+        if let Some(transaction) = &mut self.transaction {
+            transaction.added.extend(partitions);
+        }
+    }
+
+    /// Stops the transaction's batches from lingering.
+    pub(crate) fn flush_transaction(&mut self) {
+        if let Some(transaction) = &mut self.transaction {
+            transaction.flushing = true;
+        }
+    }
+
+    /// Closes the open batches if a commit is waiting for them.
+    pub(crate) fn close_flushed_batches(&mut self) {
+        if self.transaction.as_ref().is_some_and(|transaction| transaction.flushing) {
+            let open = self.queues.values_mut().filter_map(|queue| queue.batches.back_mut());
+            open.for_each(|batch| batch.closed = true);
+        }
+    }
+
+    /// Fails all pending records. If there were any, the next transaction needs a new epoch.
+    pub(crate) fn fail_all(&mut self, error: ErrorCode, reason: &str, done: &mut Vec<Completion>) {
+        for (topic, entries) in std::mem::take(&mut self.unassigned) {
+            let failure = Failure::definite(error, format!("a record was not appended to {topic}: {reason}"));
+            done.extend(entries.into_iter().map(|(_, entry)| (entry.call, Err(failure.clone()))));
+        }
+        for (tp, queue) in &mut self.queues {
+            for batch in queue.batches.drain(..) {
+                let failure = match batch.failure(tp, reason) {
+                    Failure::Definite { message, .. } => Failure::Definite { error, message },
+                    unknown @ Failure::Unknown { .. } => unknown,
+                };
+                done.extend(batch.entries.into_iter().map(|entry| (entry.call, Err(failure.clone()))));
+            }
+        }
+        self.buffered = 0;
+    }
+}

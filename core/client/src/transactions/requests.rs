@@ -1,0 +1,196 @@
+//! Builds a transactional producer's requests to its coordinators, and interprets their responses.
+//!
+//! The version of a request selects the transaction protocol, so each protocol has its own version ranges (KIP-890).
+
+use std::collections::BTreeMap;
+
+use crate::api::{GroupMetadata, OffsetToCommit, TransactionConfig, TransactionProtocol};
+use crate::connections::{Lost, Outgoing};
+use crate::coordinator::CoordinatorKey;
+use crate::member::error_of;
+use crate::producer::{Identity, TopicPartition};
+use tidelog_protocol::id::ProducerId;
+use tidelog_protocol::kafka::messages::{
+    AddOffsetsToTxnRequest, AddPartitionsToTxnRequest, EndTxnRequest, InitProducerIdRequest, TxnOffsetCommitRequest,
+    TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic, TxnTopic, TxnTopicResult,
+};
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+
+/// The first InitProducerId version that names the current epoch (KIP-360).
+const INIT_WITH_EPOCH: i16 = 3;
+/// The last AddPartitionsToTxn version for clients. Later versions are for brokers.
+const ADD_PARTITIONS_BY_CLIENT: i16 = 3;
+/// The first TxnOffsetCommit version that names the group member (KIP-447).
+const COMMIT_WITH_MEMBER: i16 = 3;
+/// The first EndTxn and TxnOffsetCommit version of [`TransactionProtocol::V2`].
+const FIRST_V2: i16 = 5;
+
+/// The producer id and epoch in a request that names none.
+pub(super) const NO_IDENTITY: Identity = Identity { id: ProducerId(-1), epoch: -1, generation: 0 };
+
+/// A request to the transaction coordinator or a group coordinator.
+#[derive(Debug)]
+pub(super) enum Request {
+    InitProducerId,
+    AddPartitions(Vec<TopicPartition>),
+    AddOffsets { group: String },
+    CommitOffsets { offsets: Vec<OffsetToCommit>, group: GroupMetadata },
+    EndTxn { commit: bool },
+}
+
+/// The result of one attempt.
+#[derive(Debug)]
+pub(super) enum Reply {
+    /// The request succeeded. Some responses carry the producer id and epoch to use from now on.
+    Done(Option<Identity>),
+    Retry(ErrorCode, String),
+    Rejected(ErrorCode, String),
+}
+
+impl Request {
+    pub(super) fn coordinator(&self, config: &TransactionConfig) -> CoordinatorKey {
+        match self {
+            Self::CommitOffsets { group, .. } => CoordinatorKey::Group(group.group.clone()),
+            _ => CoordinatorKey::Transaction(config.transactional_id.clone()),
+        }
+    }
+
+    pub(super) fn encode(
+        &self,
+        config: &TransactionConfig,
+        identity: Identity,
+        protocol: TransactionProtocol,
+    ) -> Outgoing {
+        let (transactional_id, producer_id, producer_epoch) =
+            (config.transactional_id.clone(), identity.id.0, identity.epoch);
+        let of_protocol = |min| match protocol {
+            TransactionProtocol::V1 => (min, FIRST_V2 - 1),
+            TransactionProtocol::V2 => (FIRST_V2, FIRST_V2),
+        };
+        let (body, (version_min, version_max)): (RequestBody, _) = match self {
+            Self::InitProducerId => {
+                let transaction_timeout_ms = i32::try_from(config.timeout.as_millis()).unwrap_or(i32::MAX);
+                let transactional_id = Some(transactional_id);
+                let body =
+                    InitProducerIdRequest { transactional_id, transaction_timeout_ms, producer_id, producer_epoch };
+                (body.into(), (if identity == NO_IDENTITY { 0 } else { INIT_WITH_EPOCH }, i16::MAX))
+            }
+            Self::AddPartitions(partitions) => {
+                let mut body = AddPartitionsToTxnRequest::default();
+                body.v3_and_below_transactional_id = transactional_id;
+                (body.v3_and_below_producer_id, body.v3_and_below_producer_epoch) = (producer_id, producer_epoch);
+                body.v3_and_below_topics = txn_topics(partitions);
+                (body.into(), (0, ADD_PARTITIONS_BY_CLIENT))
+            }
+            Self::AddOffsets { group } => {
+                let mut body = AddOffsetsToTxnRequest::default();
+                (body.transactional_id, body.group_id) = (transactional_id, group.clone());
+                (body.producer_id, body.producer_epoch) = (producer_id, producer_epoch);
+                (body.into(), (0, i16::MAX))
+            }
+            Self::CommitOffsets { offsets, group } => {
+                let mut body = TxnOffsetCommitRequest::default();
+                (body.transactional_id, body.group_id) = (transactional_id, group.group.clone());
+                (body.producer_id, body.producer_epoch) = (producer_id, producer_epoch);
+                (body.generation_id, body.member_id) = (group.generation, group.member_id.clone());
+                (body.group_instance_id, body.topics) = (group.instance.clone(), offset_topics(offsets));
+                (body.into(), of_protocol(COMMIT_WITH_MEMBER))
+            }
+            Self::EndTxn { commit } => {
+                let mut body = EndTxnRequest::default();
+                (body.transactional_id, body.committed) = (transactional_id, *commit);
+                (body.producer_id, body.producer_epoch) = (producer_id, producer_epoch);
+                (body.into(), of_protocol(0))
+            }
+        };
+        Outgoing { version_min, version_max, ..Outgoing::new(body) }
+    }
+}
+
+/// Groups partitions by topic.
+pub(crate) fn txn_topics(partitions: &[TopicPartition]) -> Vec<TxnTopic> {
+    let mut topics: BTreeMap<&String, TxnTopic> = BTreeMap::new();
+    for (name, partition) in partitions {
+        let topic = topics.entry(name).or_default();
+        topic.name.clone_from(name);
+        topic.partitions.push(*partition);
+    }
+    topics.into_values().collect()
+}
+
+fn offset_topics(offsets: &[OffsetToCommit]) -> Vec<TxnOffsetCommitRequestTopic> {
+    let mut topics: BTreeMap<&String, TxnOffsetCommitRequestTopic> = BTreeMap::new();
+    for offset in offsets {
+        let mut partition = TxnOffsetCommitRequestPartition::default();
+        (partition.partition_index, partition.committed_offset) = (offset.partition, offset.next.0);
+        let topic = topics.entry(&offset.topic).or_default();
+        topic.name.clone_from(&offset.topic);
+        topic.partitions.push(partition);
+    }
+    topics.into_values().collect()
+}
+
+/// Classifies the result of a request that was sent with `protocol`.
+pub(super) fn interpret(result: Result<ResponseBody, Lost>, protocol: TransactionProtocol) -> Reply {
+    let body = match result {
+        Ok(body) => body,
+        Err(lost @ Lost::Connection(_)) => return Reply::Retry(ErrorCode::NetworkException, lost.to_string()),
+        Err(lost @ Lost::Unsupported(_)) => return Reply::Rejected(ErrorCode::UnsupportedVersion, lost.to_string()),
+    };
+    let (error, identity) = match &body {
+        ResponseBody::InitProducerId(it) => (error_of(it.error_code), Some((it.producer_id, it.producer_epoch))),
+        ResponseBody::EndTxn(it) => {
+            let identity = (protocol == TransactionProtocol::V2).then_some((it.producer_id, it.producer_epoch));
+            (error_of(it.error_code), identity)
+        }
+        ResponseBody::AddPartitionsToTxn(it) => (partition_error(&it.results_by_topic_v3_and_below), None),
+        ResponseBody::AddOffsetsToTxn(it) => (error_of(it.error_code), None),
+        ResponseBody::TxnOffsetCommit(it) => (partition_error(&it.topics), None),
+        _ => (ErrorCode::UnknownServerError, None),
+    };
+    let message = || format!("{:?} failed with {}{}", body.api_key(), error.name(), hint(error));
+    match error {
+        ErrorCode::None if identity.is_some_and(|(id, epoch)| id < 0 || epoch < 0) => {
+            Reply::Retry(ErrorCode::UnknownServerError, "the coordinator returned no producer id".to_owned())
+        }
+        ErrorCode::None => {
+            Reply::Done(identity.map(|(id, epoch)| Identity { id: ProducerId(id), epoch, generation: 0 }))
+        }
+        _ if is_retriable(error) => Reply::Retry(error, message()),
+        _ => Reply::Rejected(error, message()),
+    }
+}
+
+fn is_retriable(error: ErrorCode) -> bool {
+    use ErrorCode::{ConcurrentTransactions, OperationNotAttempted, UnknownServerError};
+    error.is_retriable() || matches!(error, ConcurrentTransactions | OperationNotAttempted | UnknownServerError)
+}
+
+/// Returns the error that decides the result of a request for several partitions: a final one if there is any.
+pub(crate) fn partition_error(topics: &[TxnTopicResult]) -> ErrorCode {
+    let errors = topics.iter().flat_map(|topic| &topic.partitions).map(|one| error_of(one.error_code));
+    let rank = |error: &ErrorCode| match error {
+        ErrorCode::None => 0,
+        ErrorCode::OperationNotAttempted => 1,
+        _ if is_retriable(*error) => 2,
+        _ => 3,
+    };
+    errors.max_by_key(rank).unwrap_or(ErrorCode::UnknownServerError)
+}
+
+/// These responses have no error message, so the client explains the common errors itself.
+fn hint(error: ErrorCode) -> &'static str {
+    match error {
+        ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch => {
+            ": the transaction timed out or was aborted by an operator, or another producer uses this transactional id"
+        }
+        ErrorCode::InvalidTransactionTimeout => {
+            ": the transaction timeout must be between 1 ms and the broker's transaction.max.timeout.ms"
+        }
+        ErrorCode::InvalidProducerIdMapping => ": the transactional id has expired or belongs to another producer",
+        ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId | ErrorCode::FencedInstanceId => {
+            ": the group has rebalanced since the records were polled"
+        }
+        _ => "",
+    }
+}

@@ -1,0 +1,95 @@
+//! Checks the arguments of an operation before anything is sent.
+
+use std::collections::BTreeSet;
+
+use super::api::{Failure, Operation, Resource};
+use super::limits;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX;
+
+/// Returns a failure if the operation is invalid and must not be sent.
+pub(super) fn validate(operation: &Operation) -> Option<Failure> {
+    match operation {
+        Operation::Produce { topic, .. }
+        | Operation::ListOffsets { topic, .. }
+        | Operation::ListOffsetsWithIsolation { topic, .. }
+        | Operation::DescribeProducers { topic, .. }
+        | Operation::AbortProducerTransaction { topic, .. } => check_name(topic),
+        Operation::AlterTopic { name, .. } | Operation::CreatePartitions { name, .. } => check_name(name),
+        Operation::DeleteRecords { topic, .. } => check_name(topic),
+        Operation::CreateTopic { name, configs, .. } => check_name(name).or_else(|| {
+            let long = configs.iter().find(|(key, value)| key.len().max(value.len()) > limits::STRING_BYTES_MAX)?;
+            let message =
+                format!("the name or value of config {} is too long", long.0.chars().take(80).collect::<String>());
+            Some(Failure::definite(ErrorCode::InvalidConfig, message))
+        }),
+        Operation::DeleteTopic { name } | Operation::DescribeTopicConfigs { name } => check_name(name),
+        Operation::Assign { partitions } | Operation::AssignEach { partitions } => {
+            partitions.iter().find_map(|it| check_name(&it.topic)).or_else(|| {
+                let distinct: BTreeSet<_> = partitions.iter().map(|it| (&it.topic, it.partition)).collect();
+                let message = "a partition is assigned twice";
+                (distinct.len() < partitions.len()).then(|| Failure::definite(ErrorCode::InvalidRequest, message))
+            })
+        }
+        Operation::Subscribe { topics, .. } => topics.iter().find_map(|topic| check_name(topic)),
+        Operation::Seek { to } => check_name(&to.topic),
+        Operation::Describe { topics } | Operation::DescribeTopics { topics } => {
+            topics.iter().flatten().find_map(|topic| check_name(topic))
+        }
+        Operation::DescribeConfigs { resource: Resource::Topic(topic) } => check_name(topic),
+        Operation::InitTransactions { config } => check_transactional_id(&config.transactional_id),
+        Operation::DescribeTransaction { transactional_id } => check_transactional_id(transactional_id),
+        Operation::FenceProducers { transactional_ids } => {
+            transactional_ids.iter().find_map(|id| check_transactional_id(id))
+        }
+        Operation::SendOffsetsToTransaction { offsets, group } => offsets
+            .iter()
+            .find_map(|offset| check_name(&offset.topic))
+            .or_else(|| check_length("group id", &group.group)),
+        Operation::ListTransactions { filter, .. } => {
+            filter.states.iter().chain(&filter.pattern).find_map(|text| check_length("filter", text))
+        }
+        Operation::BeginTransaction
+        | Operation::CommitTransaction
+        | Operation::AbortTransaction
+        | Operation::SetIsolationLevel { .. }
+        | Operation::DescribeConsumer
+        | Operation::DescribeConfigs { resource: Resource::Broker(_) }
+        | Operation::DeleteTopicById { .. }
+        | Operation::DescribeSizes { .. }
+        | Operation::DescribeQuorum
+        | Operation::DescribeRegisteredBrokers
+        | Operation::Admit { .. }
+        | Operation::DescribeFeatures
+        | Operation::Upgrade { .. }
+        | Operation::ListGroups { .. }
+        | Operation::DescribeGroup { .. }
+        | Operation::GroupPositions { .. }
+        | Operation::SetGroupPositions { .. }
+        | Operation::ForgetGroupPositions { .. }
+        | Operation::DeleteGroup { .. }
+        | Operation::Commit { .. }
+        | Operation::Unsubscribe { .. }
+        | Operation::Poll { .. } => None,
+    }
+}
+
+fn check_name(name: &str) -> Option<Failure> {
+    (name.is_empty() || name.len() > TOPIC_NAME_BYTES_MAX).then(|| {
+        let message = format!("invalid topic name {name:?}: must be 1 to {TOPIC_NAME_BYTES_MAX} bytes long");
+        Failure::definite(ErrorCode::InvalidTopicException, message)
+    })
+}
+
+fn check_transactional_id(id: &str) -> Option<Failure> {
+    let empty = || Failure::definite(ErrorCode::InvalidRequest, "the transactional id must not be empty");
+    id.is_empty().then(empty).or_else(|| check_length("transactional id", id))
+}
+
+fn check_length(name: &str, value: &str) -> Option<Failure> {
+    (value.len() > limits::STRING_BYTES_MAX).then(|| {
+        let message =
+            format!("the {name} has {} bytes, and a request allows {}", value.len(), limits::STRING_BYTES_MAX);
+        Failure::definite(ErrorCode::InvalidRequest, message)
+    })
+}
