@@ -126,9 +126,8 @@ fn classify(code: i16, subject: &str) -> Option<AdminReply> {
             let message = format!("{subject}: the previous transaction is still ending");
             return Some(AdminReply::Retry { error, message, maybe_applied: true });
         }
-        Some(error @ ErrorCode::TransactionalIdNotFound) => {
-            return Some(AdminReply::Rejected(error, format!("{subject} does not exist")));
-        }
+        Some(ErrorCode::TransactionalIdNotFound) => Some("no such transactional id".to_owned()),
+        Some(ErrorCode::InvalidRegularExpression) => Some("the pattern is not a valid regular expression".to_owned()),
         Some(ErrorCode::UnsupportedVersion) => {
             Some(format!("Transactions need feature level {}. {UPGRADE_HINT}", FeatureLevel::TRANSACTIONS))
         }

@@ -110,11 +110,17 @@ pub(crate) struct Cluster {
     pub(crate) minted_topics: u8,
     /// The batches of every produce request that arrived, by (partition, base sequence), in order.
     pub(crate) produced: Vec<(i32, i32)>,
+    /// The broker that coordinates every group and transactional id.
+    pub(crate) coordinator: i32,
+    /// The finalized `transaction.version`.
+    pub(crate) transaction_version: i16,
+    /// The next epoch of the one transactional producer.
+    next_epoch: i16,
 }
 
 impl Cluster {
     pub(crate) fn new(brokers: i32) -> Self {
-        Self { brokers: (1..=brokers).collect(), ..Self::default() }
+        Self { brokers: (1..=brokers).collect(), coordinator: brokers.min(2), ..Self::default() }
     }
 
     pub(crate) fn topic(&mut self, name: &str, partitions: i32) {
@@ -148,10 +154,10 @@ impl Cluster {
         refuse: Option<ErrorCode>,
     ) -> Option<ResponseBody> {
         Some(match body {
-            RequestBody::ApiVersions(_) => api_versions_response(version, ErrorCode::None).into(),
+            RequestBody::ApiVersions(_) => self.api_versions(version).into(),
             RequestBody::ApiVersionsUnsupported => api_versions_response(0, ErrorCode::UnsupportedVersion).into(),
             RequestBody::Metadata(request) => self.metadata(request).into(),
-            RequestBody::InitProducerId(_) => {
+            RequestBody::InitProducerId(InitProducerIdRequest { transactional_id: None, .. }) => {
                 self.next_producer += 1;
                 let error_code = refuse.unwrap_or(ErrorCode::None).code();
                 InitProducerIdResponse { error_code, producer_id: self.next_producer, ..Default::default() }.into()
@@ -201,8 +207,60 @@ impl Cluster {
                 });
                 DescribeConfigsResponse { throttle_time_ms: 0, results: results.collect() }.into()
             }
-            other => panic!("the client asks no such thing: {other:?}"),
+            other => self.coordinate(version, other, refuse.unwrap_or(ErrorCode::None).code()),
         })
+    }
+
+    fn api_versions(&self, version: i16) -> ApiVersionsResponse {
+        let (name, level) = ("transaction.version".to_owned(), self.transaction_version);
+        let feature = FinalizedFeatureKey { name, max_version_level: level, min_version_level: level };
+        ApiVersionsResponse { finalized_features: vec![feature], ..api_versions_response(version, ErrorCode::None) }
+    }
+
+    /// Responds as a coordinator that assigns epochs and keeps no other state.
+    fn coordinate(&mut self, version: i16, body: &RequestBody, error_code: i16) -> ResponseBody {
+        const PRODUCER_ID: i64 = 1_000;
+        let mut bump_epoch = || {
+            self.next_epoch += i16::from(error_code == 0);
+            self.next_epoch - 1
+        };
+        let (mut topic, mut partition) = (TxnTopicResult::default(), TxnPartitionResult::default());
+        partition.error_code = error_code;
+        topic.partitions.push(partition);
+        match body {
+            RequestBody::FindCoordinator(_) => {
+                let coordinators = vec![Coordinator { node_id: self.coordinator, error_code, ..Default::default() }];
+                FindCoordinatorResponse { coordinators, ..Default::default() }.into()
+            }
+            RequestBody::InitProducerId(_) => {
+                let (producer_id, producer_epoch) = (PRODUCER_ID, bump_epoch());
+                InitProducerIdResponse { error_code, producer_id, producer_epoch, ..Default::default() }.into()
+            }
+            RequestBody::AddPartitionsToTxn(_) => {
+                let mut response = AddPartitionsToTxnResponse::default();
+                response.results_by_topic_v3_and_below.push(topic);
+                response.into()
+            }
+            RequestBody::AddOffsetsToTxn(_) => {
+                let mut response = AddOffsetsToTxnResponse::default();
+                response.error_code = error_code;
+                response.into()
+            }
+            RequestBody::TxnOffsetCommit(_) => {
+                let mut response = TxnOffsetCommitResponse::default();
+                response.topics.push(topic);
+                response.into()
+            }
+            RequestBody::EndTxn(_) => {
+                let mut response = EndTxnResponse::default();
+                response.error_code = error_code;
+                if version >= 5 {
+                    (response.producer_id, response.producer_epoch) = (PRODUCER_ID, bump_epoch());
+                }
+                response.into()
+            }
+            other => panic!("unexpected request: {other:?}"),
+        }
     }
 
     fn metadata(&self, request: &MetadataRequest) -> MetadataResponse {

@@ -5,4 +5,5 @@ mod fake;
 mod orders;
 mod producing;
 mod streams;
+mod transactions;
 mod world;

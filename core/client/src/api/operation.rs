@@ -228,7 +228,8 @@ pub enum Operation {
         group: GroupMetadata,
     },
     /// Waits for the open transaction's pending records and offsets, and commits it. Returns
-    /// [`Outcome::TransactionCommitted`]. Fails as abortable if any record or offset has failed.
+    /// [`Outcome::TransactionCommitted`]. Fails as abortable if any record or offset has failed. An empty
+    /// transaction commits without a request, and so does not detect that the producer was fenced.
     CommitTransaction,
     /// Aborts the open transaction, and fails its pending records and offsets. Returns
     /// [`Outcome::TransactionAborted`]. It is not allowed while a commit is pending or its outcome is unknown.
