@@ -6,7 +6,7 @@ use std::ops::RangeInclusive;
 
 use super::settings::{Settings, nearest};
 use super::worker_options::WorkerOptions;
-use crate::client::{self, OffsetSpec};
+use crate::client::{self, IsolationLevel, OffsetSpec};
 use crate::kafka::batch::{Compression, Compressor};
 use crate::time::Duration;
 
@@ -23,15 +23,16 @@ const NUMBERS: [(&str, u64, u64); 8] = [
 ];
 /// Where a sink starts in a partition that has no committed offset.
 const RESET: &str = "consumer.auto.offset.reset";
+/// Whether a sink reads the records of open and aborted transactions.
+const ISOLATION: &str = "consumer.isolation.level";
 /// The codec of produced batches.
 const COMPRESSION: &str = "producer.compression.type";
 /// Settings that cannot be changed. The listed values are accepted because they match the client's behaviour; others
 /// are rejected.
-const FIXED: [(&str, &[&str]); 5] = [
+const FIXED: [(&str, &[&str]); 4] = [
     ("producer.acks", &["all", "-1"]),
     ("producer.enable.idempotence", &["true"]),
     ("producer.security.protocol", &["PLAINTEXT"]),
-    ("consumer.isolation.level", &["read_uncommitted"]),
     ("consumer.security.protocol", &["PLAINTEXT"]),
 ];
 
@@ -40,6 +41,7 @@ const FIXED: [(&str, &[&str]); 5] = [
 pub struct Overrides {
     numbers: BTreeMap<&'static str, u64>,
     reset: Option<OffsetSpec>,
+    isolation: Option<IsolationLevel>,
     compression: Option<Compression>,
     /// The codecs whose level is set, by codec name.
     levels: BTreeMap<&'static str, Compressor>,
@@ -71,6 +73,9 @@ impl Overrides {
                     "latest" => OffsetSpec::Latest,
                     _ => return Err(format!("{key}={value} is invalid: must be earliest or latest")),
                 });
+            } else if name == ISOLATION {
+                let invalid = || format!("{key}={value} is invalid: must be read_uncommitted or read_committed");
+                read.isolation = Some(IsolationLevel::from_name(&value.to_ascii_lowercase()).ok_or_else(invalid)?);
             } else if name == COMPRESSION {
                 let invalid = || format!("{key}={value} is invalid: must be none, gzip, snappy, lz4 or zstd");
                 read.compression = Some(Compression::named(value).ok_or_else(invalid)?);
@@ -95,7 +100,7 @@ impl Overrides {
         let levels = Compression::ALL.map(|codec| format!("producer.compression.{}.level", codec.name()));
         let levels = levels.iter().map(String::as_str).filter(|name| level_setting(name).is_some());
         let names = NUMBERS.map(|(name, ..)| name).into_iter().chain(FIXED.map(|(name, _)| name));
-        let names = names.chain([RESET, COMPRESSION]).chain(levels);
+        let names = names.chain([RESET, ISOLATION, COMPRESSION]).chain(levels);
         names.map(|name| name.replacen('.', &format!(".{infix}"), 1)).collect()
     }
 
@@ -115,6 +120,7 @@ impl Overrides {
         });
         self.worker = defaults.worker.clone();
         self.reset = self.reset.or(defaults.reset);
+        self.isolation = self.isolation.or(defaults.isolation);
         self.compression = self.compression.or(defaults.compression);
         self.levels = defaults.levels.clone().into_iter().chain(self.levels).collect();
         self
@@ -146,6 +152,10 @@ impl Overrides {
         self.levels.get(codec.name()).copied().unwrap_or(Compressor::new(codec))
     }
 
+    pub(super) fn isolation_level(&self) -> IsolationLevel {
+        self.isolation.unwrap_or_default()
+    }
+
     /// Applies the overrides to a consumer group configuration.
     pub(super) fn apply_to_group(&self, group: &mut client::GroupConfig) {
         self.millis("consumer.session.timeout.ms", &mut group.session);
@@ -172,10 +182,22 @@ fn level_setting(name: &str) -> Option<(Compressor, RangeInclusive<i32>)> {
 mod tests {
     use super::*;
 
-    fn compression(worker: &str, connector: &str) -> (Compression, i32) {
+    fn merged(worker: &str, connector: &str) -> Overrides {
         let read = |text, infix| Overrides::read(&Settings::read(text).expect("properties"), infix).expect("valid").0;
-        let compressor = read(connector, "override.").or(&read(worker, "")).compressor();
+        read(connector, "override.").or(&read(worker, ""))
+    }
+
+    fn compression(worker: &str, connector: &str) -> (Compression, i32) {
+        let compressor = merged(worker, connector).compressor();
         (compressor.codec(), compressor.level())
+    }
+
+    #[test]
+    fn connector_overrides_the_isolation_level_of_the_worker() {
+        let worker = "consumer.isolation.level=read_committed";
+        assert_eq!(merged(worker, "name=a").isolation_level(), IsolationLevel::ReadCommitted);
+        let connector = "consumer.override.isolation.level=read_uncommitted";
+        assert_eq!(merged(worker, connector).isolation_level(), IsolationLevel::ReadUncommitted);
     }
 
     #[test]

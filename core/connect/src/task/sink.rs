@@ -17,7 +17,8 @@ use super::restarts::class;
 use super::topics::Topics;
 use super::{Actions, End, TaskSpec};
 use crate::client::{
-    CallId, Consumed, Failure, GroupConfig, OffsetSpec, OffsetToCommit, Operation, Outcome, Progress, Record,
+    CallId, Consumed, Failure, GroupConfig, IsolationLevel, OffsetSpec, OffsetToCommit, Operation, Outcome, Progress,
+    Record,
 };
 use crate::id::{Offset, TopicId};
 use crate::kafka::ErrorCode;
@@ -46,6 +47,7 @@ type NextOffsets = BTreeMap<TopicPartition, (TopicId, i64)>;
 /// The purpose of a pending client call.
 #[derive(Debug)]
 enum Call {
+    SetIsolationLevel,
     Subscribe,
     Poll,
     Commit(NextOffsets),
@@ -58,6 +60,7 @@ enum Call {
 pub(super) struct Sink {
     mutants: Mutants,
     group: GroupConfig,
+    isolation_level: IsolationLevel,
     topics: Topics,
     flush_every: Duration,
     pipeline: Pipeline,
@@ -70,6 +73,8 @@ pub(super) struct Sink {
     skips_rejected: bool,
     /// Records that a poll has returned. They count as `fetched` once they are converted.
     unconverted: VecDeque<Consumed>,
+    /// The consumer's positions after that poll.
+    polled_to: Vec<Progress>,
     /// The number of records behind those that the last poll returned.
     unfetched: Option<u64>,
     /// Records that are converted but not yet delivered to the connector, and their size.
@@ -122,6 +127,7 @@ impl Sink {
         Self {
             mutants: spec.client.mutants,
             group,
+            isolation_level: spec.overrides.isolation_level(),
             topics: Topics::new(spec),
             flush_every: spec.flush_every,
             pipeline: Pipeline::new(spec),
@@ -132,6 +138,7 @@ impl Sink {
             bad_records: BadRecords::new(spec),
             skips_rejected: spec.builtin.skips_rejected_records(),
             unconverted: VecDeque::new(),
+            polled_to: Vec::new(),
             unfetched: None,
             batch: Vec::new(),
             batch_bytes: 0,
@@ -254,7 +261,7 @@ impl Sink {
             {
                 let behind = |at: &Progress| Some(at.high_watermark?.0.saturating_sub(at.position.0).max(0) as u64);
                 self.unfetched = Some(progress.iter().filter_map(behind).fold(0, u64::saturating_add));
-                self.unconverted = records.into();
+                (self.unconverted, self.polled_to) = (records.into(), progress.clone());
                 self.convert_batch(actions);
                 self.pin_start_offsets(progress);
             }
@@ -280,9 +287,9 @@ impl Sink {
             (Call::ListTopics, Ok(Outcome::Cluster { topics, .. })) => self.topics.update(&topics),
             // The next refresh retries.
             (Call::ListTopics, _) => {}
-            (Call::Poll | Call::Commit(_), Ok(_)) => {}
+            (Call::SetIsolationLevel | Call::Poll | Call::Commit(_), Ok(_)) => {}
             (Call::Subscribe | Call::Poll, Err(_)) if self.closing => {}
-            (Call::Subscribe | Call::Poll, Err(failure)) => {
+            (Call::SetIsolationLevel | Call::Subscribe | Call::Poll, Err(failure)) => {
                 return Err(End::Failed(class(&failure), failure.to_string()));
             }
         }
@@ -337,6 +344,22 @@ impl Sink {
             }
             self.fetched.insert(place, next);
         }
+        if self.unconverted.is_empty() {
+            self.pass_skipped_offsets();
+        }
+    }
+
+    /// Advances `fetched` past the transaction markers and aborted records that followed the last poll's records.
+    /// Otherwise a sink that has read everything would still have a lag.
+    ///
+    /// It needs the topic id from an earlier record, so that the offset cannot be committed to a recreated topic.
+    fn pass_skipped_offsets(&mut self) {
+        for at in std::mem::take(&mut self.polled_to) {
+            let place = TopicPartition { topic: Arc::from(at.topic), partition: at.partition };
+            if let Some((_, next)) = self.fetched.get_mut(&place).filter(|(id, _)| *id != TopicId::ZERO) {
+                *next = at.position.0.max(*next);
+            }
+        }
     }
 
     /// With `auto.offset.reset=latest`, schedules a commit of the start offset of partitions that have returned no
@@ -365,6 +388,7 @@ impl Sink {
         self.update_subscription(now, actions);
         if self.calls.is_empty() && !self.subscribed && !self.closing && !self.topics.names().is_empty() {
             let topics = self.topics.names().iter().map(ToString::to_string).collect();
+            self.call(Call::SetIsolationLevel, Operation::SetIsolationLevel { level: self.isolation_level }, actions);
             self.call(Call::Subscribe, Operation::Subscribe { topics, group: self.group.clone() }, actions);
         }
         if !self.putting && self.put != self.fetched {
