@@ -150,7 +150,11 @@ pub(super) fn operation_error(action: &str, failure: &Failure) -> CommandError {
             format!("could not {action}: {}", without_subject(action, message))
         }
         Failure::Definite { error, message } => {
-            format!("could not {action}: {}{}", without_subject(action, message).trim_end_matches('.'), hint(*error))
+            format!(
+                "could not {action}: {}{}",
+                without_subject(action, message).trim_end_matches('.'),
+                hint(*error, message)
+            )
         }
         Failure::Unknown { why } => {
             format!("the request to {action} may or may not have succeeded ({why}); check the result before you retry")
@@ -159,7 +163,7 @@ pub(super) fn operation_error(action: &str, failure: &Failure) -> CommandError {
     CommandError::Failed(text)
 }
 
-fn hint(error: ErrorCode) -> &'static str {
+fn hint(error: ErrorCode, message: &str) -> &'static str {
     match error {
         ErrorCode::UnknownTopicOrPartition => {
             "; create the topic with `tidelog topic create`, or list them with `tidelog topic list`"
@@ -175,6 +179,13 @@ fn hint(error: ErrorCode) -> &'static str {
             "; send smaller records, or raise the topic's max.message.bytes"
         }
         ErrorCode::GroupIdNotFound => "; list the consumer groups with `tidelog group list`",
+        ErrorCode::TransactionalIdNotFound => "; list the transactional ids with `tidelog txn list`",
+        ErrorCode::InvalidRegularExpression => "; choose another value for --pattern",
+        ErrorCode::InvalidTransactionTimeout => "; choose another value for --transaction-timeout",
+        ErrorCode::CoordinatorNotAvailable if message.contains("transaction") => {
+            "; check that at least transaction.state.log.replication.factor brokers are running (by default 3 in a \
+             cluster)"
+        }
         ErrorCode::CoordinatorNotAvailable => {
             "; check that at least offsets.topic.replication.factor brokers are running (by default 3 in a \
              cluster)"

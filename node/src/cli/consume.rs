@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use clap::Args;
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use serde_json::{Value, json};
 use tidelog_core::client::{
-    Assignment, Config, Consumed, Failure, GroupConfig, OffsetSpec, Operation, Outcome, Progress, Topic,
+    Assignment, Config, Consumed, Failure, GroupConfig, IsolationLevel, OffsetSpec, Operation, Outcome, Progress, Topic,
 };
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::ErrorCode;
@@ -54,6 +55,10 @@ pub struct ConsumeArgs {
     /// Exit on reaching the end offsets that the partitions had when the command started
     #[arg(long)]
     pub exit_at_end: bool,
+    /// Select which records of transactions to print; read_committed omits aborted ones, and ends each partition before
+    /// its first open transaction
+    #[arg(long, value_name = "LEVEL", default_value = "read_uncommitted", value_parser = isolation_level_parser())]
+    pub isolation_level: IsolationLevel,
     /// Format each record with %t topic, %p partition, %o offset, %k key, %s value, %T timestamp, %h headers, and the
     /// escapes %% \n \t \\; with --table the default is %k\t%s\n
     #[arg(long, value_name = "FORMAT", default_value = "%s\\n", default_value_if("table", "true", "%k\\t%s\\n"))]
@@ -62,6 +67,20 @@ pub struct ConsumeArgs {
     /// Connection and output flags.
     #[command(flatten)]
     pub client: ClientArgs,
+}
+
+fn isolation_level_parser() -> impl TypedValueParser<Value = IsolationLevel> {
+    PossibleValuesParser::new(
+        [IsolationLevel::ReadUncommitted, IsolationLevel::ReadCommitted].map(IsolationLevel::name),
+    )
+    .map(|name| IsolationLevel::from_name(&name).expect("the possible values are level names"))
+}
+
+/// Applies `--isolation-level` to all later polls and offset lookups, and finds the topic.
+pub(super) async fn open_topic(args: &ConsumeArgs, driver: &mut Driver) -> Result<Topic, CommandError> {
+    let set = driver.run(Operation::SetIsolationLevel { level: args.isolation_level }).await;
+    set.map_err(|failure| operation_error("set the isolation level", &failure))?;
+    find_topic(driver, &args.topic).await
 }
 
 pub(super) fn run(args: ConsumeArgs) -> Result<(), CommandError> {
@@ -74,7 +93,7 @@ pub(super) fn run(args: ConsumeArgs) -> Result<(), CommandError> {
 }
 
 async fn consume(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandError> {
-    let topic = find_topic(driver, &args.topic).await?;
+    let topic = open_topic(args, driver).await?;
     let partitions = selected_partitions(args, &topic)?;
     let failed = |failure| operation_error(&format!("read topic {}", args.topic), &failure);
     let from = match (args.offset, args.from_timestamp) {
@@ -195,7 +214,7 @@ impl Ends {
 /// Consumes as a group member. Leaves the group on a signal or an error too, so that its partitions are reassigned at
 /// once.
 async fn consume_in_group(args: &ConsumeArgs, group: &str, driver: &mut Driver) -> Result<(), CommandError> {
-    let topic = find_topic(driver, &args.topic).await?;
+    let topic = open_topic(args, driver).await?;
     let failed = |failure| operation_error(&format!("read topic {} in group {group}", args.topic), &failure);
     let reset = if args.from_beginning { OffsetSpec::Earliest } else { OffsetSpec::Latest };
     // A short session, because the group waits for it to expire if this process is killed.

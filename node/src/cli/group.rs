@@ -9,7 +9,9 @@ use tidelog_core::client::{GroupMember, OffsetSpec, Operation, Outcome};
 use tidelog_core::id::Offset;
 use tidelog_core::time::Timestamp;
 
-use super::client::lookup::{TopicPartition, UNREACHABLE_MAX, find_topic, list_offsets, require_leaders};
+use super::client::lookup::{
+    TopicPartition, UNREACHABLE_MAX, find_topic, list_offsets, list_on_each_broker, require_leaders,
+};
 use super::client::{ClientArgs, operation_error, print_json, print_result};
 use super::error::CommandError;
 use super::output;
@@ -120,33 +122,11 @@ pub(super) fn run(args: GroupArgs) -> Result<(), CommandError> {
 }
 
 async fn list(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
-    let failed = |failure| operation_error("list the consumer groups", &failure);
-    let outcome = driver.run(Operation::Describe { topics: Some(Vec::new()) }).await.map_err(failed)?;
-    let Outcome::Cluster { brokers, .. } = outcome else { unreachable!("unexpected outcome of Describe") };
+    let operation = |broker| Operation::ListGroups { broker };
     let mut all = Vec::new();
-    let mut unresponsive = Vec::new();
-    let operations = brokers.iter().map(|broker| Operation::ListGroups { broker: broker.id });
-    let results = driver.run_all(operations.collect(), UNREACHABLE_MAX).await;
-    for (broker, result) in brokers.iter().zip(results) {
-        match result {
-            Some(Ok(Outcome::Groups { groups })) => all.extend(groups),
-            Some(Ok(_)) => unreachable!("unexpected outcome of ListGroups"),
-            Some(Err(_)) | None => unresponsive.push(broker.id.to_string()),
-        }
-    }
-    if unresponsive.len() == brokers.len() {
-        return Err(CommandError::Failed(
-            "could not list the consumer groups, because no broker responded in time: check that the brokers are \
-             running"
-                .to_owned(),
-        ));
-    }
-    if !unresponsive.is_empty() {
-        // Only a warning: other brokers take over its groups once its partitions have new leaders.
-        tracing::warn!(
-            "the list may be incomplete, because these brokers did not respond: {}",
-            unresponsive.join(", ")
-        );
+    for (_, outcome) in list_on_each_broker(driver, "list the consumer groups", operation).await? {
+        let Outcome::Groups { groups } = outcome else { unreachable!("unexpected outcome of ListGroups") };
+        all.extend(groups);
     }
     all.sort_unstable();
     let mut out = output::stdout();

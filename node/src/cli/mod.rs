@@ -21,6 +21,7 @@ mod replay;
 mod signals;
 mod table;
 mod topic;
+mod txn;
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -40,6 +41,7 @@ pub use node::NodeArgs;
 pub use produce::{Acks, ProduceArgs};
 pub use replay::ReplayArgs;
 pub use topic::{TopicArgs, TopicCommand, TopicFilters};
+pub use txn::{TxnArgs, TxnCommand};
 
 /// The exit status for invalid arguments.
 const EXIT_USAGE: u8 = 2;
@@ -76,6 +78,8 @@ pub enum Command {
     Consume(ConsumeArgs),
     /// List, describe and delete consumer groups, and reset their offsets
     Group(GroupArgs),
+    /// List, describe and abort transactions
+    Txn(TxnArgs),
     /// Run a Kafka Connect worker, which copies data between topics and other systems
     Connect(ConnectArgs),
     /// Manage the connectors of a running Connect worker
@@ -108,6 +112,7 @@ pub fn run(cli: Cli) -> ExitCode {
         Command::Node(args) => node::run(args),
         Command::Topic(args) => topic::run(args),
         Command::Group(args) => group::run(args),
+        Command::Txn(args) => txn::run(args),
         Command::Connect(args) => connect::run(args),
         Command::Connector(args) => connector::run(args),
         Command::Cluster(args) => cluster::run(args),

@@ -1,5 +1,7 @@
 //! `tidelog produce`: writes each line of stdin to a topic as a record.
 
+mod transaction;
+
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, BufRead, Read, Write};
 
@@ -19,6 +21,7 @@ use super::client::{ClientArgs, find_topic, operation_error, print_json};
 use super::error::CommandError;
 use crate::client::{Driver, OperationResult};
 use crate::limits;
+use transaction::{Transaction, as_uncommitted};
 
 /// Arguments of `tidelog produce`.
 #[derive(Clone, Debug, Args)]
@@ -43,6 +46,14 @@ pub struct ProduceArgs {
     /// Set the acknowledgement that each record requires
     #[arg(long, value_name = "ACKS", default_value = "all", allow_negative_numbers = true)]
     pub acks: Acks,
+    /// Write all of stdin in one transaction with this id, and abort it on an error or a signal; fences any other
+    /// producer with the same id
+    #[arg(long, value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub transactional_id: Option<String>,
+    /// Have the broker abort the transaction if it is still open this many seconds after its first record
+    #[arg(long, value_name = "SECONDS", default_value_t = 60, requires = "transactional_id")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=i64::from(i32::MAX / 1_000)))]
+    pub transaction_timeout: u32,
     /// Print TOPIC/PARTITION@OFFSET for each record
     #[arg(long, short)]
     pub verbose: bool,
@@ -87,6 +98,9 @@ fn compressor(codec: Compression, level: Option<i32>) -> Result<Compressor, Stri
 
 pub(super) fn run(args: ProduceArgs) -> Result<(), CommandError> {
     let compressor = compressor(args.compression, args.compression_level)?;
+    if args.transactional_id.is_some() && args.acks != Acks::All {
+        return Err(CommandError::Failed("--transactional-id requires --acks all: remove --acks".to_owned()));
+    }
     let mut config = args.client.config();
     config.acks = match args.acks {
         Acks::None => 0,
@@ -140,6 +154,34 @@ impl<'a> LineProducer<'a> {
                 "topic {name} has no partition {partition}: --partition must be less than {count}"
             )));
         }
+        if let Some(id) = &self.args.transactional_id {
+            let mut transaction = Transaction::begin(&mut self.driver, id, self.args.transaction_timeout).await?;
+            let written = tokio::select! {
+                biased;
+                error = transaction.interrupted() => Err(error),
+                written = self.write_lines() => written,
+            };
+            transaction.end(&mut self.driver, written).await?;
+        } else {
+            self.write_lines().await?;
+        }
+        if self.args.acks == Acks::None {
+            self.driver.finish().await;
+        }
+        match self.stdout_error {
+            None => Ok(()),
+            // A closed pipe is not a failure here: every record was produced.
+            Some(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+            Some(error) => Err(CommandError::Failed(format!(
+                "every line was written to topic {}, but the offsets could not be printed to stdout \
+                 ({error}): running the command again would duplicate the records",
+                self.args.topic
+            ))),
+        }
+    }
+
+    /// Produces all lines of stdin, and waits for their results.
+    async fn write_lines(&mut self) -> Result<(), CommandError> {
         let mut lines = read_lines();
         let mut more = true;
         while more || !self.in_flight.is_empty() {
@@ -157,7 +199,8 @@ impl<'a> LineProducer<'a> {
                 line = lines.recv(), if has_capacity => match line {
                     Some(line) => {
                         let line = line.map_err(|error| {
-                            let hint = "run the command again with the remaining input";
+                            let input = if self.args.transactional_id.is_some() { "whole" } else { "remaining" };
+                            let hint = format!("run the command again with the {input} input");
                             CommandError::Failed(format!("could not read stdin ({error}): {hint}"))
                         })?;
                         self.send(line);
@@ -166,19 +209,7 @@ impl<'a> LineProducer<'a> {
                 },
             }
         }
-        if self.args.acks == Acks::None {
-            self.driver.finish().await;
-        }
-        match self.stdout_error {
-            None => Ok(()),
-            // A closed pipe is not a failure here: every record was produced.
-            Some(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
-            Some(error) => Err(CommandError::Failed(format!(
-                "every line was written to topic {}, but the offsets could not be printed to stdout \
-                 ({error}): running the command again would duplicate the records",
-                self.args.topic
-            ))),
-        }
+        Ok(())
     }
 
     fn send(&mut self, line: Vec<u8>) {
@@ -198,6 +229,7 @@ impl<'a> LineProducer<'a> {
             self.in_flight.pop_front();
             self.in_flight_bytes -= size;
             let topic = &self.args.topic;
+            let result = if self.args.transactional_id.is_some() { result.map_err(as_uncommitted) } else { result };
             let outcome =
                 result.map_err(|failure| operation_error(&format!("write a record to topic {topic}"), &failure))?;
             let Outcome::Produced { partition, offset, timestamp } = outcome else {

@@ -9,9 +9,8 @@ use bytes::Bytes;
 use tidelog_core::client::{Assignment, Consumed, Failure, OffsetSpec, Operation, Outcome};
 use tidelog_core::time::Duration;
 
-use super::client::lookup::find_topic;
 use super::client::operation_error;
-use super::consume::{ConsumeArgs, Ends, print, selected_partitions};
+use super::consume::{ConsumeArgs, Ends, open_topic, print, selected_partitions};
 use super::error::CommandError;
 use crate::client::Driver;
 use crate::limits;
@@ -59,7 +58,7 @@ pub(super) fn run(args: ConsumeArgs) -> Result<(), CommandError> {
 
 async fn read(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandError> {
     let failed = |failure: Failure| operation_error(&format!("read topic {}", args.topic), &failure);
-    let topic = find_topic(driver, &args.topic).await?;
+    let topic = open_topic(args, driver).await?;
     let partitions = selected_partitions(args, &topic)?;
     // A table that lacks a partition would show its keys as deleted, so every partition needs a leader.
     Ends::look_up(driver, &args.topic, &partitions).await?.require_all(&args.topic)?;

@@ -1,4 +1,4 @@
-//! Looks up topics and offsets for the commands, without waiting long for brokers that are down.
+//! Looks up topics, offsets and listings for the commands, without waiting long for brokers that are down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -124,6 +124,44 @@ pub(in crate::cli) async fn list_offsets(
         }
     }
     Ok(offsets)
+}
+
+/// Runs a listing on every broker, and returns the id and outcome of those that respond. `action` completes "could not
+/// ...".
+pub(in crate::cli) async fn list_on_each_broker(
+    driver: &mut Driver,
+    action: &str,
+    operation: impl Fn(i32) -> Operation,
+) -> Result<Vec<(i32, Outcome)>, CommandError> {
+    let failed = |failure| operation_error(action, &failure);
+    let outcome = driver.run(Operation::Describe { topics: Some(Vec::new()) }).await.map_err(failed)?;
+    let Outcome::Cluster { brokers, .. } = outcome else { unreachable!("unexpected outcome of Describe") };
+    let results = driver.run_all(brokers.iter().map(|broker| operation(broker.id)).collect(), UNREACHABLE_MAX).await;
+    let (mut outcomes, mut unresponsive) = (Vec::new(), Vec::new());
+    for (broker, result) in brokers.iter().zip(results) {
+        match result {
+            Some(Ok(outcome)) => outcomes.push((broker.id, outcome)),
+            Some(Err(failure @ Failure::Definite { error, .. }))
+                if !error.is_retriable() && error != ErrorCode::UnknownServerError =>
+            {
+                return Err(failed(failure));
+            }
+            Some(Err(_)) | None => unresponsive.push(broker.id.to_string()),
+        }
+    }
+    if outcomes.is_empty() {
+        return Err(CommandError::Failed(format!(
+            "could not {action}, because no broker responded in time: check that the brokers are running"
+        )));
+    }
+    if !unresponsive.is_empty() {
+        // Only a warning: other brokers take over as coordinators once its partitions have new leaders.
+        tracing::warn!(
+            "the list may be incomplete, because these brokers did not respond: {}",
+            unresponsive.join(", ")
+        );
+    }
+    Ok(outcomes)
 }
 
 /// Fails if there are any `leaderless` partitions. `action` completes "could not ...".
