@@ -6,7 +6,7 @@ use bytes::Bytes;
 use tidelog_core::id::{Offset, TopicId};
 use tidelog_core::kafka::batch::{Batch, Stored};
 use tidelog_core::kafka::messages::*;
-use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody, api_versions_response};
+use tidelog_core::kafka::{ApiKey, ErrorCode, RequestBody, ResponseBody, api_versions_response};
 
 /// What the cluster does about one request.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -110,6 +110,8 @@ pub(crate) struct Cluster {
     pub(crate) minted_topics: u8,
     /// The batches of every produce request that arrived, by (partition, base sequence), in order.
     pub(crate) produced: Vec<(i32, i32)>,
+    /// The API and version of the requests that a script has recorded.
+    pub(crate) recorded: Vec<(ApiKey, i16)>,
     /// The broker that coordinates every group and transactional id.
     pub(crate) coordinator: i32,
     /// The finalized `transaction.version`.

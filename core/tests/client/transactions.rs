@@ -1,8 +1,5 @@
 //! The transactional producer against a scripted cluster: which requests it sends, and how it reports failures.
 
-use std::cell::RefCell;
-use std::rc::Rc;
-
 use tidelog_core::client::TransactionProtocol::{V1, V2};
 use tidelog_core::client::{
     Config, Failure, GroupMetadata, OffsetToCommit, Operation, Outcome, TransactionConfig, TransactionFailure,
@@ -18,9 +15,6 @@ use tidelog_core::time::Duration;
 use super::fake::{Cluster, Deed};
 use super::world::{World, config, produce};
 use Operation::{AbortTransaction, BeginTransaction, CommitTransaction};
-
-/// The API and version of each transactional request that reached a broker.
-type Requests = Rc<RefCell<Vec<(ApiKey, i16)>>>;
 
 fn init(protocol: Option<TransactionProtocol>) -> Operation {
     let mut config = TransactionConfig::new("id");
@@ -44,21 +38,20 @@ fn open_transaction(protocol: TransactionProtocol) -> World {
 }
 
 /// Applies each fault once, to the next request of its API, and records the transactional requests.
-fn inject(world: &mut World, faults: &[(ApiKey, Deed)]) -> Requests {
-    let (requests, mut faults) = (Requests::default(), faults.to_vec());
-    let recorded = Rc::clone(&requests);
-    world.script = Box::new(move |_, _, request| {
+fn inject(world: &mut World, faults: &[(ApiKey, Deed)]) {
+    let mut faults = faults.to_vec();
+    world.script = Box::new(move |cluster, _, request| {
         let api = request.header.api_key;
         if !matches!(api, ApiKey::ApiVersions | ApiKey::Metadata | ApiKey::FindCoordinator) {
-            recorded.borrow_mut().push((api, request.header.api_version));
+            cluster.recorded.push((api, request.header.api_version));
         }
         faults.iter().position(|(of, _)| *of == api).map_or(Deed::Answer, |at| faults.remove(at).1)
     });
-    requests
 }
 
-fn apis(requests: &Requests) -> Vec<ApiKey> {
-    requests.take().into_iter().map(|(api, _)| api).collect()
+/// Returns the APIs of the requests that were recorded since the last call.
+fn apis(world: &mut World) -> Vec<ApiKey> {
+    world.cluster.recorded.drain(..).map(|(api, _)| api).collect()
 }
 
 fn send_offsets(topic: &str) -> Operation {
@@ -89,11 +82,11 @@ fn protocol_follows_the_finalized_feature_unless_configured() {
         let mut world = new_world(config());
         world.cluster.transaction_version = feature;
         world.run(init(configured)).unwrap();
-        let requests = inject(&mut world, &[]);
+        inject(&mut world, &[]);
         for operation in [BeginTransaction, produce("t", 0, "a"), send_offsets("t"), CommitTransaction] {
             world.run(operation).unwrap();
         }
-        assert_eq!(&requests.take(), expected, "transaction.version {feature}");
+        assert_eq!(&world.cluster.recorded, expected, "transaction.version {feature}");
         assert_eq!(epoch_of_next_transaction(&mut world), epoch);
     }
 }
@@ -102,11 +95,11 @@ fn protocol_follows_the_finalized_feature_unless_configured() {
 fn commit_flushes_lingering_records_and_offsets_first() {
     let mut world = new_world(Config { linger: Duration::from_secs(3_600), ..config() });
     world.run(init(Some(V2))).unwrap();
-    let requests = inject(&mut world, &[(Produce, Deed::Refuse(ErrorCode::ConcurrentTransactions))]);
+    inject(&mut world, &[(Produce, Deed::Refuse(ErrorCode::ConcurrentTransactions))]);
     let calls = [BeginTransaction, produce("t", 0, "a"), send_offsets("t")].map(|operation| world.call(operation));
     assert_eq!(world.run(CommitTransaction), Ok(Outcome::TransactionCommitted));
     assert!(calls.iter().all(|call| world.results[call].is_ok()));
-    assert_eq!(apis(&requests).last(), Some(&EndTxn));
+    assert_eq!(apis(&mut world).last(), Some(&EndTxn));
     assert_eq!(world.cluster.partition("t", 0).values(), ["a"]);
 }
 
@@ -114,11 +107,11 @@ fn commit_flushes_lingering_records_and_offsets_first() {
 fn empty_transaction_sends_no_request() {
     let mut world = new_world(config());
     world.run(init(None)).unwrap();
-    let requests = inject(&mut world, &[]);
+    inject(&mut world, &[]);
     for operation in [BeginTransaction, CommitTransaction, BeginTransaction, AbortTransaction] {
         world.run(operation).unwrap();
     }
-    assert_eq!(apis(&requests), []);
+    assert_eq!(apis(&mut world), []);
 }
 
 #[test]
@@ -135,16 +128,16 @@ fn failed_record_prevents_the_commit_and_the_coordinator_assigns_the_next_epoch(
     for (protocol, abort) in [(V1, &[EndTxn, InitProducerId][..]), (V2, &[EndTxn])] {
         for error in errors {
             let mut world = open_transaction(protocol);
-            let requests = inject(&mut world, &[(Produce, Deed::Refuse(error))]);
+            inject(&mut world, &[(Produce, Deed::Refuse(error))]);
             let record = world.call(produce("t", 0, "rejected"));
             assert_eq!(failure_of(&mut world, CommitTransaction), TransactionFailure::Abortable);
             assert!(
                 matches!(world.results[&record], Err(Failure::Definite { error: reported, .. }) if reported == error)
             );
             assert!(world.run(produce("t", 0, "later")).is_err());
-            assert_eq!(apis(&requests), [Produce], "the record is not retried under another epoch");
+            assert_eq!(apis(&mut world), [Produce], "the record is not retried under another epoch");
             world.run(AbortTransaction).unwrap();
-            assert_eq!(apis(&requests), abort);
+            assert_eq!(apis(&mut world), abort);
             assert_eq!(epoch_of_next_transaction(&mut world), 1);
         }
     }
@@ -175,13 +168,13 @@ fn closed_connections_and_busy_coordinators_are_retried() {
         let busy = [ErrorCode::ConcurrentTransactions, ErrorCode::NotCoordinator].map(Deed::Refuse);
         for fault in busy.into_iter().chain([Deed::Close, Deed::CarryOutAndClose]) {
             let mut world = new_world(config());
-            let requests = inject(&mut world, &[(api, fault)]);
+            inject(&mut world, &[(api, fault)]);
             for operation in
                 [init(Some(V1)), BeginTransaction, produce("t", 0, "a"), send_offsets("t"), CommitTransaction]
             {
                 world.run(operation).unwrap();
             }
-            assert_eq!(apis(&requests).iter().filter(|sent| **sent == api).count(), 2);
+            assert_eq!(apis(&mut world).iter().filter(|sent| **sent == api).count(), 2);
         }
     }
 }
@@ -189,10 +182,10 @@ fn closed_connections_and_busy_coordinators_are_retried() {
 #[test]
 fn new_connection_carries_nothing_until_api_versions_has_a_response() {
     let mut world = open_transaction(V1);
-    let requests = inject(&mut world, &[(EndTxn, Deed::Close), (ApiKey::ApiVersions, Deed::Ignore)]);
+    inject(&mut world, &[(EndTxn, Deed::Close), (ApiKey::ApiVersions, Deed::Ignore)]);
     let commit = world.call(CommitTransaction);
     world.run_for(Duration::from_secs(1));
-    assert_eq!(apis(&requests), [EndTxn]);
+    assert_eq!(apis(&mut world), [EndTxn]);
     assert_eq!(world.wait(commit), Ok(Outcome::TransactionCommitted));
 }
 

@@ -21,6 +21,8 @@ use crate::client::Driver;
 use crate::limits;
 pub(super) use lookup::find_topic;
 
+const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
+
 /// Connection and output flags of every command that connects to a cluster.
 #[derive(Clone, Debug, Args)]
 pub struct ClientArgs {
@@ -169,6 +171,10 @@ fn hint(error: ErrorCode, message: &str) -> &'static str {
             "; create the topic with `tidelog topic create`, or list them with `tidelog topic list`"
         }
         ErrorCode::TopicAlreadyExists => "; choose another name, or delete the topic with `tidelog topic delete`",
+        ErrorCode::InvalidTopicException if message.contains("internal topic") => "",
+        ErrorCode::InvalidTopicException if INTERNAL_TOPICS.iter().any(|topic| message.contains(topic)) => {
+            "; only the brokers can write to this topic"
+        }
         ErrorCode::InvalidTopicException => {
             "; a topic name has at most 249 characters: letters, digits, '.', '_' and '-'"
         }
@@ -181,6 +187,9 @@ fn hint(error: ErrorCode, message: &str) -> &'static str {
         ErrorCode::GroupIdNotFound => "; list the consumer groups with `tidelog group list`",
         ErrorCode::TransactionalIdNotFound => "; list the transactional ids with `tidelog txn list`",
         ErrorCode::InvalidRegularExpression => "; choose another value for --pattern",
+        ErrorCode::InvalidProducerEpoch => {
+            "; raise --transaction-timeout, and check that no other producer uses the id"
+        }
         ErrorCode::InvalidTransactionTimeout => "; choose another value for --transaction-timeout",
         ErrorCode::CoordinatorNotAvailable if message.contains("transaction") => {
             "; check that at least transaction.state.log.replication.factor brokers are running (by default 3 in a \

@@ -187,6 +187,7 @@ fn hint(error: ErrorCode) -> &'static str {
         ErrorCode::InvalidTransactionTimeout => {
             ": the transaction timeout must be between 1 ms and the broker's transaction.max.timeout.ms"
         }
+        ErrorCode::InvalidRequest => ": check that the transactional id is within the broker's length limit",
         ErrorCode::InvalidProducerIdMapping => ": the transactional id has expired or belongs to another producer",
         ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId | ErrorCode::FencedInstanceId => {
             ": the group has rebalanced since the records were polled"
