@@ -5,17 +5,23 @@
 //! Decoding never panics and never allocates more than the frame's size. It checks only the structure, so the receiver
 //! must still validate the contents.
 
+mod snapshot;
 mod status;
+mod transactions;
 
 use bytes::{BufMut, Bytes};
 use prost::Message as _;
 
 use crate::formation::Message;
-use crate::id::{ClusterId, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
+use crate::id::{ClusterId, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::level::FeatureLevel;
 use crate::limits::ENVELOPE_BYTES_MAX;
+use snapshot::{decode_snapshot_message, encode_snapshot_message, piece};
 
+pub use snapshot::{Offer, SnapshotBody, SnapshotMessage};
 pub use status::BrokerStatus;
+pub use transactions::TxnMessage;
+pub(crate) use transactions::{CallId, TxnBody};
 
 #[doc(hidden)]
 pub use self::{SnapshotBody as CopyBody, SnapshotMessage as CopyMessage};
@@ -48,71 +54,8 @@ pub struct Envelope {
     pub quiescent: Option<Vec<(RaftGroupId, Term)>>,
     /// The sender's status, which accompanies `leading` and is sent periodically. Requires feature level 5.
     pub status: Option<Box<BrokerStatus>>,
-}
-
-/// A message between two replicas of a Raft group about a snapshot, which is the set of files of a checkpoint.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct SnapshotMessage {
-    /// The Raft group.
-    pub group: RaftGroupId,
-    /// The sending replica.
-    pub from: ReplicaId,
-    /// The receiving replica.
-    pub to: ReplicaId,
-    /// The last index that the snapshot covers, which identifies the transfer.
-    pub index: Index,
-    /// The message's kind and contents.
-    pub body: SnapshotBody,
-}
-
-/// The contents of a [`SnapshotMessage`].
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum SnapshotBody {
-    /// The leader offers a snapshot, and pins its files under a lease.
-    Offer(Offer),
-    /// The follower requests a byte range of a file.
-    Pull {
-        /// The leader's id for the file.
-        file: u64,
-        /// The byte offset.
-        at: u64,
-        /// The number of bytes.
-        len: u32,
-    },
-    /// The leader sends a requested byte range.
-    Piece {
-        /// The leader's id for the file.
-        file: u64,
-        /// The byte offset.
-        at: u64,
-        /// The data.
-        bytes: Bytes,
-    },
-    /// The follower is still processing the data that it received. This renews the lease.
-    Busy,
-    /// The follower cannot use the snapshot.
-    Failed,
-    /// The follower's files are damaged. It requests a snapshot that covers at least `index`.
-    Want,
-    /// The follower has finished its repair.
-    Had,
-    /// The leader requests the offset up to which the follower's last checkpoint is compacted.
-    HowCompacted,
-    /// The response to `HowCompacted`: below this offset the log has at most one record per key.
-    Compacted(Offset),
-}
-
-/// A leader's offer of a snapshot.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Offer {
-    /// The leader's term.
-    pub term: Term,
-    /// The term of the last entry that the snapshot covers.
-    pub index_term: Term,
-    /// The Raft configuration at that entry, as an encoded [`crate::raft::Conf`].
-    pub conf: Bytes,
-    /// The snapshot's encoded [`crate::log::Manifest`].
-    pub manifest: Bytes,
+    /// Verifications and marker requests of transactions, and their responses. Requires feature level 6.
+    pub transactions: Vec<TxnMessage>,
 }
 
 /// A Raft message with its group, sender and receiver.
@@ -266,6 +209,9 @@ mod wire {
         /// Since version 7.
         #[prost(message, optional, tag = "12")]
         pub(super) status: Option<super::status::Wire>,
+        /// Since version 8.
+        #[prost(message, repeated, tag = "13")]
+        pub(super) transactions: Vec<super::transactions::Wire>,
     }
 
     #[derive(Clone, PartialEq, prost::Message)]
@@ -346,7 +292,7 @@ impl Envelope {
     pub fn is_empty(&self) -> bool {
         let no_messages = self.messages.is_empty() && self.leading.is_empty() && self.commands.is_empty();
         let no_lists = self.quiescent.is_none() && self.status.is_none();
-        no_messages && no_lists && self.copies.is_empty() && self.formation.is_none()
+        no_messages && no_lists && self.copies.is_empty() && self.transactions.is_empty() && self.formation.is_none()
     }
 
     /// Splits the envelope and passes the parts to `send` in order. Each part has at most `bytes_max` payload bytes,
@@ -362,7 +308,8 @@ impl Envelope {
         let Self { cluster, from, to, level, newest, .. } = self;
         let empty = || Self { cluster, from, to, level, newest, ..Self::default() };
         let (leading, formation, quiescent, status) = (self.leading, self.formation, self.quiescent, self.status);
-        let mut parts = vec![Self { leading, formation, quiescent, status, ..empty() }];
+        let mut parts =
+            vec![Self { leading, formation, quiescent, status, transactions: self.transactions, ..empty() }];
         let mut bytes = 0;
         let mut reserve = |parts: &mut Vec<Self>, more: usize| {
             if bytes > 0 && bytes + more > bytes_max {
@@ -401,6 +348,7 @@ impl Envelope {
             copies: self.copies.iter().map(encode_snapshot_message).collect(),
             newest: self.newest.0,
             status: self.status.as_deref().map(BrokerStatus::to_wire),
+            transactions: self.transactions.iter().map(TxnMessage::to_wire).collect(),
         };
         let payloads: Vec<Bytes> = self
             .messages
@@ -477,7 +425,11 @@ impl Envelope {
         if header.status.is_some() && level < FeatureLevel::BROKER_STATE {
             return Err(BadEnvelope::Header(format!("envelope format {version} cannot carry a broker status")));
         }
+        if !header.transactions.is_empty() && level < FeatureLevel::TRANSACTIONS {
+            return Err(BadEnvelope::Header(format!("envelope format {version} cannot carry transaction messages")));
+        }
         Ok(Self {
+            transactions: header.transactions.into_iter().map(TxnMessage::from_wire).collect::<Result<_, _>>()?,
             status: header.status.map(|wire| Box::new(BrokerStatus::from_wire(wire))),
             cluster: ClusterId(cluster),
             from: NodeId(header.from),
@@ -518,73 +470,6 @@ impl Payloads {
 
 fn length(payload: &Bytes) -> u32 {
     u32::try_from(payload.len()).expect("a payload's length fits in u32")
-}
-
-fn piece(copy: &SnapshotMessage) -> Option<&Bytes> {
-    match &copy.body {
-        SnapshotBody::Piece { bytes, .. } => Some(bytes),
-        SnapshotBody::Offer(_)
-        | SnapshotBody::Pull { .. }
-        | SnapshotBody::Busy
-        | SnapshotBody::Failed
-        | SnapshotBody::Want
-        | SnapshotBody::Had
-        | SnapshotBody::HowCompacted
-        | SnapshotBody::Compacted(_) => None,
-    }
-}
-
-fn encode_snapshot_message(copy: &SnapshotMessage) -> wire::Copy {
-    let (group, from, to, index) = (copy.group.0, copy.from.0, copy.to.0, copy.index.0);
-    let plain = |kind| wire::Copy { group, from, to, index, kind, ..wire::Copy::default() };
-    match &copy.body {
-        SnapshotBody::Offer(Offer { term, index_term, conf, manifest }) => wire::Copy {
-            term: term.0,
-            index_term: index_term.0,
-            conf: conf.clone(),
-            manifest: manifest.clone(),
-            ..plain(1)
-        },
-        SnapshotBody::Pull { file, at, len } => wire::Copy { file: *file, at: *at, length: *len, ..plain(2) },
-        SnapshotBody::Piece { file, at, bytes } => {
-            wire::Copy { file: *file, at: *at, length: length(bytes), ..plain(3) }
-        }
-        SnapshotBody::Busy => plain(4),
-        SnapshotBody::Failed => plain(5),
-        SnapshotBody::Want => plain(6),
-        SnapshotBody::Had => plain(7),
-        SnapshotBody::HowCompacted => plain(8),
-        SnapshotBody::Compacted(to) => wire::Copy { at: to.0.unsigned_abs(), ..plain(9) },
-    }
-}
-
-fn decode_snapshot_message(copy: wire::Copy, payloads: &mut Payloads) -> Result<SnapshotMessage, BadEnvelope> {
-    let body = match copy.kind {
-        1 => SnapshotBody::Offer(Offer {
-            term: Term(copy.term),
-            index_term: Term(copy.index_term),
-            conf: copy.conf,
-            manifest: copy.manifest,
-        }),
-        2 => SnapshotBody::Pull { file: copy.file, at: copy.at, len: copy.length },
-        3 => SnapshotBody::Piece { file: copy.file, at: copy.at, bytes: payloads.take(copy.length)? },
-        4 => SnapshotBody::Busy,
-        5 => SnapshotBody::Failed,
-        6 => SnapshotBody::Want,
-        7 => SnapshotBody::Had,
-        8 => SnapshotBody::HowCompacted,
-        9 => SnapshotBody::Compacted(Offset(
-            i64::try_from(copy.at).map_err(|_| BadEnvelope::Header("the compacted offset is out of range".into()))?,
-        )),
-        kind => return Err(BadEnvelope::Header(format!("unknown snapshot message kind {kind}"))),
-    };
-    Ok(SnapshotMessage {
-        group: RaftGroupId(copy.group),
-        from: ReplicaId(copy.from),
-        to: ReplicaId(copy.to),
-        index: Index(copy.index),
-        body,
-    })
 }
 
 fn encode_message(message: &GroupMessage) -> wire::GroupMessage {
@@ -649,6 +534,7 @@ fn decode_message(message: wire::GroupMessage, payloads: &mut Payloads) -> Resul
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::id::Offset;
 
     fn message(bytes: usize) -> GroupMessage {
         let entry = RaftEntry { data: Bytes::from(vec![7; bytes]), ..RaftEntry::default() };

@@ -269,6 +269,57 @@ pub(crate) const SETTINGS: &[Setting] = &[
             set: |options, n| options.groups.metadata_bytes_max = n as u32,
         },
     },
+    Setting {
+        name: "transaction.max.timeout.ms",
+        default: Literal("900000"),
+        doc: "The longest `transaction.timeout.ms` that a producer may request.",
+        parser: Parser::BrokerInteger {
+            min: 1,
+            max: INT_MAX,
+            set: |options, n| options.transactions.timeout_max = millis(n),
+        },
+    },
+    Setting {
+        name: "transactional.id.expiration.ms",
+        default: Literal("604800000"),
+        doc: "How long a transactional id is kept after its last transaction.",
+        parser: Parser::BrokerInteger {
+            min: 1,
+            max: INT_MAX,
+            set: |options, n| options.transactions.id_expiration = millis(n),
+        },
+    },
+    Setting {
+        name: "transaction.state.log.num.partitions",
+        default: Literal("50"),
+        doc: "The number of partitions of `__transaction_state`. Has no effect once that topic exists.",
+        parser: Parser::BrokerInteger {
+            min: 1,
+            max: 10_000,
+            set: |options, n| options.transactions.log_partitions = n as i32,
+        },
+    },
+    Setting {
+        name: "transaction.state.log.replication.factor",
+        default: Described("3, or the number of voters if lower"),
+        doc: "The replication factor of `__transaction_state`. Has no effect once that topic exists.",
+        parser: Parser::BrokerInteger {
+            min: 1,
+            max: SHORT_MAX,
+            set: |options, n| options.transactions.log_replicas = n as u16,
+        },
+    },
+    Setting {
+        name: "transaction.state.log.segment.bytes",
+        default: Literal("104857600"),
+        doc: "The `segment.bytes` of `__transaction_state`, which is at least 1048576. Once that topic exists, alter \
+              its config instead.",
+        parser: Parser::BrokerInteger {
+            min: 1,
+            max: INT_MAX,
+            set: |options, n| options.transactions.log_segment_bytes = n as i32,
+        },
+    },
 ];
 
 /// A unit of time.

@@ -169,7 +169,7 @@ impl<'a> Inspection<'a> {
             EntryKind::Compact(goal) => {
                 Some(Cleanup::Compaction { to: goal.compacted.to, tombstones_to: goal.compacted.tombstones_to })
             }
-            EntryKind::Produce | EntryKind::Command | EntryKind::Groups | EntryKind::ExpireProducers => None,
+            _ => None,
         }
     }
 

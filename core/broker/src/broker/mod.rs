@@ -76,7 +76,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub use crate::config::{Boot, Config, GroupSettings, Options, Settings, TransactionSettings};
 pub use crate::controller::command::Defaults;
-pub use crate::coordinator::ConsumerGroups;
+pub use crate::coordinator::{ConsumerGroups, TransactionMetrics};
 pub use crate::requests::traffic::Traffic;
 pub use audit::{Audit, Cleanup, DiskUsage, GroupAudit, Inspection};
 pub use check::BeforeStep;
@@ -477,7 +477,7 @@ impl Broker {
                     broker.is_none_or(|broker| broker.boot == 0)
                 }
                 Wait::Job(waiter) => self.jobs.values().any(|owner| *owner == JobOwner::Request(waiter)),
-                Wait::Replicas | Wait::Recompression | Wait::Image => true,
+                Wait::Replicas | Wait::Recompression | Wait::Verification | Wait::Image => true,
             };
             assert!(known, "{wait:?} is registered with the component that completes it");
         }

@@ -6,17 +6,23 @@ use super::view::BrokerView;
 use super::{Broker, JobOwner, Phase};
 use crate::cluster::commands::Purpose;
 use crate::controller::configs::TimestampType;
+use crate::coordinator::sequence::TxnSequence;
 use crate::coverage;
 use crate::effect::{Effect, Effects};
 use crate::event::Event;
-use crate::id::{ConnId, Index, RaftGroupId, RequestId};
+use crate::id::{ConnId, Index, NodeId, RaftGroupId, RequestId};
 use crate::kafka::batch::Batch;
 use crate::kafka::{ErrorCode, Request, RequestBody};
+use crate::level::FeatureLevel;
 use crate::log::{Lookup, Read};
 use crate::mutants::Mutant;
 use crate::partition::entry::{EntryHead, EntryKind};
+use crate::peer::TxnMessage;
 use crate::requests::connections::Reply;
 use crate::requests::{Action, Caller, Cx, Outcome, Requests, Search, Waiter};
+
+/// The size of a marker in the log.
+const MARKER_BYTES: usize = 78;
 
 impl Broker {
     pub(super) fn request(&mut self, conn: ConnId, id: RequestId, request: Request, out: &mut Effects) {
@@ -94,10 +100,20 @@ impl Broker {
     /// Executes a handler's action. Returns its outcome if that is available immediately.
     fn execute(&mut self, ask: Action, out: &mut Effects) -> Option<(Waiter, Outcome)> {
         match ask {
-            Action::Propose { group, waiter, batch } => {
-                self.propose(group, waiter, batch);
+            Action::Propose { group, waiter, batch, transaction } => {
+                self.propose(group, waiter, batch, transaction);
                 None
             }
+            Action::ProposeMarker { group, waiter, marker, sequence } => {
+                self.propose_entry(group, waiter, EntryKind::Marker(marker, sequence), Bytes::new(), MARKER_BYTES)
+            }
+            Action::ProposeTxnWrite { group, waiter, write, ends } => {
+                let bytes = write.len();
+                let (kind, data) =
+                    if ends { (EntryKind::TxnEnd(write), Bytes::new()) } else { (EntryKind::TxnWrite, write) };
+                self.propose_entry(group, waiter, kind, data, bytes)
+            }
+            Action::Send { to, message } => self.send_txn_message(to, message),
             Action::ProposeGroupWrites { group, waiter, writes: parts } => self.coordinate(group, waiter, parts),
             Action::StartLogAt { group, waiter, offset } => {
                 let stamp = self.stamp();
@@ -161,7 +177,7 @@ impl Broker {
     }
 
     /// Proposes a batch to a partition that this broker leads.
-    fn propose(&mut self, group: RaftGroupId, waiter: Waiter, batch: Batch) {
+    fn propose(&mut self, group: RaftGroupId, waiter: Waiter, batch: Batch, transaction: Option<TxnSequence>) {
         let stamp = self.stamp();
         let records_rolls = self.replicas.level().max(self.cluster.level()).formats().rolls;
         if let Some(replica) = self.replicas.touch(group) {
@@ -172,7 +188,7 @@ impl Broker {
             let data = replica.machine.proposed(&batch);
             let ends = replica.ends_segment(data.len() as u64, stamp, self.now.mono);
             let rolls = records_rolls.then_some(ends);
-            let head = EntryHead { kind: EntryKind::Produce, stamp, rolls };
+            let head = EntryHead { kind: transaction.map_or(EntryKind::Produce, EntryKind::TxnProduce), stamp, rolls };
             replica.raft.propose(waiter.into(), head.encode(), data);
         }
     }
@@ -184,11 +200,36 @@ impl Broker {
             let result = Err(ErrorCode::KafkaStorageError);
             return Some((waiter, Outcome::Applied { index: Index(0), result }));
         }
+        let bytes = parts.len();
+        self.propose_entry(group, waiter, EntryKind::Groups, parts, bytes)
+    }
+
+    /// Proposes an entry that appends about `bytes` to the log of a partition that this broker leads.
+    fn propose_entry(
+        &mut self,
+        group: RaftGroupId,
+        waiter: Waiter,
+        kind: EntryKind,
+        data: Bytes,
+        bytes: usize,
+    ) -> Option<(Waiter, Outcome)> {
         let stamp = self.stamp();
         if let Some(replica) = self.replicas.touch(group) {
-            let rolls = Some(replica.ends_segment(parts.len() as u64, stamp, self.now.mono));
-            let head = EntryHead { kind: EntryKind::Groups, stamp, rolls };
-            replica.raft.propose(waiter.into(), head.encode(), parts);
+            let rolls = Some(replica.ends_segment(bytes as u64, stamp, self.now.mono));
+            replica.raft.propose(waiter.into(), EntryHead { kind, stamp, rolls }.encode(), data);
+        }
+        None
+    }
+
+    /// Queues a message for another broker, or returns it for delivery to this one.
+    fn send_txn_message(&mut self, to: NodeId, message: TxnMessage) -> Option<(Waiter, Outcome)> {
+        if to == self.config.node {
+            return Some((Waiter::NOTHING, Outcome::Received { from: to, message }));
+        }
+        // Just after an upgrade, the envelope may still have the old format. The message is then lost, and repeated.
+        let envelope = self.cluster.envelope(&self.config, to);
+        if envelope.level >= FeatureLevel::TRANSACTIONS {
+            envelope.transactions.push(message);
         }
         None
     }

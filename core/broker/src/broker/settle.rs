@@ -19,7 +19,7 @@ use crate::mutants::Mutant;
 use crate::partition::state_machine::{AppendInfo, Outcome};
 use crate::peer::Envelope;
 use crate::replica::{self, AppliedEntry, Installed, Message, Part, Replicas, Settled, Tokens};
-use crate::requests::{self, Requests};
+use crate::requests::{self, Requests, Waiter};
 
 impl Broker {
     /// Runs `work` on the replicas, then moves their outgoing messages into envelopes.
@@ -170,7 +170,10 @@ impl Broker {
                 (Outcome::LogStart(offset), Some(token)) => {
                     self.resume(token.into(), requests::Outcome::LogStartApplied(offset), out);
                 }
-                (Outcome::Produced(_) | Outcome::GroupChanges(_) | Outcome::LogStart(_) | Outcome::Nothing, _) => {}
+                (Outcome::Transaction(result), Some(token)) => {
+                    self.resume(token.into(), requests::Outcome::TransactionApplied(result), out);
+                }
+                (Outcome::Nothing, _) | (_, None) => {}
             }
         }
         if elected {
@@ -468,6 +471,9 @@ impl Broker {
                 replicas.receive_snapshot_message(from, message, cx);
             }
         });
+        for message in envelope.transactions {
+            self.resume(Waiter::NOTHING, requests::Outcome::Received { from, message }, out);
+        }
         for command in envelope.commands.into_iter().take(COMMANDS_PER_ENVELOPE_MAX) {
             // Drop the command unless this broker is the controller leader. The sender retries.
             let serving = self.replicas.get(RaftGroupId::CONTROLLER).is_some_and(|replica| replica.raft.serving());

@@ -5,12 +5,12 @@ use crate::config::{Config, Options};
 use crate::controller::image::Image;
 use crate::controller::responses::Leader;
 use crate::coordinator::groups::table::Groups;
+use crate::coordinator::transactions::table::Transactions;
 use crate::id::{DirectoryId, Index, NodeId, Offset, RaftGroupId, ReplicaId};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
 use crate::level::FeatureLevel;
 use crate::partition::producers::Producers;
-use crate::partition::state_machine::ReplicatedState;
 use crate::replica::Replicas;
 use crate::requests::view::{ControllerView, PartitionView, View};
 use crate::time::{Instant, Timestamp};
@@ -121,15 +121,16 @@ impl View for BrokerView<'_> {
         self.replicas.get(group)?.machine.groups()
     }
 
+    fn transactions(&self, group: RaftGroupId) -> Option<&Transactions> {
+        self.replicas.get(group)?.machine.transactions()
+    }
+
     fn group_time(&self, group: RaftGroupId) -> Timestamp {
         self.replicas.get(group).map_or(Timestamp(0), |replica| replica.machine.group_time)
     }
 
     fn producers(&self, group: RaftGroupId) -> Option<&Producers> {
-        match &self.replicas.get(group)?.machine.replicated {
-            ReplicatedState::Partition(partition) => Some(&partition.producers),
-            ReplicatedState::Controller(_) => None,
-        }
+        self.replicas.get(group)?.machine.producers()
     }
 
     fn bytes(&self, group: RaftGroupId) -> Option<u64> {

@@ -383,7 +383,7 @@ impl Image {
     pub(super) fn added_partitions(&self, create: &CreatePartitions) -> Result<(TopicId, Layout), Rejection> {
         let topic = self.topic_named(&create.topic).ok_or_else(unknown_topic_name)?;
         if topic.kind != TopicKind::Records {
-            let message = "Cannot add partitions to an internal topic: consumer groups would map to other partitions.";
+            let message = "Cannot add partitions to an internal topic: groups and transactional ids would map to other partitions.";
             return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
         }
         let (name, current, count) = (&topic.name, topic.partition_count(), create.count);
@@ -622,7 +622,8 @@ impl Image {
             });
         };
         if topic.kind != TopicKind::Records {
-            let message = "Cannot delete an internal topic. Delete the consumer groups instead.";
+            let message =
+                "Cannot delete an internal topic. Delete consumer groups instead; unused transactional ids expire.";
             return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
         }
         let topic = self.remove_topic(topic.id);

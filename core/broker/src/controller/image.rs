@@ -565,6 +565,11 @@ impl Image {
         id != TopicId::ZERO && created <= self.applied.0 && self.topic(id).is_none()
     }
 
+    /// Returns whether the topic of a partition was deleted. False for one that is too new for this image.
+    pub(crate) fn has_deleted_partition(&self, group: RaftGroupId) -> bool {
+        Self::created_at(group) <= self.applied && !self.groups.contains_key(&group)
+    }
+
     /// Returns the Raft group id of a partition created at `index`. It is never the controller's id 0, because log
     /// indexes start at 1.
     pub(super) fn group_id(index: Index, partition: u32) -> RaftGroupId {

@@ -1,15 +1,18 @@
-//! The replicated state of internal topics. Currently the only such topic is `__consumer_offsets`.
+//! The replicated state of internal topics. These are `__consumer_offsets` and `__transaction_state`.
 //!
 //! The in-memory state is the source of truth. Every replica holds it, includes it in checkpoints, and changes it only
 //! when applying an entry. The records appended to the topic are an export in Apache Kafka's formats, for clients that
 //! read the topic.
 
 pub(crate) mod groups;
+pub(crate) mod sequence;
+pub(crate) mod transactions;
 
 use std::collections::BTreeMap;
 
 use crate::controller::command::TopicKind;
 use groups::table::Groups;
+use transactions::table::Transactions;
 
 /// Statistics on the consumer groups that a broker coordinates. The counters start at zero when the broker starts.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -26,10 +29,40 @@ pub struct ConsumerGroups {
     pub expired: u64,
 }
 
+/// Statistics on the transactions that a broker coordinates. The counters start at zero when the broker starts.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct TransactionMetrics {
+    /// The number of transactional ids.
+    pub ids: u64,
+    /// The number of transactions that have begun and are not complete.
+    pub open: u64,
+    /// The age of the oldest of them in milliseconds, or zero if there is none.
+    pub oldest_age_ms: u64,
+    /// The number of transactions that were committed.
+    pub commits: u64,
+    /// The number of transactions that were aborted for any reason.
+    pub aborts: u64,
+    /// The number of those that were aborted because they timed out.
+    pub timeouts: u64,
+}
+
 /// The replicated state of a partition of an internal topic. The topic's kind fixes the variant at creation.
 #[derive(Debug)]
 pub(crate) enum Coordinator {
     Groups(Groups),
+    Transactions(Transactions),
+}
+
+impl Coordinator {
+    /// The empty state for a topic of this kind, or `None` for ordinary topics.
+    pub(crate) fn new(kind: TopicKind) -> Option<Self> {
+        match kind {
+            TopicKind::Records => None,
+            TopicKind::Offsets => Some(Self::Groups(Groups::default())),
+            TopicKind::Transactions => Some(Self::Transactions(Transactions::default())),
+        }
+    }
 }
 
 /// The name of the internal topic of this kind, or `None` for ordinary topics.

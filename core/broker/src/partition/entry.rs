@@ -4,11 +4,13 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::compaction::{self, Goal};
-use crate::id::Offset;
+use crate::coordinator::sequence::{TxnSequence, WireSequence};
+use crate::id::{Offset, ProducerId};
+use crate::kafka::batch::Marker;
 use crate::time::Timestamp;
 
 /// The kind of a Raft entry.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum EntryKind {
     /// A record batch, as the producer sent it.
     Produce,
@@ -22,10 +24,18 @@ pub(crate) enum EntryKind {
     Compact(Goal),
     /// Removes the state of idle producers. The entry has no data.
     ExpireProducers,
+    /// A record batch of this verified transaction.
+    TxnProduce(TxnSequence),
+    /// Ends a transaction in the partition. The entry has no data.
+    Marker(Marker, TxnSequence),
+    /// A change to a transactional id ([`TxnWrite`](crate::coordinator::transactions::write::TxnWrite)).
+    TxnWrite,
+    /// Such a change that ends a transaction. It is part of the header and the entry has no data, so a full disk accepts it.
+    TxnEnd(Bytes),
 }
 
 /// The header of a Raft entry.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct EntryHead {
     pub(crate) kind: EntryKind,
     /// The leader's wall clock when it proposed the entry. This is the only time available to `apply`.
@@ -48,22 +58,47 @@ struct Wire {
     log_start: i64,
     #[prost(message, optional, tag = "5")]
     compact: Option<compaction::Wire>,
+    #[prost(message, optional, tag = "6")]
+    sequence: Option<WireSequence>,
+    #[prost(message, optional, tag = "7")]
+    marker: Option<WireMarker>,
+    #[prost(bytes = "bytes", optional, tag = "8")]
+    write: Option<Bytes>,
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct WireMarker {
+    #[prost(int64, tag = "1")]
+    producer: i64,
+    #[prost(int32, tag = "2")]
+    epoch: i32,
+    #[prost(bool, tag = "3")]
+    committed: bool,
+    #[prost(int32, tag = "4")]
+    coordinator_epoch: i32,
 }
 
 impl EntryHead {
-    pub(crate) fn encode(self) -> Bytes {
-        let kind = match self.kind {
-            EntryKind::Produce => 1,
-            EntryKind::Command => 2,
-            EntryKind::Groups => 3,
-            EntryKind::LogStart(_) => 4,
-            EntryKind::Compact(_) => 5,
-            EntryKind::ExpireProducers => 6,
-        };
-        let log_start = if let EntryKind::LogStart(offset) = self.kind { offset.0 } else { 0 };
+    pub(crate) fn encode(&self) -> Bytes {
         let rolls = self.rolls.map_or(0, |rolls| 1 + u32::from(rolls));
-        let compact = if let EntryKind::Compact(goal) = self.kind { Some(goal.into()) } else { None };
-        Wire { kind, stamp: self.stamp.0, rolls, log_start, compact }.encode_to_vec().into()
+        let of = |kind| Wire { kind, stamp: self.stamp.0, rolls, ..Wire::default() };
+        let wire = match self.kind {
+            EntryKind::Produce => of(1),
+            EntryKind::Command => of(2),
+            EntryKind::Groups => of(3),
+            EntryKind::LogStart(offset) => Wire { log_start: offset.0, ..of(4) },
+            EntryKind::Compact(goal) => Wire { compact: Some(goal.into()), ..of(5) },
+            EntryKind::ExpireProducers => of(6),
+            EntryKind::TxnProduce(sequence) => Wire { sequence: Some(sequence.into()), ..of(7) },
+            EntryKind::Marker(Marker { producer_id, producer_epoch, committed, coordinator_epoch, .. }, sequence) => {
+                let marker =
+                    WireMarker { producer: producer_id.0, epoch: producer_epoch.into(), committed, coordinator_epoch };
+                Wire { sequence: Some(sequence.into()), marker: Some(marker), ..of(8) }
+            }
+            EntryKind::TxnWrite => of(9),
+            EntryKind::TxnEnd(ref write) => Wire { write: Some(write.clone()), ..of(10) },
+        };
+        wire.encode_to_vec().into()
     }
 
     /// Returns `None` if the header is malformed or contains anything that this version does not support.
@@ -73,15 +108,27 @@ impl EntryHead {
         if head.encoded_len() < bytes.len() {
             return None;
         }
-        let Wire { kind, stamp, rolls, log_start, compact } = head;
-        let kind = match kind {
-            5 => EntryKind::Compact(Goal::of(compact.as_ref()?)?),
-            _ if compact.is_some() => return None,
-            1 => EntryKind::Produce,
-            2 => EntryKind::Command,
-            3 => EntryKind::Groups,
-            4 if log_start >= 0 => EntryKind::LogStart(Offset(log_start)),
-            6 => EntryKind::ExpireProducers,
+        let Wire { kind, stamp, rolls, log_start, compact, sequence, marker, write } = head;
+        let kind = match (kind, compact, sequence, marker, write) {
+            (1, None, None, None, None) => EntryKind::Produce,
+            (2, None, None, None, None) => EntryKind::Command,
+            (3, None, None, None, None) => EntryKind::Groups,
+            (4, None, None, None, None) if log_start >= 0 => EntryKind::LogStart(Offset(log_start)),
+            (5, Some(goal), None, None, None) => EntryKind::Compact(Goal::of(&goal)?),
+            (6, None, None, None, None) => EntryKind::ExpireProducers,
+            (7, None, Some(sequence), None, None) => EntryKind::TxnProduce(sequence.into()),
+            (
+                8,
+                None,
+                Some(sequence),
+                Some(WireMarker { producer: id @ 0.., epoch, committed, coordinator_epoch }),
+                None,
+            ) => {
+                let marker = Marker::new(ProducerId(id), i16::try_from(epoch).ok()?, committed, coordinator_epoch);
+                EntryKind::Marker(marker, sequence.into())
+            }
+            (9, None, None, None, None) => EntryKind::TxnWrite,
+            (10, None, None, None, Some(write)) => EntryKind::TxnEnd(write),
             _ => return None,
         };
         if log_start != 0 && !matches!(kind, EntryKind::LogStart(_)) {
@@ -107,7 +154,8 @@ mod tests {
 
     #[test]
     fn head_round_trips_and_unknown_fields_are_rejected() {
-        use EntryKind::*;
+        use EntryKind::{Marker, *};
+        let sequence = TxnSequence { coordinator: crate::id::RaftGroupId(4), index: crate::id::Index(5) };
         for kind in [
             Produce,
             Command,
@@ -117,10 +165,14 @@ mod tests {
             Compact(goal(0, 0)),
             Compact(goal(2, 3)),
             ExpireProducers,
+            TxnProduce(sequence),
+            Marker(super::Marker::new(ProducerId(1), 2, true, 3), sequence),
+            TxnWrite,
+            TxnEnd(Bytes::from_static(b"write")),
         ] {
             for rolls in [None, Some(false), Some(true)] {
-                let head = EntryHead { kind, stamp: Timestamp(9), rolls };
-                assert_eq!(EntryHead::decode(&head.encode()), Some(head));
+                let head = EntryHead { kind: kind.clone(), stamp: Timestamp(9), rolls };
+                assert_eq!(EntryHead::decode(&head.encode()).as_ref(), Some(&head));
                 assert_eq!(EntryHead::decode(&[&head.encode()[..], &[15 << 3, 1]].concat()), None);
             }
         }
@@ -133,6 +185,10 @@ mod tests {
             of(0),
             of(5),
             of(7),
+            of(8),
+            of(10),
+            of(11),
+            Wire { write: Some(Bytes::new()), ..of(9) },
             Wire { rolls: 3, ..of(1) },
             Wire { log_start: 1, ..of(1) },
             Wire { log_start: -1, ..of(4) },

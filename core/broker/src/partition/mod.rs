@@ -12,7 +12,7 @@
 //!
 //! - `entry` defines the header of an entry.
 //! - `state_machine` applies entries and encodes the state for checkpoints. It also applies the controller's log.
-//! - [`producers`] deduplicates the batches of idempotent producers.
+//! - [`producers`] deduplicates the batches of idempotent producers, and tracks their open transactions.
 //! - `retention` and `compaction` compute what the leader should propose to delete or compact.
 
 pub(crate) mod compaction;

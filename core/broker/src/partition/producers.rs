@@ -18,19 +18,24 @@
 //!   `DUPLICATE_SEQUENCE_NUMBER`, which the Java client and librdkafka treat as success without an offset. This applies
 //!   only if every record of the batch lies in the contiguous run of appended sequences.
 
+mod transactions;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
 
 use bytes::Bytes;
 use prost::Message;
 
+use crate::coordinator::sequence::{TxnSequence, WireSequence};
 use crate::halt::decode_exact;
-use crate::id::{Offset, ProducerId};
+use crate::id::{Index, Offset, ProducerId, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
 use crate::limits::{PRODUCER_BATCHES_REMEMBERED, PRODUCER_EXPIRES_AFTER_MS, PRODUCERS_MAX};
 use crate::mutants::{Mutant, Mutants};
 use crate::time::Timestamp;
+pub(crate) use transactions::TxnStatus;
+use transactions::{LatestTxn, TxnRecord};
 
 /// Limits on a partition's producer state. They affect which batches are appended, so they must be equal on all
 /// replicas.
@@ -73,7 +78,7 @@ struct BatchMetadata {
     timestamp: Timestamp,
 }
 
-/// One producer in this partition. `batches` is never empty.
+/// One producer in this partition. `batches` is empty only if it has a transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
 struct Producer {
     epoch: i16,
@@ -81,17 +86,22 @@ struct Producer {
     /// The number of consecutive sequences appended in this epoch, ending at the last sequence.
     run: u64,
     last_used: Timestamp,
+    transaction: Option<Box<LatestTxn>>,
 }
 
 /// The producer state of one partition.
 ///
 /// - The table holds at most `capacity` producers. The least recently used one is evicted first, and the lower id
-///   breaks ties.
-/// - `by_use` holds exactly the producers in `producers`, keyed by the time of their last append.
+///   breaks ties. Producers with an open transaction are never evicted, so they may exceed the capacity.
+/// - `by_use` holds exactly the other producers, keyed by the time of their last append.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Producers {
     producers: BTreeMap<ProducerId, Producer>,
     by_use: BTreeSet<(Timestamp, ProducerId)>,
+    /// The first offset of each open transaction.
+    open: BTreeSet<Offset>,
+    /// The eviction watermark of each transaction coordinator.
+    watermarks: BTreeMap<RaftGroupId, Index>,
     /// The largest id that was ever evicted or expired.
     forgotten: Option<ProducerId>,
     /// Unknown producers with a lower id may start at any sequence.
@@ -120,6 +130,8 @@ impl Producers {
         Self {
             producers: BTreeMap::new(),
             by_use: BTreeSet::new(),
+            open: BTreeSet::new(),
+            watermarks: BTreeMap::new(),
             forgotten: None,
             inherited_below: ProducerId(0),
             capacity,
@@ -130,10 +142,9 @@ impl Producers {
 
     /// Returns each producer's id, epoch, last sequence and time of last append.
     pub fn iter(&self) -> impl Iterator<Item = (ProducerId, i16, i32, Timestamp)> {
-        self.producers.iter().map(|(id, producer)| {
-            let last = producer.batches.back().map_or(-1, |batch| batch.last_sequence);
-            (*id, producer.epoch, last, producer.last_used)
-        })
+        self.producers
+            .iter()
+            .map(|(id, producer)| (*id, producer.epoch, producer.last_sequence().unwrap_or(-1), producer.last_used))
     }
 
     /// Sets the number of batches retained per producer, which must be positive. The default is
@@ -175,10 +186,10 @@ impl Producers {
         self.producers.is_empty()
     }
 
-    /// Returns the epoch and last sequence of a producer, if it is in the table.
+    /// Returns the epoch and last sequence of a producer, if the table knows both.
     pub fn last(&self, id: ProducerId) -> Option<(i16, i32)> {
         let producer = self.producers.get(&id)?;
-        Some((producer.epoch, producer.last_sequence()))
+        Some((producer.epoch, producer.last_sequence()?))
     }
 
     /// Checks a batch against its producer's earlier batches. A batch without a producer id is always appended.
@@ -187,12 +198,7 @@ impl Producers {
             return Verdict::Append;
         };
         let Some(producer) = self.producers.get(&id) else {
-            let may_be_evicted = self.forgotten.is_some_and(|forgotten| id <= forgotten);
-            return if batch.base_sequence() == 0 || may_be_evicted || id < self.inherited_below {
-                Verdict::Append
-            } else {
-                Verdict::Reject(ErrorCode::OutOfOrderSequenceNumber)
-            };
+            return self.first_verdict(id, batch);
         };
         if batch.producer_epoch() < producer.epoch {
             return Verdict::Reject(ErrorCode::InvalidProducerEpoch);
@@ -204,6 +210,9 @@ impl Producers {
                 Verdict::Reject(ErrorCode::OutOfOrderSequenceNumber)
             };
         }
+        let Some(last_sequence) = producer.last_sequence() else {
+            return self.first_verdict(id, batch);
+        };
         let same = |metadata: &&BatchMetadata| {
             (metadata.first_sequence, metadata.last_sequence) == (batch.base_sequence(), batch.last_sequence())
         };
@@ -213,8 +222,8 @@ impl Producers {
             return Verdict::Duplicate { base_offset: metadata.base_offset, timestamp: metadata.timestamp };
         }
         let next = match self.mutants.planted(Mutant::WrapAsGap) {
-            true => producer.last_sequence().wrapping_add(1),
-            false => next(producer.last_sequence()),
+            true => last_sequence.wrapping_add(1),
+            false => next(last_sequence),
         };
         if batch.base_sequence() == next {
             return Verdict::Append;
@@ -229,6 +238,16 @@ impl Producers {
         })
     }
 
+    /// Checks the batch of a producer whose earlier sequences are unknown.
+    fn first_verdict(&self, id: ProducerId, batch: &Batch) -> Verdict {
+        let may_be_evicted = self.forgotten.is_some_and(|forgotten| id <= forgotten);
+        if batch.base_sequence() == 0 || may_be_evicted || id < self.inherited_below {
+            Verdict::Append
+        } else {
+            Verdict::Reject(ErrorCode::OutOfOrderSequenceNumber)
+        }
+    }
+
     /// Records a batch that was appended at `base_offset` after [`Verdict::Append`]. Ignores a batch without a producer
     /// id.
     pub fn record(&mut self, batch: &Batch, base_offset: Offset, group_time: Timestamp) {
@@ -240,25 +259,38 @@ impl Producers {
             timestamp: batch.max_timestamp(),
         };
         let count = u64::from(batch.record_count().unsigned_abs());
-        let known = self.producers.remove(&id);
-        if let Some(known) = &known {
-            self.by_use.remove(&(known.last_used, id));
-        } else if self.producers.len() >= self.capacity {
-            self.evict_least_recently_used();
-        }
-        let mut producer = match known {
-            Some(known) if known.epoch == batch.producer_epoch() => known,
-            Some(_) | None => {
-                Producer { epoch: batch.producer_epoch(), batches: VecDeque::new(), run: 0, last_used: group_time }
-            }
-        };
+        let mut producer = self.take(id, batch.producer_epoch(), group_time);
         producer.batches.push_back(metadata);
         while producer.batches.len() > self.remembered {
             producer.batches.pop_front();
         }
         producer.run = producer.run.saturating_add(count);
-        producer.last_used = group_time;
-        self.by_use.insert((group_time, id));
+        self.put(id, producer);
+    }
+
+    /// Removes a producer from the table in order to update it, or makes space for a new one. A different epoch starts
+    /// without batches.
+    fn take(&mut self, id: ProducerId, epoch: i16, group_time: Timestamp) -> Producer {
+        let known = self.producers.remove(&id);
+        if let Some(known) = &known {
+            self.by_use.remove(&(known.last_used, id));
+        }
+        while known.is_none() && self.producers.len() >= self.capacity && !self.by_use.is_empty() {
+            self.evict_least_recently_used();
+        }
+        match known {
+            Some(known) if known.epoch == epoch => Producer { last_used: group_time, ..known },
+            known => {
+                let transaction = known.and_then(|known| known.transaction);
+                Producer { epoch, batches: VecDeque::new(), run: 0, last_used: group_time, transaction }
+            }
+        }
+    }
+
+    fn put(&mut self, id: ProducerId, producer: Producer) {
+        if !self.is_pinned(&producer) {
+            self.by_use.insert((producer.last_used, id));
+        }
         self.producers.insert(id, producer);
     }
 
@@ -281,7 +313,9 @@ impl Producers {
     fn evict_least_recently_used(&mut self) {
         let newest = self.mutants.planted(Mutant::ForgetsNewest);
         if let Some((_, id)) = if newest { self.by_use.pop_last() } else { self.by_use.pop_first() } {
-            self.producers.remove(&id);
+            if let Some(latest) = self.producers.remove(&id).and_then(|producer| producer.transaction) {
+                self.raise_watermark(latest.sequence);
+            }
             self.forgotten = self.forgotten.max(Some(id));
         }
     }
@@ -301,19 +335,24 @@ fn ahead(from: i32, to: i32) -> i64 {
 const BEHIND_MAX: i64 = 1 << 30;
 
 impl Producer {
-    fn last_sequence(&self) -> i32 {
-        self.batches.back().expect("every producer has at least one batch").last_sequence
+    /// The sequence that the next batch must follow. `None` if only markers or offset commits have named the producer.
+    fn last_sequence(&self) -> Option<i32> {
+        let at_marker = || self.transaction.as_ref()?.last_sequence;
+        self.batches.back().map(|batch| batch.last_sequence).or_else(at_marker)
     }
 
     /// Returns whether every record of the batch lies in the contiguous run of appended sequences.
     fn was_appended(&self, batch: &Batch) -> bool {
-        let behind = ahead(batch.base_sequence(), self.last_sequence());
+        let Some(last_sequence) = self.last_sequence() else { return false };
+        let behind = ahead(batch.base_sequence(), last_sequence);
         let run = i64::try_from(self.run).unwrap_or(i64::MAX);
         behind < run && behind < BEHIND_MAX && behind >= i64::from(batch.last_offset_delta())
     }
 }
 
 const VERSION: u32 = 1;
+/// The version of a table with transactions.
+pub(super) const TRANSACTIONAL_VERSION: u32 = 2;
 
 #[derive(Clone, PartialEq, Message)]
 struct TableRecord {
@@ -323,6 +362,8 @@ struct TableRecord {
     forgotten: Option<i64>,
     #[prost(message, repeated, tag = "3")]
     producers: Vec<ProducerRecord>,
+    #[prost(message, repeated, tag = "4")]
+    watermarks: Vec<WireSequence>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -337,6 +378,8 @@ struct ProducerRecord {
     last_used: i64,
     #[prost(message, repeated, tag = "5")]
     batches: Vec<BatchRecord>,
+    #[prost(message, optional, tag = "6")]
+    transaction: Option<TxnRecord>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -364,10 +407,17 @@ impl fmt::Display for DecodeError {
 impl std::error::Error for DecodeError {}
 
 impl Producers {
+    /// The lowest format version that can represent the table.
+    pub(super) fn version(&self) -> u32 {
+        if self.has_transactions() { TRANSACTIONAL_VERSION } else { VERSION }
+    }
+
     /// Encodes the table for a checkpoint. Equal tables give equal bytes.
     pub fn encode(&self) -> Bytes {
+        let watermarks = self.watermarks.iter().map(|(&coordinator, &index)| TxnSequence { coordinator, index }.into());
         let record = TableRecord {
-            version: VERSION,
+            version: self.version(),
+            watermarks: watermarks.collect(),
             forgotten: if self.mutants.planted(Mutant::ForgottenUnsaved) {
                 None
             } else {
@@ -384,7 +434,7 @@ impl Producers {
     /// If the bytes are malformed or have an unsupported version.
     pub fn decode(bytes: Bytes) -> Result<Self, DecodeError> {
         let record: TableRecord = decode_exact(bytes).map_err(|_| DecodeError("cannot be decoded"))?;
-        if record.version != VERSION {
+        if !(VERSION..=TRANSACTIONAL_VERSION).contains(&record.version) {
             return Err(DecodeError("unsupported version"));
         }
         let mut table = Self { forgotten: record.forgotten.map(ProducerId), ..Self::new() };
@@ -392,10 +442,15 @@ impl Producers {
             let producer =
                 Producer::decode(record).ok_or(DecodeError("a producer has an invalid epoch or batch list"))?;
             let id = ProducerId(record.id);
-            table.by_use.insert((producer.last_used, id));
-            if id.0 < 0 || table.producers.insert(id, producer).is_some() {
+            if id.0 < 0 || table.producers.contains_key(&id) {
                 return Err(DecodeError("a producer id is negative or duplicated"));
             }
+            table.open.extend(producer.transaction.as_deref().and_then(LatestTxn::first_offset));
+            table.put(id, producer);
+        }
+        record.watermarks.into_iter().for_each(|watermark| table.raise_watermark(watermark.into()));
+        if table.version() != record.version {
+            return Err(DecodeError("the version does not match the contents"));
         }
         Ok(table)
     }
@@ -415,17 +470,23 @@ impl Producer {
             run: self.run,
             last_used: self.last_used.0,
             batches: batches.collect(),
+            transaction: self.transaction.as_deref().map(LatestTxn::encode),
         }
     }
 
     fn decode(record: &ProducerRecord) -> Option<Self> {
         let batches: VecDeque<_> = record.batches.iter().map(BatchRecord::metadata).collect();
         let valid = |metadata: &BatchMetadata| metadata.first_sequence >= 0 && metadata.last_sequence >= 0;
-        if batches.is_empty() || batches.len() > PRODUCER_BATCHES_REMEMBERED || !batches.iter().all(valid) {
+        let transaction = match &record.transaction {
+            Some(record) => Some(Box::new(LatestTxn::decode(record)?)),
+            None => None,
+        };
+        let is_empty = batches.is_empty() && transaction.is_none();
+        if is_empty || batches.len() > PRODUCER_BATCHES_REMEMBERED || !batches.iter().all(valid) {
             return None;
         }
         let epoch = i16::try_from(record.epoch).ok()?;
-        Some(Self { epoch, batches, run: record.run, last_used: Timestamp(record.last_used) })
+        Some(Self { epoch, batches, run: record.run, last_used: Timestamp(record.last_used), transaction })
     }
 }
 
@@ -443,7 +504,11 @@ impl BatchRecord {
 impl Producers {
     /// Asserts the invariants of [`Producers`] at the given Raft group time.
     pub(crate) fn check_table(&self, group_time: Timestamp) {
-        assert_eq!(self.by_use.len(), self.len(), "by_use lists each producer once");
+        assert_eq!(
+            self.by_use.len() + self.open.len(),
+            self.len(),
+            "each producer is either evictable or in a transaction"
+        );
         for (last_used, id) in self.by_use.iter().rev().take(4) {
             let Producer { batches, run, last_used: used, .. } = &self.producers[id];
             assert!(used == last_used && *used <= group_time, "by_use holds each producer's last append time");

@@ -4,24 +4,27 @@
 //! restart. Its only clock is the time that the leader wrote into the entry. It reads no topic config, because config
 //! changes reach each broker at a different time.
 
+mod checkpoint;
+mod transactions;
+
 use bytes::Bytes;
-use prost::Message as _;
 
 use super::Partition;
 use super::compaction::Goal;
 use super::entry::{EntryHead, EntryKind};
 use crate::controller::command::{Command, Origin, TopicKind};
 use crate::controller::image::{Applied as ImageApplied, Image, Rejection};
-use crate::controller::snapshot::SnapshotError;
 use crate::coordinator::Coordinator;
-use crate::coordinator::groups::table::{self, Groups};
+use crate::coordinator::groups::table::Groups;
 use crate::coordinator::groups::write::{GroupWrite, WriteId};
+use crate::coordinator::sequence::TxnSequence;
+use crate::coordinator::transactions::table::Transactions;
+use crate::coordinator::transactions::write::TxnWrite;
 use crate::coverage;
 use crate::event::{AppliedBatch, BatchOutcome};
-use crate::halt::{Unreadable, decode_exact};
 use crate::id::{Index, Offset, ProducerId, Term};
 use crate::kafka::ErrorCode;
-use crate::kafka::batch::{Batch, NO_TIMESTAMP};
+use crate::kafka::batch::{Batch, Marker, NO_TIMESTAMP};
 use crate::level::FeatureLevel;
 use crate::log::Log;
 use crate::mutants::{Mutant, Mutants};
@@ -29,6 +32,7 @@ use crate::partition::producers::{Bounds, Producers, Verdict};
 use crate::raft::Committed;
 use crate::rng::mix;
 use crate::time::Timestamp;
+pub(crate) use checkpoint::Loaded;
 
 /// The replicated state of a Raft group, apart from its records.
 #[derive(Debug)]
@@ -66,6 +70,8 @@ pub(crate) enum Outcome {
     GroupChanges(Vec<Result<(), ErrorCode>>),
     /// The log start offset after the entry.
     LogStart(Offset),
+    /// A marker or the write of a transaction coordinator was applied or rejected.
+    Transaction(Result<(), ErrorCode>),
 }
 
 impl Outcome {
@@ -74,7 +80,11 @@ impl Outcome {
         match self {
             Self::Produced(Ok(info)) if info.duplicate => Some(coverage::DUPLICATE_ANSWERED),
             Self::Produced(Err(ErrorCode::OutOfOrderSequenceNumber)) => Some(coverage::SEQUENCE_GAP),
-            Self::Produced(Ok(_) | Err(_)) | Self::Nothing | Self::Command(..) | Self::GroupChanges(_) => None,
+            Self::Produced(Ok(_) | Err(_))
+            | Self::Nothing
+            | Self::Command(..)
+            | Self::GroupChanges(_)
+            | Self::Transaction(_) => None,
             Self::LogStart(_) => Some(coverage::LOG_START_MOVED),
         }
     }
@@ -91,8 +101,8 @@ enum Content {
     Configuration,
     /// A new leader's first entry, which has no header.
     NoOp,
-    /// A record batch.
-    Batch(Timestamp, Option<bool>),
+    /// A record batch, with its transaction if it has one.
+    Batch(Timestamp, Option<bool>, Option<TxnSequence>),
     /// A controller command.
     Command(Timestamp, Box<Command>),
     /// Changes to consumer groups.
@@ -103,6 +113,10 @@ enum Content {
     Compact(Timestamp, Goal),
     /// The expiry of idle producers.
     ExpireProducers(Timestamp),
+    /// The end of a transaction in this partition.
+    Marker(Timestamp, bool, Marker, TxnSequence),
+    /// A change to a transactional id.
+    TxnWrite(Timestamp, bool, Box<TxnWrite>),
 }
 
 impl Content {
@@ -118,17 +132,29 @@ impl Content {
         if rolls.is_some() && !newest.formats().rolls {
             return None;
         }
+        let has_transactions = newest >= FeatureLevel::TRANSACTIONS;
+        let txn_write = |data| Some(Self::TxnWrite(stamp, rolls == Some(true), Box::new(TxnWrite::decode(data).ok()?)));
         Some(match kind {
-            EntryKind::Produce => Self::Batch(stamp, rolls),
+            EntryKind::Produce => Self::Batch(stamp, rolls, None),
             EntryKind::Command => Self::Command(stamp, Box::new(Command::decode(entry.data.clone(), newest).ok()?)),
             EntryKind::Groups if !newest.formats().groups => return None,
-            EntryKind::Groups => Self::Groups(stamp, rolls == Some(true), GroupWrite::decode(entry.data.clone()).ok()?),
+            EntryKind::Groups => {
+                let writes = GroupWrite::decode(entry.data.clone()).ok()?;
+                let is_supported = has_transactions || writes.iter().all(|write| write.writer().is_none());
+                Self::Groups(stamp, rolls == Some(true), is_supported.then_some(writes)?)
+            }
             EntryKind::LogStart(_) if !newest.formats().retention || !entry.data.is_empty() => return None,
             EntryKind::LogStart(offset) => Self::LogStart(stamp, rolls == Some(true), offset),
             EntryKind::Compact(_) if !newest.formats().retention || !entry.data.is_empty() => return None,
             EntryKind::Compact(goal) => Self::Compact(stamp, goal),
             EntryKind::ExpireProducers if newest < FeatureLevel::BROKER_STATE || !entry.data.is_empty() => return None,
             EntryKind::ExpireProducers => Self::ExpireProducers(stamp),
+            _ if !has_transactions => return None,
+            EntryKind::TxnProduce(sequence) => Self::Batch(stamp, rolls, Some(sequence)),
+            EntryKind::TxnWrite => txn_write(entry.data.clone())?,
+            EntryKind::Marker(..) | EntryKind::TxnEnd(_) if !entry.data.is_empty() => return None,
+            EntryKind::Marker(marker, sequence) => Self::Marker(stamp, rolls == Some(true), marker, sequence),
+            EntryKind::TxnEnd(write) => txn_write(write)?,
         })
     }
 }
@@ -152,82 +178,6 @@ pub(crate) struct Machine {
     /// The validation result of the last applied entry's batch, for events.
     pub(crate) last_batch: Option<AppliedBatch>,
     mutants: Mutants,
-}
-
-/// The encoding of a state machine in a checkpoint, excluding the records.
-#[derive(Clone, PartialEq, prost::Message)]
-struct WireState {
-    #[prost(uint32, tag = "1")]
-    version: u32,
-    #[prost(uint64, tag = "2")]
-    digest: u64,
-    #[prost(sint64, tag = "3")]
-    group_time: i64,
-    /// Version 1 only: the single part. `controller` is set if it is the metadata image.
-    #[prost(bytes = "bytes", tag = "4")]
-    replicated: Bytes,
-    #[prost(bool, tag = "5")]
-    controller: bool,
-    /// Since version 2.
-    #[prost(message, repeated, tag = "6")]
-    parts: Vec<WirePart>,
-}
-
-/// One part of the state. `kind` is one of the constants below.
-#[derive(Clone, PartialEq, prost::Message)]
-struct WirePart {
-    #[prost(uint32, tag = "1")]
-    kind: u32,
-    #[prost(uint32, tag = "2")]
-    version: u32,
-    #[prost(bytes = "bytes", tag = "3")]
-    bytes: Bytes,
-}
-
-/// The metadata image. The part's version is the snapshot version.
-const IMAGE: u32 = 1;
-/// The producers of a partition.
-const PRODUCERS: u32 = 2;
-const PRODUCERS_VERSION: u32 = 1;
-/// The consumer groups that a partition coordinates.
-const GROUPS: u32 = 3;
-/// The compaction goal of a partition.
-const GOAL: u32 = 4;
-const GOAL_VERSION: u32 = 1;
-
-impl WireState {
-    /// Returns the kind and bytes of each part, after checking that this broker supports it.
-    fn parts(self, newest: FeatureLevel) -> Result<Vec<(u32, Bytes)>, Unreadable> {
-        if self.version == 1 {
-            return Ok(vec![(if self.controller { IMAGE } else { PRODUCERS }, self.replicated)]);
-        }
-        let part = |part: WirePart| {
-            match part.kind {
-                0 => return Err(Unreadable::malformed("a part of the checkpoint state has no kind")),
-                IMAGE => Unreadable::version(part.version, newest.formats().image)?,
-                PRODUCERS => Unreadable::version(part.version, PRODUCERS_VERSION)?,
-                GROUPS if newest.formats().groups => Unreadable::version(part.version, table::VERSION)?,
-                GOAL if newest.formats().retention => Unreadable::version(part.version, GOAL_VERSION)?,
-                kind => {
-                    return Err(Unreadable::Newer(format!(
-                        "the checkpoint state has a part of kind {kind}, which this broker does not support"
-                    )));
-                }
-            }
-            Ok((part.kind, part.bytes))
-        };
-        self.parts.into_iter().map(part).collect()
-    }
-}
-
-/// The state decoded from a checkpoint.
-#[derive(Debug)]
-pub(crate) struct Loaded {
-    /// The checkpoint's format version.
-    pub(crate) version: u32,
-    replicated: ReplicatedState,
-    digest: u64,
-    group_time: Timestamp,
 }
 
 impl Machine {
@@ -266,110 +216,51 @@ impl Machine {
 
     /// Creates the coordinator state if the topic's kind needs it and no checkpoint has restored it.
     pub(crate) fn set_topic_kind(&mut self, kind: TopicKind) {
-        if let (ReplicatedState::Partition(partition), TopicKind::Offsets) = (&mut self.replicated, kind) {
-            partition.coordinator.get_or_insert_with(|| Coordinator::Groups(Groups::default()));
+        if let ReplicatedState::Partition(Partition { coordinator: coordinator @ None, .. }) = &mut self.replicated {
+            *coordinator = Coordinator::new(kind);
+        }
+    }
+
+    fn partition(&self) -> Option<&Partition> {
+        match &self.replicated {
+            ReplicatedState::Partition(partition) => Some(partition),
+            ReplicatedState::Controller(_) => None,
+        }
+    }
+
+    /// Returns the producer state, unless this is the controller.
+    pub(crate) fn producers(&self) -> Option<&Producers> {
+        self.partition().map(|partition| &partition.producers)
+    }
+
+    /// Returns whether this is a partition of an internal topic.
+    pub(crate) fn is_coordinator(&self) -> bool {
+        self.partition().is_some_and(|partition| partition.coordinator.is_some())
+    }
+
+    /// Returns the transactional ids, if this is a partition of `__transaction_state`.
+    pub(crate) fn transactions(&self) -> Option<&Transactions> {
+        match self.partition()?.coordinator.as_ref()? {
+            Coordinator::Transactions(table) => Some(table),
+            Coordinator::Groups(_) => None,
         }
     }
 
     /// Returns the consumer groups, if this is a partition of `__consumer_offsets`.
     pub(crate) fn groups(&self) -> Option<&Groups> {
-        let ReplicatedState::Partition(Partition { coordinator: Some(Coordinator::Groups(groups)), .. }) =
-            &self.replicated
-        else {
-            return None;
-        };
-        Some(groups)
+        match self.partition()?.coordinator.as_ref()? {
+            Coordinator::Groups(groups) => Some(groups),
+            Coordinator::Transactions(_) => None,
+        }
     }
 
-    /// Returns the number of producers, committed offsets and group members, which determines how long
+    /// Returns the number of producers, committed offsets, group members and transactional ids, which determines how long
     /// [`Machine::state`] takes for a partition.
     pub(crate) fn state_size(&self) -> usize {
         let ReplicatedState::Partition(partition) = &self.replicated else { return 0 };
-        partition.producers.len() + self.groups().map_or(0, Groups::size)
-    }
-
-    /// Encodes the state for a checkpoint in format `version`. [`Machine::read`] is the inverse.
-    pub(crate) fn state(&self, version: u32) -> Bytes {
-        let part = |kind, version, bytes| WirePart { kind, version, bytes };
-        let mut parts = match &self.replicated {
-            ReplicatedState::Controller(image) if self.mutants.planted(Mutant::TombstonesUnsaved) => {
-                vec![part(IMAGE, image.version(), image.encode_without_tombstones())]
-            }
-            ReplicatedState::Controller(image) => vec![part(IMAGE, image.version(), image.encode())],
-            ReplicatedState::Partition(partition) => {
-                vec![part(PRODUCERS, PRODUCERS_VERSION, partition.producers.encode())]
-            }
-        };
-        parts.extend(self.groups().map(|groups| part(GROUPS, table::VERSION, groups.encode())));
-        let goal = Some(self.goal()).filter(|goal| *goal != Goal::default());
-        parts.extend(goal.map(|goal| part(GOAL, GOAL_VERSION, goal.encode())));
-        let group_time = if self.mutants.planted(Mutant::GroupTimeUnsaved) { 0 } else { self.group_time.0 };
-        let state = WireState { version, digest: self.digest, group_time, ..WireState::default() };
-        let state = match version {
-            1 => {
-                let [WirePart { kind, bytes, .. }] = <[WirePart; 1]>::try_from(parts).expect("version 1 has one part");
-                WireState { replicated: bytes, controller: kind == IMAGE, ..state }
-            }
-            _ => WireState { parts, ..state },
-        };
-        state.encode_to_vec().into()
-    }
-
-    /// Decodes the state from a checkpoint, to be passed to [`Machine::load`].
-    pub(crate) fn read(&self, state: Bytes) -> Result<Loaded, Unreadable> {
-        let state: WireState = decode_exact(state)?;
-        Unreadable::version(state.version, self.newest.formats().checkpoint)?;
-        let (version, digest, group_time) = (state.version, state.digest, Timestamp(state.group_time));
-        let mut parts = state.parts(self.newest)?.into_iter().peekable();
-        let replicated = match (&self.replicated, parts.next()) {
-            (ReplicatedState::Controller(_), Some((IMAGE, bytes))) => {
-                let image = Image::decode(bytes, self.newest).map_err(|error| match error {
-                    SnapshotError::Version(_) => Unreadable::Newer(error.to_string()),
-                    error => Unreadable::malformed(error),
-                })?;
-                ReplicatedState::Controller(Box::new(image))
-            }
-            (ReplicatedState::Partition(_), Some((PRODUCERS, bytes))) => {
-                let table = Producers::decode(bytes).map_err(Unreadable::malformed)?;
-                let mut table = producers(table, self.bounds, self.mutants);
-                table.inherit(self.inherited_below);
-                let coordinator = match parts.next_if(|(kind, _)| *kind == GROUPS) {
-                    Some((_, bytes)) => Some(Coordinator::Groups(Groups::decode(bytes)?)),
-                    None => None,
-                };
-                let goal = match parts.next_if(|(kind, _)| *kind == GOAL) {
-                    Some((_, bytes)) => Goal::decode(bytes)?,
-                    None => Goal::default(),
-                };
-                ReplicatedState::Partition(Partition { producers: table, coordinator, goal })
-            }
-            (ReplicatedState::Controller(_) | ReplicatedState::Partition(_), _) => {
-                return Err(Unreadable::malformed("the checkpoint state belongs to a different kind of Raft group"));
-            }
-        };
-        if parts.next().is_some() {
-            return Err(Unreadable::malformed("the checkpoint state has a duplicate or out-of-order part"));
-        }
-        Ok(Loaded { version, replicated, digest, group_time })
-    }
-
-    /// Replaces the state with that of a checkpoint.
-    pub(crate) fn load(&mut self, applied: Index, applied_term: Term, loaded: Loaded) {
-        let Loaded { version: _, replicated, digest, group_time } = loaded;
-        self.replicated = replicated;
-        self.applied = applied;
-        self.applied_term = applied_term;
-        self.digest = digest;
-        self.group_time = group_time;
-        if self.mutants.planted(Mutant::EpochsForgotten) {
-            self.log.forget_epochs();
-        }
-    }
-
-    /// Returns the last stable offset, the limit for `read_committed` consumers. Without transactions, it is the log
-    /// end offset.
-    pub(crate) fn last_stable(&self) -> Offset {
-        self.log.next_offset()
+        partition.producers.len()
+            + self.groups().map_or(0, Groups::size)
+            + self.transactions().map_or(0, Transactions::len)
     }
 
     /// Applies one committed entry.
@@ -390,9 +281,9 @@ impl Machine {
         let outcome = match content {
             Content::Configuration => self.pass(entry.index),
             Content::NoOp => self.begin_term(entry),
-            Content::Batch(stamp, rolls) => {
+            Content::Batch(stamp, rolls, transaction) => {
                 self.group_time = self.group_time.max(stamp);
-                self.produce(entry, stamp, rolls)
+                self.produce(entry, stamp, rolls, transaction)
             }
             Content::Command(stamp, command) => {
                 self.group_time = self.group_time.max(stamp);
@@ -414,6 +305,14 @@ impl Machine {
                 self.advance_time_without_batch(stamp);
                 self.expire_producers(entry.index)
             }
+            Content::Marker(stamp, rolls, marker, sequence) => {
+                self.advance_time_without_batch(stamp);
+                self.apply_marker(entry, (stamp, rolls), marker, sequence)
+            }
+            Content::TxnWrite(stamp, rolls, write) => {
+                self.group_time = self.group_time.max(stamp);
+                self.apply_txn_write(entry, rolls, *write)
+            }
         };
         let result_hash = match &outcome {
             Outcome::Nothing => 0,
@@ -424,6 +323,9 @@ impl Machine {
                 mix(result_hash ^ result.as_ref().map_or_else(|error| error.code() as u16 as u64, |()| 0))
             }),
             Outcome::LogStart(offset) => mix(offset.0 as u64),
+            Outcome::Transaction(result) => {
+                mix(self.last_stable().0 as u64) ^ result.err().map_or(0, |it| it.code() as u16 as u64)
+            }
         };
         self.digest =
             [entry.index.0, entry.term.0, crate::raft::digest(entry), result_hash, self.log.next_offset().0 as u64]
@@ -455,9 +357,15 @@ impl Machine {
         Some(self.bounds.producers).filter(|limit| partition.producers.len() >= *limit)
     }
 
-    fn produce(&mut self, entry: &Committed, stamp: Timestamp, rolls: Option<bool>) -> Outcome {
+    fn produce(
+        &mut self,
+        entry: &Committed,
+        stamp: Timestamp,
+        rolls: Option<bool>,
+        transaction: Option<TxnSequence>,
+    ) -> Outcome {
         match &self.replicated {
-            ReplicatedState::Partition(_) => Outcome::Produced(self.append_batch(entry, stamp, rolls)),
+            ReplicatedState::Partition(_) => Outcome::Produced(self.append_batch(entry, stamp, rolls, transaction)),
             ReplicatedState::Controller(_) => self.pass(entry.index),
         }
     }
@@ -467,6 +375,7 @@ impl Machine {
         entry: &Committed,
         stamp: Timestamp,
         rolls: Option<bool>,
+        transaction: Option<TxnSequence>,
     ) -> Result<AppendInfo, ErrorCode> {
         let ReplicatedState::Partition(Partition { producers, .. }) = &mut self.replicated else {
             return Err(ErrorCode::InvalidRequest);
@@ -478,7 +387,9 @@ impl Machine {
             false => self.bounds.silence_ms,
         };
         producers.expire(self.group_time, silence_ms);
-        let verdict = match producers.verdict(&batch) {
+        let producer = batch.producer_id().map(|id| (id, batch.producer_epoch()));
+        let allowed = producer.map_or(Ok(()), |(id, epoch)| producers.validate_transaction(id, epoch, transaction));
+        let verdict = match allowed.map_or_else(Verdict::Reject, |()| producers.verdict(&batch)) {
             Verdict::Reject(ErrorCode::OutOfOrderSequenceNumber)
                 if self.mutants.planted(Mutant::SequenceGapAccepted) =>
             {
@@ -492,18 +403,20 @@ impl Machine {
             // Roll even if the batch is rejected, because the leader's segment size accounting assumes it.
             self.log.roll();
         }
-        let sequence = batch.producer_id().map(|id| (id, batch.producer_epoch(), batch.base_sequence()));
+        let sequence = producer.map(|(id, epoch)| (id, epoch, batch.base_sequence()));
         let last_batch = |fate| Some(AppliedBatch { stamp, sequence, count: batch.record_count(), fate });
         let (base_offset, appended, duplicate) = match verdict {
             Verdict::Append => {
                 let base = self.log.next_offset();
-                let epoch = i32::try_from(entry.term.0).expect("a term fits a leader epoch");
-                let stored = batch.assign(base, epoch);
+                let stored = batch.assign(base, leader_epoch(entry));
                 if rolls.is_none() && self.log.is_filled_by(stored.len()) {
                     self.log.roll();
                 }
                 self.log.append(stored, self.group_time);
                 producers.record(&batch, base, self.group_time);
+                if let Some((producer, sequence)) = producer.zip(transaction) {
+                    producers.record_transactional(producer, sequence, base, self.group_time);
+                }
                 let stamped = self.mutants.planted(Mutant::StampFromApplied);
                 let base = if stamped { Offset(batch.header().base_offset) } else { base };
                 (base, batch.max_timestamp(), false)
@@ -531,7 +444,7 @@ impl Machine {
 
     /// Applies consumer group changes in order, and appends the records of each accepted change to the log.
     fn apply_group_changes(&mut self, entry: &Committed, rolls: bool, parts: &[GroupWrite]) -> Outcome {
-        let ReplicatedState::Partition(Partition { coordinator: Some(Coordinator::Groups(groups)), .. }) =
+        let ReplicatedState::Partition(Partition { coordinator: Some(Coordinator::Groups(groups)), producers, .. }) =
             &mut self.replicated
         else {
             return self.pass(entry.index);
@@ -539,10 +452,14 @@ impl Machine {
         if rolls {
             self.log.roll();
         }
-        let epoch = i32::try_from(entry.term.0).expect("a term fits a leader epoch");
         let results = (0..).zip(parts).map(|(nth, part)| {
+            let (writer, base) = (part.writer(), self.log.next_offset());
+            writer.map_or(Ok(()), |it| producers.validate_transaction(it.producer, it.epoch, Some(it.sequence)))?;
             let batch = groups.apply(part, WriteId { index: entry.index, ordinal: nth }, self.mutants)?;
-            self.log.append(batch.assign(self.log.next_offset(), epoch), self.group_time);
+            self.log.append(batch.assign(base, leader_epoch(entry)), self.group_time);
+            if let Some(writer) = writer {
+                producers.record_transactional((writer.producer, writer.epoch), writer.sequence, base, self.group_time);
+            }
             Ok(())
         });
         Outcome::GroupChanges(results.collect())
@@ -559,19 +476,14 @@ impl Machine {
         Outcome::LogStart(self.log.log_start())
     }
 
-    /// Stores a valid, higher compaction goal. The replica compacts its log later.
+    /// Stores a higher compaction goal that does not pass the last stable offset. The replica compacts its log later.
     fn set_compaction_goal(&mut self, index: Index, goal: Goal) -> Outcome {
-        let end = self.log.next_offset();
+        let end = self.last_stable();
         let ReplicatedState::Partition(partition) = &mut self.replicated else { return self.pass(index) };
         if goal.compacted.to <= end && goal.compacted.to > partition.goal.compacted.to {
             partition.goal = goal;
         }
         Outcome::Nothing
-    }
-
-    /// Returns the lowest checkpoint version that can represent the state.
-    pub(crate) fn version_min(&self) -> u32 {
-        if self.groups().is_some() || self.goal() != Goal::default() { 2 } else { 1 }
     }
 
     /// Returns the compaction goal.
@@ -608,7 +520,7 @@ impl Machine {
 
     /// Starts a leader epoch, even if the term will have no records.
     fn begin_term(&mut self, entry: &Committed) -> Outcome {
-        self.log.start_epoch(i32::try_from(entry.term.0).expect("a term fits a leader epoch"));
+        self.log.start_epoch(leader_epoch(entry));
         self.pass(entry.index)
     }
 
@@ -644,6 +556,10 @@ impl Machine {
     }
 }
 
+fn leader_epoch(entry: &Committed) -> i32 {
+    i32::try_from(entry.term.0).expect("a term fits a leader epoch")
+}
+
 /// Applies the limits and any planted bugs to a producer table.
 pub(crate) fn producers(mut producers: Producers, bounds: Bounds, mutants: Mutants) -> Producers {
     producers.bound(bounds.producers);
@@ -660,7 +576,7 @@ mod tests {
     use crate::kafka::batch::Builder;
     use crate::log::Settings;
 
-    fn partition(segment_bytes: u64) -> Machine {
+    pub(super) fn partition(segment_bytes: u64) -> Machine {
         let (bounds, mutants) = (Bounds::default(), Mutants::default());
         let replicated = producers(Producers::default(), bounds, mutants);
         let settings = Settings {
@@ -717,19 +633,6 @@ mod tests {
     }
 
     #[test]
-    fn newer_state_is_distinguished_from_malformed_state() {
-        let (machine, newest) = (partition(4_096), FeatureLevel::NEWEST);
-        for version in 1..=newest.formats().checkpoint {
-            assert!(machine.read(machine.state(version)).is_ok_and(|loaded| loaded.version == version));
-        }
-        let mut state = WireState::decode(machine.state(newest.formats().checkpoint)).expect("the state decodes");
-        state.version += 1;
-        assert!(matches!(machine.read(state.encode_to_vec().into()), Err(Unreadable::Newer(_))));
-        state.version = 0;
-        assert!(matches!(machine.read(state.encode_to_vec().into()), Err(Unreadable::Malformed(_))));
-    }
-
-    #[test]
     fn entry_kinds_require_their_feature_level() {
         let known = |kind, rolls, data: &Bytes| {
             let context = EntryHead { kind, stamp: Timestamp(1), rolls }.encode();
@@ -741,26 +644,15 @@ mod tests {
         assert_eq!(known(EntryKind::Produce, None, &something), Some(0));
         assert_eq!(known(EntryKind::Produce, Some(false), &something), Some(2));
         for kind in [EntryKind::LogStart(Offset(1)), EntryKind::Compact(Goal::default())] {
-            assert_eq!((known(kind, None, &nothing), known(kind, None, &something)), (Some(4), None), "{kind:?}");
+            assert_eq!(
+                (known(kind.clone(), None, &nothing), known(kind.clone(), None, &something)),
+                (Some(4), None),
+                "{kind:?}"
+            );
         }
-    }
-
-    #[test]
-    fn state_parts_require_their_feature_level_and_order() {
-        let machine = partition(4_096);
-        let state =
-            WireState::decode(machine.state(FeatureLevel::NEWEST.formats().checkpoint)).expect("the state decodes");
-        let with = |more: &[&WirePart]| {
-            let parts = state.parts.iter().chain(more.iter().copied()).cloned().collect();
-            WireState { parts, ..state.clone() }
-        };
-        let groups = WirePart { kind: GROUPS, version: table::VERSION, bytes: Groups::default().encode() };
-        let goal = WirePart { kind: GOAL, version: GOAL_VERSION, bytes: Goal::default().encode() };
-        for (part, since) in [(&groups, 3), (&goal, 4)] {
-            assert!(with(&[part]).parts(FeatureLevel(since)).is_ok());
-            assert!(matches!(with(&[part]).parts(FeatureLevel(since - 1)), Err(Unreadable::Newer(_))));
-        }
-        assert!(machine.read(with(&[&groups, &goal]).encode_to_vec().into()).is_ok());
-        assert!(matches!(machine.read(with(&[&goal, &groups]).encode_to_vec().into()), Err(Unreadable::Malformed(_))));
+        let sequence = TxnSequence { coordinator: crate::id::RaftGroupId(1), index: Index(1) };
+        assert_eq!(known(EntryKind::TxnProduce(sequence), None, &something), Some(6));
+        let marker = EntryKind::Marker(Marker::new(ProducerId(1), 0, true, 1), sequence);
+        assert_eq!((known(marker.clone(), None, &nothing), known(marker, None, &something)), (Some(6), None));
     }
 }

@@ -124,7 +124,7 @@ impl Replica {
                     start = Some(offset);
                 }
                 EntryKind::Compact(goal) => compact = Some(goal.compacted.to),
-                EntryKind::Produce | EntryKind::Command | EntryKind::Groups | EntryKind::ExpireProducers => {}
+                _ => {}
             }
         }
         self.check_retained(&segments, start, now);
@@ -136,7 +136,7 @@ impl Replica {
     fn check_retained(&self, segments: &[Extent], start: Option<Offset>, now: Option<Timestamp>) {
         let (config, deleted) = (&self.config, segments.partition_point(|segment| Some(segment.end) <= start));
         assert_eq!(segments[..deleted].last().map(|segment| segment.end), start, "retention deletes whole segments");
-        let deletes = config.deletes && self.machine.groups().is_none();
+        let deletes = config.deletes && !self.machine.is_coordinator();
         for (at, segment) in segments.iter().enumerate().take(deleted + 1) {
             let behind: u64 = segments[at + 1..].iter().map(|segment| segment.bytes).sum();
             let surplus = u64::try_from(config.retention_bytes).is_ok_and(|kept| kept <= behind);
@@ -238,7 +238,7 @@ impl Replicas {
         for (group, last, active_segment, awaits) in &before.0 {
             let Some(replica) = self.get(*group) else { continue };
             let [entry] = &replica.raft.entries_after(*last)[..] else { continue };
-            let Some(EntryHead { kind: EntryKind::Produce, stamp, rolls: Some(rolls) }) =
+            let Some(EntryHead { kind: EntryKind::Produce | EntryKind::TxnProduce(_), stamp, rolls: Some(rolls) }) =
                 EntryHead::decode(&entry.context)
             else {
                 continue;

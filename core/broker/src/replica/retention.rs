@@ -32,7 +32,7 @@ impl Replica {
     fn expired(&self, now: Option<Timestamp>) -> Option<Expired> {
         let log = &self.machine.log;
         let config = self.cleanup_config();
-        if !log.is_usable() || !config.deletes || self.machine.groups().is_some() {
+        if !log.is_usable() || !config.deletes || self.machine.is_coordinator() {
             return None;
         }
         expired(&log.extents().collect::<Vec<_>>(), &config, now)

@@ -39,6 +39,8 @@ struct InFlight {
 struct Connection {
     /// The client's address without the port.
     host: String,
+    /// Counts up in the order in which the connections were opened, which their ids need not follow.
+    number: u64,
     in_flight: VecDeque<InFlight>,
     /// The total size of the requests in flight.
     bytes: u64,
@@ -70,6 +72,7 @@ pub(crate) struct Connections {
     throttled: BTreeSet<ConnId>,
     /// The number of rejected batches tracked over all connections.
     gaps: usize,
+    next_number: u64,
     mutants: Mutants,
 }
 
@@ -80,8 +83,19 @@ impl Connections {
 
     pub(crate) fn opened(&mut self, conn: ConnId, peer: &str) {
         let host = peer.rsplit_once(':').map_or(peer, |(host, _)| host).to_owned();
-        let before = self.open.insert(conn, Connection { host, ..Connection::default() });
+        let before = self.open.insert(conn, Connection { host, number: self.next_number, ..Connection::default() });
+        self.next_number += 1;
         assert!(before.is_none(), "connection {conn:?} was opened twice");
+    }
+
+    /// The position of an open connection in the order of opening.
+    pub(super) fn number(&self, conn: ConnId) -> Option<u64> {
+        self.open.get(&conn).map(|connection| connection.number)
+    }
+
+    /// The number that the next connection will get.
+    pub(super) fn next_number(&self) -> u64 {
+        self.next_number
     }
 
     /// The client's address in Kafka's format, such as `/127.0.0.1`.

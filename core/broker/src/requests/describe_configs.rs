@@ -1,8 +1,8 @@
 //! DescribeConfigs. This module supplies the broker's settings, and [`describe`] builds the response.
 
-use super::coordinator::find::offsets_replication_factor;
+use super::coordinator::find::replication_factor;
 use super::{Caller, Cx};
-use crate::config::{GroupSettings, Options, Settings};
+use crate::config::{GroupSettings, Options, Settings, TransactionSettings};
 use crate::controller::configs::ConfigType::{self, Boolean, Int, List, Long};
 use crate::controller::configs::Source;
 use crate::controller::describe::{self, BrokerDetails, BrokerSettings, StaticConfig};
@@ -25,7 +25,8 @@ pub(super) fn describe_configs(cx: &mut Cx<'_>, caller: &Caller, request: &Descr
         topics: cx.config.settings.topics.clone(),
     };
     let details = BrokerDetails { startup: &cx.options.startup_settings, log_level: cx.options.log_level.as_deref() };
-    let more = || storage(cx).into_iter().chain(groups(cx, image)).chain(offsets(cx, image)).chain(fixed(cx)).collect();
+    let coordinators = || groups(cx, image).into_iter().chain(offsets(cx, image)).chain(transactions(cx, image));
+    let more = || storage(cx).into_iter().chain(coordinators()).chain(fixed(cx)).collect();
     let mut response = describe::describe_configs_in_detail(image, &settings, &details, &more, request);
     if cx.planted(Mutant::SettingsCalledDefault) {
         let configs = response.results.iter_mut().flat_map(|result| &mut result.configs);
@@ -105,15 +106,15 @@ fn groups(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 4] {
 /// The settings for committed offsets and their topic.
 fn offsets(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 6] {
     let (set, default) = (&cx.config.settings.groups, GroupSettings::default());
-    let replication_factor = StaticConfig::new(
+    let replicas = StaticConfig::new(
         "offsets.topic.replication.factor",
         Int,
-        offsets_replication_factor(set, image),
-        offsets_replication_factor(&default, image),
+        replication_factor(set.offsets_replicas, image),
+        replication_factor(default.offsets_replicas, image),
         "The replication factor with which __consumer_offsets is created.",
     );
     [
-        StaticConfig { type_code: SHORT, ..replication_factor },
+        StaticConfig { type_code: SHORT, ..replicas },
         StaticConfig::new(
             "offsets.topic.num.partitions",
             Int,
@@ -148,6 +149,42 @@ fn offsets(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 6] {
             set.metadata_bytes_max,
             default.metadata_bytes_max,
             "The maximum size of the metadata of a committed offset.",
+        ),
+    ]
+}
+
+/// The settings of the transaction coordinator and its topic.
+fn transactions(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 5] {
+    let (set, default) = (&cx.options.transactions, TransactionSettings::default());
+    let config = |name, value: &dyn Fn(&TransactionSettings) -> String, doc| {
+        StaticConfig::new(name, Int, value(set), value(&default), doc)
+    };
+    let replicas = config(
+        "transaction.state.log.replication.factor",
+        &|it| replication_factor(it.log_replicas, image).to_string(),
+        "The replication factor with which __transaction_state is created.",
+    );
+    [
+        StaticConfig { type_code: SHORT, ..replicas },
+        config(
+            "transaction.state.log.num.partitions",
+            &|it| it.log_partitions.to_string(),
+            "The number of partitions with which __transaction_state is created.",
+        ),
+        config(
+            "transaction.state.log.segment.bytes",
+            &|it| it.log_segment_bytes.to_string(),
+            "The segment.bytes with which __transaction_state is created.",
+        ),
+        config(
+            "transaction.max.timeout.ms",
+            &|it| it.timeout_max.as_millis().to_string(),
+            "The longest transaction timeout that a producer may request.",
+        ),
+        config(
+            "transactional.id.expiration.ms",
+            &|it| it.id_expiration.as_millis().to_string(),
+            "How long an unused transactional id is kept.",
         ),
     ]
 }

@@ -21,6 +21,9 @@ use crate::time::Instant;
 
 /// Kafka's `upgrade_type` for raising a level.
 const UPGRADE: i8 = 1;
+/// The feature by which clients learn that they may use the transaction protocol of KIP-890. It cannot be changed.
+const TRANSACTION_FEATURE: &str = "transaction.version";
+const TRANSACTION_VERSION: i16 = 2;
 
 /// Adds the cluster's finalized level and this broker's highest supported level to an ApiVersions response.
 pub(super) fn describe(cx: &Cx<'_>, response: &mut ApiVersionsResponse) {
@@ -32,6 +35,14 @@ pub(super) fn describe(cx: &Cx<'_>, response: &mut ApiVersionsResponse) {
     // Kafka's clients treat level 0 as an absent feature, so the range starts at 1.
     let supported = SupportedFeatureKey { name: FEATURE.into(), min_version: 1, max_version: wire(newest) };
     response.supported_features.push(supported);
+    if newest >= FeatureLevel::TRANSACTIONS {
+        let name = TRANSACTION_FEATURE.into();
+        response.supported_features.push(SupportedFeatureKey {
+            name,
+            min_version: 1,
+            max_version: TRANSACTION_VERSION,
+        });
+    }
     let Some(image) = cx.view.image() else { return };
     response.finalized_features_epoch = i64::try_from(image.applied().0).unwrap_or(i64::MAX);
     if image.level() > FeatureLevel::FIRST {
@@ -39,6 +50,14 @@ pub(super) fn describe(cx: &Cx<'_>, response: &mut ApiVersionsResponse) {
         let finalized =
             FinalizedFeatureKey { name: FEATURE.into(), max_version_level: level, min_version_level: level };
         response.finalized_features.push(finalized);
+    }
+    if image.level() >= FeatureLevel::TRANSACTIONS {
+        let (name, level) = (TRANSACTION_FEATURE.into(), TRANSACTION_VERSION);
+        response.finalized_features.push(FinalizedFeatureKey {
+            name,
+            max_version_level: level,
+            min_version_level: level,
+        });
     }
 }
 

@@ -25,6 +25,7 @@ mod groups;
 mod handler;
 mod leader_epoch;
 mod list_offsets;
+mod markers;
 mod memory_pool;
 mod metadata;
 mod pending;
@@ -34,29 +35,34 @@ mod quorum;
 mod recompression;
 mod record_validation;
 mod replicas;
+mod resend;
 mod sequence_gaps;
 #[cfg(test)]
 mod tests;
 mod topics;
 pub(crate) mod traffic;
+mod transactions;
 mod unsupported;
+mod verification;
 pub(crate) mod view;
 
 use bytes::Bytes;
 
 use crate::compute::{Job, Output};
 use crate::config::{Config, Options};
-use crate::controller::command::{Command, Origin};
+use crate::controller::command::{Command, Origin, TopicKind};
 use crate::controller::image::{Applied, Rejection};
-use crate::coordinator::ConsumerGroups;
+use crate::coordinator::sequence::TxnSequence;
+use crate::coordinator::{ConsumerGroups, TransactionMetrics};
 use crate::disk::DiskSpace;
 use crate::effect::Effects;
 use crate::id::{ConnId, DirectoryId, Index, JobId, NodeId, Offset, RaftGroupId, RequestId};
-use crate::kafka::batch::Batch;
+use crate::kafka::batch::{Batch, Marker};
 use crate::kafka::{ErrorCode, RequestBody, RequestHeader, Response, ResponseBody};
 use crate::log::{Candidate, Lookup, Read, ReadError, ReadId};
 use crate::mutants::Mutant;
 use crate::partition::state_machine::AppendInfo;
+use crate::peer::{CallId, TxnBody, TxnMessage};
 use crate::raft::Token;
 use crate::time::{Duration, Instant, Now, Timestamp, WallClock};
 use connections::{Connections, Reply};
@@ -80,6 +86,8 @@ register_handlers! {
     finds: coordinator::find::Finds => Coordinator = 9;
     groups: groups::GroupCoordinator => Groups = 10, GroupsQuery = 11;
     producer_ids: producer_ids::ProducerIds => ProducerIds = 6;
+    markers: markers::Markers => Markers = 14;
+    transactions: transactions::TransactionCoordinator => Transactions = 15, TransactionsQuery = 16, TransactionalIds = 17;
 }
 
 /// Identifies a client request, so that its response can be encoded and routed.
@@ -128,8 +136,17 @@ impl From<Token> for Waiter {
 /// Work that a handler requests from the broker. The broker reports an [`Outcome`] to the same waiter.
 #[derive(Debug)]
 pub(crate) enum Action {
-    /// Proposes a batch to a partition led by this broker. Yields [`Outcome::Applied`].
-    Propose { group: RaftGroupId, waiter: Waiter, batch: Batch },
+    /// Proposes a batch to a partition led by this broker, with its verified transaction if it has one. Yields
+    /// [`Outcome::Applied`].
+    Propose { group: RaftGroupId, waiter: Waiter, batch: Batch, transaction: Option<TxnSequence> },
+    /// Proposes the end of a transaction to a partition led by this broker. Yields [`Outcome::TransactionApplied`], or
+    /// [`Outcome::Applied`] with an error if the result is unknown.
+    ProposeMarker { group: RaftGroupId, waiter: Waiter, marker: Marker, sequence: TxnSequence },
+    /// Proposes an encoded write to a partition of `__transaction_state`, with the same outcomes. If it only `ends` a
+    /// transaction, full disks accept it.
+    ProposeTxnWrite { group: RaftGroupId, waiter: Waiter, write: Bytes, ends: bool },
+    /// Sends a message to a broker, which may be this one. It has no outcome here, and may be lost.
+    Send { to: NodeId, message: TxnMessage },
     /// Proposes encoded consumer group writes to a partition of `__consumer_offsets`. Yields
     /// [`Outcome::GroupWritesApplied`], or [`Outcome::Applied`] with an error if the proposal failed or its result is
     /// unknown.
@@ -172,6 +189,13 @@ pub(crate) enum Outcome {
     },
     /// The result of each consumer group write, in order.
     GroupWritesApplied(Vec<Result<(), ErrorCode>>),
+    /// The result of a marker or of a write to `__transaction_state`.
+    TransactionApplied(Result<(), ErrorCode>),
+    /// A message from [`Action::Send`] arrived. Its waiter is [`Waiter::NOTHING`].
+    Received {
+        from: NodeId,
+        message: TxnMessage,
+    },
     /// The new log start offset.
     LogStartApplied(Offset),
     /// Whether the read barrier confirmed this broker's leadership.
@@ -188,24 +212,30 @@ pub(crate) enum Outcome {
     CommandTimedOut,
 }
 
-/// Allocates unique command origins and job ids.
+/// Allocates unique command origins, job ids and call ids.
 #[derive(Debug)]
 pub(crate) struct IdAllocator {
     /// The most recently issued origin.
     pub(crate) origin: Origin,
     pub(crate) next_job: u64,
+    last_call: u64,
 }
 
 impl IdAllocator {
     /// Creates the allocator for one incarnation of a broker.
     pub(crate) fn new(node: NodeId, directory: DirectoryId, boot: u64) -> Self {
-        Self { origin: Origin { node, boot, sequence: Origin::beginning(directory) }, next_job: 1 }
+        Self { origin: Origin { node, boot, sequence: Origin::beginning(directory) }, next_job: 1, last_call: 0 }
     }
 
     /// Returns an origin that has never been issued before.
     pub(crate) fn next_origin(&mut self) -> Origin {
         self.origin.sequence += 1;
         self.origin
+    }
+
+    fn next_call_id(&mut self) -> CallId {
+        self.last_call += 1;
+        (self.origin.boot, self.last_call)
     }
 
     pub(crate) fn next_job_id(&mut self) -> JobId {
@@ -331,23 +361,31 @@ impl Requests {
                 unsupported::describe_credentials(cx, &caller, request)
             }
             RequestBody::ListPartitionReassignments(_) => unsupported::list_partition_reassignments(cx, &caller),
-            RequestBody::InitProducerId(request) => handlers.producer_ids.start(cx, caller, &request),
+            RequestBody::InitProducerId(request) => match request.transactional_id {
+                Some(_) => handlers.transactions.init(cx, key, caller, request),
+                None => handlers.producer_ids.start(cx, caller, &request),
+            },
+            RequestBody::AddPartitionsToTxn(request) => handlers.transactions.add_partitions(cx, key, caller, request),
+            RequestBody::AddOffsetsToTxn(request) => {
+                // A producer may send this before any client has looked up a group coordinator.
+                handlers.finds.create(cx, TopicKind::Offsets);
+                handlers.transactions.add_offsets(cx, key, caller, request);
+            }
+            RequestBody::EndTxn(request) => handlers.transactions.end(cx, key, caller, request),
+            RequestBody::WriteTxnMarkers(request) => handlers.markers.start(cx, key, caller, &request),
+            body @ (RequestBody::DescribeTransactions(_) | RequestBody::ListTransactions(_)) => {
+                handlers.transactions.start_query(cx, key, caller, body);
+            }
             RequestBody::DescribeQuorum(request) => quorum::describe_quorum(cx, &caller, &request),
             RequestBody::AddRaftVoter(request) => handlers.voters.start(cx, key, caller, &request),
             RequestBody::UpdateFeatures(request) => handlers.upgrades.start(cx, key, caller, &request),
             RequestBody::FindCoordinator(request) => handlers.finds.start(cx, key, caller, request),
-            RequestBody::AddPartitionsToTxn(_)
-            | RequestBody::AddOffsetsToTxn(_)
-            | RequestBody::EndTxn(_)
-            | RequestBody::WriteTxnMarkers(_)
-            | RequestBody::TxnOffsetCommit(_)
-            | RequestBody::DescribeTransactions(_)
-            | RequestBody::ListTransactions(_) => cx.close_as_starting(&caller),
             body @ (RequestBody::JoinGroup(_)
             | RequestBody::SyncGroup(_)
             | RequestBody::Heartbeat(_)
             | RequestBody::LeaveGroup(_)
             | RequestBody::OffsetCommit(_)
+            | RequestBody::TxnOffsetCommit(_)
             | RequestBody::OffsetFetch(_)
             | RequestBody::DescribeGroups(_)
             | RequestBody::ListGroups(_)
@@ -359,8 +397,25 @@ impl Requests {
     /// Delivers the outcome of an action to the handler that requested it.
     pub(crate) fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
         self.changed |= matches!(outcome, Outcome::CommandApplied(_));
-        if let Some(handler) = self.handlers.owner(waiter.kind) {
+        if let Outcome::Received { from, message } = outcome {
+            self.receive(cx, from, message);
+        } else if let Some(handler) = self.handlers.owner(waiter.kind) {
             handler.resume(cx, waiter, outcome);
+        }
+    }
+
+    /// Dispatches a message about a transaction to its handler.
+    fn receive(&mut self, cx: &mut Cx<'_>, from: NodeId, message: TxnMessage) {
+        let (key, handlers) = (self.key(), &mut self.handlers);
+        match message.body {
+            TxnBody::Marker { .. } => handlers.markers.receive(cx, key, from, &message),
+            TxnBody::Verified { .. } if cx.view.groups(message.partition).is_some() => {
+                handlers.groups.verified(cx, &message)
+            }
+            TxnBody::Verified { .. } => handlers.produces.verified(cx, &message),
+            TxnBody::Verify { .. } | TxnBody::MarkerApplied { .. } | TxnBody::Abort { .. } => {
+                handlers.transactions.receive(cx, from, message);
+            }
         }
     }
 
@@ -390,6 +445,7 @@ impl Requests {
     /// Reports that the broker took no step for `gap`, so client requests may be waiting unread.
     pub(crate) fn paused(&mut self, gap: Duration) {
         self.handlers.groups.paused(gap);
+        self.handlers.transactions.paused(gap);
     }
 
     /// Drops the read-only requests of a closed connection.
@@ -426,6 +482,11 @@ impl Requests {
     /// Statistics on the consumer groups that this broker coordinates.
     pub(crate) fn consumer_groups(&self, view: &dyn View) -> ConsumerGroups {
         self.handlers.groups.stats(view)
+    }
+
+    /// Statistics on the transactions that this broker coordinates.
+    pub(crate) fn transactions(&self, view: &dyn View, now: Timestamp) -> TransactionMetrics {
+        self.handlers.transactions.metrics(view, now)
     }
 
     /// Lists what each pending request is waiting for, for invariant checks. Panics if a request has nothing to wait

@@ -25,6 +25,8 @@ pub(crate) enum Wait {
     Job(Waiter),
     /// The recompression of this batch or of an earlier one. The Produce handler lists the jobs themselves.
     Recompression,
+    /// The verification of a transactional write, which is resent and timed out on ticks.
+    Verification,
     /// A controller command.
     Command(Waiter),
     /// New records at this offset.

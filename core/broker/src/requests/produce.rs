@@ -6,7 +6,7 @@
 //! closes the connection.
 //!
 //! A batch whose codec differs from the topic's `compression.type` first passes through [`Recompressions`]. When it
-//! comes out, it is handled as if it had just arrived.
+//! comes out, it is handled as if it had just arrived. A transactional batch then passes through [`Verifications`].
 
 use std::collections::BTreeSet;
 
@@ -16,23 +16,32 @@ use super::pending::{Key, Table, Wait};
 use super::recompression::{Plan, Queued, Recompressions};
 use super::record_validation::{self, RejectedRecords};
 use super::sequence_gaps::{Behind, PartitionName, Sequence};
+use super::transactions::validate_id;
+use super::verification::{Claim, Verifications, Verified};
 use super::view::PartitionView;
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::compute::Output;
 use crate::controller::command::TopicKind;
 use crate::controller::names;
+use crate::coordinator::sequence::TxnSequence;
 use crate::id::{Index, Offset, RaftGroupId, TopicId};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::{Batch, Compressor};
 use crate::kafka::messages::{PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse};
+use crate::level::FeatureLevel;
 use crate::mutants::Mutant;
 use crate::partition::state_machine::AppendInfo;
+use crate::peer::TxnMessage;
 use crate::time::{Instant, Timestamp};
 
 const ACKS_NONE: i16 = 0;
 const ACKS_LEADER: i16 = 1;
 const ACKS_ALL: i16 = -1;
 
+/// The first Produce version that may return TRANSACTION_ABORTABLE (KIP-890).
+const ABORTABLE_FROM: i16 = 11;
+/// The first Produce version that adds its partitions to the transaction by itself.
+const ADDS_FROM: i16 = 12;
 /// The first Produce version that identifies topics by id (KIP-516).
 const IDS_FROM: i16 = 13;
 
@@ -41,6 +50,8 @@ const IDS_FROM: i16 = 13;
 enum Slot {
     /// Held in [`Recompressions`].
     Queued,
+    /// Held in [`Verifications`].
+    Verifying(Option<Sequence>),
     /// Proposed but not yet applied. If set, `gap_error` replaces an OUT_OF_ORDER_SEQUENCE_NUMBER result.
     Proposed {
         group: RaftGroupId,
@@ -63,7 +74,7 @@ enum Slot {
 impl Slot {
     fn is_open(&self) -> bool {
         match self {
-            Self::Queued | Self::Proposed { .. } | Self::AwaitingReplicas { .. } => true,
+            Self::Queued | Self::Verifying(_) | Self::Proposed { .. } | Self::AwaitingReplicas { .. } => true,
             Self::Done(_) | Self::Rejected(_) => false,
         }
     }
@@ -100,6 +111,8 @@ struct Target {
     needed: usize,
     /// The topic's `compression.type`, or `None` for `producer`.
     compressor: Option<Compressor>,
+    /// The transaction of the batch, once it is verified.
+    transaction: Option<TxnSequence>,
 }
 
 impl Target {
@@ -117,9 +130,6 @@ impl Target {
         if batch.len() > batch_bytes_max(&partition) {
             return Err(ErrorCode::MessageTooLarge);
         }
-        if batch.is_transactional() {
-            return Err(ErrorCode::InvalidTxnState);
-        }
         let minimum = if acks == ACKS_ALL { partition.config.min_insync_replicas } else { 0 };
         let needed = info.replicas.len().min(usize::try_from(minimum).unwrap_or(0));
         if partition.in_sync < needed {
@@ -129,7 +139,7 @@ impl Target {
             return Err(ErrorCode::KafkaStorageError);
         }
         let compressor = image.topic_defaults(cx.config.node, &cx.config.settings.topics).compressor(&topic.configs);
-        Ok(Self { group: info.group, partition, needed, compressor })
+        Ok(Self { group: info.group, partition, needed, compressor, transaction: None })
     }
 
     /// As in Kafka, a batch that already has the topic's codec is kept, whatever its level.
@@ -155,11 +165,26 @@ struct Part {
     slot: Slot,
 }
 
+impl Part {
+    fn name(&self) -> PartitionName<'_> {
+        (&self.topic, self.partition)
+    }
+
+    /// Checks that the partition can accept a batch that has waited in a queue.
+    fn target(&self, cx: &Cx<'_>, batch: &Batch, acks: i16) -> Result<Target, ErrorCode> {
+        if self.id != TopicId::ZERO && cx.view.image().is_none_or(|image| image.topic(self.id).is_none()) {
+            return Err(ErrorCode::UnknownTopicId);
+        }
+        Target::of(cx, self.name(), batch, acks)
+    }
+}
+
 /// A pending request.
 #[derive(Debug)]
 struct Produce {
     caller: Caller,
     acks: i16,
+    transactional_id: Option<String>,
     /// In request order.
     parts: Vec<Part>,
     /// The number of unfinished parts.
@@ -171,6 +196,7 @@ impl Produce {
         let wait = |(slot, part): (usize, &Part)| match part.slot {
             Slot::Proposed { group, .. } => Some(Wait::Group(Waiter::new(Kind::Produce, key, slot), group)),
             Slot::Queued => Some(Wait::Recompression),
+            Slot::Verifying(_) => Some(Wait::Verification),
             Slot::AwaitingReplicas { .. } => Some(Wait::Replicas),
             Slot::Done(_) | Slot::Rejected(_) => None,
         };
@@ -185,6 +211,7 @@ pub(super) struct Produces {
     /// The requests with a batch that is waiting for more replicas than a majority.
     awaiting_replicas: BTreeSet<Key>,
     recompressions: Recompressions,
+    verifications: Verifications<(Waiter, Batch)>,
 }
 
 impl Produces {
@@ -202,11 +229,12 @@ impl Produces {
             _ if cx.planted(Mutant::AnyAcksTaken) => None,
             _ => Some(ErrorCode::InvalidRequiredAcks),
         };
-        if request.transactional_id.is_some() {
+        let transactional_id = request.transactional_id;
+        if transactional_id.is_some() && cx.view.image().is_some_and(|it| it.level() < FeatureLevel::TRANSACTIONS) {
             rejected = Some(ErrorCode::TransactionalIdAuthorizationFailed);
         }
         let mut batches = batches.into_iter();
-        let mut produce = Produce { caller, acks, parts: Vec::new(), open: 0 };
+        let mut produce = Produce { caller, acks, transactional_id, parts: Vec::new(), open: 0 };
         for mut topic in request.topic_data {
             let mut rejected = rejected;
             if produce.caller.header.api_version >= IDS_FROM {
@@ -247,7 +275,7 @@ impl Produces {
             self.recompressions.push(name, Queued { waiter, batch, plan }, cx.actions);
             return Slot::Queued;
         }
-        produce.propose(cx, waiter, name, batch, target)
+        produce.verify(cx, &mut self.verifications, waiter, name, batch, target)
     }
 
     /// Handles the result of a recompression job, and continues with the batches that it held up.
@@ -255,22 +283,49 @@ impl Produces {
         let part = &self.requests.get(waiter.key).expect("a request outlives its jobs").parts[waiter.index()];
         let ready = self.recompressions.computed((&part.topic, part.partition), waiter, result, cx.actions);
         for Queued { waiter, batch, plan } in ready {
-            let produce = self.requests.get_mut(waiter.key).expect("a request outlives its queued batches");
-            let Part { id, topic, partition, .. } = &produce.parts[waiter.index()];
-            let is_deleted = *id != TopicId::ZERO && cx.view.image().is_none_or(|image| image.topic(*id).is_none());
+            let produce = self.requests.get(waiter.key).expect("a request outlives its queued batches");
+            let part = &produce.parts[waiter.index()];
             let target = match plan {
                 Plan::Reject(error) => Err(error),
-                Plan::Keep | Plan::Recompress { .. } if is_deleted => Err(ErrorCode::UnknownTopicId),
-                Plan::Keep | Plan::Recompress { .. } => Target::of(cx, (topic, *partition), &batch, produce.acks),
+                Plan::Keep | Plan::Recompress { .. } => part.target(cx, &batch, produce.acks),
             };
-            let slot = produce.propose(cx, waiter, (topic, *partition), batch, target);
-            if !slot.is_open() {
-                produce.open -= 1;
-                self.recompressions.release(waiter, cx.actions);
-            }
-            produce.parts[waiter.index()].slot = slot;
-            self.finish_if_complete(cx, waiter.key);
+            let slot = produce.verify(cx, &mut self.verifications, waiter, part.name(), batch, target);
+            self.update(cx, waiter, slot);
         }
+    }
+
+    /// Handles a transaction coordinator's response to a verification.
+    pub(super) fn verified(&mut self, cx: &mut Cx<'_>, message: &TxnMessage) {
+        let verified = self.verifications.receive(cx, message);
+        self.propose_verified(cx, Some(message.partition), verified);
+    }
+
+    /// Proposes or rejects batches whose verification for the partition `group` has ended.
+    fn propose_verified(&mut self, cx: &mut Cx<'_>, group: Option<RaftGroupId>, verified: Verified<(Waiter, Batch)>) {
+        for ((waiter, batch), result) in verified {
+            // The request may have timed out.
+            let Some(produce) = self.requests.get(waiter.key) else { continue };
+            let part = &produce.parts[waiter.index()];
+            let target = part.target(cx, &batch, produce.acks).and_then(|target| {
+                let transaction = Some(result.map_err(|error| produce.transaction_error(error))?);
+                // A topic that was recreated in the meantime is not in the transaction.
+                let is_same = Some(target.group) == group;
+                if is_same { Ok(Target { transaction, ..target }) } else { Err(ErrorCode::UnknownTopicOrPartition) }
+            });
+            let slot = produce.propose(cx, waiter, part.name(), batch, target);
+            self.update(cx, waiter, slot);
+        }
+    }
+
+    /// Stores the new state of a batch that has left a queue.
+    fn update(&mut self, cx: &mut Cx<'_>, waiter: Waiter, slot: Slot) {
+        let produce = self.requests.get_mut(waiter.key).expect("the request was just read");
+        if !slot.is_open() {
+            produce.open -= 1;
+            self.recompressions.release(waiter, cx.actions);
+        }
+        produce.parts[waiter.index()].slot = slot;
+        self.finish_if_complete(cx, waiter.key);
     }
 
     pub(super) fn awaits_replicas(&self) -> bool {
@@ -313,7 +368,7 @@ impl Handler for Produces {
         };
         self.recompressions.release(waiter, cx.actions);
         let Some(produce) = self.requests.get_mut(waiter.key) else { return };
-        let conn = produce.caller.conn;
+        let (conn, result) = (produce.caller.conn, result.map_err(|error| produce.transaction_error(error)));
         let Some(Part { topic, partition, slot, .. }) = produce.parts.get_mut(waiter.index()) else { return };
         let Slot::Proposed { group, sequence, gap_error, needed } = *slot else { return };
         let gap_error = if cx.planted(Mutant::RefusalsForgotten) { None } else { gap_error };
@@ -353,7 +408,7 @@ impl Handler for Produces {
         for (at, Part { topic, partition, slot, .. }) in produce.parts.iter_mut().enumerate() {
             self.recompressions.release(Waiter::new(Kind::Produce, key, at), cx.actions);
             match slot {
-                Slot::Proposed { sequence, .. } => {
+                Slot::Proposed { sequence, .. } | Slot::Verifying(sequence) => {
                     if let Some(sequence) = *sequence {
                         let topic_partition = (topic.as_str(), *partition);
                         cx.connections.rejected(conn, topic_partition, sequence, ErrorCode::RequestTimedOut);
@@ -367,6 +422,11 @@ impl Handler for Produces {
         self.finish(cx, key);
     }
 
+    fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
+        let failed = self.verifications.poll(cx);
+        self.propose_verified(cx, None, failed);
+    }
+
     fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
         self.requests.check(now, Produce::waits, all);
         all.extend(self.recompressions.waits());
@@ -378,12 +438,54 @@ impl Handler for Produces {
         assert_eq!(untracked, None, "a request that waits for replicas must be in awaiting_replicas");
         self.recompressions.check(|waiter| {
             let slot = self.requests.get(waiter.key).map(|produce| &produce.parts[waiter.index()].slot);
-            matches!(slot, Some(Slot::Queued | Slot::Proposed { .. }))
+            matches!(slot, Some(Slot::Queued | Slot::Verifying(_) | Slot::Proposed { .. }))
         });
     }
 }
 
 impl Produce {
+    /// Queues a batch that needs verification. Any other batch is proposed or rejected at once.
+    fn verify(
+        &self,
+        cx: &mut Cx<'_>,
+        verifications: &mut Verifications<(Waiter, Batch)>,
+        waiter: Waiter,
+        name: PartitionName<'_>,
+        batch: Batch,
+        mut target: Result<Target, ErrorCode>,
+    ) -> Slot {
+        if let (Ok(valid), Some(producer), true) = (&mut target, batch.producer_id(), batch.is_transactional()) {
+            let (writer, epoch) = ((valid.group, producer), batch.producer_epoch());
+            valid.transaction = verifications.known(cx, writer, epoch);
+            match self.transactional_id.as_ref().filter(|id| validate_id(id).is_ok()) {
+                None => target = Err(ErrorCode::TransactionalIdAuthorizationFailed),
+                Some(_) if valid.transaction.is_some() => {}
+                Some(id) => {
+                    let claim = Claim {
+                        transactional_id: id.clone(),
+                        epoch,
+                        adds: self.caller.header.api_version >= ADDS_FROM,
+                    };
+                    let slot = Slot::Verifying(Sequence::of(waiter.key, &batch));
+                    verifications.push(cx, writer, claim, (waiter, batch));
+                    return slot;
+                }
+            }
+        }
+        self.propose(cx, waiter, name, batch, target)
+    }
+
+    /// Replaces an error about a transaction with one that the request's version has, and that clients retry if needed.
+    fn transaction_error(&self, error: ErrorCode) -> ErrorCode {
+        let version = self.caller.header.api_version;
+        match error {
+            ErrorCode::TransactionAbortable if version < ABORTABLE_FROM => ErrorCode::InvalidTxnState,
+            ErrorCode::ConcurrentTransactions if version < ADDS_FROM => ErrorCode::NotEnoughReplicas,
+            ErrorCode::CoordinatorNotAvailable => ErrorCode::NotEnoughReplicas,
+            error => error,
+        }
+    }
+
     /// Proposes a batch if it has a target and valid records, and rejects it otherwise.
     fn propose(
         &self,
@@ -401,13 +503,15 @@ impl Produce {
             early.and_then(|sequence| cx.connections.retry_error(conn, name, sequence)).map_or(Ok(target), Err)
         });
         match target {
-            Ok(Target { group, partition, needed, .. }) => match validate_records(cx, &partition, name, &batch) {
-                Ok(()) => {
-                    cx.actions.push(Action::Propose { group, waiter, batch });
-                    Slot::Proposed { group, sequence, gap_error: behind.and_then(Behind::gap_error), needed }
+            Ok(Target { group, partition, needed, transaction, .. }) => {
+                match validate_records(cx, &partition, name, &batch) {
+                    Ok(()) => {
+                        cx.actions.push(Action::Propose { group, waiter, batch, transaction });
+                        Slot::Proposed { group, sequence, gap_error: behind.and_then(Behind::gap_error), needed }
+                    }
+                    Err(rejected) => Slot::Rejected(rejected),
                 }
-                Err(rejected) => Slot::Rejected(rejected),
-            },
+            }
             Err(error) => {
                 if let Some(sequence) = sequence.filter(|_| names::validate(name.0).is_ok()) {
                     cx.connections.rejected(conn, name, sequence, error);
@@ -424,9 +528,7 @@ impl Produce {
                 let error = match slot {
                     Slot::Done(Err(error)) => error,
                     Slot::Rejected(rejected) => &rejected.error,
-                    Slot::Done(Ok(_)) | Slot::Queued | Slot::Proposed { .. } | Slot::AwaitingReplicas { .. } => {
-                        return None;
-                    }
+                    _ => return None,
                 };
                 Some(format!("a produce request to {topic}-{partition} with acks=0 failed: {error}"))
             });
@@ -452,7 +554,7 @@ impl Produce {
                     ..PartitionProduceResponse::default()
                 },
                 Slot::Rejected(rejected) => rejected.into_response(partition),
-                Slot::Queued | Slot::Proposed { .. } | Slot::AwaitingReplicas { .. } => {
+                Slot::Queued | Slot::Verifying(_) | Slot::Proposed { .. } | Slot::AwaitingReplicas { .. } => {
                     unreachable!("all batches are done before the response is built")
                 }
             };

@@ -1,4 +1,4 @@
-//! InitProducerId: issues producer ids from a block that the controller allocated to this broker.
+//! InitProducerId without a transactional id: issues producer ids from a block that the controller allocated to this broker.
 
 use std::collections::VecDeque;
 
@@ -7,21 +7,72 @@ use super::pending::{Key, Wait};
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::{AllocateProducerIds, Command};
 use crate::controller::image::Applied;
+use crate::id::ProducerId;
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::{InitProducerIdRequest, InitProducerIdResponse};
 use crate::mutants::Mutant;
 use crate::time::Instant;
 
-/// Only one block is requested at a time, so its waiter is constant.
-const WAITER: Waiter = Waiter { kind: Kind::ProducerIds, key: Key(0), slot: 0 };
+const WAITER: Waiter = IdBlock::waiter(Kind::ProducerIds);
 
-/// The unused part of this broker's block, and the requests that are waiting for the next block.
+/// The unused part of a block of producer ids.
 #[derive(Debug, Default)]
-pub(super) struct ProducerIds {
+pub(super) struct IdBlock {
     next: i64,
     remaining: u32,
     /// Whether a request for another block is in flight.
-    block_requested: bool,
+    requested: bool,
+}
+
+impl IdBlock {
+    /// A handler requests only one block at a time, so its waiter is constant.
+    pub(super) const fn waiter(kind: Kind) -> Waiter {
+        Waiter { kind, key: Key(0), slot: 0 }
+    }
+
+    fn take(&mut self) -> Option<ProducerId> {
+        self.remaining = self.remaining.checked_sub(1)?;
+        self.next += 1;
+        Some(ProducerId(self.next - 1))
+    }
+
+    /// Requests another block from the controller, unless a request is in flight.
+    fn request(&mut self, cx: &mut Cx<'_>, waiter: Waiter) {
+        if !std::mem::replace(&mut self.requested, true) {
+            let command = Command::AllocateProducerIds(AllocateProducerIds { origin: cx.ids.next_origin() });
+            let deadline = cx.now.mono + cx.config.settings.request_timeout;
+            cx.actions.push(Action::Command { waiter, command, deadline });
+        }
+    }
+
+    /// Returns the next id, or requests another block if there is none.
+    pub(super) fn take_or_request(&mut self, cx: &mut Cx<'_>, waiter: Waiter) -> Option<ProducerId> {
+        let id = self.take();
+        if id.is_none() {
+            self.request(cx, waiter);
+        }
+        id
+    }
+
+    /// Handles the outcome of a request. Returns whether it yielded a block.
+    pub(super) fn allocated(&mut self, outcome: &Outcome) -> bool {
+        self.requested = false;
+        if let Outcome::CommandApplied(Ok(Applied::ProducerIds { first, count })) = *outcome {
+            (self.next, self.remaining) = (first, count);
+        }
+        self.remaining > 0
+    }
+
+    /// The pending request, for invariant checks.
+    pub(super) fn wait(&self, waiter: Waiter) -> Option<Wait> {
+        self.requested.then_some(Wait::Command(waiter))
+    }
+}
+
+/// This broker's block for idempotent producers, and the requests that are waiting for the next block.
+#[derive(Debug, Default)]
+pub(super) struct ProducerIds {
+    block: IdBlock,
     /// Sorted by deadline.
     waiting: VecDeque<(Instant, Caller)>,
 }
@@ -41,13 +92,8 @@ fn error_response(error: ErrorCode) -> InitProducerIdResponse {
 
 impl ProducerIds {
     pub(super) fn start(&mut self, cx: &mut Cx<'_>, caller: Caller, request: &InitProducerIdRequest) {
-        let half_set = (request.producer_id == -1) != (request.producer_epoch == -1);
-        if half_set || request.transactional_id.as_deref() == Some("") {
+        if (request.producer_id == -1) != (request.producer_epoch == -1) {
             return cx.respond(&caller, error_response(ErrorCode::InvalidRequest));
-        }
-        if request.transactional_id.is_some() {
-            // Transactions are not supported yet. Every client treats this error as fatal.
-            return cx.respond(&caller, error_response(ErrorCode::TransactionalIdAuthorizationFailed));
         }
         if request.producer_id >= 0 && cx.planted(Mutant::IdGivenAgain) {
             return cx.respond(&caller, success_response(request.producer_id));
@@ -62,9 +108,8 @@ impl ProducerIds {
     fn serve_waiting(&mut self, cx: &mut Cx<'_>) {
         let never_times_out = cx.planted(Mutant::IdsAwaited);
         while let Some((deadline, caller)) = self.waiting.pop_front() {
-            if self.remaining > 0 {
-                cx.respond(&caller, success_response(self.next));
-                (self.next, self.remaining) = (self.next + 1, self.remaining - 1);
+            if let Some(id) = self.block.take() {
+                cx.respond(&caller, success_response(id.0));
             } else if deadline <= cx.now.mono && !never_times_out {
                 cx.respond(&caller, error_response(ErrorCode::RequestTimedOut));
             } else {
@@ -72,21 +117,16 @@ impl ProducerIds {
                 break;
             }
         }
-        if !self.waiting.is_empty() && !self.block_requested {
-            self.block_requested = true;
-            let command = Command::AllocateProducerIds(AllocateProducerIds { origin: cx.ids.next_origin() });
-            let deadline = cx.now.mono + cx.config.settings.request_timeout;
-            cx.actions.push(Action::Command { waiter: WAITER, command, deadline });
+        if !self.waiting.is_empty() {
+            self.block.request(cx, WAITER);
         }
     }
 }
 
 impl Handler for ProducerIds {
     fn resume(&mut self, cx: &mut Cx<'_>, _: Waiter, outcome: Outcome) {
-        self.block_requested = matches!(outcome, Outcome::CommandTimedOut) && cx.planted(Mutant::IdsAskedOnce);
-        if let Outcome::CommandApplied(Ok(Applied::ProducerIds { first, count })) = outcome {
-            (self.next, self.remaining) = (first, count);
-        }
+        self.block.allocated(&outcome);
+        self.block.requested = matches!(outcome, Outcome::CommandTimedOut) && cx.planted(Mutant::IdsAskedOnce);
         self.serve_waiting(cx);
     }
 
@@ -105,9 +145,9 @@ impl Handler for ProducerIds {
     fn waits(&self, _: Instant, all: &mut Vec<Wait>) {
         let in_order = self.waiting.iter().is_sorted_by_key(|(deadline, _)| *deadline);
         assert!(
-            in_order && (self.waiting.is_empty() || (self.remaining == 0 && self.block_requested)),
+            in_order && (self.waiting.is_empty() || (self.block.remaining == 0 && self.block.requested)),
             "requests must wait in order, and only while a new block is being allocated: {self:?}"
         );
-        all.extend(self.block_requested.then_some(Wait::Command(WAITER)));
+        all.extend(self.block.wait(WAITER));
     }
 }

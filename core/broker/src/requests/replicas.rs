@@ -65,15 +65,18 @@ pub(super) fn describe_producers(cx: &mut Cx<'_>, caller: &Caller, request: Desc
             Err(_) => ErrorCode::InvalidTopicException,
         });
         let served = group.and_then(|group| cx.view.partition(group)?.serving_term.map(|_| group));
-        let state = |(id, epoch, sequence, time): (ProducerId, i16, i32, Timestamp)| ProducerState {
-            producer_id: id.0,
-            producer_epoch: epoch.into(),
-            last_sequence: sequence,
-            last_timestamp: time.0,
-            coordinator_epoch: -1,
-            current_txn_start_offset: -1,
-        };
         let producers = served.ok().and_then(|group| cx.view.producers(group));
+        let state = |(id, epoch, sequence, time): (ProducerId, i16, i32, Timestamp)| {
+            let latest = producers.and_then(|producers| producers.transaction(id)).map(|(_, latest)| latest);
+            ProducerState {
+                producer_id: id.0,
+                producer_epoch: epoch.into(),
+                last_sequence: sequence,
+                last_timestamp: time.0,
+                coordinator_epoch: latest.map_or(-1, |latest| latest.coordinator_epoch),
+                current_txn_start_offset: latest.and_then(|latest| latest.first_offset()).map_or(-1, |offset| offset.0),
+            }
+        };
         PartitionResponse {
             partition_index: index,
             error_code: served.as_ref().err().map_or(0, |error| error.code()),

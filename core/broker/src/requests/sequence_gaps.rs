@@ -131,7 +131,8 @@ impl SequenceGaps {
         error: ErrorCode,
         has_capacity: bool,
     ) {
-        if !error.is_retriable() || (!has_capacity && self.0.is_empty()) {
+        let is_retriable = error.is_retriable() || error == ErrorCode::ConcurrentTransactions;
+        if !is_retriable || (!has_capacity && self.0.is_empty()) {
             return;
         }
         let key = (topic.to_owned(), partition, sequence.producer);

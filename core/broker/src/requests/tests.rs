@@ -108,6 +108,10 @@ impl View for FakeView {
         None
     }
 
+    fn transactions(&self, _: RaftGroupId) -> Option<&crate::coordinator::transactions::table::Transactions> {
+        None
+    }
+
     fn group_time(&self, _: RaftGroupId) -> Timestamp {
         Timestamp(0)
     }

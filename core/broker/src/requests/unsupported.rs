@@ -27,8 +27,6 @@ const NO_UNCLEAN_ELECTION: &str =
     "tidelog does not support unclean leader election. Start a majority of the partition's replicas.";
 const NO_MANUAL_ELECTION: &str =
     "tidelog does not start elections on request. The preferred replica takes over by itself once it has caught up.";
-const NO_TRANSACTIONS: &str =
-    "tidelog does not support transactions. Remove transactional.id from the producer, or turn off exactly-once mode.";
 
 /// Values of `election_type`.
 const PREFERRED: i8 = 0;
@@ -50,16 +48,6 @@ fn error(code: ErrorCode, message: &str) -> (i16, Option<String>) {
 /// suppress repetitions however many clients retry.
 fn log_rejection(cx: &mut Cx<'_>, message: &str) {
     cx.out.event(Event::Note(format!("rejected a client request: {message}")));
-}
-
-/// Returns the error for a FindCoordinator request with a transactional id.
-///
-/// Clients differ in what they report. librdkafka, which uses versions below 4, shows the message but retries forever
-/// unless the code is an authorization error. Java drops the message of that code, and shows it for any other.
-pub(super) fn reject_transaction(cx: &mut Cx<'_>, version: i16) -> (ErrorCode, &'static str) {
-    log_rejection(cx, NO_TRANSACTIONS);
-    let code = if version < 4 { ErrorCode::TransactionalIdAuthorizationFailed } else { ErrorCode::UnsupportedVersion };
-    (code, NO_TRANSACTIONS)
 }
 
 pub(super) fn sasl_handshake(cx: &mut Cx<'_>, caller: &Caller) {

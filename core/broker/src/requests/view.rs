@@ -4,6 +4,7 @@ use crate::controller::configs::TopicConfig;
 use crate::controller::image::{Image, PartitionInfo};
 use crate::controller::responses::{Leader, Routes};
 use crate::coordinator::groups::table::Groups;
+use crate::coordinator::transactions::table::Transactions;
 use crate::id::{DirectoryId, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
@@ -104,6 +105,9 @@ pub(crate) trait View {
 
     /// The group table of a local replica of `__consumer_offsets`.
     fn groups(&self, group: RaftGroupId) -> Option<&Groups>;
+
+    /// The transaction table of a local replica of `__transaction_state`.
+    fn transactions(&self, group: RaftGroupId) -> Option<&Transactions>;
 
     /// The largest leader timestamp in the entries that the local replica has applied.
     fn group_time(&self, group: RaftGroupId) -> Timestamp;

@@ -11,7 +11,7 @@ use super::Broker;
 use crate::controller::command::TopicKind;
 use crate::controller::image::{Image, PartitionInfo, TopicInfo};
 use crate::coordinator::groups::table::Groups;
-use crate::coordinator::{self, ConsumerGroups};
+use crate::coordinator::{self, ConsumerGroups, TransactionMetrics};
 use crate::disk::DiskSpace;
 use crate::id::{Offset, RaftGroupId, TopicId};
 use crate::requests::traffic::Traffic;
@@ -65,6 +65,10 @@ pub struct Metrics {
     pub lags: Vec<ConsumerLag>,
     /// The number of lags that did not fit into `lags`.
     pub omitted_lags: u64,
+    /// The transactions that this broker coordinates.
+    pub transactions: TransactionMetrics,
+    /// The high watermark minus the last stable offset, summed over the partitions that this broker leads.
+    pub last_stable_offset_lag: u64,
 }
 
 impl Metrics {
@@ -172,6 +176,7 @@ impl Broker {
         metrics.is_disk_full = self.storage.full.is_some();
         metrics.traffic = self.traffic.total;
         metrics.consumer_groups = self.requests.consumer_groups(&self.view());
+        metrics.transactions = self.requests.transactions(&self.view(), self.now.wall);
     }
 
     fn scan_topics(&self, image: &Image, after: Option<TopicId>, scan: &mut MetricsScan) -> Cursor {
@@ -219,6 +224,7 @@ impl Broker {
         if let Some(leader) = view.partition(partition.group).ok().filter(|replica| replica.serving_term.is_ok()) {
             let min_in_sync = usize::try_from(leader.config.min_insync_replicas).unwrap_or(0).min(leader.voters);
             metrics.leaders += 1;
+            metrics.last_stable_offset_lag += leader.next_offset.0.abs_diff(leader.last_stable.0);
             metrics.under_replicated += u64::from(leader.in_sync < partition.replicas.len());
             metrics.under_min_isr += u64::from(leader.in_sync < min_in_sync);
         }

@@ -1,6 +1,7 @@
 //! Consumer groups: membership and committed offsets.
 //!
 //! - [`table`]: the replicated state of all groups on one partition of `__consumer_offsets`.
+//! - [`pending`]: the offsets of open transactions in that state.
 //! - [`mod@write`]: the guarded writes that change that state.
 //! - [`records`]: the Kafka record formats in which the state is exported.
 //! - [`classic`]: the rebalance protocol of one group, which runs on its coordinator.
@@ -10,6 +11,7 @@
 
 pub(crate) mod classic;
 pub(crate) mod limit;
+mod pending;
 pub(crate) mod records;
 pub(crate) mod subscription;
 pub(crate) mod table;

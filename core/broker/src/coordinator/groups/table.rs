@@ -4,6 +4,7 @@
 //! - A rejected write changes nothing.
 //! - A committed offset is bound to the topic's id, not to its name.
 //! - Replaying the exported records into an empty table yields the same groups and offsets.
+//! - An offset that a transaction commits is pending until the transaction's marker is applied.
 //! - The table never reads a clock. All timestamps come from records.
 
 use std::collections::BTreeMap;
@@ -12,16 +13,19 @@ use std::ops::Bound;
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 
+use super::pending::PendingOffsets;
 use super::records::{CommittedOffset, GroupMember, GroupMetadata, Record, put_group_key, put_offset_key};
 use super::write::{GroupWrite, Guard, Identity, WriteId};
 use crate::halt::{Unreadable, decode_exact};
-use crate::id::Index;
+use crate::id::{Index, ProducerId};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
 use crate::mutants::{Mutant, Mutants};
 
 /// The format version of [`Groups::encode`].
 pub(crate) const VERSION: u32 = 1;
+/// The format version of a table with pending offsets.
+pub(crate) const PENDING_VERSION: u32 = 2;
 /// Most offset records fit in this many bytes.
 const SCRATCH_BYTES: usize = 512;
 
@@ -62,6 +66,7 @@ impl StoredGroup {
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct Groups {
     groups: BTreeMap<String, StoredGroup>,
+    pending: PendingOffsets<OffsetEntry>,
     size: usize,
 }
 
@@ -84,6 +89,9 @@ struct WireRecord {
     ordinal: u32,
     #[prost(bool, tag = "5")]
     awaits_sync: bool,
+    /// The producer of a pending offset. Since version 2.
+    #[prost(int64, optional, tag = "6")]
+    producer: Option<i64>,
 }
 
 impl Groups {
@@ -133,6 +141,33 @@ impl Groups {
         offsets.map(|((topic, partition), entry)| (topic.as_str(), *partition, entry))
     }
 
+    /// Whether an open transaction has committed any offset for the group.
+    pub(crate) fn has_pending(&self, group: &str) -> bool {
+        self.pending.contains(group)
+    }
+
+    /// The offsets that open transactions have committed for one partition.
+    pub(crate) fn pending<'a>(
+        &'a self,
+        group: &str,
+        topic: &'a str,
+        partition: i32,
+    ) -> impl Iterator<Item = &'a OffsetEntry> {
+        self.pending.of(group, topic, partition)
+    }
+
+    /// Resolves a producer's pending offsets. A committed one replaces only an offset that was written before it.
+    pub(crate) fn end_transaction(&mut self, producer: ProducerId, committed: bool) {
+        for (group, offsets) in self.pending.take(producer).into_iter().filter(|_| committed) {
+            for ((topic, partition), OffsetEntry { offset, write_id }) in offsets {
+                if self.offset_entry(&group, &topic, partition).is_none_or(|current| current.write_id < write_id) {
+                    let record = Record::Offset { group: group.clone(), topic, partition, value: Some(offset) };
+                    self.apply_record(record, write_id, false);
+                }
+            }
+        }
+    }
+
     /// Checks the write's guard and, if it holds, applies the records. Returns the batch for the caller to append to
     /// the log.
     ///
@@ -152,7 +187,12 @@ impl Groups {
         }
         self.check_guard(write, &records, mutants)?;
         let awaits_sync = matches!(write.guard, Guard::Membership { awaits_sync: true, .. });
-        records.into_iter().for_each(|record| self.apply_record(record, write_id, awaits_sync));
+        for record in records {
+            match write.writer() {
+                Some(writer) => self.add_pending(writer.producer, record, write_id),
+                None => self.apply_record(record, write_id, awaits_sync),
+            }
+        }
         Ok(batch)
     }
 
@@ -166,22 +206,34 @@ impl Groups {
                 let claimed = generation.filter(|_| any).map_or(*claimed, |generation| generation.metadata.generation);
                 return validate_commit(generation, identity, claimed);
             }
+            Guard::TxnCommit { identity, generation: claimed, .. } => {
+                return validate_txn_commit(generation, identity, *claimed);
+            }
             Guard::Membership { from, .. } => last_write == *from,
             Guard::Unchanged { generation, offsets, all } => {
-                let complete = !all || self.count(&write.group) == offsets.len();
+                let complete = !all || (self.count(&write.group) == offsets.len() && !self.has_pending(&write.group));
                 last_write == *generation && complete && self.are_unchanged(&write.group, records, offsets)
             }
         };
         if holds { Ok(()) } else { Err(ErrorCode::NotCoordinator) }
     }
 
-    /// Whether the offsets that `records` delete were last written by the given writes.
+    /// Whether the offsets that `records` delete were last written by the given writes, and have no pending successor.
     fn are_unchanged(&self, group: &str, records: &[Record], offsets: &[WriteId]) -> bool {
         let removed = records.iter().filter_map(|record| match record {
-            Record::Offset { topic, partition, .. } => Some(self.offset_entry(group, topic, *partition)),
+            Record::Offset { topic, partition, .. } => {
+                let is_stable = self.pending(group, topic, *partition).next().is_none();
+                Some(self.offset_entry(group, topic, *partition).filter(|_| is_stable))
+            }
             Record::Group { .. } => None,
         });
         removed.map(|entry| entry.map(|entry| entry.write_id)).eq(offsets.iter().copied().map(Some))
+    }
+
+    fn add_pending(&mut self, producer: ProducerId, record: Record, write_id: WriteId) {
+        if let Record::Offset { group, topic, partition, value: Some(offset) } = record {
+            self.pending.insert(producer, group, (topic, partition), OffsetEntry { offset, write_id });
+        }
     }
 
     fn apply_record(&mut self, record: Record, write_id: WriteId, awaits_sync: bool) {
@@ -209,12 +261,17 @@ impl Groups {
         }
     }
 
+    /// The lowest format version that can represent the table.
+    pub(crate) fn version(&self) -> u32 {
+        if self.pending.is_empty() { VERSION } else { PENDING_VERSION }
+    }
+
     /// Encodes the whole table for a checkpoint.
     pub(crate) fn encode(&self) -> Bytes {
         let (mut encoded, mut scratch, mut wire) = (Vec::new(), BytesMut::new(), WireGroups::default());
         // Concatenated protobuf messages merge their repeated fields, so the records can be encoded one at a time.
-        let mut append = |key, value, WriteId { index, ordinal }, awaits_sync| {
-            wire.records.push(WireRecord { key, value, index: index.0, ordinal, awaits_sync });
+        let mut append = |key, value, WriteId { index, ordinal }, awaits_sync, producer| {
+            wire.records.push(WireRecord { key, value, index: index.0, ordinal, awaits_sync, producer });
             wire.encode(&mut encoded).expect("the buffer grows");
             wire.records.clear();
         };
@@ -223,17 +280,20 @@ impl Groups {
                 put_group_key(&mut scratch, name);
                 let key = scratch.split().freeze();
                 metadata.put(&mut scratch);
-                append(key, scratch.split().freeze(), *write_id, *awaits_sync);
+                append(key, scratch.split().freeze(), *write_id, *awaits_sync, None);
             }
         }
-        for (name, stored) in &self.groups {
-            for ((topic, partition), OffsetEntry { offset, write_id }) in &stored.offsets {
-                scratch.reserve(SCRATCH_BYTES);
-                put_offset_key(&mut scratch, name, topic, *partition);
-                let key = scratch.split().freeze();
-                offset.put(&mut scratch);
-                append(key, scratch.split().freeze(), *write_id, false);
-            }
+        let committed = self.groups.iter().flat_map(|(name, stored)| {
+            stored.offsets.iter().map(move |(partition, entry)| (name.as_str(), None, partition, entry))
+        });
+        let pending =
+            self.pending.iter().map(|(name, producer, partition, it)| (name, Some(producer.0), partition, it));
+        for (name, producer, (topic, partition), OffsetEntry { offset, write_id }) in committed.chain(pending) {
+            scratch.reserve(SCRATCH_BYTES);
+            put_offset_key(&mut scratch, name, topic, *partition);
+            let key = scratch.split().freeze();
+            offset.put(&mut scratch);
+            append(key, scratch.split().freeze(), *write_id, false, producer);
         }
         encoded.into()
     }
@@ -248,9 +308,12 @@ impl Groups {
         let mut groups = Self::default();
         for record in wire.records {
             let write_id = WriteId { index: Index(record.index), ordinal: record.ordinal };
-            let awaits_sync = record.awaits_sync;
+            let (awaits_sync, producer) = (record.awaits_sync, record.producer);
             let record = Record::read(&record.key, Some(&record.value)).map_err(Unreadable::malformed)?;
-            groups.apply_record(record, write_id, awaits_sync);
+            match producer {
+                Some(producer) => groups.add_pending(ProducerId(producer), record, write_id),
+                None => groups.apply_record(record, write_id, awaits_sync),
+            }
         }
         Ok(groups)
     }
@@ -285,6 +348,22 @@ pub(crate) fn validate_commit(
     }
     // Until it has an assignment, the member has nothing to commit in this generation.
     if *awaits_sync { Err(ErrorCode::RebalanceInProgress) } else { Ok(()) }
+}
+
+/// Checks that the sender may commit offsets in a transaction. Unlike [`validate_commit`], this accepts a request that
+/// names no member, as producers before KIP-447 send it, and one that arrives before the group's assignment.
+pub(crate) fn validate_txn_commit(
+    generation: Option<&Generation>,
+    identity: &Identity,
+    claimed: i32,
+) -> Result<(), ErrorCode> {
+    if claimed < 0 && *identity == Identity::default() {
+        return Ok(());
+    }
+    match validate_commit(generation, identity, claimed) {
+        Err(ErrorCode::RebalanceInProgress) => Ok(()),
+        result => result,
+    }
 }
 
 /// Checks that `identity` is among `members`. A valid identity needs only a binary search.

@@ -9,13 +9,16 @@ use bytes::Bytes;
 use prost::Message as _;
 
 use super::records::Record;
+use crate::coordinator::sequence::{TxnSequence, WireSequence};
 use crate::halt::{Unreadable, decode_exact};
-use crate::id::Index;
+use crate::id::{Index, ProducerId};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::{Batch, Builder, Check, views};
 use crate::time::Timestamp;
 
 const VERSION: u32 = 1;
+/// The version of entries with a [`Guard::TxnCommit`].
+const TRANSACTIONAL_VERSION: u32 = 2;
 
 /// Uniquely identifies a write by its Raft entry and its ordinal within that entry. Guards use it as a version number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -48,11 +51,22 @@ impl Identity {
     }
 }
 
+/// The producer and the verified transaction of a TxnOffsetCommit request.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct TxnWriter {
+    pub(crate) producer: ProducerId,
+    pub(crate) epoch: i16,
+    pub(crate) sequence: TxnSequence,
+}
+
 /// The precondition that must hold when a write is applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) enum Guard {
     /// The sender is a member of `generation`. A standalone consumer passes -1, which requires a group without members.
     Commit { identity: Identity, generation: i32 },
+    /// The sender is a member of `generation` or names no member, and the producer's transaction has not ended. The
+    /// offsets stay pending until it does.
+    TxnCommit { identity: Identity, generation: i32, writer: TxnWriter },
     /// The group's metadata was last written by `from` (`None`: the group does not exist). The write stores a new
     /// generation or an assignment. `awaits_sync` is set if the group leader has yet to send the assignment.
     Membership { from: Option<WriteId>, awaits_sync: bool },
@@ -66,7 +80,7 @@ pub(crate) enum Guard {
 pub(crate) struct GroupWrite {
     pub(crate) group: String,
     pub(crate) guard: Guard,
-    /// One uncompressed batch without a producer id.
+    /// One uncompressed batch. It has a producer id only under [`Guard::TxnCommit`].
     pub(crate) batch: Bytes,
 }
 
@@ -82,7 +96,7 @@ struct WireWrites {
 struct WireWrite {
     #[prost(string, tag = "1")]
     group: String,
-    /// 1: `Commit`, 2: `Membership`, 3: `Unchanged`.
+    /// 1: `Commit`, 2: `Membership`, 3: `Unchanged`, 4: `TxnCommit`.
     #[prost(uint32, tag = "2")]
     guard: u32,
     #[prost(string, tag = "3")]
@@ -101,6 +115,12 @@ struct WireWrite {
     all: bool,
     #[prost(bytes = "bytes", tag = "10")]
     batch: Bytes,
+    #[prost(int64, tag = "11")]
+    producer: i64,
+    #[prost(int32, tag = "12")]
+    epoch: i32,
+    #[prost(message, optional, tag = "13")]
+    sequence: Option<WireSequence>,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -126,11 +146,21 @@ impl From<WireWriteId> for WriteId {
 impl GroupWrite {
     /// Builds a write. `records` must not be empty, and all of them must belong to `group`.
     pub(crate) fn new(group: String, guard: Guard, records: &[Record], now: Timestamp) -> Self {
-        let mut batch = Builder::new();
+        let mut batch = match &guard {
+            Guard::TxnCommit { writer, .. } => {
+                Builder::new().producer(writer.producer, writer.epoch, 0).transactional()
+            }
+            Guard::Commit { .. } | Guard::Membership { .. } | Guard::Unchanged { .. } => Builder::new(),
+        };
         for record in records {
             batch.push(now, Some(&record.key()), record.value().as_deref(), &[]);
         }
         Self { group, guard, batch: batch.build() }
+    }
+
+    /// The transaction that the write belongs to, if any.
+    pub(crate) fn writer(&self) -> Option<TxnWriter> {
+        if let Guard::TxnCommit { writer, .. } = self.guard { Some(writer) } else { None }
     }
 
     /// Parses the batch and its records. Returns `None` for a malformed batch, which a correct leader never proposes.
@@ -147,6 +177,7 @@ impl GroupWrite {
 
     /// Encodes writes as the payload of one Raft entry.
     pub(crate) fn encode(writes: &[&Self]) -> Bytes {
+        let version = if writes.iter().any(|write| write.writer().is_some()) { TRANSACTIONAL_VERSION } else { VERSION };
         let writes = writes.iter().map(|write| {
             let wire = WireWrite { group: write.group.clone(), batch: write.batch.clone(), ..WireWrite::default() };
             match &write.guard {
@@ -154,6 +185,16 @@ impl GroupWrite {
                     let (member, instance) = (member.clone(), instance.clone());
                     WireWrite { guard: 1, member, instance, generation: *generation, ..wire }
                 }
+                Guard::TxnCommit { identity, generation, writer } => WireWrite {
+                    guard: 4,
+                    member: identity.member.clone(),
+                    instance: identity.instance.clone(),
+                    generation: *generation,
+                    producer: writer.producer.0,
+                    epoch: writer.epoch.into(),
+                    sequence: Some(writer.sequence.into()),
+                    ..wire
+                },
                 Guard::Membership { from, awaits_sync } => {
                     WireWrite { guard: 2, from: from.map(WireWriteId::from), awaits_sync: *awaits_sync, ..wire }
                 }
@@ -163,7 +204,7 @@ impl GroupWrite {
                 }
             }
         });
-        WireWrites { version: VERSION, writes: writes.collect() }.encode_to_vec().into()
+        WireWrites { version, writes: writes.collect() }.encode_to_vec().into()
     }
 
     /// The inverse of [`Self::encode`].
@@ -173,7 +214,7 @@ impl GroupWrite {
     /// Fails if the data has an unsupported version, or an unknown field or guard type.
     pub(crate) fn decode(data: Bytes) -> Result<Vec<Self>, Unreadable> {
         let wire: WireWrites = decode_exact(data)?;
-        Unreadable::version(wire.version, VERSION)?;
+        Unreadable::version(wire.version, TRANSACTIONAL_VERSION)?;
         let write = |write: WireWrite| {
             let from = write.from.map(WriteId::from);
             let guard = match write.guard {
@@ -187,6 +228,16 @@ impl GroupWrite {
                     offsets: write.offsets.into_iter().map(WriteId::from).collect(),
                     all: write.all,
                 },
+                4 => {
+                    let transaction = i16::try_from(write.epoch).ok().zip(write.sequence);
+                    let (epoch, sequence) = transaction
+                        .ok_or_else(|| Unreadable::malformed("an offset commit has no valid transaction"))?;
+                    Guard::TxnCommit {
+                        identity: Identity { member: write.member, instance: write.instance },
+                        generation: write.generation,
+                        writer: TxnWriter { producer: ProducerId(write.producer), epoch, sequence: sequence.into() },
+                    }
+                }
                 other => {
                     return Err(Unreadable::Newer(format!("unknown guard type {other} in a consumer group write")));
                 }
@@ -206,8 +257,11 @@ mod tests {
         let records = [Record::Group { group: "g".into(), value: None }];
         let write_id = WriteId { index: Index(7), ordinal: 2 };
         let identity = Identity { member: "m".into(), instance: Some("i".into()) };
+        let sequence = TxnSequence { coordinator: crate::id::RaftGroupId(4), index: Index(5) };
+        let writer = TxnWriter { producer: ProducerId(6), epoch: 1, sequence };
         let guards = [
-            Guard::Commit { identity, generation: 3 },
+            Guard::Commit { identity: identity.clone(), generation: 3 },
+            Guard::TxnCommit { identity, generation: 3, writer },
             Guard::Commit { identity: Identity::default(), generation: -1 },
             Guard::Membership { from: None, awaits_sync: true },
             Guard::Membership { from: Some(write_id), awaits_sync: false },

@@ -1,21 +1,21 @@
-//! FindCoordinator. The coordinator for a key is the leader of one partition of `__consumer_offsets`. The first request
-//! creates that topic.
+//! FindCoordinator. The coordinator for a key is the leader of one partition of `__consumer_offsets` or
+//! `__transaction_state`. The first request creates that topic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::partition_of;
-use crate::config::GroupSettings;
 use crate::controller::command::{Command, CreateTopic, Defaults, TopicKind};
 use crate::controller::configs::SEGMENT_BYTES_MIN;
 use crate::controller::image::Image;
 use crate::coordinator;
+use crate::event::Event;
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::{Coordinator, FindCoordinatorRequest, FindCoordinatorResponse};
 use crate::level::FeatureLevel;
 use crate::mutants::Mutant;
 use crate::requests::handler::Handler;
 use crate::requests::pending::{Key, Table, Wait};
-use crate::requests::{Action, Caller, Cx, Kind, Outcome, Waiter, unsupported};
+use crate::requests::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::time::{Duration, Instant};
 
 /// How long a request waits for the topic to be created or a leader to be elected. Some clients retry without backoff,
@@ -25,9 +25,6 @@ const MAX_WAIT: Duration = Duration::from_secs(1);
 /// The topic's replication factor unless one is configured. A smaller cluster uses all its brokers.
 const DEFAULT_REPLICATION_FACTOR: usize = 3;
 
-/// Only one command to create the topic is in flight at a time, so its waiter is constant.
-const CREATE_WAITER: Waiter = Waiter { kind: Kind::Coordinator, key: Key(0), slot: 0 };
-
 /// Values of `key_type`.
 const GROUP: i8 = 0;
 const TRANSACTION: i8 = 1;
@@ -36,6 +33,7 @@ const TRANSACTION: i8 = 1;
 #[derive(Debug)]
 struct Find {
     caller: Caller,
+    kind: TopicKind,
     keys: Vec<String>,
 }
 
@@ -43,8 +41,8 @@ struct Find {
 #[derive(Debug, Default)]
 pub(in crate::requests) struct Finds {
     requests: Table<Find>,
-    /// Whether a command to create the topic is in flight.
-    creating: bool,
+    /// The commands in flight that create a topic.
+    creating: BTreeSet<Waiter>,
 }
 
 impl Find {
@@ -53,16 +51,23 @@ impl Find {
     }
 
     fn is_complete(&self, cx: &Cx<'_>) -> bool {
-        self.keys.iter().all(|key| find(cx, key).is_some())
+        self.keys.iter().all(|key| find(cx, self.kind, key).is_some())
     }
 
     fn respond(self, cx: &mut Cx<'_>) {
-        let message = match cx.view.image().map(Image::level) {
-            Some(level) if level < FeatureLevel::GROUPS => level.too_low_for("Consumer groups", FeatureLevel::GROUPS),
-            _ => "The coordinator is not available.".to_owned(),
+        let message = level_error(cx, self.kind).unwrap_or_else(|| "The coordinator is not available.".to_owned());
+        // Clients differ in what they report. librdkafka, which uses versions below 4, shows the message but retries
+        // forever unless the code is an authorization error. Java drops the message of that code, and shows it for any
+        // other.
+        let error = match (self.kind, level_error(cx, self.kind), self.caller.header.api_version) {
+            (TopicKind::Transactions, Some(message), version) => {
+                cx.out.event(Event::Note(format!("rejected a client request: {message}")));
+                if version < 4 { ErrorCode::TransactionalIdAuthorizationFailed } else { ErrorCode::UnsupportedVersion }
+            }
+            _ => ErrorCode::CoordinatorNotAvailable,
         };
         let results = self.keys.iter().map(|key| {
-            let found = find(cx, key).ok_or((ErrorCode::CoordinatorNotAvailable, message.as_str()));
+            let found = find(cx, self.kind, key).ok_or((error, message.as_str()));
             key_result(key, found)
         });
         let results = results.collect();
@@ -70,17 +75,36 @@ impl Find {
     }
 }
 
-/// Returns the replication factor with which the topic is created.
-pub(in crate::requests) fn offsets_replication_factor(settings: &GroupSettings, image: &Image) -> usize {
-    match settings.offsets_replicas {
+/// Only one command to create each topic is in flight at a time, so its waiter is constant.
+fn create_waiter(kind: TopicKind) -> Waiter {
+    Waiter::new(Kind::Coordinator, Key(0), usize::from(kind == TopicKind::Transactions))
+}
+
+/// The feature level that an internal topic needs, and the name of its feature.
+fn required_level(kind: TopicKind) -> (FeatureLevel, &'static str) {
+    match kind {
+        TopicKind::Transactions => (FeatureLevel::TRANSACTIONS, "Transactions"),
+        TopicKind::Offsets | TopicKind::Records => (FeatureLevel::GROUPS, "Consumer groups"),
+    }
+}
+
+/// The error message if the cluster's feature level is too low for this kind of coordinator.
+fn level_error(cx: &Cx<'_>, kind: TopicKind) -> Option<String> {
+    let ((needed, feature), level) = (required_level(kind), cx.view.image()?.level());
+    (level < needed).then(|| level.too_low_for(feature, needed))
+}
+
+/// Returns the replication factor with which an internal topic is created. `configured` is zero if it is not set.
+pub(in crate::requests) fn replication_factor(configured: u16, image: &Image) -> usize {
+    match configured {
         0 => image.controllers().len().clamp(1, DEFAULT_REPLICATION_FACTOR),
         replicas => replicas.into(),
     }
 }
 
-/// The id, host and port of the group's coordinator, if it is known.
-fn find(cx: &Cx<'_>, group: &str) -> Option<(i32, String, i32)> {
-    let leader = cx.view.leader(partition_of(cx.view, TopicKind::Offsets, group)?)?;
+/// The id, host and port of a key's coordinator, if it is known.
+fn find(cx: &Cx<'_>, kind: TopicKind, key: &str) -> Option<(i32, String, i32)> {
+    let leader = cx.view.leader(partition_of(cx.view, kind, key)?)?;
     let broker = cx.view.image()?.brokers().get(&leader.node)?;
     Some((i32::try_from(leader.node.0).ok()?, broker.host.clone(), i32::from(broker.port)))
 }
@@ -127,62 +151,70 @@ impl Finds {
         request: FindCoordinatorRequest,
     ) {
         let keys = if caller.header.api_version <= 3 { vec![request.key] } else { request.coordinator_keys };
-        let rejected = match request.key_type {
-            GROUP => None,
-            TRANSACTION => Some(unsupported::reject_transaction(cx, caller.header.api_version)),
-            _ => Some((ErrorCode::InvalidRequest, "Unknown coordinator key type: only groups (type 0) are supported.")),
+        let kind = match request.key_type {
+            GROUP => TopicKind::Offsets,
+            TRANSACTION => TopicKind::Transactions,
+            _ => {
+                let message = "Unknown coordinator key type: only groups (0) and transactions (1) are supported.";
+                let results =
+                    keys.iter().map(|key| key_result(key, Err((ErrorCode::InvalidRequest, message)))).collect();
+                return send_response(cx, &caller, results);
+            }
         };
-        if let Some(rejected) = rejected {
-            let results = keys.iter().map(|key| key_result(key, Err(rejected))).collect();
-            return send_response(cx, &caller, results);
-        }
-        let find = Find { caller, keys };
+        let find = Find { caller, kind, keys };
         if find.is_complete(cx) {
             return find.respond(cx);
         }
         self.requests.insert(key, find, cx.now.mono + MAX_WAIT);
-        self.create(cx);
+        self.create(cx, kind);
     }
 
-    /// Creates the topic if it is missing and enough brokers have registered. The replication factor never depends on
-    /// how many brokers happen to be up.
-    fn create(&mut self, cx: &mut Cx<'_>) {
-        let Some(image) = cx.view.image() else { return };
-        let Some(name) = coordinator::topic(TopicKind::Offsets) else { return };
-        let settings = &cx.config.settings.groups;
-        let replicas = offsets_replication_factor(settings, image);
+    /// Creates an internal topic if it is missing and enough brokers have registered. The replication factor never
+    /// depends on how many brokers happen to be up.
+    pub(in crate::requests) fn create(&mut self, cx: &mut Cx<'_>, kind: TopicKind) {
+        let (Some(image), Some(name)) = (cx.view.image(), coordinator::topic(kind)) else { return };
+        let (groups, transactions) = (&cx.config.settings.groups, &cx.options.transactions);
+        let (partitions, replicas, segment_bytes) = match kind {
+            TopicKind::Transactions => {
+                (transactions.log_partitions, transactions.log_replicas, transactions.log_segment_bytes)
+            }
+            TopicKind::Offsets | TopicKind::Records => {
+                (groups.offsets_partitions, groups.offsets_replicas, cx.options.offsets_segment_bytes)
+            }
+        };
+        let replicas = replication_factor(replicas, image);
         let (exists, registered) = (image.topic_named(name).is_some(), image.brokers().len());
         let under_replicated = cx.planted(Mutant::OffsetsTopicThin);
-        if exists || !image.level().formats().groups || self.creating || (registered < replicas && !under_replicated) {
+        let is_possible = image.level() >= required_level(kind).0 && (registered >= replicas || under_replicated);
+        if exists || !is_possible || !self.creating.insert(create_waiter(kind)) {
             return;
         }
-        self.creating = true;
-        // The same configs as in Kafka: groups are removed by tombstones, never by time-based retention.
-        let segment_bytes = cx.options.offsets_segment_bytes.max(SEGMENT_BYTES_MIN).to_string();
+        // The same configs as in Kafka: keys are removed by tombstones, never by time-based retention.
+        let segment_bytes = segment_bytes.max(SEGMENT_BYTES_MIN).to_string();
         let configs =
             [("cleanup.policy", "compact"), ("compression.type", "producer"), ("segment.bytes", &segment_bytes)];
         let configs = configs.map(|(name, value)| (name.to_owned(), value.to_owned()));
         let command = Command::CreateTopic(CreateTopic {
             origin: cx.ids.next_origin(),
             name: name.to_owned(),
-            partitions: settings.offsets_partitions,
+            partitions,
             replication_factor: i16::try_from(if under_replicated { registered.min(replicas) } else { replicas })
                 .unwrap_or(i16::MAX),
             assignment: Vec::new(),
             configs: if image.level().formats().retention { configs.into() } else { BTreeMap::new() },
             defaults: Defaults::default(),
             heirs: false,
-            kind: Some(TopicKind::Offsets),
+            kind: Some(kind),
         });
         let deadline = cx.now.mono + cx.config.settings.request_timeout;
-        cx.actions.push(Action::Command { waiter: CREATE_WAITER, command, deadline });
+        cx.actions.push(Action::Command { waiter: create_waiter(kind), command, deadline });
     }
 }
 
 impl Handler for Finds {
     /// The create command succeeded, failed or timed out. In each case a later request may submit another.
-    fn resume(&mut self, _: &mut Cx<'_>, _: Waiter, _: Outcome) {
-        self.creating = false;
+    fn resume(&mut self, _: &mut Cx<'_>, waiter: Waiter, _: Outcome) {
+        self.creating.remove(&waiter);
     }
 
     #[inline]
@@ -201,13 +233,15 @@ impl Handler for Finds {
         for key in complete.collect::<Vec<_>>() {
             self.expire(cx, key);
         }
-        if self.requests.iter().next().is_some() {
-            self.create(cx);
+        for kind in [TopicKind::Offsets, TopicKind::Transactions] {
+            if self.requests.iter().any(|(_, find)| find.kind == kind) {
+                self.create(cx, kind);
+            }
         }
     }
 
     fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
         self.requests.check(now, Find::waits, all);
-        all.extend(self.creating.then_some(Wait::Command(CREATE_WAITER)));
+        all.extend(self.creating.iter().copied().map(Wait::Command));
     }
 }

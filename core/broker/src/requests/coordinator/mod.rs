@@ -1,10 +1,12 @@
 //! Code shared by all kinds of coordinator.
 //!
 //! A coordinator is the leader of one partition of an internal topic. Clients locate it by key ([`find`]), and it
-//! writes its decisions to that partition one entry at a time ([`batcher`]).
+//! writes its decisions to that partition. It confirms its [`leadership`] before it serves a read.
 
 pub(super) mod batcher;
 pub(super) mod find;
+pub(super) mod leadership;
+pub(super) mod stale_connections;
 
 use std::collections::BTreeSet;
 

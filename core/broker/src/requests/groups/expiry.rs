@@ -71,7 +71,8 @@ impl GroupCoordinator {
         let (Some(shard), Some(table)) = (self.shards.get_mut(&partition), cx.view.groups(partition)) else { return 0 };
         let retention = i64::try_from(cx.config.settings.groups.offsets_retention.as_millis()).unwrap_or(i64::MAX);
         let group_time = cx.planted(Mutant::DueByGroupTimeAlone).then(|| cx.view.group_time(partition));
-        // Nothing expires by age while the wall clock is untrusted.
+        // Nothing expires by age while the wall clock is untrusted, or a transaction has pending offsets in the group.
+        let by_age = by_age && !table.has_pending(name);
         let wall = group_time.or(cx.clock.trusted()).filter(|_| by_age);
         let generation = table.generation(name).map(|generation| &generation.metadata);
         let has_members = shard.has_members(table, name) || generation.is_some_and(|it| !it.members.is_empty());

@@ -77,6 +77,7 @@ fn must_hold(cx: &Cx<'_>, caller: &Caller, body: &RequestBody) -> bool {
         RequestBody::OffsetCommit(request) => {
             is_loading(&request.group_id) || offsets::names_unknown_topic(cx, request)
         }
+        RequestBody::TxnOffsetCommit(request) => is_loading(&request.group_id),
         RequestBody::OffsetFetch(_) if cx.planted(Mutant::ServeBeforeLoaded) => false,
         body => {
             let partitions = queries::requested_partitions(cx.view, caller, body);

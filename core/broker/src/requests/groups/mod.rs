@@ -1,4 +1,4 @@
-//! The group coordinator. It handles the membership APIs here, offset commits in [`offsets`], read-only requests in
+//! The group coordinator. It handles the membership APIs here, offset commits in [`offsets`] and [`txn_offsets`], read-only requests in
 //! [`queries`], delete requests in [`removals`], and obsolete offsets and groups in [`expiry`]. Work that grows with
 //! the number of groups runs in [`slices`].
 //!
@@ -15,12 +15,14 @@ mod queries;
 mod removals;
 mod shard;
 mod slices;
+mod txn_offsets;
 
 use std::collections::{BTreeMap, BTreeSet, btree_map};
 
 use super::coordinator::{partition_of, partitions, served};
 use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
+use super::verification::Verifications;
 use super::view::View;
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::TopicKind;
@@ -64,6 +66,8 @@ pub(super) struct GroupCoordinator {
     commits: BTreeMap<Key, offsets::Commit>,
     /// The keys of `commits`, by connection.
     commits_by_conn: BTreeSet<(ConnId, Key)>,
+    /// The transactional commits that await verification.
+    verifications: Verifications<txn_offsets::TxnCommit>,
     /// The queries that wait for read barriers.
     queries: Table<Query>,
     /// The queries whose responses are being built.
@@ -120,7 +124,8 @@ impl GroupCoordinator {
                 let members = if membership::is_single_leave(&caller) { vec![one] } else { several.collect() };
                 (group_id, MembershipApi::Leave, classic::Event::Leave { ticket, members })
             }
-            RequestBody::OffsetCommit(request) => return self.commit(cx, key, caller, request),
+            RequestBody::OffsetCommit(request) => return self.commit(cx, key, caller, request, None),
+            RequestBody::TxnOffsetCommit(request) => return self.commit_in_transaction(cx, key, caller, request),
             RequestBody::DeleteGroups(request) => return self.delete_groups(cx, key, caller, request),
             RequestBody::OffsetDelete(request) => return self.delete_offsets(cx, key, caller, request),
             body => return self.start_query(cx, key, caller, body),
@@ -360,6 +365,8 @@ impl GroupCoordinator {
             self.withdraw_abandoned_writes(cx);
         }
         self.serve_held(cx, None);
+        let failed = self.verifications.poll(cx);
+        self.commit_verified(cx, failed);
         for (partition, shard) in &mut self.shards {
             if let Some(writes) = shard.batcher.take_retry().map(|writes| GroupWrite::encode(&writes)) {
                 let (group, waiter) = (*partition, shard.waiter(*partition));
@@ -414,7 +421,7 @@ impl GroupCoordinator {
                 continue;
             };
             let next_expiry_scan = cx.now.mono + cx.config.settings.groups.offsets_look_every;
-            self.shards.insert(partition, Shard::new(term, next_expiry_scan));
+            self.shards.insert(partition, Shard::new(cx, term, next_expiry_scan));
         }
     }
 

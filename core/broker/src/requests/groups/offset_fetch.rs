@@ -1,7 +1,8 @@
 //! Builds the OffsetFetch result of one group.
 //!
 //! Offsets of deleted topics are hidden, so a recreated topic starts without any. Offsets of topics that this broker
-//! has not seen yet are returned.
+//! has not seen yet are returned. With `require_stable`, a partition for which an open transaction has committed an
+//! offset gets UNSTABLE_OFFSET_COMMIT, so that a new owner cannot read records that are about to be committed (KIP-447).
 
 use super::Cx;
 use crate::coordinator::groups::records::CommittedOffset;
@@ -22,16 +23,32 @@ const TOP_LEVEL_ERROR_FROM: i16 = 2;
 pub(super) fn group(
     cx: &Cx<'_>,
     table: Result<&table::Groups, ErrorCode>,
+    require_stable: bool,
     OffsetFetchRequestGroup { group_id, topics, .. }: OffsetFetchRequestGroup,
 ) -> OffsetFetchResponseGroup {
-    let (topics, error) = match (table, topics) {
+    let (mut topics, error) = match (table, topics) {
         (Ok(table), None) => (all_offsets(cx, table, &group_id), ErrorCode::None),
         (Ok(table), Some(topics)) => {
             (topics.into_iter().map(|topic| topic_offsets(cx, table, &group_id, topic)).collect(), ErrorCode::None)
         }
         (Err(error), _) => (Vec::new(), error),
     };
+    let require_stable = require_stable && !cx.planted(Mutant::RequireStableIgnored);
+    if let Some(table) = table.ok().filter(|table| require_stable && table.has_pending(&group_id)) {
+        topics.iter_mut().for_each(|topic| hide_unstable(cx, table, &group_id, topic));
+    }
     OffsetFetchResponseGroup { group_id, topics, error_code: error.code() }
+}
+
+/// Replaces the result of each partition that has a pending offset.
+fn hide_unstable(cx: &Cx<'_>, table: &table::Groups, group: &str, topic: &mut OffsetFetchResponseTopics) {
+    let name = cx.view.image().and_then(|image| image.topic(topic.topic_id)).map_or(&topic.name, |known| &known.name);
+    for result in topic.partitions.iter_mut().filter(|result| result.error_code == 0) {
+        if table.pending(group, name, result.partition_index).any(|entry| is_visible(cx, &entry.offset)) {
+            let error_code = ErrorCode::UnstableOffsetCommit.code();
+            *result = OffsetFetchResponsePartitions { error_code, ..partition_result(result.partition_index, None) };
+        }
+    }
 }
 
 /// The response to a request up to version 7, which names a single group.
@@ -39,7 +56,7 @@ pub(super) fn single(
     cx: &Cx<'_>,
     table: Result<&table::Groups, ErrorCode>,
     version: i16,
-    OffsetFetchRequest { group_id, topics, .. }: OffsetFetchRequest,
+    OffsetFetchRequest { group_id, topics, require_stable, .. }: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
     let newer = |OffsetFetchRequestTopic { name, partition_indexes }| OffsetFetchRequestTopics {
         name,
@@ -52,7 +69,9 @@ pub(super) fn single(
         Err(error) if version < TOP_LEVEL_ERROR_FROM => {
             topics.into_iter().flatten().map(|topic| failed_topic(topic, error)).collect()
         }
-        table => group(cx, table, OffsetFetchRequestGroup { group_id, topics, ..Default::default() }).topics,
+        table => {
+            group(cx, table, require_stable, OffsetFetchRequestGroup { group_id, topics, ..Default::default() }).topics
+        }
     };
     let older = |partition: OffsetFetchResponsePartitions| OffsetFetchResponsePartition {
         partition_index: partition.partition_index,

@@ -1,20 +1,20 @@
 //! OffsetCommit. The response is sent when the write is applied. The group table validates the commit at that point, so
 //! a fenced member can never commit afterwards.
 
-use super::{Caller, Cx, GroupCoordinator, Key, WriteWaiter, served};
+use super::{Caller, Cx, GroupCoordinator, Key, WriteWaiter, served, txn_offsets};
 use crate::controller::command::TopicKind;
 use crate::controller::image::{Image, TopicInfo};
 use crate::coordinator::groups::classic;
 use crate::coordinator::groups::limit::Limit;
 use crate::coordinator::groups::records::{CommittedOffset, Record};
 use crate::coordinator::groups::table;
-use crate::coordinator::groups::write::{GroupWrite, Guard, Identity};
+use crate::coordinator::groups::write::{GroupWrite, Guard, Identity, TxnWriter};
 use crate::id::{ConnId, RaftGroupId, TopicId};
 use crate::kafka::messages::{
     OffsetCommitRequest, OffsetCommitRequestTopic, OffsetCommitResponse, OffsetCommitResponsePartition,
     OffsetCommitResponseTopic,
 };
-use crate::kafka::{ErrorCode, RequestBody};
+use crate::kafka::{ApiKey, ErrorCode, RequestBody};
 use crate::limits::{GROUP_POSITIONS_MAX, OFFSET_COMMIT_BYTES_MAX};
 use crate::mutants::Mutant;
 use crate::time::{Instant, Timestamp};
@@ -104,14 +104,76 @@ pub(super) fn names_unknown_topic(cx: &Cx<'_>, request: &OffsetCommitRequest) ->
     !single_broker && request.topics.iter().any(|topic| topic_of(image, topic).is_err())
 }
 
+/// Builds a record for each offset that `admit` accepts, and a result for each partition.
+fn build_records(
+    cx: &Cx<'_>,
+    group: &str,
+    requested: Vec<OffsetCommitRequestTopic>,
+    (now, expires_at): (Timestamp, Option<Timestamp>),
+    mut admit: impl FnMut(&TopicInfo, i32, &str) -> Result<(), ErrorCode>,
+) -> (Vec<Record>, Vec<OffsetCommitResponseTopic>) {
+    let (mut records, mut topics) = (Vec::new(), Vec::new());
+    for topic in requested {
+        let (known, mut partitions) = (topic_of(cx.view.image(), &topic), Vec::new());
+        for item in topic.partitions {
+            let (partition_index, metadata) = (item.partition_index, item.committed_metadata.unwrap_or_default());
+            let admitted = known.and_then(|topic| {
+                if !(0..topic.partition_count()).contains(&partition_index) {
+                    return Err(ErrorCode::UnknownTopicOrPartition);
+                }
+                admit(topic, partition_index, &metadata).map(|()| topic)
+            });
+            let error_code = admitted.err().unwrap_or(ErrorCode::None).code();
+            partitions.push(OffsetCommitResponsePartition { partition_index, error_code });
+            if let Ok(topic) = admitted {
+                let value = CommittedOffset {
+                    offset: item.committed_offset,
+                    leader_epoch: item.committed_leader_epoch.max(-1),
+                    metadata,
+                    committed_at: now,
+                    expires_at,
+                    topic: topic.id,
+                };
+                records.push(Record::Offset {
+                    group: group.to_owned(),
+                    topic: topic.name.clone(),
+                    partition: partition_index,
+                    value: Some(value),
+                });
+            }
+        }
+        topics.push(OffsetCommitResponseTopic { name: topic.name, topic_id: topic.topic_id, partitions });
+    }
+    (records, topics)
+}
+
+/// Sends the response to an OffsetCommit or TxnOffsetCommit request.
+fn respond(cx: &mut Cx<'_>, caller: &Caller, response: OffsetCommitResponse) {
+    match caller.header.api_key {
+        ApiKey::TxnOffsetCommit => cx.respond(caller, txn_offsets::response(response, caller.header.api_version)),
+        _ => cx.respond(caller, response),
+    }
+}
+
 impl GroupCoordinator {
     /// Proposes the valid offsets of a commit. Invalid partitions get their own errors in the response.
-    pub(super) fn commit(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: OffsetCommitRequest) {
+    /// `transaction` is the result of verifying a TxnOffsetCommit request.
+    pub(super) fn commit(
+        &mut self,
+        cx: &mut Cx<'_>,
+        key: Key,
+        caller: Caller,
+        request: OffsetCommitRequest,
+        transaction: Option<Result<TxnWriter, ErrorCode>>,
+    ) {
         let OffsetCommitRequest { group_id: group, generation_id: generation, member_id, retention_time_ms, .. } =
             request;
         let identity = Identity { member: member_id, instance: request.group_instance_id };
         let partition = served(cx.view, TopicKind::Offsets, &group).and_then(|partition| {
             self.validate_name(cx, &group)?;
+            if transaction.transpose()?.is_some() && generation < 0 && identity == Identity::default() {
+                return Ok(partition);
+            }
             self.precheck_commit(cx, &caller, partition, &group, &identity, generation).map(|()| partition)
         });
         let now = cx.now.wall.max(partition.map_or(Timestamp(0), |partition| cx.view.group_time(partition)));
@@ -121,56 +183,32 @@ impl GroupCoordinator {
         let table = partition.ok().and_then(|partition| cx.view.groups(partition));
         let requested = request.topics.iter().map(|topic| topic.partitions.len()).sum();
         let mut budget = CommitBudget::new(&group, table, requested, cx.config.settings.groups.metadata_bytes_max);
-        let (mut records, mut topics) = (Vec::new(), Vec::new());
-        for topic in request.topics {
-            let (known, mut partitions) = (topic_of(cx.view.image(), &topic), Vec::new());
-            for item in topic.partitions {
-                let (partition_index, metadata) = (item.partition_index, item.committed_metadata.unwrap_or_default());
-                let admitted = known.and_then(|topic| {
-                    if !(0..topic.partition_count()).contains(&partition_index) {
-                        return Err(ErrorCode::UnknownTopicOrPartition);
-                    }
-                    partition.and_then(|_| budget.take(topic, partition_index, &metadata)).map(|()| topic)
-                });
-                let error_code = admitted.err().unwrap_or(ErrorCode::None).code();
-                partitions.push(OffsetCommitResponsePartition { partition_index, error_code });
-                if let Ok(topic) = admitted {
-                    let value = CommittedOffset {
-                        offset: item.committed_offset,
-                        leader_epoch: item.committed_leader_epoch.max(-1),
-                        metadata,
-                        committed_at: now,
-                        expires_at,
-                        topic: topic.id,
-                    };
-                    records.push(Record::Offset {
-                        group: target_group.clone(),
-                        topic: topic.name.clone(),
-                        partition: partition_index,
-                        value: Some(value),
-                    });
-                }
-            }
-            topics.push(OffsetCommitResponseTopic { name: topic.name, topic_id: topic.topic_id, partitions });
-        }
+        let admit =
+            |topic: &TopicInfo, index, metadata: &str| partition.and_then(|_| budget.take(topic, index, metadata));
+        let (records, topics) = build_records(cx, target_group, request.topics, (now, expires_at), admit);
         if let Some(limit) = budget.exceeded {
             self.warn(cx, &group, limit);
         }
         let mut response = OffsetCommitResponse { topics, ..OffsetCommitResponse::default() };
         let Some(shard) = partition.ok().filter(|_| !records.is_empty()).and_then(|at| self.shards.get_mut(&at)) else {
             // There is no write whose guard would validate the sender.
-            let validated = table.map(|it| table::validate_commit(it.generation(&group), &identity, generation));
+            let validate = if transaction.is_some() { table::validate_txn_commit } else { table::validate_commit };
+            let validated = table.map(|it| validate(it.generation(&group), &identity, generation));
             if let Some(Err(error)) = validated {
                 fail_known_partitions(&mut response, error);
             }
-            return cx.respond(&caller, response);
+            return respond(cx, &caller, response);
         };
         let partition = partition.expect("a shard was found for the partition");
         let member = identity.member.clone();
-        let write = GroupWrite::new(group.clone(), Guard::Commit { identity, generation }, &records, now);
+        let guard = match transaction {
+            Some(Ok(writer)) => Guard::TxnCommit { identity, generation, writer },
+            Some(Err(_)) | None => Guard::Commit { identity, generation },
+        };
+        let write = GroupWrite::new(group.clone(), guard, &records, now);
         if cx.planted(Mutant::CommitAckedEarly) {
             shard.batcher.enqueue(write, WriteWaiter::Detached);
-            cx.respond(&caller, response);
+            respond(cx, &caller, response);
         } else {
             shard.batcher.enqueue(write, WriteWaiter::Commit(key));
             let until = cx.now.mono + cx.config.settings.request_timeout;
@@ -241,7 +279,7 @@ impl GroupCoordinator {
             Ok(()) => self.counters.commits += partitions.filter(|item| item.error_code == 0).count() as u64,
             Err(error) => fail_known_partitions(&mut response, error),
         }
-        cx.respond(&caller, response);
+        respond(cx, &caller, response);
         if result.is_ok() && !member.is_empty() {
             self.deliver(cx, partition, &group, classic::Event::Committed { member });
         }

@@ -17,9 +17,9 @@ use crate::kafka::messages::{
     OffsetFetchResponse, OffsetFetchResponseGroup,
 };
 use crate::kafka::{ErrorCode, RequestBody, ResponseBody};
-use crate::mutants::Mutant;
-use crate::requests::coordinator::{partitions, partitions_of, readiness};
-use crate::requests::{Action, Kind};
+use crate::requests::Kind;
+use crate::requests::coordinator::leadership::Leadership;
+use crate::requests::coordinator::{partitions, partitions_of};
 
 /// The first OffsetFetch version that takes several groups.
 const BATCH_FETCH_FROM: i16 = 8;
@@ -34,20 +34,15 @@ const CLASSIC: &str = "classic";
 /// The number of offsets that are fetched per unit of work.
 const OFFSETS_PER_UNIT: usize = 4;
 
-/// The partitions that a query reads, in order, each with whether this broker coordinates it. `None` while its read
-/// barrier is pending.
-#[derive(Debug)]
-struct Leadership(Vec<(RaftGroupId, Option<Result<(), ErrorCode>>)>);
-
-impl Leadership {
-    /// The partition and group table of a group, if this broker's leadership was confirmed. A partition whose barrier
-    /// is still pending counts as led by another broker.
-    fn table_of<'a>(&self, cx: &Cx<'a>, group: &str) -> Result<(RaftGroupId, &'a table::Groups), ErrorCode> {
-        let partition = partition_of(cx.view, TopicKind::Offsets, group).ok_or(ErrorCode::NotCoordinator)?;
-        let at = self.0.binary_search_by_key(&partition, |(of, _)| *of).ok();
-        at.and_then(|at| self.0[at].1).unwrap_or(Err(ErrorCode::NotCoordinator))?;
-        Ok((partition, cx.view.groups(partition).ok_or(ErrorCode::NotCoordinator)?))
-    }
+/// The partition and group table of a group, if this broker's leadership was confirmed.
+fn table_of<'a>(
+    cx: &Cx<'a>,
+    leadership: &Leadership,
+    group: &str,
+) -> Result<(RaftGroupId, &'a table::Groups), ErrorCode> {
+    let partition = partition_of(cx.view, TopicKind::Offsets, group).ok_or(ErrorCode::NotCoordinator)?;
+    leadership.of(partition)?;
+    Ok((partition, cx.view.groups(partition).ok_or(ErrorCode::NotCoordinator)?))
 }
 
 /// The part of a response that has been built. Only the fields of the query's API are used.
@@ -71,8 +66,7 @@ pub(super) struct Query {
 
 impl Query {
     pub(super) fn waits(&self, key: Key) -> Vec<Wait> {
-        let open = self.leadership.0.iter().enumerate().filter(|(_, (_, leadership))| leadership.is_none());
-        open.map(|(at, (partition, _))| Wait::Group(Waiter::new(Kind::GroupsQuery, key, at), *partition)).collect()
+        self.leadership.waits(Kind::GroupsQuery, key)
     }
 }
 
@@ -93,40 +87,24 @@ pub(super) fn requested_partitions(view: &dyn View, caller: &Caller, body: &Requ
 impl GroupCoordinator {
     /// Starts a read barrier on each partition that the request needs.
     pub(super) fn start_query(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, body: RequestBody) {
-        let early = cx.planted(Mutant::ServeBeforeLoaded);
-        let stale = early || cx.planted(Mutant::StaleCoordinatorRead);
-        let mut leadership = Vec::new();
-        for partition in requested_partitions(cx.view, &caller, &body) {
-            let known = match readiness(cx.view, partition) {
-                Err(ErrorCode::CoordinatorLoadInProgress) if early => Some(Ok(())),
-                Ok(()) if !stale => {
-                    let waiter = Waiter::new(Kind::GroupsQuery, key, leadership.len());
-                    cx.actions.push(Action::Barrier { group: partition, waiter });
-                    None
-                }
-                known => Some(known),
-            };
-            leadership.push((partition, known));
-        }
+        let leadership = Leadership::confirm(cx, Kind::GroupsQuery, key, requested_partitions(cx.view, &caller, &body));
         let (conn, deadline) = (caller.conn, cx.now.mono + cx.config.settings.request_timeout);
-        let query = Query { caller, body, leadership: Leadership(leadership), partial: Partial::default() };
+        let query = Query { caller, body, leadership, partial: Partial::default() };
         self.queries.insert_reader(key, query, deadline, conn);
         self.respond_if_confirmed(cx, key);
     }
 
     /// Records the result of one read barrier.
     pub(super) fn resume_query(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: &Outcome) {
-        let query = self.queries.get_mut(waiter.key);
-        if let Some((_, leadership)) = query.and_then(|query| query.leadership.0.get_mut(waiter.index())) {
-            let is_leader = matches!(outcome, Outcome::Confirmed(true));
-            *leadership = Some(if is_leader { Ok(()) } else { Err(ErrorCode::NotCoordinator) });
+        if let Some(query) = self.queries.get_mut(waiter.key) {
+            query.leadership.record(waiter, outcome);
             self.respond_if_confirmed(cx, waiter.key);
         }
     }
 
     fn respond_if_confirmed(&mut self, cx: &mut Cx<'_>, key: Key) {
         let query = self.queries.get(key);
-        if query.is_some_and(|query| query.leadership.0.iter().all(|(_, leadership)| leadership.is_some())) {
+        if query.is_some_and(|query| query.leadership.is_known()) {
             self.start_response(cx, key);
         }
     }
@@ -159,7 +137,7 @@ impl GroupCoordinator {
     fn build_response(&self, cx: &Cx<'_>, query: &mut Query, budget: &mut Budget) -> Option<ResponseBody> {
         let Query { caller, body, leadership, partial } = query;
         let version = caller.header.api_version;
-        let table_of = |group: &str| leadership.table_of(cx, group).map(|(_, table)| table);
+        let table_of = |group: &str| table_of(cx, leadership, group).map(|(_, table)| table);
         Some(match body {
             RequestBody::OffsetFetch(request) if version < BATCH_FETCH_FROM => {
                 offset_fetch::single(cx, table_of(&request.group_id), version, std::mem::take(request)).into()
@@ -167,7 +145,8 @@ impl GroupCoordinator {
             RequestBody::OffsetFetch(request) => {
                 for requested in &mut request.groups[partial.fetched.len()..] {
                     budget.remaining()?;
-                    let group = offset_fetch::group(cx, table_of(&requested.group_id), std::mem::take(requested));
+                    let table = table_of(&requested.group_id);
+                    let group = offset_fetch::group(cx, table, request.require_stable, std::mem::take(requested));
                     let offsets: usize = group.topics.iter().map(|topic| topic.partitions.len()).sum();
                     budget.spend(2 + group.topics.len() + offsets / OFFSETS_PER_UNIT);
                     partial.fetched.push(group);
@@ -205,7 +184,7 @@ impl GroupCoordinator {
 
     /// Describes a group, apart from its id and the authorized operations.
     fn describe(&self, cx: &Cx<'_>, leadership: &Leadership, version: i16, name: &str) -> DescribedGroup {
-        let (partition, table) = match leadership.table_of(cx, name) {
+        let (partition, table) = match table_of(cx, leadership, name) {
             Ok(found) => found,
             Err(error) => return DescribedGroup { error_code: error.code(), ..DescribedGroup::default() },
         };
@@ -250,25 +229,24 @@ impl GroupCoordinator {
         budget: &mut Budget,
     ) -> Option<ListGroupsResponse> {
         // A listing without the groups of a partition that this broker leads would look complete.
-        if leadership.0.iter().any(|(_, known)| *known == Some(Err(ErrorCode::CoordinatorLoadInProgress))) {
+        if leadership.is_loading() {
             let error_code = ErrorCode::CoordinatorLoadInProgress.code();
             return Some(ListGroupsResponse { error_code, ..ListGroupsResponse::default() });
         }
         let wanted = |filter: &[String], value: &str| {
             filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(value))
         };
-        for (partition, known) in &leadership.0[*complete..] {
-            let table = cx.view.groups(*partition).filter(|_| *known == Some(Ok(())));
-            if let Some(table) = table.filter(|_| wanted(&request.types_filter, CLASSIC)) {
+        for partition in leadership.confirmed().skip(*complete) {
+            if let Some(table) = cx.view.groups(partition).filter(|_| wanted(&request.types_filter, CLASSIC)) {
                 let mut last: Option<&String> = None;
-                for name in self.names_after(*partition, table, after.as_deref()) {
+                for name in self.names_after(partition, table, after.as_deref()) {
                     if budget.is_spent() {
                         *after = last.cloned().or(after.take());
                         return None;
                     }
                     budget.spend(2 + request.states_filter.len() / 16);
                     last = Some(name);
-                    listed.extend(self.peek(cx, *partition, name, |group| {
+                    listed.extend(self.peek(cx, partition, name, |group| {
                         wanted(&request.states_filter, group.state()).then(|| ListedGroup {
                             group_id: name.clone(),
                             protocol_type: group.protocol().0.to_owned(),

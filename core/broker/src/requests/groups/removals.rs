@@ -129,6 +129,9 @@ impl GroupCoordinator {
         let table = cx.view.groups(partition).ok_or(ErrorCode::NotCoordinator)?;
         let shard = self.shards.get_mut(&partition).ok_or(ErrorCode::NotCoordinator)?;
         let has_members = shard.has_members(table, group);
+        if table.has_pending(group) {
+            return Err(ErrorCode::NonEmptyGroup);
+        }
         if !has_members && !table.contains(group) {
             return Err(ErrorCode::GroupIdNotFound);
         }

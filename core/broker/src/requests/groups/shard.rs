@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Key, Kind, View, Waiter};
+use super::{Cx, Key, Kind, View, Waiter};
 use crate::coordinator::groups::classic::Group;
 use crate::coordinator::groups::table;
 use crate::coordinator::groups::write::GroupWrite;
 use crate::id::{Index, RaftGroupId, Term};
 use crate::requests::coordinator::batcher::ProposalBatcher;
+use crate::requests::coordinator::stale_connections::NewestConnections;
 use crate::time::{Duration, Instant};
 
 /// The recipient of a write's result.
@@ -66,10 +67,11 @@ pub(super) struct Shard {
     pub(super) next_expiry_scan: Instant,
     /// The controller log index of the newest topic deletion when the last scan started.
     pub(super) scanned_deletion: Option<Index>,
+    pub(super) connections: NewestConnections,
 }
 
 impl Shard {
-    pub(super) fn new(term: Term, next_expiry_scan: Instant) -> Self {
+    pub(super) fn new(cx: &Cx<'_>, term: Term, next_expiry_scan: Instant) -> Self {
         Self {
             batcher: ProposalBatcher::new(term),
             groups: BTreeMap::new(),
@@ -80,6 +82,7 @@ impl Shard {
             scan: Some(Scan::default()),
             next_expiry_scan,
             scanned_deletion: None,
+            connections: NewestConnections::new(cx),
         }
     }
 

@@ -1,0 +1,159 @@
+//! The messages between a transaction coordinator and the leaders of the partitions in its transactions.
+//!
+//! Any of them may be lost, delayed or duplicated. A sender repeats its request until it has a response.
+
+use super::BadEnvelope;
+use crate::id::{Index, ProducerId, RaftGroupId};
+use crate::kafka::ErrorCode;
+
+/// A message about one producer's transaction in one partition.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TxnMessage {
+    /// The partition of `__transaction_state` that coordinates the producer.
+    pub(crate) coordinator: RaftGroupId,
+    pub(crate) partition: RaftGroupId,
+    pub(crate) producer: ProducerId,
+    pub(crate) body: TxnBody,
+}
+
+/// Pairs a verification with its response: the sender's boot counter, and a number that is unique in that incarnation.
+pub(crate) type CallId = (u64, u64);
+
+/// The contents of a [`TxnMessage`]. Each `sequence` is the index of the entry that began the transaction.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum TxnBody {
+    /// Asks the coordinator whether the partition is in the ongoing transaction. With `add`, which holds the topic name
+    /// and partition index, the coordinator first adds it (KIP-890).
+    Verify { call: CallId, transactional_id: String, epoch: i16, add: Option<(String, i32)> },
+    /// The response to `Verify`: the transaction's sequence number.
+    Verified { call: CallId, result: Result<Index, ErrorCode> },
+    /// Asks the partition's leader to end the transaction.
+    Marker { sequence: Index, epoch: i16, committed: bool, coordinator_epoch: i32 },
+    /// The response to `Marker`: the transaction has ended in the partition.
+    MarkerApplied { sequence: Index },
+    /// Asks the coordinator to abort the transaction for an operator. Its marker serves as the response.
+    Abort { sequence: Index },
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct Wire {
+    /// 1 verify, 2 verified, 3 marker, 4 marker applied, 5 abort.
+    #[prost(uint32, tag = "1")]
+    kind: u32,
+    #[prost(uint64, tag = "2")]
+    coordinator: u64,
+    #[prost(uint64, tag = "3")]
+    partition: u64,
+    #[prost(int64, tag = "4")]
+    producer: i64,
+    #[prost(int32, tag = "5")]
+    epoch: i32,
+    #[prost(uint64, tag = "6")]
+    sequence: u64,
+    #[prost(uint64, tag = "7")]
+    boot: u64,
+    #[prost(uint64, tag = "8")]
+    call: u64,
+    #[prost(string, tag = "9")]
+    transactional_id: String,
+    #[prost(string, optional, tag = "10")]
+    topic: Option<String>,
+    #[prost(int32, tag = "11")]
+    partition_index: i32,
+    #[prost(sint32, tag = "12")]
+    error: i32,
+    #[prost(bool, tag = "13")]
+    committed: bool,
+    #[prost(int32, tag = "14")]
+    coordinator_epoch: i32,
+}
+
+impl TxnMessage {
+    /// Returns whether the message asks a partition's leader to end a transaction.
+    pub fn is_marker_request(&self) -> bool {
+        matches!(self.body, TxnBody::Marker { .. })
+    }
+
+    /// Returns the Raft group of the partition that the message is about.
+    pub fn partition(&self) -> RaftGroupId {
+        self.partition
+    }
+
+    /// Returns the Raft group of the transaction's coordinator.
+    pub fn coordinator(&self) -> RaftGroupId {
+        self.coordinator
+    }
+
+    /// Returns a message about the same transaction and partition.
+    pub(crate) fn with(&self, body: TxnBody) -> Self {
+        Self { body, ..*self }
+    }
+
+    pub(super) fn to_wire(&self) -> Wire {
+        let (coordinator, partition, producer) = (self.coordinator.0, self.partition.0, self.producer.0);
+        let of = |kind| Wire { kind, coordinator, partition, producer, ..Wire::default() };
+        match self.body.clone() {
+            TxnBody::Verify { call: (boot, call), transactional_id, epoch, add } => {
+                let (topic, index) = add.unzip();
+                let partition_index = index.unwrap_or(0);
+                Wire { boot, call, transactional_id, epoch: epoch.into(), topic, partition_index, ..of(1) }
+            }
+            TxnBody::Verified { call: (boot, call), result } => {
+                let error = result.err().map_or(0, |error| error.code().into());
+                Wire { boot, call, sequence: result.map_or(0, |index| index.0), error, ..of(2) }
+            }
+            TxnBody::Marker { sequence, epoch, committed, coordinator_epoch } => {
+                Wire { sequence: sequence.0, epoch: epoch.into(), committed, coordinator_epoch, ..of(3) }
+            }
+            TxnBody::MarkerApplied { sequence } => Wire { sequence: sequence.0, ..of(4) },
+            TxnBody::Abort { sequence } => Wire { sequence: sequence.0, ..of(5) },
+        }
+    }
+
+    pub(super) fn from_wire(wire: Wire) -> Result<Self, BadEnvelope> {
+        let invalid = || BadEnvelope::Header("malformed transaction message".into());
+        let Wire { committed, coordinator_epoch, transactional_id, .. } = wire;
+        let (call, sequence) = ((wire.boot, wire.call), Index(wire.sequence));
+        let epoch = i16::try_from(wire.epoch).map_err(|_| invalid())?;
+        let body = match wire.kind {
+            1 => {
+                let add = wire.topic.map(|topic| (topic, wire.partition_index));
+                TxnBody::Verify { call, transactional_id, epoch, add }
+            }
+            2 => match i16::try_from(wire.error).ok().and_then(ErrorCode::from_code).ok_or_else(invalid)? {
+                ErrorCode::None => TxnBody::Verified { call, result: Ok(sequence) },
+                error => TxnBody::Verified { call, result: Err(error) },
+            },
+            3 if wire.producer >= 0 && epoch >= 0 => TxnBody::Marker { sequence, epoch, committed, coordinator_epoch },
+            4 => TxnBody::MarkerApplied { sequence },
+            5 => TxnBody::Abort { sequence },
+            _ => return Err(invalid()),
+        };
+        let (coordinator, partition) = (RaftGroupId(wire.coordinator), RaftGroupId(wire.partition));
+        Ok(Self { coordinator, partition, producer: ProducerId(wire.producer), body })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_round_trip() {
+        let (call, sequence) = ((2, 9), Index(7));
+        for body in [
+            TxnBody::Verify { call, transactional_id: "t".into(), epoch: 3, add: None },
+            TxnBody::Verify { call, transactional_id: "t".into(), epoch: 3, add: Some(("a".into(), 1)) },
+            TxnBody::Verified { call, result: Ok(sequence) },
+            TxnBody::Verified { call, result: Err(ErrorCode::ProducerFenced) },
+            TxnBody::Marker { sequence, epoch: 4, committed: true, coordinator_epoch: 5 },
+            TxnBody::MarkerApplied { sequence },
+            TxnBody::Abort { sequence },
+        ] {
+            let (coordinator, partition) = (RaftGroupId(1), RaftGroupId(2));
+            let message = TxnMessage { coordinator, partition, producer: ProducerId(3), body };
+            assert_eq!(TxnMessage::from_wire(message.to_wire()), Ok(message));
+        }
+        assert!(TxnMessage::from_wire(Wire { kind: 6, ..Wire::default() }).is_err());
+    }
+}

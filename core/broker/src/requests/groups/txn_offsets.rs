@@ -1,0 +1,124 @@
+//! TxnOffsetCommit. The request is verified like a Produce request to its partition of `__consumer_offsets`, and then
+//! handled like an OffsetCommit. Its offsets stay pending until the transaction's marker is applied.
+
+use super::{Caller, Cx, GroupCoordinator, Key, served};
+use crate::controller::command::TopicKind;
+use crate::coordinator::groups::write::TxnWriter;
+use crate::coordinator::sequence::TxnSequence;
+use crate::id::{ProducerId, RaftGroupId};
+use crate::kafka::ErrorCode;
+use crate::kafka::messages::{
+    OffsetCommitRequest, OffsetCommitRequestPartition, OffsetCommitRequestTopic, OffsetCommitResponse,
+    TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponse,
+};
+use crate::peer::TxnMessage;
+use crate::requests::transactions::{partition_result, topic_result, validate_id};
+use crate::requests::unsupported::build;
+use crate::requests::verification::{Claim, Verified};
+
+/// The first version that may return TRANSACTION_ABORTABLE.
+const ABORTABLE_FROM: i16 = 4;
+/// The first version that adds the partition to the transaction by itself (KIP-890).
+const ADDS_FROM: i16 = 5;
+
+/// A request that awaits verification.
+#[derive(Debug)]
+pub(super) struct TxnCommit {
+    key: Key,
+    caller: Caller,
+    request: TxnOffsetCommitRequest,
+}
+
+impl GroupCoordinator {
+    pub(super) fn commit_in_transaction(
+        &mut self,
+        cx: &mut Cx<'_>,
+        key: Key,
+        caller: Caller,
+        request: TxnOffsetCommitRequest,
+    ) {
+        let (producer, epoch) = (ProducerId(request.producer_id), request.producer_epoch);
+        let partition = validate_id(&request.transactional_id).and_then(|()| {
+            self.validate_name(cx, &request.group_id)?;
+            served(cx.view, TopicKind::Offsets, &request.group_id)
+        });
+        let adds = caller.header.api_version >= ADDS_FROM;
+        let claim = Claim { transactional_id: request.transactional_id.clone(), epoch, adds };
+        let commit = TxnCommit { key, caller, request };
+        match partition.map(|partition| (partition, self.verifications.known(cx, (partition, producer), epoch))) {
+            Ok((partition, None)) => self.verifications.push(cx, (partition, producer), claim, commit),
+            Ok((_, Some(sequence))) => self.commit_verified(cx, vec![(commit, Ok(sequence))]),
+            Err(error) => self.commit_verified(cx, vec![(commit, Err(error))]),
+        }
+    }
+
+    /// Handles a transaction coordinator's response to a verification.
+    pub(in crate::requests) fn verified(&mut self, cx: &mut Cx<'_>, message: &TxnMessage) {
+        let verified = self.verifications.receive(cx, message);
+        self.commit_verified(cx, verified);
+    }
+
+    pub(super) fn commit_verified(&mut self, cx: &mut Cx<'_>, verified: Verified<TxnCommit>) {
+        for (TxnCommit { key, caller, request }, result) in verified {
+            let (producer, epoch) = (ProducerId(request.producer_id), request.producer_epoch);
+            let partition = result.ok().and_then(|_| served(cx.view, TopicKind::Offsets, &request.group_id).ok());
+            if partition.is_some_and(|partition| self.is_stale(cx, &caller, partition, &request)) {
+                continue;
+            }
+            let writer = result.map(|sequence: TxnSequence| TxnWriter { producer, epoch, sequence });
+            self.commit(cx, key, caller, as_offset_commit(request), Some(writer));
+        }
+    }
+
+    /// Closes the request's connection if the request may belong to an earlier transaction. A producer that the
+    /// partition has never seen has had none here.
+    fn is_stale(
+        &mut self,
+        cx: &mut Cx<'_>,
+        caller: &Caller,
+        partition: RaftGroupId,
+        request: &TxnOffsetCommitRequest,
+    ) -> bool {
+        let known = cx.view.producers(partition).and_then(|it| it.transaction(ProducerId(request.producer_id)));
+        let may_have_moved = known.is_some() && caller.header.api_version < ADDS_FROM;
+        let shard = self.shards.get_mut(&partition);
+        shard.is_some_and(|shard| !shard.connections.admit(cx, caller, &request.transactional_id, may_have_moved))
+    }
+}
+
+fn as_offset_commit(request: TxnOffsetCommitRequest) -> OffsetCommitRequest {
+    let partition = |partition: TxnOffsetCommitRequestPartition| OffsetCommitRequestPartition {
+        partition_index: partition.partition_index,
+        committed_offset: partition.committed_offset,
+        committed_leader_epoch: partition.committed_leader_epoch,
+        committed_metadata: partition.committed_metadata,
+    };
+    let topic = |topic: TxnOffsetCommitRequestTopic| OffsetCommitRequestTopic {
+        name: topic.name,
+        partitions: topic.partitions.into_iter().map(partition).collect(),
+        ..OffsetCommitRequestTopic::default()
+    };
+    OffsetCommitRequest {
+        group_id: request.group_id,
+        generation_id: request.generation_id,
+        member_id: request.member_id,
+        group_instance_id: request.group_instance_id,
+        retention_time_ms: -1,
+        topics: request.topics.into_iter().map(topic).collect(),
+    }
+}
+
+/// Converts the result of a commit into a TxnOffsetCommit response of this version.
+pub(super) fn response(response: OffsetCommitResponse, version: i16) -> TxnOffsetCommitResponse {
+    let error = |code| match ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError) {
+        ErrorCode::TransactionAbortable if version < ABORTABLE_FROM => ErrorCode::InvalidTxnState,
+        // Every client retries this one without looking up the coordinator again.
+        ErrorCode::ConcurrentTransactions => ErrorCode::CoordinatorLoadInProgress,
+        error => error,
+    };
+    let topics = response.topics.into_iter().map(|topic| {
+        let partitions = topic.partitions.iter().map(|it| partition_result(it.partition_index, error(it.error_code)));
+        topic_result(topic.name, partitions)
+    });
+    build::<TxnOffsetCommitResponse>(|it| it.topics = topics.collect())
+}

@@ -1,0 +1,62 @@
+//! Sends the markers of a prepared transaction.
+//!
+//! Each marker request is repeated until the partition's leader has applied it, or the topic is deleted. The progress
+//! is not replicated, so a new coordinator sends all markers again.
+
+use std::collections::BTreeMap;
+
+use crate::coordinator::transactions::metadata::{Metadata, ProducerIdAndEpoch, State};
+use crate::id::{Index, RaftGroupId, Term};
+use crate::peer::{TxnBody, TxnMessage};
+use crate::requests::Cx;
+use crate::requests::resend::Resend;
+
+/// The markers of one transaction that are not known to be applied.
+#[derive(Debug)]
+pub(super) struct PendingMarkers {
+    coordinator: (RaftGroupId, Term),
+    pub(super) sequence: Index,
+    producer: ProducerIdAndEpoch,
+    committed: bool,
+    partitions: BTreeMap<RaftGroupId, Resend>,
+}
+
+impl PendingMarkers {
+    /// Sends the first marker request to each partition.
+    pub(super) fn start(
+        cx: &mut Cx<'_>,
+        coordinator: (RaftGroupId, Term),
+        metadata: &Metadata,
+        sequence: Index,
+        partitions: impl Iterator<Item = RaftGroupId>,
+    ) -> Self {
+        let (producer, committed) = (metadata.owner(), metadata.state == State::PrepareCommit);
+        let partitions = partitions.map(|partition| (partition, Resend::default())).collect();
+        let mut markers = Self { coordinator, sequence, producer, committed, partitions };
+        markers.poll(cx);
+        markers
+    }
+
+    /// Repeats the requests that are due, and gives up on deleted topics.
+    pub(super) fn poll(&mut self, cx: &mut Cx<'_>) {
+        let Self { coordinator: (coordinator, term), sequence, producer, committed, .. } = *self;
+        let (image, coordinator_epoch) = (cx.view.image(), i32::try_from(term.0).unwrap_or(i32::MAX));
+        self.partitions.retain(|partition, _| !image.is_some_and(|image| image.has_deleted_partition(*partition)));
+        for (&partition, resend) in &mut self.partitions {
+            let body = TxnBody::Marker { sequence, epoch: producer.epoch, committed, coordinator_epoch };
+            resend.poll(cx, partition, || TxnMessage { coordinator, partition, producer: producer.id, body });
+        }
+    }
+
+    pub(super) fn applied(&mut self, partition: RaftGroupId) {
+        self.partitions.remove(&partition);
+    }
+
+    pub(super) fn contains(&self, partition: RaftGroupId) -> bool {
+        self.partitions.contains_key(&partition)
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.partitions.is_empty()
+    }
+}
