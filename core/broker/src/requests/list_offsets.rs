@@ -1,11 +1,15 @@
 //! ListOffsets and OffsetForLeaderEpoch. Each partition is read after a read barrier, so a stale leader never returns
 //! an offset.
+//!
+//! With `read_committed`, the latest offset is the last stable offset. As in Kafka, a timestamp lookup searches the whole
+//! log, and finds nothing if its result is not stable (KAFKA-5522).
 
 use std::collections::BTreeMap;
 
 use super::fetch::read_error;
 use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
+use super::view::READ_COMMITTED;
 use super::{Action, Caller, Cx, Kind, Outcome, Search, Waiter, leader_epoch};
 use crate::compute::{Job, Output};
 use crate::id::{ConnId, Offset, RaftGroupId};
@@ -71,12 +75,23 @@ struct Part {
     best: Found,
 }
 
+impl Part {
+    /// Returns whether `found` is a record at or beyond the last stable offset.
+    fn is_unstable(&self, cx: &Cx<'_>, found: Found) -> bool {
+        let partition = self.group.and_then(|group| cx.view.partition(group).ok());
+        matches!(self.query, Query::At(0.. | MAX_TIMESTAMP))
+            && partition.is_none_or(|partition| found.offset >= partition.last_stable.0)
+    }
+}
+
 /// A pending request.
 #[derive(Debug)]
 struct OffsetLookup {
     caller: Caller,
     /// True for OffsetForLeaderEpoch, false for ListOffsets.
     epochs: bool,
+    /// Whether a timestamp lookup may return only stable records.
+    committed: bool,
     parts: Vec<Part>,
     /// The number of unfinished parts.
     open: usize,
@@ -144,7 +159,8 @@ impl OffsetLookups {
             },
         });
         let requested = requested.collect();
-        self.start(cx, key, OffsetLookup { caller, epochs: false, parts: Vec::new(), open: 0 }, requested);
+        let committed = request.isolation_level == READ_COMMITTED;
+        self.start(cx, key, OffsetLookup { caller, epochs: false, committed, parts: Vec::new(), open: 0 }, requested);
     }
 
     pub(super) fn epoch_ends(
@@ -164,7 +180,8 @@ impl OffsetLookups {
                 invalid: None,
             })
         });
-        self.start(cx, key, OffsetLookup { caller, epochs: true, parts: Vec::new(), open: 0 }, requested.collect());
+        let lookup = OffsetLookup { caller, epochs: true, committed: false, parts: Vec::new(), open: 0 };
+        self.start(cx, key, lookup, requested.collect());
     }
 
     fn start(&mut self, cx: &mut Cx<'_>, key: Key, mut lookup: OffsetLookup, requested: Vec<PartitionQuery>) {
@@ -195,7 +212,10 @@ impl OffsetLookups {
         {
             let (before, now) = (matches!(part.state, State::Done(_)), matches!(state, State::Done(_)));
             lookup.open -= usize::from(now && !before);
-            part.state = state;
+            part.state = match state {
+                State::Done(Ok(found)) if lookup.committed && part.is_unstable(cx, found) => State::Done(Ok(NOT_FOUND)),
+                state => state,
+            };
         }
         self.progress(cx, waiter.key);
     }

@@ -13,7 +13,7 @@ use crate::level::FeatureLevel;
 use crate::partition::producers::Producers;
 use crate::time::{Instant, Timestamp};
 
-const READ_COMMITTED: i8 = 1;
+pub(super) const READ_COMMITTED: i8 = 1;
 
 /// The state of this broker's replica of a partition.
 #[derive(Clone, Copy, Debug)]
