@@ -45,6 +45,7 @@ fn manifest(world: &World) -> Bytes {
     let ready = world.dones.iter().rev().find_map(|done| match done {
         Done::CheckpointReady(manifest) => Some(manifest.encode()),
         Done::Read(..)
+        | Done::ReadCommitted(..)
         | Done::Lookup(..)
         | Done::Copied(..)
         | Done::Restored { .. }

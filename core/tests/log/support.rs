@@ -320,7 +320,7 @@ impl World {
                 self.ready = Some(Mark { manifest: manifest.encode(), entries, extra });
             }
             Done::Restored { extra } => self.restored = Some(extra.clone()),
-            Done::Copied(..) | Done::Corrupt(_) | Done::Full | Done::Failed(_) => {}
+            Done::ReadCommitted(..) | Done::Copied(..) | Done::Corrupt(_) | Done::Full | Done::Failed(_) => {}
         }
         self.dones.push(done);
     }

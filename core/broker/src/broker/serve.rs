@@ -130,11 +130,15 @@ impl Broker {
                 }
                 None
             }
-            Action::Read { group, waiter, from, below, max_bytes, at_least_one } => {
+            Action::Read { group, waiter, from, below, max_bytes, at_least_one, committed } => {
                 let Some(replica) = self.replicas.read(group) else {
                     return Some((waiter, Outcome::PartitionGone));
                 };
-                let read = match replica.machine.log.read(from, below, max_bytes, at_least_one) {
+                let (read, aborted) = match committed {
+                    true => replica.machine.log.read_committed(from, below, max_bytes, at_least_one),
+                    false => (replica.machine.log.read(from, below, max_bytes, at_least_one), Vec::new()),
+                };
+                let read = match read {
                     Read::Ready(mut records) if self.config.mutants.planted(Mutant::FetchPastWatermark) => {
                         records.extend(replica.uncommitted());
                         Read::Ready(records)
@@ -147,7 +151,7 @@ impl Broker {
                 if let Read::Pending(read) = read {
                     self.reads.insert((group, read), waiter);
                 }
-                Some((waiter, Outcome::Read(read)))
+                Some((waiter, Outcome::Read(read, aborted)))
             }
             Action::Find { group, waiter, search } => {
                 let Some(replica) = self.replicas.read(group) else {

@@ -289,6 +289,11 @@ impl Broker {
             match done {
                 log::Done::Read(read, result) => {
                     if let Some(waiter) = self.reads.remove(&(group, read)) {
+                        self.resume(waiter, requests::Outcome::ReadDone(read, result.map(Into::into)), out);
+                    }
+                }
+                log::Done::ReadCommitted(read, result) => {
+                    if let Some(waiter) = self.reads.remove(&(group, read)) {
                         self.resume(waiter, requests::Outcome::ReadDone(read, result), out);
                     }
                 }

@@ -92,6 +92,7 @@ impl Log {
     ///
     /// `extra` is the owner's state, which [`Done::Restored`] returns after a restart. `version` is the format of the
     /// state blob ([`Formats::log`](crate::level::Formats::log)). A log that has already used a newer format keeps it.
+    /// The format for aborted transactions is used exactly while the log has some, whatever `version` is.
     ///
     /// # Panics
     /// If the log is not usable, or a checkpoint is in progress ([`Log::is_checkpointing`]).
@@ -384,12 +385,13 @@ impl Log {
     }
 }
 
-/// Copies a segment's metadata for a checkpoint. The active segment's index is stored in the state blob, so it is
-/// copied. A sealed segment's index will be in its own file.
+/// Copies a segment's metadata for a checkpoint. The active segment's indexes are stored in the state blob, so they are
+/// copied. Those of a sealed segment will be in its index file.
 fn captured(segment: &Segment) -> Segment {
     let index = match &segment.index {
         Index::Memory(_) if segment.sealed => Index::Memory(Vec::new()),
         index @ (Index::Memory(_) | Index::File(_)) => index.clone(),
     };
-    Segment { index, file: None, ..*segment }
+    let aborts = if segment.sealed { segment.aborts.summary() } else { segment.aborts.clone() };
+    Segment { index, aborts, file: None, ..*segment }
 }

@@ -10,16 +10,20 @@
 //! time. After a crash the log has either the old segments or the new one. Both are correct, because a record is
 //! removed only if a later record supersedes it.
 //!
-//! How far to compact is decided by an entry in the partition's Raft log, so it is the same on every replica.
+//! How far to compact is decided by an entry in the partition's Raft log, so it is the same on every replica. It
+//! never passes the last stable offset. [`transactions`] has the rules for aborted records and markers.
+
+mod transactions;
 
 use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::aborted::{AbortedTxn, SEGMENT_ABORTS_MAX};
 use super::checkpoint::Checkpoint;
 use super::manifest::Compacted;
 use super::op::{Op, bytes_of};
-use super::plan::ReadError;
+use super::plan::{AbortScan, Goal, ReadError, ReadId};
 use super::segment::{Appended, Segment};
 use super::{Condition, Log};
 use crate::compute::{Job, Output};
@@ -27,6 +31,7 @@ use crate::disk::{DiskCommand, DiskError, DiskResult};
 use crate::id::{FileId, FileIds, FileKind, Offset};
 use crate::kafka::batch::{Check, Damage, Header, LastOffsets, Survivors, views};
 use crate::mutants::Mutant;
+use transactions::TransactionFilter;
 
 /// The reason [`Log::compact`] did not start a compaction.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -61,6 +66,8 @@ enum ReadAhead {
 enum Step {
     /// Ready for the next chunk.
     Next,
+    /// The aborted transactions of the current input are being read.
+    ReadingAborts(ReadId),
     /// These batches were read and need a compute job.
     Compute(Bytes),
     /// These batches must be written to the output.
@@ -93,6 +100,7 @@ pub(super) struct Compaction {
     chunk_bytes: u64,
     ahead: ReadAhead,
     keys: Keys,
+    transactions: TransactionFilter,
     /// The segment being written, and the index of its first input.
     output: Segment,
     first: usize,
@@ -134,7 +142,8 @@ impl Log {
         self.replaced && self.is_usable()
     }
 
-    /// Starts compacting the segments that start below `goal.to`, which must not include the last segment.
+    /// Starts compacting the segments that start below `goal.to`, which must not include the last segment. No
+    /// transaction may be open below `goal.to`.
     ///
     /// Adjacent segments are merged while the result fits in `segment_bytes`. `seed` seeds the key hash and should
     /// differ between logs.
@@ -179,6 +188,7 @@ impl Log {
             chunk_bytes: self.settings.compaction_bytes,
             ahead: ReadAhead::Unread,
             keys: Keys::Gathering(Some(last)),
+            transactions: TransactionFilter::new(self.mutants),
             step: Step::Next,
             abandoned: false,
         });
@@ -205,9 +215,11 @@ impl Log {
         let Step::Compute(batches) = std::mem::replace(&mut compaction.step, Step::Waiting(None)) else { return None };
         Some(match &mut compaction.keys {
             Keys::Gathering(last) => {
+                let batches = compaction.transactions.for_key_map(batches, compaction.goal);
                 Job::LastOffsets { batches, last: last.take().expect("only one compaction job runs at a time") }
             }
             Keys::Known(last) => {
+                let batches = compaction.transactions.remove_aborted(batches, compaction.goal);
                 let Compacted { to, tombstones_to } = compaction.goal;
                 let whole = self.mutants.planted(Mutant::KeptWhole);
                 Job::Compact { batches, survivors: Survivors { last: last.clone(), tombstones_to, to, whole } }
@@ -233,12 +245,13 @@ impl Log {
                 if full {
                     // The key map is full. Leave the remaining records to a later compaction.
                     compaction.inputs.truncate(compaction.input + 1);
-                    let reached = compaction.reached;
+                    let reached = compaction.reached.min(compaction.goal.to);
                     return self.start_rewrite(reached);
                 }
                 None
             }
             Output::Compacted(Ok(batches)) => {
+                let batches = compaction.transactions.remove_markers(batches, compaction.goal);
                 compaction.step = if batches.is_empty() { Step::Next } else { Step::Write(batches) };
                 None
             }
@@ -261,6 +274,7 @@ impl Log {
             let last = last.take().expect("no compaction job is running");
             compaction.goal = Compacted { to, tombstones_to: compaction.goal.tombstones_to.min(to) };
             compaction.keys = Keys::Known(Arc::new(last));
+            compaction.transactions = TransactionFilter::new(self.mutants);
             compaction.inputs.retain(|base| *base >= first_base);
             (compaction.input, compaction.at) = (0, 0);
             compaction.ahead = match compaction.ahead {
@@ -294,6 +308,8 @@ impl Log {
     pub(super) fn poll_compaction(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
         while let Some(compaction) = self.compaction.as_mut().filter(|it| !it.abandoned) {
             match &mut compaction.step {
+                Step::Next if !compaction.transactions.is_loaded() => self.read_input_aborts(),
+                Step::ReadingAborts(_) => return,
                 Step::Next => match &mut compaction.ahead {
                     ReadAhead::Read(batches, reached) => {
                         compaction.reached = *reached;
@@ -327,6 +343,31 @@ impl Log {
         }
     }
 
+    /// Finds the aborted transactions that overlap the current input, in its own index and those of later segments.
+    fn read_input_aborts(&mut self) {
+        let Some(mut scan) = self.input().map(|input| AbortScan::new(input.base, input.next)) else {
+            return self.abandon_compaction();
+        };
+        let scanned = self.scan_aborted(&mut scan);
+        let Some(compaction) = &mut self.compaction else { return };
+        match scanned {
+            Ok(aborted) => compaction.transactions.start_input(aborted),
+            Err(need) => compaction.step = Step::ReadingAborts(self.reads.begin(Goal::Aborted(scan), need)),
+        }
+    }
+
+    /// Handles the result of [`Step::ReadingAborts`], which is `None` if an index file is damaged. The compaction that
+    /// started the read may have ended.
+    pub(super) fn input_aborts_read(&mut self, read: ReadId, aborted: Option<Vec<AbortedTxn>>) {
+        let is_waiting = |it: &&mut Compaction| matches!(it.step, Step::ReadingAborts(id) if id == read);
+        let Some(compaction) = self.compaction.as_mut().filter(is_waiting) else { return };
+        compaction.step = Step::Next;
+        match aborted {
+            Some(aborted) => compaction.transactions.start_input(aborted),
+            None => self.abandon_compaction(),
+        }
+    }
+
     /// Issues a read for the next chunk of the current input. Returns false at the end of the input.
     fn read_ahead(&mut self, out: &mut Vec<(u64, DiskCommand)>) -> bool {
         let Some(input) = self.input() else {
@@ -351,6 +392,7 @@ impl Log {
         let Some(compaction) = &mut self.compaction else { return };
         (compaction.input, compaction.at) = (compaction.input + 1, 0);
         let is_last = compaction.input == compaction.inputs.len();
+        let aborted = compaction.transactions.end_input(input.next);
         if let Keys::Gathering(_) = compaction.keys {
             if is_last {
                 let to = compaction.goal.to.min(input.next);
@@ -360,12 +402,14 @@ impl Log {
         }
         let output = &mut compaction.output;
         output.next = input.next;
+        output.aborts.extend(aborted);
         let first = output.appended.map(|it| it.first);
         output.appended = input.appended.map(|it| Appended { first: first.unwrap_or(it.first), ..it });
         let next_base = compaction.inputs.get(compaction.input);
         let following = next_base.and_then(|base| self.segments.iter().find(|segment| segment.base == *base));
         let fits = following.is_some_and(|next| {
             output.len.saturating_add(next.len) <= compaction.segment_bytes
+                && output.aborts.count + next.aborts.count <= SEGMENT_ABORTS_MAX
                 && next.next.0 - output.base.0 < i64::from(i32::MAX)
         });
         if is_last || !(fits || output.len == 0) {
@@ -535,6 +579,7 @@ impl Log {
             return;
         }
         let held = self.replaced || self.is_checkpointing() || self.is_full() || !self.ops.is_empty();
+        let waits = waits || matches!(step, Step::ReadingAborts(read) if self.is_reading(*read));
         assert!(waits || (matches!(step, Step::Written) && held), "a compaction makes progress");
         assert_eq!(output.sealed, matches!(step, Step::Written), "the output is sealed exactly when it is complete");
         assert!(output.len <= output.allocated, "the output is written into allocated space");

@@ -55,7 +55,11 @@ impl Log {
             Outcome::Candidate(Some(candidate)) => Lookup::Found(candidate),
             Outcome::Candidate(None) => Lookup::None,
             Outcome::Need(need) => Lookup::Pending(self.reads.begin(Goal::Find(search), need)),
-            Outcome::Batches(_) | Outcome::Missing(_) | Outcome::Failed(_) => {
+            Outcome::Batches(_)
+            | Outcome::Committed(_)
+            | Outcome::Aborted(_)
+            | Outcome::Missing(_)
+            | Outcome::Failed(_) => {
                 unreachable!("planning a search performs no read")
             }
         }

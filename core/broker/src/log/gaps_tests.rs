@@ -83,7 +83,7 @@ impl Fixture {
             let mut built = segment((base, next), &surviving, !is_active, &mut ids);
             files.insert(built.file.expect("the segment has a file"), bytes(&surviving));
             if let (Index::Memory(entries), false) = (&built.index, is_active) {
-                let (bytes, file) = (encode_index(entries), ids.mint(FileKind::SegmentIndex));
+                let (bytes, file) = (encode_index(entries, &[]), ids.mint(FileKind::SegmentIndex));
                 let (len, crc) = (bytes.len() as u64, crc32c::crc32c(&bytes));
                 files.insert(file, bytes);
                 built.index = Index::File(Companion { file, len, crc, synced: true });

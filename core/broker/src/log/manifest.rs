@@ -5,9 +5,10 @@
 use std::collections::VecDeque;
 use std::fmt;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use prost::Message;
 
+use super::aborted::{SegmentAborts, decode_aborted, encode_aborted};
 use super::epochs::Epochs;
 use super::segment::{Appended, Companion, Entry, Index, Segment};
 use crate::halt::decode_exact;
@@ -16,8 +17,10 @@ use crate::time::Timestamp;
 
 const VERSION: u32 = 1;
 /// The newest state blob version. Version 2 added append times, the `sparse` flag and the list of companion files.
-/// Version 3 added the compaction progress.
-const STATE_VERSION: u32 = 3;
+/// Version 3 added the compaction progress, and version 4 the aborted transactions.
+const STATE_VERSION: u32 = 4;
+/// The newest version that is written for a log without aborted transactions.
+const STATE_VERSION_WITHOUT_ABORTS: u32 = 3;
 
 /// A reference to a durable state blob, from which a log can be restored.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -133,6 +136,9 @@ struct StateRecord {
     compacted_to: i64,
     #[prost(int64, tag = "9")]
     tombstones_to: i64,
+    /// The aborted transactions of the last segment, if that is not sealed. They are encoded as in an index file.
+    #[prost(bytes = "bytes", tag = "10")]
+    active_aborted: Bytes,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -169,6 +175,17 @@ struct SegmentRecord {
     sparse: bool,
     #[prost(message, optional, tag = "11")]
     appended: Option<AppendedRecord>,
+    /// Since version 4. Absent if the segment has no abort marker.
+    #[prost(message, optional, tag = "12")]
+    aborts: Option<AbortsRecord>,
+}
+
+#[derive(Clone, Copy, PartialEq, Message)]
+struct AbortsRecord {
+    #[prost(uint64, tag = "1")]
+    count: u64,
+    #[prost(int64, tag = "2")]
+    earliest: i64,
 }
 
 #[derive(Clone, Copy, PartialEq, Message)]
@@ -233,14 +250,22 @@ impl State {
             self.version >= 3 || compacted == Compacted::default(),
             "compaction progress requires state blob version 3"
         );
+        // An abort marker proves that the cluster supports version 4, even if this broker's metadata is behind.
+        let has_aborts = self.segments.iter().any(|segment| segment.aborts.count > 0);
+        let version = if has_aborts { STATE_VERSION } else { self.version.min(STATE_VERSION_WITHOUT_ABORTS) };
+        let mut active_aborted = BytesMut::new();
+        if let Some(active) = self.segments.back().filter(|last| !last.sealed) {
+            encode_aborted(&active.aborts.entries, &mut active_aborted);
+        }
         let record = StateRecord {
+            active_aborted: active_aborted.freeze(),
             compacted_to: compacted.to.0,
             tombstones_to: compacted.tombstones_to.0,
-            version: self.version,
+            version,
             log_start: self.log_start.0,
             next_offset: self.next_offset.0,
             epochs: epochs.map(|(epoch, start)| EpochRecord { epoch: *epoch, start: start.0 }).collect(),
-            segments: self.segments.iter().map(|segment| segment_record(segment, self.version)).collect(),
+            segments: self.segments.iter().map(|segment| segment_record(segment, version)).collect(),
             active_index: active_index
                 .iter()
                 .map(|entry| EntryRecord {
@@ -280,6 +305,8 @@ impl State {
                 max_timestamp: Timestamp(entry.max_timestamp),
             }));
         }
+        restore_active_aborts(segments.back_mut(), &record.active_aborted)
+            .ok_or("the state blob has malformed aborted transactions")?;
         let mut state = Self {
             version: record.version,
             log_start: manifest.log_start,
@@ -306,6 +333,13 @@ impl State {
     }
 }
 
+/// Gives the active segment its aborted transactions. Returns `None` if they do not match its summary.
+fn restore_active_aborts(last: Option<&mut Segment>, bytes: &[u8]) -> Option<()> {
+    let Some(active) = last.filter(|last| !last.sealed) else { return bytes.is_empty().then_some(()) };
+    let aborts = SegmentAborts::from(decode_aborted(bytes)?);
+    (aborts.summary() == active.aborts).then(|| active.aborts = aborts)
+}
+
 fn segment_record(segment: &Segment, version: u32) -> SegmentRecord {
     let file = segment.file.expect("a durable segment has a file");
     let companion = |it: &Companion| CompanionRecord { file: it.file.raw(), len: it.len, crc: it.crc };
@@ -328,7 +362,9 @@ fn segment_record(segment: &Segment, version: u32) -> SegmentRecord {
         return SegmentRecord { index: companions.pop(), ..record };
     }
     let appended = segment.appended.map(|it| AppendedRecord { first: it.first.0, last: it.last.0 });
-    SegmentRecord { companions, sparse: segment.sparse, appended, ..record }
+    let SegmentAborts { count, earliest, .. } = segment.aborts;
+    let aborts = earliest.map(|earliest| AbortsRecord { count: count as u64, earliest: earliest.0 });
+    SegmentRecord { companions, sparse: segment.sparse, appended, aborts, ..record }
 }
 
 fn segment_of(record: &SegmentRecord, version: u32) -> Option<Segment> {
@@ -346,7 +382,16 @@ fn segment_of(record: &SegmentRecord, version: u32) -> Option<Segment> {
     if record.base < 0 || record.base >= record.next || record.len == 0 || record.len > record.allocated {
         return None;
     }
+    let aborts = match record.aborts {
+        None => SegmentAborts::default(),
+        Some(AbortsRecord { count, .. }) if count == 0 || count > record.len => return None,
+        Some(_) if version <= STATE_VERSION_WITHOUT_ABORTS => return None,
+        Some(AbortsRecord { count, earliest }) => {
+            SegmentAborts { count: usize::try_from(count).ok()?, earliest: Some(Offset(earliest)), entries: Vec::new() }
+        }
+    };
     Some(Segment {
+        aborts,
         base: Offset(record.base),
         next: Offset(record.next),
         sparse: record.sparse,

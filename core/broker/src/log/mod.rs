@@ -34,8 +34,8 @@
 //! - A file is removed only when no recorded checkpoint references it, it is not pinned, and no read of it is in
 //!   flight.
 //!
-//! The log knows nothing about Raft or producers, and never decompresses a batch. The owner decides when to checkpoint,
-//! roll, compact and delete.
+//! The log knows nothing about Raft or producer state, and never decompresses a batch. The owner reports which
+//! transactions were aborted ([`Log::append_abort`]), and decides when to checkpoint, roll, compact and delete.
 
 mod aborted;
 mod allocation;
@@ -53,6 +53,7 @@ mod op;
 mod pins;
 mod plan;
 mod read;
+mod read_committed;
 mod receive;
 mod scrub;
 mod segment;
@@ -69,12 +70,12 @@ use crate::kafka::batch::Stored;
 use crate::mutants::{Mutant, Mutants};
 use crate::time::Timestamp;
 
-pub(crate) use aborted::AbortedTxn;
+pub use aborted::AbortedTxn;
 pub use compaction::CompactionNotStarted;
 pub use manifest::{Compacted, Manifest, ManifestError};
 pub use op::SnapshotReadId;
 pub use pins::PinnedSnapshot;
-pub use plan::{Candidate, Lookup, ReadError, ReadId};
+pub use plan::{Candidate, Fetched, Lookup, ReadError, ReadId};
 pub use read::Read;
 pub use receive::{ChunkRequest, Progress, Received, SnapshotReceiver, UnexpectedChunk};
 
@@ -133,6 +134,8 @@ pub struct Extent {
 pub enum Done {
     /// The result of a [`Read::Pending`]: consecutive complete batches, possibly split over several slices.
     Read(ReadId, Result<Vec<Bytes>, ReadError>),
+    /// The result of a pending [`Log::read_committed`].
+    ReadCommitted(ReadId, Result<Fetched, ReadError>),
     /// The result of a [`Lookup::Pending`]: the batch to search, if any.
     Lookup(ReadId, Result<Option<Candidate>, ReadError>),
     /// The result of [`Log::read_pinned`], or `None` if the read failed.
@@ -214,7 +217,7 @@ pub struct Log {
     compaction: Option<Compaction>,
     /// Whether compaction has made progress that the next checkpoint must record.
     replaced: bool,
-    /// The number of segment replacements by compaction. Searches use it to detect changes.
+    /// The number of segment replacements by compaction. Searches and reads use it to detect changes.
     replacements: u64,
     /// Whether consumers are expected to read newly written data.
     has_readers: bool,
@@ -561,6 +564,8 @@ impl Log {
             assert!(segment.base < segment.next, "no segment is empty");
             assert!(segment.synced <= segment.written && segment.written <= segment.len, "synced <= written <= len");
             assert!(segment.written <= segment.allocated, "everything is written into allocated space");
+            let in_memory = if segment.is_indexed() { 0 } else { segment.aborts.count };
+            assert_eq!(segment.aborts.entries.len(), in_memory, "aborted transactions leave memory with the index");
             end = Some(segment.next);
         }
         assert!(end.is_none_or(|end| end == self.next_offset), "the last segment ends where the log does");

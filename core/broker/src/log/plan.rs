@@ -4,6 +4,7 @@ use std::fmt;
 
 use bytes::Bytes;
 
+use super::aborted::AbortedTxn;
 use super::segment::Companion;
 use crate::disk::DiskError;
 use crate::id::{FileId, Offset};
@@ -34,6 +35,22 @@ pub struct Candidate {
     pub batch: Bytes,
     /// The offset after the batch.
     pub next: Offset,
+}
+
+/// The result of a read, with what a `read_committed` consumer needs in order to filter it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Fetched {
+    /// Consecutive complete batches, possibly split over several slices.
+    pub batches: Vec<Bytes>,
+    /// The aborted transactions that overlap the batches, in marker order.
+    pub aborted: Vec<AbortedTxn>,
+}
+
+impl From<Vec<Bytes>> for Fetched {
+    fn from(batches: Vec<Bytes>) -> Self {
+        Self { batches, aborted: Vec::new() }
+    }
 }
 
 /// The reason a pending read failed.
@@ -67,7 +84,10 @@ impl std::error::Error for ReadError {}
 #[derive(Clone, Debug)]
 pub(super) enum Goal {
     Fetch(Fetch),
+    Committed(CommittedFetch),
     Find(Search),
+    /// The aborted transactions of a compaction's input.
+    Aborted(AbortScan),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -77,6 +97,32 @@ pub(super) struct Fetch {
     pub(super) below: Offset,
     pub(super) max_bytes: u64,
     pub(super) at_least_one: bool,
+}
+
+/// The state of a `read_committed` read.
+#[derive(Clone, Debug)]
+pub(super) struct CommittedFetch {
+    pub(super) fetch: Fetch,
+    /// The log's count of segment replacements when the read last started.
+    pub(super) replacements: u64,
+    /// The batches once they are read, and the scan for their aborted transactions.
+    pub(super) batches: Option<(Vec<Bytes>, AbortScan)>,
+}
+
+/// The state of a scan for the aborted transactions that overlap a range of offsets.
+#[derive(Clone, Debug)]
+pub(super) struct AbortScan {
+    /// The cursor, which begins at the start of the range. Markers from here on have yet to be visited.
+    pub(super) from: Offset,
+    /// The end of the range.
+    pub(super) to: Offset,
+    pub(super) found: Vec<AbortedTxn>,
+}
+
+impl AbortScan {
+    pub(super) fn new(from: Offset, to: Offset) -> Self {
+        Self { from, to, found: Vec::new() }
+    }
 }
 
 /// The state of a timestamp search.
@@ -146,6 +192,8 @@ impl BatchRange {
 /// The result of one step of a read or search.
 pub(super) enum Outcome {
     Batches(Vec<Bytes>),
+    Committed(Fetched),
+    Aborted(Vec<AbortedTxn>),
     Candidate(Option<Candidate>),
     Need(Need),
     /// Compaction removed all requested offsets below this one. The read continues there.

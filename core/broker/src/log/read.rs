@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::op::{Op, bytes_of};
 use super::plan::{BatchRange, Fetch, Goal, Need, Outcome, Purpose, ReadError, ReadId};
-use super::segment::{Entry, Index, Segment, decode_index, floor};
+use super::segment::{Companion, Entry, Index, IndexFile, Segment, decode_index, floor};
 use super::{Done, Log};
 use crate::disk::{DiskCommand, DiskResult};
 use crate::id::{FileId, Offset};
@@ -41,7 +41,7 @@ pub(super) struct Reads {
     queued: Vec<ReadId>,
     /// The number of in-flight reads per file.
     outstanding: BTreeMap<FileId, u64>,
-    cached_index: Option<(FileId, Vec<Entry>)>,
+    cached_index: Option<(FileId, IndexFile)>,
 }
 
 #[derive(Debug)]
@@ -67,6 +67,14 @@ impl Reads {
         self.queued.push(id);
     }
 
+    /// Returns the content of an index file if it is cached, or else the read that loads it.
+    pub(super) fn index_file(&self, index: &Companion) -> Result<&IndexFile, Need> {
+        match &self.cached_index {
+            Some((file, content)) if *file == index.file => Ok(content),
+            Some(_) | None => Err(Need { file: index.file, at: 0, len: index.len, purpose: Purpose::Index(*index) }),
+        }
+    }
+
     /// Counts an in-flight read of `file`, which prevents its removal.
     pub(super) fn hold(&mut self, file: FileId) {
         *self.outstanding.entry(file).or_default() += 1;
@@ -89,7 +97,7 @@ impl Reads {
 }
 
 impl Log {
-    /// Returns whether the read is still pending, so that [`Done::Read`] or [`Done::Lookup`] will follow.
+    /// Returns whether the read is still pending, so that its [`Done`] event will follow.
     pub fn is_reading(&self, read: ReadId) -> bool {
         let out = |op: &Op| matches!(op, Op::Read { id, .. } if *id == read);
         self.reads.pending.contains_key(&read)
@@ -102,24 +110,29 @@ impl Log {
     /// The result is limited to `max_bytes`. With `at_least_one`, the first batch is returned even if it is larger
     /// (KIP-74).
     pub fn read(&mut self, from: Offset, below: Offset, max_bytes: u64, at_least_one: bool) -> Read {
-        if from < self.first_readable() || from > self.next_offset {
-            return Read::OutOfRange;
-        }
-        if from >= below.min(self.next_offset) {
-            return Read::AtEnd;
-        }
-        if max_bytes == 0 && !at_least_one {
-            return Read::Ready(Vec::new());
-        }
         let fetch = Fetch { from, below, max_bytes, at_least_one };
+        if let Some(read) = self.read_without_batches(&fetch) {
+            return read;
+        }
         match self.plan_fetch(&fetch) {
             Outcome::Batches(batches) => Read::Ready(batches),
             Outcome::Need(need) => Read::Pending(self.reads.begin(Goal::Fetch(fetch), need)),
             Outcome::Failed(_) => Read::OutOfRange,
-            Outcome::Candidate(_) | Outcome::Missing(_) => {
+            Outcome::Committed(_) | Outcome::Aborted(_) | Outcome::Candidate(_) | Outcome::Missing(_) => {
                 unreachable!("planning a fetch yields batches, a read or an error")
             }
         }
+    }
+
+    /// Returns the result of a read whose offsets or size limit rule out any batch.
+    pub(super) fn read_without_batches(&self, fetch: &Fetch) -> Option<Read> {
+        if fetch.from < self.first_readable() || fetch.from > self.next_offset {
+            return Some(Read::OutOfRange);
+        }
+        if fetch.from >= fetch.below.min(self.next_offset) {
+            return Some(Read::AtEnd);
+        }
+        (fetch.max_bytes == 0 && !fetch.at_least_one).then(|| Read::Ready(Vec::new()))
     }
 
     /// Issues the next disk command of each queued read.
@@ -149,9 +162,19 @@ impl Log {
                 None
             }
             (Outcome::Batches(batches), _) => Some(Done::Read(id, Ok(batches))),
+            (Outcome::Committed(fetched), _) => Some(Done::ReadCommitted(id, Ok(fetched))),
+            (Outcome::Aborted(aborted), _) => {
+                self.input_aborts_read(id, Some(aborted));
+                None
+            }
             (Outcome::Candidate(candidate), _) => Some(Done::Lookup(id, Ok(candidate))),
             (Outcome::Failed(error), Goal::Fetch(_)) => Some(Done::Read(id, Err(error))),
+            (Outcome::Failed(error), Goal::Committed(_)) => Some(Done::ReadCommitted(id, Err(error))),
             (Outcome::Failed(error), Goal::Find(_)) => Some(Done::Lookup(id, Err(error))),
+            (Outcome::Failed(_), Goal::Aborted(_)) => {
+                self.input_aborts_read(id, None);
+                None
+            }
         }
     }
 
@@ -161,43 +184,52 @@ impl Log {
         }
         match need.purpose {
             Purpose::Index(index) => match decode_index(bytes, &index) {
-                Ok(entries) => {
-                    self.reads.cached_index = Some((index.file, entries));
+                Ok(content) => {
+                    self.reads.cached_index = Some((index.file, content));
                     match goal {
                         Goal::Fetch(fetch) => self.plan_fetch(fetch),
+                        Goal::Committed(read) => self.plan_committed(read),
                         Goal::Find(search) => self.plan_find(search),
+                        Goal::Aborted(scan) => self.scan_aborted(scan).map_or_else(Outcome::Need, Outcome::Aborted),
                     }
                 }
                 Err(what) => need.damaged(what),
             },
             Purpose::Batches(range) => match goal {
-                Goal::Fetch(fetch) => {
-                    let check = if self.mutants.planted(Mutant::DamageServed) { Check::Header } else { Check::Crc };
-                    match collect(fetch, need, range, &bytes, check) {
-                        Outcome::Missing(next) => {
-                            fetch.from = next;
-                            self.plan_fetch(fetch)
-                        }
-                        outcome => outcome,
-                    }
+                Goal::Fetch(fetch) => self.take_batches(fetch, need, range, &bytes),
+                // The bytes may come from a segment that compaction has replaced.
+                Goal::Committed(read) if read.replacements != self.replacements => self.plan_committed(read),
+                Goal::Committed(read) => {
+                    let outcome = self.take_batches(&mut read.fetch, need, range, &bytes);
+                    self.continue_committed(read, outcome)
                 }
                 Goal::Find(search) => self.scan(search, need, range, bytes),
+                Goal::Aborted(_) => unreachable!("a scan for aborted transactions reads only index files"),
             },
+        }
+    }
+
+    /// Extracts the requested batches from bytes of a segment, and continues past an offset gap.
+    fn take_batches(&self, fetch: &mut Fetch, need: &Need, range: BatchRange, bytes: &Bytes) -> Outcome {
+        let check = if self.mutants.planted(Mutant::DamageServed) { Check::Header } else { Check::Crc };
+        match collect(fetch, need, range, bytes, check) {
+            Outcome::Missing(next) => {
+                fetch.from = next;
+                self.plan_fetch(fetch)
+            }
+            outcome => outcome,
         }
     }
 
     /// Returns a segment's index if it is in memory, or else the read that loads it.
     pub(super) fn index_of<'a>(&'a self, segment: &'a Segment) -> Result<&'a [Entry], Need> {
-        match (&segment.index, &self.reads.cached_index) {
-            (Index::Memory(entries), _) => Ok(entries),
-            (Index::File(index), Some((file, entries))) if *file == index.file => Ok(entries),
-            (Index::File(index), _) => {
-                Err(Need { file: index.file, at: 0, len: index.len, purpose: Purpose::Index(*index) })
-            }
+        match &segment.index {
+            Index::Memory(entries) => Ok(entries),
+            Index::File(index) => Ok(&self.reads.index_file(index)?.entries),
         }
     }
 
-    fn plan_fetch(&self, fetch: &Fetch) -> Outcome {
+    pub(super) fn plan_fetch(&self, fetch: &Fetch) -> Outcome {
         if fetch.from < self.first_readable() {
             return Outcome::Failed(ReadError::OutOfRange);
         }

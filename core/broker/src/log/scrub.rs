@@ -6,10 +6,11 @@
 use bytes::Bytes;
 
 use super::Log;
+use super::aborted::{AbortedTxn, SegmentAborts};
 use super::checkpoint::Recorded;
 use super::segment::{Entry, Index, Segment, decode_index};
-use crate::id::{FileId, Offset};
-use crate::kafka::batch::{Check, views};
+use crate::id::{FileId, Offset, ProducerId};
+use crate::kafka::batch::{Check, Marker, views};
 use crate::time::Timestamp;
 
 /// The base offset, file position and largest timestamp of a batch.
@@ -53,6 +54,7 @@ impl Segment {
         let bytes = content(file).and_then(|bytes| prefix(&bytes, self.written));
         let bytes = bytes.ok_or_else(|| format!("{file} is missing or shorter than {} bytes", self.written))?;
         let mut found: Vec<Found> = Vec::new();
+        let mut abort_markers = Vec::new();
         let (mut next, mut at) = (self.base, 0);
         for view in views(bytes.clone(), Check::Crc) {
             let view = view.map_err(|damage| format!("{file} at byte {at}, offset {next}: {damage}"))?;
@@ -60,6 +62,8 @@ impl Segment {
                 return Err(format!("{file} at byte {at}: found offset {}, expected {next}", view.base_offset()));
             }
             found.push((view.base_offset(), at, view.max_timestamp()));
+            let abort = Marker::read(&view).filter(|marker| !marker.committed);
+            abort_markers.extend(abort.map(|marker| (marker.producer_id, view.base_offset())));
             next = Offset(view.last_offset().0.saturating_add(1));
             at += view.bytes().len() as u64;
         }
@@ -79,14 +83,36 @@ impl Segment {
             }
         }
         match &self.index {
-            Index::Memory(entries) => self.scrub_index(file, entries, &found),
+            Index::Memory(entries) => {
+                self.scrub_index(file, entries, &found)?;
+                self.scrub_aborted(file, &self.aborts.entries, &abort_markers, next)
+            }
             Index::File(index) => {
                 let bytes = content(index.file).and_then(|bytes| prefix(&bytes, index.len));
                 let bytes = bytes.ok_or_else(|| format!("index {} is missing or truncated", index.file))?;
-                let entries = decode_index(bytes, index).map_err(|reason| format!("{}: {reason}", index.file))?;
-                self.scrub_index(index.file, &entries, &found)
+                let content = decode_index(bytes, index).map_err(|reason| format!("{}: {reason}", index.file))?;
+                self.scrub_index(index.file, &content.entries, &found)?;
+                self.scrub_aborted(index.file, &content.aborted, &abort_markers, next)
             }
         }
+    }
+
+    /// Verifies that the aborted transactions match their summary, and the abort markers below `written_to`.
+    fn scrub_aborted(
+        &self,
+        file: FileId,
+        entries: &[AbortedTxn],
+        markers: &[(ProducerId, Offset)],
+        written_to: Offset,
+    ) -> Result<(), String> {
+        if SegmentAborts::from(entries.to_vec()).summary() != self.aborts.summary() {
+            return Err(format!("{file}: the aborted transactions differ from their summary"));
+        }
+        let written = entries.iter().filter(|txn| self.written == self.len || txn.marker_offset < written_to);
+        if !written.map(|txn| (txn.producer, txn.marker_offset)).eq(markers.iter().copied()) {
+            return Err(format!("{file}: the aborted transactions differ from the segment's abort markers"));
+        }
+        Ok(())
     }
 
     /// Verifies that each index entry points to a batch and holds the largest timestamp of its interval.
@@ -157,6 +183,11 @@ mod tests {
             (found(|_, index| index[1].position += 1), "is not at byte"),
             (found(|_, index| index[2].max_timestamp = Timestamp(11)), "index entry 2 differs"),
             (found(|_, index| *index = index[1..].to_vec()), "does not start"),
+            (found(|it, _| it.aborts.count = 1), "differ from their summary"),
+            (
+                found(|it, _| it.aborts.extend([AbortedTxn::new(ProducerId(1), Offset(5), Offset(6), Offset(7))])),
+                "differ from the segment's abort markers",
+            ),
             (found(|it, index| (it.sparse, *index) = (true, index[1..].to_vec())), "does not start"),
         ] {
             assert!(found.as_ref().is_err_and(|found| found.contains(expected)), "{expected}: {found:?}");

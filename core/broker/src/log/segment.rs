@@ -1,7 +1,9 @@
-//! A segment: a file of record batches, with a sparse index by offset and timestamp.
+//! A segment: a file of record batches, with a sparse index by offset and timestamp, and an index of its aborted
+//! transactions.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
+use super::aborted::{ABORTED_BYTES, AbortedTxn, SegmentAborts, decode_aborted, encode_aborted};
 use crate::id::{FileId, Offset};
 use crate::kafka::batch::Stored;
 use crate::time::Timestamp;
@@ -65,6 +67,7 @@ pub(super) struct Segment {
     /// Whether the segment is closed to appends.
     pub(super) sealed: bool,
     pub(super) index: Index,
+    pub(super) aborts: SegmentAborts,
 }
 
 impl Segment {
@@ -83,6 +86,7 @@ impl Segment {
             max_timestamp: Timestamp(i64::MIN),
             sealed: false,
             index: Index::Memory(Vec::new()),
+            aborts: SegmentAborts::default(),
         }
     }
 
@@ -148,14 +152,31 @@ pub(super) fn floor(entries: &[Entry], offset: Offset) -> usize {
 
 const INDEX_MAGIC: u32 = 0x544C_4958; // "TLIX"
 const INDEX_VERSION: u32 = 1;
+/// The version of an index file with aborted transactions.
+const INDEX_VERSION_ABORTS: u32 = 2;
 const INDEX_HEAD_BYTES: usize = 8;
 const ENTRY_BYTES: usize = 24;
+const UNKNOWN_FORMAT: &str = "the index has an unknown format";
 
-/// Encodes an index file: a magic number, a version, then 24 bytes per entry, all big-endian.
-pub(super) fn encode_index(entries: &[Entry]) -> Bytes {
+/// The content of an index file.
+#[derive(PartialEq, Eq, Debug)]
+pub(super) struct IndexFile {
+    pub(super) entries: Vec<Entry>,
+    pub(super) aborted: Vec<AbortedTxn>,
+}
+
+/// Encodes an index file: a magic number, a version, then 24 bytes per entry, all big-endian. Version 2 has the number
+/// of aborted transactions and those transactions before the entries.
+pub(super) fn encode_index(entries: &[Entry], aborted: &[AbortedTxn]) -> Bytes {
     let mut out = BytesMut::with_capacity(INDEX_HEAD_BYTES + entries.len() * ENTRY_BYTES);
     out.put_u32(INDEX_MAGIC);
-    out.put_u32(INDEX_VERSION);
+    if aborted.is_empty() {
+        out.put_u32(INDEX_VERSION);
+    } else {
+        out.put_u32(INDEX_VERSION_ABORTS);
+        out.put_u64(aborted.len() as u64);
+        encode_aborted(aborted, &mut out);
+    }
     for entry in entries {
         out.put_i64(entry.offset.0);
         out.put_u64(entry.position);
@@ -165,13 +186,18 @@ pub(super) fn encode_index(entries: &[Entry]) -> Bytes {
 }
 
 /// Decodes an index file and verifies its length and CRC against `expected`.
-pub(super) fn decode_index(mut bytes: Bytes, expected: &Companion) -> Result<Vec<Entry>, &'static str> {
+pub(super) fn decode_index(mut bytes: Bytes, expected: &Companion) -> Result<IndexFile, &'static str> {
     if bytes.len() as u64 != expected.len || crc32c::crc32c(&bytes) != expected.crc {
         return Err("the index has a checksum or length mismatch");
     }
-    if bytes.len() < INDEX_HEAD_BYTES || bytes.get_u32() != INDEX_MAGIC || bytes.get_u32() != INDEX_VERSION {
-        return Err("the index has an unknown format");
+    if bytes.len() < INDEX_HEAD_BYTES || bytes.get_u32() != INDEX_MAGIC {
+        return Err(UNKNOWN_FORMAT);
     }
+    let aborted = match bytes.get_u32() {
+        INDEX_VERSION => Vec::new(),
+        INDEX_VERSION_ABORTS => take_aborted(&mut bytes).ok_or("the index has malformed aborted transactions")?,
+        _ => return Err(UNKNOWN_FORMAT),
+    };
     if bytes.is_empty() || !bytes.len().is_multiple_of(ENTRY_BYTES) {
         return Err("the index is empty or ends with a partial entry");
     }
@@ -183,16 +209,23 @@ pub(super) fn decode_index(mut bytes: Bytes, expected: &Companion) -> Result<Vec
             max_timestamp: Timestamp(bytes.get_i64()),
         });
     }
-    Ok(entries)
+    Ok(IndexFile { entries, aborted })
+}
+
+fn take_aborted(bytes: &mut Bytes) -> Option<Vec<AbortedTxn>> {
+    let len = usize::try_from(bytes.try_get_u64().ok()?).ok()?.checked_mul(ABORTED_BYTES)?;
+    let aborted = decode_aborted(bytes.get(..len)?)?;
+    bytes.advance(len);
+    Some(aborted)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::FileKind;
+    use crate::id::{FileKind, ProducerId};
 
     /// Decodes `bytes` as an index with a matching length and checksum.
-    fn read(bytes: &[u8]) -> Result<Vec<Entry>, &'static str> {
+    fn read(bytes: &[u8]) -> Result<IndexFile, &'static str> {
         let file = FileId::new(FileKind::SegmentIndex, 1, 1);
         let written = Companion { file, len: bytes.len() as u64, crc: crc32c::crc32c(bytes), synced: true };
         decode_index(Bytes::copy_from_slice(bytes), &written)
@@ -201,21 +234,32 @@ mod tests {
     #[test]
     fn malformed_index_with_valid_checksum_is_rejected() {
         let entries = [Entry { offset: Offset(3), position: 0, max_timestamp: Timestamp(9) }];
-        let bytes = encode_index(&entries);
-        assert_eq!(read(&bytes), Ok(entries.to_vec()));
-        let (format, parts) =
-            (Err("the index has an unknown format"), Err("the index is empty or ends with a partial entry"));
+        let bytes = encode_index(&entries, &[]);
+        assert_eq!(read(&bytes), Ok(IndexFile { entries: entries.to_vec(), aborted: Vec::new() }));
+        let parts = "the index is empty or ends with a partial entry";
         for cut in 0..bytes.len() {
-            assert_eq!(
-                read(&bytes[..cut]),
-                if cut < INDEX_HEAD_BYTES { format.clone() } else { parts.clone() },
-                "{cut}"
-            );
+            assert_eq!(read(&bytes[..cut]), Err(if cut < INDEX_HEAD_BYTES { UNKNOWN_FORMAT } else { parts }), "{cut}");
         }
         for at in 0..INDEX_HEAD_BYTES {
             let mut other = bytes.to_vec();
             other[at] ^= 1;
-            assert_eq!(read(&other), format, "{at}");
+            assert_eq!(read(&other), Err(UNKNOWN_FORMAT), "{at}");
         }
+    }
+
+    #[test]
+    fn malformed_aborted_transactions_with_valid_checksum_are_rejected() {
+        let entries = vec![Entry { offset: Offset(3), position: 0, max_timestamp: Timestamp(9) }];
+        let txn = |marker| AbortedTxn::new(ProducerId(7), Offset(1), Offset(marker), Offset(2));
+        let aborted = vec![txn(4), txn(5)];
+        let bytes = encode_index(&entries, &aborted);
+        assert!(read(&encode_index(&entries, &[txn(5), txn(4)])).is_err(), "the markers descend");
+        assert_eq!(read(&bytes), Ok(IndexFile { entries, aborted }));
+        for cut in 0..bytes.len() {
+            assert!(read(&bytes[..cut]).is_err(), "{cut}");
+        }
+        let mut huge_count = bytes.to_vec();
+        huge_count[INDEX_HEAD_BYTES] = 0xff;
+        assert!(read(&huge_count).is_err());
     }
 }

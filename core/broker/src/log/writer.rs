@@ -202,10 +202,9 @@ impl Log {
             });
             let Some(base) = ready.copied() else { return };
             self.unindexed.pop_front();
-            let Index::Memory(entries) = &self.segment_mut(base).index else {
-                panic!("the segment already has an index file")
-            };
-            let bytes = encode_index(entries);
+            let segment = self.segment_mut(base);
+            let Index::Memory(entries) = &segment.index else { panic!("the segment already has an index file") };
+            let bytes = encode_index(entries, &segment.aborts.entries);
             let file = ids.mint(FileKind::SegmentIndex);
             self.index_job = Some(IndexJob { file, base, bytes, step: IndexStep::Allocate });
         }
@@ -304,7 +303,9 @@ impl Log {
             }
             Op::WriteIndex => {
                 let job = self.index_job.take().expect("an index is being written");
-                self.segment_mut(job.base).index = Index::File(Companion {
+                let segment = self.segment_mut(job.base);
+                segment.aborts = segment.aborts.summary();
+                segment.index = Index::File(Companion {
                     file: job.file,
                     len: job.bytes.len() as u64,
                     crc: crc32c::crc32c(&job.bytes),

@@ -5,6 +5,9 @@
 //! OFFSET_OUT_OF_RANGE is returned only after a read barrier, because a stale leader may have fewer records than the
 //! client has already seen (KAFKA-9835).
 //!
+//! A `read_committed` fetch reads only below the last stable offset, so unstable records do not count towards
+//! `min_bytes`. It returns aborted records too, with the list of transactions that the consumer must skip (KIP-98).
+//!
 //! Fetched records count against one broker-wide [`MemoryPool`] until the response is sent. Responses shrink as the
 //! pool runs low.
 
@@ -17,18 +20,19 @@ use super::connections::Reply;
 use super::handler::Handler;
 use super::memory_pool::MemoryPool;
 use super::pending::{Key, Table, Wait};
-use super::view::{PartitionView, View};
+use super::view::{PartitionView, READ_COMMITTED, View};
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter, leader_epoch};
 use crate::coverage;
 use crate::event::Event;
 use crate::id::{ConnId, Offset, RaftGroupId, TopicId};
 use crate::kafka::batch::{Check, views};
 use crate::kafka::messages::{
-    EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, FetchTopic, FetchableTopicResponse, PartitionData,
+    AbortedTransaction, EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, FetchTopic,
+    FetchableTopicResponse, PartitionData,
 };
 use crate::kafka::{ErrorCode, Records, Response};
 use crate::limits::{FETCH_RESPONSE_BYTES_MAX, FETCH_WAIT_MS_MAX};
-use crate::log::{Read, ReadError, ReadId};
+use crate::log::{AbortedTxn, Fetched, Read, ReadError, ReadId};
 use crate::mutants::Mutant;
 use crate::time::{Duration, Instant};
 
@@ -59,6 +63,8 @@ struct Part {
     /// Leadership was confirmed after the offset was found to be out of range.
     confirmed: bool,
     records: Vec<Bytes>,
+    /// The aborted transactions that overlap `records`, in a `read_committed` fetch.
+    aborted: Vec<AbortedTxn>,
     diverging: Option<EpochEndOffset>,
 }
 
@@ -203,6 +209,7 @@ impl Fetches {
             fetch.round.visited += 1;
             let part = &mut fetch.parts[slot];
             part.records.clear();
+            part.aborted.clear();
             part.state = State::Done;
             if part.error != ErrorCode::None {
                 continue;
@@ -218,6 +225,7 @@ impl Fetches {
                     from,
                     max_bytes: u64::try_from(part.request.partition_max_bytes).unwrap_or(0).min(remaining),
                     at_least_one: fetch.round.taken == 0,
+                    committed: fetch.isolation_level == READ_COMMITTED,
                 });
                 return;
             }
@@ -226,14 +234,14 @@ impl Fetches {
     }
 
     /// Handles the immediate result of a read. Returns the bytes used, or an estimate if the read goes to disk.
-    fn on_read(&mut self, cx: &mut Cx<'_>, waiter: Waiter, read: Read) -> u64 {
+    fn on_read(&mut self, cx: &mut Cx<'_>, waiter: Waiter, read: Read, aborted: Vec<AbortedTxn>) -> u64 {
         let Some(fetch) = self.requests.get_mut(waiter.key) else { return 0 };
         let remaining = fetch.round.remaining();
         let part = &mut fetch.parts[waiter.index()];
         part.state = State::Done;
         match read {
             Read::Ready(records) => {
-                part.set_records(cx, records);
+                part.set_records(cx, records, aborted);
                 part.bytes()
             }
             Read::Pending(read) => {
@@ -328,8 +336,8 @@ impl Handler for Fetches {
         let Some(fetch) = self.requests.get_mut(key) else { return };
         let Some(part) = fetch.parts.get_mut(waiter.index()) else { return };
         match outcome {
-            Outcome::Read(read) if part.state == State::Requested => {
-                let taken = self.on_read(cx, waiter, read);
+            Outcome::Read(read, aborted) if part.state == State::Requested => {
+                let taken = self.on_read(cx, waiter, read, aborted);
                 let Some(fetch) = self.requests.get_mut(key) else { return };
                 fetch.round.taken += taken;
                 self.memory.set(fetch.caller.conn, fetch.round.taken);
@@ -338,8 +346,11 @@ impl Handler for Fetches {
             Outcome::ReadDone(read, result) if part.state == State::Reading(read) => {
                 part.state = State::Done;
                 match result {
-                    Ok(records) => {
-                        part.set_records(cx, records);
+                    Ok(Fetched { batches, mut aborted }) => {
+                        if cx.planted(Mutant::AbortedListMissing) {
+                            aborted.clear();
+                        }
+                        part.set_records(cx, batches, aborted);
                         cx.out.event(Event::Sometimes(coverage::FETCHED_FROM_DISK));
                     }
                     Err(error) => part.error = read_error(&error),
@@ -446,6 +457,7 @@ fn parts_of(view: &dyn View, topic: FetchTopic, by_id: bool) -> Vec<Part> {
             error,
             confirmed: false,
             records: Vec::new(),
+            aborted: Vec::new(),
             diverging: None,
         }
     };
@@ -496,8 +508,8 @@ impl Part {
         leader_epoch::validate(partition, self.request.current_leader_epoch)
     }
 
-    fn set_records(&mut self, cx: &Cx<'_>, records: Vec<Bytes>) {
-        self.records = records;
+    fn set_records(&mut self, cx: &Cx<'_>, records: Vec<Bytes>, aborted: Vec<AbortedTxn>) {
+        (self.records, self.aborted) = (records, aborted);
         if cx.planted(Mutant::FetchSkipsMidBatch) {
             self.skip_partial_batch();
         }
@@ -550,6 +562,7 @@ impl Fetch {
             }
             let stale = cx.planted(Mutant::StableOffsetStale);
             let last_stable = partition.map_or(Offset(-1), |partition| partition.last_stable);
+            let aborted = if records.is_empty() { &[][..] } else { &part.aborted };
             let topic_partition = (part.topic.as_str(), part.request.partition);
             let data = PartitionData {
                 partition_index: part.request.partition,
@@ -557,7 +570,7 @@ impl Fetch {
                 high_watermark: high.0,
                 last_stable_offset: if stale { log_start.0 } else { last_stable.0 },
                 log_start_offset: log_start.0,
-                aborted_transactions: None,
+                aborted_transactions: (self.isolation_level == READ_COMMITTED).then(|| aborted_list(aborted)),
                 records: Some(Records(records)),
                 diverging_epoch: part.diverging.unwrap_or_default(),
                 current_leader: cx.view.leader_hint(
@@ -582,6 +595,14 @@ impl Fetch {
         let reply = if flush { Reply::Flush(response) } else { Reply::Respond(response) };
         cx.connections.reply(self.caller.conn, self.caller.id, reply, cx.out);
     }
+}
+
+/// Lists aborted transactions by their first offset, the order in which a consumer meets them.
+fn aborted_list(aborted: &[AbortedTxn]) -> Vec<AbortedTransaction> {
+    let entry = |txn: &AbortedTxn| AbortedTransaction { producer_id: txn.producer.0, first_offset: txn.first_offset.0 };
+    let mut list: Vec<AbortedTransaction> = aborted.iter().map(entry).collect();
+    list.sort_by_key(|txn| txn.first_offset);
+    list
 }
 
 /// Maps a failed segment read to an error code. Storage errors are retriable, since another replica may have the data.

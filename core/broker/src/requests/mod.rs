@@ -59,7 +59,7 @@ use crate::effect::Effects;
 use crate::id::{ConnId, DirectoryId, Index, JobId, NodeId, Offset, RaftGroupId, RequestId};
 use crate::kafka::batch::{Batch, Marker};
 use crate::kafka::{ErrorCode, RequestBody, RequestHeader, Response, ResponseBody};
-use crate::log::{Candidate, Lookup, Read, ReadError, ReadId};
+use crate::log::{AbortedTxn, Candidate, Fetched, Lookup, Read, ReadError, ReadId};
 use crate::mutants::Mutant;
 use crate::partition::state_machine::AppendInfo;
 use crate::peer::{CallId, TxnBody, TxnMessage};
@@ -158,8 +158,16 @@ pub(crate) enum Action {
     /// [`Outcome::Confirmed`].
     Barrier { group: RaftGroupId, waiter: Waiter },
     /// Reads batches that start before `below`. Yields [`Outcome::Read`] at once. If that is [`Read::Pending`],
-    /// [`Outcome::ReadDone`] follows.
-    Read { group: RaftGroupId, waiter: Waiter, from: Offset, below: Offset, max_bytes: u64, at_least_one: bool },
+    /// [`Outcome::ReadDone`] follows. With `committed`, the outcome lists the aborted transactions of the batches.
+    Read {
+        group: RaftGroupId,
+        waiter: Waiter,
+        from: Offset,
+        below: Offset,
+        max_bytes: u64,
+        at_least_one: bool,
+        committed: bool,
+    },
     /// Finds a batch by timestamp. Yields [`Outcome::Found`] at once. If that is [`Lookup::Pending`],
     /// [`Outcome::FindDone`] follows.
     Find { group: RaftGroupId, waiter: Waiter, search: Search },
@@ -200,8 +208,8 @@ pub(crate) enum Outcome {
     LogStartApplied(Offset),
     /// Whether the read barrier confirmed this broker's leadership.
     Confirmed(bool),
-    Read(Read),
-    ReadDone(ReadId, Result<Vec<Bytes>, ReadError>),
+    Read(Read, Vec<AbortedTxn>),
+    ReadDone(ReadId, Result<Fetched, ReadError>),
     Found(Lookup),
     FindDone(ReadId, Result<Option<Candidate>, ReadError>),
     Computed(Output),

@@ -369,7 +369,7 @@ fn older_request_expires_first_when_deadlines_are_equal() {
     let mut harness = Harness::new();
     let action = harness.fetch(100, 1_000).action();
     let Action::Read { waiter, .. } = action else { panic!("{action:?}") };
-    harness.resume(waiter, Outcome::Read(Read::AtEnd)).assert_empty();
+    harness.resume(waiter, Outcome::Read(Read::AtEnd, Vec::new())).assert_empty();
     // Produce is registered before Fetch, but this request arrives later.
     proposed(harness.produce(1, 0));
     assert_eq!(harness.advance(1_000).fetched(), (0, 0));
@@ -489,7 +489,7 @@ fn a_fetch_waits_for_records() {
     let Action::Read { waiter, from: Offset(100), .. } = harness.fetch(100, 500).action() else {
         panic!("expected a read")
     };
-    harness.resume(waiter, Outcome::Read(Read::AtEnd)).assert_empty();
+    harness.resume(waiter, Outcome::Read(Read::AtEnd, Vec::new())).assert_empty();
     let group = harness.group();
     let woken = harness.requests.take_watchers(group);
     assert_eq!(woken.len(), 1);
@@ -497,14 +497,14 @@ fn a_fetch_waits_for_records() {
         panic!("expected a second read")
     };
     let records = vec![Bytes::from_static(b"records")];
-    assert_eq!(harness.resume(waiter, Outcome::Read(Read::Ready(records))).fetched(), (0, 7));
+    assert_eq!(harness.resume(waiter, Outcome::Read(Read::Ready(records), Vec::new())).fetched(), (0, 7));
 }
 
 #[test]
 fn fetch_returns_no_records_after_max_wait() {
     let mut harness = Harness::new();
     let Action::Read { waiter, .. } = harness.fetch(100, 500).action() else { panic!("expected a read") };
-    harness.resume(waiter, Outcome::Read(Read::AtEnd)).assert_empty();
+    harness.resume(waiter, Outcome::Read(Read::AtEnd, Vec::new())).assert_empty();
     harness.advance(499).assert_empty();
     assert_eq!(harness.advance(1).fetched(), (0, 0));
 }
@@ -513,7 +513,7 @@ fn fetch_returns_no_records_after_max_wait() {
 #[test]
 fn queued_fetch_starts_after_the_previous_response_is_flushed() {
     let mut harness = Harness::new();
-    let records = || Outcome::Read(Read::Ready(vec![Bytes::from_static(b"records")]));
+    let records = || Outcome::Read(Read::Ready(vec![Bytes::from_static(b"records")]), Vec::new());
     let Action::Read { waiter, .. } = harness.fetch(10, 500).action() else { panic!("expected a read") };
     harness.fetch(10, 500).assert_empty();
     harness.fetch(10, 500).assert_empty();
@@ -541,7 +541,10 @@ fn slow_clients_cannot_exhaust_fetch_memory() {
             panic!("expected a read")
         };
         let records = vec![Bytes::from(vec![0; max_bytes as usize])];
-        assert_eq!(harness.resume(waiter, Outcome::Read(Read::Ready(records))).fetched(), (0, max_bytes as usize));
+        assert_eq!(
+            harness.resume(waiter, Outcome::Read(Read::Ready(records), Vec::new())).fetched(),
+            (0, max_bytes as usize)
+        );
         max_bytes
     };
     let all: Vec<u64> = (2..22).map(&mut read).collect();
@@ -569,11 +572,11 @@ fn fetch_validates_offsets_after_its_budget_is_used_up() {
     let Action::Read { waiter, max_bytes: 7, at_least_one: true, .. } = output.action() else {
         panic!("expected a read")
     };
-    let output = harness.resume(waiter, Outcome::Read(Read::Ready(vec![Bytes::from_static(b"records")])));
+    let output = harness.resume(waiter, Outcome::Read(Read::Ready(vec![Bytes::from_static(b"records")]), Vec::new()));
     let Action::Read { waiter, max_bytes: 0, at_least_one: false, .. } = output.action() else {
         panic!("expected a zero-byte read")
     };
-    let Action::Barrier { .. } = harness.resume(waiter, Outcome::Read(Read::OutOfRange)).action() else {
+    let Action::Barrier { .. } = harness.resume(waiter, Outcome::Read(Read::OutOfRange, Vec::new())).action() else {
         panic!("expected a read barrier")
     };
 }
@@ -586,7 +589,7 @@ fn fetch_does_not_wait_for_more_than_its_budget() {
         panic!("expected a read")
     };
     let records = vec![Bytes::from_static(b"records")];
-    assert_eq!(harness.resume(waiter, Outcome::Read(Read::Ready(records))).fetched(), (0, 7));
+    assert_eq!(harness.resume(waiter, Outcome::Read(Read::Ready(records), Vec::new())).fetched(), (0, 7));
 }
 
 /// A client that fetches by name would not understand UNKNOWN_TOPIC_ID.
@@ -594,7 +597,7 @@ fn fetch_does_not_wait_for_more_than_its_budget() {
 fn fetch_by_name_of_a_deleted_topic_gets_unknown_topic_or_partition() {
     let mut harness = Harness::new();
     let Action::Read { waiter, .. } = harness.fetch(100, 500).action() else { panic!("expected a read") };
-    harness.resume(waiter, Outcome::Read(Read::AtEnd)).assert_empty();
+    harness.resume(waiter, Outcome::Read(Read::AtEnd, Vec::new())).assert_empty();
     harness.view.partitions.clear();
     assert_eq!(harness.advance(500).fetched(), (ErrorCode::UnknownTopicOrPartition.code(), 0));
 }
@@ -604,13 +607,15 @@ fn offset_out_of_range_requires_confirmed_leadership() {
     for (is_leader, error) in [(true, ErrorCode::OffsetOutOfRange), (false, ErrorCode::NotLeaderOrFollower)] {
         let mut harness = Harness::new();
         let Action::Read { waiter, .. } = harness.fetch(101, 500).action() else { panic!("expected a read") };
-        let Action::Barrier { waiter, .. } = harness.resume(waiter, Outcome::Read(Read::OutOfRange)).action() else {
+        let Action::Barrier { waiter, .. } =
+            harness.resume(waiter, Outcome::Read(Read::OutOfRange, Vec::new())).action()
+        else {
             panic!("expected a read barrier")
         };
         let mut output = harness.resume(waiter, Outcome::Confirmed(is_leader));
         if is_leader {
             let Action::Read { waiter, .. } = output.action() else { panic!("expected a second read") };
-            output = harness.resume(waiter, Outcome::Read(Read::OutOfRange));
+            output = harness.resume(waiter, Outcome::Read(Read::OutOfRange, Vec::new()));
         }
         assert_eq!(output.fetched(), (error.code(), 0));
     }
@@ -621,8 +626,8 @@ fn offset_out_of_range_requires_confirmed_leadership() {
 fn fetch_ignores_stale_read_results() {
     let mut harness = Harness::new();
     let Action::Read { waiter, .. } = harness.fetch(10, 500).action() else { panic!("expected a read") };
-    harness.resume(waiter, Outcome::Read(Read::Pending(ReadId(5)))).assert_empty();
-    let records = || Ok(vec![Bytes::from_static(b"records")]);
+    harness.resume(waiter, Outcome::Read(Read::Pending(ReadId(5)), Vec::new())).assert_empty();
+    let records = || Ok(vec![Bytes::from_static(b"records")].into());
     harness.resume(waiter, Outcome::ReadDone(ReadId(4), records())).assert_empty();
     assert_eq!(harness.resume(waiter, Outcome::ReadDone(ReadId(5), records())).fetched(), (0, 7));
 }
@@ -756,7 +761,7 @@ fn each_out_of_range_partition_is_read_only_twice() {
         let mut next = Vec::new();
         for action in output.actions.drain(..) {
             match action {
-                Action::Read { waiter, .. } => next.push((waiter, Outcome::Read(Read::OutOfRange))),
+                Action::Read { waiter, .. } => next.push((waiter, Outcome::Read(Read::OutOfRange, Vec::new()))),
                 Action::Barrier { waiter, .. } => barriers.push(waiter),
                 other => panic!("{other:?}"),
             }
