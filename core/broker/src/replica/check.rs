@@ -158,7 +158,8 @@ impl Replica {
         let (clean, new) = closed.split_at(closed.partition_point(|it| it.end <= self.machine.goal().compacted.to));
         let age = |it: &Extent| now.map(|now| it.appended.map_or(i64::MAX, |at| now.0.saturating_sub(at.0)));
         let young = |it: &Extent| config.min_compaction_lag_ms != 0 && age(it) < Some(config.min_compaction_lag_ms);
-        let eligible = &new[..new.iter().position(young).unwrap_or(new.len())];
+        let unstable = |it: &Extent| it.end > self.machine.last_stable();
+        let eligible = &new[..new.iter().position(|it| young(it) || unstable(it)).unwrap_or(new.len())];
         let bytes = |segments: &[Extent]| segments.iter().map(|it| u128::from(it.bytes)).sum::<u128>();
         let share = (bytes(eligible) * u128::from(WHOLE)).div_ceil((bytes(clean) + bytes(eligible)).max(1));
         let overdue = eligible.first().and_then(age) > Some(config.max_compaction_lag_ms);

@@ -1,5 +1,6 @@
 //! Schedules log compaction. The leader proposes a compaction target through Raft, and every replica then compacts its
-//! own log up to that target. A broker compacts one log at a time.
+//! own log up to that target. The target never passes the last stable offset, because the records of an open
+//! transaction may yet be aborted. A broker compacts one log at a time.
 //!
 //! `__consumer_offsets` has many partitions that hold little live data, so it does not wait for full segments or for
 //! the periodic check. Its segments grow with the log, and it is checked whenever one is rolled.
@@ -161,7 +162,10 @@ impl Replica {
         if !self.compacts() || !self.raft.serving() || !log.is_usable() {
             return false;
         }
-        let extents: Vec<_> = log.extents().collect();
+        // `due` leaves out the last segment, so the first one with unstable records takes that place.
+        let mut extents: Vec<_> = log.extents().collect();
+        let last_stable = self.machine.last_stable();
+        extents.truncate(extents.partition_point(|extent| extent.end <= last_stable) + 1);
         let from = self.machine.goal().compacted.to;
         let Some(to) = due(&extents, from, &self.cleanup_config(), now) else { return false };
         let compacted = Compacted { to, tombstones_to };
