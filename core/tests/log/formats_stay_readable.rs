@@ -8,8 +8,10 @@ use tidelog_core::id::{FileId, Offset};
 use tidelog_core::log::{Done, Log, Manifest, Settings};
 use tidelog_core::time::Timestamp;
 
+use super::replica::Replica;
 use super::support::{World, batch};
 use crate::support::codec::unhex;
+use crate::support::disk::MemoryDisk;
 
 /// A line for the manifest, then one for each file: its name and its bytes. Segments are as long as what was
 /// allocated.
@@ -18,6 +20,8 @@ const GOLDEN: &str = include_str!("golden_v1.txt");
 const FITTED: &str = include_str!("golden_v1_fitted.txt");
 /// The same, with a state blob of version 2.
 const SECOND: &str = include_str!("golden_v2.txt");
+/// A log with an aborted transaction in a sealed segment and one in the active segment.
+const ABORTED: &str = include_str!("golden_v4.txt");
 
 const LAYOUT: Settings = Settings {
     segment_bytes: 250,
@@ -78,9 +82,13 @@ fn versions_are_written() {
 }
 
 fn files(world: &World) -> String {
-    let mut lines = format!("manifest {}\n", hex(&manifest(world)));
-    for file in world.disk.files() {
-        writeln!(lines, "{file} {}", hex(world.disk.content(file))).expect("a string takes everything");
+    listing(&manifest(world), &world.disk.memory)
+}
+
+fn listing(manifest: &[u8], disk: &MemoryDisk) -> String {
+    let mut lines = format!("manifest {}\n", hex(manifest));
+    for (file, content) in &disk.files {
+        writeln!(lines, "{file} {}", hex(content)).expect("a string takes everything");
     }
     lines
 }
@@ -108,4 +116,17 @@ fn is_read(lines: &'static str) {
     world.find(Offset(0), Timestamp(7));
     world.find_max();
     world.pump_all();
+}
+
+#[test]
+fn aborted_transactions_are_written_and_read() {
+    let mut replica = Replica::of_script(1, "1a 2b 1- | 2-");
+    assert_eq!(listing(&replica.checkpoint().encode(), &replica.disk), ABORTED);
+
+    let (mut replica, mut files) = (Replica::new(2, 0), golden(ABORTED));
+    let manifest = Manifest::decode(files.remove("manifest").expect("a manifest").into()).expect("it is valid");
+    let file = |(name, bytes): (&str, Vec<u8>)| (FileId::parse(name).expect("a file name"), bytes.into());
+    replica.disk.files = files.into_iter().map(file).collect();
+    replica.restart(manifest);
+    assert_eq!(replica.read_all_committed(), (vec![0, 1, 2, 3], vec![(1, 0), (2, 1)]));
 }
