@@ -163,7 +163,7 @@ impl Replica {
         let bytes = |segments: &[Extent]| segments.iter().map(|it| u128::from(it.bytes)).sum::<u128>();
         let share = (bytes(eligible) * u128::from(WHOLE)).div_ceil((bytes(clean) + bytes(eligible)).max(1));
         let overdue = eligible.first().and_then(age) > Some(config.max_compaction_lag_ms);
-        let due = (config.compacts || self.machine.groups().is_some())
+        let due = (config.compacts || self.machine.is_coordinator())
             && (overdue || share > u128::from(config.min_cleanable_dirty_ratio));
         assert_eq!(
             to,

@@ -2,8 +2,9 @@
 //! own log up to that target. The target never passes the last stable offset, because the records of an open
 //! transaction may yet be aborted. A broker compacts one log at a time.
 //!
-//! `__consumer_offsets` has many partitions that hold little live data, so it does not wait for full segments or for
-//! the periodic check. Its segments grow with the log, and it is checked whenever one is rolled.
+//! The coordinator topics, `__consumer_offsets` and `__transaction_state`, have many partitions that hold little live
+//! data, so they do not wait for full segments or for the periodic check. Their segments grow with the log, and a
+//! partition is checked whenever one is rolled.
 //!
 //! A tombstone is kept for `delete.retention.ms` after the last replica has removed the record that it deletes (KIP-58,
 //! KIP-534). A consumer that read the record from any replica therefore sees the tombstone if it keeps up within that
@@ -29,7 +30,7 @@ use crate::requests::Waiter;
 use crate::rng::mix;
 use crate::time::{Duration, Instant, Timestamp};
 
-/// The size at which a segment of an almost empty `__consumer_offsets` partition is rolled.
+/// The size at which a segment of an almost empty coordinator partition is rolled.
 const OFFSETS_SEGMENT_BYTES_FIRST: u64 = 512 * 1024;
 
 /// Identifies a compaction job. The number distinguishes the replica that started it from a later replica of the same
@@ -49,7 +50,7 @@ pub(super) struct Compactions {
     last: RaftGroupId,
     /// The Raft group being compacted, with its compacted offset at the start.
     current: Option<(RaftGroupId, Offset)>,
-    /// The base offset of the active segment when each `__consumer_offsets` partition was last checked.
+    /// The base offset of the active segment when each coordinator partition was last checked.
     checked_at: BTreeMap<RaftGroupId, Offset>,
     jobs: Vec<(LogJob, Job)>,
     next_job: u64,
@@ -108,21 +109,21 @@ impl Horizon {
 }
 
 impl Replica {
-    /// Returns whether the log is compacted. `__consumer_offsets` always is, regardless of its config, because only the
-    /// latest offsets matter.
+    /// Returns whether the log is compacted. A coordinator topic always is, regardless of its config, because only the
+    /// latest state matters.
     fn compacts(&self) -> bool {
-        self.config.compacts || self.machine.groups().is_some()
+        self.config.compacts || self.machine.is_coordinator()
     }
 
     /// Returns whether an active segment of this size is too large.
     ///
-    /// A segment of `__consumer_offsets` is also limited to half the size of the sealed ones. The partition then takes
+    /// A segment of a coordinator topic is also limited to half the size of the sealed ones. The partition then takes
     /// a small multiple of its live data, and still has few files if compaction falls behind.
     pub(super) fn exceeds_segment(&self, bytes: u64) -> bool {
         let log = &self.machine.log;
         let outgrows_log = || bytes > log.total_bytes().saturating_sub(log.active_bytes()) / 2;
         bytes > log.segment_bytes()
-            || (self.machine.groups().is_some() && bytes > OFFSETS_SEGMENT_BYTES_FIRST && outgrows_log())
+            || (self.machine.is_coordinator() && bytes > OFFSETS_SEGMENT_BYTES_FIRST && outgrows_log())
     }
 
     /// Returns the offset below which tombstones may be removed, and the members to poll for their compaction progress.
@@ -209,12 +210,12 @@ impl Replicas {
         }
     }
 
-    /// Runs on each tick. Checks the `__consumer_offsets` partitions that have rolled a segment, and queues those that
+    /// Runs on each tick. Checks the coordinator partitions that have rolled a segment, and queues those that
     /// are behind their target. Idle partitions are not visited.
     pub(super) fn schedule_offsets_compaction(&mut self, now: Option<Timestamp>, stamp: Timestamp, cx: &Cx<'_>) {
         let mut rolled = Vec::new();
         for group in &self.ticking {
-            let Some(replica) = self.running.get(group).filter(|it| it.machine.groups().is_some()) else { continue };
+            let Some(replica) = self.running.get(group).filter(|it| it.machine.is_coordinator()) else { continue };
             let base = replica.machine.log.active_base().unwrap_or_default();
             if base > Offset(0) && self.compactions.checked_at.insert(*group, base) != Some(base) {
                 rolled.push(*group);
@@ -317,7 +318,7 @@ impl Replicas {
             !replica.is_compaction_behind() || self.compactions.waiting.contains(&raft.id()),
             "a log behind its compaction target is queued"
         );
-        if !replica.config.compacts && replica.machine.groups().is_none() {
+        if !replica.compacts() {
             assert!(since.is_empty(), "an uncompacted log has no tombstone horizon");
         } else if raft.serving() && replica.transfer.is_idle() {
             let own = replica.machine.log.recorded_compaction().to;
