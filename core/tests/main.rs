@@ -19,3 +19,4 @@ mod responses;
 mod storage_faults;
 mod support;
 mod topics;
+mod transactions;

@@ -84,6 +84,7 @@ pub(crate) const METRICS: &[(&str, &[Metric])] = &[
     ("Replication", REPLICATION),
     ("Storage", STORAGE),
     ("Consumer groups", GROUPS),
+    ("Transactions", TRANSACTIONS),
     ("Scrapes", SCRAPES),
 ];
 
@@ -388,6 +389,51 @@ const GROUPS: &[Metric] = &[
         Counter,
         "Committed offsets that were removed because they expired or their topic was deleted.",
         Source::Broker(|it| it.consumer_groups.expired),
+    ),
+];
+
+const TRANSACTIONS: &[Metric] = &[
+    Metric::new(
+        "tidelog_transactional_ids",
+        Gauge,
+        "Transactional ids that this broker coordinates.",
+        Source::Broker(|it| it.transactions.ids),
+    ),
+    Metric::new(
+        "tidelog_transactions_open",
+        Gauge,
+        "Transactions that this broker coordinates and that have begun but are not complete.",
+        Source::Broker(|it| it.transactions.open),
+    ),
+    Metric::new(
+        "tidelog_transaction_oldest_age_seconds",
+        Gauge,
+        "Age of the oldest of those transactions, or 0 if there is none.",
+        Source::Broker(|it| it.transactions.oldest_age_ms / 1_000),
+    ),
+    Metric::new(
+        "tidelog_transaction_commits_total",
+        Counter,
+        "Transactions that this broker has committed.",
+        Source::Broker(|it| it.transactions.commits),
+    ),
+    Metric::new(
+        "tidelog_transaction_aborts_total",
+        Counter,
+        "Transactions that this broker has aborted for any reason.",
+        Source::Broker(|it| it.transactions.aborts),
+    ),
+    Metric::new(
+        "tidelog_transaction_timeouts_total",
+        Counter,
+        "Transactions that this broker has aborted because they timed out.",
+        Source::Broker(|it| it.transactions.timeouts),
+    ),
+    Metric::new(
+        "tidelog_last_stable_offset_lag",
+        Gauge,
+        "The high watermark minus the last stable offset, summed over the partitions that this broker leads.",
+        Source::Broker(|it| it.last_stable_offset_lag),
     ),
 ];
 

@@ -57,14 +57,14 @@ pub(super) fn describe_log_dirs(cx: &mut Cx<'_>, caller: &Caller, request: &Desc
     cx.respond(caller, DescribeLogDirsResponse { results: vec![directory], ..Default::default() });
 }
 
-/// Reports the producer state of partitions that this broker leads.
+/// Reports the producer state of this broker's replicas. Kafka's `find-hanging` tool also asks followers (KIP-664).
 pub(super) fn describe_producers(cx: &mut Cx<'_>, caller: &Caller, request: DescribeProducersRequest) {
     let partition = |topic: &str, index: i32| {
         let group = cx.view.group_of(topic, index).ok_or_else(|| match names::validate(topic) {
             Ok(_) => ErrorCode::UnknownTopicOrPartition,
             Err(_) => ErrorCode::InvalidTopicException,
         });
-        let served = group.and_then(|group| cx.view.partition(group)?.serving_term.map(|_| group));
+        let served = group.and_then(|group| cx.view.partition(group).map(|_| group));
         let producers = served.ok().and_then(|group| cx.view.producers(group));
         let state = |(id, epoch, sequence, time): (ProducerId, i16, i32, Timestamp)| {
             let latest = producers.and_then(|producers| producers.transaction(id)).map(|(_, latest)| latest);

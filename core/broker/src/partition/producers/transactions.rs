@@ -216,3 +216,46 @@ impl LatestTxn {
         Some(Self { sequence: record.sequence?.into(), status, coordinator_epoch, last_sequence })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::id::{Index, RaftGroupId};
+
+    proptest! {
+        /// Three producers share a table for two. Each step is a batch or a marker of a producer's current transaction,
+        /// or a delayed one of an earlier transaction.
+        #[test]
+        fn ended_transaction_never_reopens(steps in proptest::collection::vec((0..3_i64, any::<bool>(), 0..6_usize), 1..60)) {
+            let mut table = Producers::with_capacity(2);
+            // Each producer's transactions, of which only the last has not ended, and the first offset of each open one.
+            let mut begun: [Vec<u64>; 3] = [vec![1], vec![2], vec![3]];
+            let mut open = BTreeMap::new();
+            for (offset, (producer, is_marker, age)) in (4..).zip(steps) {
+                let (id, own, time) = (ProducerId(producer), &mut begun[producer as usize], Timestamp(offset));
+                let age = age.saturating_sub(3).min(own.len() - 1);
+                let sequence = TxnSequence { coordinator: RaftGroupId(1), index: Index(own[own.len() - 1 - age]) };
+                if is_marker {
+                    let ended = table.end_transaction(Marker::new(id, 0, true, 1), sequence, time);
+                    prop_assert_eq!(ended, if age == 0 { open.remove(&id) } else { None });
+                    own.extend((age == 0).then_some(offset as u64));
+                } else if table.validate_transaction(id, 0, Some(sequence)).is_ok() {
+                    prop_assert_eq!(age, 0, "a late batch was accepted");
+                    table.record_transactional((id, 0), sequence, Offset(offset), time);
+                    open.entry(id).or_insert(Offset(offset));
+                } else {
+                    prop_assert!(age > 0 || table.transaction(id).is_none(), "only the watermark rejects a timely batch");
+                }
+                prop_assert_eq!(table.first_unstable(), open.values().min().copied());
+                table.check_table(time);
+                let mut decoded = Producers::decode(table.encode()).unwrap();
+                decoded.bound(2);
+                prop_assert_eq!(&decoded, &table);
+            }
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Failovers, lost messages, delayed requests, deleted topics and full disks.
+
+use tidelog_core::id::NodeId;
+use tidelog_core::kafka::ErrorCode::*;
+use tidelog_core::kafka::messages::DeleteTopicsRequest;
+use tidelog_core::peer::TxnMessage;
+
+use super::offsets::commit_request;
+use super::support::{Fixture, OK, Producer, STATE, code, unwrap};
+use crate::support::requests::{batch, produce};
+
+/// Three brokers, and a producer that has written to a topic whose leader is not the coordinator.
+fn with_remote_partition() -> (Fixture, Producer, &'static str) {
+    let mut fixture = Fixture::new(3, |_| {});
+    let coordinator = fixture.leader(STATE);
+    let topic = ["t", "u"].into_iter().find(|topic| fixture.leader(topic) != coordinator).unwrap();
+    let producer = fixture.init("a", false);
+    fixture.write(producer, topic, 0, "1");
+    (fixture, producer, topic)
+}
+
+#[test]
+fn new_coordinator_finishes_a_prepared_commit() {
+    let (mut fixture, producer, topic) = with_remote_partition();
+    fixture.cluster.spoils = |envelope| envelope.transactions.retain(|it| !TxnMessage::is_marker_request(it));
+    fixture.end(producer, true).unwrap();
+    assert_eq!([fixture.log(topic), fixture.state("a")], ["| 1", "PrepareCommit"]);
+    assert_eq!(fixture.add(producer, &[topic]), [ConcurrentTransactions]);
+    let coordinator = fixture.leader(STATE);
+    fixture.cluster.stop(coordinator);
+    fixture.cluster.spoils = |_| {};
+    assert_eq!(fixture.end(producer, true), Ok(producer));
+    fixture.pass(1_000);
+    assert_eq!([fixture.log(topic), fixture.state("a")], ["1 commit", "CompleteCommit"]);
+}
+
+#[test]
+fn duplicated_messages_have_no_effect() {
+    let (mut fixture, producer, topic) = with_remote_partition();
+    fixture.cluster.spoils = |envelope| envelope.transactions.extend(envelope.transactions.clone());
+    fixture.end(producer, true).unwrap();
+    fixture.write(producer, topic, 1, "2");
+    assert_eq!(fixture.log(topic), "1 commit | 2");
+}
+
+#[test]
+fn failover_does_not_prolong_a_transaction() {
+    let (mut fixture, _, topic) = with_remote_partition();
+    fixture.pass(6_000);
+    let coordinator = fixture.leader(STATE);
+    fixture.cluster.stop(coordinator);
+    fixture.pass(3_500);
+    assert_eq!(fixture.log(topic), "| 1");
+    fixture.pass(700);
+    assert_eq!(fixture.log(topic), "1 abort");
+}
+
+#[test]
+fn deposed_coordinator_does_not_confirm_a_commit() {
+    let (mut fixture, producer, _) = with_remote_partition();
+    fixture.end(producer, true).unwrap();
+    let deposed = fixture.leader(STATE);
+    fixture.cluster.cut_off.insert(deposed);
+    let response = unwrap!(EndTxn, fixture.request_to(deposed, 3, producer.end_request(true)));
+    assert!([NotCoordinator, CoordinatorNotAvailable].contains(&code(response.error_code)), "{response:?}");
+}
+
+#[test]
+fn delayed_requests_do_not_affect_a_later_transaction() {
+    let mut fixture = Fixture::single();
+    let (node, producer) = (NodeId(1), fixture.init("a", false));
+    let (first, second) = (fixture.connect(node), fixture.connect(node));
+    for (sequence, offset) in [(0, 1), (1, 2)] {
+        fixture.write(producer, "t", sequence, "x");
+        fixture.add_offsets(producer);
+        assert_eq!(fixture.send_offsets(3, commit_request(producer, offset)), OK);
+        if sequence == 0 {
+            fixture.end(producer, true).unwrap();
+        }
+    }
+    fixture.cluster.send(node, first, 3, &producer.end_request(true).into());
+    fixture.cluster.send(node, second, 3, &commit_request(producer, 1).into());
+    assert!(fixture.cluster.answers.is_empty(), "both connections are closed");
+    assert_eq!(fixture.log("t"), "x commit | x");
+    fixture.end(producer, true).unwrap();
+    assert_eq!(fixture.committed(true), Ok(2));
+}
+
+#[test]
+fn end_on_a_connection_that_is_older_than_the_coordinator_is_refused() {
+    let (mut fixture, producer, topic) = with_remote_partition();
+    let coordinator = fixture.leader(STATE);
+    let others = [1, 2, 3].map(NodeId).into_iter().filter(|node| *node != coordinator);
+    let old: Vec<_> = others.map(|node| (node, fixture.connect(node))).collect();
+    fixture.cluster.stop(coordinator);
+    let successor = fixture.leader(STATE);
+    let (_, conn) = old.into_iter().find(|(node, _)| *node == successor).unwrap();
+    fixture.cluster.send(successor, conn, 3, &producer.end_request(true).into());
+    fixture.pass(500);
+    assert_eq!((fixture.cluster.answers.len(), fixture.log(topic)), (0, "| 1".into()));
+}
+
+#[test]
+fn transaction_completes_although_its_topic_was_recreated() {
+    let mut fixture = Fixture::single();
+    let producer = fixture.init("a", false);
+    fixture.write(producer, "t", 0, "1");
+    fixture.write(producer, "u", 0, "2");
+    fixture.request(
+        "u",
+        4,
+        DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 5_000, ..Default::default() },
+    );
+    fixture.create("t");
+    assert_eq!(fixture.produce(producer, "t", 1, "3"), InvalidTxnState, "the new topic was not added");
+    fixture.end(producer, true).unwrap();
+    assert_eq!([fixture.log("t"), fixture.log("u"), fixture.state("a")], ["", "2 commit", "CompleteCommit"]);
+}
+
+#[test]
+fn open_transaction_survives_a_restart() {
+    for checkpoint_bytes in [1, u64::MAX] {
+        let mut fixture = Fixture::new(1, |cluster| cluster.settings.checkpoint_bytes = checkpoint_bytes);
+        let producer = fixture.init("a", true);
+        fixture.write(producer, "t", 0, "1");
+        fixture.pass(200);
+        fixture.cluster.restart(NodeId(1));
+        fixture.write(producer, "t", 1, "2");
+        assert_eq!(fixture.log("t"), "| 1 2");
+        fixture.end(producer, true).unwrap();
+        assert_eq!(fixture.log("t"), "1 2 commit");
+    }
+}
+
+#[test]
+fn on_a_full_disk_transactions_end_but_do_not_begin() {
+    let mut fixture = Fixture::single();
+    let (committer, idler) = (fixture.init("a", false), fixture.init("b", true));
+    fixture.write(committer, "t", 0, "1");
+    fixture.write(idler, "t", 0, "2");
+    fixture.cluster.homes.get_mut(&NodeId(1)).unwrap().disk.full = true;
+    let filler = "x".repeat(4_000);
+    let is_rejected = (0..500).any(|_| {
+        let response = unwrap!(Produce, fixture.request("u", 9, produce("u", batch(Option::None, &[&filler], 1))));
+        let is_full = fixture.add(committer, &["u"]) == [CoordinatorNotAvailable];
+        response.responses[0].partition_responses[0].error_code != 0 || is_full
+    });
+    assert!(is_rejected);
+    fixture.end(committer, true).unwrap();
+    fixture.pass(11_000);
+    assert_eq!(
+        [fixture.log("t"), fixture.state("a"), fixture.state("b")],
+        ["1 2 commit abort", "CompleteCommit", "CompleteAbort"]
+    );
+    assert_eq!(fixture.add(committer, &["t"]), [CoordinatorNotAvailable]);
+}

@@ -1,0 +1,8 @@
+//! Transactions through the wire protocol, on whole brokers.
+
+mod coordinator;
+mod faults;
+mod offsets;
+mod partitions;
+mod support;
+mod tools;

@@ -1,0 +1,113 @@
+//! Consumer offsets in transactions.
+
+use tidelog_core::id::NodeId;
+use tidelog_core::kafka::ErrorCode::{self, *};
+use tidelog_core::kafka::messages::*;
+
+use super::support::{Fixture, OFFSETS, OK, Producer, STATE, build, code, unwrap};
+
+pub(super) fn commit_request(producer: Producer, offset: i64) -> TxnOffsetCommitRequest {
+    let partition = build::<TxnOffsetCommitRequestPartition>(|it| it.committed_offset = offset);
+    build::<TxnOffsetCommitRequest>(|it| {
+        (it.transactional_id, it.group_id) = (producer.name.into(), "g".into());
+        (it.producer_id, it.producer_epoch) = (producer.id, producer.epoch);
+        it.topics =
+            vec![build::<TxnOffsetCommitRequestTopic>(|it| (it.name, it.partitions) = ("t".into(), vec![partition]))];
+    })
+}
+
+impl Fixture {
+    pub(super) fn add_offsets(&mut self, producer: Producer) {
+        let request = build::<AddOffsetsToTxnRequest>(|it| {
+            (it.transactional_id, it.group_id) = (producer.name.into(), "g".into());
+            (it.producer_id, it.producer_epoch) = (producer.id, producer.epoch);
+        });
+        assert_eq!(unwrap!(AddOffsetsToTxn, self.request(STATE, 3, request)).error_code, 0);
+    }
+
+    pub(super) fn send_offsets(&mut self, version: i16, request: TxnOffsetCommitRequest) -> ErrorCode {
+        code(unwrap!(TxnOffsetCommit, self.request(OFFSETS, version, request)).topics[0].partitions[0].error_code)
+    }
+
+    pub(super) fn committed(&mut self, require_stable: bool) -> Result<i64, ErrorCode> {
+        let topics = Some(vec![OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0] }]);
+        let request = OffsetFetchRequest { group_id: "g".into(), topics, require_stable, ..Default::default() };
+        let result = unwrap!(OffsetFetch, self.request(OFFSETS, 7, request)).topics.remove(0).partitions.remove(0);
+        if result.error_code == 0 { Ok(result.committed_offset) } else { Err(code(result.error_code)) }
+    }
+}
+
+#[test]
+fn offset_is_pending_until_its_transaction_commits() {
+    let mut fixture = Fixture::single();
+    let producer = fixture.init("a", false);
+    for (offset, commit, before, after) in [(5, true, -1, 5), (9, false, 5, 5)] {
+        fixture.add_offsets(producer);
+        assert_eq!(fixture.send_offsets(3, commit_request(producer, offset)), OK);
+        assert_eq!([fixture.committed(false), fixture.committed(true)], [Ok(before), Err(UnstableOffsetCommit)]);
+        let delete = DeleteGroupsRequest { groups_names: vec!["g".into()] };
+        assert_eq!(
+            code(unwrap!(DeleteGroups, fixture.request(OFFSETS, 2, delete)).results[0].error_code),
+            NonEmptyGroup
+        );
+        fixture.end(producer, commit).unwrap();
+        assert_eq!(fixture.committed(true), Ok(after));
+    }
+}
+
+#[test]
+fn only_version_5_adds_the_partition_by_itself() {
+    let mut fixture = Fixture::single();
+    let other = fixture.init("b", false);
+    fixture.add_offsets(other);
+    let producer = fixture.init("a", true);
+    assert_eq!(fixture.send_offsets(3, commit_request(producer, 1)), InvalidTxnState);
+    assert_eq!(fixture.send_offsets(4, commit_request(producer, 2)), TransactionAbortable);
+    assert_eq!(fixture.send_offsets(5, commit_request(producer, 3)), OK);
+    fixture.end(producer, true).unwrap();
+    assert_eq!(fixture.send_offsets(5, commit_request(producer, 4)), InvalidProducerEpoch);
+    assert_eq!(fixture.committed(true), Ok(3));
+}
+
+#[test]
+fn commit_of_a_fenced_member_leaves_nothing_pending() {
+    let mut fixture = Fixture::single();
+    let producer = fixture.init("a", false);
+    fixture.add_offsets(producer);
+    let protocols = vec![JoinGroupRequestProtocol { name: "range".into(), ..Default::default() }];
+    let (group_id, protocol_type) = ("g".into(), "consumer".into());
+    let join = JoinGroupRequest {
+        group_id,
+        protocol_type,
+        protocols,
+        session_timeout_ms: 60_000,
+        rebalance_timeout_ms: 60_000,
+        ..Default::default()
+    };
+    let member = unwrap!(JoinGroup, fixture.request(OFFSETS, 3, join)).member_id;
+    let from = |member: &str, generation| {
+        let mut request = commit_request(producer, 7);
+        (request.member_id, request.generation_id) = (member.into(), generation);
+        request
+    };
+    assert_eq!(fixture.send_offsets(3, from(&member, 0)), IllegalGeneration);
+    assert_eq!(fixture.send_offsets(3, from("other", 1)), UnknownMemberId);
+    assert_eq!(fixture.committed(true), Ok(-1));
+    assert_eq!([fixture.send_offsets(3, from(&member, 1)), fixture.send_offsets(3, from("", -1))], [OK; 2]);
+}
+
+#[test]
+fn pending_offset_survives_a_restart_and_does_not_replace_a_later_commit() {
+    let mut fixture = Fixture::new(1, |cluster| cluster.settings.checkpoint_bytes = 1);
+    let producer = fixture.init("a", false);
+    fixture.add_offsets(producer);
+    fixture.send_offsets(3, commit_request(producer, 5));
+    let partitions = vec![OffsetCommitRequestPartition { committed_offset: 8, ..Default::default() }];
+    let topics = vec![OffsetCommitRequestTopic { name: "t".into(), partitions, ..Default::default() }];
+    fixture.request(OFFSETS, 8, OffsetCommitRequest { group_id: "g".into(), topics, ..Default::default() });
+    fixture.pass(200);
+    fixture.cluster.restart(NodeId(1));
+    assert_eq!(fixture.committed(true), Err(UnstableOffsetCommit));
+    fixture.end(producer, true).unwrap();
+    assert_eq!(fixture.committed(true), Ok(8));
+}
