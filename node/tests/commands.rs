@@ -1,5 +1,7 @@
 //! The commands that talk to a cluster, as a user meets them: a real node, real processes, their output and exit codes.
 
+mod transactions;
+
 use std::io::{BufRead, BufReader, Write};
 use std::process::{Child, Command, Output, Stdio};
 

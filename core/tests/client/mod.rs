@@ -1,7 +1,9 @@
 //! The client against a small scripted cluster, in virtual time: what a caller is told, and what reaches the logs.
 
 mod consuming;
+mod exactly_once;
 mod fake;
+pub(crate) mod hosted;
 mod orders;
 mod producing;
 mod streams;

@@ -6,6 +6,7 @@ mod edited_files;
 mod files;
 mod http;
 mod inherited_settings;
+mod isolation;
 mod offsets;
 mod plugins;
 mod registered;
