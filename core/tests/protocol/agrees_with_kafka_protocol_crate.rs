@@ -164,11 +164,12 @@ fn any_answer_through(api_key: ApiKey, bytes: Bytes, version: i16) -> Vec<u8> {
     }
 }
 
-/// The versions that they know as well: positions are bound to topic ids only since Kafka 4.1, and directories are cordoned since 4.3.
+/// The versions that the other codec supports too. It predates the newest versions of a few APIs.
 fn versions_of_both() -> impl Iterator<Item = (ApiKey, i16)> {
     every_version().filter(|(api_key, version)| match api_key {
         ApiKey::OffsetCommit | ApiKey::OffsetFetch => *version < 10,
         ApiKey::DescribeLogDirs => *version < 5,
+        ApiKey::WriteTxnMarkers => *version < 2,
         _ => true,
     })
 }

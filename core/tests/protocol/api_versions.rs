@@ -30,6 +30,11 @@ const GOLDEN: &str = "\
 21 DeleteRecords 0-2
 22 InitProducerId 0-5
 23 OffsetForLeaderEpoch 2-4
+24 AddPartitionsToTxn 0-5
+25 AddOffsetsToTxn 0-4
+26 EndTxn 0-5
+27 WriteTxnMarkers 1-2
+28 TxnOffsetCommit 0-5
 29 DescribeAcls 1-3
 30 CreateAcls 1-3
 31 DeleteAcls 1-3
@@ -51,6 +56,8 @@ const GOLDEN: &str = "\
 57 UpdateFeatures 0-2
 60 DescribeCluster 0-2
 61 DescribeProducers 0-0
+65 DescribeTransactions 0-0
+66 ListTransactions 0-2
 68 ConsumerGroupHeartbeat 0-1
 76 ShareGroupHeartbeat 1-1
 80 AddRaftVoter 0-0

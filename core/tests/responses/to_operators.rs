@@ -176,8 +176,8 @@ fn an_upgrade_that_times_out_may_still_come_into_force() {
     let newest = FeatureLevel::NEWEST.0 as i16;
     let supported = told!(ApiVersions, client.ask(4, ApiVersionsRequest::default()));
     assert_eq!(
-        supported.supported_features,
-        [SupportedFeatureKey { name: FEATURE.into(), min_version: 1, max_version: newest }]
+        supported.supported_features[0],
+        SupportedFeatureKey { name: FEATURE.into(), min_version: 1, max_version: newest }
     );
     assert_eq!(supported.finalized_features, []);
     client.house.slow = |_| true;

@@ -40,7 +40,7 @@ fn a_batch_that_its_topic_cannot_take_is_refused_and_the_others_are_written() {
     for (acks, place, records, refusal) in [
         (ALL, ("small", 0), batch(None, &["ab"], 1), ErrorCode::MessageTooLarge),
         (1, ("__consumer_offsets", 0), one(), ErrorCode::InvalidTopicException),
-        (1, T0, transactional, ErrorCode::InvalidTxnState),
+        (1, T0, transactional, ErrorCode::TransactionalIdAuthorizationFailed),
     ] {
         let told = partitions(client.ask(VERSION, writing(acks, &[(place, records), (("small", 0), one())])));
         assert_eq!((error(told[0].error_code), error(told[1].error_code)), (refusal, ErrorCode::None));
@@ -62,18 +62,6 @@ fn a_producer_is_told_where_the_log_starts() {
     client.trim(T0, 2);
     let told = partitions(client.ask(VERSION, writing(ALL, &[(T0, one())]))).remove(0);
     assert_eq!((told.base_offset, told.log_start_offset), (3, 2));
-}
-
-/// With a code that every client takes for final.
-#[test]
-fn transactions_are_refused() {
-    let mut client = Client::of_one();
-    let (transactional_id, refused) = (Some("x".to_owned()), ErrorCode::TransactionalIdAuthorizationFailed);
-    let request = InitProducerIdRequest { transactional_id: transactional_id.clone(), ..Default::default() };
-    let id = told!(InitProducerId, client.ask(4, request));
-    assert_eq!((error(id.error_code), id.producer_id, id.producer_epoch), (refused, -1, -1));
-    let request = ProduceRequest { transactional_id, ..writing(ALL, &[(T0, one())]) };
-    assert_eq!(errors(client.ask(VERSION, request)), [refused]);
 }
 
 #[test]

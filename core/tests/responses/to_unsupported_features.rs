@@ -18,7 +18,7 @@ fn assert_error((code, message): (i16, &Option<String>), expected: ErrorCode, te
 }
 
 #[test]
-fn other_group_protocols_sasl_and_transactions_are_rejected_and_logged() {
+fn other_group_protocols_and_sasl_are_rejected_and_logged() {
     let mut client = Client::of_one();
     client.house.notes.clear();
     let it = told!(ConsumerGroupHeartbeat, client.ask(1, ConsumerGroupHeartbeatRequest::default()));
@@ -27,11 +27,9 @@ fn other_group_protocols_sasl_and_transactions_are_rejected_and_logged() {
     assert_error((it.error_code, &it.error_message), ErrorCode::UnsupportedVersion, "share groups");
     let it = told!(SaslHandshake, client.ask(1, SaslHandshakeRequest::default()));
     assert_eq!((error(it.error_code), it.mechanisms.len()), (ErrorCode::IllegalSaslState, 0));
-    let it = told!(FindCoordinator, client.ask(2, FindCoordinatorRequest { key_type: 1, ..Default::default() }));
-    assert_error((it.error_code, &it.error_message), ErrorCode::TransactionalIdAuthorizationFailed, "transactional.id");
 
-    assert_eq!(client.house.notes.len(), 4);
-    for ((_, note), feature) in client.house.notes.iter().zip(["group.protocol", "share", "SASL", "transactions"]) {
+    assert_eq!(client.house.notes.len(), 3);
+    for ((_, note), feature) in client.house.notes.iter().zip(["group.protocol", "share", "SASL"]) {
         assert!(note.contains(feature), "{note}");
     }
 }
