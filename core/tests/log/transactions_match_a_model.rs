@@ -1,7 +1,7 @@
 //! A `read_committed` consumer sees the committed records and no others, however transactions interleave with
 //! compaction, deletion, restarts, snapshot transfers and a full disk.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use proptest::collection::vec;
@@ -15,6 +15,7 @@ use tidelog_core::log::{
 use super::replica::{Held, PIECE_BYTES, Replica};
 use super::support::{joined, settings};
 use super::transaction_history::{Entry, History, batches_of};
+use crate::support::read_committed::visible_records;
 
 #[derive(Clone, Debug)]
 enum Action {
@@ -243,7 +244,8 @@ impl Fixture {
             self.history.aborted.iter().filter(overlaps).filter(must_be_listed).copied().collect();
         assert_eq!(aborted, expected, "the list for {from}..={last}");
 
-        let (visible, committed) = (consume(&batches, aborted), self.committed_records());
+        let visible = visible_records(&batches, aborted.iter().map(|txn| (txn.producer, txn.first_offset)));
+        let committed = self.committed_records();
         assert!(visible.iter().all(|record| committed.contains(record)), "an aborted record is visible");
         let in_range = committed.iter().filter(|record| (from..=last).contains(&record.offset));
         for missing in in_range.filter(|record| !visible.contains(record)) {
@@ -279,22 +281,6 @@ impl Fixture {
         assert!(open.is_empty() || last_stable < self.replica.log.next_offset(), "markers are missing: {open:?}");
         assert_eq!(self.replica.log.scrub(|file| self.replica.content(file)), Ok(()));
     }
-}
-
-/// Returns the records that a consumer delivers. It skips a listed producer from the first offset to the abort marker.
-fn consume(batches: &[StoredView], aborted: &[AbortedTxn]) -> Vec<Record> {
-    let (mut upcoming, mut skipped, mut records) = (aborted.to_vec(), BTreeSet::new(), Vec::new());
-    for batch in batches {
-        let begun = upcoming.extract_if(.., |txn| txn.first_offset <= batch.last_offset());
-        skipped.extend(begun.map(|txn| txn.producer));
-        match Marker::read(batch) {
-            Some(marker) if marker.committed => {}
-            Some(marker) => _ = skipped.remove(&marker.producer_id),
-            None if batch.producer_id().is_some_and(|producer| skipped.contains(&producer)) => {}
-            None => records.extend(batch.records().expect("the records are valid")),
-        }
-    }
-    records
 }
 
 proptest! {

@@ -11,5 +11,6 @@ pub(crate) mod draw_messages;
 pub(crate) mod group;
 pub(crate) mod journal;
 pub(crate) mod peers;
+pub(crate) mod read_committed;
 pub(crate) mod requests;
 pub(crate) mod test_cluster;
