@@ -4,5 +4,6 @@ mod coordinator;
 mod faults;
 mod offsets;
 mod partitions;
+mod storage;
 mod support;
 mod tools;
