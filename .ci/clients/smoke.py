@@ -292,15 +292,6 @@ def refusals(node, checks):
         expect_equal(0, client.flush(30))
         named = sorted(number for number, code in reports.items() if code == KafkaError.INVALID_RECORD)
         expect_equal(([3, 7], {KafkaError.INVALID_RECORD, KafkaError._INVALID_DIFFERENT_RECORD}), (named, set(reports.values())))
-    with checks.check("python: a transactional producer fails at once and for good") as seen:
-        client = producer(node, **{"transactional.id": "none", "logger": SILENT})
-        try:
-            client.init_transactions(20)
-        except KafkaException as error:
-            seen.append(error.args[0].name())
-            assert error.args[0].code() != KafkaError._TIMED_OUT, error
-        else:
-            raise AssertionError("it succeeded")
     with checks.check("python: subscribe() gets every partition, and their records"):
         client = consumer(node, **{"group.id": "subscribers", "auto.offset.reset": "earliest"})
         assigned = []

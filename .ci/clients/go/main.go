@@ -1,5 +1,5 @@
 // Clients in Go, as further.py asks them: `clients NAME ADDRESS`; as groups.py has them follow a topic: `clients NAME ADDRESS follow
-// TOPIC GROUP`. And `clients frames`, for frames.py.
+// TOPIC GROUP`. `clients frames` is for frames.py, and `clients transactions` for transactions.py.
 package main
 
 import (
@@ -152,6 +152,10 @@ func follow(with follower, address, topic, group string) {
 func main() {
 	if os.Args[1] == "frames" {
 		frames()
+		return
+	}
+	if os.Args[1] == "transactions" {
+		serveTransactional(os.Args[2], strings.Split(os.Args[3], ","))
 		return
 	}
 	if len(os.Args) > 3 {

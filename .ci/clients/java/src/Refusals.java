@@ -4,9 +4,7 @@ import org.apache.kafka.clients.consumer.ConsumerRecord;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
-import org.apache.kafka.common.KafkaException;
 import org.apache.kafka.common.errors.RecordTooLargeException;
-import org.apache.kafka.common.errors.TimeoutException;
 import org.apache.kafka.common.errors.UnsupportedVersionException;
 
 /** What the node does not do, and how a client learns of it. */
@@ -30,16 +28,6 @@ final class Refusals {
             Checks.equal(before + 2, records.size());
             Checks.equal(20, records.get(before + 1).value().length);
             return null;
-        });
-        checks.check("a transactional producer fails at once and for good", () -> {
-            try (KafkaProducer<String, byte[]> producer = checks.producer("transactional.id", "none", "max.block.ms", "20000")) {
-                KafkaException error = Checks.fails(KafkaException.class, producer::initTransactions);
-                if (error instanceof TimeoutException) {
-                    throw error;
-                }
-                Checks.fails(KafkaException.class, producer::beginTransaction);
-                return error.getClass().getSimpleName();
-            }
         });
         checks.check("subscribe() by the protocol of KIP-848 fails at once and for good", () -> {
             try (KafkaConsumer<String, byte[]> consumer = checks.consumer("group.id", "none", "group.protocol", "consumer")) {
