@@ -16,6 +16,7 @@
 //! | [`load`], [`read`], [`probe`] | Producer, consumer and ListOffsets workloads |
 //! | [`members`] | The consumer group workload and its checks |
 //! | [`table`] | The compacted topic workload |
+//! | `transactions` | The transaction workload and its checks |
 //! | [`payload`] | Record contents and their digests |
 //! | [`record`] | The thread-safe history recorder |
 //! | [`verdict`] | The report and the exit code |
@@ -57,6 +58,7 @@ pub mod record;
 pub mod rng;
 pub mod run;
 pub mod table;
+mod transactions;
 pub mod verdict;
 
 #[doc(hidden)]

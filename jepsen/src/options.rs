@@ -48,6 +48,9 @@ pub struct Options {
     /// Add a compacted topic, and check that a full read returns the latest value of every key
     #[arg(long)]
     pub table: bool,
+    /// Add transactional producers and a copy loop, and check atomicity, isolation and exactly-once processing
+    #[arg(long)]
+    pub transactions: bool,
     /// Create the topic with this many partitions
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub partitions: u32,

@@ -49,6 +49,13 @@ impl Python {
         Client::start(command, &self.logs, name, &json!({"role": role, "config": config}))
     }
 
+    /// Starts another program than `client.py`, and sends it `first` as the first line.
+    pub(crate) fn start_script(&self, source: &str, name: &str, first: &Value) -> io::Result<Client> {
+        let mut command = Command::new(&self.interpreter);
+        command.args(["-c", source]);
+        Client::start(command, &self.logs, name, first)
+    }
+
     /// Returns the directory of the client logs.
     pub fn logs(&self) -> &Path {
         &self.logs

@@ -22,7 +22,7 @@ const POLL_WAIT: Duration = Duration::from_millis(300);
 /// A record as reported by `client.py`.
 #[derive(Deserialize)]
 pub(crate) struct PolledRecord {
-    partition: i32,
+    pub(crate) partition: i32,
     pub(crate) offset: i64,
     #[serde(flatten)]
     pub(crate) payload: Payload,
@@ -137,8 +137,26 @@ fn config(bootstrap: &str, consumer: u64) -> Value {
 
 /// Starts a client for metadata, offset and admin requests, which logs to `{name}.log`.
 pub fn query_client(context: &Context, name: &str) -> Result<RpcClient, String> {
-    RpcClient::start(&context.python, name, &config(&context.bootstrap, 0))
-        .map_err(|error| format!("cannot start client {name}: {error}"))
+    isolated_client(context, name, "read_committed")
+}
+
+/// Like [`query_client`], with this `isolation.level`.
+pub(crate) fn isolated_client(context: &Context, name: &str, isolation: &str) -> Result<RpcClient, String> {
+    let mut config = config(&context.bootstrap, 0);
+    config["isolation.level"] = json!(isolation);
+    RpcClient::start(&context.python, name, &config).map_err(|error| format!("cannot start client {name}: {error}"))
+}
+
+/// Repeats a `create` request of `client.py` until it succeeds or [`Context::patience`] has passed.
+pub(crate) fn create_topic(context: &Context, request: &Value) -> Result<(), String> {
+    let mut admin = query_client(context, "admin")?;
+    let deadline = Instant::now() + context.patience;
+    while let Err(error) = admin.request(request, Duration::from_secs(10))? {
+        if deadline <= Instant::now() {
+            return Err(format!("cannot create topic {}: {error}", request["create"]));
+        }
+    }
+    Ok(())
 }
 
 #[doc(hidden)]

@@ -30,6 +30,7 @@ use crate::python::Python;
 use crate::read;
 use crate::record::Recorder;
 use crate::table::Table;
+use crate::transactions::{self, Transactions};
 use crate::verdict::Report;
 
 const TICK: Duration = Duration::from_millis(10);
@@ -81,8 +82,8 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
         }
     };
     let mut stuck = Vec::new();
-    let table = options.table.then(Table::default);
-    if let Err(message) = prepare_topics(&context, &mut cluster, options.nodes, table.as_ref(), interrupted)? {
+    let workloads = Workloads::new(options);
+    if let Err(message) = prepare_topics(&context, &mut cluster, options.nodes, &workloads, interrupted)? {
         return Ok(Report { stuck: vec![message], ..Report::default() });
     }
     log(format!("{} nodes are ready; created topic {}", options.nodes, context.topic));
@@ -91,13 +92,13 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
             .to_owned());
     }
 
-    let members = options.groups.then(Members::default);
-    let load = Load::start(&context, members.as_ref(), table.as_ref())?;
+    let load = Load::start(&context, &workloads)?;
     let extent = Extent { nodes: options.nodes, partitions: options.partitions, groups: options.groups };
     let plan = plan::draw(seed, options.time, extent, &kinds);
     let mut leaders = LeaderFinder::start(&context)?;
     let mut nemesis = Nemesis::new(&plan);
     let check_abort = || check(interrupted, &load);
+    workloads.transactions.iter().try_for_each(|transactions| transactions.warm_up(&context, &check_abort))?;
     inject_faults(options.time, &mut nemesis, &mut cluster, &mut disks, &mut leaders, &check_abort, &log)?;
     stuck.extend(await_writes(&context, &cluster, &check_abort, &log)?);
     let unresolved = load.stop(&context)?;
@@ -110,8 +111,7 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
     if !unread.is_empty() {
         stuck.push(format!("partitions {unread:?} could not be read to their end"));
     }
-    stuck.extend(members.as_ref().and_then(|members| members.finish(&context).transpose()).transpose()?);
-    stuck.extend(table.as_ref().and_then(|table| table.finish(&context).transpose()).transpose()?);
+    stuck.extend(workloads.finish(&context)?);
     let deaths = cluster.deaths().to_vec();
     stuck.extend(cluster.panics());
     drop(cluster);
@@ -121,13 +121,44 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
     }
     let mut report = check_history(options, directory, &context, &nemesis, unread.is_empty(), stuck)?;
     report.add_deaths(deaths);
-    if let Some(members) = members {
-        report.add_members(members.tally());
-    }
-    if let Some(table) = table {
-        report.add_table(table.tally());
-    }
+    workloads.report(&mut report);
     Ok(report)
+}
+
+/// The workloads that options add to a run.
+struct Workloads {
+    members: Option<Members>,
+    table: Option<Table>,
+    transactions: Option<Transactions>,
+}
+
+impl Workloads {
+    fn new(options: &Options) -> Self {
+        Self {
+            members: options.groups.then(Members::default),
+            table: options.table.then(Table::default),
+            transactions: options.transactions.then(Transactions::default),
+        }
+    }
+
+    fn create_topics(&self, context: &Context, replicas: u32) -> Result<(), String> {
+        self.table.iter().try_for_each(|table| table.create(context, replicas))?;
+        self.transactions.iter().try_for_each(|_| Transactions::create(context, replicas))
+    }
+
+    /// Runs the final steps after the faults, and returns a message for each one that timed out.
+    fn finish(&self, context: &Arc<Context>) -> Result<Vec<String>, String> {
+        let members = self.members.iter().map(|members| members.finish(context));
+        let table = self.table.iter().map(|table| table.finish(context));
+        let transactions = self.transactions.iter().map(|transactions| transactions.finish(context));
+        members.chain(table).chain(transactions).filter_map(Result::transpose).collect()
+    }
+
+    fn report(&self, report: &mut Report) {
+        self.members.iter().for_each(|members| report.add_members(members.tally()));
+        self.table.iter().for_each(|table| report.add_table(table.tally()));
+        self.transactions.iter().for_each(|transactions| transactions.report(report));
+    }
 }
 
 /// Wraps an I/O error as an environment failure.
@@ -254,7 +285,7 @@ fn prepare_topics(
     context: &Context,
     cluster: &mut Cluster,
     nodes: u32,
-    table: Option<&Table>,
+    workloads: &Workloads,
     interrupted: &AtomicBool,
 ) -> Result<Result<(), String>, Stopped> {
     let deadline = Instant::now() + context.patience;
@@ -280,7 +311,7 @@ fn prepare_topics(
         check_interrupt(interrupted)?;
         let requested = json!({"create": topic, "partitions": partitions, "replicas": nodes.min(3)});
         match admin.request(&requested, Duration::from_secs(10))? {
-            Ok(_) => return Ok(table.map_or(Ok(()), |table| table.create(context, nodes.min(3)))),
+            Ok(_) => return Ok(workloads.create_topics(context, nodes.min(3))),
             Err(error) if deadline <= Instant::now() => {
                 return Ok(Err(format!("cannot create topic {topic}: {error}")));
             }
@@ -300,7 +331,8 @@ struct Load {
 }
 
 impl Load {
-    fn start(context: &Arc<Context>, members: Option<&Members>, table: Option<&Table>) -> Result<Self, Stopped> {
+    fn start(context: &Arc<Context>, workloads: &Workloads) -> Result<Self, Stopped> {
+        let Workloads { members, table, transactions } = workloads;
         let mut load = Self { producers: Vec::new(), others: Vec::new(), context: Arc::clone(context) };
         let failed = |error| Stopped::Environment(format!("cannot start a thread: {error}"));
         for (id, kind) in PRODUCERS {
@@ -313,14 +345,19 @@ impl Load {
             let context = Arc::clone(context);
             load.others.push(std::thread::Builder::new().spawn(move || work(&context, id)).map_err(failed)?);
         }
-        for (slot, members) in (0..MEMBERS).zip(members.into_iter().cycle().cloned()) {
+        for (slot, members) in (0..MEMBERS).zip(members.iter().cycle().cloned()) {
             let context = Arc::clone(context);
             let work = move || members.run_slot(&context, slot);
             load.others.push(std::thread::Builder::new().spawn(work).map_err(failed)?);
         }
-        for (writes, table) in [true, false].into_iter().zip(table.into_iter().cycle().cloned()) {
+        for (writes, table) in [true, false].into_iter().zip(table.iter().cycle().cloned()) {
             let context = Arc::clone(context);
             let work = move || if writes { table.write(&context) } else { table.read(&context) };
+            load.others.push(std::thread::Builder::new().spawn(work).map_err(failed)?);
+        }
+        for (task, transactions) in transactions::TASKS.into_iter().zip(transactions.iter().cycle().cloned()) {
+            let context = Arc::clone(context);
+            let work = move || transactions.run(&context, task);
             load.others.push(std::thread::Builder::new().spawn(work).map_err(failed)?);
         }
         Ok(load)

@@ -15,7 +15,7 @@ use tidelog_properties::{Tables, Violation};
 use crate::context::Context;
 use crate::load::ProducerKind;
 use crate::python::RpcClient;
-use crate::read::{PollResponse, query_client};
+use crate::read::{PollResponse, create_topic, query_client};
 use crate::rng::Rng;
 
 const TOPIC: &str = "jepsen-table";
@@ -104,15 +104,7 @@ impl Table {
             "min.cleanable.dirty.ratio": "0.01",
             "delete.retention.ms": DELETE_RETENTION.as_millis().to_string(),
         });
-        let mut admin = query_client(context, "table-admin")?;
-        let request = json!({"create": TOPIC, "partitions": 1, "replicas": replicas, "configs": configs});
-        let deadline = Instant::now() + context.patience;
-        while let Err(error) = admin.request(&request, Duration::from_secs(10))? {
-            if deadline <= Instant::now() {
-                return Err(format!("cannot create topic {TOPIC}: {error}"));
-            }
-        }
-        Ok(())
+        create_topic(context, &json!({"create": TOPIC, "partitions": 1, "replicas": replicas, "configs": configs}))
     }
 
     /// Produces until the run stops, then flushes.
