@@ -6,6 +6,8 @@
     consume BOOTSTRAP TOPIC PARTITIONS              everything that is there
     follow BOOTSTRAP TOPIC PARTITIONS               what comes from now on, until it has as many bytes as a second line of stdin says
     delay BOOTSTRAP TOPIC PARTITIONS SECONDS RATE   writes so many records a second, and reads them as they come
+    transact BOOTSTRAP TOPIC WARM_UP SECONDS PRODUCERS    each producer commits transactions of 10 records over 3 partitions, at least one
+    stream BOOTSTRAP TOPIC WARM_UP SECONDS INTERVAL_MS    produces to 3 partitions at full speed, and commits at this interval unless it is 0
 
 All but the first two say "ready" once they are connected, begin at the next line of stdin, and say the bytes of values, seconds, and
 seconds of CPU of all threads. `delay` says in addition the median and the 99th percentile of the milliseconds from the moment a record
@@ -17,6 +19,7 @@ import struct
 import sys
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
@@ -61,8 +64,9 @@ def measured(work):
     print(done, time.monotonic() - begun, time.process_time() - busy, flush=True)
 
 
-def producer_of(bootstrap):
-    return Producer({
+def producer_of(bootstrap, transactional_id=None):
+    producer = Producer({
+        **({"transactional.id": transactional_id} if transactional_id else {}),
         "bootstrap.servers": bootstrap,
         "acks": "all",
         "enable.idempotence": True,
@@ -72,6 +76,9 @@ def producer_of(bootstrap):
         "on_delivery": lambda error, _: error and fail(f"not produced: {error}"),
         "error_cb": lambda error: error.fatal() and fail(f"fatal: {error}"),
     })
+    if transactional_id:
+        producer.init_transactions(PATIENCE)
+    return producer
 
 
 def consumer_of(bootstrap):
@@ -83,22 +90,23 @@ def consumer_of(bootstrap):
     })
 
 
-def produce(bootstrap, topic, partitions, seconds, limit):
-    partitions, seconds, limit = int(partitions), float(seconds), int(limit)
-    producer = producer_of(bootstrap)
-    noise = os.urandom(RECORD_BYTES * 1024)
-    values = [noise[at:at + RECORD_BYTES] for at in range(0, len(noise), RECORD_BYTES)]
+class Stream:
+    """Hands records to a producer as fast as it accepts them."""
 
-    def flush():
-        if producer.flush(PATIENCE):
-            fail("not everything was acknowledged in time")
+    def __init__(self, producer, topic, partitions):
+        noise = os.urandom(RECORD_BYTES * 1024)
+        self.values = [noise[at:at + RECORD_BYTES] for at in range(0, len(noise), RECORD_BYTES)]
+        self.producer, self.topic, self.partitions, self.runs = producer, topic, partitions, 0
 
-    def work():
+    def send(self, seconds, limit=float("inf")):
+        """Sends for this long or until `limit` bytes, and returns the bytes sent."""
+        producer, topic, values = self.producer, self.topic, self.values
         until, sent = time.monotonic() + seconds, 0
         while sent * RECORD_BYTES < limit and time.monotonic() < until:
             # A partition gets many records in a row, as from librdkafka's own (sticky) choice: each other record to another one
             # would wake threads of the client for each record, which costs more CPU than sending it.
-            partition = sent // TOGETHER % partitions
+            partition = self.runs % self.partitions
+            self.runs += 1
             for _ in range(TOGETHER):
                 while True:
                     try:
@@ -108,13 +116,67 @@ def produce(bootstrap, topic, partitions, seconds, limit):
                         producer.poll(0.005)
                 sent += 1
             producer.poll(0)
-        flush()
         return sent * RECORD_BYTES
 
-    for partition in range(partitions):
-        producer.produce(topic, values[0], partition=partition)
-    flush()
+    def flush(self):
+        if self.producer.flush(PATIENCE):
+            fail("not everything was acknowledged in time")
+
+
+def produce(bootstrap, topic, partitions, seconds, limit):
+    records = Stream(producer_of(bootstrap), topic, int(partitions))
+
+    def work():
+        sent = records.send(float(seconds), int(limit))
+        records.flush()
+        return sent
+
+    for partition in range(int(partitions)):
+        records.producer.produce(topic, records.values[0], partition=partition)
+    records.flush()
     measured(work)
+
+
+def stream(bootstrap, topic, warm_up, seconds, interval_ms):
+    interval = int(interval_ms) / 1000
+    producer = producer_of(bootstrap, topic if interval else None)
+    records = Stream(producer, topic, 3)
+
+    def work(duration):
+        until = time.monotonic() + duration
+        sent = 0 if interval else records.send(duration)
+        while time.monotonic() < until:
+            producer.begin_transaction()
+            sent += records.send(interval)
+            producer.commit_transaction(PATIENCE)
+        records.flush()
+        return sent
+
+    work(float(warm_up))
+    measured(lambda: work(float(seconds)))
+
+
+def transact(bootstrap, topic, warm_up, seconds, count):
+    value = os.urandom(100)
+    threads = ThreadPoolExecutor(int(count))
+    producers = list(threads.map(lambda number: producer_of(bootstrap, f"{topic}-{number}"), range(int(count))))
+
+    def commit_until(producer, until):
+        sent = 0
+        while not sent or time.monotonic() < until:
+            producer.begin_transaction()
+            for number in range(10):
+                producer.produce(topic, value, partition=number % 3)
+                sent += len(value)
+            producer.commit_transaction(PATIENCE)
+        return sent
+
+    def work(duration):
+        until = time.monotonic() + duration
+        return sum(threads.map(lambda producer: commit_until(producer, until), producers))
+
+    work(float(warm_up))
+    measured(lambda: work(float(seconds)))
 
 
 def consume(bootstrap, topic, partitions):
@@ -218,5 +280,6 @@ def delay(bootstrap, topic, partitions, seconds, rate):
     print(*(f"{delays[int(share * (total - 1))] * 1000:.3f}" for share in (0.5, 0.99)), flush=True)
 
 
-WORK = {"create": create, "delete": delete, "produce": produce, "consume": consume, "follow": follow, "delay": delay}
+WORK = {"create": create, "delete": delete, "produce": produce, "consume": consume, "follow": follow, "delay": delay,
+        "transact": transact, "stream": stream}
 WORK[sys.argv[1]](*sys.argv[2:])

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use tidelog_core::kafka::{RequestBody, RequestHeader, ResponseBody, decode_response};
+use tidelog_core::kafka::{RequestBody, RequestHeader, ResponseBody, decode_response, encode_request};
 
 use crate::requests;
 
@@ -78,9 +78,18 @@ impl Client {
     ///
     /// See [`Client::receive`].
     pub fn call(&mut self, body: &RequestBody) -> io::Result<ResponseBody> {
-        let header = requests::header(body, self.next);
+        self.call_version(body, requests::version(body))
+    }
+
+    /// Like [`Client::call`], with this version of the API.
+    ///
+    /// # Errors
+    ///
+    /// See [`Client::receive`].
+    pub fn call_version(&mut self, body: &RequestBody, api_version: i16) -> io::Result<ResponseBody> {
+        let header = RequestHeader { api_version, ..requests::header(body, self.next) };
         self.next = self.next.wrapping_add(1);
-        self.send(&requests::frame(body, header.correlation_id))?;
+        self.send(&encode_request(&header, body).concat())?;
         self.receive(&header)
     }
 

@@ -89,6 +89,24 @@ pub fn ratio(a: Duration, b: Duration) -> f64 {
     a.as_secs_f64() / b.as_secs_f64()
 }
 
+/// Returns the median, or `None` if there are no values.
+pub fn median(values: &[f64]) -> Option<f64> {
+    let mut sorted = values.to_vec();
+    sorted.sort_unstable_by(f64::total_cmp);
+    Some(sorted[values.len().checked_sub(1)? / 2].midpoint(sorted[values.len() / 2]))
+}
+
+/// Formats the median, with the minimum and maximum if there are several values.
+pub fn spread(values: &[f64]) -> String {
+    let short = |value: f64| if value < 10.0 { format!("{value:.2}") } else { format!("{value:.0}") };
+    let extreme = |select: fn(f64, f64) -> f64| short(values.iter().copied().fold(f64::NAN, select));
+    match median(values) {
+        None => "-".to_owned(),
+        Some(only) if values.len() == 1 => short(only),
+        Some(median) => format!("{} ({}-{})", short(median), extreme(f64::min), extreme(f64::max)),
+    }
+}
+
 /// Formats the 1, 5 and 15 minute load averages and the number of cores.
 pub fn load() -> String {
     let load = fs::read_to_string("/proc/loadavg").unwrap_or_default();
@@ -100,6 +118,11 @@ pub fn load() -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn spread_shows_the_median_and_the_extremes() {
+        assert_eq!([spread(&[]), spread(&[1.5]), spread(&[40.0, 2.0, 10.0, 20.0])], ["-", "1.50", "15 (2.00-40)"]);
+    }
 
     #[test]
     fn percentiles_use_the_nearest_rank() {

@@ -129,16 +129,13 @@ impl Python {
         if status.success() { Ok(()) } else { Err(io::Error::other(format!("the client failed: {args:?}"))) }
     }
 
-    fn start(&self, args: &[&str]) -> io::Result<Client> {
-        let mut process = self.command(args).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
-        let stdin = process.stdin.take().expect("piped");
-        let stdout = BufReader::new(process.stdout.take().expect("piped"));
-        let mut client = Client { process, stdin, stdout };
-        if client.line()? == "ready" {
-            Ok(client)
-        } else {
-            Err(io::Error::other(format!("the client did not become ready: {args:?}")))
-        }
+    /// Starts the workload of `client.py` that `args` name, and waits until it is ready.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the client process fails.
+    pub fn start(&self, args: &[&str]) -> io::Result<Client> {
+        Client::start(&mut self.command(args))
     }
 }
 
@@ -151,6 +148,23 @@ pub struct Client {
 }
 
 impl Client {
+    /// Starts a program that has the output of `client.py`, and waits until it is ready.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the client process fails.
+    pub fn start(command: &mut Command) -> io::Result<Self> {
+        let mut process = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let stdin = process.stdin.take().expect("piped");
+        let stdout = BufReader::new(process.stdout.take().expect("piped"));
+        let mut client = Self { process, stdin, stdout };
+        if client.line()? == "ready" {
+            Ok(client)
+        } else {
+            Err(io::Error::other("the client exited before it was ready; see its error above"))
+        }
+    }
+
     /// Starts the workload and waits for it to finish.
     ///
     /// # Errors

@@ -35,7 +35,7 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use rustix::fs::{Advice, fadvise, syncfs};
-use tidelog_benches::figures::load;
+use tidelog_benches::figures::{load, spread};
 use tidelog_benches::librdkafka::{Done, Python};
 use tidelog_benches::node::{Nodes, Scratch, cpu};
 use tidelog_benches::{requests, sink};
@@ -175,24 +175,9 @@ fn print(args: &Args, samples: &[Vec<Sample>]) {
     for (name, of) in ROWS {
         print!("{name:<22}");
         for (_, samples) in targets() {
-            print!("{:>22}", spread(samples.iter().filter_map(of).collect()));
+            print!("{:>22}", spread(&samples.iter().filter_map(of).collect::<Vec<_>>()));
         }
         println!();
-    }
-}
-
-/// Formats the median, with the minimum and maximum if there are several values.
-fn spread(mut values: Vec<f64>) -> String {
-    values.sort_unstable_by(f64::total_cmp);
-    let short = |value: f64| if value < 10.0 { format!("{value:.2}") } else { format!("{value:.0}") };
-    match values[..] {
-        [] => "-".to_owned(),
-        [only] => short(only),
-        [first, .., last] => {
-            let upper = values.len() / 2;
-            let median = (values[(values.len() - 1) / 2] + values[upper]) / 2.0;
-            format!("{} ({}-{})", short(median), short(first), short(last))
-        }
     }
 }
 
