@@ -77,6 +77,8 @@ pub struct Fields {
     started: BTreeMap<NodeId, u64>,
     /// The highest index of the controller log that each broker has ever stored.
     held: BTreeMap<i32, Index>,
+    /// Whether any request has written to a transaction. Until then, every record is stable.
+    has_transactions: bool,
     cluster: cluster::ClusterInfo,
     topics: topics::Topics,
     violations: Violations,
@@ -135,6 +137,10 @@ impl Fields {
     /// Records a request that reached `node`.
     pub fn asked(&mut self, node: NodeId, conn: ConnId, id: RequestId, request: &Request) {
         self.topics.on_request(&request.body);
+        self.has_transactions |= matches!(
+            &request.body,
+            RequestBody::Produce(ProduceRequest { transactional_id: Some(_), .. }) | RequestBody::TxnOffsetCommit(_)
+        );
         let body = match &request.body {
             // The checks do not need the records.
             RequestBody::Produce(produce) => RequestBody::Produce(without_records(produce)),
@@ -257,7 +263,9 @@ fn producer_id(request: &InitProducerIdRequest, response: &InitProducerIdRespons
     let (id, epoch) = (response.producer_id, response.producer_epoch);
     match response.error_code {
         0 if id < 0 || epoch < 0 => Err(format!("producer id {id} and epoch {epoch} must not be negative")),
-        0 if request.producer_id != id => expect_eq("epoch of a new producer id", epoch, 0),
+        0 if request.producer_id != id && request.transactional_id.is_none() => {
+            expect_eq("epoch of a new producer id", epoch, 0)
+        }
         0 => Ok(()),
         _ => expect_eq("producer id set despite an error", (id, epoch) != (-1, -1), false),
     }

@@ -106,7 +106,7 @@ struct Group {
     commits: BTreeMap<RaftGroupId, Vec<Write>>,
     /// The sequence number at which the offset of each partition last expired.
     expired: BTreeMap<RaftGroupId, u64>,
-    /// Offsets committed for topics that the broker did not know at the time of the request.
+    /// Offsets that were sent to a transaction, or committed for a topic that the broker did not know at the time.
     unresolved_offsets: BTreeSet<i64>,
     /// The latest period in which heartbeats show that the group had members throughout, in microseconds.
     active: Option<(u64, u64)>,
@@ -238,6 +238,10 @@ impl ConsumerGroups {
                         None => drop(group.unresolved_offsets.insert(*offset)),
                     }
                 }
+            }
+            RequestBody::TxnOffsetCommit(commit) => {
+                let offsets = commit.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.committed_offset);
+                return self.groups.entry(commit.group_id.clone()).or_default().unresolved_offsets.extend(offsets);
             }
             RequestBody::SyncGroup(sync) if !sync.assignments.is_empty() => self.assigns(sync),
             RequestBody::DeleteTopics(delete) => {

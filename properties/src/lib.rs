@@ -2,7 +2,6 @@
 //!
 //! The property tests, the simulator and the Jepsen-style tests of real clusters all use these checkers. Each returns a
 //! list of [`Violation`]s. An event that a checker cannot interpret is reported as `unexplained`, not ignored.
-//! Transactions are not covered.
 //!
 //! # Example
 //!
@@ -55,6 +54,7 @@
 //! | [`tables`] | writes and full reads | compacted topics keep the last value of each key |
 //! | [`retention`] | batches, leaders' decisions, fetches | records are removed only as the topic's configs allow |
 //! | [`offset_expiry`] | the records of `__consumer_offsets` | committed offsets do not expire early |
+//! | [`transactions`] | transactions, polls, descriptions | atomicity, isolation, fencing, and that transactions end |
 //! | [`rows`] | input and output files | connectors deliver every line at least once |
 //! | [`model`] | requests to a quiescent cluster | responses equal those of a reference model |
 
@@ -72,6 +72,7 @@ pub mod rows;
 pub mod sequences;
 pub mod tables;
 pub mod timestamps;
+pub mod transactions;
 pub mod violation;
 pub mod whitebox;
 
@@ -90,5 +91,6 @@ pub use rows::Rows;
 pub use sequences::Sequences;
 pub use tables::Tables;
 pub use timestamps::Timestamps;
+pub use transactions::Transactions;
 pub use violation::Violation;
 pub use whitebox::Whitebox;

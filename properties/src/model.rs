@@ -5,8 +5,8 @@
 //! codec with the broker, but no logic. Choices that are up to the cluster (ids, placement, leaders, clocks) are passed
 //! in as a [`Cluster`].
 //!
-//! It does not model faults, elections, retention, compaction, duplicate batches, groups with several members, or the
-//! text of error messages. Comments note where tidelog is known to differ from Apache Kafka.
+//! It does not model faults, elections, retention, compaction, duplicate batches, groups with several members, open
+//! transactions, or the text of error messages. Comments note where tidelog is known to differ from Apache Kafka.
 
 mod cluster;
 mod configs;
@@ -30,6 +30,8 @@ use crate::Violation;
 pub const PREFIX: &str = "exam";
 /// The topic whose partition leaders are the group coordinators.
 pub const OFFSETS_TOPIC: &str = "__consumer_offsets";
+/// The topic whose partition leaders are the transaction coordinators.
+pub const TRANSACTIONS_TOPIC: &str = "__transaction_state";
 
 /// A wildcard in an expected response that matches any non-empty string.
 const ANY_TEXT: &str = "<any>";
@@ -37,6 +39,8 @@ const ANY_TEXT: &str = "<any>";
 const ANY_NUMBER: i64 = -777_777_777;
 /// The first feature level that supports altering topics and deleting records.
 const CHANGES_FROM: i16 = 4;
+/// The first feature level that supports transactions.
+const TRANSACTIONS_FROM: i16 = 6;
 /// The maximum response time. A slower response means that the broker left the request waiting until its timeout.
 const RESPONSE_MS_MAX: u64 = 8_000;
 
@@ -72,7 +76,7 @@ pub struct Cluster {
     pub clocks: BTreeMap<i32, i64>,
     /// The controller quorum. Its replicas are the voters.
     pub controller: Placed,
-    /// The id and the partitions of each topic of the model, and of [`OFFSETS_TOPIC`].
+    /// The id and the partitions of each topic of the model, and of [`OFFSETS_TOPIC`] and [`TRANSACTIONS_TOPIC`].
     pub topics: BTreeMap<String, (TopicId, Vec<Placed>)>,
 }
 
@@ -198,7 +202,7 @@ impl Model {
         self.follow_dropped_groups(&request.body, actual);
         let expected = self.expected_response(&mut cx, request, actual);
         cx.require(took_ms <= RESPONSE_MS_MAX, "a response is sent without waiting for the request timeout");
-        let there = after.topics.iter().filter(|(name, _)| *name != OFFSETS_TOPIC);
+        let there = after.topics.iter().filter(|(name, _)| !topics::is_internal(name));
         let modelled = self.topics.iter().map(|(name, topic)| (name, topic.logs.len()));
         cx.require(
             there.map(|(name, it)| (name, it.1.len())).eq(modelled),

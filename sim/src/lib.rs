@@ -47,7 +47,7 @@ pub use saved::{failure, shrink};
 pub use scenario::plan::{CorruptionTarget, Fault, IsolationDirection, Plan, TimedFault};
 pub use scenario::{
     ChangeSpec, ClientTimeouts, ClientTurn, ConnectSpec, ConsumerSpec, GroupSpec, LivenessCheck, ProducerSpec, Rates,
-    RawSpec, SECOND, Scenario, Sizes, TableSpec, Target, TopicSpec, Variations,
+    RawSpec, SECOND, Scenario, Sizes, TableSpec, Target, TopicSpec, TransactionSpec, Variations,
 };
 pub use world::{Options, World};
 

@@ -1,8 +1,10 @@
 //! Requests that a broker must reject in any cluster state, each with the error code that Kafka returns.
 //!
-//! For features that tidelog lacks (transactions, fetch sessions) or limits (partitions per topic), the expected error
+//! For features that tidelog lacks (fetch sessions, ACLs) or limits (partitions per topic), the expected error
 //! is one that clients treat as final. Clients branch on the code, so accepting such a request or returning another
 //! code misleads them.
+
+mod transactions;
 
 use std::sync::LazyLock;
 
@@ -31,7 +33,8 @@ const UNKNOWN_ID: TopicId = TopicId([7; 16]);
 static ALL: LazyLock<Vec<Case>> = LazyLock::new(|| {
     let topics = creations().into_iter().chain(deletions());
     let topics = topics.chain(changes());
-    topics.chain(queries()).chain(cluster_requests()).chain(group_requests()).chain(missing_features()).collect()
+    let others = queries().into_iter().chain(cluster_requests()).chain(group_requests()).chain(missing_features());
+    topics.chain(others).chain(transactions::cases()).collect()
 });
 
 /// Returns all invalid requests, for a test client to send.
@@ -44,8 +47,11 @@ pub(super) fn check(request: &RequestBody, response: &ResponseBody) -> Result<()
     let Some((_, error)) = ALL.iter().find(|(invalid, _)| invalid == request) else { return Ok(()) };
     // A coordinator that is still loading accepts every heartbeat.
     let may_succeed = matches!(request, RequestBody::Heartbeat(_));
+    // A cluster below the feature level of transactions does not look at the timeout.
+    let may_lack_transactions = *error == ErrorCode::InvalidTransactionTimeout;
     let allowed = |code: &i16| {
         *code == error.code()
+            || (*code == ErrorCode::TransactionalIdAuthorizationFailed.code() && may_lack_transactions)
             || (*code == 0 && may_succeed)
             || TRANSIENT_ERRORS.iter().any(|transient| transient.code() == *code)
     };
@@ -100,24 +106,6 @@ fn errors(response: &ResponseBody) -> Vec<i16> {
         }
         ResponseBody::SaslHandshake(response) => vec![response.error_code],
         ResponseBody::ConsumerGroupHeartbeat(response) => vec![response.error_code],
-        ResponseBody::AddOffsetsToTxn(response) => vec![response.error_code],
-        ResponseBody::EndTxn(response) => vec![response.error_code],
-        ResponseBody::ListTransactions(response) => vec![response.error_code],
-        ResponseBody::DescribeTransactions(response) => {
-            response.transaction_states.iter().map(|state| state.error_code).collect()
-        }
-        ResponseBody::AddPartitionsToTxn(response) => {
-            let batched = response.results_by_transaction.iter().flat_map(|result| &result.topic_results);
-            let topics = batched.chain(&response.results_by_topic_v3_and_below);
-            topics.flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect()
-        }
-        ResponseBody::WriteTxnMarkers(response) => {
-            let topics = response.markers.iter().flat_map(|marker| &marker.topics);
-            topics.flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect()
-        }
-        ResponseBody::TxnOffsetCommit(response) => {
-            response.topics.iter().flat_map(|topic| &topic.partitions).map(|partition| partition.error_code).collect()
-        }
         ResponseBody::ShareGroupHeartbeat(response) => vec![response.error_code],
         ResponseBody::DescribeClusterV2(response) => vec![response.error_code],
         ResponseBody::CreateAcls(response) => response.results.iter().map(|result| result.error_code).collect(),
@@ -131,15 +119,15 @@ fn errors(response: &ResponseBody) -> Vec<i16> {
             let topics = response.replica_election_results.iter();
             topics.flat_map(|topic| &topic.partition_result).map(|partition| partition.error_code).collect()
         }
-        ResponseBody::Produce(_)
-        | ResponseBody::DescribeLogDirs(_)
-        | ResponseBody::DescribeClientQuotas(_)
-        | ResponseBody::ListPartitionReassignments(_)
-        | ResponseBody::ApiVersions(_)
-        | ResponseBody::OffsetCommit(_)
-        | ResponseBody::OffsetFetch(_)
-        | ResponseBody::ListGroups(_) => Vec::new(),
+        other => transactions::errors(other),
     }
+}
+
+/// Builds a message that is `non_exhaustive`.
+fn with<T: Default>(set: impl FnOnce(&mut T)) -> T {
+    let mut message = T::default();
+    set(&mut message);
+    message
 }
 
 fn create(topics: Vec<CreatableTopic>) -> RequestBody {
@@ -332,10 +320,6 @@ fn cluster_requests() -> Vec<Case> {
         (update(vec![feature(level, -1)]), ErrorCode::InvalidUpdateVersion),
         (update(vec![feature(level, i16::MAX)]), ErrorCode::InvalidUpdateVersion),
         (InitProducerIdRequest { producer_id: 5, ..Default::default() }.into(), ErrorCode::InvalidRequest),
-        (
-            InitProducerIdRequest { transactional_id: Some("t".into()), ..Default::default() }.into(),
-            ErrorCode::TransactionalIdAuthorizationFailed,
-        ),
     ]
 }
 
@@ -383,18 +367,12 @@ fn group_requests() -> Vec<Case> {
         (DescribeGroupsRequest { groups: vec![group_id()], ..Default::default() }.into(), ErrorCode::GroupIdNotFound),
         (DeleteGroupsRequest { groups_names: vec![group_id()] }.into(), ErrorCode::GroupIdNotFound),
         (OffsetDeleteRequest { group_id: group_id(), topics: Vec::new() }.into(), ErrorCode::GroupIdNotFound),
-        (find(1), ErrorCode::UnsupportedVersion),
         (find(9), ErrorCode::InvalidRequest),
     ]
 }
 
 /// Requests for features that tidelog does not have.
 fn missing_features() -> Vec<Case> {
-    fn with<T: Default>(set: impl FnOnce(&mut T)) -> T {
-        let mut message = T::default();
-        set(&mut message);
-        message
-    }
     let moved = with::<ReassignableTopic>(|it| (it.name, it.partitions) = (MISSING.into(), vec![Default::default()]));
     let elected = with::<ElectLeadersTopic>(|it| (it.topic, it.partitions) = (MISSING.into(), vec![0]));
     let (disabled, unsupported) = (ErrorCode::SecurityDisabled, ErrorCode::UnsupportedVersion);

@@ -3,12 +3,16 @@
 use std::fmt;
 
 use tidelog_core::id::{RaftGroupId, TopicId};
+use tidelog_core::kafka::batch::{Check, views};
 use tidelog_core::kafka::messages::{
-    FetchRequest, FetchResponse, LeaderIdAndEpoch, NodeEndpoint, ProduceRequest, ProduceResponse,
+    FetchRequest, FetchResponse, LeaderIdAndEpoch, NodeEndpoint, PartitionData, ProduceRequest, ProduceResponse,
 };
 use tidelog_core::kafka::{ErrorCode, Records};
 
 use super::{Connection, Fields, Groups, Range, Topic, expect_eq};
+
+/// The isolation level of a consumer that reads only committed records.
+const READ_COMMITTED: i8 = 1;
 
 /// Whether `records` holds at most one batch. The first batch is returned even if it exceeds the size limit (KIP-74).
 fn is_one_batch(records: &Records) -> bool {
@@ -64,11 +68,7 @@ impl Fields {
             }
             let tp = PartitionRef { name, id, partition: want.partition };
             expect_eq(format_args!("preferred_read_replica of {tp}"), data.preferred_read_replica, -1)?;
-            expect_eq(
-                format_args!("number of aborted transactions of {tp}"),
-                data.aborted_transactions.as_ref().map_or(0, Vec::len),
-                0,
-            )?;
+            self.isolation(request.isolation_level, data).map_err(|problem| format!("{tp}: {problem}"))?;
             if let Some(records) = data.records.as_ref().filter(|it| it.len() as i64 > want.partition_max_bytes.into())
                 && !is_one_batch(records)
             {
@@ -76,7 +76,6 @@ impl Fields {
                 return Err(format!("{tp} returned {len} bytes in several batches, but partition_max_bytes is {most}"));
             }
             let (start, end) = (data.log_start_offset, data.high_watermark);
-            expect_eq(format_args!("last_stable_offset of {tp}"), data.last_stable_offset, end)?;
             let group = groups(Topic::of(name, id), want.partition);
             let hint = (&data.current_leader, response.node_endpoints.as_slice());
             self.hint(hint, data.error_code, group).map_err(|problem| format!("{tp}: {problem}"))?;
@@ -112,6 +111,28 @@ impl Fields {
             }
         }
         returned.next().map_or(Ok(()), |(name, ..)| Err(format!("topic {name} has a result that was not requested")))
+    }
+
+    /// Checks the last stable offset and the aborted transactions that a Fetch returns for one partition.
+    fn isolation(&self, level: i8, data: &PartitionData) -> Result<(), String> {
+        let aborted = data.aborted_transactions.as_deref().unwrap_or_default();
+        if level != READ_COMMITTED || !self.has_transactions {
+            expect_eq("number of aborted transactions", aborted.len(), 0)?;
+        }
+        let (start, stable, end) = (data.log_start_offset, data.last_stable_offset, data.high_watermark);
+        if !self.has_transactions {
+            return expect_eq("last_stable_offset", stable, end);
+        }
+        if !(start..=end).contains(&stable) {
+            return Err(format!("the last stable offset {stable} is outside the log range {start}..{end}"));
+        }
+        let records = data.records.as_ref().filter(|_| level == READ_COMMITTED).map(Records::to_bytes);
+        match views(records.unwrap_or_default(), Check::Header).flatten().last().map(|it| it.last_offset().0) {
+            Some(last) if last >= stable => {
+                Err(format!("a read_committed fetch returned offset {last}, but the last stable offset is {stable}"))
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(super) fn produce(

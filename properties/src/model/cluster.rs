@@ -7,9 +7,13 @@ use tidelog_core::level::FEATURE;
 
 use super::topics::is_internal;
 use super::{
-    ANY_NUMBER, ANY_TEXT, Cluster, Context, PORT, code, distinct, fail_if, host, is_legal, message_for, operations,
+    ANY_NUMBER, ANY_TEXT, Cluster, Context, PORT, TRANSACTIONS_FROM, code, distinct, fail_if, host, is_legal,
+    message_for, operations,
 };
 
+/// The feature that selects the transaction protocol of KIP-890, and its level.
+const TRANSACTION_FEATURE: &str = "transaction.version";
+const TRANSACTION_VERSION: i16 = 2;
 const TOPIC_OPERATIONS: &[i32] = &[3, 4, 5, 6, 7, 8, 10, 11];
 const CLUSTER_OPERATIONS: &[i32] = &[5, 7, 8, 9, 10, 11, 12];
 
@@ -164,6 +168,15 @@ impl Cluster {
         if self.level > 0 {
             let (name, max_version_level, min_version_level) = (FEATURE.into(), self.level, self.level);
             response.finalized_features.push(FinalizedFeatureKey { name, max_version_level, min_version_level });
+        }
+        if self.newest_level >= TRANSACTIONS_FROM {
+            let (name, max_version) = (TRANSACTION_FEATURE.into(), TRANSACTION_VERSION);
+            response.supported_features.push(SupportedFeatureKey { name, min_version: 1, max_version });
+        }
+        if self.level >= TRANSACTIONS_FROM {
+            let (name, level) = (TRANSACTION_FEATURE.into(), TRANSACTION_VERSION);
+            let finalized = FinalizedFeatureKey { name, max_version_level: level, min_version_level: level };
+            response.finalized_features.push(finalized);
         }
         response
     }

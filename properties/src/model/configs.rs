@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::messages::*;
 
+use super::topics::is_internal;
 use super::{
-    ANY_TEXT, CHANGES_FROM, Context, Model, OFFSETS_TOPIC, PORT, code, distinct, fail_if, host, is_legal, message_for,
-    several,
+    ANY_TEXT, CHANGES_FROM, Context, Model, PORT, code, distinct, fail_if, host, is_legal, message_for, several,
 };
 use Values::{Boolean, Fraction, Int, List, Long, Word};
 
@@ -302,7 +302,7 @@ impl Model {
         fail_if(!is_legal(name), ErrorCode::InvalidTopicException)?;
         well_formed(configs)?;
         fail_if(!self.cluster.topics.contains_key(name), ErrorCode::UnknownTopicOrPartition)?;
-        let (level, internal) = (self.cluster.level, name == OFFSETS_TOPIC);
+        let (level, internal) = (self.cluster.level, is_internal(name));
         fail_if(level < CHANGES_FROM, ErrorCode::UnsupportedVersion)?;
         fail_if(internal && level < DYNAMIC_FROM, ErrorCode::InvalidRequest)?;
         let before = self.topics.get(name).map(|topic| &topic.configs).or(self.other_configs.get(name));

@@ -7,7 +7,8 @@ use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
 
 use super::{
-    ANY_TEXT, Cluster, Context, Model, OFFSETS_TOPIC, PORT, PREFIX, code, fail_if, host, message_for, operations,
+    ANY_TEXT, Cluster, Context, Model, OFFSETS_TOPIC, PORT, PREFIX, TRANSACTIONS_FROM, TRANSACTIONS_TOPIC, code,
+    fail_if, host, message_for, operations,
 };
 
 /// The maximum length of a group id, in bytes. Kafka has no such limit.
@@ -149,8 +150,13 @@ impl Group {
 impl Cluster {
     /// Returns the broker that coordinates `group`, or `None` if the offsets topic does not exist yet.
     pub fn coordinator(&self, group: &str) -> Option<i32> {
-        let (_, partitions) = self.topics.get(OFFSETS_TOPIC)?;
-        let hash = group.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
+        self.leader_of_key(OFFSETS_TOPIC, group)
+    }
+
+    /// Returns the leader of the partition of an internal topic that holds `key`.
+    fn leader_of_key(&self, topic: &str, key: &str) -> Option<i32> {
+        let (_, partitions) = self.topics.get(topic)?;
+        let hash = key.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
         Some(partitions[hash.checked_abs().unwrap_or(0) as usize % partitions.len()].leader)
     }
 }
@@ -160,6 +166,9 @@ pub(super) fn find_coordinator(cx: &mut Context<'_>, request: &FindCoordinatorRe
     let find = |key: &String| {
         let found = match request.key_type {
             0 => cx.after.coordinator(key).ok_or(ErrorCode::CoordinatorNotAvailable),
+            1 if cx.after.level >= TRANSACTIONS_FROM => {
+                cx.after.leader_of_key(TRANSACTIONS_TOPIC, key).ok_or(ErrorCode::CoordinatorNotAvailable)
+            }
             1 if cx.version < 4 => Err(ErrorCode::TransactionalIdAuthorizationFailed),
             1 => Err(ErrorCode::UnsupportedVersion),
             _ => Err(ErrorCode::InvalidRequest),

@@ -9,7 +9,10 @@ use tidelog_core::kafka::{ErrorCode, Records};
 use tidelog_core::time::Timestamp;
 
 use super::configs::{Set, number, text};
-use super::{ANY_NUMBER, ANY_TEXT, CHANGES_FROM, Context, Model, PORT, code, fail_if, host, is_legal, message_for};
+use super::{
+    ANY_NUMBER, ANY_TEXT, CHANGES_FROM, Context, Model, PORT, TRANSACTIONS_FROM, code, fail_if, host, is_legal,
+    message_for,
+};
 
 /// A broker does not follow a wall clock that jumps by more than about this many milliseconds.
 const CLOCK_JUMP_MS: u64 = 59 * 60 * 1_000;
@@ -122,7 +125,11 @@ impl Model {
         actual: &InitProducerIdResponse,
     ) -> InitProducerIdResponse {
         if request.transactional_id.is_some() {
-            let error_code = ErrorCode::TransactionalIdAuthorizationFailed.code();
+            assert!(request.transaction_timeout_ms <= 0, "the model does not support transactions that can begin");
+            let error_code = match self.cluster.level >= TRANSACTIONS_FROM {
+                true => ErrorCode::InvalidTransactionTimeout.code(),
+                false => ErrorCode::TransactionalIdAuthorizationFailed.code(),
+            };
             return InitProducerIdResponse { throttle_time_ms: 0, error_code, producer_id: -1, producer_epoch: -1 };
         }
         // A broker waits only briefly for the controller to allocate more producer ids.
@@ -138,7 +145,8 @@ impl Model {
         batches: &[Result<Batch, ErrorCode>],
         actual: &ProduceResponse,
     ) -> ProduceResponse {
-        let request_check = fail_if(request.transactional_id.is_some(), ErrorCode::TransactionalIdAuthorizationFailed)
+        let is_too_old = request.transactional_id.is_some() && self.cluster.level < TRANSACTIONS_FROM;
+        let request_check = fail_if(is_too_old, ErrorCode::TransactionalIdAuthorizationFailed)
             .and(fail_if(!(-1..=1).contains(&request.acks), ErrorCode::InvalidRequiredAcks));
         let mut stamps = actual.responses.iter().flat_map(|it| &it.partition_responses).map(|it| it.log_append_time_ms);
         let (mut response, mut batches) = (ProduceResponse::default(), batches.iter());
@@ -173,13 +181,14 @@ impl Model {
         let set = &self.topics[tp.0].configs;
         let bytes_max = number(set, "max.message.bytes") as usize;
         fail_if(batch.len() > bytes_max, ErrorCode::MessageTooLarge)?;
-        fail_if(batch.is_transactional(), ErrorCode::InvalidTxnState)?;
         // All replicas are in sync, so min.insync.replicas is always met.
         let codec = Compression::named(&text(set, "compression.type").replace("uncompressed", "none"));
-        match codec.filter(|codec| *codec != batch.compression()) {
-            Some(codec) => batch.recompressed(Compressor::new(codec), bytes_max),
-            None => Ok(batch),
-        }
+        let batch = match codec.filter(|codec| *codec != batch.compression()) {
+            Some(codec) => batch.recompressed(Compressor::new(codec), bytes_max)?,
+            None => batch,
+        };
+        // The model supports a transactional batch only in a request without a transactional id.
+        fail_if(batch.is_transactional(), ErrorCode::TransactionalIdAuthorizationFailed).map(|()| batch)
     }
 
     /// Appends a batch unless one of its records is invalid. `stamp` is the log append time in the broker's response.
@@ -255,6 +264,7 @@ impl Model {
                     error_code: code(&found),
                     high_watermark: end,
                     last_stable_offset: end,
+                    aborted_transactions: (request.isolation_level == 1).then(Vec::new),
                     log_start_offset: start,
                     current_leader: self.hint(cx, tp, code(&found), &mut response.node_endpoints),
                     ..Default::default()

@@ -8,7 +8,8 @@ use tidelog_core::kafka::messages::*;
 
 use super::configs::{self, Set};
 use super::{
-    CHANGES_FROM, Context, Log, Model, OFFSETS_TOPIC, Topic, code, distinct, fail_if, is_legal, message_for, several,
+    CHANGES_FROM, Context, Log, Model, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topic, code, distinct, fail_if, is_legal,
+    message_for, several,
 };
 
 /// The maximum number of partitions per topic, and per request.
@@ -23,7 +24,7 @@ struct Shape {
 }
 
 pub(super) fn is_internal(name: &str) -> bool {
-    [OFFSETS_TOPIC, "__transaction_state", "__share_group_state"].contains(&name)
+    [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state"].contains(&name)
 }
 
 /// Returns the topics that a response reports as having no leader yet.

@@ -172,6 +172,34 @@ fn of_a_fetch_what_goes_back_on_a_connection() {
 }
 
 #[test]
+fn fetch_obeys_its_isolation_level_once_transactions_are_in_use() {
+    let check = |isolation_level, expected: &[&str], (what, change): Mutation<FetchResponse>| {
+        let (RequestBody::Fetch(mut request), mut response) = fetch() else { unreachable!("it is a Fetch") };
+        (request.isolation_level, request.topics[0].partitions[0].partition_max_bytes) = (isolation_level, 1_000);
+        change(&mut response);
+        let (mut fields, transactional_id) = (broker(), Some("app".to_owned()));
+        let produce = ProduceRequest { transactional_id, acks: -1, timeout_ms: 0, topic_data: Vec::new() };
+        round_trip(&mut fields, produce.into(), ProduceResponse::default().into());
+        round_trip(&mut fields, request.into(), response.into());
+        assert_violations(&fields, expected, what);
+    };
+    let aborted: Mutation<FetchResponse> =
+        ("an aborted transaction", |it| data(it).aborted_transactions = Some(vec![AbortedTransaction::default()]));
+    let unstable: Mutation<FetchResponse> = ("a record at the last stable offset", |it| {
+        let mut batch = tidelog_core::kafka::batch::Builder::new();
+        batch.push(tidelog_core::time::Timestamp(0), None, None, &[]);
+        let at_offset_8 = [&8_i64.to_be_bytes(), &batch.build()[8..]].concat();
+        (data(it).records, data(it).last_stable_offset) = (Some(Records(vec![at_offset_8.into()])), 8);
+    });
+    check(1, &[], aborted);
+    check(0, &["wrong-field"], aborted);
+    check(0, &[], unstable);
+    check(1, &["wrong-field"], unstable);
+    check(0, &["wrong-field"], ("above the high watermark", |it| data(it).last_stable_offset = 19));
+    check(0, &["wrong-field"], ("below the log start offset", |it| data(it).last_stable_offset = 4));
+}
+
+#[test]
 fn of_a_produce() {
     let partition = PartitionProduceData { index: 2, records: None };
     let topic =

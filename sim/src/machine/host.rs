@@ -151,6 +151,7 @@ pub(crate) fn options(scenario: &Scenario) -> Options {
     let mut options = Options::default();
     options.broker_session_timeout = Duration(4 * longest_election(scenario));
     options.replica_lag_time_max = Duration(8 * longest_election(scenario));
+    options.transactions = scenario.transaction_settings();
     options
 }
 

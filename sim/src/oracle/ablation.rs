@@ -9,7 +9,8 @@ use crate::scenario::plan::{Fault, Plan};
 /// The kinds of faults: scheduled ones ([`crate::scenario::plan::Fault::kind`]) and those triggered by events.
 const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause reset clog disk_error clock_jump wipe stop \
          rolling_restart disk_full full_start clock_leap bit_rot client_kill version targeted-crash kept_message \
-         bad_piece bad_read wrong_list duplicate_message late_message clock_glitch skipped_sequences slow_deletion trial";
+         bad_piece bad_read wrong_list duplicate_message late_message clock_glitch skipped_sequences slow_deletion trial \
+    delayed_request stale_marker transaction_crash";
 
 /// The kinds of faults and the oracle rules that are disabled in a run.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -79,6 +80,16 @@ impl Without {
         }
         if self.0.contains("trial") {
             scenario.trials = 0;
+        }
+        if let Some(spec) = &mut scenario.variations.transactions {
+            spec.clock_shift &= !self.0.contains("clock_jump");
+            let faults = [
+                ("delayed_request", &mut spec.delayed_requests),
+                ("stale_marker", &mut spec.stale_markers),
+                ("transaction_crash", &mut spec.crashes),
+                ("disk_full", &mut spec.full_disks),
+            ];
+            faults.into_iter().filter(|(name, _)| self.0.contains(name)).for_each(|(_, rate)| *rate = 0);
         }
         let storms = plan
             .faults

@@ -77,6 +77,11 @@ const OTHER_RULE_SETS: &[(&str, &str)] = &[
     ("model", "unlike-model"),
     ("tables", "deleted-record lost-key table-disorder undeleted-key wrong-tombstone"),
     ("connect", CONNECT_RULES),
+    (
+        "transactions",
+        "torn-transaction aborted-read intermediate-read transaction-duplicate zombie-write fenced-without-cause \
+         unbalanced-accounts copied-twice not-copied hanging-transaction stuck-lso",
+    ),
     ("progress", "stuck lost-leader-awaited"),
     (
         "acts",

@@ -69,6 +69,9 @@ impl OffsetsLog {
             && let Some(Ok(batch)) = views(bytes, Check::Header).next()
         {
             *next = Offset(batch.last_offset().0 + 1);
+            if batch.header().is_control() {
+                continue;
+            }
             for record in batch.records().unwrap_or_default() {
                 match self.checker.appended(&record) {
                     Ok(None) => {}

@@ -1,5 +1,7 @@
 //! Checks idempotent producers: the decision on each batch, the responses, the producer ids, and the sequence numbers
 //! of the stored batches.
+//!
+//! The checker's model has no markers, so it skips the partitions of the transactional workloads.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,7 +10,7 @@ use tidelog_core::controller::PRODUCER_IDS_PER_BLOCK;
 use tidelog_core::event::Event;
 use tidelog_core::id::{ConnId, Index, ProducerId, TopicId};
 use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::messages::FetchResponse;
+use tidelog_core::kafka::messages::{FetchResponse, InitProducerIdRequest};
 use tidelog_core::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
 use tidelog_properties::Violation;
 use tidelog_properties::gaps::{Gaps, StoredBatch};
@@ -17,12 +19,16 @@ use tidelog_properties::producers::Producers;
 use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded, Run};
 use crate::scenario::Scenario;
+use crate::workload::transactions::TOPIC_PREFIX;
 
 pub(super) struct ProducersOracle {
     checker: Producers,
     gaps: Gaps,
-    /// The pending InitProducerId requests, each with the producer's current id or -1.
-    id_requests: BTreeMap<RequestKey, i64>,
+    /// The pending InitProducerId requests.
+    id_requests: BTreeMap<RequestKey, InitProducerIdRequest>,
+    /// The producer ids that each transactional id has had. A coordinator may return them more than once.
+    transactional: BTreeSet<(String, i64)>,
+    has_transactions: bool,
 }
 
 impl ProducersOracle {
@@ -50,7 +56,14 @@ impl Oracle for ProducersOracle {
 
     fn new(scenario: &Scenario) -> Self {
         let checker = Producers::new(scenario.sizes.producers as usize, scenario.sizes.producer_silence / 1_000);
-        Self { checker, gaps: Gaps::new(), id_requests: BTreeMap::new() }
+        let has_transactions = scenario.variations.transactions.is_some();
+        Self {
+            checker,
+            gaps: Gaps::new(),
+            id_requests: BTreeMap::new(),
+            transactional: BTreeSet::new(),
+            has_transactions,
+        }
     }
 
     fn on_exit(&mut self, cx: &mut Context<'_>) {
@@ -60,16 +73,20 @@ impl Oracle for ProducersOracle {
 
     fn on_event(&mut self, _: &mut Context<'_>, emitted: &Emitted<'_>) {
         if let Event::Judged { group, index, judged } = emitted.event {
-            self.checker.judged(*group, *index, judged, emitted.broker.inspect().partition(*group));
+            let broker = emitted.broker.inspect();
+            let has_markers =
+                self.has_transactions && broker.partition_name(*group).is_some_and(|it| it.starts_with(TOPIC_PREFIX));
+            self.checker.judged(*group, *index, judged, broker.partition(*group).filter(|_| !has_markers));
         }
     }
 
     fn on_request(&mut self, cx: &mut Context<'_>, received: &Received<'_>) {
-        if let Some(batches) = received.batches {
+        let is_plain = matches!(&received.request.body, RequestBody::Produce(it) if it.transactional_id.is_none());
+        if let Some(batches) = received.batches.filter(|_| is_plain) {
             self.checker.sent(cx.node, received.conn, received.id, batches.to_vec());
         }
         if let RequestBody::InitProducerId(init) = &received.request.body {
-            self.id_requests.insert((cx.node, received.conn, received.id), init.producer_id);
+            self.id_requests.insert((cx.node, received.conn, received.id), init.clone());
         }
     }
 
@@ -77,8 +94,10 @@ impl Oracle for ProducersOracle {
         match &sent.response.body {
             ResponseBody::Fetch(fetch) => self.on_fetched(fetch),
             ResponseBody::InitProducerId(init) if init.error_code == ErrorCode::None.code() => {
-                let previous = self.id_requests.remove(&(cx.node, sent.conn, sent.id)).unwrap_or(-1);
-                self.checker.given(cx.node, previous, init.producer_id, init.producer_epoch);
+                let request = self.id_requests.remove(&(cx.node, sent.conn, sent.id)).unwrap_or_default();
+                if request.transactional_id.is_none_or(|id| self.transactional.insert((id, init.producer_id))) {
+                    self.checker.given(cx.node, request.producer_id, init.producer_id, init.producer_epoch);
+                }
             }
             ResponseBody::Produce(produce) => {
                 let partitions = produce.responses.iter().flat_map(|topic| &topic.partition_responses);

@@ -105,3 +105,6 @@ pub(crate) const VARIATIONS: u64 = 80;
 /// The topics of a group's members: `[SUBSCRIPTIONS, group, period]`. Of its misbehaving members:
 /// `[SUBSCRIPTIONS, group]`.
 pub(crate) const SUBSCRIPTIONS: u64 = 81;
+/// Whether a run has transactions: `[TRANSACTIONS]`. Their clients: `[TRANSACTIONS, 1, client]`. The faults that are
+/// aimed at them: `[TRANSACTIONS, 2]`.
+pub(crate) const TRANSACTIONS: u64 = 82;

@@ -12,6 +12,8 @@ mod raw;
 mod single_broker;
 mod tables;
 mod timeouts;
+mod transactions;
+mod upgrades;
 mod variations;
 
 pub use changes::ChangeSpec;
@@ -22,10 +24,10 @@ pub use raw::RawSpec;
 use serde::{Deserialize, Serialize};
 pub use tables::TableSpec;
 use tidelog_core::broker::Settings;
-use tidelog_core::level::FeatureLevel;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 pub use timeouts::ClientTimeouts;
+pub use transactions::TransactionSpec;
 pub use variations::Variations;
 
 use crate::network::NetworkFaults;
@@ -317,17 +319,6 @@ pub struct Rates {
 }
 
 impl Scenario {
-    /// Returns the highest feature levels supported by the initial broker version and by the version that replaces it.
-    pub(crate) fn versions(&self) -> (FeatureLevel, FeatureLevel) {
-        let newest = FeatureLevel::NEWEST;
-        if !self.older {
-            return (newest, newest);
-        }
-        let mut rng = Rng::stream(self.seed, &[streams::UPGRADE, 2]);
-        let older = rng.below(newest.0.into()) as u32;
-        (FeatureLevel(older), FeatureLevel(rng.between(u64::from(older) + 1, newest.0.into()) as u32))
-    }
-
     /// Draws the scenario of a seed.
     pub fn draw(seed: u64) -> Self {
         let mut rng = Rng::stream(seed, &[streams::SCENARIO]);
@@ -397,6 +388,7 @@ impl Scenario {
         scenario.patience = ClientTimeouts::draw(seed, scenario.clients());
         scenario.ending = liveness::draw(&scenario);
         scenario.draw_variations();
+        scenario.draw_transactions();
         scenario
     }
 

@@ -1,10 +1,10 @@
 //! Variations of the workloads: unusual records, recompression, the configs that decide when data is removed,
-//! subscriptions that change, and failing writes of source offsets.
+//! subscriptions that change, failing writes of source offsets, and transactions.
 
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
-use super::{LivenessCheck, SECOND, Scenario};
+use super::{LivenessCheck, SECOND, Scenario, TransactionSpec};
 use crate::random::streams;
 
 /// Variations of the workloads. Each is disabled by default.
@@ -39,6 +39,9 @@ pub struct Variations {
     pub offset_write_failures: u64,
     /// The share of writes to the Connect source's file, per thousand, that are preceded by a rotation of the file.
     pub file_rotations: u64,
+    /// The transactional workloads, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub transactions: Option<TransactionSpec>,
 }
 
 impl Scenario {
@@ -63,6 +66,7 @@ impl Scenario {
             topic_codec: 0,
             offset_write_failures: 0,
             file_rotations: 0,
+            transactions: None,
         };
         // The deadlines of these checks leave no time for cleanup that the configs postpone.
         let is_timed = |check: &LivenessCheck| matches!(check, LivenessCheck::Compact | LivenessCheck::Silence { .. });

@@ -6,7 +6,8 @@ use tidelog_core::client::{Consumed, Failure, Record};
 use tidelog_core::id::TopicId;
 use tidelog_core::kafka::ErrorCode;
 use tidelog_properties::history::{Op, OpId, Outcome, Poll, Process, Seen, Send, Which};
-use tidelog_properties::{History, Rows, Tables};
+use tidelog_properties::transactions::OpenTransactions;
+use tidelog_properties::{History, Rows, Tables, Transactions};
 
 use crate::report::digest::Digest;
 use crate::report::finding::Finding;
@@ -30,6 +31,8 @@ pub(crate) struct Recorder {
     connect_events: Vec<(bool, String)>,
     /// The checker for Connect.
     rows: Rows,
+    transactions: Transactions,
+    open_transactions: OpenTransactions,
 }
 
 /// The client to which operations are currently attributed.
@@ -111,6 +114,17 @@ impl Recorder {
     /// Returns the checker for Connect.
     pub(crate) fn rows(&mut self) -> &mut Rows {
         &mut self.rows
+    }
+
+    /// Returns the checker for transactions, set to the time `now`.
+    pub(crate) fn transactions(&mut self, now: u64) -> &mut Transactions {
+        self.transactions.at(now);
+        &mut self.transactions
+    }
+
+    /// Returns the checker for hanging transactions.
+    pub(crate) fn open_transactions(&mut self) -> &mut OpenTransactions {
+        &mut self.open_transactions
     }
 
     /// Records the invocation of an operation other than a send or a poll.
@@ -265,10 +279,11 @@ impl Recorder {
         self.invoke(Op::Offsets { topic: topic.to_owned(), partition, which })
     }
 
-    /// Checks the history, the compacted topics and the Connect output, and returns all violations.
+    /// Checks the history, the compacted topics, the Connect output and the transactions, and returns all violations.
     pub(crate) fn check(&self) -> Vec<Finding> {
         let from_history = tidelog_properties::check_history(&self.history).into_iter();
         let violations = from_history.chain(self.tables.violations()).chain(self.rows.violations());
+        let violations = violations.chain(self.open_transactions.violations()).chain(self.transactions.violations());
         violations.map(Finding::from).collect()
     }
 
@@ -281,7 +296,7 @@ impl Recorder {
         self.acked
     }
 
-    /// Counts records that a group member has read.
+    /// Counts records that were read outside the history.
     pub(crate) fn reads(&mut self, records: usize) {
         self.polled += records as u64;
     }

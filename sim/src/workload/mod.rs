@@ -30,6 +30,7 @@ mod subscriptions;
 mod topic_admin;
 mod topic_lifecycle;
 mod topic_round_trip;
+pub(crate) mod transactions;
 mod write_probe;
 
 use tidelog_core::client::Config;
@@ -116,6 +117,7 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
         programs.extend(group_clients(scenario, group, spec, mutants));
     }
     programs.extend(connect_worker(scenario, mutants));
+    programs.extend(scenario.variations.transactions.into_iter().flat_map(|it| transactions::programs(scenario, it)));
     programs
 }
 

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use tidelog_core::client::{CallId, Config, Effect, Failure, Input, Operation, Outcome};
 use tidelog_core::rng::Rng;
 use tidelog_core::time::{Duration, Instant, Now};
+use tidelog_properties::Transactions;
 
 use crate::scenario::Scenario;
 use crate::workload::history::Recorder;
@@ -40,6 +41,11 @@ impl WorkloadContext<'_> {
         let Duration(left) = moment.since(self.clocks.mono);
         self.now + left + left / DRIFT + 1
     }
+
+    /// Returns the checker for transactions, set to the current time.
+    pub(crate) fn transactions(&mut self) -> &mut Transactions {
+        self.recorder.transactions(self.now)
+    }
 }
 
 /// The application logic of a simulated client.
@@ -70,6 +76,12 @@ pub(crate) trait Program: std::fmt::Debug {
         let _ = incarnation;
         self.config()
     }
+    /// Returns the downtime in microseconds if the program wants its process to exit and restart. Called after each
+    /// [`Program::wake`].
+    fn exits_for(&self) -> Option<u64> {
+        None
+    }
+
     /// Tells the program to finish its pending work and start nothing new.
     fn drain(&mut self);
     /// Whether the program has no work left.

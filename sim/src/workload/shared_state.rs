@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_properties::Violation;
 use tidelog_properties::model::Cluster;
+use tidelog_properties::transactions::StableOffsets;
 
 pub(crate) const MODEL_CHECK_CLIENT_ID: &str = "examiner";
 
@@ -26,6 +27,21 @@ pub(crate) enum ModelCheckResult {
     Failed(Violation),
 }
 
+/// The state that the transactional workloads share with each other and with the simulator.
+#[derive(Debug, Default)]
+pub(crate) struct SharedTransactions {
+    /// Whether all topics have been created.
+    pub(super) has_topics: bool,
+    /// Whether the raw producer wants its unchecked topic to be recreated.
+    pub(super) recreation_requested: bool,
+    /// The broker that coordinates the abandoned transaction, and when that transaction began.
+    pub(crate) abandoned: Option<(i32, u64)>,
+    /// The checker to which the monitor reports last stable offsets, while the simulator waits for them.
+    pub(crate) stable_offsets: Option<StableOffsets>,
+    /// Whether all transactions have ended, so that the monitor can stop.
+    pub(crate) finished: bool,
+}
+
 /// A topic that has been created.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Topic {
@@ -42,6 +58,7 @@ pub(crate) struct Topic {
 #[derive(Debug, Default)]
 pub(crate) struct SharedState {
     pub(crate) model_check: ModelCheck,
+    pub(crate) transactions: SharedTransactions,
     topics: Vec<Topic>,
     few_replicas: bool,
     deletion_requested: bool,

@@ -1,6 +1,7 @@
 //! Runs the brokers: starts and ends their processes, feeds them inputs, and carries out their effects.
 
 use bytes::{Bytes, BytesMut};
+use tidelog_core::compute::Output;
 use tidelog_core::coverage;
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::{Effect, Effects, Input};
@@ -426,6 +427,9 @@ impl World {
                 Effect::Compute { job, job_input } => {
                     self.digest.word(job.0);
                     let output = Box::new(job_input.run());
+                    if matches!(*output, Output::Compacted(_)) {
+                        self.maybe_crash_in_compaction(broker_index);
+                    }
                     self.queue.push(at + COMPUTE_MICROS, SimEvent::Computed { broker_index, incarnation, job, output });
                 }
                 Effect::WakeAt(moment) => {

@@ -33,6 +33,7 @@ impl World {
         id: RequestId,
         request: &Request,
     ) {
+        self.observe_fencing(&request.body);
         let Some(process) = &self.hosts[broker_index as usize].process else { return };
         let (broker, topics) = (&process.broker, self.scenario.topics.as_slice());
         let batches = match &request.body {
@@ -45,6 +46,21 @@ impl World {
         let received = Received { conn, id, request, wall, topics, raft_groups, batches: batches.as_deref() };
         self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_request(cx, &received));
         self.record.incarnations().on_request(broker_index, broker, conn, id, request);
+    }
+
+    /// Reports a request that may fence a transactional producer, or let a fenced one continue.
+    fn observe_fencing(&mut self, request: &RequestBody) {
+        let ids_expire = self.scenario.variations.transactions.is_some_and(|spec| spec.id_expiration > 0);
+        let checker = self.record.transactions(self.now);
+        match request {
+            RequestBody::InitProducerId(init) => match &init.transactional_id {
+                Some(id) if init.producer_id < 0 => checker.takeover_requested(id),
+                Some(id) if ids_expire => checker.recreation_requested(id),
+                Some(_) | None => {}
+            },
+            RequestBody::WriteTxnMarkers(_) => checker.interrupted(),
+            _ => {}
+        }
     }
 
     /// Records a response that a broker sends.

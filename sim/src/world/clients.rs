@@ -58,6 +58,9 @@ impl World {
                 Some(pause) => cx.wake = Some(cx.now + pause),
                 None => program.wake(cx),
             });
+            if let Some(down) = self.clients[client as usize].program.exits_for() {
+                self.kill_client(client, down);
+            }
         }
     }
 
@@ -373,6 +376,7 @@ impl World {
                     if skips.is_some_and(|skips| skips.apply(&mut decoded)) {
                         self.tally.fault("skipped_sequences");
                     }
+                    let Some(decoded) = self.intercept_request(id, request, decoded) else { return };
                     self.deliver(broker_index, incarnation, Input::Request { conn, id: request, request: decoded });
                 }
                 Err(error) => panic!("cannot decode a client's request: {error:?}"),

@@ -120,7 +120,7 @@ struct IdleSnapshot {
 }
 
 impl World {
-    fn longest_election(&self) -> u64 {
+    pub(super) fn longest_election(&self) -> u64 {
         crate::machine::host::longest_election(&self.scenario)
     }
 
@@ -520,7 +520,7 @@ impl World {
         true
     }
 
-    fn why_not_idle(&self) -> Option<String> {
+    pub(super) fn why_not_idle(&self) -> Option<String> {
         self.stuck_brokers()
             .or_else(|| self.lagging_voter())
             .or_else(|| self.misplaced_leader())

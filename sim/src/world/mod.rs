@@ -23,6 +23,8 @@ pub(crate) mod queue;
 mod repair_restarts;
 mod robustness_tests;
 mod step_checks;
+mod transaction_check;
+mod transaction_faults;
 mod voter_lists;
 
 use std::cell::OnceCell;
@@ -105,6 +107,7 @@ enum SimEvent {
     Check,
     CheckBootstrap,
     CorrectVoters { broker_index: u32 },
+    Transaction(transaction_faults::TransactionFault),
 }
 
 /// A client process.
@@ -213,6 +216,8 @@ pub struct World {
     /// The clusters that have been bootstrapped.
     bootstrapped: BTreeSet<ClusterId>,
     liveness: liveness::Liveness,
+    transaction_check: transaction_check::TransactionCheck,
+    transaction_faults: transaction_faults::TransactionFaults,
     /// The highest feature level that any broker has reported as active.
     level: FeatureLevel,
     /// UpdateFeatures requests that have not been rejected and so may be in the metadata log, by broker index and
@@ -280,6 +285,8 @@ impl World {
             replaced_disks: Vec::new(),
             bootstrapped: BTreeSet::new(),
             liveness: liveness::Liveness::default(),
+            transaction_check: transaction_check::TransactionCheck::default(),
+            transaction_faults: transaction_faults::TransactionFaults::new(&scenario),
             level: FeatureLevel::FIRST,
             level_requests: BTreeSet::new(),
             mutants: options.mutants,
@@ -398,6 +405,7 @@ impl World {
             SimEvent::Check => self.check_progress(),
             SimEvent::CheckBootstrap => self.check_bootstrapped(),
             SimEvent::CorrectVoters { broker_index } => self.correct_voters(broker_index),
+            SimEvent::Transaction(fault) => self.inject_transaction_fault(fault),
         }
     }
 

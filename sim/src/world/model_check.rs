@@ -4,9 +4,10 @@
 use std::collections::BTreeMap;
 
 use tidelog_core::broker::Status;
+use tidelog_core::controller::command::TopicKind;
 use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_core::level::FeatureLevel;
-use tidelog_properties::model::{Cluster, OFFSETS_TOPIC, PREFIX, Placed};
+use tidelog_properties::model::{Cluster, PREFIX, Placed};
 
 use super::World;
 use crate::scenario::SECOND;
@@ -54,7 +55,7 @@ impl World {
         }
         let statuses: Vec<Status> = processes.iter().map(|process| process.broker.status()).collect();
         let mut topics = BTreeMap::new();
-        for topic in image.topics_by_name().filter(|it| it.name.starts_with(PREFIX) || it.name == OFFSETS_TOPIC) {
+        for topic in image.topics_by_name().filter(|it| it.name.starts_with(PREFIX) || it.kind != TopicKind::Records) {
             let partitions = topic
                 .partitions
                 .iter()

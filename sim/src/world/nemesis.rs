@@ -103,7 +103,7 @@ impl World {
     }
 
     /// Cuts the links between one broker and the other brokers, and also its client links if `clients` is set.
-    fn isolate(&mut self, id: u64, broker_index: u32, way: IsolationDirection, clients: bool) {
+    pub(super) fn isolate(&mut self, id: u64, broker_index: u32, way: IsolationDirection, clients: bool) {
         let all = self.all_brokers() & !only(broker_index);
         let others = if clients { all | self.all_clients() } else { all };
         if matches!(way, IsolationDirection::Both | IsolationDirection::Mute) {
@@ -199,6 +199,7 @@ impl World {
         if let Some(process) = &mut self.hosts[broker_index as usize].process {
             process.clock.leap(millis);
             self.record.tables().clock_leaps();
+            self.record.transactions(self.now).interrupted();
             self.record_fault(fault, Some(broker_index));
             // The pending timer was computed from the old clock, so the broker must set it again.
             self.deliver(broker_index, incarnation, Input::Wake);
@@ -251,7 +252,7 @@ impl World {
         }
     }
 
-    fn end_fault_after(&mut self, id: u64, lasts: u64) {
+    pub(super) fn end_fault_after(&mut self, id: u64, lasts: u64) {
         self.network_faults_until = self.network_faults_until.max(self.now.saturating_add(lasts));
         self.queue.push(self.now.saturating_add(lasts), SimEvent::EndFault { id });
     }

@@ -22,6 +22,7 @@ impl World {
             self.audit(self.oracles.has_findings());
             self.notify_run(|oracle, run, findings| oracle.on_finish(run, findings));
             self.oracles.findings.situations.iter().for_each(|name| self.tally.mark(name));
+            self.record.transactions(self.now).situations().for_each(|name| self.tally.mark(name));
             self.check_consumer_groups();
         }
         let mut findings: Vec<(Verdict, Finding)> = self.oracles.enabled_findings().collect();

@@ -25,7 +25,7 @@ const ROUTINE_MAX: usize = 8;
 const BAD_CHUNK_ODDS: u64 = 40;
 
 impl World {
-    pub(super) fn send_envelope(&mut self, broker_index: u32, at: u64, to: NodeId, envelope: Envelope) {
+    pub(super) fn send_envelope(&mut self, broker_index: u32, at: u64, to: NodeId, mut envelope: Envelope) {
         let from = NodeId(broker_index + 1);
         let another = (1..=self.scenario.brokers).contains(&to.0) && to != from;
         assert!(another, "broker {from} sent an envelope to broker {to}, which is not one of its peers");
@@ -41,6 +41,7 @@ impl World {
             self.oracles.notify(self.now, from, |oracle, cx| oracle.on_raft_message(cx, message));
         }
         let target = to.0 - 1;
+        self.intercept_envelope(broker_index, target, &mut envelope);
         let deliveries = self.net.deliveries(broker_index, target);
         self.trace_line(Some(broker_index), || format!("  send to {to:?}: {deliveries:?} {envelope:?}"));
         self.keep_for_redelivery(broker_index, target, &envelope);
@@ -124,6 +125,7 @@ fn is_routine(envelope: &Envelope) -> bool {
         usual && raft.entries.len() <= ROUTINE_MAX && raft.entries.iter().all(|entry| entry.kind == 0)
     };
     let only_raft = envelope.formation.is_none() && envelope.commands.is_empty() && envelope.copies.is_empty();
+    let only_raft = only_raft && envelope.transactions.is_empty();
     only_raft && envelope.messages.len() <= ROUTINE_MAX && envelope.messages.iter().all(routine)
 }
 

@@ -71,12 +71,13 @@ impl World {
                 _,
             ) => {}
         }
-        if self.phase == Phase::Liveness {
+        if self.phase == Phase::Liveness && self.poll_transaction_check() {
             self.poll_liveness_check();
             if self.liveness_checks_done() {
                 self.add_client(workload::final_reader(&self.scenario), 1_000);
-                for member in workload::last_members(&self.scenario) {
-                    self.add_client(member, 1_000);
+                let transactional = workload::transactions::final_reader(&self.scenario);
+                for reader in workload::last_members(&self.scenario).into_iter().chain(transactional) {
+                    self.add_client(reader, 1_000);
                 }
                 self.phase = Phase::Reading { deadline: self.now + READ_TIMEOUT };
             }

@@ -10,8 +10,10 @@ use crate::network::NetworkFaults;
 use crate::scenario::Target;
 use crate::scenario::plan::{Fault, Plan};
 use crate::scenario::{
-    ConsumerSpec, GroupSpec, LivenessCheck, ProducerSpec, RawSpec, SECOND, Scenario, TopicSpec, Variations,
+    ConsumerSpec, GroupSpec, LivenessCheck, ProducerSpec, RawSpec, SECOND, Scenario, TopicSpec, TransactionSpec,
+    Variations,
 };
+use crate::workload::transactions::TOPIC_PREFIX;
 
 /// The location of an invalid value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,6 +46,9 @@ pub(super) fn check(scenario: &Scenario, plan: &Plan) -> Result<(), Invalid> {
     fields(scenario)?;
     sizes(scenario)?;
     check_variations(&scenario.variations).map_err(|reason| (Location::Field("variations"), reason))?;
+    if let Some(spec) = &scenario.variations.transactions {
+        check_transactions(scenario, spec).map_err(|reason| (Location::Field("variations"), reason))?;
+    }
     for (nth, topic) in scenario.topics.iter().enumerate() {
         let location = Location::Item("topics", nth);
         check_topic(scenario, topic).map_err(|reason| (location, reason))?;
@@ -151,6 +156,32 @@ fn check_variations(variations: &Variations) -> Result<(), String> {
         ("resubscribe_after (microseconds)", variations.resubscribe_after, 0..=DURATION_MAX),
         ("offset_write_failures (per thousand)", variations.offset_write_failures, PER_MILLE),
         ("file_rotations (per thousand)", variations.file_rotations, PER_MILLE),
+    ];
+    all.into_iter().try_for_each(|(label, value, range)| within(label, value, range))
+}
+
+fn check_transactions(scenario: &Scenario, spec: &TransactionSpec) -> Result<(), String> {
+    if let Some(topic) = scenario.topics.iter().find(|topic| topic.name.starts_with(TOPIC_PREFIX)) {
+        return Err(format!("invalid topic name `{}`: transactions reserve the prefix `{TOPIC_PREFIX}`", topic.name));
+    }
+    if spec.copies && scenario.groups.first().is_some_and(|group| group.kept > 0) {
+        return Err("copies needs offsets that do not expire; set kept to 0 in the first group".to_owned());
+    }
+    if spec.clock_shift && !scenario.expires_producers() {
+        return Err("clock_shift expires producer state; also lower producers or producer_silence in sizes".to_owned());
+    }
+    let all = [
+        ("instances", spec.instances.into(), 1..=4),
+        ("old_protocol (per thousand)", spec.old_protocol, PER_MILLE),
+        ("timeout (microseconds)", spec.timeout, SECOND..=10 * SECOND),
+        ("pause (microseconds)", spec.pause, 1_000..=2 * SECOND),
+        ("aborts (per thousand)", spec.aborts, PER_MILLE),
+        ("stalls (per thousand)", spec.stalls, PER_MILLE),
+        ("rebalances (per thousand)", spec.rebalances, PER_MILLE),
+        ("epoch_max", u64::try_from(spec.epoch_max).unwrap_or(0), 2..=i16::MAX as u64 - 1),
+        ("id_expiration (microseconds)", spec.id_expiration, 0..=DURATION_MAX),
+        ("delayed_requests (per thousand)", spec.delayed_requests, PER_MILLE),
+        ("stale_markers (per thousand)", spec.stale_markers, PER_MILLE),
     ];
     all.into_iter().try_for_each(|(label, value, range)| within(label, value, range))
 }

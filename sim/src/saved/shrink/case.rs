@@ -7,7 +7,9 @@ use crate::network::NetworkFaults;
 use crate::report::digest::Digest;
 use crate::saved::failure;
 use crate::scenario::plan::{Fault, Plan, TimedFault};
-use crate::scenario::{ClientTimeouts, LivenessCheck, Rates, SECOND, Scenario, Sizes, Target, TopicSpec, Variations};
+use crate::scenario::{
+    ClientTimeouts, LivenessCheck, Rates, SECOND, Scenario, Sizes, Target, TopicSpec, TransactionSpec, Variations,
+};
 
 /// The time by which a cluster has normally formed and created its topics.
 const FORMED: u64 = SECOND;
@@ -30,13 +32,24 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.connect = None,
     |it| it.table = None,
     |it| it.changes = None,
-    |it| it.variations = Variations::default(),
+    |it| it.variations.transactions = None,
+    |it| it.variations = Variations { transactions: it.variations.transactions, ..Variations::default() },
     |it| (it.variations.table_alterations, it.variations.alters_retention_bytes) = (0, false),
     |it| (it.variations.empty_keys, it.variations.timestamp_spread_ms) = (0, 0),
     |it| it.variations.resubscribe_after = 0,
     |it| it.variations.topic_codec = 0,
     |it| it.variations.offset_write_failures = 0,
     |it| it.variations.file_rotations = 0,
+    |it| transactions(it, |spec| spec.copies = false),
+    |it| transactions(it, |spec| spec.transfers = false),
+    |it| transactions(it, |spec| spec.raw = false),
+    |it| transactions(it, |spec| (spec.operator, spec.abandons) = (false, false)),
+    |it| transactions(it, |spec| spec.instances = 1),
+    |it| transactions(it, |spec| (spec.stalls, spec.rebalances) = (0, 0)),
+    |it| transactions(it, |spec| (spec.epoch_max, spec.id_expiration) = (TransactionSpec::default().epoch_max, 0)),
+    |it| transactions(it, |spec| spec.delayed_requests = 0),
+    |it| transactions(it, |spec| spec.stale_markers = 0),
+    |it| transactions(it, |spec| (spec.crashes, spec.full_disks, spec.clock_shift) = (0, 0, false)),
     |it| it.inquiries = 0,
     |it| it.groups.iter_mut().for_each(|group| group.strays = 0),
     |it| it.groups.iter_mut().for_each(|group| group.members = group.members.min(1)),
@@ -58,6 +71,10 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
 
 fn topics(scenario: &mut Scenario, change: fn(&mut TopicSpec)) {
     scenario.topics.iter_mut().for_each(change);
+}
+
+fn transactions(scenario: &mut Scenario, change: fn(&mut TransactionSpec)) {
+    scenario.variations.transactions.iter_mut().for_each(change);
 }
 
 impl Case {

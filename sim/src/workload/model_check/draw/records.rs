@@ -81,7 +81,7 @@ fn produce(draw: &mut Draw<'_>) -> RequestBody {
         partition_data,
     });
     let acks = if draw.one_in(30) { draw.one(&[-2, 2]) } else { draw.one(&[-1, 1]) };
-    let transactional_id = draw.one_in(40).then(|| UNKNOWN.to_owned());
+    let transactional_id = (draw.one_in(40) && producer.is_none()).then(|| UNKNOWN.to_owned());
     ProduceRequest { transactional_id, acks, timeout_ms: TIMEOUT_MS, topic_data: topics.collect() }.into()
 }
 

@@ -3,7 +3,7 @@
 use tidelog_core::id::TopicId;
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ApiKey, RequestBody};
-use tidelog_properties::model::{OFFSETS_TOPIC, PREFIX, SETTINGS, Values};
+use tidelog_properties::model::{OFFSETS_TOPIC, PREFIX, SETTINGS, TRANSACTIONS_TOPIC, Values};
 
 use super::records::LARGE_BYTES;
 use super::{Draw, Kind, LOG, TABLE, TIMEOUT_MS};
@@ -42,8 +42,11 @@ fn first(draw: &mut Draw<'_>) -> RequestBody {
 fn name(draw: &mut Draw<'_>) -> String {
     let (longest, longer) = (format!("{PREFIX:x<249}"), format!("{PREFIX:x<250}"));
     let usual = draw.one(&["exam.a", "exam_a", "exam-B", "exam9", &longest]);
-    draw.mostly(usual, &["", ".", "..", "exam a", "exam\u{e9}", &longer, OFFSETS_TOPIC, "__transaction_state"])
-        .to_owned()
+    draw.mostly(usual, &["", ".", "..", "exam a", "exam\u{e9}", &longer, OFFSETS_TOPIC, TRANSACTIONS_TOPIC]).to_owned()
+}
+
+fn is_internal(name: &str) -> bool {
+    [OFFSETS_TOPIC, TRANSACTIONS_TOPIC].contains(&name)
 }
 
 /// Draws a topic name, usually that of an existing topic.
@@ -199,7 +202,7 @@ fn alterations(draw: &mut Draw<'_>) -> IncrementalAlterConfigsRequest {
     let validate_only = draw.one_in(3);
     let resources = draw.some(|draw| {
         let resource_name = if validate_only && draw.one_in(8) { OFFSETS_TOPIC.to_owned() } else { known(draw) };
-        if draw.one_in(5) || (resource_name == OFFSETS_TOPIC && !validate_only) {
+        if draw.one_in(5) || (is_internal(&resource_name) && !validate_only) {
             return broker_alteration(draw);
         }
         let careful = !validate_only && [LOG, TABLE].contains(&resource_name.as_str());
@@ -231,7 +234,7 @@ fn describe(draw: &mut Draw<'_>) -> RequestBody {
     let resources = draw.some(|draw| {
         let (topic, own, other) = (known(draw), draw.node.to_string(), draw.broker().to_string());
         // The configs of the offsets topic depend on the feature level at which it was created.
-        let (kind, name) = match draw.one_in(4) || topic == OFFSETS_TOPIC {
+        let (kind, name) = match draw.one_in(4) || is_internal(&topic) {
             true => (BROKER, draw.one(&[own.as_str(), &own, &other, "", "x"]).to_owned()),
             false => (TOPIC, topic),
         };

@@ -1,0 +1,109 @@
+//! The transactional workloads. They have their own topics, and report to the checkers of
+//! [`tidelog_properties::transactions`].
+//!
+//! | topic | records |
+//! |---|---|
+//! | [`ACCOUNTS`] | balances, compacted |
+//! | [`LEDGER`] | one entry for each transfer, and the raw producer's records; an operator deletes old ones |
+//! | [`INPUT`], [`OUTPUT`] | the source and the target of the copy loop |
+//! | [`SCRATCH`] | the raw producer's unchecked records; the topic is recreated during its transactions |
+
+mod abandoned;
+mod admin;
+mod copy;
+mod instance;
+mod monitor;
+mod raw;
+mod reader;
+mod transfer;
+
+use bytes::{BufMut, BytesMut};
+use tidelog_core::client::{Config, Record};
+use tidelog_core::rng::Rng;
+use tidelog_properties::transactions::Partition;
+
+use crate::random::streams;
+use crate::scenario::{Scenario, TransactionSpec};
+use crate::workload::program::{Program, client_config};
+pub(crate) use abandoned::ABANDONED_TIMEOUT;
+
+const ACCOUNTS: &str = "txn-accounts";
+const LEDGER: &str = "txn-ledger";
+const INPUT: &str = "txn-input";
+const OUTPUT: &str = "txn-output";
+const SCRATCH: &str = "txn-scratch";
+/// The prefix of the names of these topics.
+pub(crate) const TOPIC_PREFIX: &str = "txn-";
+/// The partition count of [`ACCOUNTS`] and [`INPUT`]. The other topics have one partition.
+const PARTITIONS: i32 = 2;
+
+const TRANSFER_IDS: [&str; 2] = ["transfer-0", "transfer-1"];
+const COPY_IDS: [&str; 2] = ["copy-0", "copy-1"];
+const RAW_ID: &str = "raw";
+const ABANDONED_ID: &str = "abandoned";
+const COPY_GROUP: &str = "copy";
+
+/// The delay before a retry, in microseconds.
+const RETRY_BACKOFF: u64 = 200_000;
+
+/// The substreams of the clients that start after the faults have ended.
+const ABANDONED_STREAM: u64 = 100;
+const FINAL_READER_STREAM: u64 = 101;
+
+/// Returns the partitions whose transactional records are checked.
+pub(crate) fn checked_partitions(spec: &TransactionSpec) -> Vec<Partition> {
+    let accounts = (0..PARTITIONS).filter(|_| spec.transfers).map(|index| (ACCOUNTS.to_owned(), index));
+    accounts.chain([(LEDGER.to_owned(), 0)]).chain(spec.copies.then(|| (OUTPUT.to_owned(), 0))).collect()
+}
+
+/// Builds a record whose value starts with the unique number `value` and a balance.
+fn record(key: Option<String>, value: u64, balance: i64, rng: &mut Rng) -> Record {
+    let mut bytes = BytesMut::new();
+    bytes.put_u64(value);
+    bytes.put_i64(balance);
+    bytes.put_bytes(b't', if rng.per_mille(100) { rng.below(1_000) } else { rng.below(60) } as usize);
+    Record { key: key.map(Into::into), value: Some(bytes.freeze()), ..Record::default() }
+}
+
+/// Returns the client configuration and the random stream of the `nth` client.
+fn client(scenario: &Scenario, name: &str, nth: u64) -> (Config, Rng) {
+    let mut rng = Rng::stream(scenario.seed, &[streams::TRANSACTIONS, 1, nth]);
+    (client_config(scenario, name, &mut rng), rng)
+}
+
+/// Creates the clients that run during the fault phase.
+pub(super) fn programs(scenario: &Scenario, spec: TransactionSpec) -> Vec<Box<dyn Program>> {
+    let mut programs: Vec<Box<dyn Program>> = vec![
+        Box::new(admin::Admin::new(spec, scenario.brokers, client(scenario, "txn-admin", 0))),
+        Box::new(reader::Reader::new(spec, client(scenario, "txn-reader", 1))),
+        Box::new(monitor::Monitor::new(scenario, &spec, client(scenario, "txn-monitor", 2))),
+    ];
+    if spec.raw {
+        programs.push(Box::new(raw::RawTransactions::new(scenario, spec, client(scenario, "txn-raw", 3))));
+    }
+    for nth in 0..spec.instances {
+        for (owner, ids) in (0..).zip(TRANSFER_IDS.into_iter().zip(COPY_IDS)) {
+            let stream = 10 + 4 * u64::from(nth) + 2 * owner;
+            if spec.transfers {
+                let (application, client) = (transfer::Transfer::new(owner), client(scenario, "transfer", stream));
+                programs.push(Box::new(instance::Instance::new(application, (ids.0, nth), scenario, client)));
+            }
+            if spec.copies {
+                let (application, client) = (copy::CopyLoop::new(&spec), client(scenario, "copy", stream + 1));
+                programs.push(Box::new(instance::Instance::new(application, (ids.1, nth), scenario, client)));
+            }
+        }
+    }
+    programs
+}
+
+/// Creates a producer that opens a transaction with a record and an offset, and never ends it.
+pub(crate) fn abandoning_producer(scenario: &Scenario) -> Box<dyn Program> {
+    Box::new(abandoned::AbandoningProducer::new(client(scenario, "txn-abandoned", ABANDONED_STREAM)))
+}
+
+/// Creates the consumer that reads the transactional topics and the copy loop's offsets at the end of a run.
+pub(crate) fn final_reader(scenario: &Scenario) -> Option<Box<dyn Program>> {
+    let (config, _) = client(scenario, "txn-final-reader", FINAL_READER_STREAM);
+    Some(Box::new(reader::FinalReader::new(scenario.variations.transactions?, config)))
+}
