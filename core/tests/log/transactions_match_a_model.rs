@@ -45,7 +45,8 @@ fn action() -> impl Strategy<Value = Action> {
     let producer = || (0..3_i64).prop_map(ProducerId);
     let records = vec((0..8_u8, proptest::bool::weighted(0.85)), 1..3);
     prop_oneof![
-        16 => (proptest::option::weighted(0.8, producer()), records).prop_map(|(id, records)| Action::Produce(id, records)),
+        16 => (proptest::option::weighted(0.8, producer()), records)
+            .prop_map(|(id, records)| Action::Produce(id, records)),
         12 => (producer(), any::<bool>()).prop_map(|(id, committed)| Action::End(id, committed)),
         6 => Just(Action::Roll),
         1 => (0..60_i64).prop_map(Action::DeleteRecords),

@@ -1,8 +1,8 @@
 //! ListOffsets and OffsetForLeaderEpoch. Each partition is read after a read barrier, so a stale leader never returns
 //! an offset.
 //!
-//! With `read_committed`, the latest offset is the last stable offset. As in Kafka, a timestamp lookup searches the whole
-//! log, and finds nothing if its result is not stable (KAFKA-5522).
+//! With `read_committed`, the latest offset is the last stable offset. As in Kafka, a timestamp lookup searches the
+//! whole log, and finds nothing if its result is not stable (KAFKA-5522).
 
 use std::collections::BTreeMap;
 
