@@ -6,7 +6,7 @@ use tidelog_core::kafka::messages::DeleteTopicsRequest;
 use tidelog_core::peer::TxnMessage;
 
 use super::offsets::commit_request;
-use super::support::{Fixture, OK, Producer, STATE, code, unwrap};
+use super::support::{Fixture, OK, Producer, STATE, TIMEOUT_MS, code, init_request, unwrap};
 use crate::support::requests::{batch, produce};
 
 /// Three brokers, and a producer that has written to a topic whose leader is not the coordinator.
@@ -32,6 +32,25 @@ fn new_coordinator_finishes_a_prepared_commit() {
     assert_eq!(fixture.end(producer, true), Ok(producer));
     fixture.pass(1_000);
     assert_eq!([fixture.log(topic), fixture.state("a")], ["1 commit", "CompleteCommit"]);
+}
+
+#[test]
+fn transaction_that_is_begun_and_aborted_in_one_write_gets_its_markers() {
+    let (mut fixture, producer, topic) = with_remote_partition();
+    fixture.cluster.spoils = |envelope| envelope.transactions.retain(|it| !TxnMessage::is_marker_request(it));
+    let next = fixture.end(Producer { v2: true, ..producer }, true).unwrap();
+    // Both requests wait at the coordinator until the first transaction is complete.
+    let (leader, coordinator) = (fixture.leader(topic), fixture.leader(STATE));
+    let conn = fixture.connect(leader);
+    fixture.cluster.send(leader, conn, 12, &next.produce_request(topic, 0, "2").into());
+    fixture.pass(20);
+    let conn = fixture.connect(coordinator);
+    fixture.cluster.send(coordinator, conn, 5, &init_request("a", Option::None, TIMEOUT_MS).into());
+    fixture.pass(20);
+    fixture.cluster.spoils = |_| {};
+    fixture.pass(1_000);
+    // The abort marker arrives before the verification's response, so the batch cannot open the transaction.
+    assert_eq!([fixture.log(topic), fixture.state("a")], ["1 commit", "Empty"]);
 }
 
 #[test]

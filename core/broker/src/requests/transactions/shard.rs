@@ -377,7 +377,8 @@ impl Shard {
             let stored = cx.view.transactions(self.partition).and_then(|table| table.get(&id));
             self.update_timeout(cx, &id, &mut active, stored);
             match stored.filter(|stored| stored.metadata.state.is_prepared()) {
-                Some(stored) if active.markers.is_some() => debug_assert!(stored.metadata.marker.is_some()),
+                // One write can complete a transaction, and begin and abort the next.
+                Some(stored) if active.markers.as_ref().is_some_and(|it| it.sequence == stored.sequence) => {}
                 Some(Transaction { metadata, sequence, partitions, .. }) => {
                     let (coordinator, partitions) = ((self.partition, self.term), partitions.keys().copied());
                     active.markers = Some(PendingMarkers::start(cx, coordinator, metadata, *sequence, partitions));
