@@ -89,3 +89,12 @@ fn pipelined_batches_keep_their_order_while_they_await_verification() {
     fixture.cluster.release_disk_commands();
     assert_eq!(fixture.log("t"), "| 0 1 2");
 }
+
+#[test]
+fn producer_table_with_two_watermarks_of_one_coordinator_is_rejected() {
+    let (version, watermark) = (b"\x08\x02".as_slice(), b"\x22\x04\x08\x01\x10\x57".as_slice());
+    let decodes =
+        |parts: &[&[u8]]| tidelog_core::partition::producers::Producers::decode(parts.concat().into()).is_ok();
+    assert!(decodes(&[version, watermark]));
+    assert!(!decodes(&[version, watermark, watermark]));
+}

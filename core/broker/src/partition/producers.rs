@@ -448,7 +448,11 @@ impl Producers {
             table.open.extend(producer.transaction.as_deref().and_then(LatestTxn::first_offset));
             table.put(id, producer);
         }
+        let watermarks = record.watermarks.len();
         record.watermarks.into_iter().for_each(|watermark| table.raise_watermark(watermark.into()));
+        if table.watermarks.len() != watermarks {
+            return Err(DecodeError("a coordinator has several eviction watermarks"));
+        }
         if table.version() != record.version {
             return Err(DecodeError("the version does not match the contents"));
         }
