@@ -221,7 +221,10 @@ impl GroupConsumer {
         if self.stage == Stage::Consuming {
             self.follow_topics(now, consumer, metadata);
         }
-        let all_processed = consumer.is_polled() || self.owned.is_empty();
+        // After an abort, a transactional application seeks back to the records that it polled. If it has lost their
+        // partitions, that seek must not move the positions of a newer assignment.
+        let may_seek_back = self.polled_as.is_some() && consumer.isolation_level() == IsolationLevel::ReadCommitted;
+        let all_processed = consumer.is_polled() || (self.owned.is_empty() && !may_seek_back);
         let may_join = self.needs_rejoin && self.stage == Stage::Consuming && self.commit.is_none() && all_processed;
         if may_join
             && !self.config.commits

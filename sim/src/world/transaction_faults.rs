@@ -152,7 +152,7 @@ impl World {
         wire.frames = FrameReader::new();
         let (api, client) = (delayed.request.header.api_key, wire.client);
         self.tally.fault("delayed_request");
-        self.trace_line(None, || format!("*** fault: a {api:?} request of client {client} is delayed"));
+        self.trace_line(None, || format!("*** fault: the {api:?} request of client {client} is delayed"));
         self.transaction_faults.delayed.insert(id, delayed);
         self.queue.push(self.now + 1, SimEvent::ClientHangsUp { wire: id });
         let at = (self.now + DELAY_MAX).min(self.scenario.chaos);
