@@ -153,20 +153,7 @@ impl Broker {
                 }
                 Some((waiter, Outcome::Read(read, aborted)))
             }
-            Action::Find { group, waiter, search } => {
-                let Some(replica) = self.replicas.read(group) else {
-                    return Some((waiter, Outcome::PartitionGone));
-                };
-                let log = &mut replica.machine.log;
-                let found = match search {
-                    Search::Since(from, at_least) => log.find_timestamp(from, at_least),
-                    Search::MaxTimestamp(from) => log.find_max_timestamp_from(from),
-                };
-                if let Lookup::Pending(read) = found {
-                    self.reads.insert((group, read), waiter);
-                }
-                Some((waiter, Outcome::Found(found)))
-            }
+            Action::Find { group, waiter, search } => Some((waiter, self.find(group, waiter, search))),
             Action::Compute { waiter, job: job_input } => {
                 let job = self.numbers.next_job_id();
                 self.jobs.insert(job, JobOwner::Request(waiter));
@@ -178,6 +165,22 @@ impl Broker {
                 None
             }
         }
+    }
+
+    /// Starts a search of a partition's log by timestamp.
+    fn find(&mut self, group: RaftGroupId, waiter: Waiter, search: Search) -> Outcome {
+        let Some(replica) = self.replicas.read(group) else {
+            return Outcome::PartitionGone;
+        };
+        let log = &mut replica.machine.log;
+        let found = match search {
+            Search::Since(from, at_least) => log.find_timestamp(from, at_least),
+            Search::MaxTimestamp(from) => log.find_max_timestamp_from(from),
+        };
+        if let Lookup::Pending(read) = found {
+            self.reads.insert((group, read), waiter);
+        }
+        Outcome::Found(found)
     }
 
     /// Proposes a batch to a partition that this broker leads.

@@ -36,6 +36,7 @@ pub(crate) use checkpoint::Loaded;
 
 /// The replicated state of a Raft group, apart from its records.
 #[derive(Debug)]
+#[expect(clippy::large_enum_variant, reason = "every replica but one is a partition")]
 pub(crate) enum ReplicatedState {
     /// The controller's metadata image.
     Controller(Box<Image>),

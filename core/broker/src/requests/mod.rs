@@ -311,6 +311,7 @@ impl Requests {
     }
 
     /// Dispatches a client request to its handler.
+    #[expect(clippy::too_many_lines, reason = "one arm for each API")]
     pub(crate) fn start(
         &mut self,
         cx: &mut Cx<'_>,
