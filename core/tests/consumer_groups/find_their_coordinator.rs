@@ -28,13 +28,11 @@ fn commands(desk: &GroupFixture) -> Index {
 }
 
 #[test]
-fn every_version_names_the_coordinator_of_a_group_and_none_of_anything_else() {
+fn every_version_finds_group_and_transaction_coordinators() {
     let mut desk = GroupFixture::bare(1, |_| {});
     for version in 1..=6 {
         assert_eq!(found(&mut desk, version, 0), (0, 1, "host1".into(), 9092));
-        let no_transactions =
-            if version < 4 { ErrorCode::TransactionalIdAuthorizationFailed } else { ErrorCode::UnsupportedVersion };
-        assert_eq!(found(&mut desk, version, 1), nobody(no_transactions));
+        assert_eq!(found(&mut desk, version, 1), (0, 1, "host1".into(), 9092));
         assert_eq!(found(&mut desk, version, 9), nobody(ErrorCode::InvalidRequest));
     }
 }

@@ -30,6 +30,13 @@ fn misread(shown: &str) -> Vec<String> {
         let spelt = match *name {
             // Only members of groups of another kind have epochs.
             "generation_id" if shown.starts_with("OffsetCommit") => "generationIdOrMemberEpoch".to_owned(),
+            // The transaction APIs share their structs for topics and partitions, which Kafka names differently in each.
+            "error_code"
+                if shown.starts_with("AddPartitionsToTxn") && *value == number("partitionErrorCode").to_string() =>
+            {
+                "partitionErrorCode".to_owned()
+            }
+            "name" if shown.starts_with("DescribeTransactions") => "topic".to_owned(),
             // A word of Rust.
             "match_name" => "match".to_owned(),
             name => spelt(name),

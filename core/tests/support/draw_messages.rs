@@ -124,7 +124,12 @@ pub(crate) fn draw_response(api_key: ApiKey, d: &mut Drawer) -> ResponseBody {
 
 impl Draw for ProduceRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self { transactional_id: d.draw(), acks: d.draw(), timeout_ms: d.draw(), topic_data: d.draw() }
+        Self {
+            transactional_id: d.draw(),
+            acks: d.draw(),
+            timeout_ms: d.draw(),
+            topic_data: d.draw(),
+        }
     }
 }
 
@@ -141,14 +146,21 @@ impl Draw for TopicProduceData {
 
 impl Draw for PartitionProduceData {
     fn draw(d: &mut Drawer) -> Self {
-        Self { index: d.draw(), records: d.draw() }
+        Self {
+            index: d.draw(),
+            records: d.draw(),
+        }
     }
 }
 
 impl Draw for ProduceResponse {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { responses: d.draw(), throttle_time_ms: d.draw(), node_endpoints: d.draw_if(v >= 10, Vec::new()) }
+        Self {
+            responses: d.draw(),
+            throttle_time_ms: d.draw(),
+            node_endpoints: d.draw_if(v >= 10, Vec::new()),
+        }
     }
 }
 
@@ -181,19 +193,30 @@ impl Draw for PartitionProduceResponse {
 
 impl Draw for BatchIndexAndErrorMessage {
     fn draw(d: &mut Drawer) -> Self {
-        Self { batch_index: d.draw(), batch_index_error_message: d.draw() }
+        Self {
+            batch_index: d.draw(),
+            batch_index_error_message: d.draw(),
+        }
     }
 }
 
 impl Draw for LeaderIdAndEpoch {
     fn draw(d: &mut Drawer) -> Self {
-        Self { leader_id: d.draw(), leader_epoch: d.draw() }
+        Self {
+            leader_id: d.draw(),
+            leader_epoch: d.draw(),
+        }
     }
 }
 
 impl Draw for NodeEndpoint {
     fn draw(d: &mut Drawer) -> Self {
-        Self { node_id: d.draw(), host: d.draw(), port: d.draw(), rack: d.draw() }
+        Self {
+            node_id: d.draw(),
+            host: d.draw(),
+            port: d.draw(),
+            rack: d.draw(),
+        }
     }
 }
 
@@ -219,7 +242,10 @@ impl Draw for FetchRequest {
 
 impl Draw for ReplicaState {
     fn draw(d: &mut Drawer) -> Self {
-        Self { replica_id: d.draw(), replica_epoch: d.draw() }
+        Self {
+            replica_id: d.draw(),
+            replica_epoch: d.draw(),
+        }
     }
 }
 
@@ -304,52 +330,78 @@ impl Draw for PartitionData {
 
 impl Draw for AbortedTransaction {
     fn draw(d: &mut Drawer) -> Self {
-        Self { producer_id: d.draw(), first_offset: d.draw() }
+        Self {
+            producer_id: d.draw(),
+            first_offset: d.draw(),
+        }
     }
 }
 
 impl Draw for EpochEndOffset {
     fn draw(d: &mut Drawer) -> Self {
-        Self { epoch: d.draw(), end_offset: d.draw() }
+        Self {
+            epoch: d.draw(),
+            end_offset: d.draw(),
+        }
     }
 }
 
 impl Draw for SnapshotId {
     fn draw(d: &mut Drawer) -> Self {
-        Self { end_offset: d.draw(), epoch: d.draw() }
+        Self {
+            end_offset: d.draw(),
+            epoch: d.draw(),
+        }
     }
 }
 
 impl Draw for ListOffsetsRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { replica_id: d.draw(), isolation_level: d.draw_if(v >= 2, 0), topics: d.draw() }
+        Self {
+            replica_id: d.draw(),
+            isolation_level: d.draw_if(v >= 2, 0),
+            topics: d.draw(),
+        }
     }
 }
 
 impl Draw for ListOffsetsTopic {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), partitions: d.draw() }
+        Self {
+            name: d.draw(),
+            partitions: d.draw(),
+        }
     }
 }
 
 impl Draw for ListOffsetsPartition {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { partition_index: d.draw(), current_leader_epoch: d.draw_if(v >= 4, -1), timestamp: d.draw() }
+        Self {
+            partition_index: d.draw(),
+            current_leader_epoch: d.draw_if(v >= 4, -1),
+            timestamp: d.draw(),
+        }
     }
 }
 
 impl Draw for ListOffsetsResponse {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { throttle_time_ms: d.draw_if(v >= 2, 0), topics: d.draw() }
+        Self {
+            throttle_time_ms: d.draw_if(v >= 2, 0),
+            topics: d.draw(),
+        }
     }
 }
 
 impl Draw for ListOffsetsTopicResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), partitions: d.draw() }
+        Self {
+            name: d.draw(),
+            partitions: d.draw(),
+        }
     }
 }
 
@@ -381,7 +433,10 @@ impl Draw for MetadataRequest {
 impl Draw for MetadataRequestTopic {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { topic_id: d.draw_if(v >= 10, TopicId::ZERO), name: d.draw_nullable(v >= 10) }
+        Self {
+            topic_id: d.draw_if(v >= 10, TopicId::ZERO),
+            name: d.draw_nullable(v >= 10),
+        }
     }
 }
 
@@ -403,7 +458,12 @@ impl Draw for MetadataResponse {
 impl Draw for MetadataResponseBroker {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { node_id: d.draw(), host: d.draw(), port: d.draw(), rack: d.draw_if(v >= 1, None) }
+        Self {
+            node_id: d.draw(),
+            host: d.draw(),
+            port: d.draw(),
+            rack: d.draw_if(v >= 1, None),
+        }
     }
 }
 
@@ -476,7 +536,10 @@ impl Draw for OffsetCommitRequestPartition {
 impl Draw for OffsetCommitResponse {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { throttle_time_ms: d.draw_if(v >= 3, 0), topics: d.draw() }
+        Self {
+            throttle_time_ms: d.draw_if(v >= 3, 0),
+            topics: d.draw(),
+        }
     }
 }
 
@@ -493,7 +556,10 @@ impl Draw for OffsetCommitResponseTopic {
 
 impl Draw for OffsetCommitResponsePartition {
     fn draw(d: &mut Drawer) -> Self {
-        Self { partition_index: d.draw(), error_code: d.draw() }
+        Self {
+            partition_index: d.draw(),
+            error_code: d.draw(),
+        }
     }
 }
 
@@ -512,7 +578,10 @@ impl Draw for OffsetFetchRequest {
 impl Draw for OffsetFetchRequestTopic {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { name: d.draw_if(v <= 7, String::new()), partition_indexes: d.draw_if(v <= 7, Vec::new()) }
+        Self {
+            name: d.draw_if(v <= 7, String::new()),
+            partition_indexes: d.draw_if(v <= 7, Vec::new()),
+        }
     }
 }
 
@@ -554,7 +623,10 @@ impl Draw for OffsetFetchResponse {
 impl Draw for OffsetFetchResponseTopic {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { name: d.draw_if(v <= 7, String::new()), partitions: d.draw_if(v <= 7, Vec::new()) }
+        Self {
+            name: d.draw_if(v <= 7, String::new()),
+            partitions: d.draw_if(v <= 7, Vec::new()),
+        }
     }
 }
 
@@ -664,7 +736,10 @@ impl Draw for JoinGroupRequest {
 
 impl Draw for JoinGroupRequestProtocol {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), metadata: d.draw() }
+        Self {
+            name: d.draw(),
+            metadata: d.draw(),
+        }
     }
 }
 
@@ -688,7 +763,11 @@ impl Draw for JoinGroupResponse {
 impl Draw for JoinGroupResponseMember {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { member_id: d.draw(), group_instance_id: d.draw_if(v >= 5, None), metadata: d.draw() }
+        Self {
+            member_id: d.draw(),
+            group_instance_id: d.draw_if(v >= 5, None),
+            metadata: d.draw(),
+        }
     }
 }
 
@@ -707,14 +786,21 @@ impl Draw for HeartbeatRequest {
 impl Draw for HeartbeatResponse {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { throttle_time_ms: d.draw_if(v >= 1, 0), error_code: d.draw() }
+        Self {
+            throttle_time_ms: d.draw_if(v >= 1, 0),
+            error_code: d.draw(),
+        }
     }
 }
 
 impl Draw for LeaveGroupRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { group_id: d.draw(), member_id: d.draw_if(v <= 2, String::new()), members: d.draw_if(v >= 3, Vec::new()) }
+        Self {
+            group_id: d.draw(),
+            member_id: d.draw_if(v <= 2, String::new()),
+            members: d.draw_if(v >= 3, Vec::new()),
+        }
     }
 }
 
@@ -732,7 +818,11 @@ impl Draw for MemberIdentity {
 impl Draw for LeaveGroupResponse {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { throttle_time_ms: d.draw_if(v >= 1, 0), error_code: d.draw(), members: d.draw_if(v >= 3, Vec::new()) }
+        Self {
+            throttle_time_ms: d.draw_if(v >= 1, 0),
+            error_code: d.draw(),
+            members: d.draw_if(v >= 3, Vec::new()),
+        }
     }
 }
 
@@ -764,7 +854,10 @@ impl Draw for SyncGroupRequest {
 
 impl Draw for SyncGroupRequestAssignment {
     fn draw(d: &mut Drawer) -> Self {
-        Self { member_id: d.draw(), assignment: d.draw() }
+        Self {
+            member_id: d.draw(),
+            assignment: d.draw(),
+        }
     }
 }
 
@@ -784,14 +877,20 @@ impl Draw for SyncGroupResponse {
 impl Draw for DescribeGroupsRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { groups: d.draw(), include_authorized_operations: d.draw_if(v >= 3, false) }
+        Self {
+            groups: d.draw(),
+            include_authorized_operations: d.draw_if(v >= 3, false),
+        }
     }
 }
 
 impl Draw for DescribeGroupsResponse {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { throttle_time_ms: d.draw_if(v >= 1, 0), groups: d.draw() }
+        Self {
+            throttle_time_ms: d.draw_if(v >= 1, 0),
+            groups: d.draw(),
+        }
     }
 }
 
@@ -828,14 +927,21 @@ impl Draw for DescribedGroupMember {
 impl Draw for ListGroupsRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { states_filter: d.draw_if(v >= 4, Vec::new()), types_filter: d.draw_if(v >= 5, Vec::new()) }
+        Self {
+            states_filter: d.draw_if(v >= 4, Vec::new()),
+            types_filter: d.draw_if(v >= 5, Vec::new()),
+        }
     }
 }
 
 impl Draw for ListGroupsResponse {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { throttle_time_ms: d.draw_if(v >= 1, 0), error_code: d.draw(), groups: d.draw() }
+        Self {
+            throttle_time_ms: d.draw_if(v >= 1, 0),
+            error_code: d.draw(),
+            groups: d.draw(),
+        }
     }
 }
 
@@ -895,25 +1001,41 @@ impl Draw for ApiVersionsResponse {
 
 impl Draw for ApiVersion {
     fn draw(d: &mut Drawer) -> Self {
-        Self { api_key: d.draw(), min_version: d.draw(), max_version: d.draw() }
+        Self {
+            api_key: d.draw(),
+            min_version: d.draw(),
+            max_version: d.draw(),
+        }
     }
 }
 
 impl Draw for SupportedFeatureKey {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), min_version: d.draw(), max_version: d.draw() }
+        Self {
+            name: d.draw(),
+            min_version: d.draw(),
+            max_version: d.draw(),
+        }
     }
 }
 
 impl Draw for FinalizedFeatureKey {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), max_version_level: d.draw(), min_version_level: d.draw() }
+        Self {
+            name: d.draw(),
+            max_version_level: d.draw(),
+            min_version_level: d.draw(),
+        }
     }
 }
 
 impl Draw for CreateTopicsRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self { topics: d.draw(), timeout_ms: d.draw(), validate_only: d.draw() }
+        Self {
+            topics: d.draw(),
+            timeout_ms: d.draw(),
+            validate_only: d.draw(),
+        }
     }
 }
 
@@ -931,19 +1053,28 @@ impl Draw for CreatableTopic {
 
 impl Draw for CreatableReplicaAssignment {
     fn draw(d: &mut Drawer) -> Self {
-        Self { partition_index: d.draw(), broker_ids: d.draw() }
+        Self {
+            partition_index: d.draw(),
+            broker_ids: d.draw(),
+        }
     }
 }
 
 impl Draw for CreatableTopicConfig {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), value: d.draw() }
+        Self {
+            name: d.draw(),
+            value: d.draw(),
+        }
     }
 }
 
 impl Draw for CreateTopicsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { throttle_time_ms: d.draw(), topics: d.draw() }
+        Self {
+            throttle_time_ms: d.draw(),
+            topics: d.draw(),
+        }
     }
 }
 
@@ -965,26 +1096,42 @@ impl Draw for CreatableTopicResult {
 
 impl Draw for CreatableTopicConfigs {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), value: d.draw(), read_only: d.draw(), config_source: d.draw(), is_sensitive: d.draw() }
+        Self {
+            name: d.draw(),
+            value: d.draw(),
+            read_only: d.draw(),
+            config_source: d.draw(),
+            is_sensitive: d.draw(),
+        }
     }
 }
 
 impl Draw for DeleteTopicsRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { topics: d.draw_if(v >= 6, Vec::new()), topic_names: d.draw_if(v <= 5, Vec::new()), timeout_ms: d.draw() }
+        Self {
+            topics: d.draw_if(v >= 6, Vec::new()),
+            topic_names: d.draw_if(v <= 5, Vec::new()),
+            timeout_ms: d.draw(),
+        }
     }
 }
 
 impl Draw for DeleteTopicState {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), topic_id: d.draw() }
+        Self {
+            name: d.draw(),
+            topic_id: d.draw(),
+        }
     }
 }
 
 impl Draw for DeleteTopicsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { throttle_time_ms: d.draw(), responses: d.draw() }
+        Self {
+            throttle_time_ms: d.draw(),
+            responses: d.draw(),
+        }
     }
 }
 
@@ -1002,37 +1149,56 @@ impl Draw for DeletableTopicResult {
 
 impl Draw for DeleteRecordsRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self { topics: d.draw(), timeout_ms: d.draw() }
+        Self {
+            topics: d.draw(),
+            timeout_ms: d.draw(),
+        }
     }
 }
 
 impl Draw for DeleteRecordsTopic {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), partitions: d.draw() }
+        Self {
+            name: d.draw(),
+            partitions: d.draw(),
+        }
     }
 }
 
 impl Draw for DeleteRecordsPartition {
     fn draw(d: &mut Drawer) -> Self {
-        Self { partition_index: d.draw(), offset: d.draw() }
+        Self {
+            partition_index: d.draw(),
+            offset: d.draw(),
+        }
     }
 }
 
 impl Draw for DeleteRecordsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { throttle_time_ms: d.draw(), topics: d.draw() }
+        Self {
+            throttle_time_ms: d.draw(),
+            topics: d.draw(),
+        }
     }
 }
 
 impl Draw for DeleteRecordsTopicResult {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), partitions: d.draw() }
+        Self {
+            name: d.draw(),
+            partitions: d.draw(),
+        }
     }
 }
 
 impl Draw for DeleteRecordsPartitionResult {
     fn draw(d: &mut Drawer) -> Self {
-        Self { partition_index: d.draw(), low_watermark: d.draw(), error_code: d.draw() }
+        Self {
+            partition_index: d.draw(),
+            low_watermark: d.draw(),
+            error_code: d.draw(),
+        }
     }
 }
 
@@ -1050,44 +1216,70 @@ impl Draw for InitProducerIdRequest {
 
 impl Draw for InitProducerIdResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { throttle_time_ms: d.draw(), error_code: d.draw(), producer_id: d.draw(), producer_epoch: d.draw() }
+        Self {
+            throttle_time_ms: d.draw(),
+            error_code: d.draw(),
+            producer_id: d.draw(),
+            producer_epoch: d.draw(),
+        }
     }
 }
 
 impl Draw for OffsetForLeaderEpochRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { replica_id: d.draw_if(v >= 3, -2), topics: d.draw() }
+        Self {
+            replica_id: d.draw_if(v >= 3, -2),
+            topics: d.draw(),
+        }
     }
 }
 
 impl Draw for OffsetForLeaderTopic {
     fn draw(d: &mut Drawer) -> Self {
-        Self { topic: d.draw(), partitions: d.draw() }
+        Self {
+            topic: d.draw(),
+            partitions: d.draw(),
+        }
     }
 }
 
 impl Draw for OffsetForLeaderPartition {
     fn draw(d: &mut Drawer) -> Self {
-        Self { partition: d.draw(), current_leader_epoch: d.draw(), leader_epoch: d.draw() }
+        Self {
+            partition: d.draw(),
+            current_leader_epoch: d.draw(),
+            leader_epoch: d.draw(),
+        }
     }
 }
 
 impl Draw for OffsetForLeaderEpochResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { throttle_time_ms: d.draw(), topics: d.draw() }
+        Self {
+            throttle_time_ms: d.draw(),
+            topics: d.draw(),
+        }
     }
 }
 
 impl Draw for OffsetForLeaderTopicResult {
     fn draw(d: &mut Drawer) -> Self {
-        Self { topic: d.draw(), partitions: d.draw() }
+        Self {
+            topic: d.draw(),
+            partitions: d.draw(),
+        }
     }
 }
 
 impl Draw for OffsetForLeaderPartitionResult {
     fn draw(d: &mut Drawer) -> Self {
-        Self { error_code: d.draw(), partition: d.draw(), leader_epoch: d.draw(), end_offset: d.draw() }
+        Self {
+            error_code: d.draw(),
+            partition: d.draw(),
+            leader_epoch: d.draw(),
+            end_offset: d.draw(),
+        }
     }
 }
 
@@ -1308,19 +1500,34 @@ impl Draw for DescribeAclsRequest {
 
 impl Draw for DescribeAclsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { throttle_time_ms: d.draw(), error_code: d.draw(), error_message: d.draw(), resources: d.draw() }
+        Self {
+            throttle_time_ms: d.draw(),
+            error_code: d.draw(),
+            error_message: d.draw(),
+            resources: d.draw(),
+        }
     }
 }
 
 impl Draw for DescribeAclsResource {
     fn draw(d: &mut Drawer) -> Self {
-        Self { resource_type: d.draw(), resource_name: d.draw(), pattern_type: d.draw(), acls: d.draw() }
+        Self {
+            resource_type: d.draw(),
+            resource_name: d.draw(),
+            pattern_type: d.draw(),
+            acls: d.draw(),
+        }
     }
 }
 
 impl Draw for AclDescription {
     fn draw(d: &mut Drawer) -> Self {
-        Self { principal: d.draw(), host: d.draw(), operation: d.draw(), permission_type: d.draw() }
+        Self {
+            principal: d.draw(),
+            host: d.draw(),
+            operation: d.draw(),
+            permission_type: d.draw(),
+        }
     }
 }
 
@@ -1424,19 +1631,30 @@ impl Draw for DeleteAclsMatchingAcl {
 impl Draw for DescribeConfigsRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { resources: d.draw(), include_synonyms: d.draw(), include_documentation: d.draw_if(v >= 3, false) }
+        Self {
+            resources: d.draw(),
+            include_synonyms: d.draw(),
+            include_documentation: d.draw_if(v >= 3, false),
+        }
     }
 }
 
 impl Draw for DescribeConfigsResource {
     fn draw(d: &mut Drawer) -> Self {
-        Self { resource_type: d.draw(), resource_name: d.draw(), configuration_keys: d.draw() }
+        Self {
+            resource_type: d.draw(),
+            resource_name: d.draw(),
+            configuration_keys: d.draw(),
+        }
     }
 }
 
 impl Draw for DescribeConfigsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { throttle_time_ms: d.draw(), results: d.draw() }
+        Self {
+            throttle_time_ms: d.draw(),
+            results: d.draw(),
+        }
     }
 }
 
@@ -1470,56 +1688,87 @@ impl Draw for DescribeConfigsResourceResult {
 
 impl Draw for DescribeConfigsSynonym {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), value: d.draw(), source: d.draw() }
+        Self {
+            name: d.draw(),
+            value: d.draw(),
+            source: d.draw(),
+        }
     }
 }
 
 impl Draw for AlterConfigsRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self { resources: d.draw(), validate_only: d.draw() }
+        Self {
+            resources: d.draw(),
+            validate_only: d.draw(),
+        }
     }
 }
 
 impl Draw for AlterConfigsResource {
     fn draw(d: &mut Drawer) -> Self {
-        Self { resource_type: d.draw(), resource_name: d.draw(), configs: d.draw() }
+        Self {
+            resource_type: d.draw(),
+            resource_name: d.draw(),
+            configs: d.draw(),
+        }
     }
 }
 
 impl Draw for AlterableConfig {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), value: d.draw() }
+        Self {
+            name: d.draw(),
+            value: d.draw(),
+        }
     }
 }
 
 impl Draw for AlterConfigsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { throttle_time_ms: d.draw(), responses: d.draw() }
+        Self {
+            throttle_time_ms: d.draw(),
+            responses: d.draw(),
+        }
     }
 }
 
 impl Draw for AlterConfigsResourceResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { error_code: d.draw(), error_message: d.draw(), resource_type: d.draw(), resource_name: d.draw() }
+        Self {
+            error_code: d.draw(),
+            error_message: d.draw(),
+            resource_type: d.draw(),
+            resource_name: d.draw(),
+        }
     }
 }
 
 impl Draw for DescribeLogDirsRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self { topics: d.draw() }
+        Self {
+            topics: d.draw(),
+        }
     }
 }
 
 impl Draw for DescribableLogDirTopic {
     fn draw(d: &mut Drawer) -> Self {
-        Self { topic: d.draw(), partitions: d.draw() }
+        Self {
+            topic: d.draw(),
+            partitions: d.draw(),
+        }
     }
 }
 
 impl Draw for DescribeLogDirsResponse {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { throttle_time_ms: d.draw(), error_code: d.draw_if(v >= 3, 0), results: d.draw() }
+        Self {
+            throttle_time_ms: d.draw(),
+            error_code: d.draw_if(v >= 3, 0),
+            results: d.draw(),
+        }
     }
 }
 
@@ -1539,7 +1788,10 @@ impl Draw for DescribeLogDirsResult {
 
 impl Draw for DescribeLogDirsTopic {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), partitions: d.draw() }
+        Self {
+            name: d.draw(),
+            partitions: d.draw(),
+        }
     }
 }
 
@@ -1559,49 +1811,74 @@ impl Draw for DescribeLogDirsPartition {
 
 impl Draw for CreatePartitionsRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self { topics: d.draw(), timeout_ms: d.draw(), validate_only: d.draw() }
+        Self {
+            topics: d.draw(),
+            timeout_ms: d.draw(),
+            validate_only: d.draw(),
+        }
     }
 }
 
 impl Draw for CreatePartitionsTopic {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), count: d.draw(), assignments: d.draw() }
+        Self {
+            name: d.draw(),
+            count: d.draw(),
+            assignments: d.draw(),
+        }
     }
 }
 
 impl Draw for CreatePartitionsAssignment {
     fn draw(d: &mut Drawer) -> Self {
-        Self { broker_ids: d.draw() }
+        Self {
+            broker_ids: d.draw(),
+        }
     }
 }
 
 impl Draw for CreatePartitionsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { throttle_time_ms: d.draw(), results: d.draw() }
+        Self {
+            throttle_time_ms: d.draw(),
+            results: d.draw(),
+        }
     }
 }
 
 impl Draw for CreatePartitionsTopicResult {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), error_code: d.draw(), error_message: d.draw() }
+        Self {
+            name: d.draw(),
+            error_code: d.draw(),
+            error_message: d.draw(),
+        }
     }
 }
 
 impl Draw for DeleteGroupsRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self { groups_names: d.draw() }
+        Self {
+            groups_names: d.draw(),
+        }
     }
 }
 
 impl Draw for DeleteGroupsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { throttle_time_ms: d.draw(), results: d.draw() }
+        Self {
+            throttle_time_ms: d.draw(),
+            results: d.draw(),
+        }
     }
 }
 
 impl Draw for DeletableGroupResult {
     fn draw(d: &mut Drawer) -> Self {
-        Self { group_id: d.draw(), error_code: d.draw() }
+        Self {
+            group_id: d.draw(),
+            error_code: d.draw(),
+        }
     }
 }
 
@@ -1657,25 +1934,39 @@ impl Draw for ElectLeadersPartitionResult {
 
 impl Draw for IncrementalAlterConfigsRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self { resources: d.draw(), validate_only: d.draw() }
+        Self {
+            resources: d.draw(),
+            validate_only: d.draw(),
+        }
     }
 }
 
 impl Draw for IncrementalAlterConfigsResource {
     fn draw(d: &mut Drawer) -> Self {
-        Self { resource_type: d.draw(), resource_name: d.draw(), configs: d.draw() }
+        Self {
+            resource_type: d.draw(),
+            resource_name: d.draw(),
+            configs: d.draw(),
+        }
     }
 }
 
 impl Draw for IncrementalAlterableConfig {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), config_operation: d.draw(), value: d.draw() }
+        Self {
+            name: d.draw(),
+            config_operation: d.draw(),
+            value: d.draw(),
+        }
     }
 }
 
 impl Draw for IncrementalAlterConfigsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { throttle_time_ms: d.draw(), responses: d.draw() }
+        Self {
+            throttle_time_ms: d.draw(),
+            responses: d.draw(),
+        }
     }
 }
 
@@ -1738,103 +2029,161 @@ impl Draw for ReassignablePartitionResponse {
 
 impl Draw for ListPartitionReassignmentsRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self { timeout_ms: d.draw(), topics: d.draw() }
+        Self {
+            timeout_ms: d.draw(),
+            topics: d.draw(),
+        }
     }
 }
 
 impl Draw for ListPartitionReassignmentsTopics {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), partition_indexes: d.draw() }
+        Self {
+            name: d.draw(),
+            partition_indexes: d.draw(),
+        }
     }
 }
 
 impl Draw for ListPartitionReassignmentsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { throttle_time_ms: d.draw(), error_code: d.draw(), error_message: d.draw(), topics: d.draw() }
+        Self {
+            throttle_time_ms: d.draw(),
+            error_code: d.draw(),
+            error_message: d.draw(),
+            topics: d.draw(),
+        }
     }
 }
 
 impl Draw for OngoingTopicReassignment {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), partitions: d.draw() }
+        Self {
+            name: d.draw(),
+            partitions: d.draw(),
+        }
     }
 }
 
 impl Draw for OngoingPartitionReassignment {
     fn draw(d: &mut Drawer) -> Self {
-        Self { partition_index: d.draw(), replicas: d.draw(), adding_replicas: d.draw(), removing_replicas: d.draw() }
+        Self {
+            partition_index: d.draw(),
+            replicas: d.draw(),
+            adding_replicas: d.draw(),
+            removing_replicas: d.draw(),
+        }
     }
 }
 
 impl Draw for OffsetDeleteRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self { group_id: d.draw(), topics: d.draw() }
+        Self {
+            group_id: d.draw(),
+            topics: d.draw(),
+        }
     }
 }
 
 impl Draw for OffsetDeleteRequestTopic {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), partitions: d.draw() }
+        Self {
+            name: d.draw(),
+            partitions: d.draw(),
+        }
     }
 }
 
 impl Draw for OffsetDeleteRequestPartition {
     fn draw(d: &mut Drawer) -> Self {
-        Self { partition_index: d.draw() }
+        Self {
+            partition_index: d.draw(),
+        }
     }
 }
 
 impl Draw for OffsetDeleteResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { error_code: d.draw(), throttle_time_ms: d.draw(), topics: d.draw() }
+        Self {
+            error_code: d.draw(),
+            throttle_time_ms: d.draw(),
+            topics: d.draw(),
+        }
     }
 }
 
 impl Draw for OffsetDeleteResponseTopic {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), partitions: d.draw() }
+        Self {
+            name: d.draw(),
+            partitions: d.draw(),
+        }
     }
 }
 
 impl Draw for OffsetDeleteResponsePartition {
     fn draw(d: &mut Drawer) -> Self {
-        Self { partition_index: d.draw(), error_code: d.draw() }
+        Self {
+            partition_index: d.draw(),
+            error_code: d.draw(),
+        }
     }
 }
 
 impl Draw for DescribeClientQuotasRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self { components: d.draw(), strict: d.draw() }
+        Self {
+            components: d.draw(),
+            strict: d.draw(),
+        }
     }
 }
 
 impl Draw for ComponentData {
     fn draw(d: &mut Drawer) -> Self {
-        Self { entity_type: d.draw(), match_type: d.draw(), match_name: d.draw() }
+        Self {
+            entity_type: d.draw(),
+            match_type: d.draw(),
+            match_name: d.draw(),
+        }
     }
 }
 
 impl Draw for DescribeClientQuotasResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { throttle_time_ms: d.draw(), error_code: d.draw(), error_message: d.draw(), entries: d.draw() }
+        Self {
+            throttle_time_ms: d.draw(),
+            error_code: d.draw(),
+            error_message: d.draw(),
+            entries: d.draw(),
+        }
     }
 }
 
 impl Draw for EntryData {
     fn draw(d: &mut Drawer) -> Self {
-        Self { entity: d.draw(), values: d.draw() }
+        Self {
+            entity: d.draw(),
+            values: d.draw(),
+        }
     }
 }
 
 impl Draw for EntityData {
     fn draw(d: &mut Drawer) -> Self {
-        Self { entity_type: d.draw(), entity_name: d.draw() }
+        Self {
+            entity_type: d.draw(),
+            entity_name: d.draw(),
+        }
     }
 }
 
 impl Draw for ValueData {
     fn draw(d: &mut Drawer) -> Self {
-        Self { key: d.draw(), value: d.draw() }
+        Self {
+            key: d.draw(),
+            value: d.draw(),
+        }
     }
 }
 
@@ -1887,31 +2236,48 @@ impl Draw for ClientQuotaAlterationResult {
 
 impl Draw for DescribeUserScramCredentialsRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self { users: d.draw() }
+        Self {
+            users: d.draw(),
+        }
     }
 }
 
 impl Draw for UserName {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw() }
+        Self {
+            name: d.draw(),
+        }
     }
 }
 
 impl Draw for DescribeUserScramCredentialsResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { throttle_time_ms: d.draw(), error_code: d.draw(), error_message: d.draw(), results: d.draw() }
+        Self {
+            throttle_time_ms: d.draw(),
+            error_code: d.draw(),
+            error_message: d.draw(),
+            results: d.draw(),
+        }
     }
 }
 
 impl Draw for DescribeUserScramCredentialsResult {
     fn draw(d: &mut Drawer) -> Self {
-        Self { user: d.draw(), error_code: d.draw(), error_message: d.draw(), credential_infos: d.draw() }
+        Self {
+            user: d.draw(),
+            error_code: d.draw(),
+            error_message: d.draw(),
+            credential_infos: d.draw(),
+        }
     }
 }
 
 impl Draw for CredentialInfo {
     fn draw(d: &mut Drawer) -> Self {
-        Self { mechanism: d.draw(), iterations: d.draw() }
+        Self {
+            mechanism: d.draw(),
+            iterations: d.draw(),
+        }
     }
 }
 
@@ -1966,19 +2332,26 @@ impl Draw for AlterUserScramCredentialsResult {
 
 impl Draw for DescribeQuorumRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self { topics: d.draw() }
+        Self {
+            topics: d.draw(),
+        }
     }
 }
 
 impl Draw for DescribeQuorumTopic {
     fn draw(d: &mut Drawer) -> Self {
-        Self { topic_name: d.draw(), partitions: d.draw() }
+        Self {
+            topic_name: d.draw(),
+            partitions: d.draw(),
+        }
     }
 }
 
 impl Draw for DescribeQuorumPartition {
     fn draw(d: &mut Drawer) -> Self {
-        Self { partition_index: d.draw() }
+        Self {
+            partition_index: d.draw(),
+        }
     }
 }
 
@@ -1996,7 +2369,10 @@ impl Draw for DescribeQuorumResponse {
 
 impl Draw for DescribeQuorumTopicState {
     fn draw(d: &mut Drawer) -> Self {
-        Self { topic_name: d.draw(), partitions: d.draw() }
+        Self {
+            topic_name: d.draw(),
+            partitions: d.draw(),
+        }
     }
 }
 
@@ -2031,20 +2407,31 @@ impl Draw for DescribeQuorumReplica {
 
 impl Draw for DescribeQuorumNode {
     fn draw(d: &mut Drawer) -> Self {
-        Self { node_id: d.draw(), listeners: d.draw() }
+        Self {
+            node_id: d.draw(),
+            listeners: d.draw(),
+        }
     }
 }
 
 impl Draw for DescribeQuorumListener {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), host: d.draw(), port: d.draw() }
+        Self {
+            name: d.draw(),
+            host: d.draw(),
+            port: d.draw(),
+        }
     }
 }
 
 impl Draw for UpdateFeaturesRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { timeout_ms: d.draw(), feature_updates: d.draw(), validate_only: d.draw_if(v >= 1, false) }
+        Self {
+            timeout_ms: d.draw(),
+            feature_updates: d.draw(),
+            validate_only: d.draw_if(v >= 1, false),
+        }
     }
 }
 
@@ -2074,14 +2461,21 @@ impl Draw for UpdateFeaturesResponse {
 
 impl Draw for UpdatableFeatureResult {
     fn draw(d: &mut Drawer) -> Self {
-        Self { feature: d.draw(), error_code: d.draw(), error_message: d.draw() }
+        Self {
+            feature: d.draw(),
+            error_code: d.draw(),
+            error_message: d.draw(),
+        }
     }
 }
 
 impl Draw for DescribeClusterRequest {
     fn draw(d: &mut Drawer) -> Self {
         let v = d.version;
-        Self { include_cluster_authorized_operations: d.draw(), endpoint_type: d.draw_if(v >= 1, 1) }
+        Self {
+            include_cluster_authorized_operations: d.draw(),
+            endpoint_type: d.draw_if(v >= 1, 1),
+        }
     }
 }
 
@@ -2103,7 +2497,12 @@ impl Draw for DescribeClusterResponse {
 
 impl Draw for DescribeClusterBroker {
     fn draw(d: &mut Drawer) -> Self {
-        Self { broker_id: d.draw(), host: d.draw(), port: d.draw(), rack: d.draw() }
+        Self {
+            broker_id: d.draw(),
+            host: d.draw(),
+            port: d.draw(),
+            rack: d.draw(),
+        }
     }
 }
 
@@ -2149,31 +2548,47 @@ impl Draw for DescribeClusterV2Broker {
 
 impl Draw for DescribeProducersRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self { topics: d.draw() }
+        Self {
+            topics: d.draw(),
+        }
     }
 }
 
 impl Draw for TopicRequest {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), partition_indexes: d.draw() }
+        Self {
+            name: d.draw(),
+            partition_indexes: d.draw(),
+        }
     }
 }
 
 impl Draw for DescribeProducersResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { throttle_time_ms: d.draw(), topics: d.draw() }
+        Self {
+            throttle_time_ms: d.draw(),
+            topics: d.draw(),
+        }
     }
 }
 
 impl Draw for TopicResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), partitions: d.draw() }
+        Self {
+            name: d.draw(),
+            partitions: d.draw(),
+        }
     }
 }
 
 impl Draw for PartitionResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { partition_index: d.draw(), error_code: d.draw(), error_message: d.draw(), active_producers: d.draw() }
+        Self {
+            partition_index: d.draw(),
+            error_code: d.draw(),
+            error_message: d.draw(),
+            active_producers: d.draw(),
+        }
     }
 }
 
@@ -2344,12 +2759,20 @@ impl Draw for AddRaftVoterRequest {
 
 impl Draw for AddRaftVoterListener {
     fn draw(d: &mut Drawer) -> Self {
-        Self { name: d.draw(), host: d.draw(), port: d.draw() }
+        Self {
+            name: d.draw(),
+            host: d.draw(),
+            port: d.draw(),
+        }
     }
 }
 
 impl Draw for AddRaftVoterResponse {
     fn draw(d: &mut Drawer) -> Self {
-        Self { throttle_time_ms: d.draw(), error_code: d.draw(), error_message: d.draw() }
+        Self {
+            throttle_time_ms: d.draw(),
+            error_code: d.draw(),
+            error_message: d.draw(),
+        }
     }
 }

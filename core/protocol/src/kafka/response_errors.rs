@@ -8,11 +8,7 @@ use crate::kafka::{Response, ResponseBody};
 impl Response {
     /// Calls `visit` with each nonzero error code that the response carries in its version.
     pub fn for_each_error(&self, mut visit: impl FnMut(i16)) {
-        let mut visit = |code| {
-            if code != 0 {
-                visit(code)
-            }
-        };
+        let mut visit = |code| if code != 0 { visit(code) };
         match &self.body {
             ResponseBody::Produce(body) => produce_response(body, self.api_version, &mut visit),
             ResponseBody::Fetch(body) => fetch_response(body, self.api_version, &mut visit),
@@ -33,12 +29,8 @@ impl Response {
             ResponseBody::DeleteTopics(body) => delete_topics_response(body, self.api_version, &mut visit),
             ResponseBody::DeleteRecords(body) => delete_records_response(body, self.api_version, &mut visit),
             ResponseBody::InitProducerId(body) => init_producer_id_response(body, self.api_version, &mut visit),
-            ResponseBody::OffsetForLeaderEpoch(body) => {
-                offset_for_leader_epoch_response(body, self.api_version, &mut visit)
-            }
-            ResponseBody::AddPartitionsToTxn(body) => {
-                add_partitions_to_txn_response(body, self.api_version, &mut visit)
-            }
+            ResponseBody::OffsetForLeaderEpoch(body) => offset_for_leader_epoch_response(body, self.api_version, &mut visit),
+            ResponseBody::AddPartitionsToTxn(body) => add_partitions_to_txn_response(body, self.api_version, &mut visit),
             ResponseBody::AddOffsetsToTxn(body) => add_offsets_to_txn_response(body, self.api_version, &mut visit),
             ResponseBody::EndTxn(body) => end_txn_response(body, self.api_version, &mut visit),
             ResponseBody::WriteTxnMarkers(body) => write_txn_markers_response(body, self.api_version, &mut visit),
@@ -52,41 +44,23 @@ impl Response {
             ResponseBody::CreatePartitions(body) => create_partitions_response(body, self.api_version, &mut visit),
             ResponseBody::DeleteGroups(body) => delete_groups_response(body, self.api_version, &mut visit),
             ResponseBody::ElectLeaders(body) => elect_leaders_response(body, self.api_version, &mut visit),
-            ResponseBody::IncrementalAlterConfigs(body) => {
-                incremental_alter_configs_response(body, self.api_version, &mut visit)
-            }
-            ResponseBody::AlterPartitionReassignments(body) => {
-                alter_partition_reassignments_response(body, self.api_version, &mut visit)
-            }
-            ResponseBody::ListPartitionReassignments(body) => {
-                list_partition_reassignments_response(body, self.api_version, &mut visit)
-            }
+            ResponseBody::IncrementalAlterConfigs(body) => incremental_alter_configs_response(body, self.api_version, &mut visit),
+            ResponseBody::AlterPartitionReassignments(body) => alter_partition_reassignments_response(body, self.api_version, &mut visit),
+            ResponseBody::ListPartitionReassignments(body) => list_partition_reassignments_response(body, self.api_version, &mut visit),
             ResponseBody::OffsetDelete(body) => offset_delete_response(body, self.api_version, &mut visit),
-            ResponseBody::DescribeClientQuotas(body) => {
-                describe_client_quotas_response(body, self.api_version, &mut visit)
-            }
+            ResponseBody::DescribeClientQuotas(body) => describe_client_quotas_response(body, self.api_version, &mut visit),
             ResponseBody::AlterClientQuotas(body) => alter_client_quotas_response(body, self.api_version, &mut visit),
-            ResponseBody::DescribeUserScramCredentials(body) => {
-                describe_user_scram_credentials_response(body, self.api_version, &mut visit)
-            }
-            ResponseBody::AlterUserScramCredentials(body) => {
-                alter_user_scram_credentials_response(body, self.api_version, &mut visit)
-            }
+            ResponseBody::DescribeUserScramCredentials(body) => describe_user_scram_credentials_response(body, self.api_version, &mut visit),
+            ResponseBody::AlterUserScramCredentials(body) => alter_user_scram_credentials_response(body, self.api_version, &mut visit),
             ResponseBody::DescribeQuorum(body) => describe_quorum_response(body, self.api_version, &mut visit),
             ResponseBody::UpdateFeatures(body) => update_features_response(body, self.api_version, &mut visit),
             ResponseBody::DescribeCluster(body) => describe_cluster_response(body, self.api_version, &mut visit),
             ResponseBody::DescribeClusterV2(body) => describe_cluster_v2_response(body, self.api_version, &mut visit),
             ResponseBody::DescribeProducers(body) => describe_producers_response(body, self.api_version, &mut visit),
-            ResponseBody::DescribeTransactions(body) => {
-                describe_transactions_response(body, self.api_version, &mut visit)
-            }
+            ResponseBody::DescribeTransactions(body) => describe_transactions_response(body, self.api_version, &mut visit),
             ResponseBody::ListTransactions(body) => list_transactions_response(body, self.api_version, &mut visit),
-            ResponseBody::ConsumerGroupHeartbeat(body) => {
-                consumer_group_heartbeat_response(body, self.api_version, &mut visit)
-            }
-            ResponseBody::ShareGroupHeartbeat(body) => {
-                share_group_heartbeat_response(body, self.api_version, &mut visit)
-            }
+            ResponseBody::ConsumerGroupHeartbeat(body) => consumer_group_heartbeat_response(body, self.api_version, &mut visit),
+            ResponseBody::ShareGroupHeartbeat(body) => share_group_heartbeat_response(body, self.api_version, &mut visit),
             ResponseBody::AddRaftVoter(body) => add_raft_voter_response(body, self.api_version, &mut visit),
         }
     }
@@ -442,11 +416,7 @@ fn incremental_alter_configs_response(this: &IncrementalAlterConfigsResponse, v:
     this.responses.iter().for_each(|it| alter_configs_resource_response(it, v, visit));
 }
 
-fn alter_partition_reassignments_response(
-    this: &AlterPartitionReassignmentsResponse,
-    v: i16,
-    visit: &mut impl FnMut(i16),
-) {
+fn alter_partition_reassignments_response(this: &AlterPartitionReassignmentsResponse, v: i16, visit: &mut impl FnMut(i16)) {
     visit(this.error_code);
     this.responses.iter().for_each(|it| reassignable_topic_response(it, v, visit));
 }
@@ -459,11 +429,7 @@ fn reassignable_partition_response(this: &ReassignablePartitionResponse, _: i16,
     visit(this.error_code);
 }
 
-fn list_partition_reassignments_response(
-    this: &ListPartitionReassignmentsResponse,
-    _: i16,
-    visit: &mut impl FnMut(i16),
-) {
+fn list_partition_reassignments_response(this: &ListPartitionReassignmentsResponse, _: i16, visit: &mut impl FnMut(i16)) {
     visit(this.error_code);
 }
 
@@ -492,28 +458,16 @@ fn client_quota_alteration_result(this: &ClientQuotaAlterationResult, _: i16, vi
     visit(this.error_code);
 }
 
-fn describe_user_scram_credentials_response(
-    this: &DescribeUserScramCredentialsResponse,
-    v: i16,
-    visit: &mut impl FnMut(i16),
-) {
+fn describe_user_scram_credentials_response(this: &DescribeUserScramCredentialsResponse, v: i16, visit: &mut impl FnMut(i16)) {
     visit(this.error_code);
     this.results.iter().for_each(|it| describe_user_scram_credentials_result(it, v, visit));
 }
 
-fn describe_user_scram_credentials_result(
-    this: &DescribeUserScramCredentialsResult,
-    _: i16,
-    visit: &mut impl FnMut(i16),
-) {
+fn describe_user_scram_credentials_result(this: &DescribeUserScramCredentialsResult, _: i16, visit: &mut impl FnMut(i16)) {
     visit(this.error_code);
 }
 
-fn alter_user_scram_credentials_response(
-    this: &AlterUserScramCredentialsResponse,
-    v: i16,
-    visit: &mut impl FnMut(i16),
-) {
+fn alter_user_scram_credentials_response(this: &AlterUserScramCredentialsResponse, v: i16, visit: &mut impl FnMut(i16)) {
     this.results.iter().for_each(|it| alter_user_scram_credentials_result(it, v, visit));
 }
 

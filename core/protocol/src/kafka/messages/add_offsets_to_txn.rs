@@ -28,8 +28,12 @@ impl Wire for AddOffsetsToTxnRequest {
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this =
-            Self { transactional_id: r.get()?, producer_id: r.get()?, producer_epoch: r.get()?, group_id: r.get()? };
+        let this = Self {
+            transactional_id: r.get()?,
+            producer_id: r.get()?,
+            producer_epoch: r.get()?,
+            group_id: r.get()?,
+        };
         r.no_tags()?;
         Ok(this)
     }
@@ -53,7 +57,10 @@ impl Wire for AddOffsetsToTxnResponse {
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this = Self { throttle_time_ms: r.get()?, error_code: r.get()? };
+        let this = Self {
+            throttle_time_ms: r.get()?,
+            error_code: r.get()?,
+        };
         r.no_tags()?;
         Ok(this)
     }

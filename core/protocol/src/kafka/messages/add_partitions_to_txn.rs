@@ -112,7 +112,10 @@ impl Wire for TxnTopic {
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this = Self { name: r.get()?, partitions: r.get()? };
+        let this = Self {
+            name: r.get()?,
+            partitions: r.get()?,
+        };
         r.no_tags()?;
         Ok(this)
     }
@@ -179,7 +182,10 @@ impl Wire for AddPartitionsToTxnResult {
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this = Self { transactional_id: r.get()?, topic_results: r.get()? };
+        let this = Self {
+            transactional_id: r.get()?,
+            topic_results: r.get()?,
+        };
         r.no_tags()?;
         Ok(this)
     }
@@ -203,7 +209,10 @@ impl Wire for TxnTopicResult {
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this = Self { name: r.get()?, partitions: r.get()? };
+        let this = Self {
+            name: r.get()?,
+            partitions: r.get()?,
+        };
         r.no_tags()?;
         Ok(this)
     }
@@ -227,7 +236,10 @@ impl Wire for TxnPartitionResult {
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this = Self { partition_index: r.get()?, error_code: r.get()? };
+        let this = Self {
+            partition_index: r.get()?,
+            error_code: r.get()?,
+        };
         r.no_tags()?;
         Ok(this)
     }

@@ -20,7 +20,9 @@ impl Wire for DescribeTransactionsRequest {
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this = Self { transactional_ids: r.get()? };
+        let this = Self {
+            transactional_ids: r.get()?,
+        };
         r.no_tags()?;
         Ok(this)
     }
@@ -44,7 +46,10 @@ impl Wire for DescribeTransactionsResponse {
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this = Self { throttle_time_ms: r.get()?, transaction_states: r.get()? };
+        let this = Self {
+            throttle_time_ms: r.get()?,
+            transaction_states: r.get()?,
+        };
         r.no_tags()?;
         Ok(this)
     }

@@ -28,8 +28,12 @@ impl Wire for EndTxnRequest {
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this =
-            Self { transactional_id: r.get()?, producer_id: r.get()?, producer_epoch: r.get()?, committed: r.get()? };
+        let this = Self {
+            transactional_id: r.get()?,
+            producer_id: r.get()?,
+            producer_epoch: r.get()?,
+            committed: r.get()?,
+        };
         r.no_tags()?;
         Ok(this)
     }
@@ -51,7 +55,12 @@ pub struct EndTxnResponse {
 
 impl Default for EndTxnResponse {
     fn default() -> Self {
-        Self { throttle_time_ms: 0, error_code: 0, producer_id: -1, producer_epoch: -1 }
+        Self {
+            throttle_time_ms: 0,
+            error_code: 0,
+            producer_id: -1,
+            producer_epoch: -1,
+        }
     }
 }
 

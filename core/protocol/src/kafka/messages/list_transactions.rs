@@ -112,7 +112,11 @@ impl Wire for ListedTransaction {
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this = Self { transactional_id: r.get()?, producer_id: r.get()?, transaction_state: r.get()? };
+        let this = Self {
+            transactional_id: r.get()?,
+            producer_id: r.get()?,
+            transaction_state: r.get()?,
+        };
         r.no_tags()?;
         Ok(this)
     }

@@ -97,7 +97,10 @@ impl Wire for TxnOffsetCommitRequestTopic {
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this = Self { name: r.get()?, partitions: r.get()? };
+        let this = Self {
+            name: r.get()?,
+            partitions: r.get()?,
+        };
         r.no_tags()?;
         Ok(this)
     }
@@ -119,7 +122,12 @@ pub struct TxnOffsetCommitRequestPartition {
 
 impl Default for TxnOffsetCommitRequestPartition {
     fn default() -> Self {
-        Self { partition_index: 0, committed_offset: 0, committed_leader_epoch: -1, committed_metadata: None }
+        Self {
+            partition_index: 0,
+            committed_offset: 0,
+            committed_leader_epoch: -1,
+            committed_metadata: None,
+        }
     }
 }
 
@@ -166,7 +174,10 @@ impl Wire for TxnOffsetCommitResponse {
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this = Self { throttle_time_ms: r.get()?, topics: r.get()? };
+        let this = Self {
+            throttle_time_ms: r.get()?,
+            topics: r.get()?,
+        };
         r.no_tags()?;
         Ok(this)
     }

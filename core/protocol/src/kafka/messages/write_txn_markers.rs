@@ -20,7 +20,9 @@ impl Wire for WriteTxnMarkersRequest {
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this = Self { markers: r.get()? };
+        let this = Self {
+            markers: r.get()?,
+        };
         r.no_tags()?;
         Ok(this)
     }
@@ -88,7 +90,9 @@ impl Wire for WriteTxnMarkersResponse {
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this = Self { markers: r.get()? };
+        let this = Self {
+            markers: r.get()?,
+        };
         r.no_tags()?;
         Ok(this)
     }
@@ -112,7 +116,10 @@ impl Wire for WritableTxnMarkerResult {
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this = Self { producer_id: r.get()?, topics: r.get()? };
+        let this = Self {
+            producer_id: r.get()?,
+            topics: r.get()?,
+        };
         r.no_tags()?;
         Ok(this)
     }
