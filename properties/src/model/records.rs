@@ -395,13 +395,16 @@ impl Model {
 
     pub(super) fn describe_producers(
         &self,
-        cx: &Context<'_>,
+        cx: &mut Context<'_>,
         request: &DescribeProducersRequest,
     ) -> DescribeProducersResponse {
+        // Any replica responds, and a follower may not have applied the latest batch yet.
+        cx.may_be_stale = true;
         let partition = |topic: &str, partition_index: i32| {
             let legal = fail_if(!is_legal(topic), ErrorCode::InvalidTopicException);
-            let led = legal.and(self.led(cx.node, (topic, partition_index), -1));
-            let producers = led.iter().flat_map(|(log, _)| &log.producers);
+            let tp = (topic, partition_index);
+            let held = legal.and(self.held(cx.node, tp).map_or_else(|| self.led(cx.node, tp, -1).map(|it| it.0), Ok));
+            let producers = held.iter().flat_map(|log| &log.producers);
             let producers = producers.map(|(&producer_id, &(epoch, last_sequence))| ProducerState {
                 producer_id,
                 producer_epoch: epoch.into(),
@@ -410,7 +413,7 @@ impl Model {
                 coordinator_epoch: -1,
                 current_txn_start_offset: -1,
             });
-            let (error_code, error_message) = (code(&led), message_for(&led));
+            let (error_code, error_message) = (code(&held), message_for(&held));
             PartitionResponse { partition_index, error_code, error_message, active_producers: producers.collect() }
         };
         let topics = request.topics.iter().map(|topic| TopicResponse {
