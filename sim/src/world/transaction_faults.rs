@@ -32,9 +32,10 @@ const RAFT_LOSS: u64 = 30_000;
 /// More than the default expiration time of producer state, in milliseconds.
 const CLOCK_SHIFT_MS: i64 = 26 * 3_600_000;
 /// The chances, per mille, of a fault at each kind of moment while the fault's budget lasts.
-const END_ODDS: u64 = 20;
-const MARKER_ODDS: u64 = 3;
-const COMPACTION_ODDS: u64 = 10;
+const END_ODDS: u64 = 40;
+const FULL_DISK_ODDS: u64 = 10;
+const MARKER_ODDS: u64 = 2;
+const COMPACTION_ODDS: u64 = 3;
 const CLOCK_SHIFT_ODDS: u64 = 3;
 
 /// A scheduled part of a fault.
@@ -204,7 +205,7 @@ impl World {
 
     fn on_end_of_transaction(&mut self, broker_index: u32, client: u32) {
         let faults = &mut self.transaction_faults;
-        if faults.spec.full_disks > 0 && faults.rng.per_mille(END_ODDS / 2) {
+        if faults.spec.full_disks > 0 && faults.rng.per_mille(FULL_DISK_ODDS) {
             faults.spec.full_disks -= 1;
             let (full, lasts) =
                 (faults.rng.below(self.scenario.brokers.into()) as u32, faults.rng.between(1, 4 * SECOND));
@@ -217,10 +218,10 @@ impl World {
             return;
         }
         // Without a retry of the commit, the new coordinator must finish the transaction from its log alone.
-        if faults.rng.per_mille(600) {
+        if faults.rng.per_mille(800) {
             self.queue.push(self.now + 1, SimEvent::Transaction(TransactionFault::KillClient { client }));
         }
-        if self.scenario.brokers > 1 && faults.rng.per_mille(500) {
+        if self.scenario.brokers > 1 && faults.rng.per_mille(700) {
             faults.raft_loss = Some((broker_index, self.now + RAFT_LOSS));
             self.queue.push(self.now + RAFT_LOSS, SimEvent::Transaction(TransactionFault::Isolate { broker_index }));
         } else {
