@@ -35,7 +35,7 @@ fn cluster_passes_under_crashes_and_power_losses() {
 fn without_a_fault_a_run_is_vacuous() {
     let mut scenario = short(12);
     scenario.weather = tidelog_sim::NetworkFaults::default();
-    (scenario.held, scenario.ending) = (0, Vec::new());
+    (scenario.held, scenario.ending, scenario.variations.transactions) = (0, Vec::new(), None);
     let outcome = run(scenario, &[]);
     assert_eq!((outcome.verdict, outcome.findings.len()), (Verdict::Vacuous, 0));
     assert!(outcome.tally.acked > 100, "the workload must have run");
