@@ -129,7 +129,8 @@ impl Replicas {
 
     /// Removes a broker from the ISR of the Raft groups in which it lags, without waiting for the lag limit.
     pub(crate) fn remove_from_isr_if_lagging(&mut self, node: NodeId) {
-        for group in &self.ticking {
+        // A quiescent group is in `ticking` briefly after disk work. Its followers have the whole log.
+        for group in self.ticking.iter().filter(|group| !self.quiescence.leads(**group)) {
             if let Some(replica) = self.running.get_mut(group).filter(|replica| replica.raft.is_lagging(node)) {
                 replica.raft.remove_from_isr(node);
             }
