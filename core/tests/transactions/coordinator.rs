@@ -94,6 +94,7 @@ fn transaction_times_out_and_its_producer_may_resume() {
         );
         fixture.pass(200);
         assert_eq!((fixture.log("t"), fixture.end(producer, true)), ("1 abort".into(), Err(ProducerFenced)));
+        assert!(fixture.cluster.notes.iter().any(|(_, note)| note.contains("transactional id \"a\": it exceeded")));
         let resumed = if v2 { fixture.end(producer, false) } else { fixture.try_init("a", Some(producer)) }.unwrap();
         fixture.write(resumed, "t", 0, "2");
         fixture.end(resumed, true).unwrap();

@@ -15,7 +15,6 @@ mod frame;
 pub mod messages;
 mod narrow;
 #[rustfmt::skip]
-#[expect(clippy::too_many_lines, reason = "generated, with one arm for each API")]
 mod response_errors;
 #[doc(hidden)]
 pub mod wire;

@@ -357,6 +357,11 @@ impl Shard {
                 shared.counters.commits += counts.commits;
                 shared.counters.aborts += counts.aborts;
                 shared.counters.timeouts += counts.timeouts;
+                if counts.timeouts > 0 {
+                    // Clients report only that they are fenced.
+                    let reason = "it exceeded its producer's transaction.timeout.ms";
+                    cx.out.event(Event::Note(format!("aborted the transaction of transactional id {id:?}: {reason}")));
+                }
                 shared.release(results, cx.view.transactions(self.partition).and_then(|table| table.get(id)));
                 return self.advance(cx, shared, id);
             }
