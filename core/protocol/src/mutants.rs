@@ -427,6 +427,26 @@ pub enum Mutant {
     OpenProducerEvicted,
     /// A new coordinator gives each transaction its full timeout again.
     TimeoutRestartsOnFailover,
+    /// A worker decides config updates on a state that it read before it fenced other writers.
+    DecideBeforeInit,
+    /// A worker acknowledges a config update before it has committed.
+    ReplyBeforeReadBack,
+    /// A worker applies config records of aborted transactions.
+    AbortedConfigApplied,
+    /// A deposed leader of the workers writes assignments.
+    LeaderNotConfirmed,
+    /// A task keeps running after its worker's lease has expired.
+    TaskOutlivesLease,
+    /// A task is reassigned before its live owner has released it.
+    AssignBeforeRelease,
+    /// A source task confirms its assignment before it fences its predecessor.
+    ConfirmBeforeInit,
+    /// A source task reads its offsets only up to the last stable offset.
+    OffsetsReadToLso,
+    /// A new version of a source starts without fencing the old tasks.
+    FencingRoundSkipped,
+    /// An exactly-once source commits its offsets after its records.
+    OffsetsOutsideTransaction,
 }
 
 /// Selects the planted bug, if any.

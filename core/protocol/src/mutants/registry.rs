@@ -531,6 +531,44 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
         "timeout-restarts-on-failover",
         "a new coordinator gives each transaction its full timeout again",
     ),
+    (
+        Mutant::DecideBeforeInit,
+        "decide-before-init",
+        "a worker decides config updates on a state that it read before it fenced other writers",
+    ),
+    (
+        Mutant::ReplyBeforeReadBack,
+        "reply-before-read-back",
+        "a worker acknowledges a config update before it has committed",
+    ),
+    (Mutant::AbortedConfigApplied, "aborted-config-applied", "a worker applies config records of aborted transactions"),
+    (Mutant::LeaderNotConfirmed, "leader-not-confirmed", "a deposed leader of the workers writes assignments"),
+    (Mutant::TaskOutlivesLease, "task-outlives-lease", "a task keeps running after its worker's lease has expired"),
+    (
+        Mutant::AssignBeforeRelease,
+        "assign-before-release",
+        "a task is reassigned before its live owner has released it",
+    ),
+    (
+        Mutant::ConfirmBeforeInit,
+        "confirm-before-init",
+        "a source task confirms its assignment before it fences its predecessor",
+    ),
+    (
+        Mutant::OffsetsReadToLso,
+        "offsets-read-to-lso",
+        "a source task reads its offsets only up to the last stable offset",
+    ),
+    (
+        Mutant::FencingRoundSkipped,
+        "fencing-round-skipped",
+        "a new version of a source starts without fencing the old tasks",
+    ),
+    (
+        Mutant::OffsetsOutsideTransaction,
+        "offsets-outside-transaction",
+        "an exactly-once source commits its offsets after its records",
+    ),
 ];
 
 /// A harmless change in behaviour. A test that fails because of it has a false positive.
