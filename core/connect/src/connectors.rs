@@ -11,6 +11,7 @@ use std::sync::Arc;
 use serde_json::Value as Json;
 
 use super::api::WorkerEffect;
+use super::builtin::connector::TaskIdentity;
 use super::config::{ConnectorConfig, WorkerConfig};
 use super::converter_settings;
 use super::offsets::{OffsetWriter, Offsets};
@@ -304,7 +305,8 @@ impl Connectors {
         let mut live = Vec::new();
         for (task, connector) in to_start {
             self.started += 1;
-            let spec = spec(&self.config, &self.client, offsets, &task, &connector.config, self.started);
+            let mut spec = spec(&self.config, &self.client, offsets, &task, &connector.config, self.started);
+            spec.builtin = spec.builtin.for_task(TaskIdentity { index: task.nth, count: connector.tasks(), epoch: 0 });
             if task.nth == 0 {
                 let warnings = settings_without_effect(&spec, &connector.config.settings).into_iter();
                 out.extend(warnings.map(|why| WorkerEffect::Warning(format!("connector {}: {why}", task.connector))));

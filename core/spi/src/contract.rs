@@ -120,6 +120,25 @@ pub enum ToConnector {
     /// A source is not notified of commits after that reply. It may delay the reply until its last record with an
     /// offset is committed.
     Close,
+    /// Reports where a source's records were written, before [`ToConnector::Committed`] covers them. Sent only to a
+    /// source that asks for record metadata.
+    Produced {
+        /// The number of the first record.
+        first: u64,
+        /// The partition and offset of each record, or `None` for one that was filtered out or skipped.
+        positions: Vec<Option<(TopicPartition, i64)>>,
+    },
+    /// The task now consumes these partitions as well. Sent only to a sink that flushes on its own schedule.
+    Assigned {
+        /// The new partitions.
+        partitions: Vec<TopicPartition>,
+    },
+    /// The task is about to give up these partitions. Sent only to a sink that flushes on its own schedule, which
+    /// flushes or discards their records and replies with [`FromConnector::Revoked`].
+    Revoke {
+        /// The partitions.
+        partitions: Vec<TopicPartition>,
+    },
 }
 
 /// A message from a connector to the runtime.
@@ -156,6 +175,16 @@ pub enum FromConnector {
     Closed,
     /// Like [`FromConnector::Note`], for a problem that may need an operator's attention.
     Warning(String),
+    /// A sink that flushes on its own schedule has made records durable.
+    FlushedTo {
+        /// For each partition, the offset of the first record that is not durable yet.
+        offsets: Vec<(TopicPartition, i64)>,
+    },
+    /// The reply to [`ToConnector::Revoke`].
+    Revoked,
+    /// With `transaction.boundary=connector`, the transaction may commit after the records sent so far. The last of
+    /// them must have an offset. Ignored otherwise.
+    TransactionBoundary,
 }
 
 /// The kind of failure that ended an attempt.

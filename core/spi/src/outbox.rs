@@ -36,7 +36,11 @@ impl Outbox {
                 ToConnector::Credit { records, bytes } => self.credit = Totals { records, bytes },
                 ToConnector::Committed { through } => self.committed = self.committed.max(through),
                 ToConnector::Close => self.is_closing = true,
-                ToConnector::Put { .. } | ToConnector::Flush => {
+                ToConnector::Produced { .. } => {}
+                ToConnector::Put { .. }
+                | ToConnector::Flush
+                | ToConnector::Assigned { .. }
+                | ToConnector::Revoke { .. } => {
                     let why = "a source connector received a message for sinks".to_owned();
                     out.push(FromConnector::Failed { class: Class::Bug, why });
                     (self.is_closing, self.failed) = (true, true);

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use tidelog_spi::connector::Descriptor;
 use tidelog_spi::contract::{FromConnector, SourceOffset, SourcePartition, ToConnector};
 
-use super::{File, HttpClient, RetryPolicy};
+use super::{Builtin, File, HttpClient, RetryPolicy};
 use crate::time::Duration;
 
 /// A configured connector. No method performs I/O.
@@ -49,6 +49,27 @@ pub trait Connector: Debug + Send + Sync + RefUnwindSafe {
         false
     }
 
+    /// Returns whether a source sends the same records again when it restarts from its offsets, which exactly-once
+    /// delivery requires.
+    fn can_replay(&self) -> bool {
+        false
+    }
+
+    /// Returns whether a source sends [`FromConnector::TransactionBoundary`].
+    fn defines_transactions(&self) -> bool {
+        false
+    }
+
+    /// Returns whether a source receives [`ToConnector::Produced`].
+    fn wants_record_metadata(&self) -> bool {
+        false
+    }
+
+    /// Returns the connector that one task runs, if that depends on the task. `None` means that all tasks run this one.
+    fn for_task(&self, _task: TaskIdentity) -> Option<Builtin> {
+        None
+    }
+
     /// Returns the path that [`ConnectorIo::file`] refers to. `None` means a standard stream.
     fn file(&self) -> Option<&str> {
         None
@@ -58,6 +79,19 @@ pub trait Connector: Debug + Send + Sync + RefUnwindSafe {
     fn retry_policy(&self) -> Option<RetryPolicy> {
         None
     }
+}
+
+/// Identifies a task among the tasks of its connector.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct TaskIdentity {
+    /// The zero-based task number.
+    pub index: u32,
+    /// The number of tasks.
+    pub count: u32,
+    /// Increases each time a cluster of workers assigns the task, so an external system can use it to reject a former
+    /// owner. Always 0 on a standalone worker.
+    pub epoch: u64,
 }
 
 /// One attempt of a connector's task.

@@ -86,7 +86,7 @@ impl Builtin {
     }
 
     /// Returns the implementation behind any variant.
-    fn connector(&self) -> Arc<dyn connector::Connector> {
+    pub(crate) fn connector(&self) -> Arc<dyn connector::Connector> {
         match self.clone() {
             Self::FileSource { file, topic } => Arc::new(file::SourceConnector { file, topic }),
             Self::FileSink { file } => Arc::new(file::SinkConnector { file }),
@@ -150,6 +150,11 @@ impl Builtin {
     /// Returns the number of tasks to run for the given `tasks.max`.
     pub(super) fn tasks(&self, max: u32) -> u32 {
         self.connector().tasks(max)
+    }
+
+    /// Returns the connector that one task runs.
+    pub(super) fn for_task(&self, task: connector::TaskIdentity) -> Self {
+        self.connector().for_task(task).unwrap_or_else(|| self.clone())
     }
 
     /// Creates the connector instance for a new task attempt.
