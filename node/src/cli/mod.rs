@@ -16,6 +16,7 @@ mod group;
 mod log;
 mod node;
 mod output;
+mod plugin;
 mod produce;
 mod replay;
 mod signals;
@@ -38,6 +39,7 @@ pub use format::Format;
 pub use group::{GroupArgs, GroupCommand};
 pub use log::LogFormat;
 pub use node::NodeArgs;
+pub use plugin::{PluginArgs, PluginCommand};
 pub use produce::{Acks, ProduceArgs};
 pub use replay::ReplayArgs;
 pub use topic::{TopicArgs, TopicCommand, TopicFilters};
@@ -84,6 +86,8 @@ pub enum Command {
     Connect(ConnectArgs),
     /// Manage the connectors of a running Connect worker
     Connector(ConnectorArgs),
+    /// Create, test, share and install connector plugins
+    Plugin(PluginArgs),
     /// Replay a recording from `tidelog node --record` and check that the broker behaves identically
     Replay(ReplayArgs),
 }
@@ -115,6 +119,7 @@ pub fn run(cli: Cli) -> ExitCode {
         Command::Txn(args) => txn::run(args),
         Command::Connect(args) => connect::run(args),
         Command::Connector(args) => connector::run(args),
+        Command::Plugin(args) => plugin::run(args),
         Command::Cluster(args) => cluster::run(args),
         Command::Produce(args) => produce::run(args),
         Command::Consume(args) if args.table => table::run(args),
