@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use tidelog_transforms::{Pattern, Transforms};
 
-use super::builtin::{Builtin, Plugin, Secret};
+use super::builtin::{Builtin, Registry, Secret};
 use super::convert::{Format, HeaderFormat};
 use super::converter_settings;
 use super::keys::{self, DLQ_HEADERS, DLQ_REPLICAS, DLQ_TOPIC, LOG_ENABLE, PATTERN, TOLERANCE};
@@ -119,7 +119,7 @@ const WORKER_KEYS: [&str; 19] = [
     "value.converter.decimal.format",
     "value.converter.replace.null.with.default",
     "value.converter.schemas.enable",
-    // Accepted and ignored, because all connectors are built in.
+    // The host reads this one.
     "plugin.path",
 ];
 
@@ -275,20 +275,50 @@ impl Errors {
     }
 }
 
+impl WorkerConfig {
+    /// Returns the connector classes that the worker can run.
+    pub fn registry(&self) -> &Registry {
+        &self.overrides.worker.registry
+    }
+
+    /// Returns the registry for adding classes, before the worker is created.
+    pub fn registry_mut(&mut self) -> &mut Registry {
+        &mut self.overrides.worker.registry
+    }
+
+    /// Like [`ConnectorConfig::read`], with this worker's config providers and connector classes.
+    ///
+    /// # Errors
+    ///
+    /// Returns a one-line message, with resolved values redacted, if a setting is missing, invalid or unsupported.
+    pub fn read_connector(&self, settings: &Settings) -> Result<(ConnectorConfig, Vec<String>), String> {
+        ConnectorConfig::read_with(settings, &self.providers, self.registry())
+    }
+}
+
 impl ConnectorConfig {
-    /// Resolves config provider references and parses connector settings. Also returns warnings, for example about
-    /// unknown keys.
+    /// Resolves config provider references and parses the settings of a built-in connector. Also returns warnings, for
+    /// example about unknown keys. [`WorkerConfig::read_connector`] also knows the classes that a host has registered.
     ///
     /// # Errors
     ///
     /// Returns a one-line message, with resolved values redacted, if a setting is missing, invalid or unsupported.
     pub fn read(settings: &Settings, providers: &Providers) -> Result<(Self, Vec<String>), String> {
-        let mut settings = settings.clone();
-        settings.resolve(providers)?;
-        Self::of(&settings).map_err(|why| settings.redact(why))
+        Self::read_with(settings, providers, &Registry::default())
     }
 
-    fn of(settings: &Settings) -> Result<(Self, Vec<String>), String> {
+    fn read_with(
+        settings: &Settings,
+        providers: &Providers,
+        registry: &Registry,
+    ) -> Result<(Self, Vec<String>), String> {
+        let mut settings = settings.clone();
+        settings.resolve(providers)?;
+        settings.mark_secrets(registry);
+        Self::of(&settings, registry).map_err(|why| settings.redact(why))
+    }
+
+    fn of(settings: &Settings, registry: &Registry) -> Result<(Self, Vec<String>), String> {
         let name = settings.get("name");
         let name = name
             .ok_or_else(|| format!("the connector name is missing: add name=...{}", settings.misspelling_of("name")))?;
@@ -298,14 +328,14 @@ impl ConnectorConfig {
         let with_name = |why: String| format!("connector {name}: {why}");
         let class = settings.required("connector.class").map_err(with_name)?;
         keys::check_guarantee(settings).map_err(with_name)?;
-        let plugin = Plugin::named(class).map_err(with_name)?;
-        let keys = keys::of(plugin);
+        let plugin = registry.find(class).map_err(|error| with_name(error.to_string()))?;
+        let keys = keys::of(plugin.descriptor());
         keys.iter().try_for_each(|key| keys::check(key, settings)).map_err(with_name)?;
-        let builtin = (plugin.read)(settings).map_err(with_name)?;
+        let builtin = plugin.configure(settings).map_err(with_name)?;
         let topics = settings.get("topics").unwrap_or_default().split(',').map(str::trim);
         let topics: Vec<String> = topics.filter(|topic| !topic.is_empty()).map(str::to_owned).collect();
-        let pattern = settings.get(PATTERN).filter(|_| plugin.descriptor.is_sink());
-        match (plugin.descriptor.is_sink(), topics.is_empty(), pattern) {
+        let pattern = settings.get(PATTERN).filter(|_| plugin.descriptor().is_sink());
+        match (plugin.descriptor().is_sink(), topics.is_empty(), pattern) {
             (true, true, None) => {
                 let hint = settings.misspelling_of("topics");
                 return Err(with_name(format!("a sink needs at least one topic: add topics=...{hint}")));
@@ -346,7 +376,7 @@ impl ConnectorConfig {
             name: name.to_owned(),
             tasks_max: settings.number("tasks.max", 1, (1, 1_000)).map_err(with_name)? as u32,
             new_topics: NewTopics::read(settings).map_err(with_name)?,
-            topics: if plugin.descriptor.is_sink() { topics } else { Vec::new() },
+            topics: if plugin.descriptor().is_sink() { topics } else { Vec::new() },
             pattern: pattern.map(str::to_owned),
             builtin,
             errors,

@@ -111,6 +111,10 @@ impl Connectors {
         self.client.mutants
     }
 
+    pub(super) fn config(&self) -> &WorkerConfig {
+        &self.config
+    }
+
     pub(super) fn providers(&self) -> &Providers {
         &self.config.providers
     }

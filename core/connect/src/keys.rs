@@ -3,11 +3,11 @@
 //! These tables are the single source for validation, typo suggestions, the plugin descriptions in the REST API, and
 //! the hiding of passwords.
 
+use tidelog_spi::connector::Descriptor;
 use tidelog_spi::definition::Importance::{High, Low, Medium};
 use tidelog_spi::definition::{Absent, Key, Type};
 use tidelog_transforms::Transforms;
 
-use super::builtin::Plugin;
 use super::converter_settings;
 use super::new_topics::{TOPIC_GROUPS, prefixes};
 use super::settings::{Settings, nearest};
@@ -226,9 +226,14 @@ const SOURCE_KEYS: [Key; 3] = [
 ];
 
 /// Returns all settings of a connector class.
-pub(super) fn of(plugin: &Plugin) -> Vec<Key> {
-    let kind: &[Key] = if plugin.descriptor.is_sink() { &SINK_KEYS } else { &SOURCE_KEYS };
-    [&COMMON_KEYS, kind, plugin.descriptor.keys].concat()
+pub(super) fn of(descriptor: &Descriptor) -> Vec<Key> {
+    let kind: &[Key] = if descriptor.is_sink() { &SINK_KEYS } else { &SOURCE_KEYS };
+    [&COMMON_KEYS, kind, descriptor.keys].concat()
+}
+
+/// Returns whether a setting belongs to the runtime, whatever the connector's class.
+pub(super) fn is_common(name: &str) -> bool {
+    COMMON_KEYS.iter().chain(&SINK_KEYS).chain(&SOURCE_KEYS).any(|key| key.name == name)
 }
 
 /// Checks that a setting is present if it is required, and that its value has the declared type.

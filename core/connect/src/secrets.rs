@@ -7,7 +7,8 @@ use std::collections::BTreeMap;
 
 use tidelog_spi::definition::Type;
 
-use super::builtin::REGISTRY;
+use super::builtin::{ConnectorClass, Registry};
+use super::keys;
 use super::settings::Settings;
 
 /// The placeholder for a secret.
@@ -17,9 +18,20 @@ impl Settings {
     /// Returns the settings for display, with secrets replaced by `[hidden]`. A value that consists only of a config
     /// provider reference is shown as written.
     pub fn shown(&self) -> BTreeMap<&str, &str> {
-        let hides = |(key, value): (&String, &String)| is_secret(key, value) && !self.is_reference(key);
+        let built_in = Registry::default();
+        let is_secret = |key: &str| self.secrets.contains(key) || looks_secret(key) || is_password(built_in.all(), key);
+        let hides = |(key, value): (&String, &String)| is_secret(key) && !value.is_empty() && !self.is_reference(key);
         let all = self.written().iter();
         all.map(|(key, value)| (key.as_str(), if hides((key, value)) { HIDDEN } else { value.as_str() })).collect()
+    }
+
+    /// Makes [`Settings::shown`] hide the passwords of the classes that are not built in. If the registry lacks the
+    /// connector's class, any setting of that class may be a password, so all of them are hidden.
+    pub(super) fn mark_secrets(&mut self, registry: &Registry) {
+        let is_unknown = self.get("connector.class").is_some_and(|class| registry.descriptor(class).is_none());
+        let is_secret =
+            |key: &&String| (is_unknown && !keys::is_common(key)) || is_password(registry.registered(), key);
+        self.secrets = self.written().keys().filter(is_secret).cloned().collect();
     }
 
     /// Replaces each `[hidden]` value with the value from `previous`. Fails if there is none.
@@ -37,14 +49,15 @@ impl Settings {
     }
 }
 
-/// Returns whether a setting is declared as a password, or has a name that suggests a secret.
-fn is_secret(key: &str, value: &str) -> bool {
-    // Check all classes, because a connector can keep old settings after its class has changed.
-    let mut keys = REGISTRY.iter().flat_map(|plugin| plugin.descriptor.keys);
-    let is_password = keys.any(|known| known.name == key && known.kind == Type::Password);
+/// Returns whether any of `classes` declares `key` as a password. The connector's own class is not enough, because a
+/// connector can keep old settings after its class has changed.
+fn is_password<'a>(classes: impl Iterator<Item = &'a dyn ConnectorClass>, key: &str) -> bool {
+    classes.flat_map(|class| class.descriptor().keys).any(|known| known.name == key && known.kind == Type::Password)
+}
+
+fn looks_secret(key: &str) -> bool {
     let key = key.to_lowercase();
     let parts =
         ["password", "passwd", "pwd", "secret", "token", "jaas", "credential", "api.key", "apikey", "private.key"];
-    let looks_secret = parts.iter().any(|part| key.contains(part));
-    (is_password || looks_secret) && !value.is_empty()
+    parts.iter().any(|part| key.contains(part))
 }

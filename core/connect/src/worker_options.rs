@@ -1,5 +1,6 @@
 //! The worker settings that apply to all connectors, other than converters for keys and values and client settings.
 
+use super::builtin::Registry;
 use super::convert::HeaderFormat;
 use super::converter_settings;
 use super::settings::Settings;
@@ -35,12 +36,14 @@ pub(super) struct WorkerOptions {
     pub(super) creates_topics: bool,
     /// Warnings about settings that have no effect.
     pub(super) warnings: Vec<String>,
+    /// The connector classes.
+    pub(super) registry: Registry,
 }
 
 impl Default for WorkerOptions {
     fn default() -> Self {
-        let (headers, warnings) = Default::default();
-        Self { headers, tracks_topics: true, allows_topic_reset: true, creates_topics: true, warnings }
+        let (headers, warnings, registry) = Default::default();
+        Self { headers, tracks_topics: true, allows_topic_reset: true, creates_topics: true, warnings, registry }
     }
 }
 
@@ -61,6 +64,7 @@ impl WorkerOptions {
             allows_topic_reset: settings.flag(TRACKING_RESET, true)?,
             creates_topics: settings.flag(CREATION, true)?,
             warnings: converter_settings::without_effect(settings, [format("key")?, format("value")?]),
+            registry: Registry::default(),
         })
     }
 

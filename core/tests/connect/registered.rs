@@ -1,22 +1,63 @@
-//! A connector that is defined outside the crate, through the public traits.
+//! Connector classes that are defined outside the crate, through the public traits.
 
-use tidelog_core::connect::builtin::connector::{Connector, ConnectorTask};
-use tidelog_core::connect::builtin::{Builtin, ConnectorIo, Next};
+use serde_json::{Value as Json, json};
+use tidelog_core::connect::builtin::connector::{Connector, ConnectorTask, TaskIdentity};
+use tidelog_core::connect::builtin::{Builtin, ConnectorClass, ConnectorIo, Next};
+use tidelog_core::connect::{ConnectorConfig, Settings, WorkerConfig, WorkerEffect};
 use tidelog_spi::connector::Descriptor;
 use tidelog_spi::contract::{FromConnector, ToConnector};
+use tidelog_spi::definition::{Importance, Key, Type};
 
-const SOURCE: Descriptor = Descriptor::source("example.IdleSource", &[]);
+use super::worker::World;
+
+const KEYS: [Key; 2] = [
+    Key::new("file", Type::String, Importance::High, "A file.").required(),
+    Key::new("pin", Type::Password, Importance::High, "A secret whose name does not suggest one."),
+];
+const SOURCE: Descriptor = Descriptor::source("example.IdleSource", &KEYS).with_aliases(&["com.acme.LazyConnector"]);
+
+#[derive(Debug)]
+struct IdleClass(&'static Descriptor);
+
+impl ConnectorClass for IdleClass {
+    fn descriptor(&self) -> &'static Descriptor {
+        self.0
+    }
+
+    fn version(&self) -> &str {
+        "7.1.0"
+    }
+
+    fn configure(&self, settings: &Settings) -> Result<Builtin, String> {
+        Ok(idle(settings.get("file").unwrap_or_default()))
+    }
+}
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Idle(&'static str);
+struct Idle {
+    file: String,
+    task: Option<TaskIdentity>,
+}
+
+fn idle(file: &str) -> Builtin {
+    Builtin::new(Idle { file: file.to_owned(), task: None })
+}
 
 impl Connector for Idle {
     fn descriptor(&self) -> &'static Descriptor {
         &SOURCE
     }
 
-    fn tasks(&self, _max: u32) -> u32 {
-        1
+    fn version(&self) -> &'static str {
+        "7.1.0"
+    }
+
+    fn tasks(&self, max: u32) -> u32 {
+        max
+    }
+
+    fn for_task(&self, task: TaskIdentity) -> Option<Builtin> {
+        Some(Builtin::new(Self { task: Some(task), ..self.clone() }))
     }
 
     fn start(&self) -> Box<dyn ConnectorTask> {
@@ -24,7 +65,7 @@ impl Connector for Idle {
     }
 
     fn file(&self) -> Option<&str> {
-        Some(self.0)
+        Some(&self.file)
     }
 }
 
@@ -34,10 +75,99 @@ impl ConnectorTask for Idle {
     }
 }
 
+fn worker_config() -> WorkerConfig {
+    let (mut config, _) = WorkerConfig::read(&Settings::default()).expect("a worker");
+    config.registry_mut().register(IdleClass(&SOURCE)).expect("a free name");
+    config
+}
+
+fn settings(class: &str) -> Settings {
+    Settings::read(&format!("name=a\nconnector.class={class}\nfile=f")).expect("settings")
+}
+
 #[test]
 fn registered_source_is_a_source_and_is_compared_by_its_configuration() {
-    let source = Builtin::new(Idle("a"));
+    let source = idle("a");
     assert_eq!((source.is_sink(), source.file()), (false, Some("a")));
-    assert_eq!(source, Builtin::new(Idle("a")));
-    assert_ne!(source, Builtin::new(Idle("b")));
+    assert_eq!(source, idle("a"));
+    assert_ne!(source, idle("b"));
+}
+
+#[test]
+fn registered_class_is_found_by_its_name_its_alias_and_their_simple_names() {
+    let config = worker_config();
+    for class in ["example.IdleSource", "idlesource", "com.acme.LazyConnector", "Lazy"] {
+        assert_eq!(config.read_connector(&settings(class)).map(|(read, _)| read.builtin), Ok(idle("f")), "{class}");
+    }
+    let other_package = config.read_connector(&settings("other.IdleSource")).expect_err("another class");
+    assert!(other_package.ends_with("did you mean example.IdleSource?"), "{other_package}");
+    assert!(ConnectorConfig::read(&settings("IdleSource"), &config.providers).is_err());
+    let classes: Vec<&str> = config.registry().classes().collect();
+    assert!(classes.len() > 1 && classes.last() == Some(&"example.IdleSource"), "{classes:?}");
+}
+
+#[test]
+fn names_of_other_classes_cannot_be_registered() {
+    const BUILT_IN: Descriptor = Descriptor::sink("a.B", &[]).with_aliases(&["FileStreamSink"]);
+    const ALIAS: Descriptor = Descriptor::sink("com.acme.LazyConnector", &[]);
+    let mut config = worker_config();
+    for (taken, owner) in [(&SOURCE, "IdleSource"), (&ALIAS, "IdleSource"), (&BUILT_IN, "FileStreamSinkConnector")] {
+        let error = config.registry_mut().register(IdleClass(taken)).expect_err("a taken name").to_string();
+        assert!(error.ends_with(owner), "{error}");
+    }
+    assert_eq!(config, worker_config());
+}
+
+#[test]
+fn simple_name_of_two_classes_is_ambiguous() {
+    const TWIN: Descriptor = Descriptor::source("twin.IdleSource", &[]);
+    let mut config = worker_config();
+    config.registry_mut().register(IdleClass(&TWIN)).expect("a free name");
+    let error = config.read_connector(&settings("IdleSource")).expect_err("two classes");
+    assert!(error.ends_with("use one of example.IdleSource, twin.IdleSource"), "{error}");
+    assert_eq!(config.registry().descriptor("twin.IdleSource"), Some(&TWIN));
+}
+
+#[test]
+fn unknown_class_gets_the_hint_for_its_kind() {
+    let mut world = World::with_config(&worker_config());
+    for (class, hint) in [("io.debezium.connector.mysql.MySqlConnector", "docs/plugins.md"), ("Ftp", "plugin install")]
+    {
+        let response = world.ask("PUT", "/connectors/a/config", &json!({ "connector.class": class }));
+        let message = response.body.expect("a body")["message"].to_string();
+        assert!(response.code == 400 && message.contains(hint) && message.contains("example.IdleSource"), "{message}");
+    }
+}
+
+#[test]
+fn rest_api_describes_and_validates_a_registered_class() {
+    let mut world = World::with_config(&worker_config());
+    let mut body = |method, path, body: Json| world.ask(method, path, &body).body.expect("a body");
+    let listed = json!({ "class": "example.IdleSource", "type": "source", "version": "7.1.0" });
+    assert!(body("GET", "/connector-plugins", Json::Null).as_array().expect("classes").contains(&listed));
+    let keys = body("GET", "/connector-plugins/IdleSource/config", Json::Null);
+    assert_eq!(keys.as_array().and_then(|keys| keys.last()).map(|key| &key["type"]), Some(&json!("PASSWORD")));
+    let config = json!({ "name": "a", "connector.class": "Lazy", "pin": "hush" });
+    let validated = body("PUT", "/connector-plugins/IdleSource/config/validate", config);
+    assert_eq!(validated["error_count"], 1);
+    let validated = validated.to_string();
+    assert!(validated.contains("file is missing") && !validated.contains("hush"), "{validated}");
+}
+
+#[test]
+fn registered_connector_runs_with_task_identities_its_version_and_hidden_passwords() {
+    let mut world = World::with_config(&worker_config());
+    let config = json!({ "connector.class": "IdleSource", "file": "f", "pin": "hush", "tasks.max": 2 });
+    let shown = world.ask("PUT", "/connectors/a/config", &config).body.expect("a body")["config"].clone();
+    assert_eq!((&shown["pin"], &shown["file"]), (&json!("[hidden]"), &json!("f")));
+    let started = world.effects.iter().filter_map(|effect| match effect {
+        WorkerEffect::Start(spec) => spec.builtin.downcast_ref::<Idle>()?.task.map(|task| (task.index, task.count)),
+        _ => None,
+    });
+    assert_eq!(started.collect::<Vec<_>>(), [(0, 2), (1, 2)]);
+
+    assert_eq!(world.ask("PUT", "/connectors/a/config", &shown).code, 200);
+    assert!(!world.effects.iter().any(|effect| matches!(effect, WorkerEffect::Task(..))), "nothing has changed");
+    let status = world.ask("GET", "/connectors/a/status", &Json::Null).body.expect("a body");
+    assert_eq!([&status["connector"]["version"], &status["tasks"][1]["version"]], ["7.1.0"; 2]);
 }

@@ -66,7 +66,7 @@ fn what_cannot_be_heeded_is_refused_with_its_cure() {
         (source.replace("Source", "Sorce"), "did you mean FileStreamSource?"),
         (
             source.replace("FileStreamSource", "io.confluent.connect.jdbc.JdbcSinkConnector"),
-            "is not supported yet; available connectors",
+            "run Apache Kafka's Connect worker",
         ),
         (format!("{source}tasks.max=0"), "between 1 and"),
         (format!("{source}transforms=a"), "transforms.a.type"),

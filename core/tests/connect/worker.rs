@@ -25,8 +25,12 @@ impl World {
     /// One with these settings.
     pub(super) fn of(settings: &str) -> Self {
         let (config, _) = WorkerConfig::read(&Settings::read(settings).expect("settings")).expect("a worker");
+        Self::with_config(&config)
+    }
+
+    pub(super) fn with_config(config: &WorkerConfig) -> Self {
         let worker =
-            Worker::new(&config, &[], &[], &Config::new(vec![("b".to_owned(), 9092)]), "here").expect("a worker");
+            Worker::new(config, &[], &[], &Config::new(vec![("b".to_owned(), 9092)]), "here").expect("a worker");
         let mut world = Self {
             worker,
             now: Now { mono: Instant(0), wall: Timestamp(0) },

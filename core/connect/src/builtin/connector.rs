@@ -13,6 +13,9 @@ use tidelog_spi::contract::{FromConnector, SourceOffset, SourcePartition, ToConn
 use super::{Builtin, File, HttpClient, RetryPolicy};
 use crate::time::Duration;
 
+/// The version of the built-in connectors.
+pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
+
 /// A configured connector. No method performs I/O.
 pub trait Connector: Debug + Send + Sync + RefUnwindSafe {
     /// Describes the connector's class, including whether it is a source or a sink.
@@ -23,6 +26,11 @@ pub trait Connector: Debug + Send + Sync + RefUnwindSafe {
 
     /// Creates the state for a new task attempt.
     fn start(&self) -> Box<dyn ConnectorTask>;
+
+    /// Returns the version that status responses report.
+    fn version(&self) -> &'static str {
+        VERSION
+    }
 
     /// Returns the topic that a source is configured to write to, before transforms.
     fn topic(&self) -> Option<Arc<str>> {
@@ -46,6 +54,12 @@ pub trait Connector: Debug + Send + Sync + RefUnwindSafe {
     /// Returns whether the records that a sink rejects are skipped even without `errors.tolerance=all`, because one of
     /// its own settings says so. Such a sink must fail by itself on a record that is not to be skipped.
     fn skips_rejected_records(&self) -> bool {
+        false
+    }
+
+    /// Returns whether a sink flushes on its own schedule and reports that with [`FromConnector::FlushedTo`]. It then
+    /// receives [`ToConnector::Assigned`] and [`ToConnector::Revoke`], and no periodic [`ToConnector::Flush`].
+    fn flushes_itself(&self) -> bool {
         false
     }
 

@@ -1,6 +1,7 @@
 //! The built-in connectors: their settings and their logic. The host performs their I/O through [`ConnectorIo`].
 //!
-//! Each connector implements the traits in [`connector`] and has one entry in the registry.
+//! Each connector implements the traits in [`connector`] and has one entry in the [`Registry`], to which a host can
+//! add classes of its own.
 
 mod compatibility;
 pub mod connector;
@@ -13,7 +14,8 @@ pub use connector::{ConnectorIo, Next};
 pub use datagen::Datagen;
 pub use file::{File, FileInfo, FileResult, OpenedFile};
 pub use http::{HttpClient, Request, Response, RetryPolicy, Secret, Target};
-pub(super) use registry::{Plugin, REGISTRY};
+use registry::Plugin;
+pub use registry::{ConnectorClass, NameTaken, Registry};
 
 // Former names, kept for compatibility.
 #[doc(hidden)]
@@ -83,6 +85,18 @@ impl Builtin {
     /// Wraps a configured connector.
     pub fn new(connector: impl connector::Connector + Eq + 'static) -> Self {
         Self::Registered(Registered(Arc::new(connector)))
+    }
+
+    /// Returns the connector that was passed to [`Builtin::new`], if it has the type `C`. A host uses this to recognize
+    /// the connectors that it runs in its own way.
+    pub fn downcast_ref<C: Any>(&self) -> Option<&C> {
+        let Self::Registered(Registered(connector)) = self else { return None };
+        (&**connector as &dyn Any).downcast_ref()
+    }
+
+    /// Returns the version of the connector's class.
+    pub(super) fn version(&self) -> &'static str {
+        self.connector().version()
     }
 
     /// Returns the implementation behind any variant.

@@ -14,7 +14,6 @@ use serde_json::{Value as Json, json};
 
 use super::TaskId;
 use super::api::{RestRequest, RestResponse};
-use super::config::ConnectorConfig;
 use super::connectors::{Connector, Connectors, TargetState};
 use super::offset_admin::OffsetRequest;
 use super::offsets::Offsets;
@@ -85,10 +84,13 @@ impl Handler<'_> {
     fn route(&mut self, path: &[&str]) -> RestResult {
         match (self.request.method.as_str(), path) {
             ("GET", ["health"]) => Ok(RestResponse::new(200, show::health())),
-            ("GET", ["connector-plugins"]) => {
-                Ok(RestResponse::new(200, plugins::list(self.flag("connectorsOnly", true))))
+            ("GET", ["connector-plugins"]) => Ok(RestResponse::new(
+                200,
+                plugins::list(self.connectors.config().registry(), self.flag("connectorsOnly", true)),
+            )),
+            ("GET", ["connector-plugins", class, "config"]) => {
+                plugins::keys(self.connectors.config().registry(), class)
             }
-            ("GET", ["connector-plugins", class, "config"]) => plugins::keys(class),
             ("PUT", ["connector-plugins", class, "config", "validate"]) => {
                 let settings = Settings::of_json(self.body()?).map_err(bad)?;
                 let existing = settings.get("name").and_then(|name| self.connectors.get(name));
@@ -96,7 +98,7 @@ impl Handler<'_> {
                     class,
                     settings.clone(),
                     existing.map(|existing| &existing.config.settings),
-                    self.connectors.providers(),
+                    self.connectors.config(),
                 )
             }
             ("GET", ["connectors"]) => Ok(RestResponse::new(200, self.list())),
@@ -218,7 +220,7 @@ impl Handler<'_> {
         let target = TargetState::initial(self.text()?).map_err(bad)?;
         let mut settings = Settings::read(self.text()?).map_err(bad)?;
         settings.unhide(None).map_err(bad)?;
-        let (config, notes) = ConnectorConfig::read(&settings, self.connectors.providers()).map_err(bad)?;
+        let (config, notes) = self.connectors.config().read_connector(&settings).map_err(bad)?;
         let name = config.name.clone();
         if self.connectors.get(&name).is_some() {
             return Err(RestResponse::error(409, format!("Connector {name} already exists")));
@@ -255,7 +257,7 @@ impl Handler<'_> {
         let keeps_mask = self.connectors.mutants().planted(Mutant::MaskWritten);
         let restored = if keeps_mask { Ok(()) } else { settings.unhide(previous) };
         restored.map_err(bad)?;
-        let (config, notes) = ConnectorConfig::read(&settings, self.connectors.providers()).map_err(bad)?;
+        let (config, notes) = self.connectors.config().read_connector(&settings).map_err(bad)?;
         self.notes.extend(notes);
         let code = if existing.is_some() { 200 } else { 201 };
         self.connectors.put(config, None);
@@ -266,7 +268,7 @@ impl Handler<'_> {
     /// Resolves the connector's config provider references again before a restart.
     fn reload(&mut self, name: &str) -> Result<(), RestResponse> {
         let settings = &self.connectors.all()[name].config.settings;
-        let (config, _) = ConnectorConfig::read(settings, self.connectors.providers()).map_err(bad)?;
+        let (config, _) = self.connectors.config().read_connector(settings).map_err(bad)?;
         self.connectors.put(config, None);
         Ok(())
     }

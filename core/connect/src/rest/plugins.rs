@@ -3,20 +3,21 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value as Json, json};
+use tidelog_spi::connector::Descriptor;
 use tidelog_spi::definition::{Absent, Importance, Key, Type};
 
 use super::show::VERSION;
 use crate::api::RestResponse;
-use crate::builtin::{Plugin, REGISTRY};
-use crate::config::ConnectorConfig;
+use crate::builtin::Registry;
+use crate::config::WorkerConfig;
 use crate::settings::Settings;
-use crate::settings::providers::Providers;
 use crate::{convert, keys};
 
 /// Lists the plugin classes.
-pub(super) fn list(connectors_only: bool) -> Json {
-    let shown = |class: &str, kind: &str| json!({ "class": class, "type": kind, "version": VERSION });
-    let connectors = REGISTRY.iter().map(|it| shown(it.descriptor.class, it.descriptor.kind.name()));
+pub(super) fn list(registry: &Registry, connectors_only: bool) -> Json {
+    let entry = |class: &str, kind: &str, version: &str| json!({ "class": class, "type": kind, "version": version });
+    let shown = |class: &str, kind: &str| entry(class, kind, VERSION);
+    let connectors = registry.all().map(|it| entry(it.descriptor().class, it.descriptor().kind.name(), it.version()));
     let converters = convert::CLASSES.iter().filter(|_| !connectors_only).map(|(class, _)| shown(class, "converter"));
     let transforms = tidelog_transforms::CLASSES.iter().filter(|_| !connectors_only);
     let transforms =
@@ -25,17 +26,21 @@ pub(super) fn list(connectors_only: bool) -> Json {
 }
 
 /// Describes the settings of a connector, converter, transform or predicate class.
-pub(super) fn keys(class: &str) -> Result<RestResponse, RestResponse> {
+pub(super) fn keys(registry: &Registry, class: &str) -> Result<RestResponse, RestResponse> {
     let is_match = |known: &str| known == class || known.rsplit('.').next() == Some(class);
     let converter = convert::CLASSES.iter().find(|(known, _)| is_match(known)).map(|(_, keys)| keys.to_vec());
     let transform =
         tidelog_transforms::CLASSES.iter().find(|known| is_match(known.name)).map(|known| known.keys.to_vec());
     let keys = match converter.or(transform) {
         Some(keys) => keys,
-        None => Plugin::named(class).map(keys::of).map_err(|why| RestResponse::error(404, why))?,
+        None => keys::of(find(registry, class)?),
     };
     let all: Vec<Entry> = keys.into_iter().map(Entry::from).collect();
     Ok(RestResponse::new(200, json!(all.iter().map(|entry| entry.definition(&all)).collect::<Vec<_>>())))
+}
+
+fn find(registry: &Registry, class: &str) -> Result<&'static Descriptor, RestResponse> {
+    registry.find(class).map(|found| found.descriptor()).map_err(|error| RestResponse::error(404, error.to_string()))
 }
 
 /// A setting definition with its full name and group.
@@ -136,23 +141,24 @@ pub(super) fn validate(
     class: &str,
     mut settings: Settings,
     previous: Option<&Settings>,
-    providers: &Providers,
+    worker: &WorkerConfig,
 ) -> Result<RestResponse, RestResponse> {
-    let plugin = Plugin::named(class).map_err(|why| RestResponse::error(404, why))?;
+    let descriptor = find(worker.registry(), class)?;
     let configured = settings.get("connector.class");
     let other = configured
         .ok_or_else(|| RestResponse::error(400, "connector.class is missing: add it to the configuration"))?;
-    if !Plugin::named(other).is_ok_and(|other| other.descriptor == plugin.descriptor) {
+    if worker.registry().descriptor(other) != Some(descriptor) {
         let message = format!("Included connector type {other} does not match request type {class}");
         return Err(RestResponse::error(400, message));
     }
-    let keys = keys::of(plugin);
-    let known = settings.unhide(previous).and_then(|()| settings.resolve(providers));
+    let keys = keys::of(descriptor);
+    let known = settings.unhide(previous).and_then(|()| settings.resolve(&worker.providers));
+    settings.mark_secrets(worker.registry());
     let invalid = keys.iter().filter_map(|key| Some((key.name, settings.redact(keys::check(key, &settings).err()?))));
     let mut errors: BTreeMap<&str, String> = invalid.collect();
     let all: Vec<Entry> = keys.iter().copied().map(Entry::from).chain(aliased(&settings)).collect();
     if errors.is_empty()
-        && let Err(why) = known.and_then(|()| ConnectorConfig::read(&settings, providers))
+        && let Err(why) = known.and_then(|()| worker.read_connector(&settings))
     {
         // Attribute the error to the longest setting name that its message mentions.
         let named = all.iter().map(|entry| entry.name.as_str()).filter(|name| why.contains(name));

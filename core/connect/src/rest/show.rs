@@ -9,7 +9,7 @@ use crate::{State, TaskId};
 /// The worker id and the current time.
 type Worker<'a> = (&'a str, Instant);
 
-/// The version reported for the worker and all plugins.
+/// The version reported for the worker, its converters and its transforms.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 pub(super) fn health() -> Json {
@@ -57,7 +57,7 @@ pub(super) fn status(connector: &Connector, connectors: &Connectors, worker: Wor
     let tasks: Vec<Json> = ids(connector).map(|id| task(&id, connectors, worker)).collect();
     let mut status = json!({
         "name": connector.config.name,
-        "connector": { "state": state, "worker_id": worker.0, "version": VERSION },
+        "connector": { "state": state, "worker_id": worker.0, "version": connector.config.builtin.version() },
         "tasks": tasks,
         "type": kind(connector),
     });
@@ -78,7 +78,8 @@ pub(super) fn restarting(connector: &Connector, connectors: &Connectors, worker:
 pub(super) fn task(id: &TaskId, connectors: &Connectors, worker: Worker<'_>) -> Json {
     let current = connectors.state(id);
     let state = connectors.state_name(id);
-    let mut body = json!({ "id": id.nth, "state": state, "worker_id": worker.0, "version": VERSION });
+    let version = connectors.get(&id.connector).map(|connector| connector.config.builtin.version());
+    let mut body = json!({ "id": id.nth, "state": state, "worker_id": worker.0, "version": version });
     if let Some((State::Waiting { why } | State::Restarting { why, .. } | State::Failed { why }, _)) = current
         && !connectors.restarts(&id.connector, id.nth)
     {

@@ -21,6 +21,8 @@ pub struct Settings {
     written: BTreeMap<String, String>,
     /// The resolved values of the settings that contain config provider references.
     resolved: BTreeMap<String, String>,
+    /// The keys to hide, beyond those that every worker knows to be secrets.
+    pub(super) secrets: BTreeSet<String>,
 }
 
 impl Settings {
