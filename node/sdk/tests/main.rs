@@ -1,0 +1,4 @@
+//! Tests of the SDK through its public interface.
+
+mod manifest;
+mod wire;
