@@ -8,6 +8,7 @@ mod http;
 mod inherited_settings;
 mod isolation;
 mod offsets;
+mod own_flush;
 mod plugins;
 mod registered;
 mod settings;

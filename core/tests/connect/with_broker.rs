@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value as Json, json};
 use tidelog_core::client;
-use tidelog_core::connect::{FromTask, State, Task, TaskEffect, TaskInput, ToTask, WorkerEffect};
+use tidelog_core::connect::{FromTask, State, Task, TaskEffect, TaskInput, TaskSpec, ToTask, WorkerEffect};
 use tidelog_core::id::{ConnId, NodeId, RequestId};
 use tidelog_core::kafka::{FrameReader, RequestBody, decode_request};
 use tidelog_core::time::{Duration, Instant};
@@ -35,6 +35,8 @@ pub(super) struct Running {
     pub(super) rejects: Option<i64>,
     /// The messages to the worker, other than states.
     pub(super) messages: Vec<FromTask>,
+    /// The messages to the connector about flushes and partitions.
+    pub(super) requests: Vec<ToConnector>,
 }
 
 /// Sinks, and the broker that they read from.
@@ -51,6 +53,11 @@ pub(super) struct World {
 
 /// Both tasks of a sink with these settings.
 pub(super) fn tasks(more: &Json) -> Vec<Running> {
+    tasks_with(more, |_| {})
+}
+
+/// The same, after a change to their specs.
+pub(super) fn tasks_with(more: &Json, change: impl Fn(&mut TaskSpec)) -> Vec<Running> {
     let mut control = worker::World::new();
     let mut config = json!({ "connector.class": "FileStreamSink", "file": "out", "tasks.max": 2, "value.converter": "StringConverter" });
     let more = more.as_object().expect("an object").clone();
@@ -62,6 +69,7 @@ pub(super) fn tasks(more: &Json) -> Vec<Running> {
     });
     let tasks = specs.map(|mut spec| {
         spec.flush_every = Duration::from_secs(60);
+        change(&mut spec);
         let (task, streams) = (Task::new(spec), BTreeMap::new());
         Running {
             task,
@@ -73,6 +81,7 @@ pub(super) fn tasks(more: &Json) -> Vec<Running> {
             put_sizes: Vec::new(),
             rejects: None,
             messages: Vec::new(),
+            requests: Vec::new(),
         }
     });
     tasks.collect()
@@ -123,6 +132,9 @@ impl World {
             }
             TaskEffect::Launch { .. } => {}
             TaskEffect::Connector { attempt, message } => {
+                if matches!(message, ToConnector::Flush | ToConnector::Assigned { .. } | ToConnector::Revoke { .. }) {
+                    running.requests.push(message.clone());
+                }
                 let said = match message {
                     ToConnector::Open { .. } => FromConnector::Opened,
                     ToConnector::Put { id, records } => {
