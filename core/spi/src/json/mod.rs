@@ -15,9 +15,9 @@ use bytes::Bytes;
 
 use crate::data::{Datum, Schema, Value};
 use crate::size::Budget;
-use conform::{Conformer, is, read_schema, without_schema};
+use conform::{Conformer, is, without_schema};
 use parse::{Numbers, parse, to_utf8};
-use write::{Writer, write_schema};
+use write::Writer;
 
 /// Encodes bytes as base64 (RFC 4648), which is how they appear in JSON.
 pub fn base64(bytes: &[u8]) -> String {
@@ -56,6 +56,38 @@ impl Style {
     pub fn write(self, value: &Value, schema: Option<&Schema>, out: &mut Vec<u8>) -> Result<(), String> {
         Writer::new(self, out).value(value, schema)
     }
+
+    /// Parses the payload of an envelope whose schema is known, and charges the value to `budget`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if `bytes` is not valid JSON, or if the value does not match the schema or is too large.
+    pub fn read(self, bytes: &Bytes, schema: Arc<Schema>, budget: &mut Budget) -> Result<Datum, String> {
+        let payload = parse(bytes, Numbers::Text, &mut Budget::record()).map_err(|error| error.to_string())?;
+        Conformer::new(self, budget).datum(payload, schema)
+    }
+}
+
+/// Appends a schema as it appears in an envelope.
+///
+/// # Errors
+///
+/// Fails if a default does not match its schema.
+pub fn write_schema(schema: &Schema, out: &mut Vec<u8>) -> Result<(), String> {
+    write::write_schema(schema, None, Style::default(), out)
+}
+
+/// Parses a schema as it appears in an envelope, and charges it to `budget`.
+///
+/// # Errors
+///
+/// Fails if `bytes` is not such a schema, or if it is too large.
+pub fn read_schema(bytes: &Bytes, budget: &mut Budget) -> Result<Arc<Schema>, String> {
+    let json = parse(bytes, Numbers::Text, &mut Budget::record()).map_err(|error| error.to_string())?;
+    let mut schema_budget = Budget::schema();
+    let schema = conform::read_schema(&json, &mut schema_budget)?;
+    budget.charge(schema_budget.used())?;
+    Ok(schema)
 }
 
 /// Parses schemaless JSON. Numbers become `Int64` or `Float64`, and strings without escapes share memory with `bytes`.
@@ -153,7 +185,7 @@ impl Envelope {
             return Ok(Datum { schema: None, value: payload });
         }
         let mut schema_budget = Budget::schema();
-        let schema = read_schema(&schema, &mut schema_budget);
+        let schema = conform::read_schema(&schema, &mut schema_budget);
         budget.charge(schema_budget.used())?;
         let schema = schema?;
         self.read = Some((Arc::clone(&schema), envelope_prefix(&schema, self.style)?));
@@ -164,7 +196,7 @@ impl Envelope {
 /// Returns the bytes that precede the payload in every envelope with this schema.
 fn envelope_prefix(schema: &Schema, style: Style) -> Result<Vec<u8>, String> {
     let mut out = b"{\"schema\":".to_vec();
-    write_schema(schema, None, style, &mut out)?;
+    write::write_schema(schema, None, style, &mut out)?;
     out.extend_from_slice(b",\"payload\":");
     Ok(out)
 }
