@@ -56,6 +56,7 @@ pub use convert::{Format, HeaderFormat};
 pub use new_topics::NewTopics;
 pub use offsets::{is_java, sidecar_path};
 pub use overrides::Overrides;
+pub use rest::checks::{ExternalCheck, Finding};
 pub use rest::{BODY_BYTES_MAX, encoded};
 pub use settings::address::{SecuredAddress, strip_listener_name};
 pub use settings::providers::{ProviderValues, Providers, Reference};

@@ -8,7 +8,7 @@ use super::connectors::{Connectors, TargetState};
 use super::offset_admin::OffsetAdmin;
 use super::offsets::{OffsetWriter, Offsets};
 use super::rest::{self, Reply};
-use super::{FromTask, Reference, Settings, State, TaskId, TaskStatus};
+use super::{ExternalCheck, FromTask, ProviderValues, Reference, RestRequest, Settings, State, TaskId, TaskStatus};
 use crate::client;
 use crate::time::{Instant, Now};
 
@@ -93,6 +93,13 @@ impl Worker {
         let submitted = std::str::from_utf8(body).ok().and_then(|text| Settings::read(text).ok());
         let existing = self.connectors.all().values().map(|connector| &connector.config.settings);
         existing.chain(&submitted).flat_map(|settings| settings.references(self.connectors.providers())).collect()
+    }
+
+    /// Returns what a connector's own code must check before the host submits this request. `found` is the same as in
+    /// [`WorkerInput::Ask`].
+    pub fn external_check(&self, request: &RestRequest, found: &ProviderValues) -> Option<ExternalCheck> {
+        let stored = |name: &str| self.connectors.get(name).map(|connector| connector.config.settings.clone());
+        rest::checks::required((request, found), self.connectors.config(), stored)
     }
 
     /// Returns the state and the metrics of every task, ordered by id.

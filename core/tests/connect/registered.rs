@@ -3,7 +3,9 @@
 use serde_json::{Value as Json, json};
 use tidelog_core::connect::builtin::connector::{Connector, ConnectorTask, TaskIdentity};
 use tidelog_core::connect::builtin::{Builtin, ConnectorClass, ConnectorIo, Next};
-use tidelog_core::connect::{ConnectorConfig, Settings, WorkerConfig, WorkerEffect};
+use tidelog_core::connect::{
+    ConnectorConfig, Finding, ProviderValues, RestRequest, Settings, WorkerConfig, WorkerEffect,
+};
 use tidelog_spi::connector::Descriptor;
 use tidelog_spi::contract::{FromConnector, ToConnector};
 use tidelog_spi::definition::{Importance, Key, Type};
@@ -170,4 +172,76 @@ fn registered_connector_runs_with_task_identities_its_version_and_hidden_passwor
     assert!(!world.effects.iter().any(|effect| matches!(effect, WorkerEffect::Task(..))), "nothing has changed");
     let status = world.ask("GET", "/connectors/a/status", &Json::Null).body.expect("a body");
     assert_eq!([&status["connector"]["version"], &status["tasks"][1]["version"]], ["7.1.0"; 2]);
+}
+
+fn request(method: &str, path: &str, body: &Json) -> RestRequest {
+    RestRequest {
+        method: method.to_owned(),
+        path: path.to_owned(),
+        query: String::new(),
+        body: body.to_string().into(),
+    }
+}
+
+/// A worker with the connector `a`.
+fn with_connector() -> (World, Json) {
+    let mut world = World::with_config(&worker_config());
+    let config = json!({ "name": "a", "connector.class": "IdleSource", "file": "f", "pin": "hush" });
+    let shown = world.ask("PUT", "/connectors/a/config", &config).body.expect("a body")["config"].clone();
+    (world, shown)
+}
+
+#[test]
+fn external_check_is_needed_only_for_a_change_that_the_worker_would_accept() {
+    let (world, stored) = with_connector();
+    let checked = |method, path, body: Json| {
+        let check = world.worker.external_check(&request(method, path, &body), &ProviderValues::new())?;
+        check.connector().file().map(str::to_owned)
+    };
+    let new = json!({ "connector.class": "IdleSource", "file": "g" });
+    assert_eq!(checked("PUT", "/connectors/b/config", new.clone()).as_deref(), Some("g"));
+    assert_eq!(checked("POST", "/connectors", json!({ "name": "b", "config": new })).as_deref(), Some("g"));
+    assert_eq!(checked("PATCH", "/connectors/a/config", json!({ "pin": null })).as_deref(), Some("f"));
+    assert_eq!(checked("PUT", "/connector-plugins/Lazy/config/validate", stored.clone()).as_deref(), Some("f"));
+
+    assert_eq!(checked("PUT", "/connectors/a/config", stored), None, "it changes nothing");
+    assert_eq!(checked("POST", "/connectors", json!({ "name": "a", "config": new })), None, "the name is taken");
+    assert_eq!(checked("PATCH", "/connectors/a/config", json!({ "file": null })), None, "a required key is missing");
+    let built_in = json!({ "connector.class": "FileStreamSink", "file": "g", "topics": "t" });
+    assert_eq!(checked("PUT", "/connectors/b/config", built_in), None);
+}
+
+#[test]
+fn invalid_settings_reject_a_change_and_are_listed_in_a_validation() {
+    let (mut world, stored) = with_connector();
+    let finding = Finding::Settings(vec![("file".into(), "must exist".into()), ("other".into(), "is odd".into())]);
+    let change = request("PATCH", "/connectors/a/config", &json!({ "file": "g" }));
+    let check = world.worker.external_check(&change, &ProviderValues::new()).expect("a check");
+    let rejection = check.admit(change.clone(), &finding).expect_err("invalid settings");
+    assert_eq!(rejection.code, 400);
+    assert_eq!(rejection.body.expect("a body")["message"], "connector a: file: must exist; other: is odd");
+    assert_eq!(check.admit(change, &Finding::Failed("crashed".into())).map_err(|it| it.code), Err(500));
+
+    let validation = request("PUT", "/connector-plugins/Lazy/config/validate", &stored);
+    let check = world.worker.external_check(&validation, &ProviderValues::new()).expect("a check");
+    assert_eq!(check.admit(validation.clone(), &finding), Ok(validation.clone()));
+    let mut response = world.ask("PUT", &validation.path, &stored);
+    check.amend(&mut response, &finding);
+    let body = response.body.expect("a body");
+    let values = body["configs"].as_array().expect("configs").iter().map(|config| &config["value"]);
+    let errors: Vec<Json> =
+        values.filter(|it| it["errors"] != json!([])).map(|it| json!([it["name"], it["errors"]])).collect();
+    assert_eq!(errors, [json!(["connector.class", ["other: is odd"]]), json!(["file", ["must exist"]])]);
+    assert_eq!(body["error_count"], 2);
+}
+
+#[test]
+fn checked_offsets_replace_the_submitted_ones_and_resets_stay() {
+    let (world, _) = with_connector();
+    let offsets = |offset: Json| json!({ "offsets": [{ "partition": { "p": 1 }, "offset": null }, { "partition": { "p": 2 }, "offset": offset }] });
+    let submitted = request("PATCH", "/connectors/a/offsets", &offsets(json!({ "at": "7" })));
+    let check = world.worker.external_check(&submitted, &ProviderValues::new()).expect("a check");
+    assert_eq!(json!(check.offsets()), json!([[{ "p": 2 }, { "at": "7" }]]));
+    let admitted = check.admit(submitted, &Finding::Offsets(vec![[("at".to_owned(), json!(7))].into()]));
+    assert_eq!(admitted, Ok(request("PATCH", "/connectors/a/offsets", &offsets(json!({ "at": 7 })))));
 }

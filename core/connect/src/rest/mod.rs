@@ -3,6 +3,7 @@
 //! Requests and responses are plain data; the host provides the HTTP server. As with Kafka's standalone worker,
 //! configuration changes last until the worker stops and are not written back to its files.
 
+pub(super) mod checks;
 mod offsets;
 mod plugins;
 mod show;
