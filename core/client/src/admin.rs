@@ -53,6 +53,7 @@ pub(super) enum AdminRequest {
     Group(GroupRequest),
     Topic(TopicRequest),
     Transaction(TransactionRequest),
+    ValidateOnly(Box<AdminRequest>),
 }
 
 impl AdminRequest {
@@ -77,6 +78,7 @@ impl AdminRequest {
             Operation::DeleteRecords { topic, partition, before } => {
                 Self::Topic(TopicRequest::DeleteRecords { topic, partition, before })
             }
+            Operation::ValidateOnly { operation } => Self::ValidateOnly(Self::of(*operation, may_create, level).into()),
             Operation::DescribeSizes { broker } => Self::Topic(TopicRequest::Sizes { broker }),
             Operation::Describe { topics } => Self::Describe { topics, may_create, with_offline: false },
             Operation::DescribeTopics { topics } => Self::Describe { topics, may_create, with_offline: true },
@@ -134,13 +136,15 @@ impl AdminRequest {
             | Self::Configs { .. }
             | Self::Quorum
             | Self::RegisteredBrokers
+            | Self::ValidateOnly(_)
             | Self::Features => false,
         }
     }
 
     /// Whether the request should go to the controller.
     pub(super) fn is_for_controller(&self) -> bool {
-        (self.is_mutation() || matches!(self, Self::Quorum | Self::RegisteredBrokers)) && self.coordinator().is_none()
+        (self.is_mutation() || matches!(self, Self::Quorum | Self::RegisteredBrokers | Self::ValidateOnly(_)))
+            && self.coordinator().is_none()
     }
 
     /// The partition whose leader must receive the request.
@@ -235,6 +239,7 @@ fn to_body(request: &AdminRequest, leader_epoch: i32, timeout: Duration) -> Requ
         AdminRequest::Configs { resource, .. } => configs_request(resource).into(),
         AdminRequest::Group(request) => groups::to_body(request),
         AdminRequest::Topic(request) => topics::to_body(request, timeout_ms),
+        AdminRequest::ValidateOnly(request) => topics::validate_only(to_body(request, leader_epoch, timeout)),
         AdminRequest::Transaction(request) => transaction_admin::to_body(request),
         AdminRequest::Features => ApiVersionsRequest {
             client_software_name: "tidelog".to_owned(),
@@ -327,6 +332,7 @@ pub(super) fn interpret(request: &AdminRequest, body: &ResponseBody) -> AdminRep
     match (request, body) {
         (AdminRequest::Group(request), _) => groups::interpret(request, body),
         (AdminRequest::Topic(request), _) => topics::interpret(request, body),
+        (AdminRequest::ValidateOnly(request), _) => interpret(request, body),
         (AdminRequest::Transaction(request), _) => transaction_admin::interpret(request, body),
         (AdminRequest::Offset { topic, partition, at, .. }, ResponseBody::ListOffsets(response)) => {
             interpret_offset(topic, *partition, *at, response)

@@ -61,6 +61,17 @@ pub(super) fn to_body(request: &TopicRequest, timeout_ms: i32) -> RequestBody {
     }
 }
 
+/// Marks a request that creates or alters a topic, so that the controller only validates it.
+pub(super) fn validate_only(mut body: RequestBody) -> RequestBody {
+    match &mut body {
+        RequestBody::CreateTopics(request) => request.validate_only = true,
+        RequestBody::CreatePartitions(request) => request.validate_only = true,
+        RequestBody::IncrementalAlterConfigs(request) => request.validate_only = true,
+        other => unreachable!("{:?} has no validate_only field", other.api_key()),
+    }
+    body
+}
+
 /// Converts a response into an outcome, a rejection or a retry.
 pub(super) fn interpret(request: &TopicRequest, body: &ResponseBody) -> AdminReply {
     match (request, body) {

@@ -17,6 +17,7 @@ pub(super) fn validate(operation: &Operation) -> Option<Failure> {
         | Operation::AbortProducerTransaction { topic, .. } => check_name(topic),
         Operation::AlterTopic { name, .. } | Operation::CreatePartitions { name, .. } => check_name(name),
         Operation::DeleteRecords { topic, .. } => check_name(topic),
+        Operation::ValidateOnly { operation } => check_validate_only(operation),
         Operation::CreateTopic { name, configs, .. } => check_name(name).or_else(|| {
             let long = configs.iter().find(|(key, value)| key.len().max(value.len()) > limits::STRING_BYTES_MAX)?;
             let message =
@@ -79,6 +80,15 @@ fn check_name(name: &str) -> Option<Failure> {
         let message = format!("invalid topic name {name:?}: must be 1 to {TOPIC_NAME_BYTES_MAX} bytes long");
         Failure::definite(ErrorCode::InvalidTopicException, message)
     })
+}
+
+fn check_validate_only(operation: &Operation) -> Option<Failure> {
+    match operation {
+        Operation::CreateTopic { .. } | Operation::AlterTopic { .. } | Operation::CreatePartitions { .. } => {
+            validate(operation)
+        }
+        _ => Some(Failure::definite(ErrorCode::InvalidRequest, "only creating or altering a topic can be validated")),
+    }
 }
 
 fn check_transactional_id(id: &str) -> Option<Failure> {

@@ -146,7 +146,12 @@ fn without_subject<'a>(action: &str, message: &'a str) -> &'a str {
 
 /// Formats a failed operation for the user, with a hint where there is one. `action` completes "could not ...".
 pub(super) fn operation_error(action: &str, failure: &Failure) -> CommandError {
-    let text = match failure {
+    CommandError::Failed(failure_message(action, failure))
+}
+
+/// Returns the message of [`operation_error`].
+pub(super) fn failure_message(action: &str, failure: &Failure) -> String {
+    match failure {
         // The generic hint for the error code would mislead when the feature level is the cause.
         Failure::Definite { message, .. } if message.contains("`tidelog cluster upgrade`") => {
             format!("could not {action}: {}", without_subject(action, message))
@@ -161,8 +166,7 @@ pub(super) fn operation_error(action: &str, failure: &Failure) -> CommandError {
         Failure::Unknown { why } => {
             format!("the request to {action} may or may not have succeeded ({why}); check the result before you retry")
         }
-    };
-    CommandError::Failed(text)
+    }
 }
 
 fn hint(error: ErrorCode, message: &str) -> &'static str {

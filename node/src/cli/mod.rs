@@ -4,6 +4,8 @@
 //! A failed command prints one error message to stderr and exits with status 1. A usage error exits with 2. If stdout
 //! is a closed pipe, the command exits silently with 141.
 
+mod apply;
+mod change;
 mod client;
 mod cluster;
 mod connect;
@@ -30,6 +32,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use error::CommandError;
 
+pub use apply::ApplyArgs;
 pub use client::ClientArgs;
 pub use cluster::{ClusterArgs, ClusterCommand};
 pub use connect::{ConnectArgs, ConnectCommand};
@@ -86,6 +89,8 @@ pub enum Command {
     Connect(ConnectArgs),
     /// Manage the connectors of a running Connect worker
     Connector(ConnectorArgs),
+    /// Create or change topics and connectors to match configuration files
+    Apply(ApplyArgs),
     /// Create, test, share and install connector plugins
     Plugin(PluginArgs),
     /// Replay a recording from `tidelog node --record` and check that the broker behaves identically
@@ -119,6 +124,7 @@ pub fn run(cli: Cli) -> ExitCode {
         Command::Txn(args) => txn::run(args),
         Command::Connect(args) => connect::run(args),
         Command::Connector(args) => connector::run(args),
+        Command::Apply(args) => apply::run(&args),
         Command::Plugin(args) => plugin::run(args),
         Command::Cluster(args) => cluster::run(args),
         Command::Produce(args) => produce::run(args),

@@ -13,6 +13,9 @@ use crate::text_file;
 /// The keys beside the settings in the body of a `POST /connectors` request.
 const REQUEST_KEYS: [&str; 3] = ["name", "config", "initial_state"];
 
+/// The key of a connector's file that declares its target state. It is not part of the connector's configuration.
+pub(crate) const STATE_KEY: &str = "tidelog.state";
+
 /// Reads a worker configuration and resolves its config provider references.
 pub(super) fn read_worker(file: &Path) -> Result<(WorkerConfig, Settings), String> {
     let text = text_file::read(file).map_err(|error| error.to_string())?;
@@ -35,11 +38,25 @@ pub(super) fn read_worker(file: &Path) -> Result<(WorkerConfig, Settings), Strin
     Ok((config, settings))
 }
 
-/// Reads a connector's settings, and the state that it must be created in (KIP-980).
+/// The content of a connector's file.
+pub(crate) struct ConnectorFile {
+    pub(crate) settings: Settings,
+    /// The state to create the connector in: `target_state`, or else `initial_state` (KIP-980).
+    pub(crate) initial_state: TargetState,
+    /// The value of [`STATE_KEY`], which also applies to an existing connector.
+    pub(crate) target_state: Option<TargetState>,
+}
+
+/// Reads a connector's settings, and the state that it must be created in.
 pub(crate) fn read_connector(file: &Path) -> Result<(Settings, TargetState), String> {
-    let in_file = |why: String| format!("{}: {why}", file.display());
     let text = text_file::read(file).map_err(|error| error.to_string())?;
-    let json = tidelog_text::json::strict(&text);
+    parse_connector(file, &text).map(|connector| (connector.settings, connector.initial_state))
+}
+
+/// Parses the text of a connector's file.
+pub(crate) fn parse_connector(file: &Path, text: &str) -> Result<ConnectorFile, String> {
+    let in_file = |why: String| format!("{}: {why}", file.display());
+    let json = tidelog_text::json::strict(text);
     let object: Map<String, Json> = serde_json::from_str(&json).unwrap_or_default();
     if object.values().any(Json::is_object) {
         for key in object.keys().filter(|key| !REQUEST_KEYS.contains(&key.as_str())) {
@@ -51,5 +68,24 @@ pub(crate) fn read_connector(file: &Path) -> Result<(Settings, TargetState), Str
             }
         }
     }
-    Ok((Settings::read(&text).map_err(in_file)?, TargetState::initial(&json).map_err(in_file)?))
+    let written = Settings::read(text).map_err(in_file)?;
+    let target_state = written.get(STATE_KEY).map(parse_state).transpose().map_err(in_file)?;
+    let initial_state = target_state.unwrap_or(TargetState::initial(&json).map_err(in_file)?);
+    let mut settings = Settings::default();
+    for (key, value) in written.all().filter(|(key, _)| *key != STATE_KEY) {
+        if nearest(key, &[STATE_KEY]).is_some() {
+            return Err(in_file(format!("{key} is unknown; did you mean {STATE_KEY}?")));
+        }
+        settings.set(key, value);
+    }
+    Ok(ConnectorFile { settings, initial_state, target_state })
+}
+
+fn parse_state(value: &str) -> Result<TargetState, String> {
+    match value.to_uppercase().as_str() {
+        "RUNNING" => Ok(TargetState::Started),
+        "PAUSED" => Ok(TargetState::Paused),
+        "STOPPED" => Ok(TargetState::Stopped),
+        _ => Err(format!("{STATE_KEY}={value} is invalid: must be RUNNING, PAUSED or STOPPED")),
+    }
 }

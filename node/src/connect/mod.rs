@@ -27,7 +27,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-pub(crate) use self::config_files::read_connector;
+pub(crate) use self::config_files::{ConnectorFile, STATE_KEY, parse_connector, read_connector};
 use crate::client::{Connections, sleep};
 use crate::clock::Clock;
 use crate::host::random;

@@ -110,6 +110,12 @@ pub enum Operation {
         /// The new total number of partitions.
         partitions: i32,
     },
+    /// Asks the controller whether it would accept a change to a topic, without making it. Returns the outcome or the
+    /// failure that the change would have.
+    ValidateOnly {
+        /// A [`Self::CreateTopic`], [`Self::AlterTopic`] or [`Self::CreatePartitions`].
+        operation: Box<Operation>,
+    },
     /// Deletes the oldest records of a partition. Returns [`Outcome::RecordsDeleted`].
     DeleteRecords {
         /// The topic name.

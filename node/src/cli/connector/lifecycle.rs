@@ -78,15 +78,20 @@ fn has_error(part: &Json) -> bool {
 
 /// Requests the action, waits for it to complete, and prints the result.
 pub(super) fn run(action: Action, args: &NameArgs) -> Result<(), CommandError> {
-    let (name, (method, path, verb, done)) = (&args.name, action.request());
-    let mut client = RestClient::new(&args.worker.url);
+    let timeout = Duration::from_secs(args.worker.timeout.into());
+    perform(action, &mut RestClient::new(&args.worker.url), &args.name, timeout)?;
+    let (.., done) = action.request();
+    args.print_result(done)
+}
+
+/// Requests the action, and waits up to `timeout` for it to complete.
+pub(super) fn perform(action: Action, client: &mut RestClient, name: &str, timeout: Duration) -> Result<(), String> {
+    let (method, path, verb, _) = action.request();
     let response = client.call(&format!("{verb} connector {name}"), method, &connector_path(name, path), None)?;
     if action == Action::Restart && response["tasks"].as_array().is_some_and(Vec::is_empty) {
-        return Err(CommandError::Failed(format!(
-            "connector {name} has no tasks to restart: start them with `tidelog connector resume`"
-        )));
+        return Err(format!("connector {name} has no tasks to restart: start them with `tidelog connector resume`"));
     }
-    let (started, timeout) = (Instant::now(), Duration::from_secs(args.worker.timeout.into()));
+    let started = Instant::now();
     loop {
         let (code, status) = client.send("GET", &connector_path(name, "/status"), None)?;
         let expects_tasks = action == Action::Resume && started.elapsed() < FIRST_TASK_TIMEOUT.min(timeout / 2);
@@ -98,14 +103,14 @@ pub(super) fn run(action: Action, args: &NameArgs) -> Result<(), CommandError> {
         match pending {
             None => {
                 warn_of_errors(name, &status);
-                return args.print_result(done);
+                return Ok(());
             }
             Some(pending) if started.elapsed() >= timeout => {
-                return Err(CommandError::Failed(format!(
+                return Err(format!(
                     "the worker accepted the request to {verb} connector {name}, but after {} s {pending}: check \
                      `tidelog connector status`, or raise --timeout",
                     timeout.as_secs()
-                )));
+                ));
             }
             Some(_) => thread::sleep(POLL_INTERVAL),
         }

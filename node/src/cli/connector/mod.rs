@@ -2,7 +2,8 @@
 
 mod files;
 mod lifecycle;
-mod rest;
+pub(super) mod plan;
+pub(super) mod rest;
 mod show;
 
 use std::path::PathBuf;
@@ -36,7 +37,7 @@ pub struct WorkerArgs {
         env = "TIDELOG_CONNECT_URL",
         hide_env_values = true,
         value_name = "URL",
-        default_value = "http://127.0.0.1:8083",
+        default_value = rest::DEFAULT_URL,
         value_parser = rest::url
     )]
     pub url: String,

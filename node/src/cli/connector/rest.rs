@@ -1,5 +1,7 @@
 //! A blocking client for the REST API of a Connect worker.
 
+use std::time::Instant;
+
 use serde_json::Value as Json;
 use tidelog_core::connect::builtin::{HttpClient as _, Request, Secret};
 use tidelog_core::connect::encoded;
@@ -8,12 +10,16 @@ use tidelog_spi::json::base64;
 
 use crate::web::UreqClient;
 
+/// The address of a worker with the default `listeners`.
+pub(in crate::cli) const DEFAULT_URL: &str = "http://127.0.0.1:8083";
+
+const REBALANCE_PAUSE: std::time::Duration = std::time::Duration::from_millis(200);
 /// Longer than the 90 seconds after which a worker times out a request itself.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(100);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Validates `--url` and strips trailing slashes.
-pub(super) fn url(text: &str) -> Result<String, String> {
+pub(in crate::cli) fn url(text: &str) -> Result<String, String> {
     let url = text.trim().trim_end_matches('/');
     let host = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
     match host {
@@ -27,14 +33,15 @@ pub(super) fn connector_path(connector: &str, suffix: &str) -> String {
     format!("/connectors/{}{suffix}", encoded(connector))
 }
 
-pub(super) struct RestClient {
+pub(in crate::cli) struct RestClient {
     url: String,
     headers: Vec<(String, Secret)>,
     http: UreqClient,
+    rebalance_timeout: std::time::Duration,
 }
 
 impl RestClient {
-    pub(super) fn new(url: &str) -> Self {
+    pub(in crate::cli) fn new(url: &str) -> Self {
         let mut headers = vec![("Content-Type".to_owned(), Secret("application/json".to_owned()))];
         let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
         // Move the credentials from the URL into a header, so that error messages do not reveal them.
@@ -46,7 +53,13 @@ impl RestClient {
             }
             None => rest,
         };
-        Self { url: format!("{scheme}://{host}"), headers, http: UreqClient::new(CONNECT_TIMEOUT, RESPONSE_TIMEOUT) }
+        let http = UreqClient::new(CONNECT_TIMEOUT, RESPONSE_TIMEOUT);
+        Self { url: format!("{scheme}://{host}"), headers, http, rebalance_timeout: std::time::Duration::ZERO }
+    }
+
+    /// Repeats requests that a worker rejects because of a rebalance, each for up to `timeout`.
+    pub(in crate::cli) fn retrying_rebalances(self, timeout: std::time::Duration) -> Self {
+        Self { rebalance_timeout: timeout, ..self }
     }
 
     /// Sends a request and returns the status code and the JSON body.
@@ -56,6 +69,17 @@ impl RestClient {
         path: &str,
         body: Option<&Json>,
     ) -> Result<(u16, Json), String> {
+        let started = Instant::now();
+        loop {
+            let (code, response) = self.send_once(method, path, body)?;
+            if !is_rebalancing(code, &response) || started.elapsed() >= self.rebalance_timeout {
+                return Ok((code, response));
+            }
+            std::thread::sleep(REBALANCE_PAUSE);
+        }
+    }
+
+    fn send_once(&mut self, method: &'static str, path: &str, body: Option<&Json>) -> Result<(u16, Json), String> {
         let url = format!("{}{path}", self.url);
         let headers = self.headers.clone();
         let body = body.map(Json::to_string).unwrap_or_default().into();
@@ -74,7 +98,7 @@ impl RestClient {
     }
 
     /// Sends a request and returns the JSON body. A status of 400 or above becomes the error "could not `action`".
-    pub(super) fn call(
+    pub(in crate::cli) fn call(
         &mut self,
         action: &str,
         method: &'static str,
@@ -82,17 +106,38 @@ impl RestClient {
         body: Option<&Json>,
     ) -> Result<Json, String> {
         let (code, parsed) = self.send(method, path, body)?;
-        if code < 400 {
-            return Ok(parsed);
+        if code < 400 { Ok(parsed) } else { Err(rejection(action, path, code, &parsed)) }
+    }
+
+    /// Reads a resource like [`Self::call`], but returns `None` if it does not exist.
+    pub(super) fn find(&mut self, action: &str, path: &str) -> Result<Option<Json>, String> {
+        match self.send("GET", path, None)? {
+            (404, _) => Ok(None),
+            (..400, parsed) => Ok(Some(parsed)),
+            (code, parsed) => Err(rejection(action, path, code, &parsed)),
         }
-        let why = parsed["message"].as_str().map_or_else(|| format!("the worker returned HTTP {code}"), str::to_owned);
-        let hint = match code {
-            401 => "; pass credentials with --url http://USER:PASSWORD@HOST:PORT",
-            404 if path.starts_with("/connectors/") => "; list the connectors with `tidelog connector list`",
-            409 => "; another change is in progress, so try again",
-            _ => "",
-        };
-        Err(format!("could not {action}: {}{hint}", why.trim_end_matches('.')))
+    }
+}
+
+/// Formats an error response for the user.
+fn rejection(action: &str, path: &str, code: u16, response: &Json) -> String {
+    let why = response["message"].as_str().map_or_else(|| format!("the worker returned HTTP {code}"), str::to_owned);
+    let hint = match code {
+        401 => "; pass credentials with --url http://USER:PASSWORD@HOST:PORT",
+        404 if path.starts_with("/connectors/") => "; list the connectors with `tidelog connector list`",
+        409 => "; another change is in progress, so try again",
+        _ => "",
+    };
+    format!("could not {action}: {}{hint}", why.trim_end_matches('.'))
+}
+
+/// Whether one of Kafka's distributed workers has rejected a request only because its group is changing.
+fn is_rebalancing(code: u16, response: &Json) -> bool {
+    let message = response["message"].as_str().unwrap_or_default();
+    match code {
+        409 => message.starts_with("Cannot complete request"),
+        500 => message.contains("a rebalance is expected"),
+        _ => false,
     }
 }
 

@@ -1,0 +1,88 @@
+//! Reads the files of `tidelog apply`, and decides by their keys whether each declares a topic or a connector.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use tidelog_core::connect::Settings;
+use tracing::warn;
+
+use super::repeated_keys;
+use super::topic_file::{self, DeclaredTopic};
+use crate::cli::connector::plan::DeclaredConnector;
+use crate::text_file;
+
+/// A file with one of these keys and neither a topic nor a connector configures a worker or a broker.
+const PROCESS_KEYS: [&str; 4] = ["bootstrap.servers", "listeners", "key.converter", "offset.storage.file.filename"];
+
+/// The topics and connectors that a set of files declares. Each name occurs once.
+#[derive(Default)]
+pub(super) struct Declarations {
+    pub(super) topics: Vec<DeclaredTopic>,
+    pub(super) connectors: Vec<DeclaredConnector>,
+    /// The file of each declaration, by a subject such as `topic orders`.
+    files: BTreeMap<String, PathBuf>,
+}
+
+impl Declarations {
+    /// Reads all files, and adds an error for each invalid one.
+    pub(super) fn read(files: &[PathBuf], errors: &mut Vec<String>) -> Self {
+        let mut all = Self::default();
+        errors.extend(files.iter().filter_map(|file| all.add(file).err()));
+        if errors.is_empty() && all.files.is_empty() {
+            errors.push("no file declares a topic or a connector: check the path after --file".to_owned());
+        }
+        all
+    }
+
+    fn add(&mut self, file: &Path) -> Result<(), String> {
+        let in_file = |why: String| format!("{}: {why}", file.display());
+        let text = text_file::read(file).map_err(|error| error.to_string())?;
+        let settings = match topic_file::flatten_json(&text) {
+            Some(flattened) => flattened.map_err(in_file)?,
+            None => Settings::read(&text).map_err(in_file)?,
+        };
+        let has = |key: &str| settings.get(key).is_some();
+        let is_connector = has("connector.class") || !settings.misspelling_of("connector.class").is_empty();
+        if !is_connector && !has("topic") {
+            return skip_or_reject(file, &settings).map_err(in_file);
+        }
+        if let Some(key) = repeated_keys::first_conflict(&text) {
+            return Err(in_file(format!(
+                "{key} is set twice with different values: remove one, or give each topic and connector its own file"
+            )));
+        }
+        if is_connector || has("name") {
+            let connector = DeclaredConnector::parse(file, &text)?;
+            self.claim(format!("connector {}", connector.name), file).map_err(in_file)?;
+            self.connectors.push(connector);
+        } else {
+            let topic = DeclaredTopic::new(file, &settings).map_err(in_file)?;
+            self.claim(format!("topic {}", topic.name), file).map_err(in_file)?;
+            self.topics.push(topic);
+        }
+        Ok(())
+    }
+
+    fn claim(&mut self, subject: String, file: &Path) -> Result<(), String> {
+        if let Some(other) = self.files.get(&subject) {
+            return Err(format!("{subject} is also declared in {}: remove or rename one of them", other.display()));
+        }
+        self.files.insert(subject, file.to_owned());
+        Ok(())
+    }
+}
+
+/// Handles a file that has neither `topic` nor `connector.class`.
+fn skip_or_reject(file: &Path, settings: &Settings) -> Result<(), String> {
+    let has = |key: &str| settings.get(key).is_some();
+    if settings.all().next().is_none() {
+        warn!("skipping {}, because it has no settings", file.display());
+    } else if !has("name") && PROCESS_KEYS.into_iter().any(has) {
+        warn!("skipping {}, because it configures a worker or a broker", file.display());
+    } else {
+        // `topics` is the correct key of a sink.
+        let hint = if has("name") { String::new() } else { settings.misspelling_of("topic") };
+        return Err(format!("the file needs topic=NAME for a topic, or connector.class=CLASS for a connector{hint}"));
+    }
+    Ok(())
+}

@@ -1,0 +1,204 @@
+//! Compares declared topics with those in the cluster, and makes the cluster match them.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidelog_core::client::{Failure, Operation, Outcome, Topic};
+use tidelog_core::kafka::ErrorCode;
+use tracing::warn;
+
+use super::topic_file::{DeclaredTopic, PARTITIONS, REPLICATION_FACTOR};
+use crate::cli::change::{Change, Effect};
+use crate::cli::client::lookup::{find_topic, select_topics};
+use crate::cli::client::{failure_message, operation_error};
+use crate::cli::error::CommandError;
+use crate::client::Driver;
+
+/// The changes that make a topic match its file. The controller has validated them.
+pub(super) struct TopicPlan {
+    pub(super) file: String,
+    pub(super) name: String,
+    pub(super) effect: Effect,
+    pub(super) changes: Vec<Change>,
+    operations: Vec<Operation>,
+}
+
+/// Plans each topic, and adds an error for each that cannot be applied. Changes nothing.
+pub(super) async fn plan_all(
+    driver: &mut Driver,
+    declared: Vec<DeclaredTopic>,
+    errors: &mut Vec<String>,
+) -> Result<Vec<TopicPlan>, CommandError> {
+    let (existing, _) = select_topics(driver, None).await?;
+    let existing: BTreeSet<String> = existing.into_iter().map(|topic| topic.name).collect();
+    // The controller validates each new topic alone, so it cannot see that two of them collide.
+    let mut metric_names: BTreeMap<String, &DeclaredTopic> = BTreeMap::new();
+    let mut plans = Vec::new();
+    for topic in &declared {
+        let (file, name) = (&topic.file, &topic.name);
+        let exists = existing.contains(name);
+        if let Some(other) = metric_names.insert(name.replace('.', "_"), topic).filter(|_| !exists) {
+            errors.push(format!(
+                "{file}: topic {name} collides with {} in {}, because they differ only in '.' and '_': rename one",
+                other.name, other.file
+            ));
+            continue;
+        }
+        match plan(driver, topic, exists).await? {
+            Ok(plan) => plans.push(plan),
+            Err(why) => errors.push(format!("{file}: {why}")),
+        }
+    }
+    Ok(plans)
+}
+
+/// The outer error is a failure to reach the cluster, and the inner one the reason that the file cannot be applied.
+async fn plan(
+    driver: &mut Driver,
+    topic: &DeclaredTopic,
+    exists: bool,
+) -> Result<Result<TopicPlan, String>, CommandError> {
+    if !exists {
+        let plan = TopicPlan::creation(topic);
+        match plan.rejection(driver).await? {
+            None => return Ok(Ok(plan)),
+            // The broker that listed the topics has not learned of this one yet.
+            Some((ErrorCode::TopicAlreadyExists, _)) => {}
+            Some((_, why)) => return Ok(Err(why)),
+        }
+    }
+    let current = find_topic(driver, &topic.name).await?;
+    let plan = match TopicPlan::update(topic, &current, &read_overrides(driver, &topic.name).await?) {
+        Ok(plan) => plan,
+        Err(why) => return Ok(Err(why)),
+    };
+    Ok(plan.rejection(driver).await?.map_or(Ok(plan), |(_, why)| Err(why)))
+}
+
+/// Returns the configs that are set on the topic itself.
+async fn read_overrides(driver: &mut Driver, name: &str) -> Result<BTreeMap<String, String>, CommandError> {
+    let outcome = driver.run(Operation::DescribeTopicConfigs { name: name.to_owned() }).await;
+    let outcome = outcome.map_err(|failure| operation_error(&format!("read the configs of topic {name}"), &failure))?;
+    let Outcome::TopicConfigs { entries, overrides } = outcome else {
+        unreachable!("unexpected outcome of DescribeTopicConfigs")
+    };
+    let entries = entries.into_iter().filter(|entry| overrides.contains(&entry.name));
+    Ok(entries.map(|entry| (entry.name, entry.value.unwrap_or_default())).collect())
+}
+
+impl TopicPlan {
+    fn new(topic: &DeclaredTopic, exists: bool, changes: Vec<Change>, operations: Vec<Operation>) -> Self {
+        let effect = Effect::of(exists, &changes);
+        Self { file: topic.file.clone(), name: topic.name.clone(), effect, changes, operations }
+    }
+
+    fn creation(topic: &DeclaredTopic) -> Self {
+        let configs = topic.configs.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?)));
+        let configs: Vec<(String, String)> = configs.collect();
+        let counts = [(PARTITIONS, topic.partitions), (REPLICATION_FACTOR, topic.replication_factor.map(i32::from))];
+        let counts = counts.into_iter().filter_map(|(key, count)| Some((key.to_owned(), count?.to_string())));
+        let changes = counts.chain(configs.clone()).map(|(key, value)| Change::new(&key, None, Some(&value)));
+        let (partitions, replication_factor) = (topic.partitions.unwrap_or(-1), topic.replication_factor.unwrap_or(-1));
+        let create = Operation::CreateTopic { name: topic.name.clone(), partitions, replication_factor, configs };
+        Self::new(topic, false, changes.collect(), vec![create])
+    }
+
+    fn update(topic: &DeclaredTopic, current: &Topic, overrides: &BTreeMap<String, String>) -> Result<Self, String> {
+        let (name, mut changes, mut operations) = (&topic.name, Vec::new(), Vec::new());
+        // A partition has additional replicas while it is being reassigned.
+        let replicas = current.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0);
+        if let Some(factor) = topic.replication_factor.filter(|factor| usize::try_from(*factor) != Ok(replicas)) {
+            return Err(format!(
+                "cannot change the replication factor of topic {name} from {replicas} to {factor}: set \
+                 {REPLICATION_FACTOR}={replicas}, or declare a new topic"
+            ));
+        }
+        let count = i32::try_from(current.partitions.len()).unwrap_or(i32::MAX);
+        match topic.partitions {
+            Some(partitions) if partitions < count => {
+                return Err(format!(
+                    "cannot reduce the partitions of topic {name} from {count} to {partitions}: set \
+                     {PARTITIONS}={count}, or declare a new topic"
+                ));
+            }
+            // Add partitions first. New configs can delete data, so they must not take effect if this step fails.
+            Some(partitions) if partitions > count => {
+                changes.push(Change::new(PARTITIONS, Some(&count.to_string()), Some(&partitions.to_string())));
+                operations.push(Operation::CreatePartitions { name: name.clone(), partitions });
+            }
+            _ => {}
+        }
+        let mut configs = Vec::new();
+        for (key, value) in &topic.configs {
+            match (overrides.get(key), value) {
+                (None, None) => {}
+                (Some(before), Some(after)) if is_same_value(before, after) => {}
+                (before, after) => {
+                    changes.push(Change::new(key, before.map(String::as_str), after.as_deref()));
+                    configs.push((key.clone(), after.clone()));
+                }
+            }
+        }
+        if !configs.is_empty() {
+            operations.push(Operation::AlterTopic { name: name.clone(), configs });
+        }
+        // Removing an override such as retention.ms=-1 would delete records, so the file must ask for it.
+        for (key, value) in overrides.iter().filter(|(key, _)| !topic.configs.contains_key(*key)) {
+            let file = &topic.file;
+            warn!("{file}: topic {name} keeps {key}={value}: add that to the file, or {key}=default to remove it");
+        }
+        Ok(Self::new(topic, true, changes, operations))
+    }
+
+    fn action(&self) -> String {
+        format!("{} topic {}", if self.effect == Effect::Created { "create" } else { "alter" }, self.name)
+    }
+
+    /// Has the controller validate the changes, and returns its reason for rejecting one.
+    async fn rejection(&self, driver: &mut Driver) -> Result<Option<(ErrorCode, String)>, CommandError> {
+        for operation in &self.operations {
+            match driver.run(Operation::ValidateOnly { operation: Box::new(operation.clone()) }).await {
+                Ok(_) => {}
+                Err(Failure::Definite { error, message }) if !error.is_retriable() => {
+                    let message = message.strip_prefix(&format!("{}: ", self.name)).unwrap_or(&message);
+                    return Ok(Some((error, format!("cannot {}: {message}", self.action()))));
+                }
+                Err(failure) => return Err(operation_error(&format!("validate topic {}", self.name), &failure)),
+            }
+        }
+        Ok(None)
+    }
+
+    pub(super) async fn apply(&self, driver: &mut Driver) -> Result<(), String> {
+        for operation in &self.operations {
+            driver.run(operation.clone()).await.map_err(|failure| failure_message(&self.action(), &failure))?;
+        }
+        Ok(())
+    }
+}
+
+/// Whether two config values mean the same. Brokers return values in their own spelling, such as `0.5` for `.50`.
+fn is_same_value(left: &str, right: &str) -> bool {
+    let normalize = |item: &str| match (item.parse::<i64>(), item.parse::<f64>()) {
+        (Ok(integer), _) => integer.to_string(),
+        (_, Ok(number)) => number.to_string(),
+        _ if item.eq_ignore_ascii_case("true") || item.eq_ignore_ascii_case("false") => item.to_lowercase(),
+        _ => item.to_owned(),
+    };
+    let items = |value: &str| value.split(',').map(|item| normalize(item.trim())).collect::<BTreeSet<_>>();
+    items(left) == items(right)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn spelling_of_a_value_is_not_a_change() {
+        for (left, right) in [("0.5", ".50"), ("1.0", "1"), ("true", "TRUE"), ("compact,delete", "delete, compact")] {
+            assert!(is_same_value(left, right), "{left} and {right}");
+        }
+        for (left, right) in [("9223372036854775807", "9223372036854775806"), ("compact", "compact,delete")] {
+            assert!(!is_same_value(left, right), "{left} and {right}");
+        }
+    }
+}
