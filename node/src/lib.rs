@@ -90,6 +90,8 @@ mod disk_monitor;
 mod host;
 #[cfg(not(madsim))]
 mod log_levels;
+#[cfg(not(madsim))]
+mod plugins;
 #[cfg(all(test, not(madsim)))]
 mod reference;
 #[cfg(not(madsim))]

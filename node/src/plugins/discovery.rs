@@ -1,0 +1,152 @@
+//! Finds the plugins under `plugin.path` and in the user's plugin directory. It reads manifests and runs nothing.
+//!
+//! A root holds `NAME/VERSION/plugin.json`, as `tidelog plugin install` writes it. So that an author can run a project
+//! in place, it may also hold `NAME/plugin.json`, or be a plugin's directory itself.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
+
+use tidelog_sdk::protocol::{MANIFEST_FILE, Manifest, native_platform};
+
+use super::manifest::{read_manifest, version};
+
+/// The environment variable that replaces `~/.tidelog/plugins`.
+pub(crate) const HOME_VARIABLE: &str = "TIDELOG_PLUGIN_DIR";
+
+/// The number of directory levels in which the jars of a Java plugin are noticed, as in `NAME/VERSION/lib/*.jar`.
+const JAR_LEVELS: usize = 3;
+
+/// A plugin that can run on this machine.
+#[derive(Clone, Debug)]
+pub(crate) struct Installed {
+    /// The absolute path of the directory with the manifest.
+    pub(crate) dir: PathBuf,
+    pub(crate) manifest: Manifest,
+}
+
+/// Returns the user's plugin directory, or `None` if the user has no home directory.
+pub(crate) fn home() -> Option<PathBuf> {
+    let configured = env::var_os(HOME_VARIABLE).filter(|dir| !dir.is_empty()).map(PathBuf::from);
+    configured.or_else(|| Some(env::home_dir()?.join(".tidelog/plugins")))
+}
+
+/// Returns the comma-separated entries of `plugin.path`, followed by the user's plugin directory if it exists.
+pub(crate) fn roots(plugin_path: &str) -> Vec<PathBuf> {
+    let entries = plugin_path.split(',').map(str::trim).filter(|entry| !entry.is_empty()).map(PathBuf::from);
+    entries.chain(home().filter(|home| home.exists())).collect()
+}
+
+/// Returns one plugin for each name, in order of names, and warnings about everything that was skipped. The first root
+/// that has a name wins, and within it the newest usable version.
+pub(crate) fn installed(roots: &[PathBuf]) -> (Vec<Installed>, Vec<String>) {
+    let (mut chosen, mut warnings) = (BTreeMap::<String, Installed>::new(), Vec::new());
+    let mut searched = Vec::new();
+    for root in roots {
+        let canonical = root.canonicalize().unwrap_or_else(|_| root.clone());
+        if searched.contains(&canonical) {
+            continue;
+        }
+        searched.push(canonical);
+        let mut plugins = all_versions(root, &mut warnings);
+        plugins.dedup_by(|older, newer| older.manifest.name == newer.manifest.name);
+        for plugin in plugins {
+            match chosen.entry(plugin.manifest.name.clone()) {
+                Entry::Vacant(entry) => drop(entry.insert(plugin)),
+                Entry::Occupied(first) if first.get().dir == plugin.dir => {}
+                Entry::Occupied(first) => warnings.push(format!(
+                    "skipping {}, because plugin {} was first found in {}",
+                    plugin.dir.display(),
+                    first.key(),
+                    first.get().dir.display()
+                )),
+            }
+        }
+    }
+    (chosen.into_values().collect(), warnings)
+}
+
+/// Returns every usable plugin in a root, in order of names and with the newest version of each name first.
+pub(crate) fn all_versions(root: &Path, warnings: &mut Vec<String>) -> Vec<Installed> {
+    let mut plugins = Vec::new();
+    for dir in plugin_dirs(root, warnings) {
+        match load(&dir) {
+            Ok(plugin) => plugins.push(plugin),
+            Err(why) => warnings.push(format!("skipping a plugin: {why}")),
+        }
+    }
+    plugins.sort_by_cached_key(|plugin| (plugin.manifest.name.clone(), Reverse(version(&plugin.manifest))));
+    plugins
+}
+
+fn load(dir: &Path) -> Result<Installed, String> {
+    let manifest = read_manifest(dir).map_err(|error| error.to_string())?;
+    if !manifest.runs_here() {
+        let (dir, platform, native) = (dir.display(), &manifest.platform, native_platform());
+        return Err(format!("{dir} is built for {platform}: install a build for {native}"));
+    }
+    let dir = std::path::absolute(dir).map_err(|error| format!("could not resolve {} ({error})", dir.display()))?;
+    Ok(Installed { dir, manifest })
+}
+
+/// Returns the directories in a root that have a manifest.
+fn plugin_dirs(root: &Path, warnings: &mut Vec<String>) -> Vec<PathBuf> {
+    if has_manifest(root) {
+        return vec![root.to_owned()];
+    }
+    if is_jar(root) {
+        warnings.push(jar_warning(root));
+        return Vec::new();
+    }
+    let children = entries(root).unwrap_or_else(|error| {
+        warnings.push(format!("could not list the plugins in {} ({error}): check the path", root.display()));
+        Vec::new()
+    });
+    if children.iter().any(|child| is_jar(child)) {
+        warnings.push(jar_warning(root));
+    }
+    let mut dirs = Vec::new();
+    for child in children.into_iter().filter(|child| child.is_dir()) {
+        if has_manifest(&child) {
+            dirs.push(child);
+            continue;
+        }
+        match entries(&child).map(|all| all.into_iter().filter(|dir| has_manifest(dir)).collect::<Vec<_>>()) {
+            Ok(versions) if versions.is_empty() && has_jars(&child, JAR_LEVELS) => warnings.push(jar_warning(&child)),
+            Ok(versions) => dirs.extend(versions),
+            Err(error) => warnings.push(format!("could not list {} ({error}): check its permissions", child.display())),
+        }
+    }
+    dirs
+}
+
+/// Lists a directory in order of names, without hidden entries such as an unfinished installation.
+pub(super) fn entries(dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut paths = fs::read_dir(dir)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    paths.retain(|path| path.file_name().is_some_and(|name| !name.as_encoded_bytes().starts_with(b".")));
+    paths.sort();
+    Ok(paths)
+}
+
+pub(crate) fn has_manifest(dir: &Path) -> bool {
+    dir.join(MANIFEST_FILE).is_file()
+}
+
+fn is_jar(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("jar"))
+}
+
+/// Whether there is a jar in the first `levels` levels of `dir`.
+fn has_jars(dir: &Path, levels: usize) -> bool {
+    levels > 0 && entries(dir).unwrap_or_default().iter().any(|path| is_jar(path) || has_jars(path, levels - 1))
+}
+
+fn jar_warning(path: &Path) -> String {
+    format!(
+        "skipping the Java jars at {}: tidelog's worker cannot load them, but Apache Kafka's worker can run them \
+         against tidelog (see \"Java connectors\" in docs/plugins.md)",
+        path.display()
+    )
+}
