@@ -1,4 +1,9 @@
 //! Tests of the SDK through its public interface.
 
 mod manifest;
+mod probe;
+mod process;
+mod sink;
+mod source;
 mod wire;
+mod worker;

@@ -1,0 +1,246 @@
+//! The [`Sink`] trait, and the loop that delivers the worker's records to a sink.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+use serde_json::Value as Json;
+
+use crate::config::{Config, Offsets};
+use crate::error::{Error, Result};
+use crate::link::{self, Inbox, Received, call};
+use crate::protocol::{
+    Capability, ConfigError, Descriptor, FromPlugin, Position, Rejected, Rows, SinkRow, ToPlugin, TopicPartition,
+};
+use crate::value::Value;
+
+/// The most records in one call of [`Sink::put`], so that a slow sink stays within its call timeout. Kafka's
+/// `max.poll.records` has the same default.
+const PUT_RECORDS_MAX: usize = 500;
+/// The longest pause between two calls of [`Sink::flush_due`].
+const FLUSH_CHECK_INTERVAL: Duration = Duration::from_millis(500);
+/// The space for all reasons in one `accepted` message. Even fully escaped, they fit into a frame.
+const REASONS_CHARS_MAX: usize = 1024 * 1024;
+
+/// A connector that writes records to an external system. A value of this type is one attempt of one task.
+///
+/// An error from any method ends the attempt. The next attempt gets all records again that were not flushed.
+pub trait Sink: Sized {
+    /// Describes the class; start from [`Descriptor::sink`].
+    fn descriptor() -> Descriptor;
+
+    /// Checks a config that has all required keys. Called when a user submits the config, and before [`Sink::open`].
+    fn validate(_config: &Config) -> Vec<ConfigError> {
+        Vec::new()
+    }
+
+    /// Connects to the external system.
+    fn open(config: &Config) -> Result<Self>;
+
+    /// Writes or buffers up to 500 records, which are in order within each partition. Call [`SinkRecord::reject`] for
+    /// one that can never be written.
+    fn put(&mut self, records: &[SinkRecord]) -> Result<()>;
+
+    /// Makes all records so far durable. The worker then commits their offsets, and never delivers them again.
+    fn flush(&mut self) -> Result<()>;
+
+    /// Makes those records durable that are due, and returns the [`SinkRecord::next_position`] of the last such record
+    /// in each partition. Called only with [`Capability::OwnFlush`]: after each delivery, and at least every 500 ms.
+    fn flush_due(&mut self) -> Result<Vec<Position>> {
+        Ok(Vec::new())
+    }
+
+    /// Reports that the task now consumes these partitions too. Called only with [`Capability::OwnFlush`].
+    fn assigned(&mut self, _partitions: &[TopicPartition]) -> Result<()> {
+        Ok(())
+    }
+
+    /// Reports, after a call of [`Sink::flush`], that the task gives up these partitions. Called only with
+    /// [`Capability::OwnFlush`].
+    fn revoked(&mut self, _partitions: &[TopicPartition]) -> Result<()> {
+        Ok(())
+    }
+
+    /// Releases resources when the task stops. It is not called after an error or a crash.
+    fn close(&mut self) -> Result<()> {
+        Ok(())
+    }
+}
+
+/// A record for a sink to write. [`testing::records`](crate::testing::records) creates some for a test.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct SinkRecord {
+    /// The topic name after transforms.
+    pub topic: Arc<str>,
+    /// The topic that the record was consumed from.
+    pub original_topic: Arc<str>,
+    /// The partition that the record was consumed from.
+    pub partition: i32,
+    /// The record's offset in that partition.
+    pub offset: i64,
+    /// Milliseconds since the Unix epoch.
+    pub timestamp: i64,
+    /// The key.
+    pub key: Value,
+    /// The schema of the key, as Kafka's `JsonConverter` writes it.
+    pub key_schema: Option<Arc<Json>>,
+    /// The value.
+    pub value: Value,
+    /// The schema of the value, as Kafka's `JsonConverter` writes it.
+    pub value_schema: Option<Arc<Json>>,
+    /// The headers, in order.
+    pub headers: Vec<(String, Option<Vec<u8>>)>,
+    pub(crate) rejection: OnceLock<String>,
+}
+
+impl SinkRecord {
+    /// Reports that the record can never be written. With `errors.tolerance=all`, the worker skips it and sends it to
+    /// the dead letter queue, if there is one. Otherwise the task fails at this record. The first reason counts.
+    pub fn reject(&self, reason: impl std::fmt::Display) {
+        self.rejection.get_or_init(|| link::shorten(reason));
+    }
+
+    /// Returns the reason, if the record has been rejected.
+    pub fn rejection(&self) -> Option<&str> {
+        self.rejection.get().map(String::as_str)
+    }
+
+    /// Returns the position after this record, for [`Sink::flush_due`].
+    pub fn next_position(&self) -> Position {
+        Position::new(&*self.original_topic, self.partition, self.offset + 1)
+    }
+}
+
+/// The lists in the header of a `put`.
+struct Lists {
+    topics: Vec<Arc<str>>,
+    schemas: Vec<Arc<Json>>,
+}
+
+impl Lists {
+    /// Decodes a row. A record whose key or value cannot be represented is returned as rejected.
+    fn record(&self, row: SinkRow<'_>) -> Result<SinkRecord> {
+        let schema = |index: Option<u32>| index.map(|index| entry(&self.schemas, index)).transpose();
+        let rejection = OnceLock::new();
+        let [key, value] = [row.key.value, row.value.value].map(|raw| {
+            Value::decode(raw).unwrap_or_else(|error| {
+                rejection.get_or_init(|| format!("the plugin cannot read the record: {error}"));
+                Value::Null
+            })
+        });
+        let header = |(name, value): (&str, Option<&[u8]>)| (name.to_owned(), value.map(<[u8]>::to_vec));
+        Ok(SinkRecord {
+            topic: entry(&self.topics, row.routed_topic)?,
+            original_topic: entry(&self.topics, row.topic)?,
+            partition: row.partition,
+            offset: row.offset,
+            timestamp: row.timestamp,
+            key,
+            key_schema: schema(row.key.schema)?,
+            value,
+            value_schema: schema(row.value.schema)?,
+            headers: row.headers.into_iter().map(header).collect(),
+            rejection,
+        })
+    }
+}
+
+pub(crate) fn entry<T: Clone>(list: &[T], index: u32) -> Result<T> {
+    let entry = list.get(index as usize).cloned();
+    entry.ok_or_else(|| Error::bug(format!("a record refers to entry {index} of a list of {}", list.len())))
+}
+
+struct Attempt<S> {
+    sink: S,
+    has_own_flush: bool,
+    /// With its own flush schedule, the offset after the last record of each partition since the last full flush.
+    delivered: BTreeMap<(Arc<str>, i32), i64>,
+}
+
+/// Runs one attempt until the worker closes it.
+pub(crate) fn run<S: Sink>(inbox: &Inbox, config: &Config, _: &Offsets) -> Result<()> {
+    let has_own_flush = S::descriptor().has(&Capability::OwnFlush);
+    let mut attempt = Attempt { sink: call("open", || S::open(config))?, has_own_flush, delivered: BTreeMap::new() };
+    link::send(&FromPlugin::Opened)?;
+    loop {
+        match if has_own_flush {
+            inbox.receive_before(Instant::now() + FLUSH_CHECK_INTERVAL)
+        } else {
+            Some(inbox.receive())
+        } {
+            Some((ToPlugin::Close, _)) => return call("close", || attempt.sink.close()),
+            Some(received) => attempt.handle(received)?,
+            None => {}
+        }
+        if has_own_flush {
+            send_flushed_to(call("flush_due", || attempt.sink.flush_due())?)?;
+        }
+    }
+}
+
+fn send_flushed_to(offsets: Vec<Position>) -> Result<()> {
+    if offsets.is_empty() { Ok(()) } else { link::send(&FromPlugin::FlushedTo { offsets }) }
+}
+
+impl<S: Sink> Attempt<S> {
+    fn handle(&mut self, (message, body): Received) -> Result<()> {
+        match message {
+            ToPlugin::Put { id, count, topics, schemas } => {
+                let topics = topics.into_iter().map(Arc::from).collect();
+                let lists = Lists { topics, schemas: schemas.into_iter().map(Arc::new).collect() };
+                let rejected = self.put(&lists, count, &body)?;
+                link::send(&FromPlugin::Accepted { id, rejected })
+            }
+            ToPlugin::Flush => {
+                self.flush()?;
+                link::send(&FromPlugin::Flushed)
+            }
+            ToPlugin::Assigned { partitions } => call("assigned", || self.sink.assigned(&partitions)),
+            ToPlugin::Revoke { partitions } => {
+                send_flushed_to(self.flush()?)?;
+                call("revoked", || self.sink.revoked(&partitions))?;
+                link::send(&FromPlugin::Revoked)
+            }
+            other => Err(link::unexpected(&other)),
+        }
+    }
+
+    /// Flushes everything, and returns how far that has advanced a sink with its own flush schedule.
+    fn flush(&mut self) -> Result<Vec<Position>> {
+        call("flush", || self.sink.flush())?;
+        let delivered = std::mem::take(&mut self.delivered).into_iter();
+        Ok(delivered.map(|((topic, partition), offset)| Position::new(&*topic, partition, offset)).collect())
+    }
+
+    /// Passes the rows of a `put` to the sink, and returns the rejected records.
+    fn put(&mut self, lists: &Lists, count: u32, body: &[u8]) -> Result<Vec<Rejected>> {
+        let (mut rows, mut records, mut rejected) = (Rows::new(body), Vec::new(), Vec::new());
+        for remaining in (0..count).rev() {
+            let record = lists.record(rows.read_sink()?)?;
+            if self.has_own_flush {
+                self.delivered.insert((Arc::clone(&record.original_topic), record.partition), record.offset + 1);
+            }
+            let is_readable = record.rejection().is_none();
+            records.push(record);
+            if remaining == 0 || records.len() == PUT_RECORDS_MAX || !is_readable {
+                let readable = &records[..records.len() - usize::from(!is_readable)];
+                if !readable.is_empty() {
+                    call("put", || self.sink.put(readable))?;
+                }
+                rejected.extend(records.drain(..).filter_map(into_rejected));
+            }
+        }
+        rows.finish()?;
+        let share = REASONS_CHARS_MAX / rejected.len().max(1);
+        for Rejected { message, .. } in &mut rejected {
+            message.truncate(message.char_indices().nth(share).map_or(message.len(), |(end, _)| end));
+        }
+        Ok(rejected)
+    }
+}
+
+fn into_rejected(record: SinkRecord) -> Option<Rejected> {
+    let reason = record.rejection.into_inner()?;
+    Some(Rejected::new(Position::new(&*record.original_topic, record.partition, record.offset), reason))
+}
