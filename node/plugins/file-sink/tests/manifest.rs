@@ -1,0 +1,1 @@
+../../file-source/tests/manifest.rs
