@@ -17,6 +17,7 @@ mod log_format;
 mod metrics;
 mod open_port;
 mod peer_port;
+mod plugin_new;
 mod processes;
 mod recording;
 mod released;

@@ -1,5 +1,7 @@
 //! `tidelog plugin`: creates, tests, packs, installs and lists connector plugins.
 
+mod new;
+
 use clap::{Args, Subcommand};
 
 use super::error::CommandError;
@@ -16,8 +18,13 @@ pub struct PluginArgs {
 /// Subcommands of `tidelog plugin`.
 #[derive(Clone, Debug, Subcommand)]
 #[non_exhaustive]
-pub enum PluginCommand {}
+pub enum PluginCommand {
+    /// Create a project with a working connector in Rust or Python
+    New(new::NewArgs),
+}
 
 pub(super) fn run(args: PluginArgs) -> Result<(), CommandError> {
-    match args.command {}
+    match args.command {
+        PluginCommand::New(args) => new::run(&args),
+    }
 }

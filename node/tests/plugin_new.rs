@@ -1,0 +1,91 @@
+//! `tidelog plugin new`. `.ci/package` also builds the Rust projects.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
+
+use tidelog_sdk::protocol::{DESCRIBE_FLAG, Manifest};
+
+use crate::common::Scratch;
+
+fn new(scratch: &Scratch, args: &[&str]) -> Output {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog"));
+    command.current_dir(scratch.path()).args(["plugin", "new"]).args(args).output().unwrap()
+}
+
+fn succeeded(output: Output) -> Vec<u8> {
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    output.stdout
+}
+
+fn read_manifest(project: &Path) -> Manifest {
+    Manifest::parse(&fs::read(project.join("plugin.json")).unwrap()).unwrap()
+}
+
+/// Returns the text of all files below `root`, by their relative paths.
+fn read_tree(root: &Path) -> BTreeMap<PathBuf, String> {
+    let (mut pending, mut files) = (vec![root.to_owned()], BTreeMap::new());
+    while let Some(path) = pending.pop() {
+        if path.is_dir() {
+            pending.extend(fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
+        } else {
+            files.insert(path.strip_prefix(root).unwrap().to_owned(), fs::read_to_string(&path).unwrap());
+        }
+    }
+    files
+}
+
+#[test]
+fn python_projects_pass_their_tests_and_match_their_manifests() {
+    let scratch = Scratch::new();
+    for (name, direction, class) in
+        [("my_weather", "--source", "example.MyWeatherSource"), ("s3-sink", "--sink", "example.S3Sink")]
+    {
+        let printed = succeeded(new(&scratch, &[name, "--python", direction]));
+        assert!(String::from_utf8_lossy(&printed).contains(class));
+        let project = scratch.join(name);
+        succeeded(Command::new("python3").args(["-m", "unittest"]).current_dir(&project).output().unwrap());
+
+        let mut manifest = read_manifest(&project);
+        assert_eq!((&*manifest.name, &*manifest.connectors[0].class), (name, class));
+        let described = succeeded(manifest.command_in(&project).unwrap().arg(DESCRIBE_FLAG).output().unwrap());
+        assert_eq!(manifest.refresh(&described), Ok(false));
+    }
+}
+
+#[test]
+fn rust_project_has_the_whole_sdk_and_its_own_names() {
+    let scratch = Scratch::new();
+    succeeded(new(&scratch, &["sink", "--rust", "--sink"]));
+    let (project, sdk) = (scratch.join("sink"), Path::new(env!("CARGO_MANIFEST_DIR")).join("templates/sdk"));
+    let (copied, original) = (read_tree(&project.join("tidelog-sdk/src")), read_tree(&sdk));
+    assert_eq!(copied.keys().collect::<Vec<_>>(), original.keys().collect::<Vec<_>>());
+
+    let (manifest, files) = (read_manifest(&project), read_tree(&project));
+    assert_eq!(manifest.command, ["./target/release/sink"]);
+    assert_eq!(manifest.connectors[0].class, "example.SinkSink");
+    assert!(files[Path::new("Cargo.toml")].contains("name = \"sink\""));
+    assert!(files[Path::new("src/main.rs")].contains("run_sink::<SinkSink>"));
+}
+
+#[test]
+fn bad_names_and_existing_directories_change_nothing() {
+    let scratch = Scratch::new();
+    fs::create_dir(scratch.join("taken")).unwrap();
+    fs::write(scratch.join("taken/notes"), "mine").unwrap();
+    for (args, expected) in [
+        (&["taken", "--python", "--sink"][..], "./taken already exists"),
+        (&["taken/inner", "--python", "--sink"], "invalid plugin name \"taken/inner\""),
+        (&["Météo", "--python", "--sink"], "lowercase letters"),
+        (&["", "--python", "--sink"], "invalid plugin name \"\""),
+        (&["build", "--rust", "--sink"], "cargo cannot build a plugin named \"build\""),
+        (&["fine", "--sink"], "--rust|--python"),
+        (&["fine", "--rust", "--sink", "--source"], "cannot be used with"),
+    ] {
+        let output = new(&scratch, args);
+        let printed = String::from_utf8_lossy(&output.stderr);
+        assert!(!output.status.success() && printed.contains(expected), "{args:?}: {printed}");
+    }
+    assert_eq!(read_tree(scratch.path()), [("taken/notes".into(), "mine".to_owned())].into());
+}
