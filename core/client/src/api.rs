@@ -4,6 +4,7 @@
 //! Every other case is [`Failure::Unknown`].
 
 mod config;
+mod membership;
 mod operation;
 mod outcome;
 mod transactions;
@@ -12,6 +13,7 @@ use std::fmt;
 
 use bytes::Bytes;
 pub use config::{Assignor, Config, GroupConfig};
+pub use membership::{Membership, MembershipConfig};
 pub use operation::Operation;
 pub use outcome::Outcome;
 pub use transactions::{

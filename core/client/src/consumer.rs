@@ -127,6 +127,11 @@ impl Consumer {
         self.assigned.iter().filter_map(|(tp, state)| Some((tp.clone(), state.last_stable?))).collect()
     }
 
+    /// Returns the position and the last stable offset of an assigned partition.
+    pub(super) fn position(&self, tp: &TopicPartition) -> Option<(Offset, Option<Offset>)> {
+        self.assigned.get(tp).map(|state| (Offset(state.position), state.last_stable))
+    }
+
     /// Replaces the assignment. The call completes once all start offsets are known.
     pub(super) fn assign(
         &mut self,

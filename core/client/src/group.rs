@@ -98,7 +98,7 @@ pub(super) struct GroupConsumer {
 impl GroupConsumer {
     pub(super) fn new(now: Instant, call: CallId, config: GroupConfig, topics: Vec<String>, client: &Config) -> Self {
         Self {
-            member: Member::new(config.clone(), PROTOCOL_TYPE, client),
+            member: Member::new(config.clone(), PROTOCOL_TYPE.to_owned(), client),
             config,
             mutants: client.mutants,
             topics,

@@ -41,6 +41,7 @@ mod group;
 mod groups;
 mod limits;
 mod member;
+mod membership;
 mod metadata;
 mod partitioner;
 mod producer;
@@ -55,9 +56,10 @@ use std::collections::BTreeSet;
 
 pub use api::{
     ActiveProducer, Assignment, Assignor, Broker, CallId, Config, ConfigEntry, Consumed, Effect, Failure, GroupConfig,
-    GroupMember, GroupMetadata, Input, IsolationLevel, OffsetSpec, OffsetToCommit, Operation, Outcome, Partition,
-    PartitionSize, Progress, QuorumMember, Record, Resource, RetriableError, Topic, TransactionConfig,
-    TransactionDescription, TransactionFailure, TransactionFilter, TransactionListing, TransactionProtocol,
+    GroupMember, GroupMetadata, Input, IsolationLevel, Membership, MembershipConfig, OffsetSpec, OffsetToCommit,
+    Operation, Outcome, Partition, PartitionSize, Progress, QuorumMember, Record, Resource, RetriableError, Topic,
+    TransactionConfig, TransactionDescription, TransactionFailure, TransactionFilter, TransactionListing,
+    TransactionProtocol,
 };
 
 #[doc(hidden)]
@@ -71,6 +73,7 @@ use consumer::Consumer;
 use deliver::Delivery;
 use fetch::Fetcher;
 use group::GroupConsumer;
+use membership::GroupMembership;
 use metadata::Metadata;
 use producer::Completion;
 pub use producer::SEQUENCE_BROKEN;
@@ -78,7 +81,7 @@ use transaction_admin::TransactionRequest;
 use transactions::Transactions;
 use validate::validate;
 
-use tidelog_protocol::id::TopicId;
+use tidelog_protocol::id::{Offset, TopicId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::batch::Compressor;
 use tidelog_protocol::time::{Instant, Now};
@@ -103,6 +106,7 @@ pub struct Client {
     fetcher: Fetcher,
     calls: Calls,
     group: Option<GroupConsumer>,
+    membership: Option<GroupMembership>,
     config: Config,
     open: BTreeSet<CallId>,
     may_create: bool,
@@ -123,6 +127,7 @@ impl Client {
             fetcher: Fetcher::new(&config),
             calls: Calls::new(&config),
             group: None,
+            membership: None,
             open: BTreeSet::new(),
             may_create: config.allow_auto_topic_creation,
             wake_at: None,
@@ -143,6 +148,17 @@ impl Client {
     /// Returns the client's settings.
     pub fn config(&self) -> &Config {
         &self.config
+    }
+
+    /// Returns the state of the membership that [`Operation::StartMembership`] has started.
+    pub fn membership(&self) -> Option<&Membership> {
+        self.membership.as_ref().map(GroupMembership::state)
+    }
+
+    /// Returns the consumer's position in a partition, and the last stable offset in the latest Fetch response. The
+    /// position also passes transaction markers and aborted records while a poll is pending.
+    pub fn position(&self, topic: &str, partition: i32) -> Option<(Offset, Option<Offset>)> {
+        self.consumer.position(&(topic.to_owned(), partition))
     }
 
     /// Returns the admin calls that a broker is working on. The other pending ones are waiting for a leader, a
@@ -258,7 +274,12 @@ impl Client {
             }
             Operation::CommitTransaction => self.transactions.commit((mono, call), producer)?,
             Operation::AbortTransaction => self.transactions.abort((mono, call), producer, done)?,
-            Operation::Subscribe { .. } if self.group.as_ref().is_some_and(|group| !group.is_leaving()) => {
+            Operation::StartMembership { .. } | Operation::SendHeartbeat | Operation::EndMembership => {
+                self.update_membership(mono, call, operation, done)?;
+            }
+            Operation::Subscribe { .. }
+                if self.membership.is_some() || self.group.as_ref().is_some_and(|group| !group.is_leaving()) =>
+            {
                 let message = "the consumer is already in a group; unsubscribe first";
                 return Err(Failure::definite(ErrorCode::InvalidRequest, message));
             }
@@ -302,6 +323,32 @@ impl Client {
         Ok(())
     }
 
+    fn update_membership(
+        &mut self,
+        now: Instant,
+        call: CallId,
+        operation: Operation,
+        done: &mut Vec<Completion>,
+    ) -> Result<(), Failure> {
+        let refusal = |message| Err(Failure::definite(ErrorCode::InvalidRequest, message));
+        match (operation, &mut self.membership) {
+            (Operation::StartMembership { config }, None) if self.group.is_none() => {
+                self.membership = Some(GroupMembership::new(*config, &self.config));
+            }
+            (Operation::StartMembership { .. }, _) => {
+                return refusal("the client is already in a group; leave it first");
+            }
+            (Operation::SendHeartbeat, Some(membership)) => membership.send_heartbeat(),
+            (_, Some(membership)) if !membership.is_leaving() => {
+                membership.leave(now, call);
+                return Ok(());
+            }
+            _ => return refusal("the client is not a member of a group; start a membership first"),
+        }
+        done.push((call, Ok(Outcome::MembershipUpdated)));
+        Ok(())
+    }
+
     fn on_result(&mut self, now: Instant, finished: RequestResult, done: &mut Vec<Completion>, out: &mut Vec<Effect>) {
         let RequestResult { tag, result } = finished;
         if result.is_err() {
@@ -317,6 +364,9 @@ impl Client {
                 self.fetcher.on_result(now, number, &result, &mut self.consumer, &mut self.metadata);
             }
             RequestTag::Group(api, number) => {
+                if let Some(membership) = &mut self.membership {
+                    return membership.on_result(now, (api, number), result);
+                }
                 let Some(group) = &mut self.group else { return };
                 let consumer = (&mut self.consumer, &mut self.metadata);
                 group.on_result(now, (api, number), result, consumer, done);
@@ -349,6 +399,7 @@ impl Client {
             may_deliver = group.is_consuming();
             self.group.take_if(|group| group.is_over());
         }
+        self.membership.take_if(|it| !it.drive(now, (&mut self.metadata, &mut self.net), done, out));
         let lookups = self.consumer.due_lookups(now);
         let again = !lookups.is_empty();
         lookups.into_iter().for_each(|(owner, request)| self.calls.begin(now, &owner, request));
@@ -384,6 +435,7 @@ impl Client {
             self.consumer.deadline(now),
             self.calls.deadline(now),
             self.group.as_ref().and_then(|group| group.deadline(now)),
+            self.membership.as_ref().and_then(|membership| membership.deadline(now)),
         ];
         // Work that is already due is waiting for a connection or a response, so it needs no timer.
         let next = parts.into_iter().flatten().filter(|at| *at > now).min();

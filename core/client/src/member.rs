@@ -52,7 +52,7 @@ enum State {
 #[derive(Debug)]
 pub(super) struct Member {
     config: GroupConfig,
-    protocol_type: &'static str,
+    protocol_type: String,
     retry_backoff: Duration,
     protocols: Vec<(String, Bytes)>,
     coordinator: Option<Node>,
@@ -65,6 +65,9 @@ pub(super) struct Member {
     in_flight: BTreeMap<GroupApi, u64>,
     last: u64,
     next_heartbeat: Instant,
+    /// When the latest membership request was sent, and the latest Heartbeat or SyncGroup that succeeded.
+    sent_at: Instant,
+    confirmed_at: Option<Instant>,
     not_before: Instant,
     rotation: BrokerRotation,
     last_error: Option<ErrorCode>,
@@ -73,7 +76,7 @@ pub(super) struct Member {
 }
 
 impl Member {
-    pub(super) fn new(config: GroupConfig, protocol_type: &'static str, client: &Config) -> Self {
+    pub(super) fn new(config: GroupConfig, protocol_type: String, client: &Config) -> Self {
         Self {
             config,
             protocol_type,
@@ -87,6 +90,8 @@ impl Member {
             in_flight: BTreeMap::new(),
             last: 0,
             next_heartbeat: Instant(0),
+            sent_at: Instant(0),
+            confirmed_at: None,
             not_before: Instant(0),
             rotation: BrokerRotation::new(&mut Rng::stream(client.seed, &[super::STREAM_GROUP])),
             last_error: None,
@@ -142,6 +147,16 @@ impl Member {
     /// The member id and generation for an OffsetCommit request.
     pub(super) fn identity(&self) -> (String, i32) {
         (self.id.clone(), self.generation)
+    }
+
+    /// When the last successful Heartbeat or SyncGroup request was sent.
+    pub(super) fn confirmed_at(&self) -> Option<Instant> {
+        self.confirmed_at
+    }
+
+    /// Makes the next heartbeat due at once.
+    pub(super) fn expedite_heartbeat(&mut self) {
+        self.next_heartbeat = Instant(0);
     }
 
     pub(super) fn last_error(&self) -> Option<ErrorCode> {
@@ -222,7 +237,7 @@ impl Member {
                     rebalance_timeout_ms: millis(self.config.rebalance),
                     member_id,
                     group_instance_id,
-                    protocol_type: self.protocol_type.to_owned(),
+                    protocol_type: self.protocol_type.clone(),
                     protocols: protocols
                         .map(|(name, metadata)| JoinGroupRequestProtocol {
                             name: name.clone(),
@@ -243,7 +258,7 @@ impl Member {
                     generation_id,
                     member_id,
                     group_instance_id,
-                    protocol_type: Some(self.protocol_type.to_owned()),
+                    protocol_type: Some(self.protocol_type.clone()),
                     protocol_name: Some(self.protocol.clone()),
                     assignments: assignments.collect(),
                 };
@@ -260,7 +275,7 @@ impl Member {
             State::Idle | State::Stable | State::Left => return,
         };
         if let Some(node) = self.reach(now, api, (metadata, net), out) {
-            self.next_heartbeat = now + self.config.heartbeat;
+            (self.sent_at, self.next_heartbeat) = (now, now + self.config.heartbeat);
             let request = Outgoing { extra_timeout, ..Outgoing::new(body) };
             self.send(now, (node, channel(api)), api, request, net, out);
         }
@@ -318,11 +333,16 @@ impl Member {
             }
             ResponseBody::JoinGroup(response) => return self.on_error(now, error_of(response.error_code)),
             ResponseBody::SyncGroup(response) if response.error_code == 0 => {
-                self.state = State::Stable;
+                (self.state, self.confirmed_at) = (State::Stable, Some(self.sent_at));
                 return Some(Event::Assigned(response.assignment));
             }
             ResponseBody::SyncGroup(response) => return self.on_error(now, error_of(response.error_code)),
-            ResponseBody::Heartbeat(response) if response.error_code == 0 => self.last_error = None,
+            ResponseBody::Heartbeat(response) if response.error_code == 0 => {
+                self.last_error = None;
+                if self.state == State::Stable {
+                    self.confirmed_at = Some(self.sent_at);
+                }
+            }
             ResponseBody::Heartbeat(response) => return self.on_error(now, error_of(response.error_code)),
             // Errors do not matter here, because the session times out anyway.
             ResponseBody::LeaveGroup(_) => self.state = State::Left,

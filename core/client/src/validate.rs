@@ -50,7 +50,10 @@ pub(super) fn validate(operation: &Operation) -> Option<Failure> {
         Operation::ListTransactions { filter, .. } => {
             filter.states.iter().chain(&filter.pattern).find_map(|text| check_length("filter", text))
         }
-        Operation::BeginTransaction
+        Operation::StartMembership { config } => check_length("group id", &config.group.group),
+        Operation::SendHeartbeat
+        | Operation::EndMembership
+        | Operation::BeginTransaction
         | Operation::CommitTransaction
         | Operation::AbortTransaction
         | Operation::SetIsolationLevel { .. }

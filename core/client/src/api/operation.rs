@@ -1,8 +1,8 @@
 //! The operations that a caller can start.
 
 use super::{
-    ActiveProducer, Assignment, GroupConfig, GroupMetadata, IsolationLevel, OffsetSpec, OffsetToCommit, Record,
-    Resource, TransactionConfig, TransactionFilter,
+    ActiveProducer, Assignment, GroupConfig, GroupMetadata, IsolationLevel, MembershipConfig, OffsetSpec,
+    OffsetToCommit, Record, Resource, TransactionConfig, TransactionFilter,
 };
 #[cfg(doc)]
 use super::{Failure, Input, Outcome};
@@ -298,4 +298,16 @@ pub enum Operation {
         /// The producer, from [`Operation::DescribeProducers`].
         producer: ActiveProducer,
     },
+    /// Joins a group that is not a consumer group, and stays in it across rebalances and evictions. Returns
+    /// [`Outcome::MembershipUpdated`] in the same step. [`Client::membership`](crate::Client::membership) shows the
+    /// progress.
+    StartMembership {
+        /// The member's settings.
+        config: Box<MembershipConfig>,
+    },
+    /// Sends the member's next heartbeat now. Returns [`Outcome::MembershipUpdated`] in the same step.
+    SendHeartbeat,
+    /// Leaves the group. Returns [`Outcome::MembershipUpdated`] once the coordinator has responded, or after the
+    /// delivery timeout.
+    EndMembership,
 }

@@ -200,4 +200,6 @@ pub enum Outcome {
         /// The producers, sorted by id.
         producers: Vec<ActiveProducer>,
     },
+    /// A membership was started or ended, or a heartbeat was scheduled.
+    MembershipUpdated,
 }
