@@ -1,9 +1,11 @@
 //! The inputs and effects of a [`Worker`](super::Worker). All of them are plain data.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
 
-use super::{FromTask, ProviderValues, TaskId, TaskSpec, ToTask};
+use super::{FromTask, ProviderValues, Reference, TaskId, TaskSpec, ToTask};
 use crate::client;
 use crate::time::Instant;
 
@@ -31,6 +33,8 @@ pub enum WorkerInput {
     },
     /// Stops all tasks and then the worker.
     Stop,
+    /// The result of [`WorkerEffect::LookUp`], with an entry for every reference.
+    LookedUp(ProviderValues),
 }
 
 /// An action that the host must perform for a worker, in order.
@@ -64,6 +68,18 @@ pub enum WorkerEffect {
     },
     /// The worker has stopped.
     Halt,
+    /// Like [`WorkerEffect::Answer`], for a read that a distributed worker could not check with the brokers. Mark the
+    /// response as possibly out of date.
+    StaleAnswer {
+        /// The id from [`WorkerInput::Ask`].
+        id: u64,
+        /// The response.
+        answer: RestResponse,
+    },
+    /// Look up the values of config providers for a distributed worker, then deliver [`WorkerInput::LookedUp`].
+    LookUp(BTreeSet<Reference>),
+    /// A distributed worker cannot continue, for this reason. It stops its tasks, and then halts.
+    Fail(String),
 }
 
 /// A request to the Connect REST API.

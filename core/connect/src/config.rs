@@ -9,8 +9,10 @@ use std::net::IpAddr;
 use tidelog_transforms::{Pattern, Transforms};
 
 use super::builtin::{Builtin, Registry, Secret};
+use super::cluster_config::TOPIC_PREFIXES;
 use super::convert::{Format, HeaderFormat};
 use super::converter_settings;
+use super::delivery::Delivery;
 use super::keys::{self, DLQ_HEADERS, DLQ_REPLICAS, DLQ_TOPIC, LOG_ENABLE, PATTERN, TOLERANCE};
 use super::new_topics::NewTopics;
 use super::overrides::Overrides;
@@ -100,10 +102,9 @@ impl Listener {
 const AUTH: &str = "tidelog.rest.auth";
 
 /// The recognized worker settings.
-const WORKER_KEYS: [&str; 19] = [
+const WORKER_KEYS: [&str; 18] = [
     "bootstrap.servers",
     "config.providers",
-    "group.id",
     "key.converter",
     "key.converter.decimal.format",
     "key.converter.replace.null.with.default",
@@ -130,12 +131,6 @@ impl WorkerConfig {
     ///
     /// Returns a one-line message if a setting is invalid or unsupported.
     pub fn read(settings: &Settings) -> Result<(Self, Vec<String>), String> {
-        if let Some(group) = settings.get("group.id") {
-            return Err(format!(
-                "group.id={group} selects distributed mode, which is not supported yet: remove it to run a \
-                     standalone worker"
-            ));
-        }
         if let Some(protocol) = settings.get("security.protocol").filter(|it| !it.eq_ignore_ascii_case("PLAINTEXT")) {
             return Err(format!(
                 "security.protocol={protocol} is not supported: use brokers with a PLAINTEXT listener"
@@ -169,10 +164,17 @@ impl WorkerConfig {
         if config.bootstrap.is_empty() {
             return Err("bootstrap.servers is empty: specify at least one HOST:PORT".to_owned());
         }
-        let mut unknown = settings.unknown(&WORKER_KEYS, &["config.providers.", "producer.", "consumer."]);
+        let topics = if config.is_distributed() { &TOPIC_PREFIXES[..] } else { &[] };
+        let mut unknown =
+            settings.unknown(&WORKER_KEYS, &[&["config.providers.", "producer.", "consumer."], topics].concat());
         unknown.extend(unrecognized);
         unknown.retain(|key| !converter_settings::is_checked(key) && WorkerOptions::keys().all(|known| known != key));
         Ok((config, unknown))
+    }
+
+    /// Returns whether the worker is one of a cluster, which `group.id` selects.
+    pub fn is_distributed(&self) -> bool {
+        self.overrides.worker.cluster.is_some()
     }
 
     /// Returns the worker setting that an unrecognized `key` is probably a misspelling of.
@@ -292,7 +294,7 @@ impl WorkerConfig {
     ///
     /// Returns a one-line message, with resolved values redacted, if a setting is missing, invalid or unsupported.
     pub fn read_connector(&self, settings: &Settings) -> Result<(ConnectorConfig, Vec<String>), String> {
-        ConnectorConfig::read_with(settings, &self.providers, self.registry())
+        ConnectorConfig::read_with(settings, &self.providers, &self.overrides)
     }
 }
 
@@ -304,21 +306,21 @@ impl ConnectorConfig {
     ///
     /// Returns a one-line message, with resolved values redacted, if a setting is missing, invalid or unsupported.
     pub fn read(settings: &Settings, providers: &Providers) -> Result<(Self, Vec<String>), String> {
-        Self::read_with(settings, providers, &Registry::default())
+        Self::read_with(settings, providers, &Overrides::default())
     }
 
     fn read_with(
         settings: &Settings,
         providers: &Providers,
-        registry: &Registry,
+        worker: &Overrides,
     ) -> Result<(Self, Vec<String>), String> {
         let mut settings = settings.clone();
         settings.resolve(providers)?;
-        settings.mark_secrets(registry);
-        Self::of(&settings, registry).map_err(|why| settings.redact(why))
+        settings.mark_secrets(&worker.worker.registry);
+        Self::of(&settings, worker).map_err(|why| settings.redact(why))
     }
 
-    fn of(settings: &Settings, registry: &Registry) -> Result<(Self, Vec<String>), String> {
+    fn of(settings: &Settings, worker: &Overrides) -> Result<(Self, Vec<String>), String> {
         let name = settings.get("name");
         let name = name
             .ok_or_else(|| format!("the connector name is missing: add name=...{}", settings.misspelling_of("name")))?;
@@ -327,8 +329,7 @@ impl ConnectorConfig {
         }
         let with_name = |why: String| format!("connector {name}: {why}");
         let class = settings.required("connector.class").map_err(with_name)?;
-        keys::check_guarantee(settings).map_err(with_name)?;
-        let plugin = registry.find(class).map_err(|error| with_name(error.to_string()))?;
+        let plugin = worker.worker.registry.find(class).map_err(|error| with_name(error.to_string()))?;
         let keys = keys::of(plugin.descriptor());
         keys.iter().try_for_each(|key| keys::check(key, settings)).map_err(with_name)?;
         let builtin = plugin.configure(settings).map_err(with_name)?;
@@ -387,6 +388,13 @@ impl ConnectorConfig {
             transforms: transforms.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
         };
         Transforms::read(&config.transforms).map_err(with_name)?;
+        config.delivery(worker).map_err(with_name)?;
         Ok((config, notes))
+    }
+
+    /// Returns how a source's offsets are committed on a worker with these settings.
+    pub(super) fn delivery(&self, worker: &Overrides) -> Result<Delivery, String> {
+        let timeout = self.overrides.clone().or(worker).transaction_timeout();
+        Delivery::read(&self.settings, &self.builtin, worker.worker.cluster.as_deref(), timeout)
     }
 }

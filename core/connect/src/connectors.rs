@@ -1,20 +1,19 @@
-//! The registry of connectors and their tasks. Starts, pauses, resumes and stops tasks until they match the target
-//! state.
+//! The connectors that a worker knows, and the tasks that it runs.
 //!
-//! Tasks of a new configuration start only after all tasks of the old one have stopped, because both could read the
-//! same data. A task also does not start while its connector's offsets are being saved: it would resume from offsets
-//! that are not durable, and would mistake the save's acknowledgement for one of its own.
+//! A standalone worker changes the connectors itself. On a distributed worker they follow the config topic.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::api::WorkerEffect;
 use super::builtin::connector::TaskIdentity;
 use super::config::{ConnectorConfig, WorkerConfig};
 use super::converter_settings;
-use super::offsets::{OffsetWriter, Offsets};
+use super::keys::PATTERN;
 use super::worker_options::{CREATION, WorkerOptions};
 use super::{ProviderValues, Providers, Settings, State, TaskId, TaskMetrics, TaskSpec, TaskStatus, ToTask};
 use crate::client;
@@ -51,13 +50,71 @@ impl TargetState {
     }
 }
 
+/// What a worker must know about a connector to assign its tasks, even if it lacks the connector's class.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(super) struct Layout {
+    /// The full name of the class, and its version on the worker that accepted the configuration.
+    pub(super) class: String,
+    pub(super) class_version: String,
+    pub(super) is_sink: bool,
+    pub(super) tasks: u16,
+}
+
+impl Layout {
+    pub(super) fn of(config: &ConnectorConfig) -> Self {
+        let descriptor = config.builtin.connector().descriptor();
+        Self {
+            class: descriptor.class.to_owned(),
+            class_version: config.builtin.version().to_string(),
+            is_sink: descriptor.is_sink(),
+            tasks: config.builtin.tasks(config.tasks_max).try_into().unwrap_or(u16::MAX),
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Connector {
-    pub(super) config: ConnectorConfig,
+    pub(super) name: String,
+    pub(super) settings: Settings,
+    /// `None` for a connector of Apache Kafka's workers that has not been adopted.
+    pub(super) layout: Option<Layout>,
+    /// `None` on a distributed worker, which parses the settings each time it needs them.
+    pub(super) config: Option<ConnectorConfig>,
     pub(super) target: TargetState,
     /// Changes with each new configuration.
-    version: u64,
+    pub(super) version: i64,
     pub(super) activity: Activity,
+}
+
+/// A change to one connector.
+#[derive(Debug)]
+pub(super) enum Change {
+    /// Creates or reconfigures the connector. Only a new connector has a target state.
+    Put(Box<ConnectorConfig>, Option<TargetState>),
+    Remove,
+    SetTarget(TargetState),
+    /// Restarts these tasks. `reloaded` has the current values of the config providers.
+    Restart {
+        tasks: Vec<u32>,
+        reloaded: Option<Box<ConnectorConfig>>,
+    },
+    ResetTopics,
+}
+
+/// The state of a task, as the REST API shows it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct TaskReport {
+    /// One of [`TaskStatus::STATES`].
+    pub(super) state: &'static str,
+    pub(super) worker: String,
+    pub(super) trace: Option<String>,
+    pub(super) next_restart_ms: Option<u64>,
+}
+
+impl TaskReport {
+    pub(super) fn new(state: &'static str, worker: &str, trace: Option<String>) -> Self {
+        Self { state, worker: worker.to_owned(), trace, next_restart_ms: None }
+    }
 }
 
 /// What the tasks of a connector have done. It outlasts new configurations.
@@ -70,17 +127,50 @@ pub(super) struct Activity {
 }
 
 impl Connector {
+    pub(super) fn new(config: ConnectorConfig, target: TargetState, version: i64) -> Self {
+        let (settings, layout) = (config.settings.clone(), Some(Layout::of(&config)));
+        let shared = Self::shared(&config.name, settings, layout, target, version);
+        Self { config: Some(config), ..shared }
+    }
+
+    /// Creates a connector from the config topic.
+    pub(super) fn shared(
+        name: &str,
+        settings: Settings,
+        layout: Option<Layout>,
+        target: TargetState,
+        version: i64,
+    ) -> Self {
+        Self { name: name.to_owned(), settings, layout, config: None, target, version, activity: Activity::default() }
+    }
+
     /// Returns the number of tasks that the connector should have.
     pub(super) fn tasks(&self) -> u32 {
-        if self.target == TargetState::Stopped { 0 } else { self.config.builtin.tasks(self.config.tasks_max) }
+        self.layout.as_ref().filter(|_| self.target != TargetState::Stopped).map_or(0, |layout| layout.tasks.into())
+    }
+
+    pub(super) fn task_ids(&self) -> impl Iterator<Item = TaskId> {
+        (0..self.tasks()).map(|nth| TaskId { connector: self.name.clone(), nth })
+    }
+
+    /// Without a layout, it relies on the settings that every sink has.
+    pub(super) fn is_sink(&self) -> bool {
+        self.layout.as_ref().map_or_else(|| self.subscription() != [None, None], |layout| layout.is_sink)
+    }
+
+    /// Returns the settings that select the topics of a sink.
+    pub(super) fn subscription(&self) -> [Option<&str>; 2] {
+        ["topics", PATTERN].map(|key| self.settings.get(key))
     }
 }
 
 /// A task that has been started and has not stopped yet.
 #[derive(Debug)]
 struct LiveTask {
-    version: u64,
-    state: State,
+    version: i64,
+    is_restarting: bool,
+    /// `None` until the task of a distributed worker has confirmed its assignment.
+    state: Option<State>,
     /// When the task entered `state`.
     since: Instant,
     /// The last target state that was sent to the task.
@@ -101,18 +191,26 @@ pub(super) struct Connectors {
     client: client::Config,
     all: BTreeMap<String, Connector>,
     live: BTreeMap<TaskId, LiveTask>,
-    versions: u64,
+    versions: i64,
     started: u64,
-    shutting_down: bool,
 }
 
 impl Connectors {
+    pub(super) fn new(config: WorkerConfig, client: client::Config) -> Self {
+        Self { config, client, all: BTreeMap::new(), live: BTreeMap::new(), versions: 0, started: 0 }
+    }
+
     pub(super) fn mutants(&self) -> Mutants {
         self.client.mutants
     }
 
     pub(super) fn config(&self) -> &WorkerConfig {
         &self.config
+    }
+
+    /// Returns the base configuration of the tasks' Kafka clients.
+    pub(super) fn client(&self) -> &client::Config {
+        &self.client
     }
 
     pub(super) fn providers(&self) -> &Providers {
@@ -128,11 +226,6 @@ impl Connectors {
         self.config.providers.set_values(found);
     }
 
-    pub(super) fn new(config: WorkerConfig, client: client::Config) -> Self {
-        let (all, live) = (BTreeMap::new(), BTreeMap::new());
-        Self { config, client, all, live, versions: 0, started: 0, shutting_down: false }
-    }
-
     pub(super) fn all(&self) -> &BTreeMap<String, Connector> {
         &self.all
     }
@@ -141,23 +234,37 @@ impl Connectors {
         self.all.get(name)
     }
 
-    /// Returns a task's state and when it entered that state, or `None` if the task is not live.
-    pub(super) fn state(&self, task: &TaskId) -> Option<(&State, Instant)> {
-        self.live.get(task).map(|live_task| (&live_task.state, live_task.since))
+    /// Returns the settings of a connector, to compare a new configuration with. A distributed worker does not keep the
+    /// values of references, so it uses their current ones.
+    pub(super) fn resolved_settings(&self, name: &str, providers: &Providers) -> Option<Settings> {
+        let connector = self.get(name)?;
+        let mut settings = connector.settings.clone();
+        if connector.config.is_none() && settings.resolve(providers).is_err() {
+            settings.mark_references(providers);
+        }
+        Some(settings)
     }
 
-    /// Returns the name of a task's state, which is one of [`TaskStatus::STATES`].
-    pub(super) fn state_name(&self, task: &TaskId) -> &'static str {
+    /// Returns the state of a task on this worker.
+    pub(super) fn report(&self, task: &TaskId, worker: &str, now: Instant) -> TaskReport {
         let [unassigned, running, paused, restarting, failed] = TaskStatus::STATES;
-        match self.live.get(task) {
-            None => unassigned,
-            Some(LiveTask { version: 0, .. }) => restarting,
-            Some(LiveTask { state: State::Running, .. }) => running,
-            Some(LiveTask { state: State::Paused, .. }) => paused,
+        let live_task = self.live.get(task);
+        let (state, trace) = match live_task.and_then(|live_task| live_task.state.as_ref()) {
+            None => (unassigned, None),
+            Some(_) if live_task.is_some_and(|live_task| live_task.is_restarting) => (restarting, None),
+            Some(State::Running) => (running, None),
+            Some(State::Paused) => (paused, None),
             // This is the closest Kafka state for a task that is waiting to retry.
-            Some(LiveTask { state: State::Waiting { .. } | State::Restarting { .. }, .. }) => restarting,
-            Some(LiveTask { state: State::Failed { .. }, .. }) => failed,
-        }
+            Some(State::Waiting { why } | State::Restarting { why, .. }) => (restarting, Some(why.clone())),
+            Some(State::Failed { why }) => (failed, Some(why.clone())),
+        };
+        let next_restart_ms = match live_task {
+            Some(LiveTask { state: Some(State::Restarting { pause, .. }), since, .. }) => {
+                Some((*since + *pause).since(now).as_millis())
+            }
+            _ => None,
+        };
+        TaskReport { next_restart_ms, ..TaskReport::new(state, worker, trace) }
     }
 
     /// Returns the settings that a task was started with.
@@ -165,26 +272,51 @@ impl Connectors {
         self.live.get(task).map(|live_task| &live_task.settings)
     }
 
+    /// Applies a change on a standalone worker.
+    pub(super) fn apply(&mut self, name: &str, change: Change) {
+        match change {
+            Change::Put(config, target) => self.put(*config, target),
+            Change::Remove => self.remove(name),
+            Change::SetTarget(target) => {
+                self.all.get_mut(name).into_iter().for_each(|connector| connector.target = target)
+            }
+            Change::Restart { tasks, reloaded } => {
+                reloaded.into_iter().for_each(|config| self.put(*config, None));
+                tasks.into_iter().for_each(|nth| self.restart(&TaskId { connector: name.to_owned(), nth }));
+            }
+            Change::ResetTopics => self.reset_topics(name),
+        }
+    }
+
     /// Creates or reconfigures a connector. Does nothing if the configuration is unchanged.
-    pub(super) fn put(&mut self, config: ConnectorConfig, target: Option<TargetState>) {
+    fn put(&mut self, config: ConnectorConfig, target: Option<TargetState>) {
         let existing = self.all.get(&config.name);
-        if existing.is_some_and(|existing| existing.config == config) {
-            return;
+        if existing.is_none_or(|existing| existing.config.as_ref() != Some(&config)) {
+            let target = target.or(existing.map(|existing| existing.target)).unwrap_or(TargetState::Started);
+            self.versions += 1;
+            self.insert(Connector::new(config, target, self.versions));
         }
-        let subscription = |config: &ConnectorConfig| (config.topics.clone(), config.pattern.clone());
-        if existing.is_some_and(|existing| subscription(&existing.config) != subscription(&config)) {
-            let own = self.live.iter_mut().filter(|(task, _)| task.connector == config.name);
-            own.for_each(|(_, live_task)| live_task.leaves = true);
+    }
+
+    /// Creates or replaces a connector from the config topic.
+    pub(super) fn put_shared(&mut self, mut connector: Connector) {
+        connector.settings.mark_references(self.providers());
+        connector.settings.mark_secrets(self.config.registry());
+        self.insert(connector);
+    }
+
+    fn insert(&mut self, mut connector: Connector) {
+        if let Some(existing) = self.all.remove(&connector.name) {
+            let leaves = existing.subscription() != connector.subscription();
+            self.live.range_mut(task_range(&connector.name)).for_each(|(_, live_task)| live_task.leaves |= leaves);
+            connector.activity = existing.activity;
         }
-        self.versions += 1;
-        let target = target.or(existing.map(|existing| existing.target)).unwrap_or(TargetState::Started);
-        let activity = self.all.remove(&config.name).map(|existing| existing.activity).unwrap_or_default();
-        self.all.insert(config.name.clone(), Connector { config, target, version: self.versions, activity });
+        self.all.insert(connector.name.clone(), connector);
     }
 
     pub(super) fn remove(&mut self, name: &str) {
         self.all.remove(name);
-        self.live.iter_mut().filter(|(task, _)| task.connector == name).for_each(|(_, task)| task.is_orphan = true);
+        self.live.range_mut(task_range(name)).for_each(|(_, live_task)| live_task.is_orphan = true);
     }
 
     fn activity(&mut self, task: &TaskId) -> Option<&mut Activity> {
@@ -192,12 +324,16 @@ impl Connectors {
         Some(&mut self.all.get_mut(&task.connector)?.activity)
     }
 
-    /// Adds what a task has reported to the totals of its connector.
-    pub(super) fn add_activity(&mut self, task: &TaskId, metrics: TaskMetrics, topics: BTreeSet<Arc<str>>) {
-        if let Some(activity) = self.activity(task) {
-            activity.tasks.entry(task.nth).or_default().add(metrics);
-            activity.topics.extend(topics);
-        }
+    /// Adds what a task has reported to the totals of its connector. Returns the topics that are new to those.
+    pub(super) fn add_activity(
+        &mut self,
+        task: &TaskId,
+        metrics: TaskMetrics,
+        topics: BTreeSet<Arc<str>>,
+    ) -> Vec<Arc<str>> {
+        let Some(activity) = self.activity(task) else { return Vec::new() };
+        activity.tasks.entry(task.nth).or_default().add(metrics);
+        topics.into_iter().filter(|topic| activity.topics.insert(Arc::clone(topic))).collect()
     }
 
     /// Forgets the topics that a connector has used so far.
@@ -205,61 +341,46 @@ impl Connectors {
         self.all.get_mut(name).into_iter().for_each(|connector| connector.activity.topics.clear());
     }
 
-    /// Returns the state and the metrics of every task that should exist.
-    pub(super) fn statuses(&self) -> Vec<TaskStatus> {
-        let tasks = self.all.values().flat_map(|connector| (0..connector.tasks()).map(move |nth| (connector, nth)));
-        let status = |(connector, nth): (&Connector, u32)| {
-            let id = TaskId { connector: connector.config.name.clone(), nth };
-            let state = self.state_name(&id);
-            TaskStatus { id, state, metrics: connector.activity.tasks.get(&nth).copied().unwrap_or_default() }
-        };
-        tasks.map(status).collect()
+    pub(super) fn forget_topic(&mut self, name: &str, topic: &str) {
+        self.all.get_mut(name).into_iter().for_each(|connector| _ = connector.activity.topics.remove(topic));
     }
 
-    pub(super) fn set_target(&mut self, name: &str, target: TargetState) {
-        if let Some(connector) = self.all.get_mut(name) {
-            connector.target = target;
+    /// Returns the metrics of a task on this worker.
+    pub(super) fn metrics(&self, task: &TaskId) -> TaskMetrics {
+        self.get(&task.connector).and_then(|it| it.activity.tasks.get(&task.nth).copied()).unwrap_or_default()
+    }
+
+    fn restart(&mut self, task: &TaskId) {
+        let is_new = self.live.get_mut(task).is_some_and(|it| !std::mem::replace(&mut it.is_restarting, true));
+        if let Some(connector) = self.all.get_mut(&task.connector).filter(|_| is_new) {
+            connector.activity.tasks.entry(task.nth).or_default().restarts += 1;
         }
     }
 
-    /// Marks task `nth` for a restart, or all tasks if `nth` is `None`. With `only_failed`, other tasks are left alone.
-    pub(super) fn restart(&mut self, name: &str, nth: Option<u32>, only_failed: bool) {
-        let own =
-            self.live.iter_mut().filter(|(task, _)| task.connector == name && nth.is_none_or(|nth| nth == task.nth));
-        let own = own.filter(|(_, live_task)| !only_failed || matches!(live_task.state, State::Failed { .. }));
-        // No configuration has version 0, so `reconcile` stops these tasks and starts new ones.
-        for (task, live_task) in own {
-            if let Some(connector) = self.all.get_mut(name).filter(|_| live_task.version != 0) {
-                connector.activity.tasks.entry(task.nth).or_default().restarts += 1;
-            }
-            live_task.version = 0;
-        }
+    pub(super) fn is_live(&self, task: &TaskId) -> bool {
+        self.live.contains_key(task)
     }
 
-    /// Returns whether a task is being restarted.
-    pub(super) fn restarts(&self, name: &str, nth: u32) -> bool {
-        self.live.iter().any(|(task, live_task)| task.connector == name && task.nth == nth && live_task.version == 0)
+    /// Iterates over the live tasks, each with the version of its connector and whether it is being restarted.
+    pub(super) fn live(&self) -> impl Iterator<Item = (&TaskId, i64, bool)> {
+        self.live.iter().map(|(task, live_task)| (task, live_task.version, live_task.is_restarting))
     }
 
     /// Returns whether any task of the connector is still live.
     pub(super) fn has_tasks(&self, name: &str) -> bool {
-        self.live.keys().any(|task| task.connector == name)
+        self.live.range(task_range(name)).next().is_some()
     }
 
-    /// Starts the shutdown: all tasks are stopped, and no new ones are started.
-    pub(super) fn shut_down(&mut self) {
-        self.shutting_down = true;
-    }
-
-    pub(super) fn is_finished(&self) -> bool {
-        self.shutting_down && self.live.is_empty()
+    pub(super) fn has_live_tasks(&self) -> bool {
+        !self.live.is_empty()
     }
 
     pub(super) fn set_state(&mut self, now: Instant, task: &TaskId, state: State) {
         let Some(live_task) = self.live.get_mut(task) else { return };
         let has_failed = |state: &State| matches!(state, State::Restarting { .. } | State::Failed { .. });
-        let (failed, restarted) = (has_failed(&state), has_failed(&live_task.state) && state == State::Running);
-        (live_task.state, live_task.since) = (state, now);
+        let restarted = live_task.state.as_ref().is_some_and(has_failed) && state == State::Running;
+        let failed = has_failed(&state);
+        (live_task.state, live_task.since) = (Some(state), now);
         if let Some(activity) = self.activity(task) {
             let metrics = activity.tasks.entry(task.nth).or_default();
             metrics.failures += u64::from(failed);
@@ -271,61 +392,61 @@ impl Connectors {
         self.live.remove(task);
     }
 
-    /// Emits the effects that move the live tasks towards their target states.
-    pub(super) fn reconcile(&mut self, now: Instant, offset_writer: &OffsetWriter, out: &mut Vec<WorkerEffect>) {
-        let offsets = offset_writer.offsets();
-        for (task, live_task) in &mut self.live {
-            let connector =
-                self.all.get(&task.connector).filter(|it| it.version == live_task.version && !self.shutting_down);
-            let target = connector.map_or(TargetState::Stopped, |connector| connector.target);
-            // A stop cannot be revoked, even if the target state has changed since.
-            if target != live_task.target && live_task.target != TargetState::Stopped {
-                live_task.target = target;
-                let message = match target {
-                    TargetState::Started => ToTask::Resume,
-                    TargetState::Paused => ToTask::Pause,
-                    TargetState::Stopped => {
-                        let stays =
-                            self.shutting_down || self.all.get(&task.connector).is_some_and(|it| task.nth < it.tasks());
-                        ToTask::Stop { leaves: live_task.leaves || !stays }
-                    }
-                };
-                out.push(WorkerEffect::Task(task.clone(), message));
-            }
-        }
-        let is_stale = |task: &TaskId, live_task: &LiveTask| {
-            live_task.version != 0
-                && self.all.get(&task.connector).map(|connector| connector.version) != Some(live_task.version)
+    /// Pauses, resumes or stops a live task. A stop cannot be revoked, even if the target state changes again.
+    pub(super) fn set_task_target(&mut self, task: &TaskId, target: TargetState, out: &mut Vec<WorkerEffect>) {
+        let Some(live_task) = self.live.get_mut(task).filter(|it| ![target, TargetState::Stopped].contains(&it.target))
+        else {
+            return;
         };
-        let old = self.live.iter().filter(|(task, live_task)| is_stale(task, live_task));
-        let blocked: BTreeSet<&str> = old.map(|(task, _)| task.connector.as_str()).collect();
-        let mut to_start = Vec::new();
-        let may_start =
-            |name: &str| !self.shutting_down && !blocked.contains(name) && !offset_writer.has_unsaved_offsets(name);
-        for (name, connector) in self.all.iter().filter(|(name, _)| may_start(name)) {
-            let tasks = (0..connector.tasks()).map(|nth| TaskId { connector: name.clone(), nth });
-            to_start.extend(tasks.filter(|task| !self.live.contains_key(task)).map(|task| (task, connector)));
-        }
-        let mut live = Vec::new();
-        for (task, connector) in to_start {
-            self.started += 1;
-            let mut spec = spec(&self.config, &self.client, offsets, &task, &connector.config, self.started);
-            spec.builtin = spec.builtin.for_task(TaskIdentity { index: task.nth, count: connector.tasks(), epoch: 0 });
-            if task.nth == 0 {
-                let warnings = settings_without_effect(&spec, &connector.config.settings).into_iter();
-                out.extend(warnings.map(|why| WorkerEffect::Warning(format!("connector {}: {why}", task.connector))));
+        live_task.target = target;
+        let message = match target {
+            TargetState::Started => ToTask::Resume,
+            TargetState::Paused => ToTask::Pause,
+            TargetState::Stopped => {
+                let has_successor = self.all.get(&task.connector).is_some_and(|it| task.nth < it.tasks());
+                ToTask::Stop { leaves: live_task.leaves || !has_successor }
             }
-            out.push(WorkerEffect::Start(Box::new(spec)));
-            out.push(WorkerEffect::Task(task.clone(), ToTask::Start(offsets.of(&task.connector))));
-            if connector.target == TargetState::Paused {
-                out.push(WorkerEffect::Task(task.clone(), ToTask::Pause));
-            }
-            let (version, target, settings) = (connector.version, connector.target, connector.config.settings.clone());
-            let (state, leaves, is_orphan) = (State::Running, false, false);
-            live.push((task, LiveTask { version, state, since: now, target, settings, leaves, is_orphan }));
-        }
-        self.live.extend(live);
+        };
+        out.push(WorkerEffect::Task(task.clone(), message));
     }
+
+    /// Starts a task of an existing connector. `member` is its name in a sink's consumer group, and `first` is its first
+    /// message.
+    pub(super) fn start_task(
+        &mut self,
+        now: Instant,
+        (task, epoch): (&TaskId, u64),
+        config: &ConnectorConfig,
+        (member, first): (String, ToTask),
+        out: &mut Vec<WorkerEffect>,
+    ) {
+        self.started += 1;
+        let connector = &self.all[&task.connector];
+        let mut spec = spec(&self.config, &self.client, member, task, config, self.started);
+        spec.builtin = spec.builtin.for_task(TaskIdentity { index: task.nth, count: connector.tasks(), epoch });
+        if task.nth == 0 {
+            let warnings = settings_without_effect(&spec, &config.settings).into_iter();
+            out.extend(warnings.map(|why| WorkerEffect::Warning(format!("connector {}: {why}", task.connector))));
+        }
+        let state = matches!(first, ToTask::Start(_)).then_some(State::Running);
+        out.push(WorkerEffect::Start(Box::new(spec)));
+        out.push(WorkerEffect::Task(task.clone(), first));
+        if connector.target == TargetState::Paused {
+            out.push(WorkerEffect::Task(task.clone(), ToTask::Pause));
+        }
+        let (version, target, settings) = (connector.version, connector.target, config.settings.clone());
+        let (is_restarting, leaves, is_orphan) = (false, false, false);
+        self.live.insert(
+            task.clone(),
+            LiveTask { version, is_restarting, state, since: now, target, settings, leaves, is_orphan },
+        );
+    }
+}
+
+/// Returns the ids that the tasks of a connector can have.
+pub(super) fn task_range(connector: &str) -> RangeInclusive<TaskId> {
+    let task = |nth| TaskId { connector: connector.to_owned(), nth };
+    task(0)..=task(u32::MAX)
 }
 
 /// Returns a warning for each setting of a connector that has no effect with the worker's settings.
@@ -340,7 +461,7 @@ fn settings_without_effect(spec: &TaskSpec, settings: &Settings) -> Vec<String> 
 fn spec(
     worker: &WorkerConfig,
     client: &client::Config,
-    offsets: &Offsets,
+    member: String,
     task: &TaskId,
     config: &ConnectorConfig,
     nth: u64,
@@ -359,7 +480,7 @@ fn spec(
         pattern: config.pattern.clone(),
         new_topics: config.new_topics.clone(),
         errors: config.errors.clone(),
-        member: format!("{}/{task}", offsets.id()),
+        member,
         key: config.key.unwrap_or_else(|| format("key", worker.key)),
         value: config.value.unwrap_or_else(|| format("value", worker.value)),
         headers: headers.map_or(overrides.worker.headers, |_| config.headers),

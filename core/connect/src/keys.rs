@@ -8,9 +8,9 @@ use tidelog_spi::definition::Importance::{High, Low, Medium};
 use tidelog_spi::definition::{Absent, Key, Type};
 use tidelog_transforms::Transforms;
 
-use super::converter_settings;
 use super::new_topics::{TOPIC_GROUPS, prefixes};
 use super::settings::{Settings, nearest};
+use super::{converter_settings, delivery};
 
 pub(super) const PATTERN: &str = "topics.regex";
 pub(super) const TOLERANCE: &str = "errors.tolerance";
@@ -19,8 +19,6 @@ pub(super) const DLQ_TOPIC: &str = "errors.deadletterqueue.topic.name";
 pub(super) const DLQ_REPLICAS: &str = "errors.deadletterqueue.topic.replication.factor";
 pub(super) const DLQ_HEADERS: &str = "errors.deadletterqueue.context.headers.enable";
 const LOG_MESSAGES: &str = "errors.log.include.messages";
-/// The settings for exactly-once delivery, with Kafka's defaults, which promise nothing.
-const GUARANTEES: [(&str, &str); 2] = [("exactly.once.support", "requested"), ("transaction.boundary", "poll")];
 
 const COMMON_KEYS: [Key; 23] = [
     Key::new("name", Type::String, High, "The unique name of the connector.").required().in_group("Common", "Name"),
@@ -227,13 +225,15 @@ const SOURCE_KEYS: [Key; 3] = [
 
 /// Returns all settings of a connector class.
 pub(super) fn of(descriptor: &Descriptor) -> Vec<Key> {
-    let kind: &[Key] = if descriptor.is_sink() { &SINK_KEYS } else { &SOURCE_KEYS };
-    [&COMMON_KEYS, kind, descriptor.keys].concat()
+    match descriptor.is_sink() {
+        true => [&COMMON_KEYS[..], &SINK_KEYS, descriptor.keys].concat(),
+        false => [&COMMON_KEYS[..], &SOURCE_KEYS, &delivery::KEYS, descriptor.keys].concat(),
+    }
 }
 
 /// Returns whether a setting belongs to the runtime, whatever the connector's class.
 pub(super) fn is_common(name: &str) -> bool {
-    COMMON_KEYS.iter().chain(&SINK_KEYS).chain(&SOURCE_KEYS).any(|key| key.name == name)
+    COMMON_KEYS.iter().chain(&SINK_KEYS).chain(&SOURCE_KEYS).chain(&delivery::KEYS).any(|key| key.name == name)
 }
 
 /// Checks that a setting is present if it is required, and that its value has the declared type.
@@ -253,18 +253,6 @@ pub(super) fn check(key: &Key, settings: &Settings) -> Result<(), String> {
         Type::Int => integer(i32::MIN.into(), i32::MAX.into()),
         Type::Long => integer(i64::MIN, i64::MAX),
         Type::String | Type::List | Type::Class | Type::Password => Ok(()),
-    }
-}
-
-/// Rejects a request for exactly-once delivery.
-pub(super) fn check_guarantee(settings: &Settings) -> Result<(), String> {
-    let is_default = |key: &str, value: &str| {
-        GUARANTEES.iter().any(|(known, default)| *known == key && default.eq_ignore_ascii_case(value))
-    };
-    let requests = settings.all().filter(|(key, _)| GUARANTEES.iter().any(|(prefix, _)| key.starts_with(prefix)));
-    match requests.into_iter().find(|(key, value)| !value.is_empty() && !is_default(key, value)) {
-        Some((key, _)) => Err(format!("{key} is not supported yet: remove it")),
-        None => Ok(()),
     }
 }
 
@@ -295,7 +283,8 @@ pub(super) fn unknown(keys: &[Key], settings: &Settings) -> Vec<String> {
         Some(suggestion) => format!("{key} is unknown and will be ignored; did you mean {suggestion}?"),
         None => format!("{key} is unknown and will be ignored"),
     };
-    known_prefixes.extend(GUARANTEES.map(|(key, _)| key));
+    // Tools add these to sinks too, with their default values.
+    known_prefixes.extend(delivery::KEYS.map(|key| key.name));
     let unknown = settings.unknown(&known, &known_prefixes).into_iter();
     unknown.filter(|key| !converter_settings::is_checked(key)).map(note).collect()
 }

@@ -1,10 +1,12 @@
-//! A standalone Kafka Connect runtime, written as state machines that perform no I/O.
+//! A Kafka Connect runtime, written as state machines that perform no I/O.
 //!
 //! The [`Worker`] manages connectors, serves the REST API and stores source offsets; it never sees a record. Each
 //! [`Task`] moves the records of one connector task, independently of the others. A host (the server or the simulator)
 //! passes messages between them and performs their network and file I/O.
 //!
-//! Delivery is at least once. A source offset is stored only after the brokers have acknowledged the records that it
+//! A worker is standalone, or one of a cluster that shares its connectors through three topics.
+//!
+//! Delivery is at least once, or exactly once for the sources of a cluster that enables it. A source offset is stored only after the brokers have acknowledged the records that it
 //! covers, and a sink's offsets are committed only after its records are durable in the external system. A crash can
 //! duplicate records but cannot lose them.
 //!
@@ -32,12 +34,16 @@
 
 mod api;
 pub mod builtin;
+mod cluster_config;
 mod cluster_id;
 mod config;
 mod connectors;
 mod convert;
 mod converter_settings;
+mod delivery;
+mod herder;
 mod keys;
+mod link;
 mod new_topics;
 mod offset_admin;
 mod offsets;
@@ -45,6 +51,7 @@ mod overrides;
 mod rest;
 mod secrets;
 mod settings;
+mod standalone;
 mod task;
 mod worker;
 mod worker_options;
@@ -54,6 +61,7 @@ pub use config::{ConnectorConfig, DeadLetters, Errors, Listener, WorkerConfig};
 pub use connectors::TargetState;
 pub use convert::{Format, HeaderFormat};
 pub use new_topics::NewTopics;
+pub use offsets::topic::StoredOffsets;
 pub use offsets::{is_java, sidecar_path};
 pub use overrides::Overrides;
 pub use rest::checks::{ExternalCheck, Finding};
@@ -61,7 +69,7 @@ pub use rest::{BODY_BYTES_MAX, encoded};
 pub use settings::address::{SecuredAddress, strip_listener_name};
 pub use settings::providers::{ProviderValues, Providers, Reference};
 pub use settings::{Settings, properties};
-pub use task::{FromTask, State, Task, TaskEffect, TaskInput, TaskMetrics, TaskSpec, TaskStatus, ToTask};
+pub use task::{FromTask, Ownership, State, Task, TaskEffect, TaskInput, TaskMetrics, TaskSpec, TaskStatus, ToTask};
 pub use worker::Worker;
 
 // Former names, kept for compatibility.

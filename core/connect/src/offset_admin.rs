@@ -1,8 +1,8 @@
 //! Reads, alters and resets connector offsets for the REST API (KIP-875).
 //!
-//! Source offsets are stored in the worker's offsets file. Sink offsets are stored in consumer groups, which this
-//! module accesses through a dedicated Kafka client. Offsets are never changed while a task of the connector may still
-//! be running, and every request gets a response within 90 seconds.
+//! Sink offsets are stored in consumer groups, which this module accesses through a dedicated Kafka client. It passes
+//! changes of source offsets on to the part of the worker that stores them. Offsets are never changed while a task of the
+//! connector may still be running, and every request gets a response within 90 seconds.
 
 use std::collections::VecDeque;
 
@@ -11,15 +11,14 @@ use serde_json::{Value as Json, json};
 use super::api::{RestResponse, WorkerEffect};
 use super::cluster_id::{self, ClusterId};
 use super::connectors::{Connectors, TargetState};
-use super::offsets::OffsetWriter;
-use super::{SourceOffset, SourcePartition};
+use super::{SourceOffset, SourceOffsets, SourcePartition};
 use crate::client::{self, CallId, Client, Failure, Operation, Outcome};
 use crate::id::Offset;
 use crate::kafka::ErrorCode;
 use crate::time::{Duration, Instant, Now};
 
 /// The same as the REST request timeout of Kafka's worker.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// How long and how often to retry while the consumer group still has members. A task that was killed, or stopped while
 /// it was joining, remains a member until its session expires.
@@ -36,6 +35,19 @@ pub(super) enum OffsetRequest {
     SetSource(Option<Vec<(SourcePartition, Option<SourceOffset>)>>),
     /// Alters or resets a sink's offsets, by topic and partition.
     SetSink(Option<Vec<(String, i32, Option<Offset>)>>),
+}
+
+/// A change to the offsets of a source that has no tasks.
+#[derive(Debug)]
+pub(super) struct SourceChange {
+    /// The host's id of the REST request.
+    pub(super) id: u64,
+    pub(super) connector: String,
+    /// As in [`OffsetRequest::SetSource`].
+    pub(super) offsets: Option<Vec<(SourcePartition, Option<SourceOffset>)>>,
+    /// The response to send once the change is durable.
+    pub(super) success: RestResponse,
+    pub(super) deadline: Instant,
 }
 
 #[derive(Debug)]
@@ -163,21 +175,14 @@ impl OffsetAdmin {
         });
     }
 
-    /// Starts, advances and expires pending requests.
-    pub(super) fn drive(
-        &mut self,
-        now: Now,
-        connectors: &Connectors,
-        offset_writer: &mut OffsetWriter,
-        out: &mut Vec<WorkerEffect>,
-    ) {
-        self.start_ready(now.mono, connectors, offset_writer, out);
+    /// Advances and expires the requests that have started.
+    pub(super) fn drive(&mut self, now: Now, out: &mut Vec<WorkerEffect>) {
         while let Some(calls) = self.next_calls(now.mono) {
             self.step(now, client::Input::Calls(calls), out);
         }
         if self.alarm.take_if(|at| *at <= now.mono).is_some() {
             self.step(now, client::Input::Wake, out);
-            return self.drive(now, connectors, offset_writer, out);
+            return self.drive(now, out);
         }
         self.cluster_id.respond(now.mono, out);
         for expired in self.pending.extract_if(.., |request| request.deadline <= now.mono) {
@@ -193,14 +198,16 @@ impl OffsetAdmin {
         }
     }
 
-    /// Starts the requests that can run. A modification waits until all tasks of its connector have stopped.
-    fn start_ready(
+    /// Starts the requests that can run. A modification waits until all tasks of its connector have stopped. Returns the
+    /// modifications of source offsets, which the caller must make.
+    pub(super) fn start_ready(
         &mut self,
         now: Instant,
         connectors: &Connectors,
-        offset_writer: &mut OffsetWriter,
+        has_tasks: impl Fn(&str) -> bool,
         out: &mut Vec<WorkerEffect>,
-    ) {
+    ) -> Vec<SourceChange> {
+        let mut changes = Vec::new();
         self.pending.retain_mut(|request| {
             if request.started_at.is_some() {
                 return true;
@@ -213,20 +220,18 @@ impl OffsetAdmin {
                     out.push(WorkerEffect::Answer { id: request.id, answer: response });
                     return false;
                 }
-                _ if connectors.has_tasks(&request.connector) => {}
+                _ if has_tasks(&request.connector) => {}
                 OffsetRequest::SetSink(_) => (request.started_at, request.steps) = (Some(now), request.operations()),
-                OffsetRequest::SetSource(changes) => {
-                    offset_writer.alter(
-                        &request.connector,
-                        changes.clone(),
-                        (request.id, request.success_response()),
-                        out,
-                    );
+                OffsetRequest::SetSource(offsets) => {
+                    let (id, deadline, success) = (request.id, request.deadline, request.success_response());
+                    let (connector, offsets) = (request.connector.clone(), offsets.clone());
+                    changes.push(SourceChange { id, connector, offsets, success, deadline });
                     return false;
                 }
             }
             true
         });
+        changes
     }
 
     /// Returns the operations that are due, if any.
@@ -270,6 +275,12 @@ impl OffsetAdmin {
         let deadlines = self.pending.iter().map(|request| request.deadline).chain(self.cluster_id.deadline());
         deadlines.chain(retries).chain(self.alarm).min()
     }
+}
+
+/// Formats a source's offsets as Kafka's REST API does.
+pub(super) fn source_offsets_response(offsets: SourceOffsets) -> RestResponse {
+    let offsets = offsets.into_iter().map(|(partition, offset)| json!({ "partition": partition, "offset": offset }));
+    RestResponse::new(200, json!({ "offsets": offsets.collect::<Vec<_>>() }))
 }
 
 /// Formats a sink's offsets as Kafka's REST API does.

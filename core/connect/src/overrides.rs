@@ -11,9 +11,10 @@ use crate::kafka::batch::{Compression, Compressor};
 use crate::time::Duration;
 
 /// The supported numeric settings, with their minimum and maximum.
-const NUMBERS: [(&str, u64, u64); 8] = [
+const NUMBERS: [(&str, u64, u64); 9] = [
     ("producer.batch.size", 1, 8 * 1024 * 1024),
     ("producer.linger.ms", 0, 60_000),
+    ("producer.transaction.timeout.ms", 1_000, i32::MAX as u64),
     ("consumer.fetch.max.bytes", 1024, 64 * 1024 * 1024),
     ("consumer.fetch.max.wait.ms", 0, 20_000),
     ("consumer.fetch.min.bytes", 1, 64 * 1024 * 1024),
@@ -150,6 +151,13 @@ impl Overrides {
     pub(super) fn compressor(&self) -> Compressor {
         let codec = self.compression.unwrap_or(Compression::None);
         self.levels.get(codec.name()).copied().unwrap_or(Compressor::new(codec))
+    }
+
+    /// Returns the timeout of an exactly-once source's transactions.
+    pub(super) fn transaction_timeout(&self) -> Duration {
+        let mut timeout = Duration::from_secs(60);
+        self.millis("producer.transaction.timeout.ms", &mut timeout);
+        timeout
     }
 
     pub(super) fn isolation_level(&self) -> IsolationLevel {

@@ -4,21 +4,23 @@ use std::collections::BTreeSet;
 
 use super::api::{WorkerEffect, WorkerInput};
 use super::config::{ConnectorConfig, WorkerConfig};
-use super::connectors::{Connectors, TargetState};
+use super::connectors::{Change, Connector, Connectors, TargetState};
+use super::herder::Herder;
 use super::offset_admin::OffsetAdmin;
 use super::offsets::{OffsetWriter, Offsets};
-use super::rest::{self, Reply};
+use super::rest::{self, Probe, Tasks as _};
+use super::standalone::Standalone;
 use super::{ExternalCheck, FromTask, ProviderValues, Reference, RestRequest, Settings, State, TaskId, TaskStatus};
 use crate::client;
 use crate::time::{Instant, Now};
 
-/// A standalone Connect worker. The host drives it with [`Worker::step`].
+/// A Connect worker, standalone or distributed. The host drives it with [`Worker::step`].
+///
+/// A distributed worker and its tasks must get their times from the same monotonic clock.
 #[derive(Debug)]
 pub struct Worker {
-    /// The `worker_id` in status responses.
-    name: String,
     connectors: Connectors,
-    offset_writer: OffsetWriter,
+    mode: Mode,
     offset_admin: OffsetAdmin,
     /// The last requested wake-up time.
     alarm: Option<Instant>,
@@ -26,12 +28,19 @@ pub struct Worker {
     halted: bool,
 }
 
+#[derive(Debug)]
+enum Mode {
+    Standalone(Box<Standalone>),
+    Distributed(Box<Herder>),
+}
+
 impl Worker {
-    /// Creates a worker.
+    /// Creates a worker, which is distributed if [`WorkerConfig::is_distributed`].
     ///
-    /// - `connectors` are the initial connectors with their target states. Their names must be unique.
-    /// - `offsets_file` is the contents of the offsets file, which may be empty or torn.
-    /// - `client` is the base configuration of the tasks' Kafka clients.
+    /// - `connectors` are the initial connectors with their target states. Their names must be unique. A
+    ///   distributed worker creates only those that its cluster does not have.
+    /// - `offsets_file` is the contents of the offsets file, which may be empty or torn. A distributed worker has none.
+    /// - `client` is the base configuration of the tasks' Kafka clients. Its seed must be new for each worker.
     /// - `name` is the `worker_id` in status responses, usually the address of the REST API.
     ///
     /// # Errors
@@ -44,77 +53,136 @@ impl Worker {
         client: &client::Config,
         name: &str,
     ) -> Result<Self, String> {
-        let (offsets, rewrite, notes) =
-            Offsets::read(offsets_file, client.seed).map_err(|why| format!("cannot use the offsets file: {why}"))?;
         let mut all = Connectors::new(config.clone(), client.clone());
-        connectors.iter().for_each(|(connector, target)| all.put(connector.clone(), Some(*target)));
-        let offset_writer = OffsetWriter::new(offsets, rewrite);
-        let (name, offset_admin) = (name.to_owned(), OffsetAdmin::new(client));
-        Ok(Self { name, connectors: all, offset_writer, offset_admin, alarm: None, notes, halted: false })
+        let (mode, notes) = if let Some(cluster) = &config.overrides.worker.cluster {
+            (Mode::Distributed(Box::new(Herder::new(cluster, name, &all, connectors))), Vec::new())
+        } else {
+            let (offsets, rewrite, notes) = Offsets::read(offsets_file, client.seed)
+                .map_err(|why| format!("cannot use the offsets file: {why}"))?;
+            for (connector, target) in connectors {
+                all.apply(&connector.name, Change::Put(Box::new(connector.clone()), Some(*target)));
+            }
+            (Mode::Standalone(Box::new(Standalone::new(name, OffsetWriter::new(offsets, rewrite)))), notes)
+        };
+        Ok(Self { connectors: all, mode, offset_admin: OffsetAdmin::new(client), alarm: None, notes, halted: false })
     }
 
     /// Handles one input and appends the resulting effects to `out`, in order.
     pub fn step(&mut self, now: Now, input: WorkerInput, out: &mut Vec<WorkerEffect>) {
-        match input {
-            WorkerInput::Begin => {
+        match (input, &mut self.mode) {
+            (WorkerInput::Begin, _) => {
                 out.extend(self.notes.drain(..).map(WorkerEffect::Note));
                 out.extend(self.connectors.options().warnings.iter().cloned().map(WorkerEffect::Warning));
             }
-            WorkerInput::Wake => self.offset_writer.wake(now.mono),
-            WorkerInput::Task(task, message) => self.on_task_message(now.mono, task, message, out),
-            WorkerInput::Saved(result) => self.offset_writer.saved(now.mono, result, out),
-            WorkerInput::Net(input) => self.offset_admin.step(now, input, out),
-            WorkerInput::Ask { id, request, found } => {
-                self.connectors.set_values(found);
-                let mut notes = Vec::new();
-                let context = (&request, self.name.as_str(), now.mono);
-                match rest::handle(context, &mut self.connectors, self.offset_writer.offsets(), &mut notes) {
-                    Reply::Now(response) => out.push(WorkerEffect::Answer { id, answer: response }),
-                    Reply::Later(connector, kind) => self.offset_admin.submit(now.mono, id, connector, kind),
-                    Reply::ServerInfo => self.offset_admin.cluster_id.submit(now.mono, id),
+            // Tasks send these with every step, and they rarely give the worker anything to do.
+            (WorkerInput::Task(task, FromTask::Activity { metrics, topics }), mode) => {
+                let topics = self.connectors.add_activity(&task, metrics, topics);
+                match mode {
+                    Mode::Distributed(herder) if !topics.is_empty() && self.connectors.options().tracks_topics => {
+                        herder.on_new_topics(now, &task, &topics);
+                    }
+                    _ => return,
                 }
-                out.extend(notes.into_iter().map(WorkerEffect::Warning));
             }
-            WorkerInput::Stop => self.connectors.shut_down(),
+            (WorkerInput::Task(task, message), _) => self.on_task_message(now.mono, task, message, out),
+            (WorkerInput::Ask { id, request, found }, _) => self.on_request(now.mono, (id, request, found), out),
+            (WorkerInput::Net(input), mode) => {
+                if let Mode::Distributed(herder) = mode {
+                    herder.on_net(now, &input, out);
+                }
+                self.offset_admin.step(now, input, out);
+            }
+            (WorkerInput::Wake, Mode::Standalone(standalone)) => standalone.offset_writer.wake(now.mono),
+            (WorkerInput::Saved(result), Mode::Standalone(it)) => it.offset_writer.saved(now.mono, result, out),
+            (WorkerInput::Stop, Mode::Standalone(standalone)) => standalone.stop(),
+            (WorkerInput::LookedUp(values), Mode::Distributed(herder)) => herder.on_looked_up(values),
+            (WorkerInput::Stop, Mode::Distributed(herder)) => herder.stop(),
+            (WorkerInput::Wake | WorkerInput::Saved(_) | WorkerInput::LookedUp(_), _) => {}
         }
-        self.offset_admin.drive(now, &self.connectors, &mut self.offset_writer, out);
-        self.connectors.reconcile(now.mono, &self.offset_writer, out);
-        self.offset_writer.save(out);
-        if self.connectors.is_finished() && !self.offset_writer.is_busy() && !std::mem::replace(&mut self.halted, true)
-        {
+        let (is_finished, deadline) = self.drive(now, out);
+        if is_finished && !std::mem::replace(&mut self.halted, true) {
             out.push(WorkerEffect::Halt);
         }
-        self.schedule_wake(now.mono, out);
+        if let Some(at) = deadline.into_iter().chain(self.offset_admin.deadline()).min()
+            && self.alarm.is_none_or(|scheduled| scheduled != at || scheduled <= now.mono)
+        {
+            self.alarm = Some(at);
+            out.push(WorkerEffect::WakeAt(at));
+        }
+    }
+
+    /// Does the work that is due. Returns whether the worker has stopped, and when more work is due.
+    fn drive(&mut self, now: Now, out: &mut Vec<WorkerEffect>) -> (bool, Option<Instant>) {
+        let Self { connectors, offset_admin, .. } = self;
+        match &mut self.mode {
+            Mode::Standalone(standalone) => {
+                for change in offset_admin.start_ready(now.mono, connectors, |name| connectors.has_tasks(name), out) {
+                    standalone.offset_writer.alter(&change.connector, change.offsets, (change.id, change.success), out);
+                }
+                offset_admin.drive(now, out);
+                standalone.drive(now.mono, connectors, out);
+                (standalone.is_finished(connectors), standalone.offset_writer.deadline())
+            }
+            Mode::Distributed(herder) => {
+                herder.drive(now, connectors, out);
+                for (id, connector, kind) in herder.take_admin_requests() {
+                    offset_admin.submit(now.mono, id, connector, kind);
+                }
+                let has_tasks = |name: &str| herder.tasks(now.mono, connectors).has_tasks(name);
+                for change in offset_admin.start_ready(now.mono, connectors, has_tasks, out) {
+                    herder.alter_offsets(change);
+                    herder.drive(now, connectors, out);
+                }
+                offset_admin.drive(now, out);
+                (herder.is_finished(), herder.deadline())
+            }
+        }
+    }
+
+    fn on_request(&mut self, now: Instant, request: (u64, RestRequest, ProviderValues), out: &mut Vec<WorkerEffect>) {
+        let id = request.0;
+        match (rest::probe(&request.1), &mut self.mode) {
+            (Some(Probe::ServerInfo), _) => self.offset_admin.cluster_id.submit(now, id),
+            (Some(Probe::Health), mode) => {
+                let obstacle = if let Mode::Distributed(herder) = mode { herder.startup_obstacle() } else { None };
+                out.push(WorkerEffect::Answer { id, answer: rest::health(obstacle) });
+            }
+            (None, Mode::Distributed(herder)) => herder.on_request(now, request),
+            (None, Mode::Standalone(standalone)) => {
+                self.connectors.set_values(request.2);
+                standalone.on_request(now, (id, &request.1), (&mut self.connectors, &mut self.offset_admin), out);
+            }
+        }
     }
 
     /// Returns the config provider references that a request with this body may need. The host must look them up and
     /// pass the values in [`WorkerInput::Ask`].
     pub fn references(&self, body: &[u8]) -> BTreeSet<Reference> {
         let submitted = std::str::from_utf8(body).ok().and_then(|text| Settings::read(text).ok());
-        let existing = self.connectors.all().values().map(|connector| &connector.config.settings);
+        let existing = self.connectors.all().values().map(|connector| &connector.settings);
         existing.chain(&submitted).flat_map(|settings| settings.references(self.connectors.providers())).collect()
     }
 
     /// Returns what a connector's own code must check before the host submits this request. `found` is the same as in
     /// [`WorkerInput::Ask`].
     pub fn external_check(&self, request: &RestRequest, found: &ProviderValues) -> Option<ExternalCheck> {
-        let stored = |name: &str| self.connectors.get(name).map(|connector| connector.config.settings.clone());
+        let mut providers = self.connectors.providers().clone();
+        providers.set_values(found.clone());
+        let stored = |name: &str| self.connectors.resolved_settings(name, &providers);
         rest::checks::required((request, found), self.connectors.config(), stored)
     }
 
-    /// Returns the state and the metrics of every task, ordered by id.
+    /// Returns the state and the metrics of every task, ordered by id. A distributed worker returns its own tasks.
     pub fn task_statuses(&self) -> Vec<TaskStatus> {
-        self.connectors.statuses()
-    }
-
-    fn schedule_wake(&mut self, now: Instant, out: &mut Vec<WorkerEffect>) {
-        let next = self.offset_writer.deadline().into_iter().chain(self.offset_admin.deadline()).min();
-        if let Some(at) = next
-            && self.alarm.is_none_or(|scheduled| scheduled != at || scheduled <= now)
-        {
-            self.alarm = Some(at);
-            out.push(WorkerEffect::WakeAt(at));
-        }
+        let tasks = self.connectors.all().values().flat_map(Connector::task_ids);
+        let status = |id: TaskId| {
+            let state = match &self.mode {
+                Mode::Standalone(_) => self.connectors.report(&id, "", Instant(0)).state,
+                Mode::Distributed(herder) => herder.own_state(&id, &self.connectors)?,
+            };
+            Some(TaskStatus { metrics: self.connectors.metrics(&id), id, state })
+        };
+        tasks.filter_map(status).collect()
     }
 
     fn on_task_message(&mut self, now: Instant, task: TaskId, message: FromTask, out: &mut Vec<WorkerEffect>) {
@@ -151,16 +219,35 @@ impl Worker {
                     }
                 };
                 self.connectors.set_state(now, &task, state);
+                if let Mode::Distributed(herder) = &mut self.mode {
+                    herder.on_task_state(now, &task, &self.connectors);
+                }
                 effect
             }
             FromTask::Note(text) => WorkerEffect::Note(format!("task {task}: {text}")),
             FromTask::Warning(text) => WorkerEffect::Warning(format!("task {task}: {text}")),
-            FromTask::Activity { metrics, topics } => return self.connectors.add_activity(&task, metrics, topics),
-            FromTask::Save { attempt, through, positions } => {
-                return self.offset_writer.add(task, attempt, through, positions);
-            }
-            FromTask::Stopped => return self.connectors.stopped(&task),
+            message => return self.on_task_request(now, task, message),
         };
         out.push(effect);
+    }
+
+    /// Handles the messages of a task that are not logged.
+    fn on_task_request(&mut self, now: Instant, task: TaskId, message: FromTask) {
+        match (message, &mut self.mode) {
+            (FromTask::Save { attempt, through, positions }, Mode::Standalone(standalone)) => {
+                standalone.offset_writer.add(task, attempt, through, positions);
+            }
+            (FromTask::Save { attempt, through, positions }, Mode::Distributed(herder)) => {
+                herder.on_save(task, (attempt, through), &positions);
+            }
+            (FromTask::Confirm { attempt }, Mode::Distributed(herder)) => herder.on_confirm(now, task, attempt),
+            (FromTask::Stopped, mode) => {
+                self.connectors.stopped(&task);
+                if let Mode::Distributed(herder) = mode {
+                    herder.on_task_stopped(&task);
+                }
+            }
+            _ => {}
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! The worker settings that apply to all connectors, other than converters for keys and values and client settings.
 
 use super::builtin::Registry;
+use super::cluster_config::{self, ClusterConfig};
 use super::convert::HeaderFormat;
 use super::converter_settings;
 use super::settings::Settings;
@@ -11,12 +12,11 @@ pub(super) const CREATION: &str = "topic.creation.enable";
 
 /// Settings that must not be ignored, because they change where records go, the delivery guarantee or who has access.
 /// Each has the value that matches the worker's behaviour, or an empty one if only its absence does.
-const FIXED: [(&str, &str); 9] = [
+const FIXED: [(&str, &str); 8] = [
     ("admin.security.protocol", "PLAINTEXT"),
     ("connector.client.config.override.policy", "All"),
     ("consumer.enable.auto.commit", "false"),
     ("consumer.group.id", ""),
-    ("exactly.once.source.support", "disabled"),
     ("producer.partitioner.class", ""),
     ("producer.partitioner.ignore.keys", "false"),
     ("producer.transactional.id", ""),
@@ -38,12 +38,22 @@ pub(super) struct WorkerOptions {
     pub(super) warnings: Vec<String>,
     /// The connector classes.
     pub(super) registry: Registry,
+    /// `None` for a standalone worker.
+    pub(super) cluster: Option<Box<ClusterConfig>>,
 }
 
 impl Default for WorkerOptions {
     fn default() -> Self {
-        let (headers, warnings, registry) = Default::default();
-        Self { headers, tracks_topics: true, allows_topic_reset: true, creates_topics: true, warnings, registry }
+        let (headers, warnings, registry, cluster) = Default::default();
+        Self {
+            headers,
+            tracks_topics: true,
+            allows_topic_reset: true,
+            creates_topics: true,
+            warnings,
+            registry,
+            cluster,
+        }
     }
 }
 
@@ -65,6 +75,7 @@ impl WorkerOptions {
             creates_topics: settings.flag(CREATION, true)?,
             warnings: converter_settings::without_effect(settings, [format("key")?, format("value")?]),
             registry: Registry::default(),
+            cluster: ClusterConfig::read(settings)?.map(Box::new),
         })
     }
 
@@ -74,5 +85,6 @@ impl WorkerOptions {
             .into_iter()
             .chain(FIXED.map(|(key, _)| key))
             .chain(SERVERS)
+            .chain(cluster_config::KEYS)
     }
 }

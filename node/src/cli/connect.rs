@@ -36,12 +36,33 @@ pub enum ConnectCommand {
         #[arg(value_name = "CONNECTOR_FILE")]
         connectors: Vec<PathBuf>,
     },
+    /// Run one worker of a cluster until Ctrl-C, like Kafka's connect-distributed
+    Distributed {
+        /// Worker configuration (bootstrap servers, converters, group.id, the three internal topics), like Kafka's
+        /// connect-distributed.properties
+        #[arg(value_name = "WORKER_FILE")]
+        worker: PathBuf,
+        /// Connectors to create unless the cluster has a connector of the same name, as properties or JSON
+        #[arg(value_name = "CONNECTOR_FILE")]
+        connectors: Vec<PathBuf>,
+    },
 }
 
 /// Runs the worker until the process receives a stop signal.
 pub(super) fn run(args: ConnectArgs) -> Result<(), CommandError> {
-    let ConnectCommand::Standalone { worker, connectors } = args.command;
+    let is_distributed = matches!(args.command, ConnectCommand::Distributed { .. });
+    let (ConnectCommand::Standalone { worker, connectors } | ConnectCommand::Distributed { worker, connectors }) =
+        args.command;
     let mut plan = Plan::read(&worker, &connectors)?;
+    if plan.is_distributed() != is_distributed {
+        let why = match is_distributed {
+            true => {
+                "group.id is missing: add it, with config.storage.topic, offset.storage.topic and status.storage.topic"
+            }
+            false => "group.id selects distributed mode: run `tidelog connect distributed`, or remove it",
+        };
+        return Err(format!("{}: {why}", worker.display()).into());
+    }
     plan.allow_http_hosts(args.http_hosts);
     wait_for_broker(plan.bootstrap(), limits::CLIENT_REACH_MAX, "bootstrap.servers=HOST:PORT")?;
     let worker = plan.prepare()?;
@@ -49,22 +70,22 @@ pub(super) fn run(args: ConnectArgs) -> Result<(), CommandError> {
     let runtime = runtime.map_err(|error| {
         format!("could not start the worker's threads ({error}): check the limits on memory and threads")
     })?;
-    runtime.block_on(async {
+    let result = runtime.block_on(async {
         let signals = Signals::new();
         let mut signals =
             signals.map_err(|error| format!("could not install the signal handlers ({error}): try again"))?;
         let (stop, stop_requested) = oneshot::channel::<()>();
         let mut stop = Some(stop);
-        let mut running = std::pin::pin!(worker.run(async { drop(stop_requested.await) }));
+        let mut running = std::pin::pin!(worker.try_run(async { drop(stop_requested.await) }));
         loop {
             tokio::select! {
                 biased;
-                () = &mut running => return Ok::<(), String>(()),
+                result = &mut running => return result,
                 () = signals.next() => drop(stop.take()),
             }
         }
-    })?;
+    });
     // Do not wait for blocking threads: a connector may be stuck on an unresponsive disk.
     runtime.shutdown_background();
-    Ok(())
+    Ok(result?)
 }

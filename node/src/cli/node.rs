@@ -64,7 +64,7 @@ pub struct NodeArgs {
     #[arg(long = "config", value_name = "KEY=VALUE", value_parser = key_value)]
     pub configs: Vec<(String, String)>,
     /// Run a Connect worker in this process; pass the worker configuration, then any connector configurations, as for
-    /// `tidelog connect standalone` [default: none]
+    /// `tidelog connect standalone`, or with a group.id as for `tidelog connect distributed` [default: none]
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub connect: Vec<PathBuf>,
     /// Accept this name in the Host header of requests to a Connect REST API that listens on loopback without a

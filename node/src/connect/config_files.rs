@@ -28,7 +28,9 @@ pub(super) fn read_worker(file: &Path) -> Result<(WorkerConfig, Settings), Strin
     };
     let (config, mut unused, settings) = read().map_err(|why: String| format!("{}: {why}", file.display()))?;
     unused.retain(|key| {
-        let Some(suggestion) = WorkerConfig::nearest_key(key) else { return key != super::ADVERTISED_HOST };
+        let Some(suggestion) = WorkerConfig::nearest_key(key) else {
+            return ![super::ADVERTISED_HOST, super::ADVERTISED_PORT].contains(&key.as_str());
+        };
         warn!("{}: {key} is unknown and will be ignored; did you mean {suggestion}?", file.display());
         false
     });

@@ -23,8 +23,17 @@ use crate::http_guard::{Guard, RESPONSE_HEADERS, Refusal};
 use crate::metrics::connect;
 use crate::metrics::worker::WorkerScraper;
 
+/// Marks a response that may be out of date.
+const STALE_HEADER: &str = "tidelog-stale";
+
 /// A request and the channel for its response.
-pub(super) type PendingRequest = (RestRequest, oneshot::Sender<RestResponse>);
+pub(super) type PendingRequest = (RestRequest, oneshot::Sender<WorkerResponse>);
+
+pub(super) struct WorkerResponse {
+    pub(super) answer: RestResponse,
+    /// Whether the worker could not check its state with the brokers.
+    pub(super) is_stale: bool,
+}
 
 /// Binds a non-blocking listener.
 pub(super) fn bind(host: &str, port: u16) -> io::Result<Bound> {
@@ -134,8 +143,14 @@ async fn handle(
     }
     let (sender, receiver) = oneshot::channel();
     let _ = requests.send((request, sender));
-    let stopped = || RestResponse::error(503, "the worker is stopping");
-    respond(receiver.await.unwrap_or_else(|_| stopped()))
+    let Ok(WorkerResponse { answer, is_stale }) = receiver.await else {
+        return respond(RestResponse::error(503, "the worker is stopping"));
+    };
+    let mut response = respond(answer);
+    if is_stale {
+        response.headers_mut().insert(STALE_HEADER, HeaderValue::from_static("true"));
+    }
+    response
 }
 
 fn respond(answer: RestResponse) -> Response {

@@ -6,28 +6,28 @@ mod config_files;
 mod files;
 mod http;
 mod loggers;
+mod offsets_file;
 mod providers;
 mod task;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
+use std::fs::File;
+use std::io;
 use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FlockOperation, flock};
-use rustix::io::Errno;
 use tidelog_core::connect::builtin::Secret;
 use tidelog_core::connect::{
-    ConnectorConfig, FromTask, Listener, RestResponse, TargetState, TaskId, TaskInput, Worker, WorkerConfig,
-    WorkerEffect, WorkerInput, is_java, sidecar_path,
+    ConnectorConfig, FromTask, Listener, TargetState, TaskId, TaskInput, Worker, WorkerConfig, WorkerEffect,
+    WorkerInput,
 };
 use tokio::runtime::{self, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
-use tracing::{info, warn};
+use tracing::{error, info, warn};
 
 pub(crate) use self::config_files::{ConnectorFile, STATE_KEY, parse_connector, read_connector};
+use self::http::WorkerResponse as Response;
 use crate::client::{Connections, sleep};
 use crate::clock::Clock;
 use crate::host::random;
@@ -36,6 +36,8 @@ use crate::metrics::worker::{Scrapes, WorkerScraper};
 
 /// The worker setting that names the host under which clients reach the REST API.
 const ADVERTISED_HOST: &str = "rest.advertised.host.name";
+/// The same for the port.
+const ADVERTISED_PORT: &str = "rest.advertised.port";
 
 /// The validated configuration of a worker and its initial connectors.
 pub struct Plan {
@@ -44,6 +46,8 @@ pub struct Plan {
     connectors: Vec<(ConnectorConfig, TargetState)>,
     /// The host names that REST requests may use, besides those that are always allowed.
     http_hosts: Vec<String>,
+    /// The host and the port in the worker's ID, if they differ from those of the listener.
+    advertised: [Option<String>; 2],
 }
 
 impl Plan {
@@ -60,8 +64,7 @@ impl Plan {
         for file in connectors {
             let (settings, target) = read_connector(file)?;
             config.providers.set_values(providers::look_up(settings.references(&config.providers)));
-            let (connector, notes) =
-                ConnectorConfig::read(&settings, &config.providers).map_err(|why| in_file(file, why))?;
+            let (connector, notes) = config.read_connector(&settings).map_err(|why| in_file(file, why))?;
             notes.iter().for_each(|note| warn!("{note}"));
             if known.iter().any(|(before, _): &(ConnectorConfig, _)| before.name == connector.name) {
                 let why = format!("connector {} is also defined in another file: rename one of them", connector.name);
@@ -69,7 +72,13 @@ impl Plan {
             }
             known.push((connector, target));
         }
-        Ok(Self { file: file.to_owned(), config, connectors: known, http_hosts })
+        let advertised = [ADVERTISED_HOST, ADVERTISED_PORT].map(|key| settings.get(key).map(str::to_owned));
+        Ok(Self { file: file.to_owned(), config, connectors: known, http_hosts, advertised })
+    }
+
+    /// Returns whether the configuration is that of a distributed worker.
+    pub(crate) fn is_distributed(&self) -> bool {
+        self.config.is_distributed()
     }
 
     /// The bootstrap servers, as host and port.
@@ -101,6 +110,7 @@ impl Plan {
             Ok(bound) => {
                 let name = bound.local_addr().map_or_else(|_| format!("{host}:{port}"), |address| address.to_string());
                 info!("the REST API is listening on http://{name}");
+                let name = self.worker_id(&name);
                 Ok((Some(bound), name))
             }
             Err(error) if *is_default => {
@@ -117,6 +127,32 @@ impl Plan {
         }
     }
 
+    /// Returns the ID of a worker that listens on `address`. A wildcard address would not tell the workers of a cluster
+    /// apart, so the host name takes its place.
+    fn worker_id(&self, address: &str) -> String {
+        let Some((host, port)) = address.rsplit_once(':').filter(|_| self.is_distributed()) else {
+            return address.to_owned();
+        };
+        let system = rustix::system::uname();
+        let host = if matches!(host, "0.0.0.0" | "[::]") { system.nodename().to_string_lossy() } else { host.into() };
+        let [advertised_host, advertised_port] = &self.advertised;
+        format!("{}:{}", advertised_host.as_deref().unwrap_or(&host), advertised_port.as_deref().unwrap_or(port))
+    }
+
+    /// Locks and loads the offsets file of a standalone worker. Returns its lock, the path to write, and its contents.
+    fn open_offsets(&self) -> Result<(Option<File>, PathBuf, Vec<u8>), String> {
+        let Some(named) = self.config.offsets_file.as_ref().map(PathBuf::from) else {
+            let why = "no file is configured for source offsets: add offset.storage.file.filename=...";
+            return Err(format!("{}: {why}", self.file.display()));
+        };
+        let lock = offsets_file::lock(&named)?;
+        let (file, known) = offsets_file::load(&named).map_err(|error| {
+            let hint = "set offset.storage.file.filename to another file";
+            format!("could not read {} ({error}): {hint}", named.display())
+        })?;
+        Ok((lock, file, known))
+    }
+
     /// Locks and loads the offsets file, binds the REST listener, and creates the worker.
     ///
     /// # Errors
@@ -124,15 +160,7 @@ impl Plan {
     /// Returns a message for the user if the offsets file is not configured, locked or unreadable, or if the configured
     /// listener cannot be bound.
     pub fn prepare(self) -> Result<Prepared, String> {
-        let Some(named) = self.config.offsets_file.as_ref().map(PathBuf::from) else {
-            let why = "no file is configured for source offsets: add offset.storage.file.filename=...";
-            return Err(format!("{}: {why}", self.file.display()));
-        };
-        let lock = lock(&named)?;
-        let (file, known) = load_offsets(&named).map_err(|error| {
-            let hint = "set offset.storage.file.filename to another file";
-            format!("could not read {} ({error}): {hint}", named.display())
-        })?;
+        let (lock, file, known) = if self.is_distributed() { Default::default() } else { self.open_offsets()? };
         let (rest, name) = self.listen()?;
         let client = self.config.client(u64::from_ne_bytes(random()));
         let worker = Worker::new(&self.config, &self.connectors, &known, &client, &name)
@@ -160,8 +188,16 @@ pub struct Prepared {
 }
 
 impl Prepared {
-    /// Runs the worker until `stop` completes and the worker has shut down.
+    /// Runs the worker until `stop` completes and the worker has shut down. A distributed worker also shuts down, and
+    /// logs an error, if it cannot use its group or its topics.
     pub async fn run(self, stop: impl Future<Output = ()>) {
+        if let Err(why) = self.try_run(stop).await {
+            error!("the Connect worker has stopped: {why}");
+        }
+    }
+
+    /// Like [`Prepared::run`], but returns the error.
+    pub(crate) async fn try_run(self, stop: impl Future<Output = ()>) -> Result<(), String> {
         let (outbox, inbox) = mpsc::unbounded_channel();
         let (request_sender, requests) = mpsc::unbounded_channel();
         let serve = |(bound, guard)| tokio::spawn(http::serve(bound, request_sender.clone(), self.scraper, guard));
@@ -170,7 +206,7 @@ impl Prepared {
             worker: self.worker,
             clock: Clock::start(),
             wake: None,
-            tasks: Vec::new(),
+            tasks: BTreeMap::new(),
             file: self.file,
             connections: Connections::new(),
             inbox,
@@ -179,11 +215,13 @@ impl Prepared {
             scrapes: self.scrapes,
             pending_responses: BTreeMap::new(),
             last_request_id: 0,
+            failure: None,
         };
-        host.run(stop).await;
+        let result = host.run(stop).await;
         rest.inspect(JoinHandle::abort);
         // This sender kept the request channel open, even without a REST API.
         drop(request_sender);
+        result
     }
 
     /// Runs the worker on its own threads, until [`EmbeddedWorker::end`] is called or the handle is dropped.
@@ -229,80 +267,12 @@ impl EmbeddedWorker {
     }
 }
 
-/// Returns the path of the offsets file to write, and the stored offsets.
-///
-/// An offsets file from Apache Kafka's worker is never modified. Its offsets are imported until a separate file next to
-/// it has newer ones.
-fn load_offsets(named: &Path) -> io::Result<(PathBuf, Vec<u8>)> {
-    let read = |path: &Path| match fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-        // A killed worker may have left offsets that are not durable, and a source may discard everything before them.
-        Ok(bytes) if !bytes.is_empty() => {
-            if let Err(error) = File::open(path).and_then(|file| file.sync_data()).and_then(|()| sync_directory(path)) {
-                warn!("could not sync {} ({error}): a power loss may undo its last offsets", path.display());
-            }
-            Ok(bytes)
-        }
-        read => read,
-    };
-    let known = read(named)?;
-    if !is_java(&known) {
-        return Ok((named.to_owned(), known));
-    }
-    let own = PathBuf::from(sidecar_path(&named.to_string_lossy()));
-    let newer = read(&own)?;
-    Ok((own, if newer.is_empty() { known } else { newer }))
-}
-
-/// Locks the offsets file for this process. The lock is on a separate file, because the offsets file is sometimes
-/// replaced by a rename.
-fn lock(offsets_file: &Path) -> Result<Option<File>, String> {
-    let (name, hint) = (offsets_file.display(), "set offset.storage.file.filename to another file");
-    let beside = PathBuf::from(format!("{name}.lock"));
-    match OpenOptions::new().write(true).create(true).truncate(false).open(&beside) {
-        // Other errors are ignored, because some file systems do not support locks.
-        Ok(opened) if flock(&opened, FlockOperation::NonBlockingLockExclusive) != Err(Errno::WOULDBLOCK) => {
-            Ok(Some(opened))
-        }
-        Ok(_) => Err(format!("another worker has locked {name}: stop that worker, or {hint}")),
-        Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            Err(format!("the directory of {name} does not exist: create it, or {hint}"))
-        }
-        // Not fatal: a worker without source connectors stores no offsets.
-        Err(error) => {
-            warn!("could not write {} ({error}): source offsets will not be saved", beside.display());
-            Ok(None)
-        }
-    }
-}
-
-/// Appends to the offsets file, or replaces it atomically if `anew` is set, and syncs it.
-fn save(file: &Path, bytes: &[u8], anew: bool) -> io::Result<()> {
-    if !anew {
-        let mut file = OpenOptions::new().append(true).open(file)?;
-        file.write_all(bytes)?;
-        return file.sync_data();
-    }
-    let new = PathBuf::from(format!("{}.new", file.display()));
-    let mut written = File::create(&new)?;
-    written.write_all(bytes)?;
-    written.sync_all()?;
-    fs::rename(&new, file)?;
-    sync_directory(file)
-}
-
-/// Syncs the directory that contains `file`.
-fn sync_directory(file: &Path) -> io::Result<()> {
-    let directory = file.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    File::open(directory)?.sync_all()
-}
-
 /// A running worker and its I/O resources.
 struct Host {
     worker: Worker,
     clock: Clock,
     wake: Option<tidelog_core::time::Instant>,
-    tasks: Vec<(TaskId, mpsc::UnboundedSender<TaskInput>)>,
+    tasks: BTreeMap<TaskId, mpsc::UnboundedSender<TaskInput>>,
     file: PathBuf,
     connections: Connections,
     inbox: mpsc::UnboundedReceiver<WorkerInput>,
@@ -310,12 +280,13 @@ struct Host {
     requests: mpsc::UnboundedReceiver<http::PendingRequest>,
     scrapes: Scrapes,
     /// The response channels of the pending REST requests, by request ID.
-    pending_responses: BTreeMap<u64, oneshot::Sender<RestResponse>>,
+    pending_responses: BTreeMap<u64, oneshot::Sender<Response>>,
     last_request_id: u64,
+    failure: Option<String>,
 }
 
 impl Host {
-    async fn run(mut self, stop: impl Future<Output = ()>) {
+    async fn run(mut self, stop: impl Future<Output = ()>) -> Result<(), String> {
         let mut stop = std::pin::pin!(stop);
         let mut stopping = false;
         let mut input = WorkerInput::Begin;
@@ -327,8 +298,13 @@ impl Host {
                     stopping = true;
                     WorkerInput::Stop
                 }
-                input = self.inbox.recv() => input.expect("the channel stays open, because `outbox` is a sender"),
+                // Heartbeats must not wait behind the messages of busy tasks.
                 input = self.connections.next() => WorkerInput::Net(input),
+                () = std::future::ready(()), if wait.is_some_and(|wait| wait.is_zero()) => {
+                    self.wake = None;
+                    WorkerInput::Wake
+                }
+                input = self.inbox.recv() => input.expect("the channel stays open, because `outbox` is a sender"),
                 Some((request, responder)) = self.requests.recv() => {
                     self.last_request_id += 1;
                     self.pending_responses.insert(self.last_request_id, responder);
@@ -348,6 +324,7 @@ impl Host {
                 }
             };
         }
+        self.failure.map_or(Ok(()), Err)
     }
 
     /// Steps the worker and executes its effects. Returns false once the worker has halted.
@@ -364,12 +341,11 @@ impl Host {
                         // Fails only after the worker has shut down.
                         let _ = outbox.send(WorkerInput::Task(id.clone(), message));
                     };
-                    self.tasks.retain(|(task, _)| *task != spec.id);
-                    self.tasks.push((spec.id.clone(), sender.clone()));
-                    tokio::spawn(task::run(*spec, (sender, receiver), notify));
+                    self.tasks.insert(spec.id.clone(), sender.clone());
+                    tokio::spawn(task::run(*spec, self.clock, (sender, receiver), notify));
                 }
                 WorkerEffect::Task(id, message) => {
-                    if let Some((_, task)) = self.tasks.iter().find(|(task, _)| *task == id) {
+                    if let Some(task) = self.tasks.get(&id) {
                         // Fails only if the task has already stopped.
                         let _ = task.send(TaskInput::Worker(message));
                     }
@@ -377,7 +353,7 @@ impl Host {
                 WorkerEffect::Save { bytes, anew } => {
                     let (file, outbox) = (self.file.clone(), self.outbox.clone());
                     tokio::task::spawn_blocking(move || {
-                        let saved = save(&file, &bytes, anew);
+                        let saved = offsets_file::save(&file, &bytes, anew);
                         let saved = saved.map_err(|error| {
                             format!(
                                 "{} ({error}): check the free disk space and the file's permissions",
@@ -390,14 +366,23 @@ impl Host {
                 WorkerEffect::Net(effect) => self.connections.execute(effect),
                 WorkerEffect::Note(text) => info!("{text}"),
                 WorkerEffect::Warning(text) => warn!("{text}"),
-                WorkerEffect::Answer { id, answer } => {
-                    let responder = self.pending_responses.remove(&id);
-                    // The HTTP client may have disconnected.
-                    let _ = responder.map(|responder| responder.send(answer));
+                WorkerEffect::Answer { id, answer } => self.respond(id, Response { answer, is_stale: false }),
+                WorkerEffect::StaleAnswer { id, answer } => self.respond(id, Response { answer, is_stale: true }),
+                WorkerEffect::LookUp(references) => {
+                    let outbox = self.outbox.clone();
+                    tokio::task::spawn_blocking(move || {
+                        outbox.send(WorkerInput::LookedUp(providers::look_up(references))).is_ok()
+                    });
                 }
+                WorkerEffect::Fail(why) => self.failure = Some(why),
                 WorkerEffect::Halt => return false,
             }
         }
         true
+    }
+
+    fn respond(&mut self, id: u64, response: Response) {
+        // The HTTP client may have disconnected.
+        let _ = self.pending_responses.remove(&id).map(|responder| responder.send(response));
     }
 }

@@ -48,10 +48,10 @@ impl Drop for Runtime {
     }
 }
 
-/// Runs a task until it stops. `notify` sends the task's messages to the worker.
-pub(super) async fn run(spec: TaskSpec, (outbox, mut inbox): Inbox, notify: impl Fn(FromTask)) {
+/// Runs a task until it stops. `clock` is the worker's, which its leases refer to. `notify` sends the task's messages to the worker.
+pub(super) async fn run(spec: TaskSpec, clock: Clock, (outbox, mut inbox): Inbox, notify: impl Fn(FromTask)) {
     let builtin = spec.builtin.clone();
-    let (mut task, clock, mut connections) = (Task::new(spec), Clock::start(), Connections::new());
+    let (mut task, mut connections) = (Task::new(spec), Connections::new());
     let (mut runtime, mut wake): (Option<Runtime>, Option<Instant>) = (None, None);
     loop {
         let wait = wake.map(|at| clock.until(at));

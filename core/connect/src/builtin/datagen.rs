@@ -158,6 +158,10 @@ impl Connector for Datagen {
         1
     }
 
+    fn can_replay(&self) -> bool {
+        true
+    }
+
     fn start(&self) -> Box<dyn ConnectorTask> {
         Box::new(Source::new(self))
     }

@@ -6,6 +6,7 @@
 
 mod java;
 mod offset_writer;
+pub(crate) mod topic;
 
 use std::collections::BTreeMap;
 

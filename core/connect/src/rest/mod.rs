@@ -1,49 +1,87 @@
 //! The Connect REST API, with Kafka's paths, methods, status codes and bodies.
 //!
-//! Requests and responses are plain data; the host provides the HTTP server. As with Kafka's standalone worker,
-//! configuration changes last until the worker stops and are not written back to its files.
+//! Requests and responses are plain data; the host provides the HTTP server. Handling a request changes nothing: it
+//! returns the change, which a standalone worker applies in memory and a distributed one writes to the config topic.
 
 pub(super) mod checks;
 mod offsets;
 mod plugins;
 mod show;
 
-use std::collections::BTreeMap;
+pub(super) use show::health;
+
+use std::collections::{BTreeMap, BTreeSet};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde_json::{Value as Json, json};
 
 use super::TaskId;
 use super::api::{RestRequest, RestResponse};
-use super::connectors::{Connector, Connectors, TargetState};
+use super::config::ConnectorConfig;
+use super::connectors::{Change, Connector, Connectors, TargetState, TaskReport};
 use super::offset_admin::OffsetRequest;
-use super::offsets::Offsets;
 use super::settings::Settings;
 use super::worker_options::{TRACKING, TRACKING_RESET};
 use crate::mutants::Mutant;
-use crate::time::Instant;
 
 /// The maximum request body size that a host should accept.
 pub const BODY_BYTES_MAX: usize = 10 * 1024 * 1024;
 
-/// A success response or an error response.
-type RestResult = Result<RestResponse, RestResponse>;
+/// The reply to a valid request, or an error response.
+type RestResult = Result<Reply, RestResponse>;
 
 /// The outcome of handling a request.
 pub(super) enum Reply {
     /// An immediate response.
     Now(RestResponse),
-    /// An offsets request for the named connector, which completes asynchronously.
+    /// The response to send once the change has been made.
+    Change { connector: String, change: Change, response: RestResponse },
+    /// A request to read the offsets of the named source.
+    SourceOffsets(String),
+    /// Any other offsets request for the named connector, which completes asynchronously.
     Later(String, OffsetRequest),
-    /// A request for `/`, whose response needs the id of the Kafka cluster.
-    ServerInfo,
 }
 
-/// Handles a request. Warnings about unknown settings are appended to `notes`.
+/// What a worker knows about tasks, whether they run on it or on others.
+pub(super) trait Tasks {
+    /// Returns the id of this worker.
+    fn worker(&self) -> &str;
+    fn report(&self, task: &TaskId) -> TaskReport;
+    /// Returns whether any task of the connector may still be running.
+    fn has_tasks(&self, connector: &str) -> bool;
+    /// Returns the active topics of a connector (KIP-558).
+    fn topics(&self, connector: &Connector) -> BTreeSet<String>;
+    /// Returns why no worker can run a connector.
+    fn problem(&self, _connector: &Connector) -> Option<String> {
+        None
+    }
+    /// Returns the workers of the cluster that have a class.
+    fn workers_with(&self, _class: &str) -> Vec<String> {
+        Vec::new()
+    }
+}
+
+/// A request about the worker itself, which never waits for the state of its connectors.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Probe {
+    /// `GET /`, whose response needs the id of the Kafka cluster.
+    ServerInfo,
+    Health,
+}
+
+pub(super) fn probe(request: &RestRequest) -> Option<Probe> {
+    match (request.method.as_str(), request.path.trim_matches('/')) {
+        ("GET", "") => Some(Probe::ServerInfo),
+        ("GET", "health") => Some(Probe::Health),
+        _ => None,
+    }
+}
+
+/// Handles a request that is not a [`Probe`]. Warnings about unknown settings are appended to `notes`.
 pub(super) fn handle(
-    (request, worker, now): (&RestRequest, &str, Instant),
-    connectors: &mut Connectors,
-    offsets: &Offsets,
+    request: &RestRequest,
+    connectors: &Connectors,
+    tasks: &dyn Tasks,
     notes: &mut Vec<String>,
 ) -> Reply {
     let segments: Option<Vec<String>> = request.path.split('/').filter(|it| !it.is_empty()).map(decoded).collect();
@@ -51,14 +89,7 @@ pub(super) fn handle(
         return Reply::Now(RestResponse::error(400, "the request path is not valid UTF-8"));
     };
     let segments: Vec<&str> = segments.iter().map(String::as_str).collect();
-    if let ["connectors", name, "offsets"] = segments[..] {
-        return offsets::handle(request, name, connectors, offsets).unwrap_or_else(Reply::Now);
-    }
-    if segments.is_empty() && request.method == "GET" {
-        return Reply::ServerInfo;
-    }
-    let mut handler = Handler { request, worker, now, connectors, notes };
-    Reply::Now(handler.route(&segments).unwrap_or_else(|error| error))
+    Handler { request, connectors, tasks, notes }.route(&segments).unwrap_or_else(Reply::Now)
 }
 
 /// Percent-decodes a path segment. Returns `None` if the result is not UTF-8.
@@ -75,35 +106,26 @@ pub fn encoded(part: &str) -> String {
 /// A request and the worker state that it operates on.
 struct Handler<'a> {
     request: &'a RestRequest,
-    worker: &'a str,
-    now: Instant,
-    connectors: &'a mut Connectors,
+    connectors: &'a Connectors,
+    tasks: &'a dyn Tasks,
     notes: &'a mut Vec<String>,
 }
 
 impl Handler<'_> {
     fn route(&mut self, path: &[&str]) -> RestResult {
+        let worker = self.connectors.config();
         match (self.request.method.as_str(), path) {
-            ("GET", ["health"]) => Ok(RestResponse::new(200, show::health())),
-            ("GET", ["connector-plugins"]) => Ok(RestResponse::new(
-                200,
-                plugins::list(self.connectors.config().registry(), self.flag("connectorsOnly", true)),
-            )),
-            ("GET", ["connector-plugins", class, "config"]) => {
-                plugins::keys(self.connectors.config().registry(), class)
-            }
+            ("GET", ["connector-plugins"]) => ok(plugins::list(worker.registry(), self.flag("connectorsOnly", true))),
+            ("GET", ["connector-plugins", class, "config"]) => plugins::keys(worker.registry(), class).map(Reply::Now),
             ("PUT", ["connector-plugins", class, "config", "validate"]) => {
                 let settings = Settings::of_json(self.body()?).map_err(bad)?;
-                let existing = settings.get("name").and_then(|name| self.connectors.get(name));
-                plugins::validate(
-                    class,
-                    settings.clone(),
-                    existing.map(|existing| &existing.config.settings),
-                    self.connectors.config(),
-                )
+                let existing =
+                    settings.get("name").and_then(|name| self.connectors.resolved_settings(name, &worker.providers));
+                plugins::validate(class, settings, existing.as_ref(), worker).map(Reply::Now)
             }
-            ("GET", ["connectors"]) => Ok(RestResponse::new(200, self.list())),
+            ("GET", ["connectors"]) => ok(self.list()),
             ("POST", ["connectors"]) => self.create(),
+            (_, ["connectors", name, "offsets"]) => offsets::handle(self.request, name, self.connectors),
             (method, ["connectors", name, rest @ ..]) => self.route_connector(method, name, rest),
             (_, [] | ["health" | "connectors" | "connector-plugins"] | ["connector-plugins", _, "config", ..]) => {
                 Err(not_allowed())
@@ -124,53 +146,34 @@ impl Handler<'_> {
             _ => format!("Connector {name} not found"),
         };
         let connector = existing.ok_or_else(|| RestResponse::error(404, missing()))?;
-        let ok = |body| Ok(RestResponse::new(200, body));
+        let change =
+            |change, code| Ok(Reply::Change { connector: name.to_owned(), change, response: RestResponse::done(code) });
         match (method, path) {
             ("GET", []) => ok(show::info(connector)),
             ("GET", ["config"]) if self.connectors.mutants().planted(Mutant::SecretShown) => {
-                ok(json!(connector.config.settings.written()))
+                ok(json!(connector.settings.written()))
             }
-            ("GET", ["config"]) => ok(json!(connector.config.settings.shown())),
-            ("GET", ["status"]) => ok(show::status(connector, self.connectors, (self.worker, self.now))),
+            ("GET", ["config"]) => ok(json!(connector.settings.shown())),
+            ("GET", ["status"]) => ok(show::status(connector, self.tasks)),
             ("GET", ["tasks"]) => ok(show::tasks(connector)),
             (_, ["topics", ..]) if !self.connectors.options().tracks_topics => Err(disabled(TRACKING)),
             (_, ["topics", "reset"]) if !self.connectors.options().allows_topic_reset => Err(disabled(TRACKING_RESET)),
-            ("GET", ["topics"]) => ok(show::topics(connector)),
+            ("GET", ["topics"]) => ok(json!({ name: { "topics": self.tasks.topics(connector) } })),
             ("GET", ["tasks", nth, "status"]) => {
                 let task = task(connector, nth, "No status found for task")?;
-                ok(show::task(&task, self.connectors, (self.worker, self.now)))
+                ok(show::task(connector, task.nth, self.tasks.report(&task)))
             }
-            ("PATCH", ["config"]) => self.patch(name),
-            ("PUT", ["pause"]) => self.set_target(name, TargetState::Paused, 202),
-            ("PUT", ["topics", "reset"]) => {
-                self.connectors.reset_topics(name);
-                Ok(RestResponse::done(202))
-            }
-            ("PUT", ["resume"]) => self.set_target(name, TargetState::Started, 202),
-            ("PUT", ["stop"]) => self.set_target(name, TargetState::Stopped, 204),
+            ("PATCH", ["config"]) => self.patch(connector),
+            ("PUT", ["pause"]) => change(Change::SetTarget(TargetState::Paused), 202),
+            ("PUT", ["topics", "reset"]) => change(Change::ResetTopics, 202),
+            ("PUT", ["resume"]) => change(Change::SetTarget(TargetState::Started), 202),
+            ("PUT", ["stop"]) => change(Change::SetTarget(TargetState::Stopped), 204),
             ("POST", ["tasks", nth, "restart"]) => {
-                let nth = task(connector, nth, "Unknown task")?.nth;
-                self.reload(name)?;
-                self.connectors.restart(name, Some(nth), false);
-                Ok(RestResponse::done(204))
+                let tasks = vec![task(connector, nth, "Unknown task")?.nth];
+                change(Change::Restart { tasks, reloaded: self.reload(connector)? }, 204)
             }
-            ("POST", ["restart"]) => {
-                let (tasks, only_failed) = (self.flag("includeTasks", false), self.flag("onlyFailed", false));
-                if !tasks {
-                    // A connector has no running instance apart from its tasks.
-                    return Ok(RestResponse::done(204));
-                }
-                self.reload(name)?;
-                self.connectors.restart(name, None, only_failed);
-                Ok(RestResponse::new(
-                    202,
-                    show::restarting(&self.connectors.all()[name], self.connectors, (self.worker, self.now)),
-                ))
-            }
-            ("DELETE", []) => {
-                self.connectors.remove(name);
-                Ok(RestResponse::done(204))
-            }
+            ("POST", ["restart"]) => self.restart(connector),
+            ("DELETE", []) => change(Change::Remove, 204),
             (_, [] | ["config" | "status" | "tasks" | "topics" | "pause" | "resume" | "stop" | "restart"]) => {
                 Err(not_allowed())
             }
@@ -193,7 +196,7 @@ impl Handler<'_> {
         let expanded = all.iter().map(|(name, connector)| {
             let mut parts = BTreeMap::new();
             if status {
-                parts.insert("status", show::status(connector, self.connectors, (self.worker, self.now)));
+                parts.insert("status", show::status(connector, self.tasks));
             }
             if info {
                 parts.insert("info", show::info(connector));
@@ -221,15 +224,38 @@ impl Handler<'_> {
         let target = TargetState::initial(self.text()?).map_err(bad)?;
         let mut settings = Settings::read(self.text()?).map_err(bad)?;
         settings.unhide(None).map_err(bad)?;
-        let (config, notes) = self.connectors.config().read_connector(&settings).map_err(bad)?;
-        let name = config.name.clone();
-        if self.connectors.get(&name).is_some() {
-            return Err(RestResponse::error(409, format!("Connector {name} already exists")));
+        let (config, notes) = self.read(&settings)?;
+        if self.connectors.get(&config.name).is_some() {
+            return Err(RestResponse::error(409, format!("Connector {} already exists", config.name)));
         }
         self.notes.extend(notes);
-        self.connectors.put(config, Some(target));
-        let location = Some(format!("/connectors/{}", encoded(&name)));
-        Ok(RestResponse { location, ..RestResponse::new(201, show::info(&self.connectors.all()[&name])) })
+        Ok(self.store(config, Some(target)))
+    }
+
+    fn read(&self, settings: &Settings) -> Result<(ConnectorConfig, Vec<String>), RestResponse> {
+        let worker = self.connectors.config();
+        worker.read_connector(settings).map_err(|why| {
+            let missing = settings.get("connector.class").filter(|class| worker.registry().descriptor(class).is_none());
+            match missing.map(|class| (class, self.tasks.workers_with(class))).filter(|(_, workers)| !workers.is_empty()) {
+                Some((class, workers)) => bad(format!(
+                    "connector.class={class} is not installed on worker {}: install its plugin there, or send the request \
+                     to {}",
+                    self.tasks.worker(),
+                    workers.join(" or ")
+                )),
+                None => bad(why),
+            }
+        })
+    }
+
+    /// Creates or reconfigures a connector.
+    fn store(&self, config: ConnectorConfig, initial_state: Option<TargetState>) -> Reply {
+        let existing = self.connectors.get(&config.name);
+        let target = initial_state.or(existing.map(|existing| existing.target)).unwrap_or(TargetState::Started);
+        let info = show::info(&Connector::new(config.clone(), target, 0));
+        let location = existing.is_none().then(|| format!("/connectors/{}", encoded(&config.name)));
+        let response = RestResponse { location, ..RestResponse::new(if existing.is_some() { 200 } else { 201 }, info) };
+        Reply::Change { connector: config.name.clone(), change: Change::Put(Box::new(config), initial_state), response }
     }
 
     fn put(&mut self, name: &str) -> RestResult {
@@ -237,12 +263,12 @@ impl Handler<'_> {
         self.configure(name, settings)
     }
 
-    fn patch(&mut self, name: &str) -> RestResult {
+    fn patch(&mut self, connector: &Connector) -> RestResult {
         let changes = self.body()?;
-        let mut settings = self.connectors.all()[name].config.settings.clone();
+        let mut settings = connector.settings.clone();
         changes.iter().filter(|(_, value)| value.is_null()).for_each(|(key, _)| settings.remove(key));
         settings.extend(Settings::of_json(changes).map_err(bad)?);
-        self.configure(name, settings)
+        self.configure(&connector.name, settings)
     }
 
     /// Creates or updates a connector. Values submitted as `[hidden]` keep their previous value.
@@ -253,37 +279,46 @@ impl Handler<'_> {
             return Err(bad(message));
         }
         settings.set("name", name);
-        let existing = self.connectors.get(name);
-        let previous = existing.map(|existing| &existing.config.settings);
+        let previous = self.connectors.get(name).map(|existing| &existing.settings);
         let keeps_mask = self.connectors.mutants().planted(Mutant::MaskWritten);
         let restored = if keeps_mask { Ok(()) } else { settings.unhide(previous) };
         restored.map_err(bad)?;
-        let (config, notes) = self.connectors.config().read_connector(&settings).map_err(bad)?;
+        let (config, notes) = self.read(&settings)?;
         self.notes.extend(notes);
-        let code = if existing.is_some() { 200 } else { 201 };
-        self.connectors.put(config, None);
-        let location = (code == 201).then(|| format!("/connectors/{}", encoded(name)));
-        Ok(RestResponse { location, ..RestResponse::new(code, show::info(&self.connectors.all()[name.trim()])) })
+        Ok(self.store(config, None))
     }
 
-    /// Resolves the connector's config provider references again before a restart.
-    fn reload(&mut self, name: &str) -> Result<(), RestResponse> {
-        let settings = &self.connectors.all()[name].config.settings;
-        let (config, _) = self.connectors.config().read_connector(settings).map_err(bad)?;
-        self.connectors.put(config, None);
-        Ok(())
+    fn restart(&self, connector: &Connector) -> RestResult {
+        if !self.flag("includeTasks", false) {
+            // A connector has no running instance apart from its tasks.
+            return Ok(Reply::Now(RestResponse::done(204)));
+        }
+        let is_selected = |task: &TaskId| match self.tasks.report(task).state {
+            "UNASSIGNED" => false,
+            state => state == "FAILED" || !self.flag("onlyFailed", false),
+        };
+        let tasks: Vec<u32> = connector.task_ids().filter(is_selected).map(|task| task.nth).collect();
+        let response = RestResponse::new(202, show::restarting(connector, self.tasks, &tasks));
+        let change = Change::Restart { tasks, reloaded: self.reload(connector)? };
+        Ok(Reply::Change { connector: connector.name.clone(), change, response })
     }
 
-    fn set_target(&mut self, name: &str, target: TargetState, code: u16) -> RestResult {
-        self.connectors.set_target(name, target);
-        Ok(RestResponse::done(code))
+    /// Resolves the connector's config provider references again before a restart. In a cluster, the next owner of each
+    /// task does that.
+    fn reload(&self, connector: &Connector) -> Result<Option<Box<ConnectorConfig>>, RestResponse> {
+        let reloaded = connector.config.as_ref().map(|config| self.read(&config.settings)).transpose()?;
+        Ok(reloaded.map(|(config, _)| Box::new(config)))
     }
+}
+
+fn ok(body: Json) -> RestResult {
+    Ok(Reply::Now(RestResponse::new(200, body)))
 }
 
 /// Parses a task number. `missing` starts the 404 message if there is no such task.
 fn task(connector: &Connector, nth: &str, missing: &str) -> Result<TaskId, RestResponse> {
     let nth: u32 = nth.parse().map_err(|_| not_found())?;
-    let task = TaskId { connector: connector.config.name.clone(), nth };
+    let task = TaskId { connector: connector.name.clone(), nth };
     if nth < connector.tasks() { Ok(task) } else { Err(RestResponse::error(404, format!("{missing} {task}"))) }
 }
 

@@ -1,33 +1,22 @@
 //! The `/connectors/{name}/offsets` endpoint (KIP-875).
 
-use serde_json::{Value as Json, json};
+use serde_json::Value as Json;
 
 use super::{Reply, bad, not_allowed};
 use crate::api::{RestRequest, RestResponse};
 use crate::connectors::{Connector, Connectors, TargetState};
 use crate::id::Offset;
 use crate::offset_admin::{OffsetRequest, not_stopped};
-use crate::offsets::Offsets;
 use crate::{SourceOffset, SourcePartition};
 
-pub(super) fn handle(
-    request: &RestRequest,
-    name: &str,
-    connectors: &Connectors,
-    offsets: &Offsets,
-) -> Result<Reply, RestResponse> {
+pub(super) fn handle(request: &RestRequest, name: &str, connectors: &Connectors) -> Result<Reply, RestResponse> {
     let missing = || RestResponse::error(404, format!("Connector {name} not found"));
     let connector = connectors.get(name).ok_or_else(missing)?;
-    let is_sink = connector.config.builtin.is_sink();
+    let is_sink = connector.is_sink();
     let kind = match request.method.as_str() {
         "GET" if is_sink => return Ok(Reply::Later(name.to_owned(), OffsetRequest::GetSink)),
-        "GET" => {
-            let stored = offsets.of(name).into_iter();
-            let stored: Vec<Json> =
-                stored.map(|(partition, offset)| json!({ "partition": partition, "offset": offset })).collect();
-            return Ok(Reply::Now(RestResponse::new(200, json!({ "offsets": stored }))));
-        }
-        "PATCH" => parse_alter(connector, &request.body)?,
+        "GET" => return Ok(Reply::SourceOffsets(name.to_owned())),
+        "PATCH" => parse_alter(connector, connectors, &request.body)?,
         "DELETE" if is_sink => OffsetRequest::SetSink(None),
         "DELETE" => OffsetRequest::SetSource(None),
         _ => return Err(not_allowed()),
@@ -39,22 +28,26 @@ pub(super) fn handle(
 }
 
 /// Parses the body of a PATCH request: `{"offsets": [{"partition": {...}, "offset": {...} or null}, ...]}`.
-fn parse_alter(connector: &Connector, body: &[u8]) -> Result<OffsetRequest, RestResponse> {
+fn parse_alter(connector: &Connector, connectors: &Connectors, body: &[u8]) -> Result<OffsetRequest, RestResponse> {
     let body: Json =
         serde_json::from_slice(body).map_err(|error| bad(format!("the request body is not a JSON object: {error}")))?;
     let entries = body.get("offsets").and_then(Json::as_array).filter(|entries| !entries.is_empty());
     let none = || bad("Partitions / offsets need to be provided for an alter offsets request".to_owned());
     let entries = entries.ok_or_else(none)?.iter().map(|entry| (&entry["partition"], &entry["offset"]));
-    if connector.config.builtin.is_sink() {
+    if connector.is_sink() {
         let partitions = entries.map(|(partition, offset)| sink(partition, offset)).collect::<Result<_, _>>();
         return partitions.map(|partitions| OffsetRequest::SetSink(Some(partitions))).map_err(bad);
     }
+    let builtin = match &connector.config {
+        Some(config) => config.builtin.clone(),
+        None => connectors.config().read_connector(&connector.settings).map_err(bad)?.0.builtin,
+    };
     let source = |(partition, offset): (&Json, &Json)| {
         let partition: SourcePartition = serde_json::from_value(partition.clone())
             .map_err(|_| "each source partition must be a JSON object".to_owned())?;
         let offset: Option<SourceOffset> = serde_json::from_value(offset.clone())
             .map_err(|_| "each source offset must be a JSON object, or null to reset it".to_owned())?;
-        let offset = offset.map(|offset| connector.config.builtin.validate_offset(&partition, &offset)).transpose()?;
+        let offset = offset.map(|offset| builtin.validate_offset(&partition, &offset)).transpose()?;
         Ok((partition, offset))
     };
     let changes = entries.map(source).collect::<Result<_, _>>();

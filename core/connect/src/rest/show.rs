@@ -2,92 +2,88 @@
 
 use serde_json::{Value as Json, json};
 
-use crate::connectors::{Connector, Connectors, TargetState};
-use crate::time::Instant;
-use crate::{State, TaskId};
-
-/// The worker id and the current time.
-type Worker<'a> = (&'a str, Instant);
+use super::Tasks;
+use crate::api::RestResponse;
+use crate::connectors::{Connector, TargetState, TaskReport};
 
 /// The version reported for the worker, its converters and its transforms.
 pub(super) const VERSION: &str = env!("CARGO_PKG_VERSION");
 
-pub(super) fn health() -> Json {
-    json!({ "status": "healthy", "message": "Worker has completed startup and is ready to handle requests." })
-}
-
-fn ids(connector: &Connector) -> impl Iterator<Item = TaskId> {
-    let name = connector.config.name.clone();
-    (0..connector.tasks()).map(move |nth| TaskId { connector: name.clone(), nth })
+/// Returns the response to `GET /health` (KIP-1017). `obstacle` is what a worker that is still starting waits for.
+pub(crate) fn health(obstacle: Option<String>) -> RestResponse {
+    let (code, status, message) = match obstacle {
+        None => (200, "healthy", "Worker has completed startup and is ready to handle requests.".to_owned()),
+        Some(obstacle) => (503, "starting", format!("Worker is still starting up: {obstacle}")),
+    };
+    RestResponse::new(code, json!({ "status": status, "message": message }))
 }
 
 fn kind(connector: &Connector) -> &'static str {
-    if connector.config.builtin.is_sink() { "sink" } else { "source" }
+    if connector.is_sink() { "sink" } else { "source" }
+}
+
+fn version(connector: &Connector) -> Option<&String> {
+    connector.layout.as_ref().map(|layout| &layout.class_version)
 }
 
 pub(super) fn info(connector: &Connector) -> Json {
     let tasks: Vec<Json> =
-        ids(connector).map(|task| json!({ "connector": task.connector, "task": task.nth })).collect();
-    json!({
-        "name": connector.config.name,
-        "config": connector.config.settings.shown(),
-        "tasks": tasks,
-        "type": kind(connector),
-    })
+        connector.task_ids().map(|task| json!({ "connector": task.connector, "task": task.nth })).collect();
+    json!({ "name": connector.name, "config": connector.settings.shown(), "tasks": tasks, "type": kind(connector) })
 }
 
 pub(super) fn tasks(connector: &Connector) -> Json {
-    let tasks = ids(connector).map(
-        |task| json!({ "id": { "connector": task.connector, "task": task.nth }, "config": connector.config.settings.shown() }),
-    );
-    json!(tasks.collect::<Vec<_>>())
+    let config = connector.settings.shown();
+    let tasks = connector
+        .task_ids()
+        .map(|task| json!({ "id": { "connector": task.connector, "task": task.nth }, "config": config }));
+    tasks.collect()
 }
 
-pub(super) fn topics(connector: &Connector) -> Json {
-    let topics = connector.activity.topics.iter().map(|topic| &**topic);
-    json!({ connector.config.name.clone(): { "topics": topics.collect::<Vec<_>>() } })
-}
-
-pub(super) fn status(connector: &Connector, connectors: &Connectors, worker: Worker<'_>) -> Json {
+pub(super) fn status(connector: &Connector, tasks: &dyn Tasks) -> Json {
+    let problem = tasks.problem(connector);
     let state = match connector.target {
+        TargetState::Stopped => "STOPPED",
+        _ if problem.is_some() => "UNASSIGNED",
         TargetState::Started => "RUNNING",
         TargetState::Paused => "PAUSED",
-        TargetState::Stopped => "STOPPED",
     };
-    let tasks: Vec<Json> = ids(connector).map(|id| task(&id, connectors, worker)).collect();
     let mut status = json!({
-        "name": connector.config.name,
-        "connector": { "state": state, "worker_id": worker.0, "version": connector.config.builtin.version() },
-        "tasks": tasks,
+        "name": connector.name,
+        "connector": { "state": state, "worker_id": tasks.worker(), "version": version(connector) },
+        "tasks": connector.task_ids().map(|id| task(connector, id.nth, tasks.report(&id))).collect::<Json>(),
         "type": kind(connector),
     });
-    if connector.target == TargetState::Stopped && connectors.has_tasks(&connector.config.name) {
+    if let Some(problem) = problem {
+        status["connector"]["trace"] = json!(problem);
+    }
+    if connector.target == TargetState::Stopped && tasks.has_tasks(&connector.name) {
         // A tidelog extension: the tasks are no longer listed, but are still flushing and committing.
         status["tasks_stopping"] = json!(true);
     }
     status
 }
 
-/// Like [`status`], for a connector whose restart has just been requested.
-pub(super) fn restarting(connector: &Connector, connectors: &Connectors, worker: Worker<'_>) -> Json {
-    let mut status = status(connector, connectors, worker);
+/// Like [`status`], for a connector whose `selected` tasks are about to restart.
+pub(super) fn restarting(connector: &Connector, tasks: &dyn Tasks, selected: &[u32]) -> Json {
+    let mut status = status(connector, tasks);
     status["connector"]["state"] = json!("RESTARTING");
+    for id in connector.task_ids().filter(|id| selected.contains(&id.nth)) {
+        let report = TaskReport::new("RESTARTING", &tasks.report(&id).worker, None);
+        status["tasks"][id.nth as usize] = task(connector, id.nth, report);
+    }
     status
 }
 
-pub(super) fn task(id: &TaskId, connectors: &Connectors, worker: Worker<'_>) -> Json {
-    let current = connectors.state(id);
-    let state = connectors.state_name(id);
-    let version = connectors.get(&id.connector).map(|connector| connector.config.builtin.version());
-    let mut body = json!({ "id": id.nth, "state": state, "worker_id": worker.0, "version": version });
-    if let Some((State::Waiting { why } | State::Restarting { why, .. } | State::Failed { why }, _)) = current
-        && !connectors.restarts(&id.connector, id.nth)
-    {
-        body["trace"] = json!(why);
+pub(super) fn task(connector: &Connector, nth: u32, report: TaskReport) -> Json {
+    let mut body =
+        json!({ "id": nth, "state": report.state, "worker_id": report.worker, "version": version(connector) });
+    if let Some(trace) = report.trace {
+        body["trace"] = json!(trace);
     }
-    if let Some((State::Restarting { pause, .. }, since)) = current {
+    if let Some(millis) = report.next_restart_ms {
         // A tidelog extension: the time until the next attempt.
-        body["next_restart_ms"] = json!((since + *pause).since(worker.1).as_millis());
+        body["next_restart_ms"] = json!(millis);
     }
     body
 }

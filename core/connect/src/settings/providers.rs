@@ -227,6 +227,14 @@ impl Settings {
         Ok(())
     }
 
+    /// Makes [`Settings::shown`] recognize the references, without looking them up. Each resolves to its own text.
+    pub(crate) fn mark_references(&mut self, providers: &Providers) {
+        let has_reference =
+            |text: &str| providers.expand(text, &mut |_| Ok(String::new())).is_ok_and(|it| it.is_some());
+        self.resolved =
+            self.written.iter().filter(|(_, text)| has_reference(text)).map(|(a, b)| (a.clone(), b.clone())).collect();
+    }
+
     /// Replaces each resolved value in `message` with the setting's unresolved text.
     pub(crate) fn redact(&self, message: String) -> String {
         let mut found: Vec<(String, &str)> = Vec::new();

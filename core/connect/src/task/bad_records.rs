@@ -111,6 +111,11 @@ impl BadRecords {
         call >= CREATE_CALL
     }
 
+    /// Returns whether this call produces a dead letter.
+    pub(super) fn is_dead_letter(call: CallId) -> bool {
+        call > CREATE_CALL
+    }
+
     /// Skips a record. `record` is its dead letter, or `None` if the record cannot be written.
     pub(super) fn skip(&mut self, origin: Origin, error: RecordError, record: Option<Record>, actions: &mut Actions) {
         actions.metrics.record_errors += 1;

@@ -1,6 +1,6 @@
 //! The metrics of tasks. Each task reports what has changed, and the worker keeps the totals.
 
-use super::TaskId;
+use crate::TaskId;
 
 /// The counters and the lag of a task. A record that is processed again after a restart counts again.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]

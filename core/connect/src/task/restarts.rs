@@ -44,6 +44,12 @@ impl Restarts {
         pause.filter(|_| !again)
     }
 
+    /// Returns the backoff after a distributed worker's attempt was fenced, which does not count as a failure.
+    pub(super) fn fenced(&mut self) -> Duration {
+        let pause = INITIAL_BACKOFF.min(self.pause_max);
+        Duration(self.rng.between(pause.0 / 2, pause.0))
+    }
+
     /// Records a failure and returns the backoff, or `None` if the task should stay failed. `committed` is whether the
     /// attempt committed any offsets.
     pub(super) fn pause(&mut self, class: Class, committed: bool, uptime: Duration) -> Option<Duration> {

@@ -3,6 +3,8 @@
 //! Records are numbered in arrival order. A record is *settled* once it and all earlier records are acknowledged. The
 //! source offsets of settled records are saved, and only then is the connector notified that they are committed. Empty
 //! offsets, as used by queues, are committed without a save.
+//!
+//! An exactly-once source saves its offsets itself, in the transaction of their records.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -10,23 +12,28 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde_json::Value as Json;
 use tidelog_spi::Datum;
-use tidelog_spi::contract::{Class, FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector};
+use tidelog_spi::contract::{
+    Class, FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector, TopicPartition,
+};
 
 use super::bad_records::{BadRecords, Origin};
+use super::pending_offsets::PendingOffsets;
 use super::pipeline::{ConvertedRecord, Pipeline, RecordError, serialized_bytes};
 use super::restarts::{class, is_size};
 use super::topics::TOPIC_CHECK_INTERVAL;
-use super::{Actions, End, FromTask, TaskSpec};
+use super::transactions::{self, Transactions};
+use super::{Actions, End, ExactlyOnce, FromTask, TaskSpec};
 use crate::client::{CallId, Failure, Operation, Outcome, Record};
 use crate::convert::Converter;
 use crate::kafka::ErrorCode;
 use crate::mutants::{Mutant, Mutants};
+use crate::offsets::topic::StoredOffsets;
 use crate::time::{Duration, Instant, Timestamp};
 use crate::{Format, NewTopics, SourceOffsets};
 
 /// The limit on in-flight records and on their size in bytes.
 const BUDGET: (u64, u64) = (100_000, 16 * 1024 * 1024);
-/// Call ids from here up belong to topic creation. Lower ids are record numbers.
+/// Call ids from here up belong to topic creation. Record numbers and the calls of [`Transactions`] are lower.
 const FIRST_TOPIC_CALL: u64 = 1 << 62;
 
 /// The backoff after a failed topic creation.
@@ -40,6 +47,8 @@ struct InFlight {
     produced: Option<(usize, usize)>,
     /// The record as the connector sent it, kept for the dead letter queue.
     original: Option<Box<SourceRecord>>,
+    /// The partition and the offset that the record was written to.
+    position: Option<(i32, i64)>,
 }
 
 /// A destination topic, which is created on demand.
@@ -77,8 +86,12 @@ pub(super) struct Source {
     settled_bytes: u64,
     sent_bytes: u64,
     granted: (u64, u64),
-    /// Source offsets that are not saved yet, each with its record's number plus one.
-    unsaved: VecDeque<(u64, Arc<SourcePartition>, Arc<SourceOffset>)>,
+    budget_bytes: u64,
+    /// `None` unless delivery is exactly once.
+    transactions: Option<Transactions>,
+    /// The positions of the settled records that are not committed yet, if the connector asks for them.
+    positions: Option<Vec<Option<(TopicPartition, i64)>>>,
+    unsaved: PendingOffsets,
     saving: Option<(u64, SourceOffsets)>,
     has_saved: bool,
     flush_at: Instant,
@@ -93,7 +106,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) fn new(spec: &TaskSpec, attempt: u32) -> Self {
+    pub(super) fn new(spec: &TaskSpec, attempt: u32, exactly_once: Option<&ExactlyOnce>) -> Self {
         Self {
             attempt,
             mutants: spec.client.mutants,
@@ -108,7 +121,10 @@ impl Source {
             settled_bytes: 0,
             sent_bytes: 0,
             granted: (0, 0),
-            unsaved: VecDeque::new(),
+            budget_bytes: BUDGET.1,
+            transactions: exactly_once.map(|config| Transactions::new(spec, config)),
+            positions: spec.builtin.connector().wants_record_metadata().then(Vec::new),
+            unsaved: PendingOffsets::default(),
             saving: None,
             has_saved: false,
             flush_at: Instant(0),
@@ -124,6 +140,23 @@ impl Source {
         self.settled + self.sent.len() as u64
     }
 
+    /// Returns the number and the size of all records that the connector has sent.
+    fn received(&self) -> (u64, u64) {
+        let (records, bytes) = self.transactions.as_ref().map_or((0, 0), Transactions::held_size);
+        (self.next() + records, self.sent_bytes + bytes)
+    }
+
+    /// Lowers the limit on the size of the records in flight to this task's share of the worker's buffer.
+    pub(super) fn limit_buffer(&mut self, bytes: u64) {
+        self.budget_bytes = bytes.clamp(1, BUDGET.1);
+    }
+
+    pub(super) fn set_stored_offsets(&mut self, offsets: StoredOffsets) {
+        if let Some(transactions) = &mut self.transactions {
+            transactions.stored = offsets;
+        }
+    }
+
     pub(super) fn on_message(
         &mut self,
         now: Timestamp,
@@ -134,18 +167,22 @@ impl Source {
             FromConnector::Opened => self.grant(actions),
             FromConnector::Closed => self.closed = true,
             FromConnector::Batch { first, records } if self.pending_failure.is_none() => {
-                if first != self.next() {
-                    return Err(bug(format!(
-                        "the connector sent record {first}, but record {} was expected",
-                        self.next()
-                    )));
+                let (next, bytes) = self.received();
+                if first != next {
+                    return Err(bug(format!("the connector sent record {first}, but record {next} was expected")));
                 }
-                if self.next() >= self.granted.0 || self.sent_bytes >= self.granted.1 {
+                if next >= self.granted.0 || bytes >= self.granted.1 {
                     return Err(bug("the connector sent records without credit".to_owned()));
                 }
-                self.send(now, records, actions);
+                match &mut self.transactions {
+                    Some(transactions) => transactions.hold(now, records),
+                    None => self.send(now, records, actions),
+                }
             }
-            FromConnector::Batch { .. } => {}
+            FromConnector::TransactionBoundary if self.pending_failure.is_none() => {
+                self.transactions.as_mut().map_or(Ok(()), Transactions::hold_boundary)?;
+            }
+            FromConnector::Batch { .. } | FromConnector::TransactionBoundary => {}
             other => return Err(bug(format!("unexpected message from a source connector: {other:?}"))),
         }
         Ok(())
@@ -171,15 +208,17 @@ impl Source {
                     let why = format!("cannot write {description} to topic {topic}: {}", error.why);
                     actions.metrics.record_errors += 1;
                     self.fail_at(number, End::Failed(Class::Data, why));
+                    let is_covered = self.unsaved.end() == Some(number);
+                    self.transactions.iter_mut().for_each(|transactions| transactions.truncate(is_covered));
                     break;
                 }
             };
             self.sent_bytes += bytes;
             let acked = !is_pending && !self.mutants.planted(Mutant::DroppedNeverSettles);
-            self.sent.push_back(InFlight { bytes, acked, produced: None, original });
+            self.sent.push_back(InFlight { bytes, acked, produced: None, original, position: None });
             if let Some(offset) = offset {
                 let covers = if self.mutants.planted(Mutant::TieSplit) { first } else { number };
-                self.unsaved.push_back((covers + 1, source, offset));
+                self.unsaved.push(covers + 1, source, offset);
             }
         }
         let buffer = Bytes::from(buffer);
@@ -249,6 +288,21 @@ impl Source {
         result: Result<Outcome, Failure>,
         actions: &mut Actions,
     ) -> Result<(), End> {
+        let is_transactional = call.0 < FIRST_TOPIC_CALL || BadRecords::is_dead_letter(call);
+        if let Some(transactions) = self.transactions.as_mut().filter(|_| is_transactional) {
+            if let Some(failure) = result.as_ref().err().filter(|_| !transactions.is_abandoned()) {
+                // No record of the transaction is delivered, so there is nothing to wait for.
+                transactions.abort(actions);
+                (self.pending_failure, self.saving) =
+                    (Some((0, transactions::end("a transaction failed", failure))), None);
+            }
+            if transactions.owns(call) || transactions.is_abandoned() {
+                if transactions.on_completed(call) {
+                    self.on_transaction_committed(actions);
+                }
+                return Ok(());
+            }
+        }
         if BadRecords::owns(call) {
             match self.bad_records.on_completed(now, call, result, actions) {
                 Some((number, Ok(()))) => self.ack(number, actions),
@@ -259,7 +313,12 @@ impl Source {
             self.on_create_topic(now, nth as usize, result, actions);
         } else if let Some((topic, bytes)) = self.in_flight(call.0).and_then(|sent| sent.produced) {
             match result {
-                Ok(_) => {
+                Ok(outcome) => {
+                    if let (Outcome::Produced { partition, offset: Some(offset), .. }, Some(sent)) =
+                        (outcome, self.in_flight(call.0))
+                    {
+                        sent.position = Some((partition, offset.0));
+                    }
                     self.topics[topic].has_accepted = true;
                     actions.use_topic(&self.topics[topic].name);
                     actions.metrics.records += 1;
@@ -271,6 +330,15 @@ impl Source {
             }
         }
         Ok(())
+    }
+
+    fn on_transaction_committed(&mut self, actions: &mut Actions) {
+        let Some((through, positions)) = self.saving.clone() else { return };
+        if self.mutants.planted(Mutant::OffsetsOutsideTransaction) {
+            actions.worker.push(FromTask::Save { attempt: self.attempt, through, positions });
+        } else {
+            self.saved(through, actions);
+        }
     }
 
     /// Handles a record that was not produced. The client splits batches, so an error about the size or the content
@@ -289,8 +357,7 @@ impl Source {
             let hint = "give the records keys, or write to a topic that accepts them";
             return self.fail_at(number, End::Failed(Class::Config, format!("{why}; {hint}")));
         }
-        let next_offset = self.unsaved.get(self.unsaved.partition_point(|(end_number, ..)| *end_number <= number));
-        let (source, offset) = next_offset.map(|(_, source, offset)| (Arc::clone(source), &**offset)).unzip();
+        let (source, offset) = self.unsaved.covering(number).unzip();
         let origin = origin(number, &self.topics[topic].name, &source.unwrap_or_default(), offset);
         if self.bad_records.are_tolerated() {
             let exception = match too_large {
@@ -353,6 +420,11 @@ impl Source {
         for sent in self.sent.drain(..acked) {
             self.settled += 1;
             self.settled_bytes += sent.bytes;
+            if let Some(positions) = &mut self.positions {
+                positions.push(sent.produced.zip(sent.position).map(|((topic, _), (partition, offset))| {
+                    (TopicPartition { topic: Arc::clone(&self.topics[topic].name), partition }, offset)
+                }));
+            }
         }
         self.grant(actions);
     }
@@ -366,8 +438,8 @@ impl Source {
             true => (self.next(), self.sent_bytes),
             false => (self.settled, self.settled_bytes),
         };
-        let (records, bytes) = (from + BUDGET.0, bytes_from + BUDGET.1);
-        let grown = records - self.granted.0 >= BUDGET.0 / 4 || bytes - self.granted.1 >= BUDGET.1 / 4;
+        let (records, bytes) = (from + BUDGET.0, self.granted.1.max(bytes_from + self.budget_bytes));
+        let grown = records - self.granted.0 >= BUDGET.0 / 4 || bytes - self.granted.1 >= self.budget_bytes.div_ceil(4);
         if grown || (self.sent.is_empty() && (records, bytes) != self.granted) {
             self.granted = (records, bytes);
             actions.connector.push(ToConnector::Credit { records, bytes });
@@ -402,39 +474,59 @@ impl Source {
         }
     }
 
+    /// Has the worker save the offsets of the settled records.
+    fn flush(&mut self, now: Instant, actions: &mut Actions) {
+        // Offsets that need no save cost nothing to commit.
+        let is_due =
+            now >= self.flush_at || self.closing || self.pending_failure.is_some() || !self.unsaved.needs_save();
+        let Some((through, positions)) = (self.wants_flush() && is_due).then(|| self.unsaved.take()).flatten() else {
+            return;
+        };
+        if !positions.is_empty() {
+            self.flush_at = now + self.flush_every;
+            self.saving = Some((through, positions.clone()));
+            actions.worker.push(FromTask::Save { attempt: self.attempt, through, positions });
+        } else if self.mutants.planted(Mutant::QueueNeverTold) {
+            self.has_saved = true;
+        } else {
+            self.saved(through, actions);
+        }
+    }
+
+    /// Produces the held records, and commits or aborts the transaction.
+    fn drive_transaction(&mut self, now: Instant, actions: &mut Actions) {
+        let hurry = self.closing || self.pending_failure.is_some();
+        while let Some((arrived, records)) = self.transactions.as_mut().and_then(|it| it.release(now, hurry, actions)) {
+            self.send(arrived, records, actions);
+        }
+        let Some(mut transactions) = self.transactions.take() else { return };
+        // Records that were filtered out are settled already.
+        self.unsaved.settle(self.safe());
+        if transactions.is_flushing()
+            && self.sent.is_empty()
+            && self.saving.is_none()
+            && let Some((through, positions)) = self.unsaved.take()
+        {
+            let none = SourceOffsets::new();
+            let omits_offsets = self.mutants.planted(Mutant::OffsetsOutsideTransaction);
+            transactions.commit(if omits_offsets { &none } else { &positions }, actions);
+            self.saving = Some((through, positions));
+        } else if transactions.is_open() && (self.closed || self.pending_failure.is_some()) && self.sent.is_empty() {
+            // No boundary will follow, and the next attempt reads these records again.
+            transactions.abort(actions);
+            self.unsaved = PendingOffsets::default();
+        }
+        self.transactions = Some(transactions);
+    }
+
     pub(super) fn drive(&mut self, now: Instant, actions: &mut Actions) -> Result<(), End> {
+        self.unsaved.settle(self.safe());
+        self.drive_transaction(now, actions);
         self.bad_records.drive(now, actions);
         self.create_topics(now, actions);
-        let safe = self.safe();
-        if self.wants_flush() && (now >= self.flush_at || self.closing || self.pending_failure.is_some()) {
-            let (mut positions, mut through) = (SourceOffsets::new(), safe);
-            let covered = self.unsaved.iter().take_while(|(end_number, ..)| *end_number <= safe).count();
-            for (end_number, partition, offset) in self.unsaved.drain(..covered) {
-                // Records after the last offset are replayed on restart, so they are not committed yet. The latest
-                // offset of each source partition wins.
-                through = end_number;
-                if !offset.is_empty() {
-                    positions.retain(|(known, _)| *known != *partition);
-                    positions.push((partition.as_ref().clone(), offset.as_ref().clone()));
-                }
-            }
-            self.flush_at = now + self.flush_every;
-            if positions.is_empty() {
-                self.has_saved = true;
-                let committed = ToConnector::Committed { through };
-                actions.connector.extend(if self.mutants.planted(Mutant::QueueNeverTold) {
-                    None
-                } else {
-                    Some(committed)
-                });
-            } else {
-                self.saving = Some((through, positions.clone()));
-                actions.worker.push(FromTask::Save { attempt: self.attempt, through, positions });
-            }
-        }
-        let Some((_, end)) =
-            self.pending_failure.clone().filter(|(number, _)| *number == self.settled && self.saving.is_none())
-        else {
+        self.flush(now, actions);
+        let is_over = |number: u64| number <= self.settled && self.saving.is_none();
+        let Some((_, end)) = self.pending_failure.clone().filter(|(number, _)| is_over(*number)) else {
             return Ok(());
         };
         // Let the connector process its commits and close before failing. Otherwise a queue would redeliver those
@@ -443,12 +535,17 @@ impl Source {
         if !self.closed {
             self.close(actions);
         }
-        if self.closed || fails_at <= now { Err(end) } else { Ok(()) }
+        if (self.closed && self.is_between_transactions()) || fails_at <= now { Err(end) } else { Ok(()) }
     }
 
     /// Commits the records whose source offsets have become durable, and returns those offsets.
     pub(super) fn saved(&mut self, through: u64, actions: &mut Actions) -> SourceOffsets {
         self.has_saved = true;
+        if let Some(positions) = &mut self.positions {
+            let first = self.settled - positions.len() as u64;
+            let count = (through.saturating_sub(first) as usize).min(positions.len());
+            actions.connector.push(ToConnector::Produced { first, positions: positions.drain(..count).collect() });
+        }
         actions.connector.push(ToConnector::Committed { through });
         self.saving.take_if(|(saving, _)| *saving == through).map(|(_, positions)| positions).unwrap_or_default()
     }
@@ -456,7 +553,7 @@ impl Source {
     /// Records that the connector has failed. The records that it has already sent are still delivered.
     pub(super) fn on_connector_failed(&mut self, end: End) {
         self.closed = true;
-        self.pending_failure.get_or_insert((self.next(), end));
+        self.pending_failure.get_or_insert((self.received().0, end));
     }
 
     pub(super) fn close(&mut self, actions: &mut Actions) {
@@ -472,7 +569,7 @@ impl Source {
 
     /// Returns the number of records that are not settled.
     pub(super) fn lag(&self) -> u64 {
-        self.sent.len() as u64
+        self.received().0 - self.settled
     }
 
     /// Returns whether this attempt has committed any records.
@@ -481,7 +578,12 @@ impl Source {
     }
 
     pub(super) fn is_finished(&self) -> bool {
-        self.closed && self.sent.is_empty() && self.saving.is_none() && self.unsaved.is_empty()
+        let is_saved = self.saving.is_none() && self.unsaved.end().is_none();
+        self.closed && self.sent.is_empty() && is_saved && self.is_between_transactions()
+    }
+
+    fn is_between_transactions(&self) -> bool {
+        self.transactions.as_ref().is_none_or(Transactions::is_idle)
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -490,12 +592,13 @@ impl Source {
             .chain(self.bad_records.deadline())
             .chain(self.wants_flush().then_some(self.flush_at))
             .chain(self.fails_at)
+            .chain(self.transactions.as_ref().and_then(Transactions::deadline))
             .min()
     }
 
-    /// Returns whether settled records have unsaved offsets and no save is in flight.
+    /// Returns whether settled records have offsets for the worker to save, and no save is in flight.
     fn wants_flush(&self) -> bool {
-        self.saving.is_none() && self.unsaved.front().is_some_and(|(end_number, ..)| *end_number <= self.safe())
+        self.transactions.is_none() && self.saving.is_none() && self.unsaved.has_settled()
     }
 }
 

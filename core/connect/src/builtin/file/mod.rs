@@ -70,6 +70,11 @@ pub(super) struct SourceConnector {
 }
 
 impl Connector for SourceConnector {
+    fn can_replay(&self) -> bool {
+        // Standard input has no name, and cannot be read again.
+        !self.file.is_empty()
+    }
+
     fn descriptor(&self) -> &'static Descriptor {
         &SOURCE.descriptor
     }

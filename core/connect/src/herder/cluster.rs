@@ -1,0 +1,124 @@
+//! A distributed worker's view of its cluster: the three internal topics and the group.
+
+use super::committer::Committer;
+use super::config_store::ConfigStore;
+use super::leader::View;
+use super::links::Links;
+use super::members::{Member, Members};
+use super::records::{self, Assignment, Assignments, Subject};
+use super::source_offsets::SourceOffsets;
+use super::statuses::Statuses;
+use super::table::Table;
+use crate::TaskId;
+use crate::cluster_config::ClusterConfig;
+use crate::connectors::{Connector, Connectors};
+use crate::link::Link;
+use crate::time::Instant;
+
+#[derive(Debug)]
+pub(super) struct Cluster {
+    pub(super) config: ClusterConfig,
+    /// This worker's id.
+    pub(super) worker: String,
+    pub(super) links: Links,
+    pub(super) store: ConfigStore,
+    /// The assignments in the config topic. Its connectors are in [`Connectors`].
+    pub(super) assignments: Assignments,
+    pub(super) offsets: SourceOffsets,
+    pub(super) committer: Committer,
+    pub(super) statuses: Statuses,
+    pub(super) members: Members,
+}
+
+impl Cluster {
+    pub(super) fn new(config: &ClusterConfig, worker: &str, connectors: &Connectors) -> Self {
+        let mut links = Links::new(connectors.client());
+        let classes = connectors.config().registry().classes().map(str::to_owned).collect();
+        let own =
+            Member { id: String::new(), worker: worker.to_owned(), classes, exactly_once: config.is_exactly_once };
+        Self {
+            config: config.clone(),
+            worker: worker.to_owned(),
+            store: ConfigStore::new(config, worker, connectors.client(), &mut links),
+            assignments: Assignments::new(),
+            offsets: SourceOffsets::new(&config.offsets, &mut links),
+            committer: Committer::new(&config.group, &mut links),
+            statuses: Statuses::new(&config.statuses, &mut links),
+            members: Members::new(config, &own, &mut links),
+            links,
+        }
+    }
+
+    pub(super) fn tables(&self) -> [&Table; 3] {
+        [&self.store.table, self.offsets.shared(), &self.statuses.table]
+    }
+
+    /// Returns what the worker is waiting for, or `None` once it has read its topics and joined the group.
+    pub(super) fn startup_obstacle(&self) -> Option<String> {
+        let unread = self.tables().into_iter().find(|table| !table.is_loaded());
+        (!self.members.has_joined()).then(|| unread.map_or_else(|| self.members.obstacle(), Table::obstacle))
+    }
+
+    /// Returns the assignment of a task if this worker holds it.
+    pub(super) fn held(&self, task: &TaskId) -> Option<&Assignment> {
+        self.assignments.get(task).filter(|it| it.is_held() && self.members.own_id() == Some(&it.member))
+    }
+
+    pub(super) fn view<'a>(&'a self, connectors: &'a Connectors) -> View<'a> {
+        View {
+            connectors,
+            assignments: &self.assignments,
+            members: &self.members,
+            position: self.store.table.position(),
+        }
+    }
+
+    /// Applies the changes in the config topic. Returns whether there were any.
+    pub(super) fn apply_configs(&mut self, connectors: &mut Connectors) -> bool {
+        let table = &mut self.store.table;
+        if table.partition_count() > 1 {
+            let count = table.partition_count();
+            table.fail(&format!("has {count} partitions, but must have exactly one: use another topic"));
+        }
+        let changed = table.take_changed();
+        for key in &changed {
+            match records::subject(key) {
+                Subject::Connector(name) => match records::definition(table, name) {
+                    Some(it) => {
+                        connectors.put_shared(Connector::shared(name, it.settings, it.layout, it.target, it.version))
+                    }
+                    None => connectors.remove(name),
+                },
+                Subject::Assignment(task) => match records::assignment(table, &task) {
+                    Some(assignment) => _ = self.assignments.insert(task, assignment),
+                    None => _ = self.assignments.remove(&task),
+                },
+                Subject::Cluster => {
+                    records::check_claim(table, &self.config.group).unwrap_or_else(|why| table.fail(&why))
+                }
+                // A stray record does not stop a cluster that has been using the topic.
+                Subject::Foreign if table.failure().is_none() && is_foreign(table) => {
+                    table.fail("contains records that are not connector configurations: use another topic");
+                }
+                Subject::Foreign | Subject::Other => {}
+            }
+        }
+        !changed.is_empty()
+    }
+
+    pub(super) fn links(&mut self) -> impl Iterator<Item = &mut Link> {
+        let Self { store, offsets, committer, statuses, members, .. } = self;
+        let own = [&mut members.link, &mut store.link, &mut store.table.link, &mut committer.link];
+        own.into_iter().chain([&mut statuses.link, &mut statuses.table.link]).chain(offsets.links())
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let topics = [self.store.table.deadline(), self.offsets.deadline(), self.statuses.deadline()];
+        topics.into_iter().chain([self.committer.deadline(), self.members.deadline()]).flatten().min()
+    }
+}
+
+/// Returns whether no key of the topic is one that a Connect worker writes.
+fn is_foreign(table: &Table) -> bool {
+    table.entries().keys().all(|key| records::subject(key) == Subject::Foreign)
+}

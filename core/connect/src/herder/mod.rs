@@ -1,0 +1,399 @@
+//! The part of a worker that makes it one of a cluster.
+//!
+//! A group decides which workers are alive and which of them leads. The config topic holds the connectors and the
+//! assignments of their tasks. Each worker follows that topic, runs the tasks that are assigned to it, and writes to the
+//! topic itself when a request changes a connector. `docs/internals/connect.md` explains the protocol.
+
+mod adoption;
+mod assignor;
+mod cluster;
+mod committer;
+mod config_store;
+mod leader;
+mod links;
+mod members;
+mod offset_requests;
+mod owner;
+mod records;
+mod requests;
+mod resolver;
+mod source_offsets;
+mod statuses;
+mod table;
+mod view;
+mod writes;
+
+use std::sync::Arc;
+
+use crate::api::{RestRequest, RestResponse, WorkerEffect};
+use crate::cluster_config::ClusterConfig;
+use crate::connectors::{Change, Connectors, TargetState};
+use crate::offset_admin::{OffsetRequest, SourceChange};
+use crate::rest::{self, Reply, Tasks};
+use crate::time::{Duration, Instant, Now};
+use crate::{ConnectorConfig, ProviderValues, SourceOffsets, TaskId, ToTask, client};
+use adoption::Adoptions;
+use cluster::Cluster;
+use committer::Waiter;
+use config_store::Update;
+use leader::Leader;
+use offset_requests::OffsetRequests;
+use owner::Owner;
+use requests::{Request, Requests};
+use resolver::Resolver;
+use view::ClusterTasks;
+
+/// How long a stopping worker waits for its last offsets and statuses, and then for LeaveGroup.
+const DEPARTURE_WAIT: Duration = Duration::from_secs(2);
+
+/// The progress of leaving the group.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Departure {
+    StoppingTasks,
+    /// Each has a deadline.
+    Flushing(Instant),
+    Leaving(Instant),
+}
+
+/// A change that a request asks for.
+struct Decided {
+    connector: String,
+    updates: Vec<Update>,
+    is_removal: bool,
+    response: RestResponse,
+    notes: Vec<String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Herder {
+    cluster: Cluster,
+    leader: Leader,
+    owner: Owner,
+    resolver: Resolver,
+    adoptions: Adoptions,
+    requests: Requests,
+    offset_requests: OffsetRequests,
+    /// The requests about offsets that the worker must pass to its admin client.
+    admin_requests: Vec<(u64, String, OffsetRequest)>,
+    /// The connectors of the worker's files that do not exist yet.
+    seeds: Vec<(ConnectorConfig, TargetState)>,
+    /// For each update of the write in flight, the connector whose settings it holds.
+    causes: Vec<Option<String>>,
+    /// Since when the write that is being decided has waited for a heartbeat.
+    confirming_since: Option<Instant>,
+    /// Since when tasks have waited for a write of this worker.
+    owes_since: Option<Instant>,
+    /// Whether the tasks and the assignments must be reconciled.
+    is_stale: bool,
+    is_started: bool,
+    departure: Option<Departure>,
+    is_stopping: bool,
+    has_failed: bool,
+}
+
+impl Herder {
+    pub(crate) fn new(
+        config: &ClusterConfig,
+        worker: &str,
+        connectors: &Connectors,
+        seeds: &[(ConnectorConfig, TargetState)],
+    ) -> Self {
+        let mut cluster = Cluster::new(config, worker, connectors);
+        Self {
+            leader: Leader::new(config, connectors.mutants(), &mut cluster.links),
+            cluster,
+            owner: Owner::default(),
+            resolver: Resolver::default(),
+            adoptions: Adoptions::default(),
+            requests: Requests::default(),
+            offset_requests: OffsetRequests::default(),
+            admin_requests: Vec::new(),
+            seeds: seeds.to_vec(),
+            causes: Vec::new(),
+            confirming_since: None,
+            owes_since: None,
+            is_stale: false,
+            is_started: false,
+            departure: None,
+            is_stopping: false,
+            has_failed: false,
+        }
+    }
+
+    pub(crate) fn tasks<'a>(&'a self, now: Instant, connectors: &'a Connectors) -> impl Tasks + use<'a> {
+        ClusterTasks { now, cluster: &self.cluster, connectors, owner: &self.owner, adoptions: &self.adoptions }
+    }
+
+    /// Returns the state of a task if it is assigned to this worker.
+    pub(crate) fn own_state(&self, task: &TaskId, connectors: &Connectors) -> Option<&'static str> {
+        self.cluster.held(task).map(|_| self.tasks(Instant(0), connectors).report(task).state)
+    }
+
+    /// Returns what the worker is waiting for, or `None` once it has started.
+    pub(crate) fn startup_obstacle(&self) -> Option<String> {
+        self.cluster.startup_obstacle()
+    }
+
+    pub(crate) fn on_net(&mut self, now: Now, input: &client::Input, out: &mut Vec<WorkerEffect>) {
+        for link in self.cluster.links().chain([&mut self.leader.link]) {
+            link.on_net(now, input, &mut |effect| out.push(WorkerEffect::Net(effect)));
+        }
+    }
+
+    pub(crate) fn on_request(&mut self, now: Instant, request: (u64, RestRequest, ProviderValues)) {
+        self.requests.submit(now, request, &mut self.cluster);
+    }
+
+    pub(crate) fn on_looked_up(&mut self, values: ProviderValues) {
+        self.resolver.on_looked_up(values);
+        self.is_stale = true;
+    }
+
+    pub(crate) fn on_task_state(&mut self, now: Instant, task: &TaskId, connectors: &Connectors) {
+        self.owner.cancel_confirmation(task);
+        self.owner.publish(now, task, &mut self.cluster, connectors);
+    }
+
+    pub(crate) fn on_task_stopped(&mut self, task: &TaskId) {
+        self.owner.cancel_confirmation(task);
+        self.is_stale = true;
+    }
+
+    pub(crate) fn on_new_topics(&mut self, now: Now, task: &TaskId, topics: &[Arc<str>]) {
+        topics.iter().for_each(|topic| self.cluster.statuses.add_topic(now.wall, task, topic));
+    }
+
+    pub(crate) fn on_confirm(&mut self, now: Instant, task: TaskId, attempt: u32) {
+        self.owner.begin_confirmation(now, task, attempt, &mut self.cluster);
+    }
+
+    pub(crate) fn on_save(&mut self, task: TaskId, (attempt, through): (u32, u64), offsets: &SourceOffsets) {
+        self.owner.save(task, Waiter::Task { attempt, through }, offsets, &mut self.cluster);
+    }
+
+    pub(crate) fn alter_offsets(&mut self, change: SourceChange) {
+        self.offset_requests.alter(change);
+    }
+
+    pub(crate) fn take_admin_requests(&mut self) -> Vec<(u64, String, OffsetRequest)> {
+        std::mem::take(&mut self.admin_requests)
+    }
+
+    /// Stops all tasks, and then leaves the group for good.
+    pub(crate) fn stop(&mut self) {
+        self.is_stopping = true;
+        self.depart();
+    }
+
+    fn depart(&mut self) {
+        self.departure.get_or_insert(Departure::StoppingTasks);
+        (self.owner.is_draining, self.is_stale) = (true, true);
+    }
+
+    /// Returns whether the worker has stopped.
+    pub(crate) fn is_finished(&self) -> bool {
+        self.is_stopping && self.departure.is_none()
+    }
+
+    /// Advances every part until none has more work.
+    pub(crate) fn drive(&mut self, now: Now, connectors: &mut Connectors, out: &mut Vec<WorkerEffect>) {
+        let mut again = true;
+        while again && !self.is_finished() {
+            self.read(now.mono, connectors, out);
+            self.act(now.mono, connectors, out);
+            // Parts that have been asked for something since their turn need another, as do the results of the calls.
+            self.cluster.store.table.drive(now.mono, out);
+            self.cluster.offsets.drive(now.mono, out);
+            again = self.is_stale || self.cluster.committer.deadline().is_some_and(|at| at <= now.mono);
+            for link in self.cluster.links().chain([&mut self.leader.link]) {
+                again |= link.flush(now, &mut |effect| out.push(WorkerEffect::Net(effect)));
+            }
+        }
+        if self.is_finished() {
+            let answer = || RestResponse::error(503, "the worker is stopping, and the request may still be applied");
+            let abandoned = self.requests.abandon().into_iter().chain(self.offset_requests.abandon());
+            out.extend(abandoned.map(|id| WorkerEffect::Answer { id, answer: answer() }));
+        }
+    }
+
+    /// Brings the view of the cluster up to date.
+    fn read(&mut self, now: Instant, connectors: &mut Connectors, out: &mut Vec<WorkerEffect>) {
+        let cluster = &mut self.cluster;
+        cluster.store.table.drive(now, out);
+        self.is_stale |= cluster.apply_configs(connectors);
+        cluster.offsets.drive(now, out);
+        for change in cluster.statuses.read(now, out) {
+            match change {
+                statuses::Change::Task(task) => self.owner.repair_status(now, &task, cluster, connectors),
+                statuses::Change::TopicReset(connector, topic) => connectors.forget_topic(&connector, &topic),
+            }
+        }
+        let mut failure = cluster.tables().iter().find_map(|table| table.failure()).map(str::to_owned);
+        if !self.is_started
+            && failure.is_none()
+            && !self.is_stopping
+            && cluster.tables().iter().all(|it| it.is_loaded())
+        {
+            self.is_started = true;
+            cluster.members.join(now);
+        }
+        match cluster.members.drive(now, out) {
+            Ok(has_changed) => self.is_stale |= has_changed,
+            Err(why) => failure = Some(why),
+        }
+        cluster.committer.set_member(cluster.members.own_id(), &mut cluster.links, out);
+        if let Some(why) = failure.filter(|_| !self.has_failed) {
+            self.has_failed = true;
+            out.push(WorkerEffect::Fail(why));
+            self.stop();
+        }
+    }
+
+    fn act(&mut self, now: Instant, connectors: &mut Connectors, out: &mut Vec<WorkerEffect>) {
+        let is_stale = std::mem::take(&mut self.is_stale);
+        if is_stale && self.cluster.members.has_joined() {
+            self.owner.reconcile(now, (&mut self.cluster, connectors), &mut self.resolver, out);
+            self.adoptions.reconcile(connectors, &mut self.resolver, out);
+            self.resolver.finish(out);
+        }
+        self.owner.renew(&self.cluster, connectors, out);
+        self.leader.drive(now, self.cluster.view(connectors), is_stale, out);
+        self.commit_offsets(now, connectors, out);
+        self.is_stale |= self.owner.confirm(now, &mut self.cluster, connectors, out);
+        if let Some(written) = self.cluster.store.drive(now, out) {
+            self.on_written(&written, out);
+        }
+        while let Some((request, is_stale)) = self.requests.next_ready(now, &self.cluster) {
+            if let Some(decided) = self.handle(now, &request, is_stale, connectors, out) {
+                self.requests.queued.push_back((request, decided.connector));
+            }
+        }
+        self.requests.expire(now, &self.cluster, out);
+        self.offset_requests.drive(now, &mut self.cluster, connectors, out);
+        if !self.has_failed {
+            self.write(now, connectors, out);
+        }
+        self.cluster.statuses.write(now, out);
+        self.check_departure(now, connectors, out);
+    }
+
+    fn commit_offsets(&mut self, now: Instant, connectors: &Connectors, out: &mut Vec<WorkerEffect>) {
+        let Cluster { committer, store, assignments, members, .. } = &mut self.cluster;
+        let holds = |task: &TaskId, epoch| {
+            assignments
+                .get(task)
+                .is_some_and(|it| it.epoch == epoch && it.is_held() && members.own_id() == Some(&it.member))
+        };
+        for (commit, result) in committer.drive(now, &mut store.table, holds, out) {
+            match (commit.waiter, result) {
+                (Waiter::Request, result) => self.offset_requests.on_committed(&commit, result, out),
+                _ if self.owner.epoch(&commit.task) != Some(commit.epoch) || !connectors.is_live(&commit.task) => {}
+                (Waiter::Task { attempt, through }, Ok(())) => {
+                    out.push(WorkerEffect::Task(commit.task, ToTask::Saved { attempt, through }));
+                }
+                (Waiter::Task { .. }, Err(why)) => {
+                    let why = format!("its source offsets cannot be stored: {why}");
+                    self.owner.fail(now, (&commit.task, &why), (&mut self.cluster, connectors), out);
+                    self.is_stale = true;
+                }
+            }
+        }
+    }
+
+    /// Handles a request on the current state. Answers it, unless it needs a write.
+    fn handle(
+        &mut self,
+        now: Instant,
+        request: &Request,
+        is_stale: bool,
+        connectors: &mut Connectors,
+        out: &mut Vec<WorkerEffect>,
+    ) -> Option<Decided> {
+        connectors.set_values(request.values.clone());
+        let (id, mut notes) = (request.id, Vec::new());
+        let reply = rest::handle(&request.http, connectors, &self.tasks(now, connectors), &mut notes);
+        let answer = match reply {
+            Reply::Now(response) => response,
+            Reply::Change { connector, change, response } => {
+                let updates = requests::updates(&connector, &change, &self.cluster, connectors);
+                if !updates.is_empty() {
+                    return Some(Decided {
+                        connector,
+                        updates,
+                        is_removal: matches!(change, Change::Remove),
+                        response,
+                        notes,
+                    });
+                }
+                if matches!(change, Change::ResetTopics) {
+                    connectors.reset_topics(&connector);
+                    self.cluster.statuses.reset_topics(&connector);
+                }
+                response
+            }
+            Reply::SourceOffsets(connector) => {
+                self.offset_requests.read(now, (id, &connectors.all()[&connector]), &mut self.cluster, out);
+                return None;
+            }
+            Reply::Later(connector, kind) => {
+                self.admin_requests.push((id, connector, kind));
+                return None;
+            }
+        };
+        out.extend(notes.into_iter().map(WorkerEffect::Warning));
+        out.push(if is_stale { WorkerEffect::StaleAnswer { id, answer } } else { WorkerEffect::Answer { id, answer } });
+        None
+    }
+
+    /// Returns how long a worker may keep tasks waiting for a write, and how long it then stays out of the group.
+    fn write_timeout(&self) -> Duration {
+        Duration(2 * self.cluster.config.session.0)
+    }
+
+    /// Leaves the group when the worker stops, and for a while when it cannot write what other workers are waiting for.
+    fn check_departure(&mut self, now: Instant, connectors: &Connectors, out: &mut Vec<WorkerEffect>) {
+        let is_needed = self.owes_write() && self.cluster.members.all().len() > 1;
+        self.owes_since = is_needed.then(|| self.owes_since.unwrap_or(now));
+        if self.owes_since.is_some_and(|since| since + self.write_timeout() <= now) {
+            self.owes_since = None;
+            let obstacle = self.cluster.store.obstacle();
+            out.push(WorkerEffect::Warning(format!(
+                "leaving the group for a while, so that others can take over: {obstacle}"
+            )));
+            self.depart();
+        }
+        if self.departure == Some(Departure::StoppingTasks) && !self.is_stale && !connectors.has_live_tasks() {
+            self.departure = Some(Departure::Flushing(now + DEPARTURE_WAIT));
+        }
+        let is_flushed = self.cluster.committer.is_idle() && self.cluster.statuses.is_flushed();
+        if matches!(self.departure, Some(Departure::Flushing(deadline)) if is_flushed || deadline <= now) {
+            self.cluster.members.leave((!self.is_stopping).then(|| now + self.write_timeout()));
+            (self.departure, self.is_stale) = (Some(Departure::Leaving(now + DEPARTURE_WAIT)), true);
+        }
+        if matches!(self.departure, Some(Departure::Leaving(deadline)) if self.cluster.members.is_outside() || deadline <= now)
+        {
+            (self.departure, self.owner.is_draining) = (None, false);
+        }
+    }
+
+    /// Returns when [`Herder::drive`] must be called next.
+    pub(crate) fn deadline(&mut self) -> Option<Instant> {
+        if self.is_finished() {
+            return None;
+        }
+        let departure = match self.departure {
+            Some(Departure::Flushing(deadline) | Departure::Leaving(deadline)) => Some(deadline),
+            Some(Departure::StoppingTasks) | None => None,
+        };
+        let writes = [
+            self.owes_since.map(|since| since + self.write_timeout()),
+            self.confirm_deadline(),
+            self.cluster.store.deadline(),
+        ];
+        let writes = writes.into_iter().flatten().filter(|_| !self.has_failed);
+        let parts = [self.cluster.deadline(), self.leader.deadline(), self.owner.deadline(), departure];
+        let requests = [self.requests.deadline(&self.cluster), self.offset_requests.deadline()];
+        let next = parts.into_iter().chain(requests).flatten().chain(writes).min();
+        self.cluster.links().chain([&mut self.leader.link]).filter_map(|link| link.deadline()).chain(next).min()
+    }
+}

@@ -1,0 +1,324 @@
+//! Runs the tasks that are assigned to this worker, and releases them when they must stop.
+//!
+//! A task that has stopped never starts again under the same assignment, so a release in flight stays true.
+
+use std::collections::BTreeMap;
+
+use super::cluster::Cluster;
+use super::committer::{Commit, Waiter};
+use super::records::{Assignment, AssignmentState};
+use super::resolver::Resolver;
+use super::source_offsets::Read;
+use super::table::{End, Ticket};
+use crate::api::WorkerEffect;
+use crate::connectors::{Connector, Connectors, TargetState, TaskReport};
+use crate::mutants::Mutant;
+use crate::offsets::topic::StoredOffsets;
+use crate::task::{ExactlyOnce, Ownership};
+use crate::time::{Duration, Instant};
+use crate::{ConnectorConfig, SourceOffsets, TaskId, ToTask};
+
+/// How often the status of a task that is waiting to start says what it waits for.
+const EXPLAIN_INTERVAL: Duration = Duration::from_secs(2);
+
+/// An assignment that this worker has begun to act on.
+#[derive(Debug)]
+struct Owned {
+    epoch: i64,
+    is_source: bool,
+    /// Whether the task has been started, or never will be.
+    is_spent: bool,
+    /// Why the task cannot run on this worker.
+    failure: Option<String>,
+    /// The lease that the task has last been sent.
+    lease: Instant,
+    /// The topics to write its offsets to, and the offsets that it started from.
+    offsets: Option<(Vec<String>, StoredOffsets)>,
+}
+
+/// An attempt that waits for [`ToTask::Confirmed`].
+#[derive(Debug)]
+struct Confirmation {
+    attempt: u32,
+    assignment: Ticket,
+    offsets: Option<Read>,
+    explain_at: Instant,
+    obstacle: Option<String>,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Owner {
+    owned: BTreeMap<TaskId, Owned>,
+    confirming: BTreeMap<TaskId, Confirmation>,
+    /// The tasks that have stopped, and whose assignments this worker still holds.
+    stopped: Vec<TaskId>,
+    lease: Instant,
+    /// Whether all tasks must stop, because the worker is about to leave the group.
+    pub(super) is_draining: bool,
+}
+
+impl Owner {
+    /// Returns the connector whose task this assignment should be running now.
+    fn wanted<'a>(&self, task: &TaskId, assignment: &Assignment, connectors: &'a Connectors) -> Option<&'a Connector> {
+        let is_current = |it: &&Connector| assignment.version == Some(it.version) && task.nth < it.tasks();
+        let is_assigned = assignment.state == AssignmentState::Assigned && !self.is_draining;
+        connectors.get(&task.connector).filter(is_current).filter(|_| is_assigned)
+    }
+
+    /// Starts, pauses and stops tasks until they match the assignments.
+    pub(super) fn reconcile(
+        &mut self,
+        now: Instant,
+        (cluster, connectors): (&mut Cluster, &mut Connectors),
+        resolver: &mut Resolver,
+        out: &mut Vec<WorkerEffect>,
+    ) {
+        self.stopped.clear();
+        // A task whose assignment is gone loses its lease before it is told to stop.
+        self.send_leases(cluster, connectors, out);
+        for (task, mut owned) in std::mem::take(&mut self.owned) {
+            let held = cluster.held(&task).filter(|it| it.epoch == owned.epoch);
+            let target = held.and_then(|it| self.wanted(&task, it, connectors)).map(|connector| connector.target);
+            owned.is_spent |= target.is_none();
+            if connectors.is_live(&task) {
+                let target = target.filter(|_| owned.failure.is_none()).unwrap_or(TargetState::Stopped);
+                connectors.set_task_target(&task, target, out);
+            } else if held.is_none() {
+                self.confirming.remove(&task);
+                continue;
+            } else if owned.is_spent && (target.is_none() || owned.failure.is_none()) {
+                self.stopped.push(task.clone());
+            }
+            self.owned.insert(task, owned);
+        }
+        let held: Vec<TaskId> =
+            cluster.assignments.keys().filter(|task| cluster.held(task).is_some()).cloned().collect();
+        for task in held {
+            let assignment = cluster.assignments[&task].clone();
+            let is_wanted = self.wanted(&task, &assignment, connectors).is_some();
+            let owned = self.owned.entry(task.clone()).or_insert_with(|| {
+                self.stopped.extend((!is_wanted).then(|| task.clone()));
+                let (epoch, is_source) = (assignment.epoch, assignment.transactional_id.is_some());
+                Owned { epoch, is_source, is_spent: !is_wanted, failure: None, lease: Instant(0), offsets: None }
+            });
+            if !owned.is_spent
+                && let Some(parsed) = resolver.parse(&task.connector, connectors)
+            {
+                let started = parsed.as_ref().map_err(String::clone);
+                let started =
+                    started.and_then(|config| start(now, (&task, &assignment), config, (cluster, connectors), out));
+                (owned.is_spent, owned.failure) = (true, started.err());
+                if let Some(why) = &owned.failure {
+                    out.push(WorkerEffect::Warning(format!(
+                        "task {task} is FAILED and must be restarted manually: {why}"
+                    )));
+                    self.publish(now, &task, cluster, connectors);
+                }
+            }
+        }
+        self.send_leases(cluster, connectors, out);
+    }
+
+    /// Returns the assignments that this worker should release.
+    pub(super) fn releases<'a>(&'a self, cluster: &'a Cluster) -> impl Iterator<Item = (&'a TaskId, &'a Assignment)> {
+        let settled = self.stopped.iter().filter(|task| !self.is_draining && !cluster.committer.is_pending(task));
+        settled.filter_map(|task| Some((task, cluster.held(task).filter(|it| it.epoch == self.owned[task].epoch)?)))
+    }
+
+    /// Passes a renewed lease on to the tasks.
+    pub(super) fn renew(&mut self, cluster: &Cluster, connectors: &Connectors, out: &mut Vec<WorkerEffect>) {
+        if self.lease != cluster.members.lease() {
+            self.send_leases(cluster, connectors, out);
+        }
+    }
+
+    fn send_leases(&mut self, cluster: &Cluster, connectors: &Connectors, out: &mut Vec<WorkerEffect>) {
+        self.lease = cluster.members.lease();
+        let sources = self.owned.values().filter(|owned| owned.is_source).count();
+        let buffer_bytes = cluster.config.buffer_bytes / sources.max(1) as u64;
+        for (task, owned) in self.owned.iter_mut().filter(|(task, _)| connectors.is_live(task)) {
+            let until =
+                if cluster.held(task).is_some_and(|it| it.epoch == owned.epoch) { self.lease } else { Instant(0) };
+            if std::mem::replace(&mut owned.lease, until) != until {
+                out.push(WorkerEffect::Task(task.clone(), ToTask::Lease { until, buffer_bytes }));
+            }
+        }
+    }
+
+    /// Returns the state of a task if this worker runs it under the assignment with this epoch.
+    pub(super) fn report(
+        &self,
+        now: Instant,
+        (task, epoch): (&TaskId, i64),
+        worker: &str,
+        connectors: &Connectors,
+    ) -> Option<TaskReport> {
+        let owned = self.owned.get(task).filter(|owned| owned.epoch == epoch)?;
+        let obstacle = self.confirming.get(task).and_then(|confirmation| confirmation.obstacle.clone());
+        Some(match (&owned.failure, obstacle) {
+            (Some(why), _) => TaskReport::new("FAILED", worker, Some(why.clone())),
+            (None, Some(why)) => TaskReport::new("UNASSIGNED", worker, Some(why)),
+            (None, None) => connectors.report(task, worker, now),
+        })
+    }
+
+    /// Writes the state of a task to the status topic.
+    pub(super) fn publish(&self, now: Instant, task: &TaskId, cluster: &mut Cluster, connectors: &Connectors) {
+        let Some(epoch) =
+            cluster.held(task).filter(|it| self.wanted(task, it, connectors).is_some()).map(|it| it.epoch)
+        else {
+            return;
+        };
+        if let Some(report) = self.report(now, (task, epoch), &cluster.worker, connectors) {
+            cluster.statuses.put_task(task, (epoch, cluster.members.generation().unwrap_or(0)), &report);
+        }
+    }
+
+    /// Writes the state of a task again if another worker has overwritten it.
+    pub(super) fn repair_status(&self, now: Instant, task: &TaskId, cluster: &mut Cluster, connectors: &Connectors) {
+        if self.owned.get(task).is_some_and(|owned| cluster.statuses.task(task, owned.epoch).is_none()) {
+            self.publish(now, task, cluster, connectors);
+        }
+    }
+
+    pub(super) fn begin_confirmation(&mut self, now: Instant, task: TaskId, attempt: u32, cluster: &mut Cluster) {
+        let (assignment, explain_at) = (cluster.store.table.read_to(End::Stable), now + EXPLAIN_INTERVAL);
+        self.confirming.insert(task, Confirmation { attempt, assignment, offsets: None, explain_at, obstacle: None });
+    }
+
+    pub(super) fn cancel_confirmation(&mut self, task: &TaskId) {
+        self.confirming.remove(task);
+    }
+
+    /// Answers the attempts whose assignment and offsets have been read. Returns whether a task has failed.
+    pub(super) fn confirm(
+        &mut self,
+        now: Instant,
+        cluster: &mut Cluster,
+        connectors: &Connectors,
+        out: &mut Vec<WorkerEffect>,
+    ) -> bool {
+        let (mut explained, mut failed) = (Vec::new(), Vec::new());
+        for (task, mut confirmation) in std::mem::take(&mut self.confirming) {
+            let Some(epoch) = self.owned.get(&task).map(|owned| owned.epoch) else { continue };
+            let held = cluster.held(&task).filter(|it| it.epoch == epoch);
+            // Otherwise the task is being stopped.
+            let Some(connector) = held.and_then(|it| self.wanted(&task, it, connectors)) else { continue };
+            match confirmation.advance(&task, connector, (cluster, connectors), out) {
+                Ok(Some((topics, offsets))) => {
+                    let message =
+                        ToTask::Confirmed { attempt: confirmation.attempt, offsets: Box::new(offsets.clone()) };
+                    out.push(WorkerEffect::Task(task.clone(), message));
+                    self.owned.entry(task).and_modify(|owned| owned.offsets = Some((topics, offsets)));
+                }
+                Ok(None) => {
+                    explained.extend(confirmation.explain(now, cluster).then(|| task.clone()));
+                    self.confirming.insert(task, confirmation);
+                }
+                Err(why) => failed.push((task, why)),
+            }
+        }
+        explained.iter().for_each(|task| self.publish(now, task, cluster, connectors));
+        failed.iter().for_each(|(task, why)| self.fail(now, (task, why), (cluster, connectors), out));
+        !failed.is_empty()
+    }
+
+    /// Marks a task as failed. The next reconciliation stops it, but does not release it.
+    pub(super) fn fail(
+        &mut self,
+        now: Instant,
+        (task, why): (&TaskId, &str),
+        (cluster, connectors): (&mut Cluster, &Connectors),
+        out: &mut Vec<WorkerEffect>,
+    ) {
+        out.push(WorkerEffect::Warning(format!("task {task} is FAILED and must be restarted manually: {why}")));
+        self.owned.entry(task.clone()).and_modify(|owned| owned.failure = Some(why.to_owned()));
+        self.publish(now, task, cluster, connectors);
+    }
+
+    /// Queues the offsets that a task has submitted.
+    pub(super) fn save(&self, task: TaskId, waiter: Waiter, offsets: &SourceOffsets, cluster: &mut Cluster) {
+        if let Some(Owned { epoch, offsets: Some((topics, stored)), .. }) = self.owned.get(&task) {
+            let records = offsets.iter().flat_map(|(partition, offset)| stored.records(partition, Some(offset)));
+            cluster.committer.submit(Commit::new((task, *epoch), waiter, topics.clone(), records.collect()));
+        }
+    }
+
+    pub(super) fn epoch(&self, task: &TaskId) -> Option<i64> {
+        self.owned.get(task).map(|owned| owned.epoch)
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.confirming.values().map(|confirmation| confirmation.explain_at).min()
+    }
+}
+
+impl Confirmation {
+    /// Returns the offsets topics and the offsets, once they have been read.
+    fn advance(
+        &mut self,
+        task: &TaskId,
+        connector: &Connector,
+        (cluster, connectors): (&mut Cluster, &Connectors),
+        out: &mut Vec<WorkerEffect>,
+    ) -> Result<Option<(Vec<String>, StoredOffsets)>, String> {
+        if !cluster.store.table.has_reached(self.assignment) {
+            return Ok(None);
+        }
+        if connector.is_sink() {
+            return Ok(Some((Vec::new(), StoredOffsets::new(&task.connector))));
+        }
+        if self.offsets.is_none() && !cluster.committer.is_pending(task) {
+            // Another task's open transaction can keep committed offsets above the last stable offset.
+            let end =
+                if connectors.mutants().planted(Mutant::OffsetsReadToLso) { End::Stable } else { End::HighWatermark };
+            self.offsets = Some(cluster.offsets.read(connector, end, &mut cluster.links, out));
+        }
+        let Some(read) = &self.offsets else { return Ok(None) };
+        Ok(cluster.offsets.is_complete(read)?.then(|| (read.topics(), cluster.offsets.result(read))))
+    }
+
+    /// Updates the description of the delay if that is due. Returns whether it has changed.
+    fn explain(&mut self, now: Instant, cluster: &Cluster) -> bool {
+        if now < self.explain_at {
+            return false;
+        }
+        self.explain_at = now + EXPLAIN_INTERVAL;
+        let obstacle = match &self.offsets {
+            Some(read) => cluster.offsets.obstacle(read),
+            None if cluster.store.table.has_reached(self.assignment) => {
+                "waiting for its last offsets to be committed".to_owned()
+            }
+            None => cluster.store.table.obstacle(),
+        };
+        self.obstacle.replace(obstacle.clone()) != Some(obstacle)
+    }
+}
+
+/// Starts a task. It does nothing until it gets its first lease.
+fn start(
+    now: Instant,
+    (task, assignment): (&TaskId, &Assignment),
+    config: &ConnectorConfig,
+    (cluster, connectors): (&Cluster, &mut Connectors),
+    out: &mut Vec<WorkerEffect>,
+) -> Result<(), String> {
+    let connector = &connectors.all()[&task.connector];
+    if connector.is_sink() != config.builtin.is_sink() {
+        return Err(
+            "its class is a source on some workers and a sink on others: install the same plugin on all".to_owned()
+        );
+    }
+    let boundary = config.delivery(&connectors.config().overrides)?.boundary;
+    let transactional_id = assignment.transactional_id.clone().filter(|_| assignment.exactly_once);
+    let offsets_topics = cluster.offsets.topics_of(connector);
+    let exactly_once =
+        transactional_id.map(|transactional_id| ExactlyOnce { transactional_id, boundary, offsets_topics });
+    // A sink task fences its predecessor as the same static member, and inherits its partitions. With another
+    // subscription it must not inherit them, so the subscription is part of its name.
+    let subscription = crc32c::crc32c(format!("{:?}", connector.subscription()).as_bytes());
+    let member = format!("{}/{task}/{subscription:08x}", cluster.config.group);
+    let first = ToTask::StartAssigned(Box::new(Ownership { exactly_once }));
+    connectors.start_task(now, (task, assignment.epoch as u64), config, (member, first), out);
+    Ok(())
+}

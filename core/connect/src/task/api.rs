@@ -1,0 +1,211 @@
+//! The configuration, inputs and effects of a [`Task`](super::Task). All of them are plain data.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tidelog_spi::contract::{FromConnector, ToConnector};
+
+use super::metrics::TaskMetrics;
+use crate::builtin::Builtin;
+use crate::client;
+use crate::delivery::Boundary;
+use crate::offsets::topic::StoredOffsets;
+use crate::time::{Duration, Instant};
+use crate::{Errors, Format, HeaderFormat, NewTopics, Overrides, SourceOffsets, TaskId};
+
+/// The immutable configuration of a task.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TaskSpec {
+    /// The task id.
+    pub id: TaskId,
+    /// The connector class and its own settings.
+    pub builtin: Builtin,
+    /// The topics that a sink consumes.
+    pub topics: Vec<String>,
+    /// The pattern that a sink subscribes to instead of `topics`.
+    pub pattern: Option<String>,
+    /// The settings for topics that a source creates.
+    pub new_topics: NewTopics,
+    /// A sink's `group.instance.id`, which must be unique in its consumer group.
+    pub member: String,
+    /// The handling of records that fail.
+    pub errors: Errors,
+    /// The key converter.
+    pub key: Format,
+    /// The value converter.
+    pub value: Format,
+    /// The header converter.
+    pub headers: HeaderFormat,
+    /// The settings of the transforms and predicates.
+    pub transforms: BTreeMap<String, String>,
+    /// The configuration of each attempt's Kafka client.
+    pub client: client::Config,
+    /// The producer and consumer overrides, including the consumer group settings.
+    pub overrides: Overrides,
+    /// The interval between offset commits.
+    pub flush_every: Duration,
+    /// How long the task may take to stop gracefully.
+    pub grace: Duration,
+    /// The maximum backoff between attempts.
+    pub restart_pause_max: Duration,
+}
+
+/// A message from the worker to a task.
+#[derive(Clone, PartialEq, Debug)]
+pub enum ToTask {
+    /// Starts the task from these source offsets. Always the first message, and sent only once.
+    Start(SourceOffsets),
+    /// The offsets of a [`FromTask::Save`] are durable.
+    Saved {
+        /// The attempt that submitted them.
+        attempt: u32,
+        /// They cover all records before this number.
+        through: u64,
+    },
+    /// Finishes in-flight work, then idles until [`ToTask::Resume`].
+    Pause,
+    /// Resumes a paused task.
+    Resume,
+    /// Finishes in-flight work, then stops the task.
+    Stop {
+        /// Whether a sink leaves its consumer group, so that the other members need not wait for its session to expire.
+        leaves: bool,
+    },
+    /// Takes the place of [`ToTask::Start`] on a distributed worker. The task runs only while it has a lease.
+    StartAssigned(Box<Ownership>),
+    /// Extends or ends the task's lease.
+    Lease {
+        /// No other worker runs the task before this time.
+        until: Instant,
+        /// The limit on the size of a source's records in flight.
+        buffer_bytes: u64,
+    },
+    /// The reply to [`FromTask::Confirm`], if the task is still assigned to this worker.
+    Confirmed {
+        /// The attempt that asked.
+        attempt: u32,
+        /// The connector's source offsets, read after the attempt asked.
+        offsets: Box<StoredOffsets>,
+    },
+}
+
+/// How a distributed worker's task commits. Only the worker and the task look inside.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Ownership {
+    /// `None` for a sink, and for a source that leaves its offsets to the worker.
+    pub(crate) exactly_once: Option<ExactlyOnce>,
+}
+
+/// The settings of a source task that commits its records and offsets in one transaction.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct ExactlyOnce {
+    pub(crate) transactional_id: String,
+    pub(crate) boundary: Boundary,
+    pub(crate) offsets_topics: Vec<String>,
+}
+
+/// A message from a task to the worker.
+#[derive(Clone, PartialEq, Debug)]
+pub enum FromTask {
+    /// The task's state has changed.
+    Is(State),
+    /// Requests that source offsets be stored.
+    Save {
+        /// The current attempt, echoed in [`ToTask::Saved`].
+        attempt: u32,
+        /// The offsets cover all records before this number. Echoed in [`ToTask::Saved`].
+        through: u64,
+        /// The offsets. The brokers have acknowledged all records that they cover.
+        positions: SourceOffsets,
+    },
+    /// A message for the worker's log.
+    Note(String),
+    /// The task has stopped in response to [`ToTask::Stop`]. This is its last message.
+    Stopped,
+    /// A message for the worker's log that needs an operator's attention.
+    Warning(String),
+    /// What the task has done since its last such message.
+    Activity {
+        /// The increase of each counter, and the current lag.
+        metrics: TaskMetrics,
+        /// The topics that records came from or went to.
+        topics: BTreeSet<Arc<str>>,
+    },
+    /// Asks a distributed worker to confirm the task's assignment, before an attempt opens its connector.
+    Confirm {
+        /// The attempt, echoed in [`ToTask::Confirmed`].
+        attempt: u32,
+    },
+}
+
+/// The state of a task.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum State {
+    /// The task is running.
+    Running,
+    /// The task is stalled, for example by unavailable brokers, and continues as soon as it can.
+    Waiting {
+        /// The cause of the stall.
+        why: String,
+    },
+    /// The task is paused.
+    Paused,
+    /// The last attempt failed, and another is scheduled.
+    Restarting {
+        /// The error of the last attempt.
+        why: String,
+        /// The backoff before the next attempt.
+        pause: Duration,
+    },
+    /// The task has failed and stays in this state until it is restarted.
+    Failed {
+        /// The error of the last attempt.
+        why: String,
+    },
+}
+
+/// An input to a task.
+#[derive(Clone, Debug)]
+pub enum TaskInput {
+    /// The time requested by [`TaskEffect::WakeAt`] has been reached. Early, late and spurious wakes are harmless.
+    Wake,
+    /// A message from the worker.
+    Worker(ToTask),
+    /// A network event on one of the task's broker connections.
+    Net(client::Input),
+    /// Messages from the connector.
+    Connector {
+        /// The attempt that sent them.
+        attempt: u32,
+        /// The messages, in order.
+        said: Vec<FromConnector>,
+    },
+}
+
+/// An action that the host must perform for a task, in order.
+#[derive(Clone, PartialEq, Debug)]
+pub enum TaskEffect {
+    /// Deliver [`TaskInput::Wake`] at this time. Replaces any earlier request.
+    WakeAt(Instant),
+    /// Send a message to the worker.
+    Worker(FromTask),
+    /// Connect, transmit or disconnect.
+    Net(client::Effect),
+    /// Start a new instance of the connector.
+    Launch {
+        /// The attempt number, which increases with each launch.
+        attempt: u32,
+    },
+    /// Send a message to the connector.
+    Connector {
+        /// The attempt to send it to.
+        attempt: u32,
+        /// The message.
+        message: ToConnector,
+    },
+    /// Terminate the connector instance and discard any further messages from it.
+    Kill {
+        /// The attempt to terminate.
+        attempt: u32,
+    },
+}

@@ -1,0 +1,386 @@
+//! One attempt of a task: its Kafka client, the flow of its records, and the detection of stalls.
+//!
+//! On a distributed worker, an attempt first fences the previous producer if it is transactional, and then has the
+//! worker confirm its assignment. In the other order, a former owner could fence the current one and go on.
+
+use tidelog_spi::contract::{FromConnector, ToConnector};
+
+use super::api::{FromTask, Ownership, State, TaskEffect, TaskSpec};
+use super::metrics::TaskMetrics;
+use super::sink::Sink;
+use super::source::Source;
+use super::transactions::{self, INIT_CALL};
+use super::{Actions, End};
+use crate::SourceOffsets;
+use crate::client::{self, CallId, Failure, Operation, Outcome, TransactionConfig};
+use crate::kafka::ErrorCode;
+use crate::link::Link;
+use crate::mutants::Mutant;
+use crate::offsets::topic::StoredOffsets;
+use crate::time::{Duration, Instant, Now};
+
+/// The interval between stall checks. A stall is reported when two consecutive checks find it.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// The interval between checks after a stall has been reported.
+const RECOVERY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+#[derive(Debug)]
+pub(super) enum Flow {
+    Source(Box<Source>),
+    Sink(Box<Sink>),
+}
+
+/// A step that an attempt must complete before it launches the connector.
+#[derive(Debug)]
+enum Prerequisite {
+    Fence(TransactionConfig),
+    Confirm,
+}
+
+/// Whether a sink's connector may be writing to the external system.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Writes {
+    None,
+    Unflushed,
+    /// The flush in flight covers all records.
+    Flushing,
+}
+
+#[derive(Debug)]
+pub(super) struct Attempt {
+    pub(super) number: u32,
+    pub(super) started_at: Instant,
+    link: Link,
+    /// The remaining prerequisites. The first one is in progress.
+    prerequisites: Vec<Prerequisite>,
+    /// The offsets to open the connector with, until it is launched.
+    start_offsets: Option<SourceOffsets>,
+    writes: Writes,
+    /// The time of the next stall check.
+    check_at: Instant,
+    standstill: Stall,
+    /// The progress counter at the last stall check.
+    progress: u64,
+    /// The last lag that was reported to the worker.
+    lag: Option<u64>,
+    pub(super) flow: Flow,
+}
+
+/// The result of the recent stall checks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Stall {
+    No,
+    /// One check has found a stall.
+    Suspected,
+    /// The stall has been reported to the worker.
+    Reported,
+}
+
+impl Attempt {
+    /// Begins an attempt. `ownership` is `None` on a standalone worker, where the connector starts from `offsets`.
+    pub(super) fn new(
+        (now, number): (Instant, u32),
+        spec: &TaskSpec,
+        ownership: Option<&Ownership>,
+        offsets: SourceOffsets,
+        out: &mut Vec<TaskEffect>,
+    ) -> Self {
+        let exactly_once = ownership.and_then(|ownership| ownership.exactly_once.as_ref());
+        let flow = match spec.builtin.is_sink() {
+            true => Flow::Sink(Box::new(Sink::new(spec))),
+            false => Flow::Source(Box::new(Source::new(spec, number, exactly_once))),
+        };
+        let seed = spec.client.seed.wrapping_add(number.into());
+        let mut link = Link::new(number.into(), client::Config { seed, ..spec.client.clone() });
+        link.client.set_compressor(spec.overrides.compressor());
+        let fence = exactly_once.map(|exactly_once| {
+            let mut config = TransactionConfig::new(&exactly_once.transactional_id);
+            config.timeout = spec.overrides.transaction_timeout();
+            Prerequisite::Fence(config)
+        });
+        let mut prerequisites: Vec<_> = fence.into_iter().chain(ownership.map(|_| Prerequisite::Confirm)).collect();
+        if spec.client.mutants.planted(Mutant::ConfirmBeforeInit) {
+            prerequisites.reverse();
+        }
+        let mut attempt = Self {
+            number,
+            started_at: now,
+            link,
+            prerequisites,
+            start_offsets: Some(offsets),
+            writes: Writes::None,
+            check_at: now + STALL_CHECK_INTERVAL,
+            standstill: Stall::No,
+            progress: 0,
+            lag: None,
+            flow,
+        };
+        attempt.begin_next(out);
+        attempt
+    }
+
+    /// Begins the next prerequisite, or launches the connector if there is none.
+    fn begin_next(&mut self, out: &mut Vec<TaskEffect>) {
+        let attempt = self.number;
+        match self.prerequisites.first() {
+            Some(Prerequisite::Fence(config)) => {
+                self.link.call_all(vec![(INIT_CALL, Operation::InitTransactions { config: config.clone() })]);
+            }
+            Some(Prerequisite::Confirm) => out.push(TaskEffect::Worker(FromTask::Confirm { attempt })),
+            None => {
+                let offsets = self.start_offsets.take().unwrap_or_default();
+                out.push(TaskEffect::Launch { attempt });
+                out.push(TaskEffect::Connector { attempt, message: ToConnector::Open { offsets } });
+                out.push(TaskEffect::Worker(FromTask::Is(State::Running)));
+            }
+        }
+    }
+
+    pub(super) fn on_confirmed(&mut self, offsets: StoredOffsets, out: &mut Vec<TaskEffect>) {
+        if let Some(Prerequisite::Confirm) = self.prerequisites.first() {
+            if let Flow::Source(source) = &mut self.flow {
+                self.start_offsets = Some(offsets.to_vec());
+                source.set_stored_offsets(offsets);
+            }
+            self.prerequisites.remove(0);
+            self.begin_next(out);
+        }
+    }
+
+    pub(super) fn is_launched(&self) -> bool {
+        self.prerequisites.is_empty()
+    }
+
+    /// Returns whether the worker shows the task as running.
+    pub(super) fn is_running(&self) -> bool {
+        self.is_launched() && self.standstill != Stall::Reported
+    }
+
+    /// Returns whether a sink's connector may write to the external system without a further message.
+    pub(super) fn has_unflushed_records(&self) -> bool {
+        self.writes != Writes::None
+    }
+
+    /// Handles a network event, unless it belongs to a connection of an earlier attempt.
+    pub(super) fn on_net(&mut self, now: Now, input: &client::Input, out: &mut Vec<TaskEffect>) {
+        self.link.on_net(now, input, &mut |effect| out.push(TaskEffect::Net(effect)));
+    }
+
+    pub(super) fn on_message(&mut self, now: Now, message: FromConnector, actions: &mut Actions) -> Result<(), End> {
+        if matches!(message, FromConnector::Flushed) && self.writes == Writes::Flushing {
+            self.writes = Writes::None;
+        }
+        self.flow.on_message(now, message, actions)
+    }
+
+    /// Steps the flow and the client until neither has more work, and emits the messages in `actions`. `result` is
+    /// that of handling the current input.
+    pub(super) fn drive(
+        &mut self,
+        now: Now,
+        result: Result<(), End>,
+        mut actions: Actions,
+        out: &mut Vec<TaskEffect>,
+    ) -> Result<(), End> {
+        let result = result.and_then(|()| self.advance(now, &mut actions, out));
+        self.check_stall(now.mono, &mut actions);
+        self.report_activity(&mut actions);
+        for message in actions.connector {
+            match message {
+                ToConnector::Put { .. } => self.writes = Writes::Unflushed,
+                ToConnector::Flush if self.writes == Writes::Unflushed => self.writes = Writes::Flushing,
+                _ => {}
+            }
+            out.push(TaskEffect::Connector { attempt: self.number, message });
+        }
+        out.extend(actions.worker.into_iter().map(TaskEffect::Worker));
+        result
+    }
+
+    fn advance(&mut self, now: Now, actions: &mut Actions, out: &mut Vec<TaskEffect>) -> Result<(), End> {
+        loop {
+            for (call, result) in self.link.take_completed() {
+                if call == INIT_CALL {
+                    result.map_err(|failure| transactions::end("cannot initialize transactions", &failure))?;
+                    self.prerequisites.remove(0);
+                    self.begin_next(out);
+                } else {
+                    self.flow.on_completed(now.mono, call, result, actions)?;
+                }
+            }
+            self.flow.drive(now.mono, actions)?;
+            self.link.call_all(std::mem::take(&mut actions.calls));
+            if !self.link.flush(now, &mut |effect| out.push(TaskEffect::Net(effect))) {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Stops taking new records and finishes those in flight.
+    pub(super) fn close(&mut self, actions: &mut Actions) {
+        if self.is_launched() {
+            self.flow.close(actions);
+        }
+    }
+
+    /// Returns whether closing has completed.
+    pub(super) fn is_finished(&self) -> bool {
+        !self.is_launched() || self.flow.is_finished()
+    }
+
+    /// Terminates the connector and closes the connections.
+    pub(super) fn end(&self, out: &mut Vec<TaskEffect>) {
+        out.extend(self.is_launched().then_some(TaskEffect::Kill { attempt: self.number }));
+        self.link.close(&mut |effect| out.push(TaskEffect::Net(effect)));
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        let check = Some(self.check_at).filter(|_| self.standstill != Stall::No);
+        [self.link.deadline(), check, self.flow.deadline().filter(|_| self.is_launched())].into_iter().flatten().min()
+    }
+
+    /// Reports the metrics and the active topics to the worker if they have changed.
+    fn report_activity(&mut self, actions: &mut Actions) {
+        let Some(lag) = self.flow.lag() else { return };
+        if self.lag.replace(lag) != Some(lag) || actions.metrics != TaskMetrics::default() || !actions.topics.is_empty()
+        {
+            let metrics = TaskMetrics { lag, ..actions.metrics };
+            actions.worker.push(FromTask::Activity { metrics, topics: std::mem::take(&mut actions.topics) });
+        }
+    }
+
+    /// Reports a persistent stall to the worker, and later the recovery from it.
+    fn check_stall(&mut self, now: Instant, actions: &mut Actions) {
+        if now < self.check_at {
+            return;
+        }
+        let progress = std::mem::replace(&mut self.progress, self.flow.progress());
+        let broker_error = || {
+            self.link.client.blocking_error().map(|it| {
+                let hint = match it.error {
+                    ErrorCode::CoordinatorNotAvailable => {
+                        "; if it is below feature level 3, consumer groups need `tidelog cluster upgrade`"
+                    }
+                    _ => "",
+                };
+                format!("the brokers are not serving its requests ({it}): check the cluster{hint}")
+            })
+        };
+        let stall_reason = self.flow.stall_reason().or_else(broker_error).filter(|_| progress == self.progress);
+        self.standstill = match (stall_reason, self.standstill) {
+            (None, Stall::Reported) => {
+                actions.worker.extend(self.is_launched().then_some(FromTask::Is(State::Running)));
+                Stall::No
+            }
+            (None, _) => Stall::No,
+            (Some(_), Stall::No) => Stall::Suspected,
+            (Some(why), Stall::Suspected) => {
+                actions.worker.push(FromTask::Is(State::Waiting { why }));
+                Stall::Reported
+            }
+            (Some(_), Stall::Reported) => Stall::Reported,
+        };
+        self.check_at =
+            now + if self.standstill == Stall::Reported { RECOVERY_CHECK_INTERVAL } else { STALL_CHECK_INTERVAL };
+    }
+}
+
+impl Flow {
+    fn on_completed(
+        &mut self,
+        now: Instant,
+        call: CallId,
+        result: Result<Outcome, Failure>,
+        actions: &mut Actions,
+    ) -> Result<(), End> {
+        match self {
+            Self::Source(source) => source.on_completed(now, call, result, actions),
+            Self::Sink(sink) => sink.on_completed(now, call, result, actions),
+        }
+    }
+
+    fn on_message(&mut self, now: Now, message: FromConnector, actions: &mut Actions) -> Result<(), End> {
+        match message {
+            FromConnector::Warning(text) => {
+                actions.worker.push(FromTask::Warning(text));
+                Ok(())
+            }
+            FromConnector::Note(text) => {
+                actions.worker.push(FromTask::Note(text));
+                Ok(())
+            }
+            FromConnector::Failed { class, why } => match self {
+                Self::Source(source) => {
+                    source.on_connector_failed(End::Failed(class, why));
+                    Ok(())
+                }
+                Self::Sink(_) => Err(End::Failed(class, why)),
+            },
+            message => match self {
+                Self::Source(source) => source.on_message(now.wall, message, actions),
+                Self::Sink(sink) => sink.on_message(message, actions),
+            },
+        }
+    }
+
+    fn drive(&mut self, now: Instant, actions: &mut Actions) -> Result<(), End> {
+        match self {
+            Self::Source(source) => source.drive(now, actions),
+            Self::Sink(sink) => sink.drive(now, actions),
+        }
+    }
+
+    fn close(&mut self, actions: &mut Actions) {
+        match self {
+            Self::Source(source) => source.close(actions),
+            Self::Sink(sink) => sink.close(),
+        }
+    }
+
+    fn is_finished(&self) -> bool {
+        match self {
+            Self::Source(source) => source.is_finished(),
+            Self::Sink(sink) => sink.is_finished(),
+        }
+    }
+
+    /// Returns the cause of a stall, other than unavailable brokers.
+    fn stall_reason(&self) -> Option<String> {
+        match self {
+            Self::Source(source) => source.stall_reason(),
+            Self::Sink(sink) => sink.stall_reason(),
+        }
+    }
+
+    /// Returns a counter that increases as records are processed.
+    fn progress(&self) -> u64 {
+        match self {
+            Self::Source(source) => source.progress(),
+            Self::Sink(sink) => sink.progress(),
+        }
+    }
+
+    /// Returns the number of records that the attempt knows of and has not delivered yet, or `None` before a
+    /// sink has polled.
+    fn lag(&self) -> Option<u64> {
+        match self {
+            Self::Source(source) => Some(source.lag()),
+            Self::Sink(sink) => sink.lag(),
+        }
+    }
+
+    /// Returns whether this attempt has committed any offsets.
+    pub(super) fn has_committed(&self) -> bool {
+        match self {
+            Self::Source(source) => source.has_committed(),
+            Self::Sink(sink) => sink.has_committed(),
+        }
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        match self {
+            Self::Source(source) => source.deadline(),
+            Self::Sink(sink) => sink.deadline(),
+        }
+    }
+}

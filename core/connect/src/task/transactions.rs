@@ -1,0 +1,253 @@
+//! Divides the records of an exactly-once source into transactions (KIP-618).
+//!
+//! A transaction ends only at a boundary, where the source offsets cover all its records. Its offsets are produced
+//! last, because they block every reader of the offsets topic until it ends. Batches that arrive during a commit are
+//! held, and share the next transaction.
+
+use std::collections::VecDeque;
+
+use tidelog_spi::contract::{Class, SourceRecord};
+
+use super::api::{ExactlyOnce, TaskSpec};
+use super::restarts::class;
+use super::{Actions, End};
+use crate::SourceOffsets;
+use crate::client::{CallId, Failure, Operation};
+use crate::delivery::Boundary;
+use crate::kafka::ErrorCode;
+use crate::offsets::topic::StoredOffsets;
+use crate::time::{Duration, Instant, Timestamp};
+
+/// The id of the call that initializes the producer. The other calls of this module follow it.
+pub(super) const INIT_CALL: CallId = CallId(1 << 61);
+
+#[derive(Debug)]
+enum Held {
+    /// Records, with the time at which they arrived.
+    Records(Timestamp, Vec<SourceRecord>),
+    Boundary,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Phase {
+    Idle,
+    /// Records are being produced. The transaction commits at the first boundary after `commit_at`.
+    Open {
+        commit_at: Instant,
+        is_at_boundary: bool,
+    },
+    /// Waiting for the records to be acknowledged.
+    Flushing,
+    Committing(CallId),
+    Aborting(CallId),
+    /// The transaction was aborted, and the attempt must end.
+    Aborted,
+}
+
+#[derive(Debug)]
+pub(super) struct Transactions {
+    /// Whether the connector chooses the boundaries.
+    is_manual: bool,
+    interval: Duration,
+    offsets_topics: Vec<String>,
+    pub(super) stored: StoredOffsets,
+    phase: Phase,
+    held: VecDeque<Held>,
+    held_boundaries: usize,
+    /// The number and the size of the held records.
+    held_size: (u64, u64),
+    /// Whether the last record that arrived has an offset.
+    is_covered: bool,
+    last_call: CallId,
+}
+
+impl Transactions {
+    pub(super) fn new(spec: &TaskSpec, config: &ExactlyOnce) -> Self {
+        let default = spec.flush_every.min(Duration(spec.overrides.transaction_timeout().0 / 2));
+        Self {
+            is_manual: config.boundary == Boundary::Connector,
+            interval: if let Boundary::Interval(it) = config.boundary { it.unwrap_or(default) } else { Duration::ZERO },
+            offsets_topics: config.offsets_topics.clone(),
+            stored: StoredOffsets::new(&spec.id.connector),
+            phase: Phase::Idle,
+            held: VecDeque::new(),
+            held_boundaries: 0,
+            held_size: (0, 0),
+            is_covered: true,
+            last_call: INIT_CALL,
+        }
+    }
+
+    fn call(&mut self, operation: Operation, actions: &mut Actions) -> CallId {
+        self.last_call.0 += 1;
+        actions.calls.push((self.last_call, operation));
+        self.last_call
+    }
+
+    /// Returns whether this module has made the call.
+    pub(super) fn owns(&self, call: CallId) -> bool {
+        INIT_CALL < call && call <= self.last_call
+    }
+
+    pub(super) fn held_size(&self) -> (u64, u64) {
+        self.held_size
+    }
+
+    /// Queues a batch. Unless the connector chooses the boundaries, there is one after its last record with an offset.
+    pub(super) fn hold(&mut self, now: Timestamp, mut records: Vec<SourceRecord>) {
+        let Some(last) = records.last() else { return };
+        self.is_covered = last.offset.is_some();
+        self.held_size = (self.held_size.0 + records.len() as u64, self.held_size.1 + bytes(&records));
+        if let Some(last) = records.iter().rposition(|record| record.offset.is_some()).filter(|_| !self.is_manual) {
+            let tail = records.split_off(last + 1);
+            self.held.extend([Held::Records(now, std::mem::replace(&mut records, tail)), Held::Boundary]);
+            self.held_boundaries += 1;
+        }
+        self.held.extend((!records.is_empty()).then_some(Held::Records(now, records)));
+    }
+
+    /// Queues a boundary that the connector has asked for.
+    pub(super) fn hold_boundary(&mut self) -> Result<(), End> {
+        if self.is_manual && !self.is_covered {
+            let why = "the connector ended a transaction after a record that has no source offset";
+            return Err(End::Failed(Class::Bug, why.to_owned()));
+        }
+        if self.is_manual && !matches!(self.held.back(), Some(Held::Boundary)) {
+            self.held.push_back(Held::Boundary);
+            self.held_boundaries += 1;
+        }
+        Ok(())
+    }
+
+    /// Returns the next records to produce, and begins a transaction for them if necessary. With `hurry`, the
+    /// transaction ends at its last boundary without waiting for the interval.
+    pub(super) fn release(
+        &mut self,
+        now: Instant,
+        hurry: bool,
+        actions: &mut Actions,
+    ) -> Option<(Timestamp, Vec<SourceRecord>)> {
+        loop {
+            let commit_at = match self.phase {
+                Phase::Open { commit_at, is_at_boundary: true }
+                    if (hurry || commit_at <= now) && self.held_boundaries == 0 =>
+                {
+                    self.phase = Phase::Flushing;
+                    return None;
+                }
+                Phase::Open { commit_at, .. } => commit_at,
+                Phase::Idle => now + self.interval,
+                _ => return None,
+            };
+            match self.held.pop_front()? {
+                Held::Boundary => {
+                    self.held_boundaries -= 1;
+                    if self.phase != Phase::Idle {
+                        self.phase = Phase::Open { commit_at, is_at_boundary: true };
+                    }
+                }
+                Held::Records(arrived, records) => {
+                    if self.phase == Phase::Idle {
+                        self.call(Operation::BeginTransaction, actions);
+                    }
+                    self.phase = Phase::Open { commit_at, is_at_boundary: false };
+                    self.held_size = (self.held_size.0 - records.len() as u64, self.held_size.1 - bytes(&records));
+                    return Some((arrived, records));
+                }
+            }
+        }
+    }
+
+    /// Ends the transaction before a record that cannot be converted, and discards everything after it. `is_covered` is
+    /// whether the record before that one has an offset.
+    pub(super) fn truncate(&mut self, is_covered: bool) {
+        (self.held_boundaries, self.held_size) = (0, (0, 0));
+        self.held.clear();
+        if is_covered && !self.is_manual {
+            self.phase = Phase::Flushing;
+        }
+    }
+
+    /// Returns whether the transaction can commit as soon as its records are acknowledged.
+    pub(super) fn is_flushing(&self) -> bool {
+        self.phase == Phase::Flushing
+    }
+
+    pub(super) fn commit(&mut self, offsets: &SourceOffsets, actions: &mut Actions) {
+        let records: Vec<_> =
+            offsets.iter().flat_map(|(partition, at)| self.stored.records(partition, Some(at))).collect();
+        for topic in self.offsets_topics.clone() {
+            for record in &records {
+                self.call(
+                    Operation::Produce { topic: topic.clone(), partition: None, record: record.clone() },
+                    actions,
+                );
+            }
+        }
+        self.phase = Phase::Committing(self.call(Operation::CommitTransaction, actions));
+    }
+
+    /// Returns whether a transaction has records that no boundary follows.
+    pub(super) fn is_open(&self) -> bool {
+        matches!(self.phase, Phase::Open { .. })
+    }
+
+    /// Aborts the transaction, so that it does not block consumers until its timeout.
+    pub(super) fn abort(&mut self, actions: &mut Actions) {
+        self.truncate(false);
+        self.phase = Phase::Aborting(self.call(Operation::AbortTransaction, actions));
+    }
+
+    /// Returns whether the transaction has been given up.
+    pub(super) fn is_abandoned(&self) -> bool {
+        matches!(self.phase, Phase::Aborting(_) | Phase::Aborted)
+    }
+
+    /// Handles the end of a call, which succeeded unless the transaction is abandoned. Returns whether it was the commit.
+    pub(super) fn on_completed(&mut self, call: CallId) -> bool {
+        let is_commit = self.phase == Phase::Committing(call);
+        if is_commit {
+            self.phase = Phase::Idle;
+        } else if self.phase == Phase::Aborting(call) {
+            self.phase = Phase::Aborted;
+        }
+        is_commit
+    }
+
+    /// Returns whether there is neither a transaction nor a held record.
+    pub(super) fn is_idle(&self) -> bool {
+        matches!(self.phase, Phase::Idle | Phase::Aborted) && self.held_size.0 == 0
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        if let Phase::Open { commit_at, is_at_boundary: true } = self.phase { Some(commit_at) } else { None }
+    }
+}
+
+fn bytes(records: &[SourceRecord]) -> u64 {
+    records.iter().map(SourceRecord::bytes).sum()
+}
+
+/// Returns how a failed call of a transactional producer ends the attempt.
+pub(super) fn end(action: &str, failure: &Failure) -> End {
+    let why = format!("{action}: {failure}");
+    match failure {
+        Failure::Unknown { .. }
+        | Failure::Definite {
+            error:
+                ErrorCode::ProducerFenced
+                | ErrorCode::InvalidProducerEpoch
+                | ErrorCode::InvalidProducerIdMapping
+                | ErrorCode::InvalidTxnState
+                | ErrorCode::TransactionAbortable
+                | ErrorCode::UnknownProducerId
+                | ErrorCode::OutOfOrderSequenceNumber,
+            ..
+        } => End::Fenced(why),
+        _ if class(failure) == Class::Data => End::Failed(
+            Class::Data,
+            format!("{why}; an exactly-once source cannot skip a record that a broker rejects"),
+        ),
+        _ => End::Failed(class(failure), why),
+    }
+}
