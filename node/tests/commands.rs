@@ -1,6 +1,7 @@
 //! The commands that talk to a cluster, as a user meets them: a real node, real processes, their output and exit codes.
 
 mod apply;
+mod plugin_install;
 mod transactions;
 
 use std::io::{BufRead, BufReader, Write};

@@ -150,3 +150,47 @@ fn jar_warning(path: &Path) -> String {
         path.display()
     )
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn write(path: PathBuf, content: &str) {
+        fs::create_dir_all(path.parent().expect("a parent")).expect("the directory is writable");
+        fs::write(path, content).expect("the directory is writable");
+    }
+
+    #[test]
+    fn first_root_wins_with_its_newest_usable_version_and_the_rest_is_explained() {
+        let top = env::temp_dir().join(format!("tidelog-discovery-{}", std::process::id()));
+        for (dir, name, version, platform) in [
+            ("project", "b", "0.1.0", "native"),
+            ("root/a/1.9.0", "a", "1.9.0", "any"),
+            ("root/a/1.10.0", "a", "1.10.0", "any"),
+            ("root/a/1.10.0-rc.1", "a", "1.10.0-rc.1", "any"),
+            ("root/a/2.0.0", "a", "2.0.0", "other-machine"),
+            ("root/a/3.0.0", "a", "3.0.0-01", "any"),
+            ("root/b/1.0.0", "b", "1.0.0", "any"),
+            ("root/unversioned", "c", "1.0.0", "any"),
+            ("root/.staging/unpacked", "d", "1.0.0", "any"),
+        ] {
+            let manifest = json!({
+                "name": name, "version": version, "platform": platform, "license": "MIT", "protocol": 1, "command": ["x"],
+            });
+            write(top.join(dir).join(MANIFEST_FILE), &manifest.to_string());
+        }
+        ["root/java/lib/x.jar", "root/java/lib/y.jar", "single.jar"].iter().for_each(|jar| write(top.join(jar), ""));
+
+        let (plugins, warnings) =
+            installed(&["project", "root", "root/", "single.jar", "absent"].map(|it| top.join(it)));
+        fs::remove_dir_all(&top).expect("the directory is writable");
+        let dirs: Vec<PathBuf> = plugins.into_iter().map(|plugin| plugin.dir).collect();
+        assert_eq!(dirs, ["root/a/1.10.0", "project", "root/unversioned"].map(|dir| top.join(dir)));
+        let expected =
+            ["root/java:", "built for other-machine", "3.0.0-01", "plugin b was first", "single.jar:", "absent"];
+        assert_eq!(warnings.len(), expected.len(), "{warnings:#?}");
+        assert!(warnings.iter().zip(expected).all(|(warning, text)| warning.contains(text)), "{warnings:#?}");
+    }
+}

@@ -1,8 +1,9 @@
-//! A blocking HTTP and HTTPS client, used by connectors and by `tidelog connector`.
+//! A blocking HTTP and HTTPS client, used by connectors and by commands.
 
 mod proxy;
 mod tls;
 
+use std::io::Read;
 use std::path::Path;
 use std::time::SystemTime;
 
@@ -12,7 +13,7 @@ use ureq::http::{self, HeaderMap, Uri};
 use ureq::tls::{TlsConfig, TlsProvider};
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{ConnectProxyConnector, Connector as _, RustlsConnector, TcpConnector};
-use ureq::{Agent, Proxy};
+use ureq::{Agent, Body, Proxy};
 
 use proxy::{Forwarding, Proxies};
 use tls::{CERT_FILE_VAR, TrustFile};
@@ -33,6 +34,15 @@ pub(crate) struct UreqClient {
     tunneling: Agent,
     /// Sends requests for `http://` URLs to their proxy.
     forwarding: Agent,
+}
+
+/// A response whose body has not been read yet.
+pub(crate) struct Download {
+    pub(crate) code: u16,
+    /// The target of a redirect, which the client does not follow.
+    pub(crate) location: Option<String>,
+    /// Has no size limit.
+    pub(crate) body: Box<dyn Read>,
 }
 
 impl UreqClient {
@@ -71,7 +81,39 @@ impl UreqClient {
         }
     }
 
-    fn send(&self, request: &Request, uri: &Uri, proxy: Option<&Proxy>) -> Result<Response, ureq::Error> {
+    /// Sends a GET request for a body that may be too large for memory.
+    pub(crate) fn download(&self, url: &str, bypass_proxy: bool) -> Result<Download, String> {
+        let request = Request { method: "GET", url: url.to_owned(), headers: Vec::new(), body: Vec::new().into() };
+        self.exchange(&request, bypass_proxy, |response| {
+            let location = response.headers().get(http::header::LOCATION).and_then(|value| value.to_str().ok());
+            let (code, location) = (response.status().as_u16(), location.map(str::to_owned));
+            Ok(Download { code, location, body: Box::new(response.into_body().into_reader()) })
+        })
+    }
+
+    /// Sends a request and passes the response to `read`. An error names the server, but no secret.
+    fn exchange<T>(
+        &self,
+        request: &Request,
+        bypass_proxy: bool,
+        read: impl FnOnce(http::Response<Body>) -> Result<T, ureq::Error>,
+    ) -> Result<T, String> {
+        let uri: Uri = request.url.parse().map_err(|error| format!("cannot send a request to this URL: {error}"))?;
+        let proxy = if bypass_proxy { None } else { self.proxies.select(&uri).map_err(|error| error.to_string())? };
+        self.send(request, &uri, proxy.as_ref()).and_then(read).map_err(|error| {
+            // The path and the query may hold a token.
+            let port = uri.port().map(|port| format!(":{port}")).unwrap_or_default();
+            let server = format!("{}://{}{port}", uri.scheme_str().unwrap_or_default(), uri.host().unwrap_or_default());
+            let route = proxy.map(|proxy| format!(" through the proxy {}:{}", proxy.host(), proxy.port()));
+            let mut cause = error.to_string().replace(&request.url, &server);
+            if cause.contains("UnknownIssuer") || cause.contains("CaUsedAsEndEntity") {
+                cause = format!("the certificate is not trusted ({cause}): add it or its issuer to {CERT_FILE_VAR}");
+            }
+            format!("{} {server}{} failed: {cause}", request.method, route.unwrap_or_default())
+        })
+    }
+
+    fn send(&self, request: &Request, uri: &Uri, proxy: Option<&Proxy>) -> Result<http::Response<Body>, ureq::Error> {
         let mut head = http::Request::builder().method(request.method).uri(uri);
         for (name, Secret(value)) in &request.headers {
             head = head.header(name, value);
@@ -86,31 +128,20 @@ impl UreqClient {
                 &self.forwarding
             }
         };
-        let mut response = if matches!(request.method, "GET" | "HEAD" | "DELETE") {
-            agent.run(head.body(())?)?
+        if matches!(request.method, "GET" | "HEAD" | "DELETE") {
+            agent.run(head.body(())?)
         } else {
-            agent.run(head.body(&request.body[..])?)?
-        };
-        let pause = retry_after(response.headers(), SystemTime::now());
-        let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_vec()?;
-        Ok(Response { code: response.status().as_u16(), pause, body: body.into() })
+            agent.run(head.body(&request.body[..])?)
+        }
     }
 }
 
 impl HttpClient for UreqClient {
     fn ask(&mut self, request: &Request) -> Result<Response, String> {
-        let uri: Uri = request.url.parse().map_err(|error| format!("cannot send a request to this URL: {error}"))?;
-        let proxy = self.proxies.select(&uri).map_err(|error| error.to_string())?;
-        self.send(request, &uri, proxy.as_ref()).map_err(|error| {
-            // The path and the query may hold a token.
-            let port = uri.port().map(|port| format!(":{port}")).unwrap_or_default();
-            let server = format!("{}://{}{port}", uri.scheme_str().unwrap_or_default(), uri.host().unwrap_or_default());
-            let route = proxy.map(|proxy| format!(" through the proxy {}:{}", proxy.host(), proxy.port()));
-            let mut cause = error.to_string().replace(&request.url, &server);
-            if cause.contains("UnknownIssuer") || cause.contains("CaUsedAsEndEntity") {
-                cause = format!("the certificate is not trusted ({cause}): add it or its issuer to {CERT_FILE_VAR}");
-            }
-            format!("{} {server}{} failed: {cause}", request.method, route.unwrap_or_default())
+        self.exchange(request, false, |mut response| {
+            let pause = retry_after(response.headers(), SystemTime::now());
+            let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_vec()?;
+            Ok(Response { code: response.status().as_u16(), pause, body: body.into() })
         })
     }
 }

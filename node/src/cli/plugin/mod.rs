@@ -1,6 +1,10 @@
 //! `tidelog plugin`: creates, tests, packs, installs and lists connector plugins.
 
+mod flags;
+mod install;
 mod new;
+mod pack;
+mod show;
 
 use clap::{Args, Subcommand};
 
@@ -21,10 +25,28 @@ pub struct PluginArgs {
 pub enum PluginCommand {
     /// Create a project with a working connector in Rust or Python
     New(new::NewArgs),
+    /// Build a plugin, write its archive, and print its entry for an index
+    Pack(pack::PackArgs),
+    /// Install a plugin from an index, an archive or a directory
+    Install(install::InstallArgs),
+    /// Remove an installed plugin
+    Uninstall(install::UninstallArgs),
+    /// List the installed plugins
+    List(show::ListArgs),
+    /// Search an index for plugins
+    Search(show::SearchArgs),
+    /// Show a plugin's versions, license and config keys
+    Describe(show::DescribeArgs),
 }
 
 pub(super) fn run(args: PluginArgs) -> Result<(), CommandError> {
     match args.command {
         PluginCommand::New(args) => new::run(&args),
+        PluginCommand::Pack(args) => pack::run(&args),
+        PluginCommand::Install(args) => install::install(&args),
+        PluginCommand::Uninstall(args) => install::uninstall(&args),
+        PluginCommand::List(args) => show::list(&args),
+        PluginCommand::Search(args) => show::search(&args),
+        PluginCommand::Describe(args) => show::describe(&args),
     }
 }
