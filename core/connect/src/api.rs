@@ -80,6 +80,13 @@ pub enum WorkerEffect {
     LookUp(BTreeSet<Reference>),
     /// A distributed worker cannot continue, for this reason. It stops its tasks, and then halts.
     Fail(String),
+    /// Set a log level, because a user has asked some worker of the cluster to set it on all (KIP-976).
+    SetLogLevel {
+        /// The name of the logger.
+        logger: String,
+        /// The name of the level, such as `DEBUG`.
+        level: String,
+    },
 }
 
 /// A request to the Connect REST API.

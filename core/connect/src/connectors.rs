@@ -99,6 +99,8 @@ pub(super) enum Change {
         reloaded: Option<Box<ConnectorConfig>>,
     },
     ResetTopics,
+    /// Sets a logger to a level on all workers (KIP-976). It concerns no connector.
+    LogLevel(String, String),
 }
 
 /// The state of a task, as the REST API shows it.
@@ -285,6 +287,8 @@ impl Connectors {
                 tasks.into_iter().for_each(|nth| self.restart(&TaskId { connector: name.to_owned(), nth }));
             }
             Change::ResetTopics => self.reset_topics(name),
+            // The host has set the level of its own process.
+            Change::LogLevel(..) => {}
         }
     }
 

@@ -1,5 +1,5 @@
 //! The `/admin/loggers` endpoints of the REST API (KIP-495, KIP-976). The log belongs to the process, so the host serves
-//! them without the worker.
+//! them. The worker only passes a level on to the other workers of its cluster.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use tracing_subscriber::filter::LevelFilter;
 use crate::clock::Clock;
 use crate::log_levels::{LogLevels, Logger};
 
-/// Handles a request, or returns `None` if it is for another path.
+/// Handles a request, or returns `None` if the worker must handle it.
 pub(super) fn handle(request: &RestRequest) -> Option<RestResponse> {
     let segments: Vec<&str> = request.path.split('/').filter(|segment| !segment.is_empty()).collect();
     let name = match segments[..] {
@@ -32,15 +32,27 @@ pub(super) fn handle(request: &RestRequest) -> Option<RestResponse> {
             Some(logger) => ok(describe(logger)),
             None => RestResponse::error(404, format!("Logger {name} not found.")),
         },
-        ("PUT", Some(name)) => set_level(&mut levels, &name, request).unwrap_or_else(|error| error),
+        ("PUT", Some(name)) => match level_of(request).and_then(|level| set_level(&mut levels, &name, &level)) {
+            Ok(_) if request.query.split('&').any(|pair| pair.eq_ignore_ascii_case("scope=cluster")) => return None,
+            Ok(response) | Err(response) => response,
+        },
         _ => RestResponse::error(405, "HTTP 405 Method Not Allowed"),
     })
 }
 
-fn set_level(levels: &mut LogLevels, name: &str, request: &RestRequest) -> Result<RestResponse, RestResponse> {
+/// Sets a level that was requested for the whole cluster.
+pub(super) fn set_cluster_level(name: &str, level: &str) {
+    // The worker that received the request has reported any error.
+    let _ = LogLevels::current().map(|mut levels| set_level(&mut levels, name, level));
+}
+
+fn level_of(request: &RestRequest) -> Result<String, RestResponse> {
     let body: Json = serde_json::from_slice(&request.body).unwrap_or_default();
     let missing = || RestResponse::error(400, r#"the request has no level: send a body such as {"level": "DEBUG"}"#);
-    let text = body["level"].as_str().ok_or_else(missing)?;
+    body["level"].as_str().map(str::to_owned).ok_or_else(missing)
+}
+
+fn set_level(levels: &mut LogLevels, name: &str, text: &str) -> Result<RestResponse, RestResponse> {
     let level = match text.to_uppercase().as_str() {
         "OFF" => LevelFilter::OFF,
         "FATAL" | "ERROR" => LevelFilter::ERROR,
@@ -57,8 +69,7 @@ fn set_level(levels: &mut LogLevels, name: &str, request: &RestRequest) -> Resul
     let logger = Logger { level, last_modified: Some(Clock::start().now().wall.0) };
     let changed = levels.set(name, logger).map_err(|error| RestResponse::error(400, error.to_string()))?;
     info!("set the log level of {name} to {level}");
-    let is_cluster_wide = request.query.split('&').any(|pair| pair.eq_ignore_ascii_case("scope=cluster"));
-    Ok(if is_cluster_wide { RestResponse { code: 204, location: None, body: None } } else { ok(json!(changed)) })
+    Ok(ok(json!(changed)))
 }
 
 fn describe(logger: Logger) -> Json {

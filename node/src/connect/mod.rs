@@ -374,6 +374,7 @@ impl Host {
                         outbox.send(WorkerInput::LookedUp(providers::look_up(references))).is_ok()
                     });
                 }
+                WorkerEffect::SetLogLevel { logger, level } => loggers::set_cluster_level(&logger, &level),
                 WorkerEffect::Fail(why) => self.failure = Some(why),
                 WorkerEffect::Halt => return false,
             }

@@ -10,6 +10,7 @@ use super::source_offsets::SourceOffsets;
 use super::statuses::Statuses;
 use super::table::Table;
 use crate::TaskId;
+use crate::api::WorkerEffect;
 use crate::cluster_config::ClusterConfig;
 use crate::connectors::{Connector, Connectors};
 use crate::link::Link;
@@ -74,7 +75,7 @@ impl Cluster {
     }
 
     /// Applies the changes in the config topic. Returns whether there were any.
-    pub(super) fn apply_configs(&mut self, connectors: &mut Connectors) -> bool {
+    pub(super) fn apply_configs(&mut self, connectors: &mut Connectors, out: &mut Vec<WorkerEffect>) -> bool {
         let table = &mut self.store.table;
         if table.partition_count() > 1 {
             let count = table.partition_count();
@@ -96,11 +97,16 @@ impl Cluster {
                 Subject::Cluster => {
                     records::check_claim(table, &self.config.group).unwrap_or_else(|why| table.fail(&why))
                 }
+                // As in Kafka, a level applies only to the workers that are running when it is set.
+                Subject::Logger(logger) if self.members.has_joined() => {
+                    let level = records::log_level(table, logger);
+                    out.extend(level.map(|level| WorkerEffect::SetLogLevel { logger: logger.to_owned(), level }));
+                }
                 // A stray record does not stop a cluster that has been using the topic.
                 Subject::Foreign if table.failure().is_none() && is_foreign(table) => {
                     table.fail("contains records that are not connector configurations: use another topic");
                 }
-                Subject::Foreign | Subject::Other => {}
+                Subject::Foreign | Subject::Logger(_) | Subject::Other => {}
             }
         }
         !changed.is_empty()

@@ -220,7 +220,7 @@ impl Herder {
     fn read(&mut self, now: Instant, connectors: &mut Connectors, out: &mut Vec<WorkerEffect>) {
         let cluster = &mut self.cluster;
         cluster.store.table.drive(now, out);
-        self.is_stale |= cluster.apply_configs(connectors);
+        self.is_stale |= cluster.apply_configs(connectors, out);
         cluster.offsets.drive(now, out);
         for change in cluster.statuses.read(now, out) {
             match change {

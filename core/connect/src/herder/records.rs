@@ -16,6 +16,7 @@ use crate::{Settings, TaskId};
 const CONNECTOR: &str = "connector-";
 const TARGET_STATE: &str = "target-state-";
 const COMMIT: &str = "commit-";
+const LOGGER: &str = "logger-cluster-";
 const ASSIGNMENT: &str = "tidelog-assignment-";
 const CLUSTER: &str = "tidelog-cluster";
 /// The starts of all keys that either kind of worker writes.
@@ -27,7 +28,7 @@ const PREFIXES: [&str; 9] = [
     "tasks-fencing-",
     "session-key",
     "restart-connector-",
-    "logger-cluster-",
+    LOGGER,
     "tidelog-",
 ];
 
@@ -99,6 +100,7 @@ pub(super) enum Subject<'a> {
     Connector(&'a str),
     Assignment(TaskId),
     Cluster,
+    Logger(&'a str),
     Other,
     /// No Connect worker writes such a key.
     Foreign,
@@ -110,6 +112,8 @@ pub(super) fn subject(key: &[u8]) -> Subject<'_> {
         Subject::Connector(name)
     } else if let Some(task) = key.strip_prefix(ASSIGNMENT).and_then(parse_task) {
         Subject::Assignment(task)
+    } else if let Some(logger) = key.strip_prefix(LOGGER) {
+        Subject::Logger(logger)
     } else if key == CLUSTER {
         Subject::Cluster
     } else if PREFIXES.iter().any(|prefix| key.starts_with(prefix)) {
@@ -193,6 +197,14 @@ pub(super) fn assignment(table: &Table, task: &TaskId) -> Option<Assignment> {
 
 pub(super) fn set_assignment(task: &TaskId, assignment: Option<Assignment>) -> Update {
     (format!("{ASSIGNMENT}{task}"), assignment.map(|assignment| json!(assignment)))
+}
+
+pub(super) fn log_level(table: &Table, logger: &str) -> Option<String> {
+    value(table, &format!("{LOGGER}{logger}"))?["level"].as_str().map(str::to_owned)
+}
+
+pub(super) fn set_log_level(logger: &str, level: &str) -> Update {
+    (format!("{LOGGER}{logger}"), Some(json!({ "level": level })))
 }
 
 /// Returns the update that reserves the topic for this group, unless that has been done.

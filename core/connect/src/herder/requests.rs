@@ -149,5 +149,6 @@ pub(super) fn updates(name: &str, change: &Change, cluster: &Cluster, connectors
             tasks.iter().filter_map(revoke).collect()
         }
         Change::ResetTopics => Vec::new(),
+        Change::LogLevel(logger, level) => vec![records::set_log_level(logger, level)],
     }
 }

@@ -123,6 +123,11 @@ impl Handler<'_> {
                     settings.get("name").and_then(|name| self.connectors.resolved_settings(name, &worker.providers));
                 plugins::validate(class, settings, existing.as_ref(), worker).map(Reply::Now)
             }
+            ("PUT", ["admin", "loggers", logger]) if self.request.query.to_lowercase().contains("scope=cluster") => {
+                let level = self.body()?.get("level").and_then(Json::as_str).unwrap_or_default().to_uppercase();
+                let change = Change::LogLevel((*logger).to_owned(), level);
+                Ok(Reply::Change { connector: String::new(), change, response: RestResponse::done(204) })
+            }
             ("GET", ["connectors"]) => ok(self.list()),
             ("POST", ["connectors"]) => self.create(),
             (_, ["connectors", name, "offsets"]) => offsets::handle(self.request, name, self.connectors),
