@@ -4,6 +4,7 @@ mod broker_settings;
 mod cluster;
 mod commands;
 mod common;
+mod connect_cluster;
 mod connections;
 mod data_directory;
 mod disk_commands;

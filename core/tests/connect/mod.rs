@@ -2,6 +2,7 @@
 
 mod bad_records;
 mod datagen;
+mod distributed;
 mod edited_files;
 mod files;
 mod http;

@@ -14,3 +14,4 @@ pub(crate) mod peers;
 pub(crate) mod read_committed;
 pub(crate) mod requests;
 pub(crate) mod test_cluster;
+pub(crate) mod wire;

@@ -1,0 +1,9 @@
+//! Distributed workers against a broker in memory, with connectors that the tests control.
+
+mod assignment;
+mod bad_input;
+mod exactly_once;
+mod fixture;
+mod migration;
+mod offsets;
+mod requests;
