@@ -11,9 +11,10 @@ use super::members::Members;
 use super::records::{Assignment, AssignmentState, Assignments};
 use crate::TaskId;
 use crate::api::WorkerEffect;
-use crate::client::{CallId, Operation};
+use crate::client::{CallId, Failure, Operation};
 use crate::cluster_config::ClusterConfig;
 use crate::connectors::Connectors;
+use crate::kafka::ErrorCode;
 use crate::link::Link;
 use crate::mutants::{Mutant, Mutants};
 use crate::time::{Duration, Instant};
@@ -80,7 +81,8 @@ impl Leader {
                 continue;
             };
             match (self.fencing.remove(&id), result) {
-                (Some((_, position)), Ok(_)) => {
+                // No producer can have an id that the brokers consider invalid.
+                (Some((_, position)), Ok(_) | Err(Failure::Definite { error: ErrorCode::InvalidRequest, .. })) => {
                     self.fenced.insert(id, position);
                     self.problem.clear();
                     is_stale = true;
