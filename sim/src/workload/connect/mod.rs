@@ -413,6 +413,7 @@ impl Worker {
                 WorkerEffect::Note(note) => log(false, note, cx),
                 WorkerEffect::Warning(warning) => log(true, warning, cx),
                 WorkerEffect::Halt => self.halted = true,
+                other => unreachable!("the workload gives a standalone worker no reason for {other:?}"),
             }
         }
     }
