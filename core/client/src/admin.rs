@@ -240,7 +240,7 @@ fn to_body(request: &AdminRequest, leader_epoch: i32, timeout: Duration) -> Requ
         AdminRequest::Group(request) => groups::to_body(request),
         AdminRequest::Topic(request) => topics::to_body(request, timeout_ms),
         AdminRequest::ValidateOnly(request) => topics::validate_only(to_body(request, leader_epoch, timeout)),
-        AdminRequest::Transaction(request) => transaction_admin::to_body(request),
+        AdminRequest::Transaction(request) => transaction_admin::to_body(request, timeout_ms),
         AdminRequest::Features => ApiVersionsRequest {
             client_software_name: "tidelog".to_owned(),
             client_software_version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -56,12 +56,12 @@ impl TransactionRequest {
     }
 }
 
-pub(super) fn to_body(request: &TransactionRequest) -> RequestBody {
+pub(super) fn to_body(request: &TransactionRequest, timeout_ms: i32) -> RequestBody {
     match request {
-        // No producer uses the new epoch, so the timeout is one that every broker accepts.
+        // No transaction follows, but Kafka waits only this long for its own log to be replicated (KAFKA-16047).
         TransactionRequest::Fence { transactional_id } => InitProducerIdRequest {
             transactional_id: Some(transactional_id.clone()),
-            transaction_timeout_ms: 1,
+            transaction_timeout_ms: timeout_ms,
             producer_id: -1,
             producer_epoch: -1,
         }
