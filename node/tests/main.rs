@@ -18,6 +18,7 @@ mod log_format;
 mod metrics;
 mod open_port;
 mod peer_port;
+mod plugin_host;
 mod plugin_new;
 mod processes;
 mod recording;

@@ -102,7 +102,7 @@ impl Listener {
 const AUTH: &str = "tidelog.rest.auth";
 
 /// The recognized worker settings.
-const WORKER_KEYS: [&str; 18] = [
+const WORKER_KEYS: [&str; 19] = [
     "bootstrap.servers",
     "config.providers",
     "key.converter",
@@ -120,8 +120,9 @@ const WORKER_KEYS: [&str; 18] = [
     "value.converter.decimal.format",
     "value.converter.replace.null.with.default",
     "value.converter.schemas.enable",
-    // The host reads this one.
+    // The host reads these.
     "plugin.path",
+    "tidelog.plugin.timeout.ms",
 ];
 
 impl WorkerConfig {

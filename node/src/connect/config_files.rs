@@ -7,7 +7,7 @@ use tidelog_core::connect::{Providers, Settings, TargetState, WorkerConfig};
 use tidelog_spi::definition::nearest;
 use tracing::{info, warn};
 
-use super::providers;
+use super::{plugin, providers};
 use crate::text_file;
 
 /// The keys beside the settings in the body of a `POST /connectors` request.
@@ -24,7 +24,9 @@ pub(super) fn read_worker(file: &Path) -> Result<(WorkerConfig, Settings), Strin
         let mut known = Providers::read(&settings)?;
         known.set_values(providers::look_up(settings.references(&known)));
         settings.resolve(&known)?;
-        WorkerConfig::read(&settings).map(|(config, unused)| (config, unused, settings))
+        let (mut config, unused) = WorkerConfig::read(&settings)?;
+        plugin::load(&settings, &mut config)?;
+        Ok((config, unused, settings))
     };
     let (config, mut unused, settings) = read().map_err(|why: String| format!("{}: {why}", file.display()))?;
     unused.retain(|key| {

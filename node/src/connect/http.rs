@@ -19,6 +19,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info};
 
 use super::loggers;
+use super::plugin::Checker;
 use crate::http_guard::{Guard, RESPONSE_HEADERS, Refusal};
 use crate::metrics::connect;
 use crate::metrics::worker::WorkerScraper;
@@ -35,6 +36,9 @@ pub(super) struct WorkerResponse {
     pub(super) is_stale: bool,
 }
 
+/// The channel to the worker, and the plugins' checks that come before it.
+type Backend = (mpsc::UnboundedSender<PendingRequest>, Checker);
+
 /// Binds a non-blocking listener.
 pub(super) fn bind(host: &str, port: u16) -> io::Result<Bound> {
     let addresses: Vec<_> = (host, port).to_socket_addrs()?.collect();
@@ -44,15 +48,10 @@ pub(super) fn bind(host: &str, port: u16) -> io::Result<Bound> {
 }
 
 /// Serves the requests that `guard` admits, until the task is aborted.
-pub(super) async fn serve(
-    bound: Bound,
-    requests: mpsc::UnboundedSender<PendingRequest>,
-    scraper: WorkerScraper,
-    guard: Guard,
-) {
+pub(super) async fn serve(bound: Bound, backend: Backend, scraper: WorkerScraper, guard: Guard) {
     let router = Router::new().route("/metrics", get(metrics).with_state(scraper));
     let router = router.fallback(handle).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
-    let router = router.layer(from_fn_with_state(Arc::new(guard), apply_guard)).with_state(requests);
+    let router = router.layer(from_fn_with_state(Arc::new(guard), apply_guard)).with_state(backend);
     let served = match TcpListener::from_std(bound) {
         Ok(listener) => axum::serve(listener, router).await,
         Err(error) => Err(error),
@@ -103,7 +102,7 @@ async fn metrics(State(scraper): State<WorkerScraper>) -> Response {
 }
 
 async fn handle(
-    State(requests): State<mpsc::UnboundedSender<PendingRequest>>,
+    State((requests, checker)): State<Backend>,
     method: Method,
     uri: Uri,
     headers: HeaderMap,
@@ -141,12 +140,16 @@ async fn handle(
     if let Some(response) = loggers::handle(&request) {
         return respond(response);
     }
-    let (sender, receiver) = oneshot::channel();
-    let _ = requests.send((request, sender));
-    let Ok(WorkerResponse { answer, is_stale }) = receiver.await else {
-        return respond(RestResponse::error(503, "the worker is stopping"));
+    let mut is_stale = false;
+    let stale = &mut is_stale;
+    let submit = move |request| async move {
+        let (sender, receiver) = oneshot::channel();
+        let _ = requests.send((request, sender));
+        let Ok(response) = receiver.await else { return RestResponse::error(503, "the worker is stopping") };
+        *stale = response.is_stale;
+        response.answer
     };
-    let mut response = respond(answer);
+    let mut response = respond(checker.handle(request, submit).await);
     if is_stale {
         response.headers_mut().insert(STALE_HEADER, HeaderValue::from_static("true"));
     }

@@ -7,6 +7,7 @@ mod files;
 mod http;
 mod loggers;
 mod offsets_file;
+pub(crate) mod plugin;
 mod providers;
 mod task;
 
@@ -200,7 +201,9 @@ impl Prepared {
     pub(crate) async fn try_run(self, stop: impl Future<Output = ()>) -> Result<(), String> {
         let (outbox, inbox) = mpsc::unbounded_channel();
         let (request_sender, requests) = mpsc::unbounded_channel();
-        let serve = |(bound, guard)| tokio::spawn(http::serve(bound, request_sender.clone(), self.scraper, guard));
+        let (checker, check_queries) = plugin::Checker::new();
+        let serve =
+            |(bound, guard)| tokio::spawn(http::serve(bound, (request_sender.clone(), checker), self.scraper, guard));
         let rest = self.rest.map(serve);
         let host = Host {
             worker: self.worker,
@@ -212,6 +215,7 @@ impl Prepared {
             inbox,
             outbox,
             requests,
+            check_queries,
             scrapes: self.scrapes,
             pending_responses: BTreeMap::new(),
             last_request_id: 0,
@@ -278,6 +282,7 @@ struct Host {
     inbox: mpsc::UnboundedReceiver<WorkerInput>,
     outbox: mpsc::UnboundedSender<WorkerInput>,
     requests: mpsc::UnboundedReceiver<http::PendingRequest>,
+    check_queries: plugin::CheckQueries,
     scrapes: Scrapes,
     /// The response channels of the pending REST requests, by request ID.
     pending_responses: BTreeMap<u64, oneshot::Sender<Response>>,
@@ -312,6 +317,12 @@ impl Host {
                     let needed = if is_write { self.worker.references(&request.body) } else { BTreeSet::new() };
                     let found = providers::look_up(needed);
                     WorkerInput::Ask { id: self.last_request_id, request, found }
+                }
+                Some((request, reply)) = self.check_queries.recv() => {
+                    let found = providers::look_up(self.worker.references(&request.body));
+                    // The HTTP client may have disconnected.
+                    let _ = reply.send(self.worker.external_check(&request, &found));
+                    WorkerInput::Wake
                 }
                 Some(reply) = self.scrapes.recv() => {
                     // The scrape may have timed out.

@@ -10,11 +10,15 @@ use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
 use super::files::Disk;
+use super::plugin::{self, PluginConnector};
 use crate::client::{Connections, sleep};
 use crate::clock::Clock;
 use crate::web::UreqClient;
 
-/// Both ends of the channel on which a task receives messages from its worker and its connector.
+/// The number of deliveries that a connector may be ahead of its task.
+const REPLIES_MAX: usize = 4;
+
+/// Both ends of the channel on which a task receives messages from its worker.
 pub(super) type Inbox = (mpsc::UnboundedSender<TaskInput>, mpsc::UnboundedReceiver<TaskInput>);
 
 /// The file and the HTTP client available to a connector.
@@ -35,10 +39,12 @@ impl ConnectorIo for TaskIo {
     }
 }
 
-/// The connector instance of one attempt. Dropping it stops the connector, but cannot interrupt a blocking call.
+/// The connector instance of one attempt. Dropping it stops the connector and kills a plugin's process, but cannot
+/// interrupt a blocking call of a built-in connector.
 struct Runtime {
     attempt: u32,
     outbox: mpsc::UnboundedSender<ToConnector>,
+    replies: mpsc::Receiver<Vec<FromConnector>>,
     task: JoinHandle<()>,
 }
 
@@ -48,8 +54,9 @@ impl Drop for Runtime {
     }
 }
 
-/// Runs a task until it stops. `clock` is the worker's, which its leases refer to. `notify` sends the task's messages to the worker.
-pub(super) async fn run(spec: TaskSpec, clock: Clock, (outbox, mut inbox): Inbox, notify: impl Fn(FromTask)) {
+/// Runs a task until it stops. `clock` is the worker's, which its leases refer to. `notify` sends the task's
+/// messages to the worker.
+pub(super) async fn run(spec: TaskSpec, clock: Clock, (_outbox, mut inbox): Inbox, notify: impl Fn(FromTask)) {
     let builtin = spec.builtin.clone();
     let (mut task, mut connections) = (Task::new(spec), Connections::new());
     let (mut runtime, mut wake): (Option<Runtime>, Option<Instant>) = (None, None);
@@ -57,7 +64,8 @@ pub(super) async fn run(spec: TaskSpec, clock: Clock, (outbox, mut inbox): Inbox
         let wait = wake.map(|at| clock.until(at));
         let input = tokio::select! {
             biased;
-            input = inbox.recv() => input.expect("the channel stays open, because `outbox` is a sender"),
+            input = inbox.recv() => input.expect("the channel stays open, because `_outbox` is a sender"),
+            Some(input) = next_replies(runtime.as_mut()) => input,
             input = connections.next() => TaskInput::Net(input),
             () = sleep(wait) => {
                 wake = None;
@@ -67,12 +75,13 @@ pub(super) async fn run(spec: TaskSpec, clock: Clock, (outbox, mut inbox): Inbox
         let mut effects = Vec::new();
         let stepped = catch_unwind(AssertUnwindSafe(|| task.step(clock.now(), input, &mut effects)));
         if stepped.is_err() {
+            drop(runtime);
             return report_panic(&mut inbox, notify).await;
         }
         for effect in effects {
             match effect {
                 TaskEffect::WakeAt(at) => wake = Some(at),
-                TaskEffect::Launch { attempt } => runtime = Some(launch(attempt, &builtin, outbox.clone())),
+                TaskEffect::Launch { attempt } => runtime = Some(launch(attempt, &builtin)),
                 TaskEffect::Connector { attempt, message } => {
                     let runtime = runtime.as_ref().filter(|runtime| runtime.attempt == attempt);
                     let _ = runtime.map(|runtime| runtime.outbox.send(message));
@@ -91,6 +100,11 @@ pub(super) async fn run(spec: TaskSpec, clock: Clock, (outbox, mut inbox): Inbox
     }
 }
 
+async fn next_replies(runtime: Option<&mut Runtime>) -> Option<TaskInput> {
+    let Runtime { attempt, replies, .. } = runtime?;
+    Some(TaskInput::Connector { attempt: *attempt, said: replies.recv().await? })
+}
+
 /// Reports a task that panicked as failed, then ignores all input until the worker stops it.
 async fn report_panic(inbox: &mut mpsc::UnboundedReceiver<TaskInput>, notify: impl Fn(FromTask)) {
     notify(FromTask::Is(State::Failed {
@@ -103,21 +117,23 @@ async fn report_panic(inbox: &mut mpsc::UnboundedReceiver<TaskInput>, notify: im
     }
 }
 
-fn launch(attempt: u32, builtin: &Builtin, task: mpsc::UnboundedSender<TaskInput>) -> Runtime {
-    let connector =
-        (builtin.start(), TaskIo { disk: Disk::new(builtin.file()), timeouts: builtin.retry_policy(), http: None });
-    let (outbox, inbox) = mpsc::unbounded_channel();
-    let work = work(connector, inbox, move |outputs| {
-        let _ = task.send(TaskInput::Connector { attempt, said: outputs });
-    });
-    Runtime { attempt, outbox, task: tokio::spawn(work) }
+fn launch(attempt: u32, builtin: &Builtin) -> Runtime {
+    let ((outbox, inbox), (sender, replies)) = (mpsc::unbounded_channel(), mpsc::channel(REPLIES_MAX));
+    let task = match builtin.downcast_ref::<PluginConnector>() {
+        Some(connector) => tokio::spawn(plugin::run(connector.clone(), inbox, sender)),
+        None => {
+            let io = TaskIo { disk: Disk::new(builtin.file()), timeouts: builtin.retry_policy(), http: None };
+            tokio::spawn(work((builtin.start(), io), inbox, sender))
+        }
+    };
+    Runtime { attempt, outbox, replies, task }
 }
 
 /// Steps a connector on the blocking thread pool whenever it has input or work to do.
 async fn work(
     (mut connector, mut io): (Connector, TaskIo),
     mut inbox: mpsc::UnboundedReceiver<ToConnector>,
-    notify: impl Fn(Vec<FromConnector>),
+    replies: mpsc::Sender<Vec<FromConnector>>,
 ) {
     let mut next = Next::Listen;
     loop {
@@ -143,14 +159,14 @@ async fn work(
             Ok(stepped) => stepped,
             Err(error) if error.is_panic() => {
                 let why = "the connector panicked: this is a bug in tidelog, see the worker's log".to_owned();
-                return notify(vec![FromConnector::Failed { class: Class::Bug, why }]);
+                return drop(replies.send(vec![FromConnector::Failed { class: Class::Bug, why }]).await);
             }
             // The runtime is shutting down.
             Err(_) => return,
         };
         (connector, io, next) = (stepped, used, then);
-        if !outputs.is_empty() {
-            notify(outputs);
+        if !outputs.is_empty() && replies.send(outputs).await.is_err() {
+            return;
         }
     }
 }

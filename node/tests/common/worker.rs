@@ -25,6 +25,8 @@ pub(crate) struct Response {
     pub(crate) code: u16,
     pub(crate) head: String,
     pub(crate) body: Value,
+    /// The body as it was sent.
+    pub(crate) text: String,
 }
 
 impl Worker {
@@ -84,7 +86,7 @@ impl Worker {
 
     fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog"));
-        command.args(arguments).current_dir(self.scratch.path());
+        command.args(arguments).current_dir(self.scratch.path()).env("TIDELOG_PLUGIN_DIR", "installed");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }
@@ -125,7 +127,12 @@ impl Worker {
         stream.read_to_string(&mut response).expect("the worker responds");
         let (head, body) = response.split_once("\r\n\r\n").expect("an HTTP response");
         let code = head.split(' ').nth(1).and_then(|code| code.parse().ok()).expect("a status code");
-        Response { code, head: head.to_owned(), body: serde_json::from_str(body).unwrap_or_default() }
+        Response {
+            code,
+            head: head.to_owned(),
+            body: serde_json::from_str(body).unwrap_or_default(),
+            text: body.to_owned(),
+        }
     }
 }
 

@@ -5,6 +5,7 @@ mod install;
 mod new;
 mod pack;
 mod show;
+mod test;
 
 use clap::{Args, Subcommand};
 
@@ -25,6 +26,8 @@ pub struct PluginArgs {
 pub enum PluginCommand {
     /// Create a project with a working connector in Rust or Python
     New(new::NewArgs),
+    /// Build a plugin and run the conformance checks on it, without a broker
+    Test(test::TestArgs),
     /// Build a plugin, write its archive, and print its entry for an index
     Pack(pack::PackArgs),
     /// Install a plugin from an index, an archive or a directory
@@ -42,6 +45,7 @@ pub enum PluginCommand {
 pub(super) fn run(args: PluginArgs) -> Result<(), CommandError> {
     match args.command {
         PluginCommand::New(args) => new::run(&args),
+        PluginCommand::Test(args) => test::run(&args),
         PluginCommand::Pack(args) => pack::run(&args),
         PluginCommand::Install(args) => install::install(&args),
         PluginCommand::Uninstall(args) => install::uninstall(&args),

@@ -1,0 +1,184 @@
+//! Presents the connectors of a plugin to the core, which validates their settings and schedules their tasks like those
+//! of any other class.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_core::connect::Settings;
+use tidelog_core::connect::builtin::connector::{Connector, ConnectorTask, TaskIdentity};
+use tidelog_core::connect::builtin::{Builtin, ConnectorClass, ConnectorIo, NameTaken, Next, Registry};
+use tidelog_sdk::protocol::{self, Capability, ConnectorType, KeyType, Manifest};
+use tidelog_spi::connector::Descriptor;
+use tidelog_spi::contract::{Class, FromConnector, ToConnector};
+use tidelog_spi::definition::{Importance, Key, Type};
+
+/// A task can flush and stop only between deliveries, and a plugin may spend milliseconds on each record.
+const PUT_RECORDS_MAX: usize = 1_000;
+/// Shorter passwords are not hidden in messages, because they would match ordinary text.
+const PASSWORD_BYTES_MIN: usize = 3;
+
+/// A plugin that can be started.
+#[derive(Debug)]
+pub(crate) struct Program {
+    pub(crate) dir: PathBuf,
+    pub(crate) manifest: Manifest,
+    /// How long its process may take to answer a ping.
+    pub(crate) timeout: Duration,
+}
+
+/// One connector class of a plugin.
+#[derive(Clone, Copy, Debug)]
+struct PluginClass {
+    program: &'static Program,
+    declared: &'static protocol::Descriptor,
+    descriptor: &'static Descriptor,
+}
+
+impl PartialEq for PluginClass {
+    fn eq(&self, other: &Self) -> bool {
+        std::ptr::eq(self.declared, other.declared)
+    }
+}
+
+impl Eq for PluginClass {}
+
+/// Adds the classes of a plugin to a registry, and returns the result for each.
+///
+/// The description of the plugin is never freed, because the core expects descriptors to last as long as the process.
+pub(crate) fn register(program: Program, registry: &mut Registry) -> Vec<(&'static str, Result<(), NameTaken>)> {
+    let program: &'static Program = Box::leak(Box::new(program));
+    let register = |declared: &'static protocol::Descriptor| {
+        let class = PluginClass { program, declared, descriptor: Box::leak(Box::new(descriptor(declared))) };
+        (declared.class.as_str(), registry.register(class))
+    };
+    program.manifest.connectors.iter().map(register).collect()
+}
+
+fn descriptor(declared: &'static protocol::Descriptor) -> Descriptor {
+    let keys = declared.keys.iter().map(key).collect::<Vec<_>>().leak();
+    let aliases = declared.aliases.iter().map(String::as_str).collect::<Vec<_>>().leak();
+    let describe = if declared.kind == ConnectorType::Sink { Descriptor::sink } else { Descriptor::source };
+    describe(&declared.class, keys).with_aliases(aliases)
+}
+
+fn key(declared: &'static protocol::Key) -> Key {
+    let kind = match declared.kind {
+        KeyType::Boolean => Type::Boolean,
+        KeyType::Short => Type::Short,
+        KeyType::Int => Type::Int,
+        KeyType::Long => Type::Long,
+        KeyType::List => Type::List,
+        KeyType::Class => Type::Class,
+        KeyType::Password => Type::Password,
+        _ => Type::String,
+    };
+    let importance = match declared.importance {
+        protocol::Importance::High => Importance::High,
+        protocol::Importance::Low => Importance::Low,
+        _ => Importance::Medium,
+    };
+    let key = Key::new(&declared.name, kind, importance, &declared.doc);
+    match &declared.default {
+        Some(default) => key.or(default),
+        None if declared.required => key.required(),
+        None => key,
+    }
+}
+
+impl ConnectorClass for PluginClass {
+    fn descriptor(&self) -> &'static Descriptor {
+        self.descriptor
+    }
+
+    fn version(&self) -> &str {
+        &self.program.manifest.version
+    }
+
+    fn configure(&self, settings: &Settings) -> Result<Builtin, String> {
+        let config = settings.all().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+        Ok(Builtin::new(PluginConnector { class: *self, config: Arc::new(config), task: protocol::Task::default() }))
+    }
+}
+
+/// A configured connector of a plugin.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct PluginConnector {
+    class: PluginClass,
+    /// All settings, with references resolved.
+    pub(super) config: Arc<BTreeMap<String, String>>,
+    pub(super) task: protocol::Task,
+}
+
+impl PluginConnector {
+    pub(super) fn program(&self) -> &'static Program {
+        self.class.program
+    }
+
+    /// Returns the class as the manifest describes it.
+    pub(crate) fn declared(&self) -> &'static protocol::Descriptor {
+        self.class.declared
+    }
+
+    /// Hides the connector's passwords in a text from the plugin, which may reach the log and the REST API.
+    pub(super) fn redact(&self, text: String) -> String {
+        let keys = self.declared().keys.iter().filter(|key| key.kind == KeyType::Password);
+        let passwords = keys.filter_map(|key| self.config.get(&key.name)).filter(|it| it.len() >= PASSWORD_BYTES_MIN);
+        passwords.fold(text, |text, password| text.replace(password, "[hidden]"))
+    }
+}
+
+impl Connector for PluginConnector {
+    fn descriptor(&self) -> &'static Descriptor {
+        self.class.descriptor
+    }
+
+    fn version(&self) -> &'static str {
+        &self.program().manifest.version
+    }
+
+    fn tasks(&self, max: u32) -> u32 {
+        self.declared().max_tasks.map_or(max, |limit| limit.min(max))
+    }
+
+    fn start(&self) -> Box<dyn ConnectorTask> {
+        Box::new(InProcess)
+    }
+
+    fn max_put_records(&self) -> usize {
+        PUT_RECORDS_MAX
+    }
+
+    fn flushes_itself(&self) -> bool {
+        self.declared().has(&Capability::OwnFlush)
+    }
+
+    fn can_replay(&self) -> bool {
+        self.declared().has(&Capability::Replay)
+    }
+
+    fn defines_transactions(&self) -> bool {
+        self.declared().has(&Capability::Transactions)
+    }
+
+    fn wants_record_metadata(&self) -> bool {
+        self.declared().has(&Capability::RecordMetadata)
+    }
+
+    fn for_task(&self, task: TaskIdentity) -> Option<Builtin> {
+        Some(Builtin::new(Self { task: protocol::Task::new(task.index, task.count, task.epoch), ..self.clone() }))
+    }
+}
+
+/// Fails an attempt that a host steps like a built-in connector, instead of starting the plugin's process.
+#[derive(Debug)]
+struct InProcess;
+
+impl ConnectorTask for InProcess {
+    fn step(&mut self, _: &mut dyn ConnectorIo, _: Vec<ToConnector>, out: &mut Vec<FromConnector>) -> Next {
+        let why = "a plugin cannot run inside the worker's process: this is a bug in tidelog".to_owned();
+        out.push(FromConnector::Failed { class: Class::Bug, why });
+        Next::End
+    }
+}
