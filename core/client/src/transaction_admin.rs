@@ -3,7 +3,7 @@
 use super::api::{ActiveProducer, Outcome, TransactionDescription, TransactionFilter, TransactionListing};
 use super::coordinator::CoordinatorKey;
 use super::replies::{AdminReply, classify_error, incomplete_response};
-use super::transactions::{partition_error, txn_topics};
+use super::transactions::{hint, partition_error, txn_topics};
 use tidelog_protocol::id::{Offset, ProducerId};
 use tidelog_protocol::kafka::messages::{
     DescribeProducersRequest, DescribeProducersResponse, DescribeTransactionsRequest, DescribedTransaction,
@@ -99,7 +99,13 @@ pub(super) fn to_body(request: &TransactionRequest, timeout_ms: i32) -> RequestB
 /// Converts a response into an outcome, a rejection or a retry.
 pub(super) fn interpret(request: &TransactionRequest, body: &ResponseBody) -> AdminReply {
     let subject = request.subject();
-    let reply = |code, success| classify(code, &subject).unwrap_or(AdminReply::Done(success));
+    let reply = |code, success| match classify(code, &subject) {
+        // The transactional id is the only field that can be invalid.
+        Some(AdminReply::Rejected(error @ ErrorCode::InvalidRequest, message)) if request.coordinator().is_some() => {
+            AdminReply::Rejected(error, message + &hint(error))
+        }
+        failure => failure.unwrap_or(AdminReply::Done(success)),
+    };
     match body {
         ResponseBody::InitProducerId(response) => reply(response.error_code, Outcome::ProducersFenced),
         ResponseBody::ListTransactions(response) => {

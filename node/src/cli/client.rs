@@ -192,7 +192,8 @@ fn hint(error: ErrorCode, message: &str) -> &'static str {
         ErrorCode::TransactionalIdNotFound => "; list the transactional ids with `tidelog txn list`",
         ErrorCode::InvalidRegularExpression => "; choose another value for --pattern",
         ErrorCode::InvalidProducerEpoch => {
-            "; raise --transaction-timeout, and check that no other producer uses the id"
+            "; the transaction was ended by `tidelog txn abort`, by another producer with the same id, or by \
+             --transaction-timeout"
         }
         ErrorCode::InvalidTransactionTimeout => "; choose another value for --transaction-timeout",
         ErrorCode::CoordinatorNotAvailable if message.contains("transaction") => {
@@ -204,7 +205,14 @@ fn hint(error: ErrorCode, message: &str) -> &'static str {
              cluster)"
         }
         ErrorCode::UnknownMemberId => "; the group has active members, so stop them first",
-        ErrorCode::NonEmptyGroup => "; stop the group's consumers first (`tidelog group describe` lists them)",
+        ErrorCode::NonEmptyGroup => {
+            "; stop the group's consumers first (`tidelog group describe` lists them), and end any transaction that \
+             has offsets for it (`tidelog txn list --state Ongoing` lists the open ones)"
+        }
+        ErrorCode::UnstableOffsetCommit => {
+            "; an open transaction has offsets for this group, so raise --timeout or end the transaction (`tidelog txn \
+             list --state Ongoing` lists the open ones)"
+        }
         ErrorCode::OffsetOutOfRange => "; use --from-beginning or another --offset",
         ErrorCode::NetworkException | ErrorCode::RequestTimedOut => {
             "; check that the brokers are running and can reach each other, or raise --timeout"

@@ -106,12 +106,8 @@ async fn consume(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandE
     let mut ends = Ends::default();
     if args.exit_at_end {
         ends = Ends::look_up(driver, &args.topic, &partitions).await?;
-        if let Some(offset) = args.offset
-            && let Some((partition, end)) = ends.unreached.iter().find(|(_, end)| **end < offset)
-        {
-            let message =
-                format!("{}-{partition} ends at offset {end}, before the requested offset {offset}", args.topic);
-            return Err(failed(Failure::Definite { error: ErrorCode::OffsetOutOfRange, message }));
+        if let Some(offset) = args.offset {
+            check_start_offset(driver, &args.topic, &ends, offset).await.map_err(failed)?;
         }
         let partitions = ends.unreached.keys().copied().map(assignment).collect();
         let assigned = driver.run(Operation::Assign { partitions }).await.map_err(failed)?;
@@ -139,6 +135,23 @@ async fn consume(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandE
         }
         out.flush()?;
         ends.advance(&args.topic, &progress, driver.timeout())?;
+    }
+    Ok(())
+}
+
+/// Fails if `offset` is past the high watermark of a partition. With `read_committed`, `ends` holds the last stable
+/// offsets, and a later offset can still be valid.
+async fn check_start_offset(driver: &mut Driver, topic: &str, ends: &Ends, offset: i64) -> Result<(), Failure> {
+    for (&partition, _) in ends.unreached.iter().filter(|(_, end)| **end < offset) {
+        let (at, level) = (OffsetSpec::Latest, IsolationLevel::ReadUncommitted);
+        let lookup = Operation::ListOffsetsWithIsolation { topic: topic.to_owned(), partition, at, level };
+        let Outcome::Offset { offset: end, .. } = driver.run(lookup).await? else {
+            unreachable!("unexpected outcome of ListOffsetsWithIsolation")
+        };
+        if let Some(Offset(end)) = end.filter(|end| end.0 < offset) {
+            let message = format!("{topic}-{partition} ends at offset {end}, before the requested offset {offset}");
+            return Err(Failure::Definite { error: ErrorCode::OffsetOutOfRange, message });
+        }
     }
     Ok(())
 }

@@ -46,8 +46,8 @@ pub struct ProduceArgs {
     /// Set the acknowledgement that each record requires
     #[arg(long, value_name = "ACKS", default_value = "all", allow_negative_numbers = true)]
     pub acks: Acks,
-    /// Write all of stdin in one transaction with this id, and abort it on an error or a signal; fences any other
-    /// producer with the same id
+    /// Write all of stdin in one transaction with this id, and abort it on an error, SIGINT, SIGTERM or SIGHUP;
+    /// fences any other producer with the same id
     #[arg(long, value_name = "ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub transactional_id: Option<String>,
     /// Have the broker abort the transaction if it is still open this many seconds after its first record

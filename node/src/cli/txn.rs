@@ -1,11 +1,16 @@
 //! `tidelog txn`: lists, describes and aborts transactions.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use serde_json::json;
-use tidelog_core::client::{Operation, Outcome, TransactionDescription, TransactionFilter};
+use tidelog_core::client::{
+    Failure, Operation, Outcome, TransactionConfig, TransactionDescription, TransactionFilter, TransactionListing,
+};
+use tidelog_core::kafka::ErrorCode;
+use tidelog_core::level::FeatureLevel;
 use tidelog_core::time::Duration;
 
 use super::client::lookup::{UNREACHABLE_MAX, list_on_each_broker};
@@ -14,10 +19,12 @@ use super::error::CommandError;
 use super::output;
 use crate::client::Driver;
 
+/// The state of an id that has had no transaction since it was last initialized.
+const EMPTY: &str = "Empty";
 /// The state of a transaction that is open and undecided.
 const ONGOING: &str = "Ongoing";
 /// Kafka's names of the states in which a transactional id can be listed.
-const STATES: [&str; 6] = ["Empty", ONGOING, "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort"];
+const STATES: [&str; 6] = [EMPTY, ONGOING, "PrepareCommit", "PrepareAbort", "CompleteCommit", "CompleteAbort"];
 
 /// Arguments of `tidelog txn`.
 #[derive(Clone, Debug, Args)]
@@ -32,7 +39,7 @@ pub struct TxnArgs {
 #[derive(Clone, Debug, Subcommand)]
 #[non_exhaustive]
 pub enum TxnCommand {
-    /// List the transactional ids and their states
+    /// List the transactional ids, their states, and the age of each open transaction
     #[non_exhaustive]
     List {
         /// List only the ids in this state; can be repeated [default: all states]
@@ -94,28 +101,74 @@ pub(super) fn run(args: TxnArgs) -> Result<(), CommandError> {
 }
 
 async fn list(driver: &mut Driver, filter: &TransactionFilter, json: bool) -> Result<(), CommandError> {
+    let action = "list the transactions";
     let operation = |broker| Operation::ListTransactions { broker, filter: filter.clone() };
     let mut all = Vec::new();
-    for (broker, outcome) in list_on_each_broker(driver, "list the transactions", operation).await? {
+    for (broker, outcome) in list_on_each_broker(driver, action, operation).await? {
         let Outcome::Transactions { transactions } = outcome else {
             unreachable!("unexpected outcome of ListTransactions")
         };
-        all.extend(transactions.into_iter().map(|it| (it.transactional_id, it.state, it.producer_id.0, broker)));
+        all.extend(transactions.into_iter().map(|listing| (listing, broker)));
     }
-    all.sort_unstable();
+    if all.is_empty() {
+        require_feature_level(driver, action).await?;
+    }
+    // The brokers count an id without a transaction as older than any duration.
+    all.retain(|(listing, _)| filter.older_than.is_none() || listing.state != EMPTY);
+    all.sort_by(|a, b| a.0.transactional_id.cmp(&b.0.transactional_id));
     // Two brokers can list an id while its coordinator moves.
-    all.dedup_by(|a, b| a.0 == b.0);
+    all.dedup_by(|a, b| a.0.transactional_id == b.0.transactional_id);
+    let ages = ages_ms(driver, all.iter().map(|(listing, _)| listing)).await;
     let mut out = output::stdout();
-    for (id, state, producer_id, coordinator) in all {
+    for (TransactionListing { transactional_id: id, state, producer_id, .. }, coordinator) in all {
+        let (producer_id, age_ms) = (producer_id.0, ages.get(&id));
         if json {
-            let value =
-                json!({"transactional_id": id, "state": state, "producer_id": producer_id, "coordinator": coordinator});
+            let value = json!({
+                "transactional_id": id,
+                "state": state,
+                "producer_id": producer_id,
+                "coordinator": coordinator,
+                "age_ms": age_ms,
+            });
             print_json(&mut out, &value)?;
         } else {
-            writeln!(out, "{id}  {state}  producer {producer_id}  coordinator {coordinator}")?;
+            let age = age_ms.map(|age_ms| format!("  open for {} s", age_ms / 1_000)).unwrap_or_default();
+            writeln!(out, "{id}  {state}  producer {producer_id}  coordinator {coordinator}{age}")?;
         }
     }
     Ok(out.flush()?)
+}
+
+/// Fails if the cluster must be upgraded before it can have transactions. Its brokers list none without an error.
+async fn require_feature_level(driver: &mut Driver, action: &str) -> Result<(), CommandError> {
+    let outcome = driver.run(Operation::DescribeFeatures).await.map_err(|failure| operation_error(action, &failure))?;
+    let Outcome::Features { level, newest } = outcome else { unreachable!("unexpected outcome of DescribeFeatures") };
+    let needed = FeatureLevel::TRANSACTIONS;
+    // Apache Kafka has transactions, but reports no feature level.
+    if level < needed && needed <= newest {
+        return Err(CommandError::Failed(format!("could not {action}: {}", level.too_low_for("Transactions", needed))));
+    }
+    Ok(())
+}
+
+/// Whether a transaction in this state can still hold back `read_committed` consumers.
+fn is_open(state: &str) -> bool {
+    state == ONGOING || state.starts_with("Prepare")
+}
+
+/// Returns the age of each open transaction by this machine's clock. Omits those that have ended since the listing, or
+/// whose coordinator does not respond.
+async fn ages_ms(driver: &mut Driver, listings: impl Iterator<Item = &TransactionListing>) -> BTreeMap<String, i64> {
+    let open = listings.filter(|listing| is_open(&listing.state));
+    let operations = open.map(|it| Operation::DescribeTransaction { transactional_id: it.transactional_id.clone() });
+    let results = driver.run_all(operations.collect(), UNREACHABLE_MAX).await;
+    let now = jiff::Timestamp::now().as_millisecond();
+    let age = |result| {
+        let Some(Ok(Outcome::Transaction { description })) = result else { return None };
+        let started = description.started.filter(|_| is_open(&description.state))?;
+        Some((description.transactional_id, (now - started.0).max(0)))
+    };
+    results.into_iter().filter_map(age).collect()
 }
 
 /// Fetches the state of a transactional id. `action` completes "could not ...".
@@ -168,6 +221,9 @@ async fn describe(driver: &mut Driver, id: &str, json: bool) -> Result<(), Comma
     let started = started.map_or_else(|| "-".to_owned(), |at| at.to_string());
     writeln!(out, "transactional id {id}  {state}  coordinator {coordinator}")?;
     writeln!(out, "producer {producer_id}  epoch {producer_epoch}  timeout {timeout_ms} ms  started {started}")?;
+    if state == EMPTY {
+        writeln!(out, "no transaction has begun since a producer or `tidelog txn abort` last initialized the id")?;
+    }
     for ((topic, partition), first) in partitions {
         let first = first.map_or_else(|| "-".to_owned(), |offset| offset.to_string());
         writeln!(out, "{topic} {partition}  first offset {first}")?;
@@ -178,14 +234,26 @@ async fn describe(driver: &mut Driver, id: &str, json: bool) -> Result<(), Comma
 async fn abort(driver: &mut Driver, id: &str, json: bool) -> Result<(), CommandError> {
     let action = format!("abort the transaction of transactional id {id}");
     // Fencing would create a misspelled id, and would stop a producer that has nothing to abort.
-    let TransactionDescription { state, .. } = description(driver, id, &action).await?;
-    let is_open = state == ONGOING;
-    let text = if is_open {
-        let fence = Operation::FenceProducers { transactional_ids: vec![id.to_owned()] };
-        driver.run(fence).await.map_err(|failure| operation_error(&action, &failure))?;
-        format!("aborted the open transaction of {id} and fenced its producer")
+    let TransactionDescription { state, timeout, .. } = description(driver, id, &action).await?;
+    let is_ongoing = state == ONGOING;
+    let text = if is_ongoing {
+        fence(driver, id, timeout).await.map_err(|failure| operation_error(&action, &failure))?;
+        format!("aborted the open transaction of {id} and fenced its producer: its state is now {EMPTY}")
     } else {
         format!("{id} has no open transaction: its state is {state}")
     };
-    print_result(json, &json!({"transactional_id": id, "aborted": is_open}), &text)
+    print_result(json, &json!({"transactional_id": id, "aborted": is_ongoing}), &text)
+}
+
+/// Initializes the id as a new producer would. That replaces its timeout, so this passes the current one.
+async fn fence(driver: &mut Driver, id: &str, timeout: Duration) -> Result<Outcome, Failure> {
+    let mut config = TransactionConfig::new(id);
+    config.timeout = timeout;
+    match driver.run(Operation::InitTransactions { config }).await {
+        // The broker's maximum has been lowered since the producer started.
+        Err(Failure::Definite { error: ErrorCode::InvalidTransactionTimeout, .. }) => {
+            driver.run(Operation::FenceProducers { transactional_ids: vec![id.to_owned()] }).await
+        }
+        result => result,
+    }
 }

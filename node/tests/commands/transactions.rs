@@ -5,6 +5,9 @@ use std::process::Child;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use tidelog::client::Driver;
+use tidelog_core::client::{Config, GroupMetadata, OffsetToCommit, Operation, TransactionConfig};
+use tidelog_core::id::{Offset, TopicId};
 
 use super::Cluster;
 
@@ -25,6 +28,23 @@ impl Cluster {
         BufReader::new(child.stdout.as_mut().expect("a pipe")).read_line(&mut offset).expect("the producer writes");
         assert!(offset.starts_with("t/0@"), "{offset:?}");
         child
+    }
+
+    /// Leaves a transaction open that has an offset of `t` for `group`.
+    fn open_transaction_with_offset(&self, id: &str, group: &str) {
+        let address = self.server.as_ref().expect("the broker runs").address();
+        let offset = OffsetToCommit { topic: "t".to_owned(), topic_id: TopicId::ZERO, partition: 0, next: Offset(1) };
+        let operations = [
+            Operation::InitTransactions { config: TransactionConfig::new(id) },
+            Operation::BeginTransaction,
+            Operation::SendOffsetsToTransaction { offsets: vec![offset], group: GroupMetadata::new(group) },
+        ];
+        tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(async {
+            let mut driver = Driver::new(Config::new(vec![(address.ip().to_string(), address.port())]));
+            for operation in operations {
+                driver.run(operation).await.expect("the operation succeeds");
+            }
+        });
     }
 
     /// Waits until the id's last transaction has its markers. A commit or abort returns before that.
@@ -81,7 +101,9 @@ fn open_transaction_is_listed_described_and_aborted() {
     let producer = cluster.open_transaction("stuck", "2");
     let listed = cluster.ok(&["txn", "list"], "");
     assert!(listed.starts_with("done  CompleteCommit  producer ") && listed.contains("\nstuck  Ongoing  "), "{listed}");
-    assert_eq!(cluster.json(&["txn", "list", "--state", "ongoing"])["transactional_id"], "stuck");
+    assert_eq!(listed.lines().map(|line| line.contains("  open for ")).collect::<Vec<_>>(), [false, true], "{listed}");
+    let ongoing = cluster.json(&["txn", "list", "--state", "ongoing"]);
+    assert!(ongoing["transactional_id"] == "stuck" && ongoing["age_ms"].is_u64(), "{ongoing}");
     assert_eq!(cluster.json(&["txn", "list", "--pattern", "d.*"])["state"], "CompleteCommit");
     assert_eq!(cluster.ok(&["txn", "list", "--older-than", "86400", "--state", "Ongoing"], ""), "");
 
@@ -96,6 +118,58 @@ fn open_transaction_is_listed_described_and_aborted() {
     assert!(message.contains("PRODUCER_FENCED") && message.contains("no record was committed"), "{message}");
     cluster.ok(&["produce", "t"], "3\n");
     assert_eq!(cluster.read_all(&COMMITTED), "1\n3\n");
+}
+
+#[test]
+fn abort_keeps_the_timeout_and_is_named_as_a_cause_of_fencing() {
+    let cluster = Cluster::with_topic();
+    let mut producer = cluster.open_transaction("a", "1");
+    assert!(cluster.ok(&["txn", "abort", "a"], "").ends_with("its state is now Empty\n"));
+    let described = cluster.ok(&["txn", "describe", "a"], "");
+    assert!(described.contains("timeout 60000 ms") && described.contains("`tidelog txn abort`"), "{described}");
+    assert_eq!(cluster.ok(&["txn", "list", "--older-than", "86400"], ""), "", "an empty id has no age");
+
+    writeln!(producer.stdin.as_mut().expect("a pipe"), "2").expect("the producer reads");
+    let message = failure_of(producer);
+    assert!(message.contains("`tidelog txn abort`") && !message.contains("raise"), "{message}");
+}
+
+#[test]
+fn offset_past_the_last_stable_offset_is_valid() {
+    let cluster = Cluster::with_topic();
+    let producer = cluster.open_transaction("a", "open");
+    cluster.ok(&["produce", "t"], "later\n");
+    let from = |offset, flag| [&["consume", "t", "--offset", offset, flag][..], &COMMITTED].concat();
+    assert_eq!(cluster.ok(&from("1", "--exit-at-end"), ""), "");
+    let message = cluster.refused(&from("3", "--exit-at-end"));
+    assert!(message.contains("t-0 ends at offset 2, before the requested offset 3"), "{message}");
+
+    let consumer = cluster.spawn(&from("1", "--max-messages=1"));
+    assert!(producer.wait_with_output().expect("the producer exits").status.success());
+    assert_eq!(consumer.wait_with_output().expect("the consumer exits").stdout, b"later\n");
+}
+
+#[test]
+fn errors_of_a_group_with_pending_offsets_name_the_transaction() {
+    let cluster = Cluster::with_topic();
+    cluster.ok(&["produce", "t"], "1\n");
+    cluster.open_transaction_with_offset("a", "g");
+    let message = cluster.refused(&["group", "delete", "g"]);
+    assert!(message.contains("NON_EMPTY_GROUP") && message.contains("`tidelog txn list"), "{message}");
+
+    // On a slow machine, an attempt can time out before it has joined the group.
+    let consume = [&["consume", "t", "--group", "g", "--timeout", "2"][..], &COMMITTED].concat();
+    let message = (0..20).map(|_| cluster.refused(&consume)).find(|it| it.contains("UNSTABLE_OFFSET_COMMIT"));
+    assert!(message.as_ref().is_some_and(|it| it.contains("an open transaction has offsets")), "{message:?}");
+
+    cluster.ok(&["txn", "abort", "a"], "");
+    assert_eq!(cluster.read_all(&[&["--group", "g"][..], &COMMITTED].concat()), "1\n");
+}
+
+#[test]
+fn help_names_the_signals_that_abort() {
+    let help = Cluster::start().ok(&["produce", "--help"], "");
+    assert!(["SIGINT", "SIGTERM", "SIGHUP"].iter().all(|signal| help.contains(signal)), "{help}");
 }
 
 #[test]
@@ -114,10 +188,14 @@ fn rejected_record_aborts_the_whole_input() {
 fn invalid_arguments_name_the_fix() {
     let cluster = Cluster::with_topic();
     let long_id = "a".repeat(2_000);
-    let cases: [(&[&str], &str); 6] = [
-        (&["produce", "t", "--transactional-id", &long_id], "length limit"),
+    let cases: [(&[&str], &str); 7] = [
+        (&["produce", "t", "--transactional-id", &long_id], "at most 1024 bytes"),
+        (&["txn", "describe", &long_id], "at most 1024 bytes"),
         (&["produce", "t", "--transactional-id", "a", "--acks", "1"], "requires --acks all"),
-        (&["produce", "t", "--transactional-id", "a", "--transaction-timeout", "901"], "transaction.max.timeout.ms"),
+        (
+            &["produce", "t", "--transactional-id", "a", "--transaction-timeout", "901"],
+            "901 seconds, but the brokers allow at most 900 (transaction.max.timeout.ms=900000)",
+        ),
         (&["txn", "describe", "unknown"], "tidelog txn list"),
         (&["txn", "abort", "unknown"], "tidelog txn list"),
         (&["txn", "list", "--pattern", "("], "not a valid regular expression"),

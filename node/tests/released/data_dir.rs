@@ -184,6 +184,7 @@ fn refusals_due_to_the_feature_level_name_cluster_upgrade() {
         "topic alter orders --config=max.message.bytes=1000",
         "topic alter orders --partitions=3",
         "topic delete-records codec-none --before=1",
+        "txn list",
     ];
     // Group commands retry until their timeout, so the commands run concurrently.
     thread::scope(|scope| {

@@ -19,7 +19,7 @@ use super::metadata::Metadata;
 use super::producer::{Completion, Identity, Producer, TopicPartition};
 use coordinators::Coordinators;
 use requests::{NO_IDENTITY, Reply, Request};
-pub(super) use requests::{partition_error, txn_topics};
+pub(super) use requests::{hint, partition_error, txn_topics};
 use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::time::{Duration, Instant};
 

@@ -15,6 +15,10 @@ use tidelog_protocol::kafka::messages::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic, TxnTopic, TxnTopicResult,
 };
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_protocol::limits::{
+    OPEN_TRANSACTIONS_MAX, TRANSACTION_PARTITIONS_MAX, TRANSACTION_STATE_BYTES_MAX, TRANSACTIONAL_ID_BYTES_MAX,
+    TRANSACTIONAL_IDS_MAX,
+};
 
 /// The first InitProducerId version that names the current epoch (KIP-360).
 const INIT_WITH_EPOCH: i16 = 3;
@@ -179,19 +183,42 @@ pub(crate) fn partition_error(topics: &[TxnTopicResult]) -> ErrorCode {
 }
 
 /// These responses have no error message, so the client explains the common errors itself.
-fn hint(error: ErrorCode) -> &'static str {
-    match error {
+pub(crate) fn hint(error: ErrorCode) -> String {
+    let hint = match error {
         ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch => {
-            ": the transaction timed out or was aborted by an operator, or another producer uses this transactional id"
+            "the transaction timed out or was aborted by an operator, or another producer uses this transactional id"
         }
         ErrorCode::InvalidTransactionTimeout => {
-            ": the transaction timeout must be between 1 ms and the broker's transaction.max.timeout.ms"
+            "the transaction timeout must be between 1 ms and the broker's transaction.max.timeout.ms"
         }
-        ErrorCode::InvalidRequest => ": check that the transactional id is within the broker's length limit",
-        ErrorCode::InvalidProducerIdMapping => ": the transactional id has expired or belongs to another producer",
+        ErrorCode::InvalidRequest => &format!("a transactional id can have at most {TRANSACTIONAL_ID_BYTES_MAX} bytes"),
+        ErrorCode::PolicyViolation => &format!(
+            "a transaction can have at most {TRANSACTION_PARTITIONS_MAX} partitions, and a partition of \
+             __transaction_state at most {TRANSACTIONAL_IDS_MAX} transactional ids, {OPEN_TRANSACTIONS_MAX} open \
+             transactions and {} MiB of state",
+            TRANSACTION_STATE_BYTES_MAX >> 20
+        ),
+        ErrorCode::InvalidProducerIdMapping => "the transactional id has expired or belongs to another producer",
         ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId | ErrorCode::FencedInstanceId => {
-            ": the group has rebalanced since the records were polled"
+            "the group has rebalanced since the records were polled"
         }
-        _ => "",
+        _ => return String::new(),
+    };
+    format!(": {hint}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use tidelog_protocol::kafka::messages::InitProducerIdResponse;
+
+    #[test]
+    fn policy_violation_names_the_limits() {
+        let response = InitProducerIdResponse { error_code: ErrorCode::PolicyViolation.code(), ..Default::default() };
+        let Reply::Rejected(_, message) = interpret(Ok(response.into()), TransactionProtocol::V2) else {
+            panic!("the error is not final")
+        };
+        let limits = ["10000 partitions", "100000 transactional ids", "10000 open transactions", "64 MiB"];
+        assert!(limits.iter().all(|limit| message.contains(limit)), "{message}");
     }
 }

@@ -2,10 +2,12 @@
 //!
 //! Every error message states whether the input was committed, so that a script knows if it may run the command again.
 
-use tidelog_core::client::{Failure, Operation, TransactionConfig, TransactionFailure};
+use tidelog_core::client::{Failure, Operation, Outcome, Resource, TransactionConfig, TransactionFailure};
+use tidelog_core::id::NodeId;
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
 
+use crate::cli::client::lookup::list_on_each_broker;
 use crate::cli::client::operation_error;
 use crate::cli::error::CommandError;
 use crate::cli::signals::Signals;
@@ -23,7 +25,17 @@ impl<'a> Transaction<'a> {
         let failed = |failure| operation_error("begin a transaction", &as_uncommitted(failure));
         let mut config = TransactionConfig::new(id);
         config.timeout = Duration::from_secs(timeout_seconds.into());
-        driver.run(Operation::InitTransactions { config }).await.map_err(failed)?;
+        let initialized = driver.run(Operation::InitTransactions { config }).await;
+        if let Err(Failure::Definite { error: ErrorCode::InvalidTransactionTimeout, .. }) = initialized
+            && let Some(max_ms) = timeout_max_ms(driver).await
+        {
+            return Err(CommandError::Failed(format!(
+                "could not begin a transaction: --transaction-timeout is {timeout_seconds} seconds, but the brokers \
+                 allow at most {} (transaction.max.timeout.ms={max_ms})",
+                max_ms / 1_000
+            )));
+        }
+        initialized.map_err(failed)?;
         driver.run(Operation::BeginTransaction).await.map_err(failed)?;
         Ok(Self { id, signals: Signals::new()? })
     }
@@ -78,6 +90,18 @@ impl<'a> Transaction<'a> {
             }
         }
     }
+}
+
+/// Returns the lowest `transaction.max.timeout.ms` of the brokers that report one.
+async fn timeout_max_ms(driver: &mut Driver) -> Option<u64> {
+    let operation =
+        |broker: i32| Operation::DescribeConfigs { resource: Resource::Broker(NodeId(broker.unsigned_abs())) };
+    let outcomes = list_on_each_broker(driver, "describe the broker configs", operation).await.ok()?;
+    let maximum = |(_, outcome)| {
+        let Outcome::Configs { entries } = outcome else { unreachable!("unexpected outcome of DescribeConfigs") };
+        entries.into_iter().find(|entry| entry.name == "transaction.max.timeout.ms")?.value?.parse().ok()
+    };
+    outcomes.into_iter().filter_map(maximum).min()
 }
 
 /// Restates the failure of a step before the commit. Even if that step took effect, it will not be committed.
