@@ -247,12 +247,15 @@ async fn abort(driver: &mut Driver, id: &str, json: bool) -> Result<(), CommandE
 
 /// Initializes the id as a new producer would. That replaces its timeout, so this passes the current one.
 async fn fence(driver: &mut Driver, id: &str, timeout: Duration) -> Result<Outcome, Failure> {
-    let mut config = TransactionConfig::new(id);
-    config.timeout = timeout;
-    match driver.run(Operation::InitTransactions { config }).await {
+    let initialize = |timeout| {
+        let mut config = TransactionConfig::new(id);
+        config.timeout = timeout;
+        Operation::InitTransactions { config }
+    };
+    match driver.run(initialize(timeout)).await {
         // The broker's maximum has been lowered since the producer started.
         Err(Failure::Definite { error: ErrorCode::InvalidTransactionTimeout, .. }) => {
-            driver.run(Operation::FenceProducers { transactional_ids: vec![id.to_owned()] }).await
+            driver.run(initialize(Duration::from_millis(1))).await
         }
         result => result,
     }
