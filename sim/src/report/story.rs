@@ -47,11 +47,13 @@ impl Story {
     }
 
     /// Returns the Connect worker's last `count` failures and last `count` other events up to the time `until`, oldest
-    /// first.
+    /// first. Only the latest of identical other events counts, so that retried requests do not displace the rest.
     pub(crate) fn connect_chain(&self, until: u64, count: usize) -> Vec<Moment> {
         let latest = |failures: bool| {
             let events = self.connect.iter().rev().filter(move |(_, is_failure)| **is_failure == failures);
-            events.map(|(at, _)| *at).filter(|at| self.moments[*at].at <= until).take(count)
+            let mut seen = std::collections::BTreeSet::new();
+            let events = events.map(|(at, _)| *at).filter(|at| self.moments[*at].at <= until);
+            events.filter(move |at| failures || seen.insert(self.moments[*at].text.as_str())).take(count)
         };
         let mut chosen: Vec<usize> = latest(true).chain(latest(false)).collect();
         chosen.sort_unstable();
