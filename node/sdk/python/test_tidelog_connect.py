@@ -5,6 +5,7 @@ import struct
 import subprocess
 import sys
 import tempfile
+import threading
 import unittest
 from pathlib import Path
 from typing import Any
@@ -26,6 +27,10 @@ class PluginTest(unittest.TestCase):
         """Starts the plugin, and returns its `hello`."""
         pipe = subprocess.PIPE
         self.process = self.enterContext(subprocess.Popen(command(script), stdin=pipe, stdout=pipe, stderr=pipe))
+        # A plugin that is stuck then fails the test, instead of blocking it forever.
+        watchdog = threading.Timer(120, self.process.kill)
+        watchdog.start()
+        self.addCleanup(watchdog.cancel)
         return self.receive()
 
     def greet(self) -> None:
@@ -143,6 +148,17 @@ class ProcessTest(PluginTest):
         self.greet()
         self.write(b"some text\n")
         self.expect_failure("bug", "cannot read the worker's message")
+
+    def test_wait_of_microseconds_after_a_message_ends(self) -> None:
+        code = """if True:
+            import time, tidelog_connect
+            link = tidelog_connect._Link()
+            for step in range(2000):
+                link.inbox.put(({"type": "credit"}, b""))
+                link.receive()
+                assert link.receive(time.monotonic() + step % 100 * 1e-7)[0] == {"type": "timeout"}
+        """
+        self.assertEqual(subprocess.run([sys.executable, "-c", code], cwd=HERE, timeout=120, check=False).returncode, 0)
 
     def test_config_has_typed_values_and_offsets_ignore_the_order_of_keys(self) -> None:
         keys = [Key("on", type="boolean", default=True), Key("names", type="list"), Key("unset")]

@@ -354,7 +354,8 @@ class _Link(logging.Handler):
         sys.stdout.flush()
         sys.stdout = sys.stderr
         self.output_lock = threading.RLock()
-        self.inbox: queue.SimpleQueue[tuple[Object, bytes] | None] = queue.SimpleQueue()
+        # SimpleQueue would not do: its `get` can block forever if the timeout is very short.
+        self.inbox: queue.Queue[tuple[Object, bytes] | None] = queue.Queue()
         self.current_call: tuple[str, float] | None = None
         self.is_connected = False
 
