@@ -50,6 +50,11 @@ fn is_legal(name: &str) -> bool {
     allowed && name.len() < 250 && !["", ".", ".."].contains(&name)
 }
 
+/// Whether `name` is reserved for a topic that only the brokers write.
+fn is_internal(name: &str) -> bool {
+    [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state"].contains(&name)
+}
+
 /// The replicas and leader of a partition.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Placed {
@@ -202,7 +207,7 @@ impl Model {
         self.follow_dropped_groups(&request.body, actual);
         let expected = self.expected_response(&mut cx, request, actual);
         cx.require(took_ms <= RESPONSE_MS_MAX, "a response is sent without waiting for the request timeout");
-        let there = after.topics.iter().filter(|(name, _)| !topics::is_internal(name));
+        let there = after.topics.iter().filter(|(name, _)| !is_internal(name));
         let modelled = self.topics.iter().map(|(name, topic)| (name, topic.logs.len()));
         cx.require(
             there.map(|(name, it)| (name, it.1.len())).eq(modelled),

@@ -5,10 +5,9 @@ use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody, SUPPORTED};
 use tidelog_core::level::FEATURE;
 
-use super::topics::is_internal;
 use super::{
-    ANY_NUMBER, ANY_TEXT, Cluster, Context, PORT, TRANSACTIONS_FROM, code, distinct, fail_if, host, is_legal,
-    message_for, operations,
+    ANY_NUMBER, ANY_TEXT, Cluster, Context, PORT, TRANSACTIONS_FROM, code, distinct, fail_if, host, is_internal,
+    is_legal, message_for, operations,
 };
 
 /// The feature that selects the transaction protocol of KIP-890, and its level.

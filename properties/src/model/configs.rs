@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::messages::*;
 
-use super::topics::is_internal;
 use super::{
-    ANY_TEXT, CHANGES_FROM, Context, Model, PORT, code, distinct, fail_if, host, is_legal, message_for, several,
+    ANY_TEXT, CHANGES_FROM, Context, Model, PORT, code, distinct, fail_if, host, is_internal, is_legal, message_for,
+    several,
 };
 use Values::{Boolean, Fraction, Int, List, Long, Word};
 

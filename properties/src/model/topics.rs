@@ -8,8 +8,7 @@ use tidelog_core::kafka::messages::*;
 
 use super::configs::{self, Set};
 use super::{
-    CHANGES_FROM, Context, Log, Model, OFFSETS_TOPIC, TRANSACTIONS_TOPIC, Topic, code, distinct, fail_if, is_legal,
-    message_for, several,
+    CHANGES_FROM, Context, Log, Model, Topic, code, distinct, fail_if, is_internal, is_legal, message_for, several,
 };
 
 /// The maximum number of partitions per topic, and per request.
@@ -21,10 +20,6 @@ struct Shape {
     factor: usize,
     /// The replica assignment, if the client specified one.
     assigned: Vec<Vec<i32>>,
-}
-
-pub(super) fn is_internal(name: &str) -> bool {
-    [OFFSETS_TOPIC, TRANSACTIONS_TOPIC, "__share_group_state"].contains(&name)
 }
 
 /// Returns the topics that a response reports as having no leader yet.
