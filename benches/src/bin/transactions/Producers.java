@@ -88,6 +88,12 @@ public final class Producers {
         return producer;
     }
 
+    /** Without the flush, a sender thread that is descheduled can send EndTxn before the records. */
+    private static void commit(KafkaProducer<byte[], byte[]> producer) {
+        producer.flush();
+        producer.commitTransaction();
+    }
+
     private static byte[] randomValue(int length) {
         byte[] value = new byte[length];
         new Random().nextBytes(value);
@@ -104,7 +110,7 @@ public final class Producers {
                     producer.send(new ProducerRecord<>(topic, number % PARTITIONS, null, value), EXIT_ON_ERROR);
                     bytes += value.length;
                 }
-                producer.commitTransaction();
+                commit(producer);
             } while (System.nanoTime() < deadline);
             return bytes;
         };
@@ -124,7 +130,7 @@ public final class Producers {
                     producer.send(new ProducerRecord<>(topic, partition, null, value), EXIT_ON_ERROR);
                 }
                 if (intervalNanos > 0) {
-                    producer.commitTransaction();
+                    commit(producer);
                 }
             }
             producer.flush();
