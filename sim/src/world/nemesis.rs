@@ -525,7 +525,8 @@ impl World {
             host.stalled_until = 0;
             host.paused_until = host.paused_until.min(now);
             host.fail_next = None;
-            host.full_until = 0;
+            // The oracles still need to know that the disk was full until now.
+            host.full_until = host.full_until.min(self.now);
             host.config.newest_level = FeatureLevel::NEWEST;
             if host.supported_level < FeatureLevel::NEWEST && host.process.is_some() {
                 // Upgrade the brokers that still run an older version.
