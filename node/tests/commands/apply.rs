@@ -12,6 +12,9 @@ const SINK: &str = "name=copy\nconnector.class=FileStreamSink\ntopics=orders\nfi
 const PROVIDER: &str =
     "config.providers=file\nconfig.providers.file.class=org.apache.kafka.common.config.provider.FileConfigProvider";
 
+const DISTRIBUTED: &str = "group.id=workers\nconfig.storage.topic=configs\noffset.storage.topic=offsets\n\
+    status.storage.topic=statuses\noffset.storage.partitions=1\nstatus.storage.partitions=1";
+
 struct Fixture {
     worker: Worker,
     url: String,
@@ -22,13 +25,21 @@ type Printed = (Option<i32>, String, String);
 
 impl Fixture {
     fn without_broker() -> Self {
-        let worker = Worker::new(PROVIDER);
+        Self::new("")
+    }
+
+    fn new(worker_settings: &str) -> Self {
+        let worker = Worker::new(&format!("{PROVIDER}\n{worker_settings}"));
         fs::create_dir_all(worker.path("files/nested")).expect("the directory is writable");
         Self { url: format!("--url=http://{}", worker.rest), worker }
     }
 
     fn start() -> Self {
-        let mut fixture = Self::without_broker();
+        Self::start_with("")
+    }
+
+    fn start_with(worker_settings: &str) -> Self {
+        let mut fixture = Self::new(worker_settings);
         fixture.worker.start(&[]);
         fixture
     }
@@ -202,7 +213,11 @@ fn backups_and_other_files_are_skipped_and_windows_files_are_read() {
 
 #[test]
 fn target_state_follows_the_file_only_if_the_file_declares_it() {
-    let fixture = Fixture::start();
+    check_target_states(&Fixture::start());
+    check_target_states(&Fixture::start_with(DISTRIBUTED));
+}
+
+fn check_target_states(fixture: &Fixture) {
     fixture.write("a.properties", "topic=orders");
     for (state, expected) in [
         ("STOPPED", "created\n"),
@@ -222,7 +237,16 @@ fn target_state_follows_the_file_only_if_the_file_declares_it() {
 
 #[test]
 fn passwords_are_compared_but_never_printed() {
-    let fixture = Fixture::start();
+    check_passwords(&Fixture::start_with(DISTRIBUTED));
+    let standalone = Fixture::start();
+    check_passwords(&standalone);
+    // Only a standalone worker remembers the value behind a reference.
+    standalone.worker.write("secrets", "password=fourth");
+    assert!(standalone.applied(&[]).contains("connection.password: changed (value hidden)"));
+    assert_eq!(standalone.applied(&[]), "connector s: unchanged\n");
+}
+
+fn check_passwords(fixture: &Fixture) {
     let declare = |password: &str| {
         let config = json!({
             "connector.class": "ElasticsearchSinkConnector",
