@@ -1,0 +1,167 @@
+"""Kafka's Connect worker and tidelog's workers take turns on the same group and internal topics.
+
+Every worker stops cleanly, so no line may be lost or repeated, even without exactly-once sources.
+"""
+
+import copy
+import json
+import signal
+
+from connect_cluster import CONFIG_TOPIC, STRING_VALUES, Environment, Steps, Worker, await_tasks, start_all, stop_all
+from connect_files import Sink, Source, expect_lines
+from harness import expect_equal
+from observer import COMMITTED, UNCOMMITTED, wait_for
+
+JVM_TERMINATED = 128 + signal.SIGTERM
+LINES_PER_TURN = 100
+
+
+def apply(worker: Worker, method: str, path: str, body: object = None) -> None:
+    """Repeats a request while Kafka's worker rejects it because of a rebalance."""
+
+    def is_accepted() -> bool:
+        status, text = worker.request(method, path, body)
+        assert status < 300 or status in (409, 500), f"{method} {path} returned {status}: {text}"
+        return status < 300
+
+    wait_for(f"{method} {path} to succeed", is_accepted)
+
+
+class Scenario:
+    """The checks build on each other, in the order of their definition."""
+
+    def __init__(self, environment: Environment, classpath: str, exactly_once: bool) -> None:
+        self.environment, directory = environment, environment.directory
+        settings = {**STRING_VALUES, "offset.flush.interval.ms": 1000}
+        if exactly_once:
+            settings["exactly.once.source.support"] = "enabled"
+        # Without this, Kafka's worker would apply the config writes that tidelog's workers have aborted.
+        self.java = environment.java_worker(classpath, {**settings, "isolation.level": COMMITTED})
+        self.ours = environment.tidelog_workers(3, settings)
+        own_settings = {
+            "plain": {},
+            "changed": {},
+            "deleted": {},
+            "paused": {},
+            "stopped": {},
+            "own-offsets": {"offsets.storage.topic": "own-offsets"},
+            "java-only": {"connector.class": "JavaOnlySource"},
+        }
+        self.sources = {name: Source(directory, name, "lines", own) for name, own in own_settings.items()}
+        self.sink = Sink(directory, "sink", "lines", {"tasks.max": "2"})
+        self.configs = {name: source.config for name, source in self.sources.items()} | {"sink": self.sink.config}
+        #: The files that no task may read, each with the lines that it had when its task stopped.
+        self.idle: dict[str, Source] = {}
+
+    def copy_lines(self) -> None:
+        """Appends to all files, and checks that exactly the lines of the running sources arrive, once each."""
+        for source in self.sources.values():
+            source.append(LINES_PER_TURN)
+        expected = list({**self.sources, **self.idle}.values())
+        self.sink.await_lines(expected)
+        expect_lines(self.sink.path.name, expected, self.sink.lines.elements(), exactly_once=True)
+        expect_lines("lines", expected, self.environment.observer.read("lines", COMMITTED), exactly_once=True)
+
+    def mark_idle(self, name: str) -> None:
+        self.idle[name] = copy.copy(self.sources[name])
+
+    def set_state(self, worker: Worker, name: str, action: str) -> None:
+        apply(worker, "PUT", f"/connectors/{name}/{action}")
+        state = {"pause": "PAUSED", "stop": "STOPPED", "resume": "RUNNING"}[action]
+        worker.await_state(name, state, tasks=0 if action == "stop" else 1)
+        if action == "resume":
+            del self.idle[name]
+        else:
+            self.mark_idle(name)
+
+    def expect_configs(self, worker: Worker) -> None:
+        expect_equal(sorted(self.configs), sorted(worker.call("GET", "/connectors")))
+        for name, config in self.configs.items():
+            # tidelog's workers hide the settings of a class that they lack.
+            if worker is self.java or name != "java-only":
+                expect_equal({**config, "name": name}, worker.call("GET", f"/connectors/{name}")["config"])
+
+    def java_starts(self) -> None:
+        self.environment.observer.create("lines")
+        start_all([self.java])
+        for name, config in self.configs.items():
+            apply(self.java, "PUT", f"/connectors/{name}/config", config)
+        self.copy_lines()
+        self.set_state(self.java, "paused", "pause")
+        self.set_state(self.java, "stopped", "stop")
+
+    def refuses_to_join_java(self) -> None:
+        observer, worker = self.environment.observer, self.ours[0]
+        # Kafka's worker writes nothing to the config topic while no connector changes.
+        before = observer.ends(CONFIG_TOPIC, UNCOMMITTED)
+        worker.start()
+        expect_equal(1, worker.wait())
+        assert "Apache Kafka's Connect workers" in worker.log().splitlines()[-1], worker.log()[-500:]
+        expect_equal(before, observer.ends(CONFIG_TOPIC, UNCOMMITTED))
+        self.copy_lines()
+        # With exactly-once sources, this write would fail if tidelog's worker had fenced the config producer.
+        self.java.call("POST", "/connectors/plain/restart?includeTasks=true&onlyFailed=true")
+
+    def tidelog_adopts(self) -> None:
+        stop_all([self.java], JVM_TERMINATED)
+        self.mark_idle("java-only")
+        start_all(self.ours)
+        self.expect_configs(self.ours[0])
+        self.ours[1].await_state("paused", "PAUSED", tasks=1)
+        self.ours[2].await_state("stopped", "STOPPED", tasks=0)
+        self.copy_lines()
+        status = json.dumps(self.ours[0].call("GET", "/connectors/java-only/status"))
+        assert "JavaOnlySource" in status and "RUNNING" not in status, status
+        for name in ("paused", "stopped"):
+            self.set_state(self.ours[0], name, "resume")
+        self.copy_lines()
+
+    def tidelog_changes_connectors(self) -> None:
+        first, second, third = self.ours
+        for name in ("created", "replacement"):
+            self.sources[name] = Source(self.environment.directory, name, "lines")
+        self.configs |= {"created": self.sources["created"].config, "changed": self.sources["replacement"].config}
+        del self.configs["deleted"]
+        first.call("DELETE", "/connectors/deleted")
+        second.call("PUT", "/connectors/changed/config", self.configs["changed"])
+        third.call("POST", "/connectors", {"name": "created", "config": self.configs["created"]})
+        self.set_state(first, "stopped", "stop")
+        self.set_state(second, "paused", "pause")
+        # The running tasks are the sink's two, and those of plain, changed, own-offsets and created.
+        await_tasks(self.ours, 6)
+        self.mark_idle("deleted")
+        self.mark_idle("changed")
+        self.copy_lines()
+
+    def java_takes_back(self) -> None:
+        stop_all(self.ours)
+        del self.idle["java-only"]
+        start_all([self.java])
+        self.expect_configs(self.java)
+        # Kafka's worker computes the tasks of a paused connector only when that is resumed.
+        self.java.await_state("paused", "PAUSED", tasks=0)
+        self.java.await_state("stopped", "STOPPED", tasks=0)
+        self.copy_lines()
+        for name in ("paused", "stopped"):
+            self.set_state(self.java, name, "resume")
+        self.copy_lines()
+
+    def tidelog_adopts_again(self) -> None:
+        stop_all([self.java], JVM_TERMINATED)
+        self.mark_idle("java-only")
+        start_all(self.ours)
+        self.expect_configs(self.ours[0])
+        self.copy_lines()
+        stop_all(self.ours)
+
+
+def steps(environment: Environment, classpath: str, exactly_once: bool) -> Steps:
+    scenario = Scenario(environment, classpath, exactly_once)
+    return {
+        "Kafka's worker runs, pauses and stops connectors": scenario.java_starts,
+        "tidelog's worker refuses to join that worker's group, and writes no config": scenario.refuses_to_join_java,
+        "tidelog's workers adopt the connectors, their states and their offsets": scenario.tidelog_adopts,
+        "they create, change, delete, pause and stop connectors": scenario.tidelog_changes_connectors,
+        "Kafka's worker takes all of that back, and resumes the class that tidelog lacks": scenario.java_takes_back,
+        "tidelog's workers adopt the connectors a second time": scenario.tidelog_adopts_again,
+    }
