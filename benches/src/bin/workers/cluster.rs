@@ -1,0 +1,215 @@
+//! A tidelog broker with distributed workers of either kind, and consumers that follow its topics.
+
+use std::fmt;
+use std::fs::{self, File};
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::mpsc::{self, Receiver};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use serde_json::{Value as Json, json};
+use tidelog_benches::client::Client;
+use tidelog_benches::node::{Node, Scratch, free_port, free_ports};
+use tidelog_benches::requests;
+use tidelog_core::kafka::RequestBody;
+use tidelog_core::kafka::messages::CreatableTopicConfig;
+
+use crate::Args;
+
+pub(crate) const CONFIG_TOPIC: &str = "connect-configs";
+pub(crate) const OFFSET_TOPIC: &str = "connect-offsets";
+pub(crate) const TOPIC: &str = "lines";
+
+/// The kind of worker to measure.
+#[derive(Debug)]
+pub(crate) enum System {
+    Tidelog,
+    /// The directory of the jars.
+    Java(PathBuf),
+}
+
+impl fmt::Display for System {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if matches!(self, Self::Tidelog) { "tidelog" } else { "java" })
+    }
+}
+
+/// A process that is killed with SIGKILL when it is dropped.
+#[derive(Debug)]
+struct Process(Child);
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // These fail only if the process was already reaped.
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct Worker {
+    process: Process,
+    pub(crate) address: SocketAddr,
+}
+
+impl Worker {
+    pub(crate) fn process(&self) -> u32 {
+        self.process.0.id()
+    }
+
+    /// Sends a REST request, and returns the body of a successful response.
+    pub(crate) fn call(&self, method: &str, path: &str, body: &str) -> io::Result<Json> {
+        let mut stream = TcpStream::connect(self.address)?;
+        // With HTTP/1.0 the response is not chunked, and ends with the connection.
+        let headers = format!("Host: {}\r\nContent-Type: application/json\r\nContent-Length", self.address);
+        stream.write_all(format!("{method} {path} HTTP/1.0\r\n{headers}: {}\r\n\r\n{body}", body.len()).as_bytes())?;
+        let mut response = String::new();
+        stream.read_to_string(&mut response)?;
+        let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
+        if head.split(' ').nth(1).is_some_and(|status| status.starts_with('2')) {
+            Ok(serde_json::from_str(body)?)
+        } else {
+            Err(io::Error::other(format!("{method} {path} failed: {body}")))
+        }
+    }
+}
+
+/// The fields are dropped in this order.
+#[derive(Debug)]
+pub(crate) struct Cluster<'a> {
+    pub(crate) workers: Vec<Worker>,
+    pub(crate) broker: Node,
+    scratch: Scratch,
+    args: &'a Args,
+}
+
+impl<'a> Cluster<'a> {
+    /// Starts the broker, and creates the topics that the benchmark itself reads or writes.
+    pub(crate) fn new(args: &'a Args) -> io::Result<Self> {
+        let scratch = Scratch::new(&args.dir.canonicalize()?, "workers")?;
+        let mut broker = Node::start(&args.binary, &scratch.path().join("data"), free_port()?)?;
+        broker.ready()?;
+        let mut client = Client::connect(broker.address())?;
+        for (topic, partitions) in [(CONFIG_TOPIC, 1), (OFFSET_TOPIC, 25)] {
+            let mut request = requests::create(topic, partitions, 1);
+            if let RequestBody::CreateTopics(create) = &mut request {
+                let (name, value) = ("cleanup.policy".to_owned(), Some("compact".to_owned()));
+                create.topics[0].configs.push(CreatableTopicConfig { name, value });
+            }
+            client.call(&request)?;
+        }
+        client.create_topic(TOPIC, 1, 1)?;
+        Ok(Self { workers: Vec::new(), broker, scratch, args })
+    }
+
+    pub(crate) fn dir(&self) -> &Path {
+        self.scratch.path()
+    }
+
+    /// Starts workers without waiting for them.
+    pub(crate) fn start_workers(&mut self, system: &System, count: usize, exactly_once: bool) -> io::Result<()> {
+        for address in free_ports(count)? {
+            let file = self.dir().join(format!("worker-{}.properties", address.port()));
+            fs::write(&file, worker_settings(self.broker.address(), address, exactly_once))?;
+            let mut command = match system {
+                System::Tidelog => Command::new(&self.args.binary),
+                System::Java(_) => Command::new("java"),
+            };
+            match system {
+                System::Tidelog => command.args(["--log", "warn", "connect", "distributed"]),
+                // The heap size and the collector of Kafka's start script.
+                System::Java(jars) => command
+                    .args([
+                        "-Xms256M",
+                        "-Xmx2G",
+                        "-XX:+UseG1GC",
+                        "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
+                        "-cp",
+                    ])
+                    .arg(jars.join("*"))
+                    .arg("org.apache.kafka.connect.cli.ConnectDistributed"),
+            };
+            let log = File::create(file.with_extension("log"))?;
+            let process = command.arg(file).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
+            self.workers.push(Worker { process: Process(process), address });
+        }
+        Ok(())
+    }
+
+    /// Repeats `attempt` at this interval until it succeeds. After the timeout, returns its last error.
+    pub(crate) fn retry<T>(&self, interval: Duration, mut attempt: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        let started = Instant::now();
+        loop {
+            match attempt() {
+                Err(_) if started.elapsed().as_secs() < self.args.timeout => thread::sleep(interval),
+                result => return result,
+            }
+        }
+    }
+
+    /// Creates a connector. Repeats the request while the worker starts, or rejects it because of a rebalance.
+    pub(crate) fn create(&self, worker: &Worker, name: &str, config: &Json) -> io::Result<()> {
+        let (path, body) = (format!("/connectors/{name}/config"), config.to_string());
+        self.retry(Duration::from_millis(100), || worker.call("PUT", &path, &body)).map(drop)
+    }
+
+    /// Starts a consumer of the committed values of a topic.
+    pub(crate) fn follow(&self, topic: &str) -> io::Result<Follower> {
+        let mut process = Command::new(&self.args.binary)
+            .args(["consume", topic, "--from-beginning", "--isolation-level", "read_committed", "--bootstrap-server"])
+            .arg(self.broker.address().to_string())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()?;
+        let lines = BufReader::new(process.stdout.take().expect("piped")).lines();
+        let (sender, values) = mpsc::channel();
+        thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send((Instant::now(), line))));
+        Ok(Follower { _process: Process(process), values, timeout: Duration::from_secs(self.args.timeout) })
+    }
+}
+
+/// A consumer that notes when each value arrives.
+#[derive(Debug)]
+pub(crate) struct Follower {
+    _process: Process,
+    values: Receiver<(Instant, String)>,
+    timeout: Duration,
+}
+
+impl Follower {
+    /// Passes values to `is_last` until it returns true, and returns when that value arrived.
+    pub(crate) fn until(&self, what: &str, mut is_last: impl FnMut(&str) -> bool) -> io::Result<Instant> {
+        let started = Instant::now();
+        loop {
+            let next = self.values.recv_timeout(self.timeout.saturating_sub(started.elapsed()));
+            let (at, value) = next.map_err(|error| io::Error::other(format!("cannot receive {what}: {error}")))?;
+            if is_last(&value) {
+                return Ok(at);
+            }
+        }
+    }
+}
+
+/// Returns the config of a source that reads this file.
+pub(crate) fn source_config(name: &str, file: &Path) -> Json {
+    let class = "org.apache.kafka.connect.file.FileStreamSourceConnector";
+    json!({ "name": name, "connector.class": class, "file": file, "topic": TOPIC })
+}
+
+/// Both kinds of worker get the same file. The session and the reassignment delay are tidelog's defaults: Kafka's
+/// would leave the tasks of a dead worker unassigned for five minutes.
+fn worker_settings(broker: SocketAddr, listener: SocketAddr, exactly_once: bool) -> String {
+    let converter = "org.apache.kafka.connect.storage.StringConverter";
+    let support = if exactly_once { "enabled" } else { "disabled" };
+    format!(
+        "bootstrap.servers={broker}\nlisteners=http://{listener}\ngroup.id=connect-cluster\n\
+         key.converter={converter}\nvalue.converter={converter}\nplugin.discovery=service_load\n\
+         config.storage.topic={CONFIG_TOPIC}\noffset.storage.topic={OFFSET_TOPIC}\n\
+         status.storage.topic=connect-status\nstatus.storage.replication.factor=1\n\
+         offset.flush.interval.ms=10000\nexactly.once.source.support={support}\n\
+         session.timeout.ms=6000\nheartbeat.interval.ms=1000\nscheduled.rebalance.max.delay.ms=0\n"
+    )
+}
