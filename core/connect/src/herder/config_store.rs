@@ -34,7 +34,7 @@ const WRITERS_MAX: usize = 1_000;
 
 const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a writer reads before it suspects that another one has fenced it and left a transaction open.
-const READ_TIMEOUT: Duration = Duration::from_secs(3);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 /// Writers that fence each other retry after a random delay below a bound, which doubles between these values.
 const BACKOFF: (Duration, Duration) = (Duration::from_millis(20), Duration::from_secs(2));
 const URGENT_BACKOFF_MAX: Duration = Duration::from_millis(200);

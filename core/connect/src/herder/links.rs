@@ -6,8 +6,8 @@ use crate::link::Link;
 use crate::rng::Rng;
 use crate::time::Duration;
 
-/// Short timeouts let the worker turn to another broker well within its session.
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
+/// Short timeouts let the worker turn to another broker before the others give up on it.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// A partition that has just been read or retried waits at most this long for a fetch of the others to return.
 const FETCH_WAIT: Duration = Duration::from_millis(500);
@@ -25,7 +25,6 @@ impl Links {
     /// Derives the configuration from that of the tasks' clients.
     pub(super) fn new(tasks: &client::Config) -> Self {
         let config = client::Config {
-            request_timeout: REQUEST_TIMEOUT,
             delivery_timeout: CALL_TIMEOUT,
             fetch_max_wait: FETCH_WAIT,
             allow_auto_topic_creation: false,
@@ -35,22 +34,28 @@ impl Links {
     }
 
     pub(super) fn open(&mut self, purpose: &str) -> Link {
+        self.open_with_timeout(purpose, REQUEST_TIMEOUT)
+    }
+
+    pub(super) fn open_with_timeout(&mut self, purpose: &str, request_timeout: Duration) -> Link {
         self.last += 1;
         let seed = Rng::stream(self.config.seed, &[self.last]).next_u64();
-        Link::new(self.last, client::Config { client_id: format!("connect-{purpose}"), seed, ..self.config.clone() })
+        let client_id = format!("connect-{purpose}");
+        Link::new(self.last, client::Config { client_id, seed, request_timeout, ..self.config.clone() })
     }
 }
 
-/// Logs a problem once, however often a retry meets it.
+/// Logs a problem once, however often a retry meets it. Numbers such as partitions do not make it another problem.
 #[derive(Debug, Default)]
 pub(super) struct Problem(Option<String>);
 
 impl Problem {
     pub(super) fn report(&mut self, text: String, out: &mut Vec<WorkerEffect>) {
-        if self.0.as_ref() != Some(&text) {
+        let words = |text: &str| text.replace(char::is_numeric, "");
+        if self.0.as_deref().map(words) != Some(words(&text)) {
             out.push(WorkerEffect::Warning(format!("{text}; will retry")));
-            self.0 = Some(text);
         }
+        self.0 = Some(text);
     }
 
     pub(super) fn clear(&mut self) {

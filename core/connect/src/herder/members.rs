@@ -63,7 +63,8 @@ impl Members {
         let (session, heartbeat) = (cluster.session, cluster.heartbeat);
         let group = GroupConfig { session, heartbeat, rebalance: session, ..GroupConfig::new(&cluster.group) };
         Self {
-            link: links.open("worker"),
+            // An unanswered heartbeat must leave time to find the next coordinator.
+            link: links.open_with_timeout("worker", Duration(session.0 / 2)),
             config: MembershipConfig::new(group, PROTOCOL_TYPE, PROTOCOL, json!(own).to_string().into()),
             phase: Phase::Outside(None),
             known: (None, None),
