@@ -101,6 +101,11 @@ fn source_must_number_its_records() {
 }
 
 #[test]
+fn transaction_must_end_at_an_offset() {
+    assert_fails(&raw("no-offset"), &["records: ends after record 0, which has no offset"]);
+}
+
+#[test]
 fn source_must_send_the_expected_records_and_accept_its_own_offsets() {
     let mut test = source("rejects-offsets");
     test["records"] = json!(3);

@@ -59,6 +59,16 @@ class Lines(Source):
             time.sleep(3600)
 
 
+class Receipts(Lines):
+    """Ends its own transactions, and logs where each record was written."""
+
+    name = "test.Receipts"
+    defines_transactions = True
+
+    def produced(self, record: Record, position: Position | None) -> None:
+        print(f"{record.value} is at {position and position.offset}, epoch above zero: {self.config.task.epoch > 0}")
+
+
 class Hanging(Source):
     name = "test.Hanging"
     call_timeout = 0.5
@@ -114,5 +124,5 @@ class Pairs(JsonLines):
 
 if __name__ == "__main__":
     # An argument selects one class.
-    classes = (Lines, Hanging, JsonLines, Pairs)
+    classes = (Lines, Receipts, Hanging, JsonLines, Pairs)
     run(*([it for it in classes if it.__name__ in sys.argv] or classes))

@@ -11,7 +11,7 @@ import sys
 import time
 from typing import Any
 
-DESCRIPTOR = {"class": "test.Raw", "type": "source", "keys": [{"name": "fault"}]}
+DESCRIPTOR = {"class": "test.Raw", "type": "source", "keys": [{"name": "fault"}], "capabilities": ["transactions"]}
 
 
 def write(data: bytes) -> None:
@@ -24,8 +24,9 @@ def send(message: dict[str, Any], body: bytes = b"") -> None:
     write(struct.pack(">II", 4 + len(header) + len(body), len(header)) + header + body)
 
 
-def send_record(number: int, value: bytes = b"raw") -> None:
-    row = struct.pack(">IiqIi2s", 0, -1, -1, 0, 2, b"{}") + struct.pack(">BiiBii", 0, -1, -1, 1, -1, len(value))
+def send_record(number: int, value: bytes = b"raw", has_offset: bool = True) -> None:
+    offset = struct.pack(">i2s", 2, b"{}") if has_offset else struct.pack(">i", -1)
+    row = struct.pack(">IiqI", 0, -1, -1, 0) + offset + struct.pack(">BiiBii", 0, -1, -1, 1, -1, len(value))
     send({"type": "batch", "first": number, "count": 1, "topics": ["raw"], "sources": [{}]}, row + value + bytes(4))
 
 
@@ -79,7 +80,8 @@ def serve(fault: str | None) -> None:
         elif message["type"] == "credit" and not has_sent:
             for number in range(1000 if fault == "floods-records" else 0):
                 send_record(number, bytes(500_000))
-            send_record(1 if fault == "wrong-number" else 0)
+            send_record(1 if fault == "wrong-number" else 0, has_offset=fault != "no-offset")
+            send({"type": "transaction_boundary"})
             has_sent = True
         elif message["type"] == "close":
             send({"type": "closed"})

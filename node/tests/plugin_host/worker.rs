@@ -97,6 +97,29 @@ fn source_resumes_from_its_offsets_after_its_own_crash_and_that_of_the_worker() 
 }
 
 #[test]
+fn exactly_once_source_ends_its_own_transactions_and_learns_its_positions() {
+    let mut worker = worker_with_plugins(
+        "group.id=g\nconfig.storage.topic=configs\noffset.storage.topic=offsets\noffset.storage.partitions=1\n\
+         status.storage.topic=statuses\nstatus.storage.partitions=1\nexactly.once.source.support=enabled",
+    );
+    let last = |value: &str| json!({ "value": value, "ends_transaction": true });
+    worker.write("in", format!("a\n{}\nc\ncrash\n{}\n", last("b"), last("d")));
+    worker.start(&["--config=transaction.state.log.num.partitions=1"]);
+    let settings = json!({ "connector.class": "Receipts", "exactly.once.support": "required", "transaction.boundary": "connector" });
+    assert_eq!(put(&worker, "in", &source(merged(settings.clone(), json!({ "file": "missing" })))).code, 400);
+    create(&worker, "in", &source(settings));
+    worker.logged("ended unexpectedly");
+    worker.logged("d is at ");
+    assert!(worker.logged("c is at ").ends_with("epoch above zero: True"));
+    let broker = format!("--bootstrap-server={}", worker.broker);
+    let consume = ["consume", "t", "--from-beginning", "--exit-at-end", "--isolation-level=read_committed", &broker];
+    eventually(|| {
+        let values = String::from_utf8(worker.run(&consume, b"").stdout).expect("text");
+        if values == "a\nb\nc\ncrash\nd\n" { Ok(()) } else { Err(values) }
+    });
+}
+
+#[test]
 fn tasks_share_the_work_up_to_the_limit_of_the_class() {
     let worker = started("a\nb\nc\n");
     let created = put(&worker, "in", &source(json!({ "tasks.max": 5 })));
