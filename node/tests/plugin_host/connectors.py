@@ -113,6 +113,7 @@ class Pairs(JsonLines):
     """Flushes whenever it has two records or more."""
 
     name = "test.Pairs"
+    aliases = ("com.acme.PairsConnector",)
     own_flush = True
 
     def flush_due(self) -> list[Position]:

@@ -144,7 +144,8 @@ fn rejected_record_fails_the_task_or_becomes_a_dead_letter() {
 fn sink_with_its_own_schedule_commits_what_it_reports_and_the_rest_when_it_stops() {
     let worker = started("a\nb\n");
     create(&worker, "in", &source(json!({})));
-    create(&worker, "out", &sink(json!({ "connector.class": "test.Pairs" })));
+    create(&worker, "out", &sink(json!({ "connector.class": "com.acme.PairsConnector" })));
+    worker.logged("connector.class=com.acme.PairsConnector runs test.Pairs of the plugin connectors");
     await_offsets(&worker, "out", &[json!({ "kafka_offset": 2 })]);
     worker.write("in", "a\nb\nc\n");
     eventually(|| {

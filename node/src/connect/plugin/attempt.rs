@@ -28,6 +28,7 @@ pub(in crate::connect) async fn run(
 ) {
     let relay = async {
         let mut attempt = Attempt::start(&connector)?;
+        attempt.replies.extend(connector.alias_note().map(FromConnector::Note));
         loop {
             tokio::select! {
                 biased;

@@ -121,6 +121,13 @@ impl PluginConnector {
         self.class.declared
     }
 
+    /// Returns a line for the log if the config names a class, such as a Java one, that this connector stands in for.
+    pub(super) fn alias_note(&self) -> Option<String> {
+        let (named, declared) = (self.config.get("connector.class")?, self.declared());
+        let (class, plugin) = (&declared.class, &self.program().manifest.name);
+        declared.aliases.contains(named).then(|| format!("connector.class={named} runs {class} of the plugin {plugin}"))
+    }
+
     /// Hides the connector's passwords in a text from the plugin, which may reach the log and the REST API.
     pub(super) fn redact(&self, text: String) -> String {
         let keys = self.declared().keys.iter().filter(|key| key.kind == KeyType::Password);
