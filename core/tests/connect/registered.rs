@@ -238,7 +238,8 @@ fn invalid_settings_reject_a_change_and_are_listed_in_a_validation() {
 #[test]
 fn checked_offsets_replace_the_submitted_ones_and_resets_stay() {
     let (world, _) = with_connector();
-    let offsets = |offset: Json| json!({ "offsets": [{ "partition": { "p": 1 }, "offset": null }, { "partition": { "p": 2 }, "offset": offset }] });
+    let reset = json!({ "partition": { "p": 1 }, "offset": null });
+    let offsets = |offset: Json| json!({ "offsets": [reset, { "partition": { "p": 2 }, "offset": offset }] });
     let submitted = request("PATCH", "/connectors/a/offsets", &offsets(json!({ "at": "7" })));
     let check = world.worker.external_check(&submitted, &ProviderValues::new()).expect("a check");
     assert_eq!(json!(check.offsets()), json!([[{ "p": 2 }, { "at": "7" }]]));

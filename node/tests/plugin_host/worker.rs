@@ -105,7 +105,9 @@ fn exactly_once_source_ends_its_own_transactions_and_learns_its_positions() {
     let last = |value: &str| json!({ "value": value, "ends_transaction": true });
     worker.write("in", format!("a\n{}\nc\ncrash\n{}\n", last("b"), last("d")));
     worker.start(&["--config=transaction.state.log.num.partitions=1"]);
-    let settings = json!({ "connector.class": "Receipts", "exactly.once.support": "required", "transaction.boundary": "connector" });
+    let settings = json!({
+        "connector.class": "Receipts", "exactly.once.support": "required", "transaction.boundary": "connector",
+    });
     assert_eq!(put(&worker, "in", &source(merged(settings.clone(), json!({ "file": "missing" })))).code, 400);
     create(&worker, "in", &source(settings));
     worker.logged("ended unexpectedly");

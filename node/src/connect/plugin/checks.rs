@@ -1,5 +1,5 @@
-//! Runs a plugin's own `validate` and `check_offset` in a short-lived process, before a REST request reaches the worker.
-//! A check that is slow or crashes affects only its request.
+//! Runs a plugin's own `validate` and `check_offset` in a short-lived process, before a REST request reaches the
+//! worker. A check that is slow or crashes affects only its request.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! `tidelog plugin test`: the conformance suite. It takes the place of a worker and its brokers, and runs each test case
-//! of the manifest through the same code as a worker.
+//! `tidelog plugin test`: the conformance suite. It takes the place of a worker and its brokers, and runs each test
+//! case of the manifest through the same code as a worker.
 
 mod common;
 mod harness;

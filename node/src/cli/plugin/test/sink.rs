@@ -75,7 +75,7 @@ impl<'a> Writer<'a> {
             && let Some(refused) = refused.first()
         {
             return Err(CheckError::Unmet(format!(
-                "the sink rejected a record ({}); if it needs records of another form, list them in the test's \"values\"",
+                "the sink rejected a record ({}); if it needs other records, list them in the test's \"values\"",
                 refused.why
             )));
         }
