@@ -69,12 +69,13 @@ fn describe(mut command: Command, line: &str) -> Result<Vec<u8>, ProjectError> {
         let _ = sender.send(stdout.take(FRAME_BYTES_MAX as u64).read_to_end(&mut output).map(|_| output));
     };
     thread::Builder::new().spawn(read).map_err(start)?;
-    let output = receiver.recv_timeout(DESCRIBE_TIMEOUT);
-    while output.is_ok() && started.elapsed() < DESCRIBE_TIMEOUT {
-        match child.try_wait().map_err(start)? {
-            Some(status) if status.success() => return output.expect("the loop's condition holds").map_err(start),
-            Some(status) => return Err(ProjectError::Failed(line.to_owned(), status)),
-            None => thread::sleep(EXIT_POLL_INTERVAL),
+    if let Ok(output) = receiver.recv_timeout(DESCRIBE_TIMEOUT) {
+        while started.elapsed() < DESCRIBE_TIMEOUT {
+            match child.try_wait().map_err(start)? {
+                Some(status) if status.success() => return output.map_err(start),
+                Some(status) => return Err(ProjectError::Failed(line.to_owned(), status)),
+                None => thread::sleep(EXIT_POLL_INTERVAL),
+            }
         }
     }
     child.kill().and_then(|()| child.wait()).map_err(start)?;
