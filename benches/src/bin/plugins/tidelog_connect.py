@@ -1,0 +1,1 @@
+../../../../node/sdk/python/tidelog_connect.py
