@@ -177,7 +177,8 @@ mod tests {
             ("root/.staging/unpacked", "d", "1.0.0", "any"),
         ] {
             let manifest = json!({
-                "name": name, "version": version, "platform": platform, "license": "MIT", "protocol": 1, "command": ["x"],
+                "name": name, "version": version, "platform": platform, "license": "MIT", "protocol": 1,
+                "command": ["x"],
             });
             write(top.join(dir).join(MANIFEST_FILE), &manifest.to_string());
         }

@@ -24,7 +24,7 @@ pub(crate) enum ProjectError {
     Start(String, io::Error),
     #[error("`{0}` failed ({1}): correct the errors that it has printed")]
     Failed(String, ExitStatus),
-    #[error("`{0}` did not exit within {seconds} s: it must print its descriptors and exit", seconds = DESCRIBE_TIMEOUT.as_secs())]
+    #[error("`{0}` did not exit within {DESCRIBE_TIMEOUT:?}: it must print its descriptors and exit")]
     TimedOut(String),
     #[error("`{0}` printed invalid descriptors: {1}")]
     Descriptors(String, ManifestError),
