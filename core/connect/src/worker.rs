@@ -134,7 +134,7 @@ impl Worker {
                     herder.drive(now, connectors, out);
                 }
                 offset_admin.drive(now, out);
-                (herder.is_finished(), herder.deadline())
+                (herder.is_finished(), herder.deadline(now.mono))
             }
         }
     }
@@ -244,7 +244,7 @@ impl Worker {
             (FromTask::Stopped, mode) => {
                 self.connectors.stopped(&task);
                 if let Mode::Distributed(herder) = mode {
-                    herder.on_task_stopped(&task);
+                    herder.on_task_stopped(now, &task);
                 }
             }
             _ => {}

@@ -92,8 +92,9 @@ impl Committer {
         self.queue.iter().any(|commit| commit.task == *task)
     }
 
-    pub(super) fn is_idle(&self) -> bool {
-        self.queue.is_empty()
+    /// Returns the number of commits that have not ended.
+    pub(super) fn pending(&self) -> usize {
+        self.queue.len()
     }
 
     /// Switches to the transactional id of a new membership, and drops the commits of the old one.

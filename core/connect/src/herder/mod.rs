@@ -46,6 +46,9 @@ use view::ClusterTasks;
 /// How long a stopping worker waits for its last offsets and statuses, and then for LeaveGroup.
 const DEPARTURE_WAIT: Duration = Duration::from_secs(2);
 
+/// Tasks that stop within this time share one reconciliation and one write.
+const STOP_BATCH_WAIT: Duration = Duration::from_millis(10);
+
 /// The progress of leaving the group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Departure {
@@ -83,8 +86,9 @@ pub(crate) struct Herder {
     confirming_since: Option<Instant>,
     /// Since when tasks have waited for a write of this worker.
     owes_since: Option<Instant>,
-    /// Whether the tasks and the assignments must be reconciled.
+    /// Whether the tasks and the assignments must be reconciled, now or at the latest at that time.
     is_stale: bool,
+    stale_at: Option<Instant>,
     is_started: bool,
     departure: Option<Departure>,
     is_stopping: bool,
@@ -113,6 +117,7 @@ impl Herder {
             confirming_since: None,
             owes_since: None,
             is_stale: false,
+            stale_at: None,
             is_started: false,
             departure: None,
             is_stopping: false,
@@ -154,9 +159,9 @@ impl Herder {
         self.owner.publish(now, task, &mut self.cluster, connectors);
     }
 
-    pub(crate) fn on_task_stopped(&mut self, task: &TaskId) {
+    pub(crate) fn on_task_stopped(&mut self, now: Instant, task: &TaskId) {
         self.owner.cancel_confirmation(task);
-        self.is_stale = true;
+        self.stale_at.get_or_insert(now + STOP_BATCH_WAIT);
     }
 
     pub(crate) fn on_new_topics(&mut self, now: Now, task: &TaskId, topics: &[Arc<str>]) {
@@ -250,13 +255,13 @@ impl Herder {
     }
 
     fn act(&mut self, now: Instant, connectors: &mut Connectors, out: &mut Vec<WorkerEffect>) {
-        let is_stale = std::mem::take(&mut self.is_stale);
+        let is_stale = std::mem::take(&mut self.is_stale) | self.stale_at.take_if(|at| *at <= now).is_some();
         if is_stale && self.cluster.members.has_joined() {
             self.owner.reconcile(now, (&mut self.cluster, connectors), &mut self.resolver, out);
             self.adoptions.reconcile(connectors, &mut self.resolver, out);
             self.resolver.finish(out);
         }
-        self.owner.renew(&self.cluster, connectors, out);
+        self.owner.renew(now, &self.cluster, connectors, out);
         self.leader.drive(now, self.cluster.view(connectors), is_stale, out);
         self.commit_offsets(now, connectors, out);
         self.is_stale |= self.owner.confirm(now, &mut self.cluster, connectors, out);
@@ -365,7 +370,7 @@ impl Herder {
         if self.departure == Some(Departure::StoppingTasks) && !self.is_stale && !connectors.has_live_tasks() {
             self.departure = Some(Departure::Flushing(now + DEPARTURE_WAIT));
         }
-        let is_flushed = self.cluster.committer.is_idle() && self.cluster.statuses.is_flushed();
+        let is_flushed = self.cluster.committer.pending() == 0 && self.cluster.statuses.is_flushed();
         if matches!(self.departure, Some(Departure::Flushing(deadline)) if is_flushed || deadline <= now) {
             self.cluster.members.leave((!self.is_stopping).then(|| now + self.write_timeout()));
             (self.departure, self.is_stale) = (Some(Departure::Leaving(now + DEPARTURE_WAIT)), true);
@@ -377,7 +382,7 @@ impl Herder {
     }
 
     /// Returns when [`Herder::drive`] must be called next.
-    pub(crate) fn deadline(&mut self) -> Option<Instant> {
+    pub(crate) fn deadline(&mut self, now: Instant) -> Option<Instant> {
         if self.is_finished() {
             return None;
         }
@@ -391,7 +396,8 @@ impl Herder {
             self.cluster.store.deadline(),
         ];
         let writes = writes.into_iter().flatten().filter(|_| !self.has_failed);
-        let parts = [self.cluster.deadline(), self.leader.deadline(), self.owner.deadline(), departure];
+        let parts =
+            [self.cluster.deadline(), self.leader.deadline(), self.owner.deadline(now), self.stale_at, departure];
         let requests = [self.requests.deadline(&self.cluster), self.offset_requests.deadline()];
         let next = parts.into_iter().chain(requests).flatten().chain(writes).min();
         self.cluster.links().chain([&mut self.leader.link]).filter_map(|link| link.deadline()).chain(next).min()

@@ -18,8 +18,10 @@ use crate::task::{ExactlyOnce, Ownership};
 use crate::time::{Duration, Instant};
 use crate::{ConnectorConfig, SourceOffsets, TaskId, ToTask};
 
-/// How often the status of a task that is waiting to start says what it waits for.
+/// How long a task waits to start before its status says what it waits for, and how often that is updated.
 const EXPLAIN_INTERVAL: Duration = Duration::from_secs(2);
+
+const SUSPENDED: &str = "the worker has lost contact with its group coordinator, or a rebalance is taking long";
 
 /// An assignment that this worker has begun to act on.
 #[derive(Debug)]
@@ -42,7 +44,7 @@ struct Confirmation {
     attempt: u32,
     assignment: Ticket,
     offsets: Option<Read>,
-    explain_at: Instant,
+    since: Instant,
     obstacle: Option<String>,
 }
 
@@ -50,9 +52,14 @@ struct Confirmation {
 pub(super) struct Owner {
     owned: BTreeMap<TaskId, Owned>,
     confirming: BTreeMap<TaskId, Confirmation>,
+    /// What those attempts wait for, as of the last time that they were checked, and the time of the next check.
+    progress: (u64, u64, usize),
+    explain_at: Option<Instant>,
     /// The tasks that have stopped, and whose assignments this worker still holds.
     stopped: Vec<TaskId>,
     lease: Instant,
+    /// Whether the lease has expired while tasks were running.
+    is_suspended: bool,
     /// Whether all tasks must stop, because the worker is about to leave the group.
     pub(super) is_draining: bool,
 }
@@ -125,10 +132,31 @@ impl Owner {
         settled.filter_map(|task| Some((task, cluster.held(task).filter(|it| it.epoch == self.owned[task].epoch)?)))
     }
 
-    /// Passes a renewed lease on to the tasks.
-    pub(super) fn renew(&mut self, cluster: &Cluster, connectors: &Connectors, out: &mut Vec<WorkerEffect>) {
+    /// Passes a renewed lease on to the tasks, and logs when it expires.
+    pub(super) fn renew(
+        &mut self,
+        now: Instant,
+        cluster: &Cluster,
+        connectors: &Connectors,
+        out: &mut Vec<WorkerEffect>,
+    ) {
         if self.lease != cluster.members.lease() {
             self.send_leases(cluster, connectors, out);
+        }
+        let is_suspended = self.lease <= now && cluster.members.own_id().is_some() && connectors.has_live_tasks();
+        match (std::mem::replace(&mut self.is_suspended, is_suspended), is_suspended) {
+            (false, true) => out.push(WorkerEffect::Warning(format!("all tasks are suspended, because {SUSPENDED}"))),
+            (true, false) if now < self.lease => out.push(WorkerEffect::Note("the tasks continue".to_owned())),
+            _ => {}
+        }
+    }
+
+    /// Shows a running task of this worker as waiting while the lease is expired. The status topic does not, because
+    /// writing the status of every task would add to the load that may have delayed the heartbeats.
+    pub(super) fn with_suspension(&self, report: TaskReport) -> TaskReport {
+        match self.is_suspended && report.state == "RUNNING" {
+            true => TaskReport::new("RESTARTING", &report.worker, Some(format!("suspended, because {SUSPENDED}"))),
+            false => report,
         }
     }
 
@@ -182,8 +210,9 @@ impl Owner {
     }
 
     pub(super) fn begin_confirmation(&mut self, now: Instant, task: TaskId, attempt: u32, cluster: &mut Cluster) {
-        let (assignment, explain_at) = (cluster.store.table.read_to(End::Stable), now + EXPLAIN_INTERVAL);
-        self.confirming.insert(task, Confirmation { attempt, assignment, offsets: None, explain_at, obstacle: None });
+        let assignment = cluster.store.table.read_to(End::Stable);
+        self.confirming.insert(task, Confirmation { attempt, assignment, offsets: None, since: now, obstacle: None });
+        self.explain_at.get_or_insert(now + EXPLAIN_INTERVAL);
     }
 
     pub(super) fn cancel_confirmation(&mut self, task: &TaskId) {
@@ -198,6 +227,11 @@ impl Owner {
         connectors: &Connectors,
         out: &mut Vec<WorkerEffect>,
     ) -> bool {
+        let progress = (cluster.store.table.progress(), cluster.offsets.progress(), cluster.committer.pending());
+        let explains = self.explain_at.take_if(|at| *at <= now).is_some();
+        if std::mem::replace(&mut self.progress, progress) == progress && !explains {
+            return false;
+        }
         let (mut explained, mut failed) = (Vec::new(), Vec::new());
         for (task, mut confirmation) in std::mem::take(&mut self.confirming) {
             let Some(epoch) = self.owned.get(&task).map(|owned| owned.epoch) else { continue };
@@ -212,12 +246,13 @@ impl Owner {
                     self.owned.entry(task).and_modify(|owned| owned.offsets = Some((topics, offsets)));
                 }
                 Ok(None) => {
-                    explained.extend(confirmation.explain(now, cluster).then(|| task.clone()));
+                    explained.extend((explains && confirmation.explain(now, cluster)).then(|| task.clone()));
                     self.confirming.insert(task, confirmation);
                 }
                 Err(why) => failed.push((task, why)),
             }
         }
+        self.explain_at = (!self.confirming.is_empty()).then(|| self.explain_at.unwrap_or(now + EXPLAIN_INTERVAL));
         explained.iter().for_each(|task| self.publish(now, task, cluster, connectors));
         failed.iter().for_each(|(task, why)| self.fail(now, (task, why), (cluster, connectors), out));
         !failed.is_empty()
@@ -248,8 +283,8 @@ impl Owner {
         self.owned.get(task).map(|owned| owned.epoch)
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
-        self.confirming.values().map(|confirmation| confirmation.explain_at).min()
+    pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
+        self.explain_at.into_iter().chain(Some(self.lease).filter(|at| now < *at)).min()
     }
 }
 
@@ -280,10 +315,9 @@ impl Confirmation {
 
     /// Updates the description of the delay if that is due. Returns whether it has changed.
     fn explain(&mut self, now: Instant, cluster: &Cluster) -> bool {
-        if now < self.explain_at {
+        if now < self.since + EXPLAIN_INTERVAL {
             return false;
         }
-        self.explain_at = now + EXPLAIN_INTERVAL;
         let obstacle = match &self.offsets {
             Some(read) => cluster.offsets.obstacle(read),
             None if cluster.store.table.has_reached(self.assignment) => {

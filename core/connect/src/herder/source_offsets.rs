@@ -104,6 +104,11 @@ impl SourceOffsets {
         Ok(is_complete)
     }
 
+    /// Returns a number that changes when a read may have completed.
+    pub(super) fn progress(&self) -> u64 {
+        self.topics.values().map(|topic| topic.table.progress()).sum()
+    }
+
     /// Describes what delays the read.
     pub(super) fn obstacle(&self, read: &Read) -> String {
         let tables = read.tickets.iter().map(|(topic, ticket)| (&self.topics[topic].table, *ticket));

@@ -41,7 +41,8 @@ pub(super) struct Statuses {
     unsent: BTreeMap<String, Option<Json>>,
     /// A key has at most one write in flight, so that a retry cannot overtake a newer value.
     in_flight: BTreeMap<CallId, (String, Option<Json>)>,
-    busy_keys: BTreeSet<String>,
+    /// Those keys, each with the value to write next.
+    busy_keys: BTreeMap<String, Option<Option<Json>>>,
     retry_at: Option<Instant>,
     problem: Problem,
 }
@@ -128,7 +129,9 @@ impl Statuses {
     pub(super) fn write(&mut self, now: Instant, out: &mut Vec<WorkerEffect>) {
         for (call, result) in self.link.take_completed() {
             let Some((key, value)) = self.in_flight.remove(&call) else { continue };
-            self.busy_keys.remove(&key);
+            if let Some(next) = self.busy_keys.remove(&key).flatten() {
+                self.unsent.entry(key.clone()).or_insert(next);
+            }
             match result {
                 Ok(_) => self.problem.clear(),
                 Err(failure) => {
@@ -139,11 +142,12 @@ impl Statuses {
             }
         }
         self.retry_at.take_if(|at| *at <= now);
-        for (key, value) in std::mem::take(&mut self.unsent) {
-            if self.retry_at.is_some() || !self.busy_keys.insert(key.clone()) {
-                self.unsent.insert(key, value);
+        while let Some((key, value)) = self.retry_at.is_none().then(|| self.unsent.pop_first()).flatten() {
+            if let Some(next) = self.busy_keys.get_mut(&key) {
+                *next = Some(value);
                 continue;
             }
+            self.busy_keys.insert(key.clone(), None);
             let bytes = value.as_ref().map(|value| Bytes::from(value.to_string()));
             let record = Record { key: Some(key.clone().into()), value: bytes, ..Record::default() };
             let call =

@@ -33,6 +33,7 @@ impl Tasks for ClusterTasks<'_> {
             return TaskReport::new("RESTARTING", &assignment.worker, None);
         }
         let own = self.owner.report(self.now, (task, assignment.epoch), self.worker(), self.connectors);
+        let own = own.map(|report| self.owner.with_suspension(report));
         let report = own.or_else(|| self.cluster.statuses.task(task, assignment.epoch));
         report.unwrap_or_else(|| TaskReport::new("UNASSIGNED", &assignment.worker, None))
     }

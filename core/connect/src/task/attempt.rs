@@ -151,11 +151,6 @@ impl Attempt {
         self.prerequisites.is_empty()
     }
 
-    /// Returns whether the worker shows the task as running.
-    pub(super) fn is_running(&self) -> bool {
-        self.is_launched() && self.standstill != Stall::Reported
-    }
-
     /// Returns whether a sink's connector may write to the external system without a further message.
     pub(super) fn has_unflushed_records(&self) -> bool {
         self.writes != Writes::None

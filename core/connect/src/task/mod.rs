@@ -153,8 +153,6 @@ impl Task {
                 return self.suspend(now, input, out);
             }
             if lease.suspended_at.take().is_some() {
-                let is_running = matches!(&self.phase, Phase::Active(attempt) if attempt.is_running());
-                out.extend(is_running.then_some(TaskEffect::Worker(FromTask::Is(State::Running))));
                 std::mem::take(&mut lease.deferred).into_iter().for_each(|input| self.handle(now, input, out));
             }
         }
@@ -172,14 +170,9 @@ impl Task {
             (self.goal, self.stop_deadline) = (Goal::Stop, Some(now.mono));
             return self.finish(now, out);
         }
-        let is_new = lease.suspended_at.is_none();
         let end_at = *lease.suspended_at.get_or_insert(now.mono) + SUSPENSION_MAX;
         lease.deferred.extend(Some(input).filter(|input| !matches!(input, TaskInput::Wake)));
         let Phase::Active(attempt) = &self.phase else { return };
-        if is_new {
-            let why = "its worker has lost contact with the group coordinator, or the group is rebalancing".to_owned();
-            out.push(TaskEffect::Worker(FromTask::Is(State::Waiting { why })));
-        }
         if attempt.has_unflushed_records() || end_at <= now.mono {
             self.end(now, out);
             self.phase = Phase::Backoff(now.mono);

@@ -32,8 +32,9 @@ impl EndOffsets {
         self.requested
     }
 
-    pub(super) fn has_reached(&self, round: u64) -> bool {
-        round <= self.reached
+    /// Returns the last round that the reader has passed.
+    pub(super) fn reached(&self) -> u64 {
+        self.reached
     }
 
     /// Sends the lookups that are due.

@@ -143,7 +143,12 @@ impl Table {
     }
 
     pub(super) fn has_reached(&self, Ticket(end, round): Ticket) -> bool {
-        self.ends[end as usize].has_reached(round)
+        round <= self.ends[end as usize].reached()
+    }
+
+    /// Returns a number that changes when a ticket is reached or the topic is given up.
+    pub(super) fn progress(&self) -> u64 {
+        self.ends.iter().map(EndOffsets::reached).sum::<u64>() + u64::from(self.failure.is_some())
     }
 
     /// Describes what keeps the reader from reaching the end.
