@@ -1,10 +1,13 @@
 //! The settings of a distributed worker.
 
+use bytes::Bytes;
+
 use crate::settings::Settings;
 use crate::time::Duration;
 use tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX;
 
 pub(crate) const EXACTLY_ONCE: &str = "exactly.once.source.support";
+pub(crate) const GROUP_HEADER: &str = "tidelog.group";
 const GROUP: &str = "group.id";
 const SESSION: &str = "session.timeout.ms";
 const HEARTBEAT: &str = "heartbeat.interval.ms";
@@ -52,6 +55,8 @@ pub(crate) struct InternalTopic {
     /// The setting that names the topic.
     pub(crate) setting: String,
     pub(crate) name: String,
+    /// The group whose workers write to the topic.
+    pub(crate) group: String,
     pub(crate) partitions: i32,
     /// `None` means 3, or the broker's default in a smaller cluster.
     pub(crate) replicas: Option<i16>,
@@ -74,11 +79,17 @@ impl InternalTopic {
         Ok(Self {
             setting: key("topic"),
             name: name.to_owned(),
+            group: settings.required(GROUP)?.to_owned(),
             partitions: number("partitions", i32::MAX)?.unwrap_or(partitions),
             replicas: number("replication.factor", i16::MAX.into())?.map(|replicas| replicas as i16),
             configs: configs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
         })
     }
+}
+
+/// Returns the header of the offset and status records of a group, by which another cluster notices a shared topic.
+pub(crate) fn group_header(group: &str) -> (String, Option<Bytes>) {
+    (GROUP_HEADER.to_owned(), Some(Bytes::copy_from_slice(group.as_bytes())))
 }
 
 pub(crate) fn check_topic_name(key: &str, name: &str) -> Result<(), String> {
@@ -101,7 +112,10 @@ impl ClusterConfig {
             }
         };
         let Some(group) = settings.get(GROUP) else {
-            let why = format!("{EXACTLY_ONCE}=enabled needs distributed workers: add {GROUP}, or remove it");
+            let why = format!(
+                "{EXACTLY_ONCE}=enabled needs distributed workers: add {GROUP}=...{}",
+                settings.misspelling_of(GROUP)
+            );
             return if is_exactly_once { Err(why) } else { Ok(None) };
         };
         let topic = |prefix, partitions| {

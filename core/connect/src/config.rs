@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use tidelog_transforms::{Pattern, Transforms};
 
 use super::builtin::{Builtin, Registry, Secret};
-use super::cluster_config::TOPIC_PREFIXES;
+use super::cluster_config::{EXACTLY_ONCE, TOPIC_PREFIXES};
 use super::convert::{Format, HeaderFormat};
 use super::converter_settings;
 use super::delivery::Delivery;
@@ -180,6 +180,9 @@ impl WorkerConfig {
 
     /// Returns the worker setting that an unrecognized `key` is probably a misspelling of.
     pub fn nearest_key(key: &str) -> Option<String> {
+        if key.starts_with("exactly.once") {
+            return Some(EXACTLY_ONCE.to_owned());
+        }
         let overrides = Overrides::keys("");
         let known: Vec<&str> = WORKER_KEYS.into_iter().chain(WorkerOptions::keys()).collect();
         let known: Vec<&str> = known.into_iter().chain(overrides.iter().map(String::as_str)).collect();

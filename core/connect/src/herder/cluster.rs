@@ -94,9 +94,7 @@ impl Cluster {
                     Some(assignment) => _ = self.assignments.insert(task, assignment),
                     None => _ = self.assignments.remove(&task),
                 },
-                Subject::Cluster => {
-                    records::check_claim(table, &self.config.group).unwrap_or_else(|why| table.fail(&why))
-                }
+                Subject::Cluster => records::check_claim(table, &self.config).unwrap_or_else(|why| table.fail(&why)),
                 // As in Kafka, a level applies only to the workers that are running when it is set.
                 Subject::Logger(logger) if self.members.has_joined() => {
                     let level = records::log_level(table, logger);

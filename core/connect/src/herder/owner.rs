@@ -301,7 +301,7 @@ impl Confirmation {
             return Ok(None);
         }
         if connector.is_sink() {
-            return Ok(Some((Vec::new(), StoredOffsets::new(&task.connector))));
+            return Ok(Some((Vec::new(), StoredOffsets::new(&cluster.config.group, &task.connector))));
         }
         if self.offsets.is_none() && !cluster.committer.is_pending(task) {
             // Another task's open transaction can keep committed offsets above the last stable offset.

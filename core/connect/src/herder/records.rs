@@ -10,6 +10,7 @@ use serde_json::{Value as Json, json};
 
 use super::config_store::Update;
 use super::table::Table;
+use crate::cluster_config::{ClusterConfig, InternalTopic};
 use crate::connectors::{Layout, TargetState, task_range};
 use crate::{Settings, TaskId};
 
@@ -207,15 +208,17 @@ pub(super) fn set_log_level(logger: &str, level: &str) -> Update {
     (format!("{LOGGER}{logger}"), Some(json!({ "level": level })))
 }
 
-/// Returns the update that reserves the topic for this group, unless that has been done.
-pub(super) fn claim(table: &Table, group: &str) -> Option<Update> {
-    table.get(CLUSTER).is_none().then(|| (CLUSTER.to_owned(), Some(json!({ "group": group, "format": FORMAT }))))
+/// Returns the update that reserves the topic for this cluster, unless that has been done.
+pub(super) fn claim(table: &Table, cluster: &ClusterConfig) -> Option<Update> {
+    let (offsets, statuses) = (&cluster.offsets, &cluster.statuses);
+    let record = json!({ "group": cluster.group, "format": FORMAT, &offsets.setting: offsets.name, &statuses.setting: statuses.name });
+    table.get(CLUSTER).is_none().then(|| (CLUSTER.to_owned(), Some(record)))
 }
 
-/// Checks that the topic belongs to this group. The error continues a sentence that starts with the topic's name.
-pub(super) fn check_claim(table: &Table, group: &str) -> Result<(), String> {
+/// Checks that the topic belongs to this cluster. The error continues a sentence that starts with the topic's name.
+pub(super) fn check_claim(table: &Table, cluster: &ClusterConfig) -> Result<(), String> {
     let Some(record) = value(table, CLUSTER) else { return Ok(()) };
-    if record["group"] != group {
+    if record["group"] != cluster.group {
         return Err(format!(
             "belongs to the workers with group.id {}: use that group.id, or other topics",
             record["group"]
@@ -226,6 +229,14 @@ pub(super) fn check_claim(table: &Table, group: &str) -> Result<(), String> {
             "has format {}, but this release reads format {FORMAT}: use a newer release",
             record["format"]
         ));
+    }
+    // A worker with another offsets topic would start every source from the beginning.
+    for InternalTopic { setting, name, .. } in [&cluster.offsets, &cluster.statuses] {
+        if let Some(other) = record[setting].as_str().filter(|other| other != name) {
+            return Err(format!(
+                "belongs to workers with {setting}={other}, but this worker has {name}: use the same topics"
+            ));
+        }
     }
     Ok(())
 }

@@ -118,7 +118,7 @@ impl SourceOffsets {
 
     /// Returns the offsets that have been read so far.
     pub(super) fn result(&self, read: &Read) -> StoredOffsets {
-        let mut stored = StoredOffsets::new(&read.connector);
+        let mut stored = StoredOffsets::new(&self.shared.group, &read.connector);
         for (topic, _) in &read.tickets {
             let OffsetsTopic { table, keys } = &self.topics[topic];
             let keys = keys.get(&read.connector).into_iter().flatten();

@@ -13,7 +13,7 @@ use super::records::parse_task;
 use super::table::Table;
 use crate::api::WorkerEffect;
 use crate::client::{CallId, IsolationLevel, Operation, Record};
-use crate::cluster_config::InternalTopic;
+use crate::cluster_config::{InternalTopic, group_header};
 use crate::connectors::TaskReport;
 use crate::link::Link;
 use crate::time::{Instant, Timestamp};
@@ -37,6 +37,7 @@ pub(super) enum Change {
 pub(super) struct Statuses {
     pub(super) table: Table,
     pub(super) link: Link,
+    header: (String, Option<Bytes>),
     /// The values that have to be written, by key.
     unsent: BTreeMap<String, Option<Json>>,
     /// A key has at most one write in flight, so that a retry cannot overtake a newer value.
@@ -51,7 +52,8 @@ impl Statuses {
     pub(super) fn new(topic: &InternalTopic, links: &mut Links) -> Self {
         let table = Table::new(topic.clone(), IsolationLevel::ReadCommitted, links);
         let (unsent, in_flight, busy_keys, problem) = Default::default();
-        Self { table, link: links.open("status-writer"), unsent, in_flight, busy_keys, retry_at: None, problem }
+        let header = group_header(&topic.group);
+        Self { table, header, link: links.open("status-writer"), unsent, in_flight, busy_keys, retry_at: None, problem }
     }
 
     /// Returns the report that the owner with this epoch has written.
@@ -117,7 +119,10 @@ impl Statuses {
         let changes = changed.iter().filter_map(|key| {
             let key = std::str::from_utf8(key).ok()?;
             if let Some(task) = key.strip_prefix(TASK) {
-                return parse_task(task).map(Change::Task);
+                // Two clusters that share the topic would otherwise replace each other's records forever.
+                return parse_task(task)
+                    .map(Change::Task)
+                    .filter(|_| self.table.get(key).is_none_or(|it| !it.is_foreign));
             }
             let (topic, connector) = key.strip_prefix(TOPIC)?.split_once(OF_CONNECTOR)?;
             self.table.get(key).is_none().then(|| Change::TopicReset(connector.to_owned(), topic.to_owned()))
@@ -149,7 +154,12 @@ impl Statuses {
             }
             self.busy_keys.insert(key.clone(), None);
             let bytes = value.as_ref().map(|value| Bytes::from(value.to_string()));
-            let record = Record { key: Some(key.clone().into()), value: bytes, ..Record::default() };
+            let record = Record {
+                key: Some(key.clone().into()),
+                value: bytes,
+                headers: vec![self.header.clone()],
+                timestamp: None,
+            };
             let call =
                 self.link.call(Operation::Produce { topic: self.table.name().to_owned(), partition: None, record });
             self.in_flight.insert(call, (key, value));

@@ -91,7 +91,7 @@ impl Herder {
         let released = self.releases().map(|(task, it)| (task, it.with_state(AssignmentState::Released)));
         batch.add(None, released.map(|(task, assignment)| records::set_assignment(task, Some(assignment))));
         if !batch.updates.is_empty() {
-            batch.add(None, records::claim(&self.cluster.store.table, &self.cluster.config.group));
+            batch.add(None, records::claim(&self.cluster.store.table, &self.cluster.config));
         }
         self.cluster.store.write(now, &batch.updates);
         self.causes = batch.causes;

@@ -10,11 +10,13 @@ use bytes::Bytes;
 use serde_json::json;
 
 use crate::client::Record;
+use crate::cluster_config::group_header;
 use crate::{SourceOffset, SourceOffsets, SourcePartition};
 
 /// The source offsets of one connector, as read from the offsets topics.
 #[derive(Clone, PartialEq, Debug)]
 pub struct StoredOffsets {
+    group: String,
     connector: String,
     /// Keyed by the JSON of the source partition.
     entries: BTreeMap<String, Entry>,
@@ -35,8 +37,8 @@ pub(crate) fn parse_key(key: &[u8]) -> Option<(String, SourcePartition)> {
 }
 
 impl StoredOffsets {
-    pub(crate) fn new(connector: &str) -> Self {
-        Self { connector: connector.to_owned(), entries: BTreeMap::new() }
+    pub(crate) fn new(group: &str, connector: &str) -> Self {
+        Self { group: group.to_owned(), connector: connector.to_owned(), entries: BTreeMap::new() }
     }
 
     /// Adds a record of this connector. It replaces the offset of an earlier one for the same source partition.
@@ -61,7 +63,14 @@ impl StoredOffsets {
             None => vec![json!([self.connector, partition]).to_string().into()],
         };
         let value = offset.map(|offset| Bytes::from(json!(offset).to_string()));
-        keys.into_iter().map(|key| Record { key: Some(key), value: value.clone(), ..Record::default() }).collect()
+        keys.into_iter()
+            .map(|key| Record {
+                key: Some(key),
+                value: value.clone(),
+                headers: vec![group_header(&self.group)],
+                timestamp: None,
+            })
+            .collect()
     }
 }
 
@@ -72,13 +81,13 @@ mod tests {
     #[test]
     fn offset_is_rewritten_under_the_spelling_of_its_key() {
         let java = Bytes::from(r#"["c",{"table":"t","db":"d"}]"#);
-        let mut stored = StoredOffsets::new("c");
+        let mut stored = StoredOffsets::new("g", "c");
         stored.add(&java, br#"{"id":1}"#);
         let [(partition, offset)] = &stored.to_vec()[..] else { panic!("{stored:?}") };
         let keys = |stored: &StoredOffsets| -> Vec<_> {
             stored.records(partition, Some(offset)).into_iter().filter_map(|record| record.key).collect()
         };
         assert_eq!(keys(&stored), [java]);
-        assert_eq!(keys(&StoredOffsets::new("c")), [r#"["c",{"db":"d","table":"t"}]"#]);
+        assert_eq!(keys(&StoredOffsets::new("g", "c")), [r#"["c",{"db":"d","table":"t"}]"#]);
     }
 }

@@ -153,7 +153,7 @@ impl Source {
 
     pub(super) fn set_stored_offsets(&mut self, offsets: StoredOffsets) {
         if let Some(transactions) = &mut self.transactions {
-            transactions.stored = offsets;
+            transactions.stored = Some(offsets);
         }
     }
 

@@ -50,7 +50,8 @@ pub(super) struct Transactions {
     is_manual: bool,
     interval: Duration,
     offsets_topics: Vec<String>,
-    pub(super) stored: StoredOffsets,
+    /// `None` until the attempt is confirmed.
+    pub(super) stored: Option<StoredOffsets>,
     phase: Phase,
     held: VecDeque<Held>,
     held_boundaries: usize,
@@ -68,7 +69,7 @@ impl Transactions {
             is_manual: config.boundary == Boundary::Connector,
             interval: if let Boundary::Interval(it) = config.boundary { it.unwrap_or(default) } else { Duration::ZERO },
             offsets_topics: config.offsets_topics.clone(),
-            stored: StoredOffsets::new(&spec.id.connector),
+            stored: None,
             phase: Phase::Idle,
             held: VecDeque::new(),
             held_boundaries: 0,
@@ -174,8 +175,11 @@ impl Transactions {
     }
 
     pub(super) fn commit(&mut self, offsets: &SourceOffsets, actions: &mut Actions) {
-        let records: Vec<_> =
-            offsets.iter().flat_map(|(partition, at)| self.stored.records(partition, Some(at))).collect();
+        let records = self
+            .stored
+            .iter()
+            .flat_map(|it| offsets.iter().flat_map(|(partition, at)| it.records(partition, Some(at))));
+        let records: Vec<_> = records.collect();
         for topic in self.offsets_topics.clone() {
             for record in &records {
                 self.call(

@@ -72,6 +72,7 @@ fn task_is_suspended_without_a_lease_and_continues_with_one() {
     (0..15).for_each(|_| workers.tick());
     workers.emit(0, "a-0", &["2"]);
     assert_eq!(workers.output(), ["1"]);
+    assert_eq!(workers.processes[0].log.iter().filter(|it| format!("{it:?}").contains("suspended")).count(), 1);
     workers.processes[0].is_cut_off = false;
     workers.pass(2);
     assert_eq!((workers.output(), workers.launches.len()), (vec!["1".to_owned(), "2".to_owned()], 1));

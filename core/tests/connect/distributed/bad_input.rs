@@ -69,6 +69,42 @@ fn worker_stops_at_the_config_topic_of_another_group_or_format() {
 }
 
 #[test]
+fn worker_with_another_offsets_topic_gets_no_task() {
+    let mut workers = Workers::of(1, "");
+    workers.put(0, "a", &source(2));
+    workers.start("offset.storage.topic=ofsets");
+    workers.pass(3);
+    assert!(
+        workers.failure(1).contains("offset.storage.topic=offsets, but this worker has ofsets"),
+        "{}",
+        workers.failure(1)
+    );
+    assert_eq!(workers.launches.len(), 2);
+}
+
+#[test]
+fn clusters_that_share_topics_warn_and_do_not_keep_rewriting_statuses() {
+    let mut workers = Workers::of(1, "");
+    workers.start("group.id=h\nconfig.storage.topic=others");
+    for nth in [0, 1] {
+        workers.put(nth, "filler", &source(nth as u32 + 1));
+        workers.put(nth, "a", &source(1));
+        workers.emit(nth, "a-0", &["1"]);
+    }
+    workers.pass(2);
+    let log = format!("{:?}", workers.processes[0].log);
+    assert!(
+        ["offsets (offset", "statuses (status"]
+            .iter()
+            .all(|it| log.contains(&format!("{it}.storage.topic) has records"))),
+        "{log}"
+    );
+    let before = workers.read("statuses").len();
+    workers.pass(2);
+    assert_eq!(workers.read("statuses").len(), before);
+}
+
+#[test]
 fn worker_stops_if_an_internal_topic_is_recreated() {
     let mut workers = Workers::of(1, "");
     workers.put(0, "a", &source(1));

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use super::links::{Links, RETRY};
 use crate::api::WorkerEffect;
 use crate::client::{Assignment, CallId, Consumed, Failure, IsolationLevel, OffsetSpec, Operation, Outcome};
-use crate::cluster_config::InternalTopic;
+use crate::cluster_config::{GROUP_HEADER, InternalTopic};
 use crate::kafka::ErrorCode;
 use crate::link::Link;
 use crate::time::{Duration, Instant, Timestamp};
@@ -32,6 +32,8 @@ pub(super) struct Entry {
     pub(super) offset: i64,
     pub(super) timestamp: Timestamp,
     pub(super) value: Bytes,
+    /// Whether the workers of another group have written it.
+    pub(super) is_foreign: bool,
 }
 
 /// The end of the topic that a reader waits for.
@@ -75,6 +77,7 @@ pub(super) struct Table {
     /// The number of times in a row that the topic was reread without reaching its end.
     rereads: u32,
     is_loaded: bool,
+    is_shared: bool,
     failure: Option<String>,
 }
 
@@ -96,6 +99,7 @@ impl Table {
             catch_up: None,
             rereads: 0,
             is_loaded: false,
+            is_shared: false,
             failure: None,
         }
     }
@@ -237,7 +241,7 @@ impl Table {
         match result {
             // A poll that completes before the new assignment belongs to the old one.
             Ok(Outcome::Polled { records, .. }) if self.assign.is_none() => {
-                records.into_iter().try_for_each(|record| self.stage(record))?;
+                records.into_iter().try_for_each(|record| self.stage(record, out))?;
             }
             Err(Failure::Definite { error: ErrorCode::OffsetOutOfRange, .. }) if is_poll && self.assign.is_none() => {
                 return Err("was truncated or created again: restore its contents, then restart the workers".to_owned());
@@ -253,14 +257,25 @@ impl Table {
         Ok(())
     }
 
-    fn stage(&mut self, record: Consumed) -> Result<(), String> {
+    fn stage(&mut self, record: Consumed, out: &mut Vec<WorkerEffect>) -> Result<(), String> {
         self.setup.check_id(record.topic_id)?;
-        let Consumed { partition, offset, timestamp, key, value, .. } = record;
+        let Consumed { partition, offset, timestamp, key, value, headers, .. } = record;
+        let InternalTopic { name, setting, group, .. } = &self.setup.topic;
+        let writer = headers.iter().find(|(name, _)| name == GROUP_HEADER).and_then(|(_, writer)| writer.as_ref());
+        let other = writer.filter(|writer| *writer != group.as_bytes());
+        if let Some(other) = other.filter(|_| !std::mem::replace(&mut self.is_shared, true)) {
+            out.push(WorkerEffect::Warning(format!(
+                "topic {name} ({setting}) has records from the workers of group {:?}. If they still run, connectors of \
+                 the same name overwrite each other's offsets and states: give each cluster its own topics",
+                String::from_utf8_lossy(other)
+            )));
+        }
         let partition = partition as usize;
         if let (Some(key), Some(state)) = (key, self.partitions.get_mut(partition)) {
             // Copies let the Fetch response be freed.
             let value = value.map(|value| Bytes::copy_from_slice(&value));
-            let entry = value.map(|value| Entry { partition, offset: offset.0, timestamp, value });
+            let entry =
+                value.map(|value| Entry { partition, offset: offset.0, timestamp, value, is_foreign: other.is_some() });
             state.staged.insert(Bytes::copy_from_slice(&key), entry);
         }
         Ok(())
