@@ -21,6 +21,9 @@ use crate::text_file;
 fn check(args: &FileArgs, client: &mut RestClient) -> Result<Vec<ConnectorPlan>, String> {
     let (mut all, mut names) = (Vec::new(), BTreeSet::new());
     for file in &args.files {
+        if file.is_dir() {
+            return Err(format!("{0} is a directory: pass its files, or run `tidelog apply -f {0}`", file.display()));
+        }
         let connector = DeclaredConnector::parse(file, &text_file::read(file).map_err(|error| error.to_string())?)?;
         if !names.insert(connector.name.clone()) {
             let (file, name) = (file.display(), connector.name);

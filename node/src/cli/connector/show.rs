@@ -61,6 +61,9 @@ fn print(all: &[&Json], json: bool, show_all_tasks: bool) -> Result<(), CommandE
         line(row, &mut out)?;
         for task in tasks(status).iter().filter(|task| show_all_tasks || task["trace"].is_string()) {
             write!(out, "  task {}  {}", task["id"], text(&task["state"]))?;
+            if let Some(worker) = task["worker_id"].as_str().filter(|_| task["state"] != "UNASSIGNED") {
+                write!(out, " on {worker}")?;
+            }
             if let Some(pause) = task["next_restart_ms"].as_u64() {
                 write!(out, ", restarting in {} s", pause.div_ceil(1_000))?;
             }

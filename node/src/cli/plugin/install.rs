@@ -72,6 +72,12 @@ impl InstallArgs {
         }
         let source = match Location::parse(text).map_err(|error| error.to_string())? {
             Location::Path(dir) if dir.is_dir() => Source::Project(dir),
+            Location::Path(path) if !path.exists() && !text.contains('/') && !text.ends_with("gz") => {
+                return Err(format!(
+                    "{text} is neither a file nor a plugin's name: if it is a class, find its plugin with `tidelog plugin \
+                     search {text}`"
+                ));
+            }
             Location::Url(_) if self.sha256.is_none() => {
                 return Err(
                     "an archive at a URL needs a checksum: pass --sha256 HEX, or --index for an index".to_owned()

@@ -221,7 +221,7 @@ impl Connection {
         if busy_ms > limit {
             let why = format!(
                 "the connector has been in {call} for more than {limit} ms: check the external system, or raise the \
-                 plugin's call_timeout_ms"
+                 call timeout in the plugin's code (call_timeout in both SDKs)"
             );
             return Err(Failure::new(Class::Retriable, why));
         }

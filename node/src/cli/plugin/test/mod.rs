@@ -130,11 +130,15 @@ struct Report<W> {
     failed: u32,
 }
 
+/// Marks the summary of a check that passed, but could not verify everything.
+const NOT_CHECKED: &str = "not checked";
+
 impl<W: Write> Report<W> {
     /// Prints the result of a check, and returns whether it passed. A failure is followed by the plugin's last lines.
     fn add(&mut self, case: &Case<'_>, check: &str, result: CheckResult<String>) -> Result<bool, CommandError> {
         let lines = case.take_lines();
         match &result {
+            Ok(summary) if summary.contains(NOT_CHECKED) => writeln!(self.out, "  partly  {check}: {summary}")?,
             Ok(summary) => writeln!(self.out, "  ok      {check}: {summary}")?,
             Err(error) => {
                 writeln!(self.out, "  FAILED  {check}: {error}")?;

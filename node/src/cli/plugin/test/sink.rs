@@ -94,9 +94,10 @@ impl<'a> Writer<'a> {
         let Self { case, run, accepted, durable } = self;
         run.kill().await?;
         let Some(path) = case.test.output_in(&case.tmp).filter(|_| case.test.values.is_empty()) else {
-            return Ok(
-                "its output is not checked, which needs a test with \"output\" and without \"values\"".to_owned()
-            );
+            return Ok(format!(
+                "its output is {}, which needs a test with \"output\" and without \"values\"",
+                super::NOT_CHECKED
+            ));
         };
         let mut output = String::new();
         match read_all(&path, &mut output) {

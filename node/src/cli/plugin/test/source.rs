@@ -157,7 +157,7 @@ pub(super) async fn offsets(case: &Case<'_>) -> CheckResult<String> {
     store(&mut offsets, &reader.records);
     reader.run.kill().await?;
     if offsets.is_empty() {
-        return Ok("not checked, because its first batch has no offset to store".to_owned());
+        return Ok(format!("{}, because its first batch has no offset to store", super::NOT_CHECKED));
     }
     match ask(case, Some(&offsets)).await? {
         Finding::InvalidOffset(why) => {
