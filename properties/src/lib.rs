@@ -55,10 +55,12 @@
 //! | [`retention`] | batches, leaders' decisions, fetches | records are removed only as the topic's configs allow |
 //! | [`offset_expiry`] | the records of `__consumer_offsets` | committed offsets do not expire early |
 //! | [`transactions`] | transactions, polls, descriptions | atomicity, isolation, fencing, and that transactions end |
-//! | [`rows`] | input and output files | connectors deliver every line at least once |
+//! | [`rows`] | input and output files | connectors deliver every line at least once, or exactly once |
+//! | [`connect`] | REST requests, the actions of tasks | a cluster of workers agrees on configs, and fences old owners |
 //! | [`model`] | requests to a quiescent cluster | responses equal those of a reference model |
 
 pub mod client;
+pub mod connect;
 pub mod fields;
 pub mod gaps;
 pub mod groups;

@@ -21,7 +21,7 @@ use tidelog_core::id::TopicId;
 use tidelog_core::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody, decode_response};
 
 pub use configs::{SETTINGS, Setting, Values};
-pub use groups::{Group, Member};
+pub use groups::{Group, Member, partition_of_key};
 pub use records::Log;
 
 use crate::Violation;

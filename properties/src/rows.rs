@@ -5,7 +5,7 @@
 //!
 //! Lines are numbered in the order in which they are written. A restarted worker resumes from an offset below which
 //! everything was delivered. Lines may therefore repeat, but a line never arrives for the first time before its
-//! predecessor.
+//! predecessor. An exactly-once source must also commit no line twice.
 
 use std::collections::BTreeSet;
 
@@ -22,6 +22,8 @@ struct Row {
 pub struct Rows {
     written: Vec<Row>,
     replayed: u64,
+    /// The lines that an exactly-once source has committed to its topic.
+    committed: BTreeSet<Vec<u8>>,
     violations: Violations,
 }
 
@@ -103,6 +105,17 @@ impl Rows {
         }
     }
 
+    /// Checks a line that a `read_committed` consumer found in the topic of an exactly-once source. Report each record
+    /// once.
+    pub fn committed(&mut self, line: &[u8]) {
+        if !self.committed.insert(line.to_vec()) {
+            self.violations.add("row-repeated", String::new(), || {
+                let line = String::from_utf8_lossy(line);
+                (format!("An exactly-once source committed the line {line:?} twice."), Vec::new())
+            });
+        }
+    }
+
     /// Reports that connector tasks are in a busy loop.
     pub fn spins(&mut self) {
         self.violations.add("busy-task", String::new(), || {
@@ -171,6 +184,15 @@ mod tests {
         assert_eq!(check("a\nb\nc", true), ["row-lost", "row-unknown"], "a line must end with a newline");
         assert_eq!(check("c\na\nb\n", false), [""; 0], "lines on different paths may be reordered");
         assert_eq!(check("c\na\n", false), ["row-lost"]);
+    }
+
+    #[test]
+    fn exactly_once_source_must_not_commit_a_line_twice() {
+        let mut rows = Rows::default();
+        ["b", "a"].iter().for_each(|line| rows.committed(line.as_bytes()));
+        assert_eq!(kinds(&rows.violations()), [""; 0]);
+        rows.committed(b"b");
+        assert_eq!(kinds(&rows.violations()), ["row-repeated"]);
     }
 
     #[test]

@@ -3,6 +3,7 @@
 mod answers_are_modelled;
 mod client_accepts_a_log;
 mod client_violations;
+mod connect_cluster;
 mod fields_are_read;
 mod history_format;
 mod offsets_expire_on_time;

@@ -46,8 +46,9 @@ pub use report::verdict::{Outcome, Verdict};
 pub use saved::{failure, shrink};
 pub use scenario::plan::{CorruptionTarget, Fault, IsolationDirection, Plan, TimedFault};
 pub use scenario::{
-    ChangeSpec, ClientTimeouts, ClientTurn, ConnectSpec, ConsumerSpec, GroupSpec, LivenessCheck, ProducerSpec, Rates,
-    RawSpec, SECOND, Scenario, Sizes, TableSpec, Target, TopicSpec, TransactionSpec, Variations,
+    ChangeSpec, ClientTimeouts, ClientTurn, ConnectClusterSpec, ConnectSpec, ConsumerSpec, GroupSpec, LivenessCheck,
+    ProducerSpec, Rates, RawSpec, SECOND, Scenario, Sizes, TableSpec, Target, TopicSpec, TransactionBoundary,
+    TransactionSpec, Variations,
 };
 pub use world::{Options, World};
 

@@ -22,6 +22,7 @@ macro_rules! sharded_test {
 mod broker_state;
 mod command;
 mod compaction;
+mod connect_cluster;
 mod determinism;
 mod draws;
 mod file_rotation;

@@ -156,9 +156,14 @@ impl Cluster {
     /// Returns the leader of the partition of an internal topic that holds `key`.
     fn leader_of_key(&self, topic: &str, key: &str) -> Option<i32> {
         let (_, partitions) = self.topics.get(topic)?;
-        let hash = key.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
-        Some(partitions[hash.checked_abs().unwrap_or(0) as usize % partitions.len()].leader)
+        Some(partitions[partition_of_key(key, partitions.len())].leader)
     }
+}
+
+/// Returns the partition of an internal topic that holds a group id or a transactional id.
+pub fn partition_of_key(key: &str, partitions: usize) -> usize {
+    let hash = key.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(unit.into()));
+    hash.checked_abs().unwrap_or(0) as usize % partitions
 }
 
 pub(super) fn find_coordinator(cx: &mut Context<'_>, request: &FindCoordinatorRequest) -> FindCoordinatorResponse {

@@ -58,6 +58,11 @@ impl Clock {
         self.start = self.start.saturating_add(millis.saturating_mul(1_000));
     }
 
+    /// Stops the monotonic clock for the next `micros`, during which it must not be read.
+    pub(crate) fn stand_still(&mut self, micros: u64) {
+        self.started_at += micros;
+    }
+
     /// Moves the wall clock forward or back.
     pub(crate) fn jump(&mut self, millis: i64) {
         self.wall_offset_ms = self.wall_offset_ms.saturating_add(millis);

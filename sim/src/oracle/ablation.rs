@@ -10,7 +10,8 @@ use crate::scenario::plan::{Fault, Plan};
 const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause reset clog disk_error clock_jump wipe stop \
          rolling_restart disk_full full_start clock_leap bit_rot client_kill version targeted-crash kept_message \
          bad_piece bad_read wrong_list duplicate_message late_message clock_glitch skipped_sequences slow_deletion trial \
-    delayed_request stale_marker transaction_crash";
+    delayed_request stale_marker transaction_crash worker_kill worker_stop worker_pause worker_partition \
+    worker_suspension worker_clock_jump";
 
 /// The kinds of faults and the oracle rules that are disabled in a run.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -88,6 +89,18 @@ impl Without {
                 ("stale_marker", &mut spec.stale_markers),
                 ("transaction_crash", &mut spec.crashes),
                 ("disk_full", &mut spec.full_disks),
+            ];
+            faults.into_iter().filter(|(name, _)| self.0.contains(name)).for_each(|(_, rate)| *rate = 0);
+        }
+        if let Some(spec) = &mut scenario.variations.connect_cluster {
+            let faults = [
+                ("delayed_request", &mut spec.delayed_requests),
+                ("worker_kill", &mut spec.kills),
+                ("worker_stop", &mut spec.stops),
+                ("worker_pause", &mut spec.pauses),
+                ("worker_partition", &mut spec.partitions),
+                ("worker_suspension", &mut spec.suspensions),
+                ("worker_clock_jump", &mut spec.clock_jumps),
             ];
             faults.into_iter().filter(|(name, _)| self.0.contains(name)).for_each(|(_, rate)| *rate = 0);
         }

@@ -53,8 +53,9 @@ dispatch::register! {
     space: full_disks::FullDisksOracle,
 }
 
-/// The rules for the Connect worker.
-pub(crate) const CONNECT_RULES: &str = "busy-task hot-loop letter-lost row-lost row-skipped row-unknown secret-told";
+/// The rules for Connect workers.
+pub(crate) const CONNECT_RULES: &str = "busy-task hot-loop letter-lost row-lost row-skipped row-unknown secret-told \
+    config-linearizable fenced-offsets recovery row-repeated single-owner undisturbed worker-failed";
 
 /// The other names for `--without`, each with its rules. These rules are checked by the world, which has to drive the
 /// run for them, by the history checkers after the run, or as a by-product of the `consensus` oracle.

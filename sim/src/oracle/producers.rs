@@ -1,7 +1,8 @@
 //! Checks idempotent producers: the decision on each batch, the responses, the producer ids, and the sequence numbers
 //! of the stored batches.
 //!
-//! The checker's model has no markers, so it skips the partitions of the transactional workloads.
+//! The checker's model has no markers, so it skips the partitions of the transactional workloads and of the
+//! cluster of Connect workers.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -56,7 +57,8 @@ impl Oracle for ProducersOracle {
 
     fn new(scenario: &Scenario) -> Self {
         let checker = Producers::new(scenario.sizes.producers as usize, scenario.sizes.producer_silence / 1_000);
-        let has_transactions = scenario.variations.transactions.is_some();
+        let has_transactions =
+            scenario.variations.transactions.is_some() || scenario.variations.connect_cluster.is_some();
         Self {
             checker,
             gaps: Gaps::new(),

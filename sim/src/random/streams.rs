@@ -108,3 +108,6 @@ pub(crate) const SUBSCRIPTIONS: u64 = 81;
 /// Whether a run has transactions: `[TRANSACTIONS]`. Their clients: `[TRANSACTIONS, 1, client]`. The faults that are
 /// aimed at them: `[TRANSACTIONS, 2]`.
 pub(crate) const TRANSACTIONS: u64 = 82;
+/// Whether a run has a cluster of Connect workers: `[CONNECT_CLUSTER]`. The parts of its workload:
+/// `[CONNECT_CLUSTER, part]`.
+pub(crate) const CONNECT_CLUSTER: u64 = 86;

@@ -5,6 +5,7 @@
 
 mod changes;
 mod connect;
+mod connect_cluster;
 mod groups;
 mod liveness;
 pub(crate) mod plan;
@@ -18,6 +19,7 @@ mod variations;
 
 pub use changes::ChangeSpec;
 pub use connect::ConnectSpec;
+pub use connect_cluster::{ConnectClusterSpec, TransactionBoundary};
 pub use groups::GroupSpec;
 pub use liveness::{LivenessCheck, Target};
 pub use raw::RawSpec;
@@ -389,6 +391,7 @@ impl Scenario {
         scenario.ending = liveness::draw(&scenario);
         scenario.draw_variations();
         scenario.draw_transactions();
+        scenario.draw_connect_cluster();
         scenario
     }
 

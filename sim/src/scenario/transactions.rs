@@ -5,7 +5,7 @@ use tidelog_core::broker::TransactionSettings;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 
-use super::{LivenessCheck, SECOND, Scenario};
+use super::{ConnectClusterSpec, LivenessCheck, SECOND, Scenario};
 use crate::random::streams;
 
 /// The share of runs that have transactions.
@@ -143,9 +143,20 @@ impl Scenario {
         self.variations.transactions = Some(spec);
     }
 
+    /// Returns the transactional faults and broker settings. Those of a cluster of Connect workers are a subset.
+    pub(crate) fn transaction_spec(&self) -> TransactionSpec {
+        let ConnectClusterSpec { id_expiration, delayed_requests, .. } =
+            self.variations.connect_cluster.unwrap_or_default();
+        self.variations.transactions.unwrap_or(TransactionSpec {
+            id_expiration,
+            delayed_requests,
+            ..Default::default()
+        })
+    }
+
     /// Returns the settings of the brokers' transaction coordinators.
     pub(crate) fn transaction_settings(&self) -> TransactionSettings {
-        let (mut settings, spec) = (TransactionSettings::default(), self.variations.transactions.unwrap_or_default());
+        let (mut settings, spec) = (TransactionSettings::default(), self.transaction_spec());
         (settings.log_partitions, settings.epoch_max) = (LOG_PARTITIONS, spec.epoch_max);
         if spec.id_expiration > 0 {
             settings.id_expiration = Duration::from_micros(spec.id_expiration);

@@ -1,10 +1,10 @@
 //! Variations of the workloads: unusual records, recompression, the configs that decide when data is removed,
-//! subscriptions that change, failing writes of source offsets, and transactions.
+//! subscriptions that change, failing writes of source offsets, transactions, and a cluster of Connect workers.
 
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
-use super::{LivenessCheck, SECOND, Scenario, TransactionSpec};
+use super::{ConnectClusterSpec, LivenessCheck, SECOND, Scenario, TransactionSpec};
 use crate::random::streams;
 
 /// Variations of the workloads. Each is disabled by default.
@@ -42,6 +42,9 @@ pub struct Variations {
     /// The transactional workloads, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transactions: Option<TransactionSpec>,
+    /// The cluster of Connect workers, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub connect_cluster: Option<ConnectClusterSpec>,
 }
 
 impl Scenario {
@@ -67,6 +70,7 @@ impl Scenario {
             offset_write_failures: 0,
             file_rotations: 0,
             transactions: None,
+            connect_cluster: None,
         };
         // The deadlines of these checks leave no time for cleanup that the configs postpone.
         let is_timed = |check: &LivenessCheck| matches!(check, LivenessCheck::Compact | LivenessCheck::Silence { .. });

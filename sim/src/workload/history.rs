@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_core::client::{Consumed, Failure, Record};
 use tidelog_core::id::TopicId;
 use tidelog_core::kafka::ErrorCode;
+use tidelog_properties::connect::ClusterCheckers;
 use tidelog_properties::history::{Op, OpId, Outcome, Poll, Process, Seen, Send, Which};
 use tidelog_properties::transactions::OpenTransactions;
 use tidelog_properties::{History, Rows, Tables, Transactions};
@@ -31,6 +32,7 @@ pub(crate) struct Recorder {
     connect_events: Vec<(bool, String)>,
     /// The checker for Connect.
     rows: Rows,
+    workers: ClusterCheckers,
     transactions: Transactions,
     open_transactions: OpenTransactions,
 }
@@ -114,6 +116,11 @@ impl Recorder {
     /// Returns the checker for Connect.
     pub(crate) fn rows(&mut self) -> &mut Rows {
         &mut self.rows
+    }
+
+    /// Returns the checkers for a cluster of Connect workers.
+    pub(crate) fn workers(&mut self) -> &mut ClusterCheckers {
+        &mut self.workers
     }
 
     /// Returns the checker for transactions, set to the time `now`.
@@ -282,7 +289,8 @@ impl Recorder {
     /// Checks the history, the compacted topics, the Connect output and the transactions, and returns all violations.
     pub(crate) fn check(&self) -> Vec<Finding> {
         let from_history = tidelog_properties::check_history(&self.history).into_iter();
-        let violations = from_history.chain(self.tables.violations()).chain(self.rows.violations());
+        let violations = from_history.chain(self.tables.violations()).chain(self.workers.violations());
+        let violations = violations.chain(self.rows.violations());
         let violations = violations.chain(self.open_transactions.violations()).chain(self.transactions.violations());
         violations.map(Finding::from).collect()
     }

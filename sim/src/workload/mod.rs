@@ -4,7 +4,7 @@
 //! The client ids that the workloads send are part of the trace hash, so some differ from the module names.
 
 mod compacted_topic;
-mod connect;
+pub(crate) mod connect;
 mod consumer;
 mod final_reader;
 mod group_member;
@@ -118,6 +118,8 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     }
     programs.extend(connect_worker(scenario, mutants));
     programs.extend(scenario.variations.transactions.into_iter().flat_map(|it| transactions::programs(scenario, it)));
+    let cluster = scenario.variations.connect_cluster.into_iter();
+    programs.extend(cluster.flat_map(|spec| connect::cluster::programs(scenario, spec, mutants)));
     programs
 }
 

@@ -42,6 +42,25 @@ pub(crate) struct SharedTransactions {
     pub(crate) finished: bool,
 }
 
+/// The state that the workload of a cluster of Connect workers shares with its observer and with the simulator.
+#[derive(Debug, Default)]
+pub(crate) struct SharedWorkers {
+    /// When the simulator first found the brokers idle after the faults.
+    pub(crate) brokers_idle_since: Option<u64>,
+    /// Whether all workers have shut down, so that the observer can read their topics to the end.
+    pub(super) have_stopped: bool,
+    /// Whether the observer has done so, or the workload has ended with `violation`.
+    pub(crate) finished: bool,
+    pub(crate) violation: Option<Violation>,
+    /// Whether the simulator has moved on to the other liveness checks.
+    pub(crate) was_awaited: bool,
+    /// A phrase that follows "is waiting for".
+    pub(crate) waiting_for: &'static str,
+    /// The injected faults and the rare situations, by the names under which they are counted.
+    pub(crate) faults: Vec<&'static str>,
+    pub(crate) situations: BTreeSet<&'static str>,
+}
+
 /// A topic that has been created.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Topic {
@@ -59,6 +78,7 @@ pub(crate) struct Topic {
 pub(crate) struct SharedState {
     pub(crate) model_check: ModelCheck,
     pub(crate) transactions: SharedTransactions,
+    pub(crate) workers: SharedWorkers,
     topics: Vec<Topic>,
     few_replicas: bool,
     deletion_requested: bool,

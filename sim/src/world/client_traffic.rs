@@ -34,6 +34,7 @@ impl World {
         request: &Request,
     ) {
         self.observe_fencing(&request.body);
+        self.observe_lease_request(broker_index, &request.body);
         let Some(process) = &self.hosts[broker_index as usize].process else { return };
         let (broker, topics) = (&process.broker, self.scenario.topics.as_slice());
         let batches = match &request.body {

@@ -11,6 +11,7 @@ mod audit;
 mod brokers;
 mod client_traffic;
 mod clients;
+mod connect_cluster;
 mod delayed_messages;
 mod full_disk;
 mod liveness;

@@ -199,6 +199,7 @@ impl World {
         if let Some(process) = &mut self.hosts[broker_index as usize].process {
             process.clock.leap(millis);
             self.record.tables().clock_leaps();
+            self.distrust_leases();
             self.record.transactions(self.now).interrupted();
             self.record_fault(fault, Some(broker_index));
             // The pending timer was computed from the old clock, so the broker must set it again.

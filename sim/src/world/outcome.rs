@@ -17,6 +17,7 @@ impl World {
     pub fn outcome(&mut self) -> Outcome {
         self.tally.acked = self.record.acked();
         self.tally.polled = self.record.records_polled();
+        self.tally_connect_cluster();
         let cut_short = self.was_cut_short();
         if !cut_short && !self.oracles.has_safety_findings() {
             self.audit(self.oracles.has_findings());

@@ -71,7 +71,7 @@ impl World {
                 _,
             ) => {}
         }
-        if self.phase == Phase::Liveness && self.poll_transaction_check() {
+        if self.phase == Phase::Liveness && self.poll_connect_cluster() && self.poll_transaction_check() {
             self.poll_liveness_check();
             if self.liveness_checks_done() {
                 self.add_client(workload::final_reader(&self.scenario), 1_000);

@@ -83,7 +83,7 @@ pub(super) struct TransactionFaults {
 impl TransactionFaults {
     pub(super) fn new(scenario: &Scenario) -> Self {
         Self {
-            spec: scenario.variations.transactions.unwrap_or_default(),
+            spec: scenario.transaction_spec(),
             rng: Rng::stream(scenario.seed, &[streams::TRANSACTIONS, 2]),
             delayed: BTreeMap::new(),
             kept: BTreeMap::new(),

@@ -10,8 +10,8 @@ use crate::network::NetworkFaults;
 use crate::scenario::Target;
 use crate::scenario::plan::{Fault, Plan};
 use crate::scenario::{
-    ConsumerSpec, GroupSpec, LivenessCheck, ProducerSpec, RawSpec, SECOND, Scenario, TopicSpec, TransactionSpec,
-    Variations,
+    ConnectClusterSpec, ConsumerSpec, GroupSpec, LivenessCheck, ProducerSpec, RawSpec, SECOND, Scenario, TopicSpec,
+    TransactionSpec, Variations,
 };
 use crate::workload::transactions::TOPIC_PREFIX;
 
@@ -48,6 +48,9 @@ pub(super) fn check(scenario: &Scenario, plan: &Plan) -> Result<(), Invalid> {
     check_variations(&scenario.variations).map_err(|reason| (Location::Field("variations"), reason))?;
     if let Some(spec) = &scenario.variations.transactions {
         check_transactions(scenario, spec).map_err(|reason| (Location::Field("variations"), reason))?;
+    }
+    if let Some(spec) = &scenario.variations.connect_cluster {
+        check_connect_cluster(scenario, spec).map_err(|reason| (Location::Field("variations"), reason))?;
     }
     for (nth, topic) in scenario.topics.iter().enumerate() {
         let location = Location::Item("topics", nth);
@@ -160,10 +163,54 @@ fn check_variations(variations: &Variations) -> Result<(), String> {
     all.into_iter().try_for_each(|(label, value, range)| within(label, value, range))
 }
 
-fn check_transactions(scenario: &Scenario, spec: &TransactionSpec) -> Result<(), String> {
-    if let Some(topic) = scenario.topics.iter().find(|topic| topic.name.starts_with(TOPIC_PREFIX)) {
-        return Err(format!("invalid topic name `{}`: transactions reserve the prefix `{TOPIC_PREFIX}`", topic.name));
+fn check_reserved_topics(scenario: &Scenario) -> Result<(), String> {
+    match scenario.topics.iter().find(|topic| topic.name.starts_with(TOPIC_PREFIX)) {
+        Some(topic) => {
+            Err(format!("invalid topic name `{}`: transactions reserve the prefix `{TOPIC_PREFIX}`", topic.name))
+        }
+        None => Ok(()),
     }
+}
+
+fn check_connect_cluster(scenario: &Scenario, spec: &ConnectClusterSpec) -> Result<(), String> {
+    check_reserved_topics(scenario)?;
+    if scenario.older || scenario.connect.is_some() || scenario.variations.transactions.is_some() {
+        return Err("connect_cluster cannot be combined with older, connect or transactions; remove one".to_owned());
+    }
+    let all = [
+        ("workers", spec.workers.into(), if spec.missing_class { 3..=8 } else { 2..=8 }),
+        ("session (microseconds)", spec.session, 2 * SECOND..=6 * SECOND),
+        ("reassign_delay (microseconds)", spec.reassign_delay, 0..=10 * SECOND),
+        ("grace (microseconds)", spec.grace, SECOND / 10..=10 * SECOND),
+        ("row_pause (microseconds)", spec.row_pause, SECOND / 100..=DURATION_MAX),
+        ("slow_steps (per thousand)", spec.slow_steps, PER_MILLE),
+        ("failed_steps (per thousand)", spec.failed_steps, PER_MILLE),
+        ("aimed (per thousand)", spec.aimed, PER_MILLE),
+        ("delayed_requests (per thousand)", spec.delayed_requests, PER_MILLE),
+    ];
+    all.into_iter().try_for_each(|(label, value, range)| within(label, value, range))?;
+    let optional = [
+        ("request_timeout", spec.request_timeout),
+        ("compact_after", spec.compact_after),
+        ("tombstone_retention", spec.tombstone_retention),
+        ("id_expiration", spec.id_expiration),
+        ("pipeline_requests", spec.pipeline_requests),
+        ("request_bursts", spec.request_bursts),
+        ("kills", spec.kills),
+        ("stops", spec.stops),
+        ("pauses", spec.pauses),
+        ("partitions", spec.partitions),
+        ("suspensions", spec.suspensions),
+        ("clock_jumps", spec.clock_jumps),
+    ];
+    let mut enabled = optional.into_iter().filter(|(_, value)| *value > 0);
+    enabled.try_for_each(|(label, value)| {
+        within(&format!("{label} (microseconds, unless 0)"), value, SECOND / 10..=DURATION_MAX)
+    })
+}
+
+fn check_transactions(scenario: &Scenario, spec: &TransactionSpec) -> Result<(), String> {
+    check_reserved_topics(scenario)?;
     if spec.copies && scenario.groups.first().is_some_and(|group| group.kept > 0) {
         return Err("copies needs offsets that do not expire; set kept to 0 in the first group".to_owned());
     }

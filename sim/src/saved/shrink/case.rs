@@ -8,7 +8,8 @@ use crate::report::digest::Digest;
 use crate::saved::failure;
 use crate::scenario::plan::{Fault, Plan, TimedFault};
 use crate::scenario::{
-    ClientTimeouts, LivenessCheck, Rates, SECOND, Scenario, Sizes, Target, TopicSpec, TransactionSpec, Variations,
+    ClientTimeouts, ConnectClusterSpec, LivenessCheck, Rates, SECOND, Scenario, Sizes, Target, TopicSpec,
+    TransactionSpec, Variations,
 };
 
 /// The time by which a cluster has normally formed and created its topics.
@@ -33,7 +34,11 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.table = None,
     |it| it.changes = None,
     |it| it.variations.transactions = None,
-    |it| it.variations = Variations { transactions: it.variations.transactions, ..Variations::default() },
+    |it| it.variations.connect_cluster = None,
+    |it| {
+        let Variations { transactions, connect_cluster, .. } = it.variations;
+        it.variations = Variations { transactions, connect_cluster, ..Variations::default() };
+    },
     |it| (it.variations.table_alterations, it.variations.alters_retention_bytes) = (0, false),
     |it| (it.variations.empty_keys, it.variations.timestamp_spread_ms) = (0, 0),
     |it| it.variations.resubscribe_after = 0,
@@ -50,6 +55,16 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| transactions(it, |spec| spec.delayed_requests = 0),
     |it| transactions(it, |spec| spec.stale_markers = 0),
     |it| transactions(it, |spec| (spec.crashes, spec.full_disks, spec.clock_shift) = (0, 0, false)),
+    |it| cluster(it, |spec| (spec.workers, spec.missing_class) = (2, false)),
+    |it| cluster(it, |spec| (spec.compact_after, spec.id_expiration, spec.reassign_delay) = (0, 0, 0)),
+    |it| cluster(it, |spec| spec.pipeline_requests = 0),
+    |it| cluster(it, |spec| spec.request_bursts = 0),
+    |it| cluster(it, |spec| (spec.slow_steps, spec.failed_steps) = (0, 0)),
+    |it| cluster(it, |spec| (spec.kills, spec.stops) = (0, 0)),
+    |it| cluster(it, |spec| spec.pauses = 0),
+    |it| cluster(it, |spec| (spec.partitions, spec.delayed_requests) = (0, 0)),
+    |it| cluster(it, |spec| (spec.suspensions, spec.clock_jumps) = (0, 0)),
+    |it| cluster(it, |spec| spec.failover = false),
     |it| it.inquiries = 0,
     |it| it.groups.iter_mut().for_each(|group| group.strays = 0),
     |it| it.groups.iter_mut().for_each(|group| group.members = group.members.min(1)),
@@ -75,6 +90,10 @@ fn topics(scenario: &mut Scenario, change: fn(&mut TopicSpec)) {
 
 fn transactions(scenario: &mut Scenario, change: fn(&mut TransactionSpec)) {
     scenario.variations.transactions.iter_mut().for_each(change);
+}
+
+fn cluster(scenario: &mut Scenario, change: fn(&mut ConnectClusterSpec)) {
+    scenario.variations.connect_cluster.iter_mut().for_each(change);
 }
 
 impl Case {

@@ -1,10 +1,11 @@
-//! Runs a Connect worker on a simulated machine.
+//! Runs a standalone Connect worker on a simulated machine. [`cluster`] runs distributed ones.
 //!
 //! The workload appends lines to a file or a mock source system. A source connector copies them to a topic, and a sink
 //! connector copies them from there to a file or a mock server. The worker, its tasks and the built-in connectors are
 //! the production code. The workload delays messages between them, fills the disk, and kills the process or cuts its
 //! power at any time.
 
+pub(crate) mod cluster;
 mod disk;
 mod log_rotation;
 mod offsets_file;

@@ -1,0 +1,44 @@
+//! Checks that the workers run exactly the configured tasks within a time limit.
+
+use crate::violation::Violation;
+
+/// Checks the rule `recovery` after one event, such as the loss of a worker.
+#[derive(Clone, Copy, Debug)]
+pub struct Recovery {
+    event: &'static str,
+    since: u64,
+    limit: u64,
+}
+
+impl Recovery {
+    /// Starts to measure at the time `since`. `event` completes the phrase "10 s after ...".
+    pub fn new(event: &'static str, since: u64, limit: u64) -> Self {
+        Self { event, since, limit }
+    }
+
+    /// Returns whether each of the `expected` tasks runs exactly once, and no other does. `expected` is `None` while the
+    /// workers do not answer.
+    ///
+    /// # Errors
+    ///
+    /// Returns a violation if that is not so and the time is up.
+    pub fn check(&self, now: u64, expected: Option<&[String]>, running: &[String]) -> Result<bool, Violation> {
+        let instances = |task: &String| running.iter().filter(|other| *other == task).count();
+        let problem = match expected {
+            None => Some("the workers do not answer REST requests".to_owned()),
+            Some(expected) => expected.iter().chain(running).find_map(|task| match instances(task) {
+                0 => Some(format!("{task} is not running")),
+                1 if expected.contains(task) => None,
+                1 => Some(format!("{task} is still running")),
+                count => Some(format!("{task} is running {count} times")),
+            }),
+        };
+        match problem {
+            Some(problem) if now > self.since + self.limit => {
+                let sentence = format!("{} ms after {}, {problem}.", self.limit / 1_000, self.event);
+                Err(Violation { kind: "recovery", sentence, evidence: Vec::new() })
+            }
+            problem => Ok(problem.is_none()),
+        }
+    }
+}

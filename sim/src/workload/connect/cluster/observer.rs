@@ -1,0 +1,183 @@
+//! A `read_committed` consumer that reports the committed rows and source offsets to the checkers.
+//!
+//! It follows those topics during the run, because compaction removes old offsets. Once the workers have stopped, it
+//! also reads the config topic from the start, as a new worker would.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value as Json;
+use tidelog_core::client::{
+    Assignment, CallId, Config, Consumed, Failure, IsolationLevel, OffsetSpec, Operation, Outcome, Progress,
+};
+use tidelog_core::id::Offset;
+use tidelog_core::time::Duration;
+use tidelog_properties::connect::{ConfigRequest, ConfigResponse, TargetState};
+use tidelog_spi::contract::SourcePartition;
+
+use super::connectors::parse_offset;
+use super::rest::target_state;
+use super::settings::{self, EXTRA, IDLE, SINK, SOURCE};
+use super::{CONFIG_TOPIC, OFFSETS_TOPIC, ROWS_TOPIC, TOPIC_PARTITIONS};
+use crate::scenario::SECOND;
+use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+
+/// The time between two calls while the workers run, and after a failure, in microseconds.
+const PAUSE: u64 = SECOND;
+
+#[derive(Debug)]
+struct Cursor {
+    topic: &'static str,
+    partition: i32,
+    next: Offset,
+    /// The high watermark after the workers stopped.
+    end: Option<Offset>,
+}
+
+#[derive(Debug)]
+pub(super) struct Observer {
+    config: Config,
+    is_exactly_once: bool,
+    pending: PendingCalls<()>,
+    cursors: Vec<Cursor>,
+    is_assigned: bool,
+    is_final: bool,
+    /// The last value of each key of the config topic.
+    configs: BTreeMap<String, Json>,
+}
+
+impl Observer {
+    pub(super) fn new(mut config: Config, is_exactly_once: bool) -> Self {
+        config.fetch_partition_max_bytes = config.fetch_partition_max_bytes.max(64 * 1024);
+        config.fetch_max_wait = Duration::from_millis(500);
+        let (pending, cursors, configs) = Default::default();
+        let mut observer =
+            Self { config, is_exactly_once, pending, cursors, is_assigned: false, is_final: false, configs };
+        observer.follow(OFFSETS_TOPIC, TOPIC_PARTITIONS);
+        observer
+    }
+
+    fn follow(&mut self, topic: &'static str, partitions: i32) {
+        self.cursors.extend((0..partitions).map(|partition| Cursor { topic, partition, next: Offset(0), end: None }));
+        self.is_assigned = false;
+    }
+
+    /// Returns the next calls. There are none once the final read is complete.
+    fn next_calls(&self) -> Vec<Operation> {
+        if let Some(cursor) = self.cursors.iter().find(|cursor| self.is_final && cursor.end.is_none()) {
+            let (topic, partition, level) =
+                (cursor.topic.to_owned(), cursor.partition, IsolationLevel::ReadUncommitted);
+            return vec![Operation::ListOffsetsWithIsolation { topic, partition, at: OffsetSpec::Latest, level }];
+        }
+        if !self.is_assigned {
+            let assignment = |it: &Cursor| Assignment {
+                topic: it.topic.to_owned(),
+                partition: it.partition,
+                from: OffsetSpec::Offset(it.next),
+            };
+            let partitions = self.cursors.iter().map(assignment).collect();
+            let level = IsolationLevel::ReadCommitted;
+            return vec![Operation::SetIsolationLevel { level }, Operation::Assign { partitions }];
+        }
+        let is_behind = self.cursors.iter().any(|cursor| cursor.end.is_none_or(|end| cursor.next < end));
+        is_behind
+            .then_some(Operation::Poll { max_records: 5_000, max_wait: Duration::from_millis(500) })
+            .into_iter()
+            .collect()
+    }
+
+    fn on_record(&mut self, record: &Consumed, cx: &mut WorkloadContext<'_>) {
+        let (key, value) = (record.key.as_deref().unwrap_or_default(), record.value.as_deref().unwrap_or(b"null"));
+        match record.topic.as_str() {
+            ROWS_TOPIC => cx.recorder.rows().committed(value),
+            OFFSETS_TOPIC => {
+                let (_, partition): (String, SourcePartition) = serde_json::from_slice(key).expect("an offset's key");
+                let (partition, offset) = parse_offset(&partition, &serde_json::from_slice(value).expect("an offset"));
+                cx.recorder.workers().offsets.committed(partition, offset);
+            }
+            _ => {
+                let value = serde_json::from_slice(value).expect("the config topic holds JSON");
+                self.configs.insert(String::from_utf8_lossy(key).into_owned(), value);
+            }
+        }
+    }
+
+    fn advance(&mut self, progress: &Progress) {
+        let is_same = |cursor: &&mut Cursor| cursor.topic == progress.topic && cursor.partition == progress.partition;
+        if let Some(cursor) = self.cursors.iter_mut().find(is_same) {
+            cursor.next = cursor.next.max(progress.position);
+        }
+    }
+
+    /// Adds the state of each connector in the config topic to the history, as a read.
+    fn report_configs(&self, cx: &mut WorkloadContext<'_>) {
+        let value = |key: String| self.configs.get(&key).unwrap_or(&Json::Null);
+        for name in [SOURCE, SINK, EXTRA].into_iter().chain(IDLE) {
+            let config = settings::parse_config(&value(format!("connector-{name}"))["properties"]);
+            let state =
+                target_state(&value(format!("target-state-{name}"))["state.v2"]).unwrap_or(TargetState::Started);
+            let reads = [
+                (ConfigRequest::ReadConfig, config.map(ConfigResponse::Config)),
+                (ConfigRequest::ReadState, config.map(|_| ConfigResponse::State(state))),
+            ];
+            for (request, response) in reads {
+                let history = &mut cx.recorder.workers().configs;
+                let id = history.sent(name, "the config topic", request, cx.now);
+                history.answered(id, response.unwrap_or(ConfigResponse::NotFound), cx.now);
+            }
+        }
+    }
+}
+
+impl Program for Observer {
+    fn config(&self) -> Config {
+        self.config.clone()
+    }
+
+    fn restarted(&mut self, incarnation: u64) -> Config {
+        (self.pending, self.is_assigned) = Default::default();
+        config_for_incarnation(&self.config, incarnation)
+    }
+
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        if cx.shared.workers.finished || !self.pending.is_idle() {
+            return;
+        }
+        if cx.shared.workers.have_stopped && !std::mem::replace(&mut self.is_final, true) {
+            self.follow(CONFIG_TOPIC, 1);
+            self.follow(ROWS_TOPIC, if self.is_exactly_once { TOPIC_PARTITIONS } else { 0 });
+        }
+        self.next_calls().into_iter().for_each(|operation| self.pending.begin((), operation, cx));
+        if self.pending.is_idle() {
+            self.report_configs(cx);
+            cx.shared.workers.finished = true;
+        }
+    }
+
+    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
+        self.pending.end(call);
+        cx.wake = Some(cx.now + if self.is_final && result.is_ok() { 1 } else { PAUSE });
+        match result {
+            Ok(Outcome::Offset { offset, .. }) => {
+                self.cursors.iter_mut().find(|cursor| cursor.end.is_none()).expect("an end was requested").end = offset;
+            }
+            Ok(Outcome::Assigned { .. }) => self.is_assigned = true,
+            Ok(Outcome::Polled { records, progress }) => {
+                records.iter().for_each(|record| self.on_record(record, cx));
+                progress.iter().for_each(|progress| self.advance(progress));
+            }
+            Ok(_) => {}
+            Err(_) => self.is_assigned = false,
+        }
+    }
+
+    fn drain(&mut self) {}
+
+    /// The simulator waits for the workload in a check of its own.
+    fn idle(&self) -> bool {
+        true
+    }
+
+    fn waiting_for(&self) -> String {
+        "the topics of the Connect workers".to_owned()
+    }
+}

@@ -1,0 +1,141 @@
+//! Hosts one task and its connector, and reports what they do to the checkers.
+
+use tidelog_core::connect::builtin::{Builtin, Connector, Next};
+use tidelog_core::connect::{Task, TaskId, TaskInput, TaskSpec};
+use tidelog_core::rng::Rng;
+use tidelog_core::time::Instant;
+use tidelog_properties::connect::{Attempt, Config};
+use tidelog_spi::contract::{Class, FromConnector, ToConnector};
+
+use super::connectors::{Model, NoIo, parse_offset};
+use super::settings::Setup;
+use crate::workload::connect::MESSAGE_DELAY_MAX;
+use crate::workload::program::WorkloadContext;
+
+/// A running connector.
+#[derive(Debug)]
+struct Instance {
+    attempt: u32,
+    identity: Attempt,
+    /// `None` once it has closed or failed.
+    connector: Option<Connector>,
+    inbox: Vec<ToConnector>,
+    /// When the first message in `inbox` was sent.
+    inbox_since: u64,
+    next_step: Option<u64>,
+    /// A slow connector takes no step before this time.
+    busy_until: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct HostedTask {
+    pub(super) id: TaskId,
+    pub(super) machine: Task,
+    pub(super) alarm: Option<Instant>,
+    builtin: Builtin,
+    model: Model,
+    instance: Option<Instance>,
+}
+
+/// Describes a task with its config, for [`Recovery`](tidelog_properties::connect::Recovery).
+pub(super) fn describe(connector: &str, index: u64, config: Config) -> String {
+    format!("task {connector}-{index} with the config {config:?}")
+}
+
+impl HostedTask {
+    pub(super) fn new(spec: TaskSpec) -> Self {
+        let (id, builtin) = (spec.id.clone(), spec.builtin.clone());
+        let model = builtin.downcast_ref::<Model>().expect("the workload uses only its own connectors").clone();
+        Self { id, machine: Task::new(spec), alarm: None, builtin, model, instance: None }
+    }
+
+    /// Describes the task if its connector is running.
+    pub(super) fn running(&self) -> Option<String> {
+        self.instance.as_ref()?.connector.as_ref()?;
+        Some(describe(&self.id.connector, self.id.nth.into(), self.model.config))
+    }
+
+    /// Reports an action that only the owner of the task and of its source partitions may take.
+    pub(super) fn acted(&self, at: u64, action: &str, cx: &mut WorkloadContext<'_>) {
+        let partitions = self.model.partitions().map(|partition| format!("source partition {partition}"));
+        for resource in [format!("task {}", self.id)].into_iter().chain(partitions) {
+            cx.recorder.workers().owners.acted(&resource, self.model.task.epoch, at, action);
+        }
+    }
+
+    pub(super) fn launch(&mut self, attempt: u32, setup: &Setup, cx: &mut WorkloadContext<'_>) {
+        setup.systems.lock().attempt += u64::from(setup.spec.exactly_once.is_some());
+        let identity = Attempt::new(self.model.task.epoch, setup.systems.lock().attempt);
+        let (connector, inbox) = (Some(self.builtin.start()), Vec::new());
+        self.instance =
+            Some(Instance { attempt, identity, connector, inbox, inbox_since: 0, next_step: None, busy_until: 0 });
+        self.acted(cx.now, "opened its connector", cx);
+    }
+
+    pub(super) fn kill(&mut self, attempt: u32) {
+        self.instance.take_if(|instance| instance.attempt == attempt);
+    }
+
+    /// Queues a message for the connector.
+    pub(super) fn deliver(&mut self, attempt: u32, message: ToConnector, rng: &mut Rng, cx: &mut WorkloadContext<'_>) {
+        let Some(instance) = self.instance.as_mut().filter(|instance| instance.attempt == attempt) else { return };
+        if let ToConnector::Open { offsets } = &message {
+            let offsets: Vec<_> = offsets.iter().map(|(partition, offset)| parse_offset(partition, offset)).collect();
+            for partition in self.model.partitions() {
+                let read = offsets.iter().find(|(of, _)| *of == partition).map(|(_, offset)| *offset);
+                cx.recorder.workers().offsets.opened(partition, instance.identity, cx.now, read);
+            }
+        }
+        if instance.inbox.is_empty() {
+            instance.inbox_since = cx.now;
+        }
+        instance.inbox.push(message);
+        let at = cx.now + rng.between(1, MESSAGE_DELAY_MAX);
+        instance.next_step = Some(instance.next_step.map_or(at, |next| next.min(at)));
+    }
+
+    /// Returns when the connector takes its next step.
+    pub(super) fn next_step(&self) -> Option<u64> {
+        let instance = self.instance.as_ref().filter(|instance| instance.connector.is_some())?;
+        Some(instance.next_step?.max(instance.busy_until))
+    }
+
+    /// Runs a step of the connector, and returns its messages. `resumed_at` is the end of the process's last pause.
+    pub(super) fn step_connector(
+        &mut self,
+        resumed_at: u64,
+        setup: &Setup,
+        rng: &mut Rng,
+        cx: &mut WorkloadContext<'_>,
+    ) -> Option<TaskInput> {
+        let instance = self.instance.as_mut()?;
+        let (attempt, has_faults) = (instance.attempt, cx.now < setup.faults_end);
+        if has_faults && rng.per_mille(setup.spec.slow_steps) {
+            instance.busy_until = (cx.now + rng.between(1, 2 * setup.spec.grace)).min(setup.faults_end);
+            return None;
+        }
+        if has_faults && rng.per_mille(setup.spec.failed_steps) {
+            instance.connector = None;
+            let why = "the external system is unavailable".to_owned();
+            return Some(TaskInput::Connector {
+                attempt,
+                said: vec![FromConnector::Failed { class: Class::Retriable, why }],
+            });
+        }
+        setup.systems.lock().now = cx.now;
+        let (written, mut said) = (setup.systems.lock().output.len(), Vec::new());
+        let next = instance.connector.as_mut()?.step(&mut NoIo, std::mem::take(&mut instance.inbox), &mut said);
+        instance.next_step = match next {
+            Next::Work => Some(cx.now + 1),
+            Next::Look(pause) => Some(cx.now + pause.as_micros()),
+            Next::Listen | Next::End => None,
+        };
+        instance.connector.take_if(|_| next == Next::End);
+        if setup.systems.lock().output.len() > written {
+            // No lease can stop a write that a pause has interrupted.
+            let at = if instance.inbox_since < resumed_at { instance.inbox_since } else { cx.now };
+            self.acted(at, "wrote to the sink", cx);
+        }
+        (!said.is_empty()).then_some(TaskInput::Connector { attempt, said })
+    }
+}

@@ -1,0 +1,34 @@
+//! A cluster of Connect workers copies every row while its workers are killed, paused and cut off.
+
+use tidelog_sim::{ConnectClusterSpec, Options, Plan, SECOND, Scenario, TransactionBoundary, Verdict, World};
+
+fn assert_passes(exactly_once: Option<TransactionBoundary>) {
+    let has_cluster = |it: &Scenario| it.variations.connect_cluster.is_some();
+    let mut scenario = (1..).map(Scenario::draw).find(has_cluster).expect("some seed has a cluster of workers");
+    (scenario.chaos, scenario.late, scenario.ending, scenario.drills) = (20 * SECOND, 0, Vec::new(), false);
+    scenario.topics.iter_mut().for_each(|topic| topic.late = 0);
+    let mut spec = ConnectClusterSpec::default();
+    (spec.exactly_once, spec.session, spec.failover) = (exactly_once, 2 * SECOND, true);
+    (spec.pipeline_requests, spec.request_bursts) = (2 * SECOND, SECOND);
+    (spec.kills, spec.pauses, spec.partitions) = (4 * SECOND, 4 * SECOND, 4 * SECOND);
+    scenario.variations.connect_cluster = Some(spec);
+
+    let mut world = World::new(scenario, Plan::default(), Options::default());
+    world.run();
+    let outcome = world.outcome();
+    assert_eq!(outcome.verdict, Verdict::Pass, "{:?}", outcome.findings);
+    for fault in ["worker_kill", "worker_pause", "worker_partition"] {
+        assert!(outcome.tally.faults.contains_key(fault), "{fault} is missing from {:?}", outcome.tally.faults);
+    }
+    assert!(outcome.tally.marks.contains_key("worker_failover_timed"), "{:?}", outcome.tally.marks);
+}
+
+#[test]
+fn cluster_delivers_at_least_once_under_worker_faults() {
+    assert_passes(None);
+}
+
+#[test]
+fn cluster_delivers_exactly_once_under_worker_faults() {
+    assert_passes(Some(TransactionBoundary::Poll));
+}
