@@ -1,0 +1,73 @@
+//! Decides whether the cluster is idle, so that a check can start.
+
+use std::collections::BTreeMap;
+
+use tidelog_core::broker::GroupStatus;
+
+use crate::report::invariants;
+use crate::world::World;
+
+impl World {
+    pub(in crate::world) fn why_not_idle(&self) -> Option<String> {
+        self.stuck_brokers()
+            .or_else(|| self.lagging_voter())
+            .or_else(|| self.misplaced_leader())
+            .or_else(|| self.short_isr())
+    }
+
+    /// Describes a partition that a broker reports as under-replicated, unless a broker has halted for good.
+    fn short_isr(&self) -> Option<String> {
+        let complete = self.hosts.iter().all(|host| !host.lost);
+        self.hosts.iter().filter(|_| complete).find_map(|host| {
+            host.process.as_ref()?.broker.inspect().metadata()?.topics.into_iter().find_map(|topic| {
+                let short = topic.partitions.iter().find(|it| it.isr_nodes.len() < it.replica_nodes.len())?;
+                let (node, name) = (host.config.node, topic.name.unwrap_or_default());
+                Some(format!(
+                    "broker {node} reports the ISR of {name}-{} as {:?}",
+                    short.partition_index, short.isr_nodes
+                ))
+            })
+        })
+    }
+
+    /// Describes a voter that lacks committed entries. Until it catches up, losing another broker would block commits.
+    fn lagging_voter(&self) -> Option<String> {
+        let running =
+            || self.hosts.iter().filter_map(|host| Some((host.index + 1, host.process.as_ref()?.broker.status())));
+        let mut committed = BTreeMap::new();
+        for group in running().flat_map(|(_, status)| status.groups).filter(|group| group.serving) {
+            committed.insert(group.group, group.commit);
+        }
+        for (node, status) in running() {
+            let lacks = |group: &GroupStatus| {
+                group.votes && committed.get(&group.group).is_some_and(|commit| group.persisted < *commit)
+            };
+            if let Some(group) = status.groups.iter().find(|group| lacks(group)) {
+                return Some(format!(
+                    "broker {node} lacks committed entries of {}",
+                    invariants::group_name(group.group)
+                ));
+            }
+        }
+        None
+    }
+
+    /// Describes a partition that is not led by its preferred leader.
+    pub(super) fn misplaced_leader(&self) -> Option<String> {
+        let running = self.hosts.iter().filter_map(|host| Some((host.index + 1, &host.process.as_ref()?.broker)));
+        for (node, broker) in running {
+            for group in broker.status().groups.into_iter().filter(|group| group.leading) {
+                let preferred = broker.inspect().preferred_leader(group.group).filter(|preferred| preferred.0 != node);
+                let available = preferred
+                    .filter(|preferred| self.hosts.get(preferred.0 as usize - 1).is_some_and(|host| !host.lost));
+                if let Some(preferred) = available {
+                    let name = invariants::group_name(group.group);
+                    return Some(format!(
+                        "{name} is led by broker {node} instead of its preferred leader, broker {preferred}"
+                    ));
+                }
+            }
+        }
+        None
+    }
+}

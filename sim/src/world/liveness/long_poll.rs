@@ -1,0 +1,101 @@
+//! The check that a consumer in a long poll receives new records promptly.
+
+use tidelog_core::broker::Status;
+use tidelog_core::effect::Input;
+
+use super::{FAIL_OVER_ELECTIONS, Step};
+use crate::scenario::{LivenessCheck, SECOND, Target};
+use crate::workload;
+use crate::world::World;
+
+/// Time within which an acknowledged record reaches a waiting consumer, in microseconds.
+const DELIVERY_TIMEOUT: u64 = SECOND;
+/// Election timeouts until a new consumer has the end offsets of all partitions.
+const LISTEN_ELECTIONS: u64 = 4;
+/// Downtime of a broker that is stopped while a consumer waits for records, in microseconds.
+const LEADER_DOWNTIME: u64 = SECOND / 2;
+/// How long the consumer waits before the first record is produced, in microseconds.
+const PRODUCE_DELAY: u64 = SECOND / 2;
+
+impl World {
+    /// Starts the producer once the consumer has a Fetch waiting on a broker.
+    pub(super) fn poll_listening(&mut self, listener: u32, moves: Option<Target>) -> bool {
+        let (since, now) = (self.liveness.since, self.now);
+        let listens = self.clients[listener as usize].program.ready();
+        if !listens && now > since + self.election_timeouts(LISTEN_ELECTIONS) {
+            let limit = self.election_timeouts(LISTEN_ELECTIONS);
+            self.report_late(
+                "listens-late",
+                "a consumer has not received the end offsets of all partitions",
+                limit,
+                &[],
+            );
+            return false;
+        }
+        if listens && now >= since + PRODUCE_DELAY {
+            let waiting = |(_, status): &(u32, Option<Status>)| status.as_ref().map_or(0, |it| it.waiting_requests);
+            if self.statuses().iter().map(waiting).sum::<u64>() == 0 {
+                // Between two polls, there is briefly no pending Fetch.
+                if now < since + 2 * PRODUCE_DELAY {
+                    self.liveness.step = Step::Listening { listener, moves };
+                    return true;
+                }
+                let problem = "no broker holds the consumer's Fetch request open, although there are no new records";
+                self.report_late("does-not-wait", problem, now - since, &[]);
+                return false;
+            }
+            let prober = self.clients.len();
+            // A retired broker cannot be stopped to move its leadership.
+            let moved = moves.map(|target| self.resolve(target));
+            let moved = moved.filter(|broker_index| self.hosts[*broker_index as usize].process.is_some());
+            if let Some(broker_index) = moved {
+                let incarnation = self.hosts[broker_index as usize].incarnation;
+                self.hosts[broker_index as usize].stop_requested = Some(LEADER_DOWNTIME);
+                self.deliver(broker_index, incarnation, Input::Stop);
+            }
+            self.add_client(workload::liveness_write_probe(&self.scenario, self.liveness.done), 1_000);
+            self.enter_step(Step::Writing { listener, prober, moved });
+        } else {
+            self.liveness.step = Step::Listening { listener, moves };
+        }
+        true
+    }
+
+    /// Checks that the consumer receives each acknowledged record in time, even if the leader changed.
+    pub(super) fn poll_writing(
+        &mut self,
+        check: &LivenessCheck,
+        listener: u32,
+        prober: usize,
+        moved: Option<u32>,
+    ) -> bool {
+        // After a leader change the consumer must find the new leader and wait for its pending Fetch there.
+        let limit = match (check, moved) {
+            (LivenessCheck::Listen { wait, .. }, Some(_)) => {
+                DELIVERY_TIMEOUT + wait + self.election_timeouts(FAIL_OVER_ELECTIONS)
+            }
+            (_, _) => DELIVERY_TIMEOUT,
+        };
+        let (first, all) = self.shared.overdue(limit, self.now);
+        if let Some(((topic, partition, offset), at)) = first {
+            let problem = format!(
+                "a waiting consumer has not received offset {offset} of {topic}-{partition}, which was \
+                     acknowledged at {}.{:06} s",
+                at / SECOND,
+                at % SECOND
+            );
+            self.report_late("heard-late", &problem, limit, &[]);
+            return false;
+        }
+        if all && self.clients[prober].program.idle() {
+            self.kill_client(listener, u64::MAX);
+            match moved {
+                Some(broker_index) => self.enter_step(Step::Restarting { broker_index, booted: None }),
+                None => self.finish_check(),
+            }
+            return false;
+        }
+        self.liveness.step = Step::Writing { listener, prober, moved };
+        true
+    }
+}

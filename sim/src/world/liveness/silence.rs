@@ -1,0 +1,105 @@
+//! The check that a cluster without clients finishes its background work and stays quiescent.
+
+use tidelog_core::broker::Status;
+use tidelog_core::id::{RaftGroupId, ReplicaId, Term};
+
+use super::Step;
+use crate::scenario::SECOND;
+use crate::world::World;
+use crate::world::progress::POLL_INTERVAL;
+
+/// Time within which background work finishes after the last client disconnects, in microseconds.
+const IDLE_DELAY: u64 = 4 * SECOND;
+/// The most journal writes that an idle broker may issue during a period without clients.
+const SILENT_WRITES_MAX: u64 = 4;
+/// The most steps that an idle broker may take per tick, for each Raft group and each broker.
+const STEPS_PER_TICK_MAX: u64 = 8;
+
+/// A broker's counters and leaders at one moment of a period without clients.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct IdleSnapshot {
+    steps: u64,
+    writes: u64,
+    leaders: Vec<(RaftGroupId, Term, ReplicaId)>,
+    /// Whether the broker is compacting a log. That takes many steps if few keys fit into memory.
+    compacts: bool,
+}
+
+impl World {
+    /// Returns how long background work may continue after the last client is killed. Killed group members are removed
+    /// only when their sessions expire.
+    fn idle_delay(&self) -> u64 {
+        let missed = self.scenario.groups.iter().map(|group| group.session + group.rebalance).max();
+        IDLE_DELAY + missed.unwrap_or(0)
+    }
+
+    /// Waits out a period without clients, then checks that the brokers finished their background work and stayed idle.
+    pub(super) fn poll_silence(&mut self, lasts: u64, mut baseline: Option<(u64, Vec<IdleSnapshot>)>) {
+        let since = self.liveness.since;
+        // Evaluate at the last progress check before the clients restart.
+        if self.now + POLL_INTERVAL < since + lasts {
+            // Postpone the baseline while leadership still has to move or logs are being compacted.
+            let compacts = self.idle_snapshots().iter().any(|snapshot| snapshot.compacts);
+            let moving = (self.misplaced_leader().is_some() || compacts) && self.now < since + lasts / 2;
+            if baseline.is_none() && self.now >= since + self.idle_delay() && !moving {
+                baseline = Some((self.now, self.idle_snapshots()));
+            }
+            self.liveness.step = Step::Silent { lasts, baseline };
+            return;
+        }
+        // A saved run may specify a silence that is too short to take a baseline.
+        let (from, before) = baseline.unwrap_or_default();
+        let (after, settings) = (self.idle_snapshots(), self.scenario.settings());
+        let ticks = (self.now - from) / settings.tick.0;
+        // The expiry of an idle producer is a write, and with a short expiration time it happens during the silence.
+        let expires_producers = self.scenario.sizes.producer_silence <= self.now;
+        for (broker_index, (before, after)) in before.iter().zip(&after).enumerate() {
+            let node = broker_index as u32 + 1;
+            if before.leaders.is_empty() && after.leaders.is_empty() {
+                continue;
+            }
+            let (steps, writes) = (after.steps - before.steps, after.writes - before.writes);
+            let around = (after.leaders.len() + self.hosts.len()) as u64;
+            let finding = if before.leaders != after.leaders {
+                Some(("elected-idle", format!("broker {node} saw a leader change in an idle cluster")))
+            } else if steps < ticks / 2 {
+                Some((
+                    "slept",
+                    format!("idle broker {node} took only {steps} steps in {ticks} ticks: its timer does not fire"),
+                ))
+            } else if steps > ticks * around * STEPS_PER_TICK_MAX {
+                Some(("busy-idle", format!("idle broker {node} took {steps} steps in {ticks} ticks")))
+            } else if writes > SILENT_WRITES_MAX && !before.compacts && !expires_producers {
+                Some(("busy-idle", format!("idle broker {node} wrote to its journal {writes} times")))
+            } else {
+                None
+            };
+            if let Some((property, problem)) = finding {
+                return self.report_late(property, &problem, lasts, &[broker_index as u32]);
+            }
+        }
+        if let Some(problem) = self.why_not_idle() {
+            return self.report_late("not-at-rest", &problem, lasts, &[]);
+        }
+        let waiting = |(node, status): (u32, Option<Status>)| {
+            status.filter(|status| status.waiting_requests + status.connections > 0).map(|_| node)
+        };
+        if let Some(node) = self.statuses().into_iter().find_map(waiting) {
+            let problem =
+                format!("broker {node} has open connections or pending requests, although no client is running");
+            return self.report_late("nobody-there", &problem, lasts, &[node - 1]);
+        }
+        self.audit_idle();
+        self.finish_check();
+    }
+
+    fn idle_snapshots(&self) -> Vec<IdleSnapshot> {
+        let snapshot = |host: &crate::machine::host::Host| {
+            let groups = host.process.as_ref().map(|process| process.broker.status().groups).unwrap_or_default();
+            let leaders = groups.iter().map(|group| (group.group, group.term, group.leader)).collect();
+            let compacts = host.process.as_ref().is_some_and(|process| process.broker.inspect().is_compaction_behind());
+            IdleSnapshot { steps: host.steps, writes: host.journal_writes, leaders, compacts }
+        };
+        self.hosts.iter().map(snapshot).collect()
+    }
+}
