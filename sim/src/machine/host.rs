@@ -45,6 +45,8 @@ pub(crate) struct Host {
     pub(crate) last_journal_write: u64,
     /// The number of journal writes.
     pub(crate) journal_writes: u64,
+    /// The entries that expire producers, counted only while no client is running.
+    pub(crate) producer_expiries: u64,
     /// The value of `journal_writes` when the final read ended.
     pub(crate) journal_writes_at_final_read: u64,
     /// The number of broker steps, over all incarnations.
@@ -189,6 +191,7 @@ impl Host {
             fail_next: None,
             last_journal_write: 0,
             journal_writes: 0,
+            producer_expiries: 0,
             journal_writes_at_final_read: 0,
             journal_needed: 0,
             started_at: None,

@@ -286,7 +286,8 @@ impl World {
             Event::Note(text) | Event::Progress(text) => {
                 self.story.record(self.now, self.steps, Some(node), format!("broker {node}: {text}"))
             }
-            Event::Recovered { .. } | Event::Appended { .. } | Event::Persisted { .. } | Event::Judged { .. } => {}
+            Event::Recovered { .. } | Event::Persisted { .. } | Event::Judged { .. } => {}
+            Event::Appended { group, index, .. } => self.liveness_on_appended(broker_index, *group, *index),
             Event::Commanded { ruling, origin, .. } => self.on_command_decided(*origin, *ruling),
             Event::Serving { group, .. } => self.liveness_on_serving(broker_index, *group),
             // The replica may be campaigning: deliver a vote from an earlier election.

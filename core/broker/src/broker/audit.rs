@@ -162,15 +162,24 @@ impl<'a> Inspection<'a> {
 
     /// Returns what the entry at `index` removes, if it is in memory and removes records.
     pub fn cleanup_at(self, group: RaftGroupId, index: Index) -> Option<Cleanup> {
-        let entries = self.broker.replicas.get(group)?.raft.entries_after(Index(index.0.checked_sub(1)?));
-        let entry = entries.first().filter(|entry| entry.index == index)?;
-        match EntryHead::decode(&entry.context)?.kind {
+        match self.entry_kind(group, index)? {
             EntryKind::LogStart(offset) => Some(Cleanup::LogStart(offset)),
             EntryKind::Compact(goal) => {
                 Some(Cleanup::Compaction { to: goal.compacted.to, tombstones_to: goal.compacted.tombstones_to })
             }
             _ => None,
         }
+    }
+
+    /// Returns whether the entry at `index` is in memory and removes the state of idle producers.
+    pub fn expires_producers_at(self, group: RaftGroupId, index: Index) -> bool {
+        self.entry_kind(group, index) == Some(EntryKind::ExpireProducers)
+    }
+
+    fn entry_kind(self, group: RaftGroupId, index: Index) -> Option<EntryKind> {
+        let entries = self.broker.replicas.get(group)?.raft.entries_after(Index(index.0.checked_sub(1)?));
+        let entry = entries.first().filter(|entry| entry.index == index)?;
+        Some(EntryHead::decode(&entry.context)?.kind)
     }
 
     /// Returns whether any local log has yet to reach its Raft group's committed compaction target.

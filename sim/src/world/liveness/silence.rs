@@ -1,7 +1,7 @@
 //! The check that a cluster without clients finishes its background work and stays quiescent.
 
 use tidelog_core::broker::Status;
-use tidelog_core::id::{RaftGroupId, ReplicaId, Term};
+use tidelog_core::id::{Index, RaftGroupId, ReplicaId, Term};
 
 use super::Step;
 use crate::scenario::SECOND;
@@ -20,6 +20,8 @@ const STEPS_PER_TICK_MAX: u64 = 8;
 pub(super) struct IdleSnapshot {
     steps: u64,
     writes: u64,
+    /// The entries that expire producers. With a short expiration time, they are written during the silence.
+    expiries: u64,
     leaders: Vec<(RaftGroupId, Term, ReplicaId)>,
     /// Whether the broker is compacting a log. That takes many steps if few keys fit into memory.
     compacts: bool,
@@ -51,14 +53,13 @@ impl World {
         let (from, before) = baseline.unwrap_or_default();
         let (after, settings) = (self.idle_snapshots(), self.scenario.settings());
         let ticks = (self.now - from) / settings.tick.0;
-        // The expiry of an idle producer is a write, and with a short expiration time it happens during the silence.
-        let expires_producers = self.scenario.sizes.producer_silence <= self.now;
         for (broker_index, (before, after)) in before.iter().zip(&after).enumerate() {
             let node = broker_index as u32 + 1;
             if before.leaders.is_empty() && after.leaders.is_empty() {
                 continue;
             }
             let (steps, writes) = (after.steps - before.steps, after.writes - before.writes);
+            let expiries = after.expiries - before.expiries;
             let around = (after.leaders.len() + self.hosts.len()) as u64;
             let finding = if before.leaders != after.leaders {
                 Some(("elected-idle", format!("broker {node} saw a leader change in an idle cluster")))
@@ -69,7 +70,7 @@ impl World {
                 ))
             } else if steps > ticks * around * STEPS_PER_TICK_MAX {
                 Some(("busy-idle", format!("idle broker {node} took {steps} steps in {ticks} ticks")))
-            } else if writes > SILENT_WRITES_MAX && !before.compacts && !expires_producers {
+            } else if writes > SILENT_WRITES_MAX + expiries && !before.compacts {
                 Some(("busy-idle", format!("idle broker {node} wrote to its journal {writes} times")))
             } else {
                 None
@@ -93,12 +94,26 @@ impl World {
         self.finish_check();
     }
 
+    /// Counts an entry that a broker appends during a period without clients, if it expires producers.
+    pub(in crate::world) fn liveness_on_appended(&mut self, broker_index: u32, group: RaftGroupId, index: Index) {
+        let host = &mut self.hosts[broker_index as usize];
+        if let (Step::Silent { .. }, Some(process)) = (&self.liveness.step, &host.process) {
+            host.producer_expiries += u64::from(process.broker.inspect().expires_producers_at(group, index));
+        }
+    }
+
     fn idle_snapshots(&self) -> Vec<IdleSnapshot> {
         let snapshot = |host: &crate::machine::host::Host| {
             let groups = host.process.as_ref().map(|process| process.broker.status().groups).unwrap_or_default();
             let leaders = groups.iter().map(|group| (group.group, group.term, group.leader)).collect();
             let compacts = host.process.as_ref().is_some_and(|process| process.broker.inspect().is_compaction_behind());
-            IdleSnapshot { steps: host.steps, writes: host.journal_writes, leaders, compacts }
+            IdleSnapshot {
+                steps: host.steps,
+                writes: host.journal_writes,
+                expiries: host.producer_expiries,
+                leaders,
+                compacts,
+            }
         };
         self.hosts.iter().map(snapshot).collect()
     }
