@@ -3,6 +3,7 @@
 //! | rule | checker | requirement |
 //! |---|---|---|
 //! | `single-owner` | [`Owners`] | a task does not act once it has been started under a later assignment |
+//! | `live-member-lost` | [`Owners`] | a leader declares only former members lost |
 //! | `fenced-offsets` | [`SourceOffsets`] | an attempt commits no offsets after its successor has read them |
 //! | `config-linearizable` | [`ConfigHistory`] | the REST requests for each connector are linearizable |
 //! | `undisturbed` | [`Disturbances`] | a change to one connector affects no other |
@@ -28,7 +29,7 @@ use crate::Violation;
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct ClusterCheckers {
-    /// Checks `single-owner`.
+    /// Checks `single-owner` and `live-member-lost`.
     pub owners: Owners,
     /// Checks `fenced-offsets`.
     pub offsets: SourceOffsets,

@@ -41,6 +41,20 @@ fn owners_may_overlap_only_while_leases_are_unreliable() {
     assert_eq!(owners(Some(40), &[("a", 1, 10), ("a", 5, 30), ("a", 1, 41)]), ["single-owner"]);
 }
 
+#[test]
+fn member_that_was_declared_lost_must_not_join_again() {
+    let joins_at = |member, at| {
+        check(|checkers| {
+            checkers.owners.declared_lost("lost", 10);
+            checkers.owners.joining(member, at);
+            checkers.owners.joined(member);
+        })
+    };
+    assert_eq!(joins_at("other", 11), NONE);
+    assert_eq!(joins_at("lost", 9), NONE, "the response to an earlier request may arrive late");
+    assert_eq!(joins_at("lost", 11), ["live-member-lost"]);
+}
+
 /// Checks an attempt of epoch 2 that opens with the offset `read`. Offsets are given as their epoch and position.
 fn offsets(read: Option<(u64, u64)>, commits: &[(u64, u64)]) -> Vec<&'static str> {
     let offset = |(epoch, position)| SourceOffset::new(Attempt::new(epoch, 0), position);

@@ -1,4 +1,5 @@
-//! Checks that a task, or a source partition, never has two owners that act at the same time.
+//! Checks that a task, or a source partition, never has two owners that act at the same time, and that a
+//! leader takes tasks away without a release only from members that are gone.
 
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
@@ -6,11 +7,14 @@ use std::ops::Bound::{Excluded, Unbounded};
 use super::evidence;
 use crate::violation::{Violation, Violations};
 
-/// Checks the rule `single-owner`. An owner is identified by the epoch of its assignment.
+/// Checks the rules `single-owner` and `live-member-lost`. An owner is identified by the epoch of its assignment.
 #[derive(Debug, Default)]
 pub struct Owners {
     /// For each resource, when each epoch first acted.
     first_actions: BTreeMap<String, BTreeMap<u64, u64>>,
+    /// When a leader first declared each member lost, and when each last asked to join the group.
+    lost: BTreeMap<String, u64>,
+    joins: BTreeMap<String, u64>,
     unreliable_until: Option<u64>,
     violations: Violations,
 }
@@ -40,6 +44,33 @@ impl Owners {
             let lines = vec![
                 evidence(*since, format!("the owner with epoch {later} started")),
                 evidence(at, format!("the owner with epoch {epoch} {action}")),
+            ];
+            (message, lines)
+        });
+    }
+
+    /// Records that a leader has decided that this member of the group is gone for good.
+    pub fn declared_lost(&mut self, member: &str, at: u64) {
+        self.lost.entry(member.to_owned()).or_insert(at);
+    }
+
+    /// Records that a member sends JoinGroup.
+    pub fn joining(&mut self, member: &str, at: u64) {
+        self.joins.insert(member.to_owned(), at);
+    }
+
+    /// Checks a member whose last JoinGroup request has succeeded.
+    pub fn joined(&mut self, member: &str) {
+        let (Some(&lost), Some(&joined)) = (self.lost.get(member), self.joins.get(member)) else { return };
+        if joined <= lost || self.unreliable_until.is_some_and(|until| lost <= until) {
+            return;
+        }
+        self.violations.add("live-member-lost", String::new(), || {
+            let message =
+                "A leader declared the tasks of a worker lost, although it was still in the group.".to_owned();
+            let lines = vec![
+                evidence(lost, format!("the leader declared member {member} lost")),
+                evidence(joined, "the member joined the next generation"),
             ];
             (message, lines)
         });

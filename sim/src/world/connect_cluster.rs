@@ -22,10 +22,11 @@ impl World {
         }
     }
 
-    /// Notices a worker's request that a deposed coordinator may answer with a lease.
+    /// Notices a worker's request that a deposed coordinator may accept.
     pub(super) fn observe_lease_request(&mut self, broker_index: u32, request: &RequestBody) {
         let group = match request {
             RequestBody::Heartbeat(request) => &request.group_id,
+            RequestBody::JoinGroup(request) => &request.group_id,
             RequestBody::SyncGroup(request) => &request.group_id,
             _ => return,
         };

@@ -242,7 +242,7 @@ impl Process {
 
     fn transmit(&mut self, owner: Owner, effect: Effect, cx: &mut WorkloadContext<'_>) {
         if let Effect::Transmit { bytes, .. } = &effect
-            && let Some(sent) = traffic::classify(owner, bytes)
+            && let Some(sent) = traffic::observe(owner, bytes, cx)
         {
             if let (Sent::Rows { read_at }, Owner::Task(key)) = (sent, owner) {
                 self.tasks[&key].acted(read_at, "read a row that it then produced", cx);

@@ -1,11 +1,13 @@
 //! Recognizes the requests of workers and tasks that the checkers and the aimed faults depend on.
 
 use bytes::Bytes;
+use serde_json::Value as Json;
 use tidelog_core::kafka::batch::{Check, views};
-use tidelog_core::kafka::{ApiKey, Request, RequestBody, decode_request};
+use tidelog_core::kafka::{ApiKey, RequestBody, decode_request};
 
 use super::connections::Owner;
-use super::{CONFIG_TOPIC, GROUP, OFFSETS_TOPIC, ROWS_TOPIC};
+use super::{CONFIG_TOPIC, OFFSETS_TOPIC, ROWS_TOPIC};
+use crate::workload::program::WorkloadContext;
 
 /// The size of a frame's length prefix, which the API key follows.
 const PREFIX_BYTES: usize = 4;
@@ -30,41 +32,48 @@ pub(super) enum Sent {
     EndTxn,
 }
 
-/// Classifies the frame of one [`Transmit`](tidelog_core::client::Effect::Transmit).
-pub(super) fn classify(owner: Owner, frame: &[Bytes]) -> Option<Sent> {
+/// Classifies the frame of one [`Transmit`](tidelog_core::client::Effect::Transmit), and reports what it says about
+/// the members of the workers' group.
+pub(super) fn observe(owner: Owner, frame: &[Bytes], cx: &mut WorkloadContext<'_>) -> Option<Sent> {
     let mut bytes = frame.iter().flatten().skip(PREFIX_BYTES);
-    let key = ApiKey::from_code(i16::from_be_bytes([*bytes.next()?, *bytes.next()?]))?;
-    let decode = || decode_request(Bytes::from(frame.concat()).slice(PREFIX_BYTES..)).expect("a client sends requests");
-    match (key, owner) {
-        (ApiKey::JoinGroup, Owner::Worker) => Some(Sent::JoinGroup),
-        (ApiKey::Heartbeat, Owner::Worker) => Some(Sent::Heartbeat),
-        (ApiKey::EndTxn, _) => Some(Sent::EndTxn),
-        (ApiKey::SyncGroup | ApiKey::InitProducerId | ApiKey::Produce, _) => classify_body(owner, &decode()),
-        _ => None,
+    match (ApiKey::from_code(i16::from_be_bytes([*bytes.next()?, *bytes.next()?]))?, owner) {
+        (ApiKey::Heartbeat, Owner::Worker) => return Some(Sent::Heartbeat),
+        (ApiKey::EndTxn, _) => return Some(Sent::EndTxn),
+        (ApiKey::JoinGroup | ApiKey::SyncGroup, Owner::Worker) | (ApiKey::InitProducerId | ApiKey::Produce, _) => {}
+        _ => return None,
     }
-}
-
-fn classify_body(owner: Owner, request: &Request) -> Option<Sent> {
+    let request = decode_request(Bytes::from(frame.concat()).slice(PREFIX_BYTES..)).expect("a client sends requests");
+    let owners = &mut cx.recorder.workers().owners;
+    let records = || {
+        let batches = request.batches.iter().flatten().flat_map(|batch| views(batch.bytes(), Check::Header));
+        batches.flatten().flat_map(|view| view.records().unwrap_or_default())
+    };
     match &request.body {
-        RequestBody::SyncGroup(sync) if sync.group_id == GROUP && !sync.assignments.is_empty() => {
-            Some(Sent::LeaderSync)
+        RequestBody::JoinGroup(join) => {
+            owners.joining(&join.member_id, cx.now);
+            Some(Sent::JoinGroup)
+        }
+        RequestBody::SyncGroup(sync) => {
+            owners.joined(&sync.member_id);
+            (!sync.assignments.is_empty()).then_some(Sent::LeaderSync)
         }
         RequestBody::InitProducerId(init) => match (init.transactional_id.as_deref()?, owner) {
             (_, Owner::Task(_)) => Some(Sent::TaskInit),
             (id, Owner::Worker) => id.starts_with("connect-cluster-").then_some(Sent::ConfigInit),
         },
-        RequestBody::Produce(produce) => {
-            let topics = produce.topic_data.iter().flat_map(|topic| topic.partition_data.iter().map(|_| &topic.name));
-            let rows = topics.zip(&request.batches).filter(|(topic, _)| *topic == ROWS_TOPIC);
-            let batches = rows.flat_map(|(_, batch)| batch).flat_map(|batch| views(batch.bytes(), Check::Header));
-            let records = batches.flatten().flat_map(|view| view.records().unwrap_or_default());
-            let read_at = records.filter_map(|record| std::str::from_utf8(&record.key?).ok()?.parse().ok()).max();
-            read_at.map(|read_at| Sent::Rows { read_at }).or(match produce.topic_data.first()?.name.as_str() {
-                CONFIG_TOPIC => Some(Sent::ConfigRecords),
-                OFFSETS_TOPIC => Some(Sent::Offsets),
-                _ => None,
-            })
+        RequestBody::Produce(produce) if produce.topic_data.iter().any(|topic| topic.name == ROWS_TOPIC) => {
+            // The keys of source offsets are not numbers.
+            let times = records().filter_map(|record| std::str::from_utf8(&record.key?).ok()?.parse().ok());
+            times.max().map(|read_at| Sent::Rows { read_at })
         }
+        RequestBody::Produce(produce) if produce.topic_data.first()?.name == CONFIG_TOPIC => {
+            let values = records().filter_map(|record| serde_json::from_slice::<Json>(&record.value?).ok());
+            for assignment in values.filter(|value| value["state"] == "lost") {
+                owners.declared_lost(assignment["member"].as_str().expect("an assignment has a member"), cx.now);
+            }
+            Some(Sent::ConfigRecords)
+        }
+        RequestBody::Produce(produce) => (produce.topic_data.first()?.name == OFFSETS_TOPIC).then_some(Sent::Offsets),
         _ => None,
     }
 }
