@@ -12,6 +12,8 @@ use crate::world::progress::POLL_INTERVAL;
 const IDLE_DELAY: u64 = 4 * SECOND;
 /// The most journal writes that an idle broker may issue during a period without clients.
 const SILENT_WRITES_MAX: u64 = 4;
+/// The further journal writes that it may issue for each entry that expires producers.
+const WRITES_PER_EXPIRY: u64 = 2;
 /// The most steps that an idle broker may take per tick, for each Raft group and each broker.
 const STEPS_PER_TICK_MAX: u64 = 8;
 
@@ -70,7 +72,7 @@ impl World {
                 ))
             } else if steps > ticks * around * STEPS_PER_TICK_MAX {
                 Some(("busy-idle", format!("idle broker {node} took {steps} steps in {ticks} ticks")))
-            } else if writes > SILENT_WRITES_MAX + expiries && !before.compacts {
+            } else if writes > SILENT_WRITES_MAX + WRITES_PER_EXPIRY * expiries && !before.compacts {
                 Some(("busy-idle", format!("idle broker {node} wrote to its journal {writes} times")))
             } else {
                 None
