@@ -218,9 +218,10 @@ impl Worker {
                         WorkerEffect::Warning(format!("task {task} is FAILED and must be restarted manually: {why}"))
                     }
                 };
+                let has_ended = !matches!(state, State::Running | State::Waiting { .. });
                 self.connectors.set_state(now, &task, state);
                 if let Mode::Distributed(herder) = &mut self.mode {
-                    herder.on_task_state(now, &task, &self.connectors);
+                    herder.on_task_state(now, &task, has_ended, &self.connectors);
                 }
                 effect
             }

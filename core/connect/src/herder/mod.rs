@@ -154,8 +154,11 @@ impl Herder {
         self.is_stale = true;
     }
 
-    pub(crate) fn on_task_state(&mut self, now: Instant, task: &TaskId, connectors: &Connectors) {
-        self.owner.cancel_confirmation(task);
+    /// Publishes a task's new state. `has_ended` is whether its attempt has ended.
+    pub(crate) fn on_task_state(&mut self, now: Instant, task: &TaskId, has_ended: bool, connectors: &Connectors) {
+        if has_ended {
+            self.owner.cancel_confirmation(task);
+        }
         self.owner.publish(now, task, &mut self.cluster, connectors);
     }
 
