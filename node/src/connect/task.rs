@@ -6,7 +6,7 @@ use tidelog_core::connect::builtin::{Builtin, Connector, ConnectorIo, File, Http
 use tidelog_core::connect::{FromTask, State, Task, TaskEffect, TaskInput, TaskSpec, ToTask};
 use tidelog_core::time::Instant;
 use tidelog_spi::contract::{Class, FromConnector, ToConnector};
-use tokio::sync::mpsc;
+use tokio::sync::{Semaphore, mpsc};
 use tokio::task::JoinHandle;
 
 use super::files::Disk;
@@ -17,6 +17,12 @@ use crate::web::UreqClient;
 
 /// The number of deliveries that a connector may be ahead of its task.
 const REPLIES_MAX: usize = 4;
+
+/// Limits the concurrent steps of connectors that use no network. Otherwise a thousand file sources would each get a
+/// thread, and on a busy machine those would keep the worker from sending its heartbeats.
+static LOCAL_STEPS: Semaphore = Semaphore::const_new(8);
+/// A step that takes longer gives its permit up, so that an unresponsive disk does not stop the other connectors.
+const PERMIT_TIME_MAX: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Both ends of the channel on which a task receives messages from its worker.
 pub(super) type Inbox = (mpsc::UnboundedSender<TaskInput>, mpsc::UnboundedReceiver<TaskInput>);
@@ -150,12 +156,17 @@ async fn work(
         while let Ok(more) = inbox.try_recv() {
             inputs.push(more);
         }
-        let step = tokio::task::spawn_blocking(move || {
+        // HTTP requests mostly wait, and must not hold up the connectors of other tasks.
+        let permit = if io.timeouts.is_none() { LOCAL_STEPS.acquire().await.ok() } else { None };
+        let mut step = tokio::task::spawn_blocking(move || {
             let mut outputs = Vec::new();
             let next = connector.step(&mut io, inputs, &mut outputs);
             (connector, io, next, outputs)
         });
-        let (stepped, used, then, outputs) = match step.await {
+        let finished = tokio::time::timeout(PERMIT_TIME_MAX, &mut step).await;
+        drop(permit);
+        let result = if let Ok(result) = finished { result } else { step.await };
+        let (stepped, used, then, outputs) = match result {
             Ok(stepped) => stepped,
             Err(error) if error.is_panic() => {
                 let why = "the connector panicked: this is a bug in tidelog, see the worker's log".to_owned();
