@@ -7,7 +7,7 @@
 //! checkers can attribute what they find in requests and topics.
 
 use std::ops::Range;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, MutexGuard};
 
 use serde_json::Value as Json;
 use tidelog_core::connect::Settings;
@@ -70,9 +70,10 @@ pub(super) struct SystemState {
     pub(super) attempt: u64,
 }
 
-/// The external systems, which all connectors share. The mutex is there because connectors must be `Sync`.
+/// The external systems, which all connectors share.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Systems(Arc<Mutex<SystemState>>);
+#[allow(clippy::disallowed_types, reason = "connectors must be `Sync`, although only one thread locks this")]
+pub(super) struct Systems(Arc<std::sync::Mutex<SystemState>>);
 
 impl Systems {
     pub(super) fn lock(&self) -> MutexGuard<'_, SystemState> {
