@@ -12,8 +12,9 @@ use crate::world::progress::POLL_INTERVAL;
 const IDLE_DELAY: u64 = 4 * SECOND;
 /// The most journal writes that an idle broker may issue during a period without clients.
 const SILENT_WRITES_MAX: u64 = 4;
-/// The further journal writes that it may issue for each entry that expires producers.
-const WRITES_PER_EXPIRY: u64 = 2;
+/// The further journal writes that it may issue for each entry that expires producers: the entry, its commit index and
+/// the seal.
+const WRITES_PER_EXPIRY: u64 = 3;
 /// The most steps that an idle broker may take per tick, for each Raft group and each broker.
 const STEPS_PER_TICK_MAX: u64 = 8;
 
@@ -63,6 +64,8 @@ impl World {
             let (steps, writes) = (after.steps - before.steps, after.writes - before.writes);
             let expiries = after.expiries - before.expiries;
             let around = (after.leaders.len() + self.hosts.len()) as u64;
+            // Those writes can fill a journal file, after which every Raft group takes a checkpoint.
+            let checkpoints = if expiries > 0 { 2 * around } else { 0 };
             let finding = if before.leaders != after.leaders {
                 Some(("elected-idle", format!("broker {node} saw a leader change in an idle cluster")))
             } else if steps < ticks / 2 {
@@ -72,7 +75,7 @@ impl World {
                 ))
             } else if steps > ticks * around * STEPS_PER_TICK_MAX {
                 Some(("busy-idle", format!("idle broker {node} took {steps} steps in {ticks} ticks")))
-            } else if writes > SILENT_WRITES_MAX + WRITES_PER_EXPIRY * expiries && !before.compacts {
+            } else if writes > SILENT_WRITES_MAX + WRITES_PER_EXPIRY * expiries + checkpoints && !before.compacts {
                 Some(("busy-idle", format!("idle broker {node} wrote to its journal {writes} times")))
             } else {
                 None
