@@ -81,7 +81,7 @@ impl Owner {
         out: &mut Vec<WorkerEffect>,
     ) {
         self.stopped.clear();
-        // A task whose assignment is gone loses its lease before it is told to stop.
+        // A task whose assignment is gone loses its lease before it receives `Stop`.
         self.send_leases(cluster, connectors, out);
         for (task, mut owned) in std::mem::take(&mut self.owned) {
             let held = cluster.held(&task).filter(|it| it.epoch == owned.epoch);

@@ -329,7 +329,7 @@ impl Rejected {
 pub struct ConfigError {
     /// The config key.
     pub key: String,
-    /// What is wrong, and what a valid value looks like.
+    /// The problem with the value, and the form of a valid one.
     pub message: String,
 }
 

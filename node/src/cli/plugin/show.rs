@@ -140,7 +140,7 @@ fn entry_json(entry: &Entry) -> Json {
     value
 }
 
-/// What is known about a plugin.
+/// The details of a plugin to display.
 struct Description {
     summary: Entry,
     /// Empty if only the index has the plugin.
