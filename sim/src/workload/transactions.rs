@@ -27,7 +27,7 @@ use crate::scenario::{Scenario, TransactionSpec};
 use crate::workload::program::{Program, client_config};
 pub(crate) use abandoned::ABANDONED_TIMEOUT;
 
-const ACCOUNTS: &str = "txn-accounts";
+pub(crate) const ACCOUNTS: &str = "txn-accounts";
 const LEDGER: &str = "txn-ledger";
 const INPUT: &str = "txn-input";
 const OUTPUT: &str = "txn-output";

@@ -13,6 +13,7 @@ use crate::report::finding::Finding;
 use crate::report::invariants;
 use crate::report::verdict::Verdict;
 use crate::scenario::SECOND;
+use crate::workload::transactions::ACCOUNTS;
 
 /// The most journal writes allowed after the final reads. No records are produced, but leaders may still change.
 const CLOSING_WRITES_MAX: u64 = 200;
@@ -41,7 +42,12 @@ impl World {
             if !same_boundaries {
                 audit.groups.iter_mut().for_each(|group| group.segments.clear());
             }
-            if let Some(group) = audit.groups.iter().find(|group| !timed && has_small_segments(group, limit)) {
+            // This topic has a `segment.ms` of a few seconds in every run.
+            let accounts = process.broker.inspect().image().and_then(|image| image.topic_named(ACCOUNTS));
+            let rolls_by_time = |group: &GroupAudit| {
+                timed || accounts.is_some_and(|topic| topic.partitions.iter().any(|it| it.group == group.group))
+            };
+            if let Some(group) = audit.groups.iter().find(|it| !rolls_by_time(it) && has_small_segments(it, limit)) {
                 let message = format!(
                     "broker {node} stores Raft group {} in many segments that are far below the segment size",
                     group.group
