@@ -61,6 +61,7 @@
 
 pub mod client;
 pub mod connect;
+pub mod details;
 pub mod fields;
 pub mod gaps;
 pub mod groups;
@@ -82,6 +83,7 @@ pub use client::check_history;
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use client::judge;
+pub use details::{Details, Fact, ReplicaField, Subject};
 pub use gaps::Gaps;
 pub use groups::ConsumerGroups;
 pub use history::History;

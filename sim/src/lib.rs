@@ -45,6 +45,7 @@ pub use report::trace::{Line, Sink};
 pub use report::verdict::{Outcome, Verdict};
 pub use saved::{failure, shrink};
 pub use scenario::plan::{CorruptionTarget, Fault, IsolationDirection, Plan, TimedFault};
+pub use scenario::shape::Shape;
 pub use scenario::{
     ChangeSpec, ClientTimeouts, ClientTurn, ConnectClusterSpec, ConnectSpec, ConsumerSpec, GroupSpec, LivenessCheck,
     ProducerSpec, Rates, RawSpec, SECOND, Scenario, Sizes, TableSpec, Target, TopicSpec, TransactionBoundary,

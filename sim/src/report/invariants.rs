@@ -22,159 +22,289 @@ pub(crate) fn kind_of(about: &[String]) -> &'static str {
     }
 }
 
-/// Property names, and what their violation means for a user.
-const EXPLANATIONS: &[(&[&str], &str)] = &[
+/// Rule names, what happened if the checker's own message is too technical, and what it would cost a Kafka user.
+const RULES: &[(&str, Option<&str>, &str)] = &[
     (
-        &["two-leaders"],
-        "Two brokers lead the same partition at once, and may acknowledge different records at the same offset.",
-    ),
-    (&["vote-twice"], "A broker voted twice in one election, so a partition may get two leaders."),
-    (
-        &["elected-without-votes"],
-        "A broker became leader without a quorum of durable votes, so a second leader may be elected after a \
-             crash.",
+        "two-leaders",
+        Some("Two brokers became leader of one partition in the same term."),
+        "They could acknowledge different records at the same offset.",
     ),
     (
-        &["leader-incomplete"],
-        "A broker became leader without having all acknowledged records, so consumers will miss them.",
+        "vote-twice",
+        Some("A broker changed or forgot its vote within one term."),
+        "Two brokers could be elected leader in that term.",
     ),
     (
-        &["spoke-early"],
-        "A broker sent a vote or acknowledged entries before they were on disk, so it may contradict itself \
-             after a power loss.",
+        "elected-without-votes",
+        Some("A broker became leader without a quorum of durable votes."),
+        "A second leader could be elected after a crash.",
     ),
     (
-        &["too-few-copies"],
-        "A record was acknowledged with fewer replicas than its topic requires, so one disk failure may lose it.",
+        "leader-incomplete",
+        Some("A broker became leader without having all acknowledged records."),
+        "Consumers would miss those records.",
     ),
     (
-        &["shown-otherwise"],
-        "A consumer received a record that differs from the one that the partition stores at that offset.",
-    ),
-    (&["served-early"], "A new leader served clients before it had applied all previously acknowledged records."),
-    (&["term-went-back"], "A broker's leader epoch went backwards, so it may follow or vote for a stale leader."),
-    (
-        &["log-mismatch", "divergence"],
-        "Two replicas of a partition store different records, so consumers get different data depending on \
-             the leader.",
-    ),
-    (&["log-gap"], "A replica's log has a gap: records are missing in the middle."),
-    (
-        &["needless-truncation"],
-        "A replica truncated records that did not conflict with the leader's log, so acknowledged records may \
-             be lost.",
-    ),
-    (&["committed-dropped"], "A replica discarded acknowledged records."),
-    (&["persisted-unknown"], "A broker reported records as durable that it never wrote."),
-    (
-        &["durable-lost"],
-        "After a restart, a broker is missing records that it had reported as durable, so acknowledged \
-             records may be lost.",
+        "spoke-early",
+        Some("A broker sent a Raft message before its term and vote were on disk."),
+        "After a power loss it could vote again, and two leaders could be elected in one term.",
     ),
     (
-        &["commit-without-quorum"],
-        "Records were acknowledged or served to consumers before a quorum had them on disk, so a power loss \
-             may lose them.",
+        "too-few-copies",
+        Some("A record was acknowledged with fewer replicas than its topic requires."),
+        "One disk failure could lose it.",
     ),
     (
-        &["applied-out-of-order", "applied-other-entry"],
-        "A replica applied records in a different order than they were committed.",
+        "shown-otherwise",
+        Some("A consumer received a record that the partition has not committed at that offset."),
+        "Applications could process records that later disappear.",
     ),
     (
-        &["offset-went-back"],
-        "A partition's log start or log end offset went backwards, so offsets may be assigned twice.",
+        "served-early",
+        Some("A new leader served clients before it had applied all previously acknowledged records."),
+        "Clients could receive stale offsets and miss records.",
+    ),
+    ("term-went-back", Some("A broker's leader epoch went backwards."), "It could follow or vote for a stale leader."),
+    (
+        "log-mismatch divergence",
+        Some("Two replicas of a partition store different records."),
+        "Consumers would get different data depending on the leader.",
+    ),
+    ("log-gap", Some("A replica's log has a gap."), "Consumers would miss records if it became leader."),
+    (
+        "needless-truncation",
+        Some("A replica truncated records that did not conflict with the leader's log."),
+        "Acknowledged records could be lost.",
+    ),
+    ("committed-dropped", Some("A replica discarded acknowledged records."), "They would be lost if it became leader."),
+    (
+        "persisted-unknown",
+        Some("A broker reported records as durable that it never wrote."),
+        "Acknowledged records could be lost.",
     ),
     (
-        &["checkpoint-ahead", "checkpoint-lost"],
-        "A broker recovered a partition in a different state than its checkpoint recorded, so records may be \
-             missing or duplicated.",
-    ),
-    (&["snapshot-regress"], "A replica replaced its log with an older snapshot."),
-    (
-        &["configuration-split", "configuration-jump", "configuration-forgotten"],
-        "Brokers disagree about a partition's replica set, so two quorums may acknowledge records independently.",
+        "durable-lost",
+        Some("After a restart, a broker is missing records that it had reported as durable."),
+        "Acknowledged records could be lost.",
     ),
     (
-        &["identity-reused", "charters-overlap"],
-        "A broker uses a replica identity that belongs to another disk, so records acknowledged from that \
-             disk may be lost.",
+        "commit-without-quorum",
+        Some("A broker applied records before a quorum had them on disk."),
+        "A power loss could lose records that were acknowledged or consumed.",
     ),
     (
-        &["state-differs"],
-        "Two replicas of a partition have different producer state, so a retried record may be rejected or \
-             duplicated after a leader change.",
+        "applied-out-of-order applied-other-entry",
+        Some("A replica applied records in a different order than they were committed."),
+        "Consumers would get different data depending on the leader.",
     ),
     (
-        &["epochs-wrong"],
-        "A broker returned a wrong end offset for a leader epoch, so a consumer may discard valid records or \
-             keep truncated ones.",
+        "offset-went-back",
+        Some("A partition's log start or log end offset went backwards."),
+        "Offsets could be assigned twice.",
     ),
     (
-        &["files-damaged"],
-        "A replica's files do not contain the records that it acknowledged, so consumers will miss them when \
-             it becomes leader.",
-    ),
-    (&["file-orphaned"], "An unused file is never deleted, so the disk will eventually fill up."),
-    (
-        &["journal-kept"],
-        "A broker's journal grows without bound, so the broker will eventually stop accepting records.",
+        "checkpoint-ahead checkpoint-lost",
+        Some("A partition's checkpoint does not match the entries that the broker applied."),
+        "Records could be missing or duplicated after a restart.",
     ),
     (
-        &["lease-overdue"],
-        "Files stay pinned for a snapshot transfer that has finished or whose follower is gone, which leaks \
-             disk space and memory.",
+        "snapshot-regress",
+        Some("A replica replaced its log with an older snapshot."),
+        "Acknowledged records could be lost.",
     ),
     (
-        &["journal-unsealed"],
-        "An idle broker did not seal its journal, so it would mistake damage to its last write for a torn \
-             write and lose acknowledged records.",
+        "configuration-split configuration-jump configuration-forgotten",
+        Some("Brokers disagree about a partition's replica set."),
+        "Two quorums could acknowledge records independently.",
     ),
     (
-        &["answered-twice", "answered-out-of-order", "answered-after-close"],
-        "A client received a response that belongs to another of its requests.",
+        "identity-reused charters-overlap",
+        Some("A broker uses a replica identity that belongs to another disk."),
+        "Records acknowledged from that disk could be lost.",
     ),
     (
-        &["called-out-of-order"],
-        "A producer received an out-of-order sequence error although it only needed to retry a rejected \
-             batch, so it may write duplicates.",
+        "state-differs",
+        Some("Two replicas of a partition have different producer state."),
+        "A retried record could be rejected or duplicated after a leader change.",
     ),
     (
-        &["sequence-gap"],
-        "A partition stores a record of an idempotent producer without the preceding ones, so those are lost \
-             or reordered.",
+        "epochs-wrong",
+        Some("A broker has a wrong end offset for a leader epoch."),
+        "A consumer could discard valid records or keep truncated ones.",
     ),
     (
-        &["misdated"],
-        "A partition stores a record whose timestamp is outside the topic's limits, so it may be deleted too \
-         early or too late.",
+        "files-damaged",
+        Some("A replica's files do not match its state."),
+        "Consumers could miss records, or get wrong ones, when it becomes leader.",
     ),
-    (&["unlike-model"], "An idle cluster's response differs from that of the reference model of Kafka."),
+    ("file-orphaned", Some("An unused file is never deleted."), "The disk would eventually fill up."),
     (
-        &["wrong-field"],
-        "A successful response contains a wrong field, so the client may use a wrong offset or contact the \
-             wrong broker.",
-    ),
-    (
-        &["producer-misjudged"],
-        "A broker accepted an idempotent producer's batch twice or rejected a valid one, so records are \
-             duplicated or lost.",
+        "journal-kept",
+        Some("A broker's journal grows without bound."),
+        "The broker would eventually stop accepting records.",
     ),
     (
-        &["ready-early"],
-        "A broker reported ready while it lacked acknowledged records, so a rolling restart may make \
-             partitions unavailable.",
+        "lease-overdue",
+        Some("Files stay pinned for a snapshot transfer that has finished or whose follower is gone."),
+        "The broker would leak disk space and memory.",
     ),
     (
-        &["wrong-cluster-state"],
-        "A broker reported a wrong ISR or broker list, so alerts stay silent and clients contact a dead broker.",
+        "journal-unsealed",
+        Some("An idle broker did not seal its journal."),
+        "It could mistake damage to its last write for a torn write, and lose acknowledged records.",
     ),
-    (&["refused-despite-space"], "One full disk made a replicated partition unavailable for writes."),
-    (&["never-answered"], "A client never received a response to a request, although its connection stayed open."),
+    (
+        "answered-twice answered-out-of-order answered-after-close",
+        Some("A broker sent a response out of turn."),
+        "The client could take it for the result of another request.",
+    ),
+    (
+        "called-out-of-order",
+        Some("A producer received an out-of-order sequence error although it only needed to retry a rejected batch."),
+        "The producer could fail or write duplicates.",
+    ),
+    (
+        "sequence-gap",
+        Some("A partition stores a record of an idempotent producer without the preceding ones."),
+        "Those records are lost or reordered.",
+    ),
+    (
+        "misdated",
+        Some("A partition stores a record whose timestamp is outside the topic's limits."),
+        "The record could be deleted too early or too late.",
+    ),
+    (
+        "unlike-model",
+        Some("An idle cluster's response differs from that of the reference model of Kafka."),
+        "An application that works with Kafka could get wrong results.",
+    ),
+    (
+        "wrong-field",
+        Some("A response contains a wrong field."),
+        "The client could use a wrong offset, miss an error or contact the wrong broker.",
+    ),
+    (
+        "producer-misjudged",
+        Some("A broker made a wrong decision about an idempotent producer's batch."),
+        "Records could be duplicated, reordered or lost.",
+    ),
+    (
+        "never-answered",
+        Some("A client never received a response to a request, although its connection stayed open."),
+        "The client would stall until its request timed out.",
+    ),
+    ("ready-early", None, "A rolling restart could make partitions unavailable."),
+    ("wrong-cluster-state", None, "Alerts could be wrong, and clients could contact a dead broker."),
+    ("refused-despite-space", None, "One full disk would make a replicated partition unavailable for writes."),
+    ("command-twice command-ignored", None, "An acknowledged change to a topic could be undone or lost."),
+    ("unexplained", None, "The checkers cannot tell whether any guarantee holds after this event."),
+    ("answered-late muted", None, "Clients would stall or time out, and group members could lose their partitions."),
+    (
+        "answer-untrue batch-unanswered",
+        None,
+        "The producer could drop records that were not stored, or send stored ones again.",
+    ),
+    ("producer-id-twice", None, "One producer's records could be dropped as duplicates of another's."),
+    (
+        "assignment-split double-owner fence-lost generation-repeated",
+        None,
+        "Two consumers of one group could process the same records.",
+    ),
+    (
+        "commit-regress lost-commit stale-commit expired-early",
+        None,
+        "The group could process records again or skip them.",
+    ),
+    ("group-skip poll-skip", None, "The application would never process that record."),
+    ("pause-blamed static-missed", None, "The group would stop consuming for a needless rebalance."),
+    ("stale-subscription", None, "The group could leave a subscribed topic unread."),
+    (
+        "compacted-early deleted-early retention",
+        None,
+        "Consumers could miss records that the topic's configs promise to keep.",
+    ),
+    ("tombstone-early undeleted-key", None, "A consumer could keep a key that was deleted."),
+    (
+        "lost-key table-disorder wrong-tombstone",
+        None,
+        "An application that restores its state from the topic would get a wrong value for that key, or none.",
+    ),
+    ("deleted-record deletion-forgotten", None, "Consumers could read data that was meant to be erased."),
+    ("damage-made durable-early went-on misrecovered", None, "A crash could lose acknowledged records."),
+    (
+        "damage-served wrong-bytes misread forgery-believed",
+        None,
+        "Applications could receive corrupt data without an error.",
+    ),
+    (
+        "restart full-start no-panic",
+        None,
+        "An operator would have to step in, and partitions could be unavailable until then.",
+    ),
+    ("founded-on-nothing list-ignored", None, "The brokers could form separate clusters, or one without a quorum."),
+    ("segments-differ segments-large", None, "Retention could delete records at the wrong time."),
+    ("segments-small space-kept", None, "The broker could run out of disk space or files."),
+    ("offsets-thin", None, "One disk failure could lose committed offsets."),
+    (
+        "journal-restless busy-idle busy-task hot-loop does-not-wait not-at-rest",
+        None,
+        "The needless work would take CPU, disk or network capacity from applications.",
+    ),
+    ("scrub-overdue", None, "Corrupt records could go unnoticed until no intact copy is left."),
+    ("lost-write unseen", None, "Applications would lose a record that they were told is stored."),
+    ("failed-write-visible", None, "An application that sends the record again would create a duplicate."),
+    ("sequence-broken fenced-without-cause", None, "A healthy producer would fail."),
+    ("inconsistent-offsets", None, "Consumers would disagree about the contents of the partition."),
+    ("duplicate nonmonotonic-poll", None, "Applications would process a record twice."),
+    ("nonmonotonic-send order real-time-order", None, "Applications would process updates in the wrong order."),
+    (
+        "latest-goes-back false-out-of-range time-lookup",
+        None,
+        "A consumer could move to a wrong offset, and skip or repeat records.",
+    ),
+    ("letter-lost row-lost row-skipped", None, "The pipeline could lose data without an error."),
+    ("row-unknown", None, "The target system would receive corrupt data."),
+    ("secret-told", None, "Anyone who can read it could log in to the external system."),
+    (
+        "config-linearizable",
+        None,
+        "An operator could not rely on the REST API to tell which configuration is in effect.",
+    ),
+    ("fenced-offsets row-repeated", None, "The connector could deliver the same source records twice."),
+    ("live-member-lost single-owner", None, "Two workers could run one task at once and duplicate its records."),
+    ("recovery undisturbed worker-failed", None, "Connectors would stop copying data in the meantime."),
+    ("torn-transaction unbalanced-accounts", None, "Applications would see only a part of a transaction."),
+    ("aborted-read intermediate-read", None, "Applications could act on data that was never committed."),
+    (
+        "transaction-duplicate copied-twice zombie-write",
+        None,
+        "An exactly-once application could produce duplicate results.",
+    ),
+    ("not-copied", None, "An exactly-once application would lose a result."),
+    ("hanging-transaction stuck-lso", None, "Consumers with read_committed would be blocked at that offset."),
+    ("stuck born-late managed-late nobody-there", None, "Applications would wait although the cluster is healthy."),
+    (
+        "lost-leader-awaited elected-idle leaderless not-handed-over producers-stand",
+        None,
+        "Partitions would be unavailable for longer than necessary.",
+    ),
+    ("heard-late listens-late slept", None, "Consumers would receive records late."),
+    ("ready-late stopped-late", None, "A rolling restart would stall."),
 ];
 
-/// The explanation of a property, or `None` if its checker's message needs none.
-pub(crate) fn explanation_of(property: &str) -> Option<&'static str> {
-    EXPLANATIONS.iter().find(|(names, _)| names.contains(&property)).map(|(_, explanation)| *explanation)
+fn lookup(rule: &str) -> Option<(Option<&'static str>, &'static str)> {
+    let (_, explanation, consequence) = RULES.iter().find(|(names, ..)| names.split(' ').any(|name| name == rule))?;
+    Some((*explanation, consequence))
+}
+
+/// One sentence on what happened, or `None` if the checker's message needs no explanation.
+pub(crate) fn explanation_of(rule: &str) -> Option<&'static str> {
+    lookup(rule)?.0
+}
+
+/// One sentence on what a violation would cost a Kafka user. It follows the sentence that says what happened.
+pub(crate) fn consequence_of(rule: &str) -> Option<&'static str> {
+    Some(lookup(rule)?.1)
 }
 
 /// The Raft groups that `text` mentions, named as in the timeline.

@@ -57,6 +57,14 @@ impl PartitionNames {
         }
     }
 
+    /// Returns the name of a Raft group: its partition, such as `orders-0`, or [`METADATA_LOG`].
+    pub(crate) fn name(&self, group: RaftGroupId) -> Option<&str> {
+        match group {
+            RaftGroupId::CONTROLLER => Some(METADATA_LOG),
+            group => self.partitions.get(&group).map(String::as_str),
+        }
+    }
+
     /// Returns `text` with names for `Raft group 7`, `g7` and `TOPIC_ID/0`. Unknown ids stay as they are.
     pub(crate) fn translate(&self, text: &str) -> String {
         let mut out = String::with_capacity(text.len());
@@ -89,10 +97,7 @@ impl PartitionNames {
             None => text.strip_prefix('g')?,
         };
         let (digits, rest) = id.split_at(id.find(|c| !is_in_word(c)).unwrap_or(id.len()));
-        match RaftGroupId(digits.parse().ok()?) {
-            RaftGroupId::CONTROLLER => Some((METADATA_LOG, rest)),
-            group => Some((self.partitions.get(&group)?, rest)),
-        }
+        Some((self.name(RaftGroupId(digits.parse().ok()?))?, rest))
     }
 
     /// If `text` starts with a known topic id and a partition number, returns the topic's name and the text from that

@@ -10,6 +10,7 @@ mod groups;
 mod liveness;
 pub(crate) mod plan;
 mod raw;
+pub(crate) mod shape;
 mod single_broker;
 mod tables;
 mod timeouts;

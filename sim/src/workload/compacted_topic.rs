@@ -158,6 +158,10 @@ impl Writer {
 }
 
 impl Program for Writer {
+    fn label(&self) -> String {
+        "keyed producer".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }
@@ -328,6 +332,10 @@ impl Reader {
 const READER: u64 = 0;
 
 impl Program for Reader {
+    fn label(&self) -> String {
+        "keyed consumer".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }
@@ -452,6 +460,10 @@ impl CompactionCheck {
 }
 
 impl Program for CompactionCheck {
+    fn label(&self) -> String {
+        "compaction check".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

@@ -143,6 +143,10 @@ impl Consumer {
 }
 
 impl Program for Consumer {
+    fn label(&self) -> String {
+        "consumer".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

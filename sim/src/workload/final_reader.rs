@@ -57,6 +57,10 @@ impl FinalReader {
 }
 
 impl Program for FinalReader {
+    fn label(&self) -> String {
+        "final consumer".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

@@ -117,6 +117,10 @@ impl GroupMember {
 }
 
 impl Program for GroupMember {
+    fn label(&self) -> String {
+        "group member".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

@@ -8,7 +8,7 @@ use tidelog_core::kafka::ErrorCode;
 use tidelog_properties::connect::ClusterCheckers;
 use tidelog_properties::history::{Op, OpId, Outcome, Poll, Process, Seen, Send, Which};
 use tidelog_properties::transactions::OpenTransactions;
-use tidelog_properties::{History, Rows, Tables, Transactions};
+use tidelog_properties::{History, Rows, Subject, Tables, Transactions};
 
 use crate::report::digest::Digest;
 use crate::report::finding::Finding;
@@ -28,13 +28,42 @@ pub(crate) struct Recorder {
     reading: BTreeMap<(u64, String, i32), TopicId>,
     /// The checker for compacted topics.
     tables: Tables,
-    /// The Connect worker's events that are not in the timeline yet, each with whether it is a failure.
-    connect_events: Vec<(bool, String)>,
+    /// The Connect worker's events that are not in the timeline yet.
+    connect_events: Vec<ConnectEvent>,
     /// The checker for Connect.
     rows: Rows,
     workers: ClusterCheckers,
     transactions: Transactions,
     open_transactions: OpenTransactions,
+}
+
+/// An event of a Connect worker or one of its tasks.
+#[derive(Debug)]
+pub(crate) struct ConnectEvent {
+    /// Whether the event is a fault or a warning.
+    pub(crate) is_failure: bool,
+    pub(crate) text: String,
+    /// The number in the worker's name, from 1. `None` for the standalone worker.
+    pub(crate) worker: Option<u32>,
+    /// The connectors and group members that the event is about.
+    pub(crate) subjects: Vec<Subject>,
+}
+
+impl ConnectEvent {
+    pub(crate) fn new(is_failure: bool, text: impl Into<String>) -> Self {
+        Self { is_failure, text: text.into(), worker: None, subjects: Vec::new() }
+    }
+
+    /// Attributes the event to the distributed worker with this index, which counts from 0.
+    pub(crate) fn on(mut self, index: usize) -> Self {
+        self.worker = Some(index as u32 + 1);
+        self
+    }
+
+    pub(crate) fn about(mut self, subject: Subject) -> Self {
+        self.subjects.push(subject);
+        self
+    }
 }
 
 /// The client to which operations are currently attributed.
@@ -105,11 +134,11 @@ impl Recorder {
     }
 
     /// Records an event of the Connect worker or one of its tasks, for the timeline.
-    pub(crate) fn connect_event(&mut self, is_failure: bool, text: String) {
-        self.connect_events.push((is_failure, text));
+    pub(crate) fn connect_event(&mut self, event: ConnectEvent) {
+        self.connect_events.push(event);
     }
 
-    pub(crate) fn take_connect_events(&mut self) -> Vec<(bool, String)> {
+    pub(crate) fn take_connect_events(&mut self) -> Vec<ConnectEvent> {
         std::mem::take(&mut self.connect_events)
     }
 

@@ -29,6 +29,10 @@ impl InvalidRequests {
 }
 
 impl Program for InvalidRequests {
+    fn label(&self) -> String {
+        "invalid requests".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

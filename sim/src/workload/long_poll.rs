@@ -35,6 +35,10 @@ impl LongPollConsumer {
 }
 
 impl Program for LongPollConsumer {
+    fn label(&self) -> String {
+        "long-poll consumer".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

@@ -167,6 +167,10 @@ impl MisbehavingMembers {
 }
 
 impl Program for MisbehavingMembers {
+    fn label(&self) -> String {
+        "misbehaving members".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

@@ -135,6 +135,10 @@ fn is_steady(before: &Cluster, after: &Cluster) -> bool {
 }
 
 impl Program for ModelChecker {
+    fn label(&self) -> String {
+        "model checker".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

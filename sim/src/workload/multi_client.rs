@@ -97,6 +97,10 @@ impl MultiClientProcess {
 }
 
 impl Program for MultiClientProcess {
+    fn label(&self) -> String {
+        "group members".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.parts[0].program.config()
     }

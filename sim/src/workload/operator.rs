@@ -39,6 +39,10 @@ impl Operator {
 }
 
 impl Program for Operator {
+    fn label(&self) -> String {
+        "operator".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

@@ -189,6 +189,10 @@ fn java_partition(key: &[u8], partitions: i32) -> i32 {
 }
 
 impl Program for Producer {
+    fn label(&self) -> String {
+        "producer".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

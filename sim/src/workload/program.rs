@@ -52,6 +52,8 @@ impl WorkloadContext<'_> {
 pub(crate) trait Program: std::fmt::Debug {
     /// Returns the configuration of the program's Kafka client.
     fn config(&self) -> Config;
+    /// Names the client's role in reports, such as "producer".
+    fn label(&self) -> String;
     /// Called when the program starts, and at the time that it set in [`WorkloadContext::wake`].
     fn wake(&mut self, cx: &mut WorkloadContext<'_>);
     /// Returns the delay until the next turn after a skipped one, in microseconds. `None` means that the program's

@@ -150,6 +150,10 @@ fn quorum() -> DescribeQuorumRequest {
 }
 
 impl Program for RareRequests {
+    fn label(&self) -> String {
+        "admin client".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

@@ -213,6 +213,10 @@ impl RawProducer {
 }
 
 impl Program for RawProducer {
+    fn label(&self) -> String {
+        "raw producer".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

@@ -198,6 +198,10 @@ impl StalledRebalance {
 }
 
 impl Program for StalledRebalance {
+    fn label(&self) -> String {
+        "group members".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

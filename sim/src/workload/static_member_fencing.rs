@@ -126,6 +126,10 @@ impl StaticMemberFencing {
 }
 
 impl Program for StaticMemberFencing {
+    fn label(&self) -> String {
+        "static members".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

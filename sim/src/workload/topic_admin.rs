@@ -74,6 +74,10 @@ impl TopicAdmin {
 }
 
 impl Program for TopicAdmin {
+    fn label(&self) -> String {
+        "topic admin".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

@@ -179,6 +179,10 @@ impl TopicLifecycle {
 }
 
 impl Program for TopicLifecycle {
+    fn label(&self) -> String {
+        "topic admin".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

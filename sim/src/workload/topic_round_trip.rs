@@ -45,6 +45,10 @@ impl TopicRoundTrip {
 }
 
 impl Program for TopicRoundTrip {
+    fn label(&self) -> String {
+        "topic admin".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

@@ -40,6 +40,10 @@ impl WriteProbe {
 }
 
 impl Program for WriteProbe {
+    fn label(&self) -> String {
+        "write probe".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

@@ -14,7 +14,6 @@ use tidelog_core::rng::Rng;
 use tidelog_core::time::{Now, Timestamp};
 
 use super::attribution::{Actor, Cause};
-use super::audit::report_restless_journal;
 use super::delayed_messages::Kind;
 use super::{CHECK_EVERY, SimEvent, World};
 use crate::oracle::Emitted;
@@ -39,10 +38,6 @@ pub(super) fn joined(slices: Vec<Bytes>) -> Bytes {
     slices.iter().for_each(|slice| all.extend_from_slice(slice));
     all.freeze()
 }
-
-/// A broker that relocates journal entries this often in one run is looping. Entries are relocated only once, when an
-/// idle Raft group pins a journal file that is due for recycling.
-const RELOCATIONS_MAX: u64 = 250;
 
 impl World {
     pub(super) fn boot(&mut self, broker_index: u32, incarnation: u64) {
@@ -174,38 +169,6 @@ impl World {
             self.check_after_step(broker_index, was_ready, fatal, lost);
         }
         self.running = None;
-    }
-
-    /// Checks a broker that survived a step. The step reported a failed write of `failed_files`, or the loss of peer
-    /// `lost`, if these are set.
-    fn check_after_step(
-        &mut self,
-        broker_index: u32,
-        was_ready: bool,
-        failed_files: Option<Vec<FileId>>,
-        lost: Option<NodeId>,
-    ) {
-        let Some(process) = &self.hosts[broker_index as usize].process else { return };
-        let (node, broker) = (NodeId(broker_index + 1), &process.broker);
-        if !was_ready && broker.has_caught_up() {
-            let replicas = broker.status().groups;
-            self.oracles.notify(self.now, node, |oracle, cx| oracle.on_ready(cx, &replicas));
-        }
-        if let Some(file) = failed_files.into_iter().flatten().find(|file| broker.inspect().needs(*file)) {
-            let message = format!(
-                "broker {node} kept running after a write to {file} failed, although the contents of the file are \
-                 now unknown"
-            );
-            self.oracles.findings.invariant("went-on", node, message);
-        }
-        if let Some((lost, group)) = lost.and_then(|lost| Some((lost, broker.inspect().follows(lost)?))) {
-            let message = format!(
-                "broker {node} still follows broker {lost} as the leader of {} after it was notified that broker \
-                 {lost} is down",
-                invariants::group_name(group)
-            );
-            self.oracles.findings.liveness("lost-leader-awaited", node, message);
-        }
     }
 
     /// Passes an input to the oracles before the broker handles it. Returns false for a request on a connection that
@@ -364,25 +327,13 @@ impl World {
 
     /// Counts a coverage point, and triggers the checks and faults that are tied to it.
     fn on_coverage_point(&mut self, broker_index: u32, point: &str) {
-        let node = broker_index + 1;
         self.tally.mark(point);
-        let damaged = point == coverage::DAMAGE_FOUND || point == coverage::SUSPENDED;
-        if damaged && (!self.hosts[broker_index as usize].corrupted || self.hosts[broker_index as usize].repaired) {
-            let message = format!(
-                "broker {node} found corrupt files, although no fault other than crashes was injected: it relied on \
-                 data that was not durable, and can repair the files only from another replica"
-            );
-            self.oracles.findings.invariant("damage-made", node, message);
-        }
+        self.check_coverage_point(broker_index, point);
+
         if point == coverage::SUSPENDED {
             self.maybe_delete_topic_now();
         }
-        if point == coverage::ENTRIES_CARRIED {
-            self.hosts[broker_index as usize].relocations += 1;
-            if self.hosts[broker_index as usize].relocations == RELOCATIONS_MAX {
-                report_restless_journal(&mut self.oracles.findings, NodeId(node));
-            }
-        }
+
         if point == coverage::ADMITTED {
             self.maybe_stall_after_admission();
         }
@@ -571,13 +522,6 @@ impl World {
             }
             (Halt::Stopped, _) => self.on_unexpected_halt(broker_index, "it stopped without a shutdown request"),
         }
-    }
-
-    fn on_unexpected_halt(&mut self, broker_index: u32, why: &str) {
-        self.end_process(broker_index, false);
-        let node = broker_index + 1;
-        let message = format!("broker {node} halted, although no fault other than crashes was injected: {why}");
-        self.oracles.findings.invariant("restart", node, message);
     }
 
     /// Handles a broker with a corrupt disk as an operator would: retires it, or restarts it on an empty disk so that

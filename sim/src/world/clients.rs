@@ -17,13 +17,14 @@ use crate::random::distribution;
 use crate::random::streams;
 use crate::report::trace::clipped;
 use crate::scenario::ClientTurn;
+use crate::workload::history::ConnectEvent;
 use crate::workload::program::{Program, WorkloadContext};
 
 /// Time after which connecting to an unreachable broker fails, in microseconds.
 const CONNECT_TIMEOUT: u64 = 1_500_000;
 
 /// Distance between the history's process ids for successive incarnations of one client.
-const INCARNATION_STRIDE: u64 = 10_000;
+pub(super) const INCARNATION_STRIDE: u64 = 10_000;
 
 impl World {
     pub(super) fn client_wake(&mut self, client: u32, at: u64) {
@@ -87,7 +88,7 @@ impl World {
             self.queue.push(at, SimEvent::ProgramWake { client, at });
         }
         // Unlike other timeline entries, these are not hashed, so that rewording the worker's log changes no trace.
-        for (is_failure, text) in self.record.take_connect_events() {
+        for ConnectEvent { is_failure, text, .. } in self.record.take_connect_events() {
             self.trace_line(None, || format!("*** Connect: {text}"));
             self.story.record_connect(self.now, self.steps, client, is_failure, &text);
         }

@@ -8,6 +8,7 @@
 
 mod attribution;
 mod audit;
+mod broker_checks;
 mod brokers;
 mod client_traffic;
 mod clients;
@@ -39,6 +40,7 @@ use tidelog_core::level::FeatureLevel;
 use tidelog_core::mutants::Mutants;
 use tidelog_core::peer::Envelope;
 use tidelog_core::rng::Rng;
+use tidelog_properties::Details;
 
 use crate::machine::clock::{Alarm, Clock};
 use crate::machine::host::Host;
@@ -197,6 +199,8 @@ pub struct World {
     translated_story: OnceCell<Story>,
     tally: Tally,
     oracles: Oracles,
+    /// See [`World::details`].
+    details: Vec<Details>,
     /// The broker that was last elected in each Raft group.
     leaders: BTreeMap<RaftGroupId, NodeId>,
     record: Recorder,
@@ -271,6 +275,7 @@ impl World {
             translated_story: OnceCell::new(),
             tally: Tally::default(),
             oracles: Oracles::new(&scenario, options.without),
+            details: Vec::new(),
             leaders: BTreeMap::new(),
             record: Recorder::default(),
             trace: options.trace,

@@ -1,5 +1,6 @@
 //! Runs the final checks and builds the outcome of a run.
 
+use tidelog_properties::Details;
 use tidelog_properties::history::{self, Op};
 
 use super::World;
@@ -96,6 +97,13 @@ impl World {
         self.build_outcome(Verdict::Panic, vec![finding])
     }
 
+    /// Returns the details of each finding of the last [`World::outcome`] or [`World::panicked`], in the same order.
+    ///
+    /// Texts and subjects use plain topic names, and a client is identified by its index in all its incarnations.
+    pub fn details(&self) -> &[Details] {
+        &self.details
+    }
+
     /// Records the partition names in a broker's metadata. Trace lines keep the ids, so the trace gets the mapping.
     pub(super) fn learn_partition_names(&mut self, broker_index: u32) {
         let process = self.hosts[broker_index as usize].process.as_ref();
@@ -138,6 +146,7 @@ impl World {
         for text in texts.chain(chain.iter_mut().map(|moment| &mut moment.text)) {
             *text = self.partition_names.translate(text);
         }
+        self.details = findings.iter().map(|it| Details::new("no violation", &it.sentence)).collect();
         Outcome {
             seed: self.scenario.seed,
             verdict,

@@ -23,9 +23,11 @@ use tidelog_core::connect::{
 };
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
+use tidelog_properties::Subject;
 use tidelog_spi::contract::ToConnector;
 
 use crate::scenario::{ConnectSpec, Scenario};
+use crate::workload::history::ConnectEvent;
 use crate::workload::program::{Program, WorkloadContext, config_for_incarnation};
 use disk::Disk;
 use log_rotation::LogRotation;
@@ -262,7 +264,7 @@ impl Worker {
             self.partial_line = text.split_off(text.len() / 2);
         }
         if let Some(rotation) = self.rotation.before_write(&mut self.source, &self.offsets.disk) {
-            cx.recorder.connect_event(false, rotation.to_owned());
+            cx.recorder.connect_event(ConnectEvent::new(false, rotation));
         }
         self.source.bytes.extend(text);
         self.source.durable = self.source.bytes.len();
@@ -330,7 +332,7 @@ impl Worker {
         let machine = Machine::new(&worker, &connectors, &self.offsets.disk.bytes, &client, "simulated")
             .expect("the worker can read its own offsets file");
         self.machine = Some(machine);
-        cx.recorder.connect_event(false, "the worker starts".to_owned());
+        cx.recorder.connect_event(ConnectEvent::new(false, "the worker starts"));
         self.schedule(cx.now, Event::Worker(WorkerInput::Begin));
         if self.arrived {
             self.schedule(cx.now, Event::Worker(WorkerInput::Stop));
@@ -343,7 +345,10 @@ impl Worker {
     /// Crashes the worker process.
     fn crash(&mut self, cx: &mut WorkloadContext<'_>) {
         let power = self.discard_volatile_state();
-        cx.recorder.connect_event(true, format!("the worker {}", if power { "loses power" } else { "is killed" }));
+        cx.recorder.connect_event(ConnectEvent::new(
+            true,
+            format!("the worker {}", if power { "loses power" } else { "is killed" }),
+        ));
         cx.net_effects.extend(std::mem::take(&mut self.conns).into_iter().map(|conn| Effect::Disconnect { conn }));
         self.start_or_crash_at = Some(cx.now + self.rng.between(1_000, 1_000_000));
     }
@@ -374,7 +379,10 @@ impl Worker {
         if let WorkerInput::Ask { request, .. } = &input
             && request.method != "GET"
         {
-            cx.recorder.connect_event(false, format!("the worker receives {} {}", request.method, request.path));
+            cx.recorder.connect_event(ConnectEvent::new(
+                false,
+                format!("the worker receives {} {}", request.method, request.path),
+            ));
         }
         let mut effects = Vec::new();
         machine.step(cx.clocks, input, &mut effects);
@@ -518,10 +526,15 @@ impl Worker {
         let id = self.tasks[nth].id.clone();
         match &message {
             FromTask::Save { through, .. } => {
-                cx.recorder
-                    .connect_event(false, format!("task {id} submits the offsets of its first {through} records"));
+                cx.recorder.connect_event(
+                    ConnectEvent::new(false, format!("task {id} submits the offsets of its first {through} records"))
+                        .about(Subject::Connector(id.connector.clone())),
+                );
             }
-            FromTask::Stopped => cx.recorder.connect_event(false, format!("task {id} has stopped")),
+            FromTask::Stopped => cx.recorder.connect_event(
+                ConnectEvent::new(false, format!("task {id} has stopped"))
+                    .about(Subject::Connector(id.connector.clone())),
+            ),
             _ => {}
         }
         self.schedule(cx.now, Event::Worker(WorkerInput::Task(id, message)));
@@ -614,10 +627,14 @@ fn log(is_warning: bool, line: String, cx: &mut WorkloadContext<'_>) {
     if server::leaks_secret(line.as_bytes()) {
         cx.recorder.rows().secret_leaked("the worker's log");
     }
-    cx.recorder.connect_event(is_warning, line);
+    cx.recorder.connect_event(ConnectEvent::new(is_warning, line));
 }
 
 impl Program for Worker {
+    fn label(&self) -> String {
+        "Connect worker".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

@@ -62,6 +62,10 @@ impl AbandoningProducer {
 }
 
 impl Program for AbandoningProducer {
+    fn label(&self) -> String {
+        "transactional producer".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

@@ -114,6 +114,10 @@ impl Admin {
 }
 
 impl Program for Admin {
+    fn label(&self) -> String {
+        "transaction admin".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

@@ -242,6 +242,10 @@ impl<A: Application> Instance<A> {
 }
 
 impl<A: Application> Program for Instance<A> {
+    fn label(&self) -> String {
+        "transactional producer".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

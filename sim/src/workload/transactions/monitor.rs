@@ -172,6 +172,10 @@ impl Monitor {
 }
 
 impl Program for Monitor {
+    fn label(&self) -> String {
+        "transaction monitor".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

@@ -265,6 +265,10 @@ impl RawTransactions {
 }
 
 impl Program for RawTransactions {
+    fn label(&self) -> String {
+        "transactional producer".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

@@ -134,6 +134,10 @@ impl Reader {
 }
 
 impl Program for Reader {
+    fn label(&self) -> String {
+        "read_committed consumer".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }
@@ -217,6 +221,10 @@ impl FinalReader {
 }
 
 impl Program for FinalReader {
+    fn label(&self) -> String {
+        "final read_committed consumer".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

@@ -7,6 +7,7 @@ use super::traffic::Sent;
 use super::workers::Workers;
 use super::{around, worker_name};
 use crate::scenario::SECOND;
+use crate::workload::history::ConnectEvent;
 use crate::workload::program::WorkloadContext;
 
 /// How long an aimed fault waits for its request before it hits any worker, in microseconds.
@@ -122,7 +123,9 @@ impl Faults {
         let kind = fault.kind;
         if let Some((name, text)) = self.apply(kind, worker, workers, cx) {
             cx.shared.workers.faults.push(name);
-            cx.recorder.connect_event(true, format!("fault: {} {text}{moment}", worker_name(worker)));
+            cx.recorder.connect_event(
+                ConnectEvent::new(true, format!("fault: {} {text}{moment}", worker_name(worker))).on(worker),
+            );
         }
     }
 

@@ -147,6 +147,10 @@ impl Cluster {
 }
 
 impl Program for Cluster {
+    fn label(&self) -> String {
+        "Connect workers".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

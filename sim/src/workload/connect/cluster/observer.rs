@@ -129,6 +129,10 @@ impl Observer {
 }
 
 impl Program for Observer {
+    fn label(&self) -> String {
+        "Connect observer".to_owned()
+    }
+
     fn config(&self) -> Config {
         self.config.clone()
     }

@@ -15,6 +15,7 @@ use super::settings::{EXTRA, IDLE, SINK, SOURCE, Setup};
 use super::workers::Workers;
 use super::{around, worker_name};
 use crate::scenario::SECOND;
+use crate::workload::history::ConnectEvent;
 use crate::workload::program::WorkloadContext;
 
 /// The time after the faults within which all tasks run, in microseconds.
@@ -188,7 +189,9 @@ impl Phases {
         let spec = &self.setup.spec;
         let owners: Vec<usize> = workers.running_tasks().map(|(worker, _)| worker).collect();
         let Some(&victim) = self.rng.pick(&owners).filter(|_| spec.failover) else { return self.start_delivery(cx) };
-        cx.recorder.connect_event(true, format!("liveness check: {} is killed", worker_name(victim)));
+        cx.recorder.connect_event(
+            ConnectEvent::new(true, format!("liveness check: {} is killed", worker_name(victim))).on(victim),
+        );
         cx.shared.workers.situations.insert("worker_failover_timed");
         workers.kill(victim, None, cx);
         let limit = spec.session + spec.reassign_delay + FAILOVER_MARGIN;

@@ -18,6 +18,7 @@ use super::worker_name;
 use crate::machine::clock::Clock;
 use crate::scenario::SECOND;
 use crate::workload::connect::{MESSAGE_DELAY_MAX, SPIN_STEPS};
+use crate::workload::history::ConnectEvent;
 use crate::workload::program::WorkloadContext;
 
 /// Something that happened in a step and concerns the rest of the workload.
@@ -45,6 +46,7 @@ enum Message {
 
 #[derive(Debug)]
 pub(super) struct Process {
+    index: usize,
     name: String,
     setup: Setup,
     rng: Rng,
@@ -71,6 +73,7 @@ impl Process {
         let (name, (config, client)) = (worker_name(index), setup.worker(index, rng.next_u64()));
         let worker = Worker::new(&config, &[], &[], &client, &name).expect("a distributed worker has no offsets file");
         Self {
+            index,
             name,
             setup: setup.clone(),
             clock: Clock::draw(now, 0, &mut rng),
@@ -171,7 +174,7 @@ impl Process {
     }
 
     fn log(&self, is_warning: bool, line: &str, cx: &mut WorkloadContext<'_>) {
-        cx.recorder.connect_event(is_warning, format!("{}: {line}", self.name));
+        cx.recorder.connect_event(ConnectEvent::new(is_warning, format!("{}: {line}", self.name)).on(self.index));
     }
 
     fn step_worker(&mut self, input: WorkerInput, cx: &mut WorkloadContext<'_>) {

@@ -12,6 +12,7 @@ use super::settings::{self, IDLE, SINK, SOURCE, Setup};
 use super::workers::Workers;
 use super::{around, task, worker_name};
 use crate::scenario::SECOND;
+use crate::workload::history::ConnectEvent;
 use crate::workload::program::WorkloadContext;
 
 /// The most random requests that one worker has to answer. More would only slow down the checker.
@@ -218,7 +219,9 @@ impl RestClient {
         self.counter += 1;
         self.pending.insert(self.counter, Pending { call, worker, recorded, is_scripted });
         if call != Call::Survey {
-            cx.recorder.connect_event(false, format!("{} receives {call:?}", worker_name(worker)));
+            cx.recorder.connect_event(
+                ConnectEvent::new(false, format!("{} receives {call:?}", worker_name(worker))).on(worker),
+            );
         }
         workers.process(worker).expect("the worker is running").submit(cx.now, self.counter, self.encode(call));
     }

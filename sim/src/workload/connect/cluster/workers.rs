@@ -7,6 +7,7 @@ use super::settings::Setup;
 use super::traffic::Sent;
 use super::worker_name;
 use crate::scenario::SECOND;
+use crate::workload::history::ConnectEvent;
 use crate::workload::program::WorkloadContext;
 
 #[derive(Debug, Default)]
@@ -76,7 +77,7 @@ impl Workers {
                 self.starts += 1;
                 let rng = Rng::stream(self.rng.next_u64(), &[]);
                 slot.process = Some(Process::start(index, self.starts, &self.setup, rng, cx.now));
-                cx.recorder.connect_event(false, format!("{} starts", worker_name(index)));
+                cx.recorder.connect_event(ConnectEvent::new(false, format!("{} starts", worker_name(index))).on(index));
             }
         }
     }
@@ -97,7 +98,7 @@ impl Workers {
 
     /// Ends the process of a worker that has finished its graceful shutdown.
     pub(super) fn halted(&mut self, worker: usize, cx: &mut WorkloadContext<'_>) {
-        cx.recorder.connect_event(false, format!("{} has stopped", worker_name(worker)));
+        cx.recorder.connect_event(ConnectEvent::new(false, format!("{} has stopped", worker_name(worker))).on(worker));
         self.kill(worker, self.slots[worker].stopping.flatten(), cx);
     }
 
