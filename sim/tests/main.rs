@@ -29,5 +29,6 @@ mod file_rotation;
 mod planted_bugs;
 mod released;
 mod saved_runs;
+mod shapes;
 mod unread_output;
 mod verdicts;

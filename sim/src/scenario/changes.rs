@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
+use super::shape::{Shape, Workload};
 use super::{SECOND, Scenario};
 use crate::random::streams;
 
@@ -23,9 +24,11 @@ pub struct ChangeSpec {
 impl Scenario {
     /// Adds the topic admin workload to some runs whose final feature level supports retention. Gives some topics a
     /// retention time of seconds or a small retention size.
-    pub(super) fn draw_changes(&mut self) {
+    pub(super) fn draw_changes(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::CHANGES]);
-        if !self.versions().1.formats().retention || !rng.per_mille(CHANGES_PER_MILLE) {
+        if !self.versions().1.formats().retention
+            || !shape.has(Workload::TopicChanges, rng.per_mille(CHANGES_PER_MILLE))
+        {
             return;
         }
         let glitch = if rng.per_mille(500) { rng.between(1, self.chaos) } else { 0 };

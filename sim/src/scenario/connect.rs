@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
+use super::shape::{Shape, Workload};
 use super::{SECOND, Scenario};
 use crate::random::streams;
 
@@ -56,9 +57,9 @@ fn one() -> u32 {
 
 impl Scenario {
     /// Adds a Connect worker to some runs. It needs consumer groups from the start, so upgrade runs have none.
-    pub(super) fn draw_connect(&mut self) {
+    pub(super) fn draw_connect(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::CONNECT]);
-        if self.older || !rng.per_mille(CONNECT_PER_MILLE) {
+        if self.older || !shape.has(Workload::Connect, rng.per_mille(CONNECT_PER_MILLE)) {
             return;
         }
         self.connect = Some(ConnectSpec {

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
+use super::shape::{Shape, Workload};
 use super::{LivenessCheck, SECOND, Scenario};
 use crate::random::streams;
 
@@ -151,10 +152,13 @@ impl ConnectClusterSpec {
 
 impl Scenario {
     /// Adds a cluster of workers to some runs. Everything else must have been drawn before.
-    pub(super) fn draw_connect_cluster(&mut self) {
+    pub(super) fn draw_connect_cluster(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::CONNECT_CLUSTER]);
         // Workers need transactions from the start. Together with the transactional workloads, a run would be too slow.
-        if self.older || self.variations.transactions.is_some() || !rng.per_mille(CLUSTER_PER_MILLE) {
+        if self.older
+            || self.variations.transactions.is_some()
+            || !shape.has(Workload::ConnectCluster, rng.per_mille(CLUSTER_PER_MILLE))
+        {
             return;
         }
         let mut spec = ConnectClusterSpec::draw(&mut rng);

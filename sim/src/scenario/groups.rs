@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use tidelog_core::client::Assignor;
 use tidelog_core::rng::Rng;
 
+use super::shape::{Shape, Workload};
 use super::{SECOND, Scenario};
 use crate::random::streams;
 
@@ -83,9 +84,9 @@ impl Scenario {
     }
 
     /// Adds consumer groups to some runs whose final feature level supports them.
-    pub(super) fn draw_groups(&mut self) {
+    pub(super) fn draw_groups(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::GROUPS]);
-        if !self.has_groups() || !rng.per_mille(GROUPS_PER_MILLE) {
+        if !self.has_groups() || !shape.has(Workload::Groups, rng.per_mille(GROUPS_PER_MILLE)) {
             return;
         }
         for _ in 0..[1, 1, 1, 2][rng.below(4) as usize] {

@@ -35,6 +35,7 @@ pub use variations::Variations;
 
 use crate::network::NetworkFaults;
 use crate::random::streams;
+use crate::scenario::shape::{Shape, Workload};
 
 /// Microseconds in a second.
 pub const SECOND: u64 = 1_000_000;
@@ -324,10 +325,14 @@ pub struct Rates {
 impl Scenario {
     /// Draws the scenario of a seed.
     pub fn draw(seed: u64) -> Self {
+        Self::draw_shaped(seed, &Shape::default())
+    }
+
+    fn draw_shaped(seed: u64, shape: &Shape) -> Self {
         let mut rng = Rng::stream(seed, &[streams::SCENARIO]);
         let rng = &mut rng;
-        let brokers = [3, 3, 3, 3, 3, 3, 3, 4, 4, 5][rng.below(10) as usize];
-        let voters = if brokers > 3 && rng.per_mille(750) { brokers } else { 3 };
+        let brokers = shape.brokers.unwrap_or([3, 3, 3, 3, 3, 3, 3, 4, 4, 5][rng.below(10) as usize]);
+        let voters = if brokers > 3 && rng.per_mille(750) { brokers } else { brokers.min(3) };
         let mut start = Rng::stream(seed, &[streams::START]);
         let topics = draw_topics(rng);
         let producers = draw_producers(rng);
@@ -346,12 +351,13 @@ impl Scenario {
             consumers,
             sizes: draw_sizes(rng),
             rates: draw_rates(rng),
-            older: Rng::stream(seed, &[streams::UPGRADE]).per_mille(150),
+            older: shape.allows_upgrade() && Rng::stream(seed, &[streams::UPGRADE]).per_mille(150),
             auto_create: Rng::stream(seed, &[streams::AUTO_CREATE]).per_mille(250),
             drills: true,
             ..Self::baseline(seed)
         };
         scenario.draw_extra_corruption();
+        scenario.fit_small_cluster();
         let mut full = Rng::stream(seed, &[streams::FULL_STARTS]);
         if full.per_mille(400) {
             scenario.full_starts = full.between(2, 6);
@@ -380,20 +386,26 @@ impl Scenario {
         scenario.draw_timestamp_limits();
         scenario.draw_fetches();
         scenario.draw_restarts_and_delays();
-        scenario.draw_single_broker();
+        scenario.draw_single_broker(shape);
         scenario.draw_bad_chunks_and_voter_list();
-        scenario.draw_raw();
-        scenario.draw_rare_requests();
-        scenario.draw_groups();
-        scenario.draw_changes();
-        scenario.draw_table();
-        scenario.draw_connect();
-        scenario.patience = ClientTimeouts::draw(seed, scenario.clients());
-        scenario.ending = liveness::draw(&scenario);
-        scenario.draw_variations();
-        scenario.draw_transactions();
-        scenario.draw_connect_cluster();
+        scenario.draw_workloads(shape);
+
         scenario
+    }
+
+    /// Draws the optional workloads, and the timeouts and liveness checks that depend on them.
+    fn draw_workloads(&mut self, shape: &Shape) {
+        self.draw_raw(shape);
+        self.draw_rare_requests(shape);
+        self.draw_groups(shape);
+        self.draw_changes(shape);
+        self.draw_table(shape);
+        self.draw_connect(shape);
+        self.patience = ClientTimeouts::draw(self.seed, self.clients());
+        self.ending = liveness::draw(self);
+        self.draw_variations();
+        self.draw_transactions(shape);
+        self.draw_connect_cluster(shape);
     }
 
     /// Returns a three-broker scenario without faults or workloads. The shrinker moves a failing scenario towards it.
@@ -463,6 +475,14 @@ impl Scenario {
         }
     }
 
+    /// Limits the replication factor of a cluster with fewer than three brokers, which cannot survive a lost disk.
+    fn fit_small_cluster(&mut self) {
+        if self.brokers < 3 {
+            (self.rates.wipe, self.rates.rot) = (0, 0);
+            self.topics.iter_mut().for_each(|topic| topic.replication = topic.replication.min(self.brokers));
+        }
+    }
+
     /// Enables disk corruption in more runs than [`draw_rates`] does.
     fn draw_extra_corruption(&mut self) {
         if self.rates.rot == 0 && Rng::stream(self.seed, &[streams::DAMAGE, 0]).per_mille(350) {
@@ -516,9 +536,9 @@ impl Scenario {
     }
 
     /// Enables the rare-requests workload in half of all runs.
-    fn draw_rare_requests(&mut self) {
+    fn draw_rare_requests(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::RARE_REQUESTS]);
-        if rng.per_mille(500) {
+        if shape.has(Workload::RareRequests, rng.per_mille(500)) {
             self.inquiries = rng.between(SECOND / 10, SECOND);
         }
     }

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use tidelog_core::limits::{PRODUCER_EXPIRES_AFTER_MS, PRODUCERS_MAX};
 use tidelog_core::rng::Rng;
 
+use super::shape::{Shape, Workload};
 use super::{SECOND, Scenario};
 use crate::random::streams;
 
@@ -47,7 +48,7 @@ impl Scenario {
         self.expires_producers()
     }
 
-    pub(super) fn draw_raw(&mut self) {
+    pub(super) fn draw_raw(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::PRODUCER_EXPIRY]);
         if rng.per_mille(PRODUCER_EXPIRY_PER_MILLE) {
             let kind = rng.below(10);
@@ -59,7 +60,7 @@ impl Scenario {
             }
         }
         let mut rng = Rng::stream(self.seed, &[streams::RAW]);
-        if rng.per_mille(if self.expires_producers() { 700 } else { 280 }) {
+        if shape.has(Workload::RawProducers, rng.per_mille(if self.expires_producers() { 700 } else { 280 })) {
             self.raw.push(RawSpec {
                 pause: rng.between(SECOND / 5, SECOND / 2),
                 writers: rng.between(3, 6) as u32,

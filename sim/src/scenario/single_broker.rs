@@ -3,6 +3,7 @@
 use tidelog_core::rng::Rng;
 
 use super::Scenario;
+use super::shape::Shape;
 use crate::random::streams;
 
 /// The share of runs that have a single broker.
@@ -11,9 +12,10 @@ const SINGLE_BROKER_PER_MILLE: u64 = 50;
 impl Scenario {
     /// Turns some runs into single-broker runs. Disables the faults that need peers or that would inevitably lose
     /// acknowledged data.
-    pub(super) fn draw_single_broker(&mut self) {
+    pub(super) fn draw_single_broker(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::SINGLE_BROKER]);
-        if !rng.per_mille(SINGLE_BROKER_PER_MILLE) {
+        let drawn = rng.per_mille(SINGLE_BROKER_PER_MILLE);
+        if !shape.brokers.map_or(drawn, |brokers| brokers == 1) {
             return;
         }
         self.brokers = 1;

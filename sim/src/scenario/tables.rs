@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
+use super::shape::{Shape, Workload};
 use super::{SECOND, Scenario};
 use crate::random::streams;
 
@@ -48,9 +49,9 @@ impl TableSpec {
 
 impl Scenario {
     /// Adds a compacted topic to some runs. It needs compaction from the start, so upgrade runs have none.
-    pub(super) fn draw_table(&mut self) {
+    pub(super) fn draw_table(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::TABLES]);
-        if self.older || !rng.per_mille(TABLES_PER_MILLE) {
+        if self.older || !shape.has(Workload::Compaction, rng.per_mille(TABLES_PER_MILLE)) {
             return;
         }
         self.table = Some(TableSpec {

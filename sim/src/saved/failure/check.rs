@@ -9,6 +9,7 @@ use tidelog_core::level::FeatureLevel;
 use crate::network::NetworkFaults;
 use crate::scenario::Target;
 use crate::scenario::plan::{Fault, Plan};
+use crate::scenario::shape::BROKERS_MAX;
 use crate::scenario::{
     ConnectClusterSpec, ConsumerSpec, GroupSpec, LivenessCheck, ProducerSpec, RawSpec, SECOND, Scenario, TopicSpec,
     TransactionSpec, Variations,
@@ -96,7 +97,7 @@ fn within(label: &str, value: u64, range: RangeInclusive<u64>) -> Result<(), Str
 fn fields(scenario: &Scenario) -> Result<(), Invalid> {
     let brokers = u64::from(scenario.brokers);
     let all = [
-        ("brokers", "brokers", brokers, 1..=9),
+        ("brokers", "brokers", brokers, 1..=BROKERS_MAX.into()),
         ("voters", "voters", u64::from(scenario.voters), u64::from(brokers > 1)..=brokers),
         ("chaos", "chaos (microseconds)", scenario.chaos, 1..=DURATION_MAX),
         ("spread", "spread (microseconds)", scenario.spread, 1..=scenario.chaos.min(60 * SECOND)),
