@@ -16,14 +16,16 @@ mod disturbances;
 mod offsets;
 mod owners;
 mod recovery;
+mod task;
 
 pub use configs::{Config, ConfigHistory, ConfigRequest, ConfigResponse, RequestId, TargetState};
 pub use disturbances::Disturbances;
 pub use offsets::{Attempt, SourceOffset, SourceOffsets};
 pub use owners::Owners;
 pub use recovery::Recovery;
+pub use task::TaskInstance;
 
-use crate::Violation;
+use crate::DetailedViolation;
 
 /// The checkers that observe a whole run.
 #[derive(Debug, Default)]
@@ -41,13 +43,8 @@ pub struct ClusterCheckers {
 
 impl ClusterCheckers {
     /// Returns the violations that any of the checkers has found.
-    pub fn violations(&self) -> Vec<Violation> {
+    pub fn violations(&self) -> Vec<DetailedViolation> {
         [self.configs.violations(), self.owners.violations(), self.offsets.violations(), self.disturbances.violations()]
             .concat()
     }
-}
-
-/// Formats a line of evidence.
-fn evidence(at: u64, text: impl std::fmt::Display) -> String {
-    format!("{}.{:06}s {text}", at / 1_000_000, at % 1_000_000)
 }

@@ -103,6 +103,46 @@ impl fmt::Display for Fact {
     }
 }
 
+/// The time and actor of an event. A checker keeps stamps, and turns them into [`Fact`]s only if it finds a violation.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct Stamp {
+    pub(crate) at: u64,
+    actor: Option<Actor>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Actor {
+    Broker(NodeId),
+    Client(u64),
+}
+
+impl Stamp {
+    /// An event on a broker at the time `at`, in microseconds.
+    pub fn broker(at: u64, node: NodeId) -> Self {
+        Self { at, actor: Some(Actor::Broker(node)) }
+    }
+
+    /// An event on a client at the time `at`, in microseconds.
+    pub fn client(at: u64, process: u64) -> Self {
+        Self { at, actor: Some(Actor::Client(process)) }
+    }
+
+    /// Describes the event.
+    pub fn fact(self, text: impl Into<String>) -> Fact {
+        Fact::new(self.at, text).by(self.actor.map(|actor| match actor {
+            Actor::Broker(node) => Subject::Broker(node),
+            Actor::Client(process) => Subject::Client(process),
+        }))
+    }
+}
+
+/// An event without a known actor, at a time in microseconds.
+impl From<u64> for Stamp {
+    fn from(at: u64) -> Self {
+        Self { at, actor: None }
+    }
+}
+
 /// The structured description of a violation.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 #[non_exhaustive]
@@ -152,4 +192,10 @@ impl Details {
     pub fn field(self, field: ReplicaField) -> Self {
         Self { field: Some(field), ..self }
     }
+}
+
+/// Lists items for a reader: "1, 2, 3", or "none".
+pub(crate) fn list<T: fmt::Display>(items: impl IntoIterator<Item = T>) -> String {
+    let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
+    if items.is_empty() { "none".to_owned() } else { items.join(", ") }
 }

@@ -25,7 +25,9 @@ use tidelog_core::kafka::messages::{
 };
 use tidelog_core::kafka::{Request, RequestBody, Response, ResponseBody};
 
-use crate::violation::{Violation, Violations};
+use crate::requests;
+use crate::violation::{Violation, Violations, without_details};
+use crate::{DetailedViolation, Details, Stamp, Subject};
 
 /// A topic reference. The API version determines which form is used.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -58,8 +60,9 @@ struct Range {
 /// The response field checker. See the [module documentation](self).
 #[derive(Debug, Default)]
 pub struct Fields {
+    now: Stamp,
     /// Requests that await a response, each with its sequence number among all requests.
-    pending: BTreeMap<(Connection, RequestId), (u64, RequestBody)>,
+    pending: BTreeMap<(Connection, RequestId), (u64, Stamp, RequestBody)>,
     request_count: u64,
     /// The highest offsets that any broker has applied, which are therefore committed.
     committed: BTreeMap<RaftGroupId, Range>,
@@ -147,7 +150,7 @@ impl Fields {
             body => body.clone(),
         };
         self.request_count += 1;
-        self.pending.insert(((node, conn), id), (self.request_count, body));
+        self.pending.insert(((node, conn), id), (self.request_count, self.now, body));
     }
 
     /// Checks a response. The broker is expected to know every leader that was elected before the time
@@ -160,62 +163,77 @@ impl Fields {
         settled_before: u64,
         groups: Groups<'_>,
     ) {
-        let (node, conn) = connection;
-        let Some((request_seq, request)) = self.pending.remove(&(connection, id)) else { return };
+        let (node, _) = connection;
+        let Some((request_seq, received, request)) = self.pending.remove(&(connection, id)) else { return };
         let rejection = invalid_requests::check(&request, &response.body);
-        let checked = match (request, &response.body) {
+        let checked = match (&request, &response.body) {
             (RequestBody::Fetch(request), ResponseBody::Fetch(response)) => {
-                self.fetch(connection, &request, response, groups)
+                self.fetch(connection, request, response, groups)
             }
-            (RequestBody::Produce(request), ResponseBody::Produce(response)) => {
-                self.produce(&request, response, groups)
-            }
+            (RequestBody::Produce(request), ResponseBody::Produce(response)) => self.produce(request, response, groups),
             (RequestBody::ListOffsets(request), ResponseBody::ListOffsets(response)) => {
-                self.list_offsets(i32::try_from(node.0).unwrap_or(-1), &request, response, groups)
+                self.list_offsets(i32::try_from(node.0).unwrap_or(-1), request, response, groups)
             }
             (RequestBody::OffsetForLeaderEpoch(request), ResponseBody::OffsetForLeaderEpoch(response)) => {
-                self.epoch_ends(request_seq, &request, response, groups)
+                self.epoch_ends(request_seq, request, response, groups)
             }
             (RequestBody::Metadata(request), ResponseBody::Metadata(response)) => {
-                self.metadata(connection, &request, response, settled_before, groups)
+                self.metadata(connection, request, response, settled_before, groups)
             }
             (RequestBody::DescribeCluster(request), ResponseBody::DescribeCluster(response)) => {
-                self.describe_cluster(connection, &request, response, settled_before)
+                self.describe_cluster(connection, request, response, settled_before)
             }
             (RequestBody::DescribeQuorum(request), ResponseBody::DescribeQuorum(response)) => {
-                self.quorum(connection, &request, response, settled_before)
+                self.quorum(connection, request, response, settled_before)
             }
             (RequestBody::ApiVersions(_), ResponseBody::ApiVersions(response)) => cluster::versions(response, true),
             (RequestBody::ApiVersionsUnsupported, ResponseBody::ApiVersions(response)) => {
                 cluster::versions(response, false)
             }
             (RequestBody::CreateTopics(request), ResponseBody::CreateTopics(response)) => {
-                self.created(&request, response, groups)
+                self.created(request, response, groups)
             }
             (RequestBody::DeleteTopics(request), ResponseBody::DeleteTopics(response)) => {
-                self.deleted(&request, response)
+                self.deleted(request, response)
             }
             (RequestBody::DescribeConfigs(request), ResponseBody::DescribeConfigs(response)) => {
-                self.configs(node, &request, response)
+                self.configs(node, request, response)
             }
             (RequestBody::InitProducerId(request), ResponseBody::InitProducerId(response)) => {
-                producer_id(&request, response)
+                producer_id(request, response)
             }
             (RequestBody::AddRaftVoter(_), ResponseBody::AddRaftVoter(response)) => add_raft_voter(response),
             (RequestBody::UpdateFeatures(_), ResponseBody::UpdateFeatures(response)) => update_features(response),
-            (request, response) if request.api_key() == response.api_key() => {
-                members::check_results(&request, response)
-            }
-            _ => Err("the response belongs to a different API than the request".to_owned()),
+            (request, response) if request.api_key() == response.api_key() => members::check_results(request, response),
+            _ => Err(wrong("a response of the same API", "the response belongs to a different API")),
         };
         if let Err(problem) = checked.and(rejection) {
-            self.violations.add("wrong-field", format!("{node:?}"), || {
-                (
-                    format!("Broker {node} sent a wrong response to request {id} on connection {conn}: {problem}."),
-                    Vec::new(),
-                )
-            });
+            self.report(connection, id, (received, &request), problem);
         }
+    }
+
+    fn report(
+        &mut self,
+        (node, conn): Connection,
+        id: RequestId,
+        (received, request): (Stamp, &RequestBody),
+        WrongField { expected, observed }: WrongField,
+    ) {
+        self.violations.add("wrong-field", node.to_string(), || {
+            let message = format!(
+                "Broker {node} sent a wrong response to request {id} on connection {conn}: {observed}; \
+                 expected {expected}."
+            );
+            let is_about_controller =
+                matches!(request, RequestBody::DescribeQuorum(_) | RequestBody::DescribeCluster(_));
+            let details = Details::new(expected, &observed)
+                .about(is_about_controller.then_some(Subject::RaftGroup(RaftGroupId::CONTROLLER)))
+                .about([Subject::Request(node, conn, id)])
+                .about(requests::subjects(request))
+                .fact(received.fact(format!("Broker {node} receives {}", requests::describe(request))))
+                .fact(self.now.fact(format!("Broker {node} responds: {observed}")));
+            (message, details)
+        });
     }
 
     /// Records that a connection closed.
@@ -240,14 +258,42 @@ impl Fields {
         self.violations.is_empty()
     }
 
+    /// Sets the time and actor of the following events, for the facts of a violation.
+    pub fn at(&mut self, now: Stamp) {
+        self.now = now;
+    }
+
     /// Returns the violations found so far.
     pub fn violations(&self) -> Vec<Violation> {
+        without_details(self.detailed_violations())
+    }
+
+    /// Like [`Self::violations`], with the details of each.
+    pub fn detailed_violations(&self) -> Vec<DetailedViolation> {
         self.violations.clone().into_vec()
     }
 
     fn committed(&self, group: RaftGroupId) -> Range {
         self.committed.get(&group).copied().unwrap_or_default()
     }
+}
+
+/// What is wrong with a response.
+#[derive(Debug)]
+struct WrongField {
+    expected: String,
+    observed: String,
+}
+
+impl WrongField {
+    /// Names the part of the response that has the field.
+    fn within(self, part: impl std::fmt::Display) -> Self {
+        Self { observed: format!("{part}: {}", self.observed), ..self }
+    }
+}
+
+fn wrong(expected: impl Into<String>, observed: impl Into<String>) -> WrongField {
+    WrongField { expected: expected.into(), observed: observed.into() }
 }
 
 fn without_records(produce: &ProduceRequest) -> ProduceRequest {
@@ -258,11 +304,14 @@ fn without_records(produce: &ProduceRequest) -> ProduceRequest {
 }
 
 /// Checks that the producer id and epoch are usable. [`Producers`](crate::Producers) checks that ids are unique.
-fn producer_id(request: &InitProducerIdRequest, response: &InitProducerIdResponse) -> Result<(), String> {
+fn producer_id(request: &InitProducerIdRequest, response: &InitProducerIdResponse) -> Result<(), WrongField> {
     expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
     let (id, epoch) = (response.producer_id, response.producer_epoch);
     match response.error_code {
-        0 if id < 0 || epoch < 0 => Err(format!("producer id {id} and epoch {epoch} must not be negative")),
+        0 if id < 0 || epoch < 0 => Err(wrong(
+            "a producer id and an epoch from 0",
+            format!("producer id {id} and epoch {epoch} must not be negative"),
+        )),
         0 if request.producer_id != id && request.transactional_id.is_none() => {
             expect_eq("epoch of a new producer id", epoch, 0)
         }
@@ -271,12 +320,12 @@ fn producer_id(request: &InitProducerIdRequest, response: &InitProducerIdRespons
     }
 }
 
-fn add_raft_voter(response: &AddRaftVoterResponse) -> Result<(), String> {
+fn add_raft_voter(response: &AddRaftVoterResponse) -> Result<(), WrongField> {
     expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
     expect_eq("error_message present", response.error_message.is_some(), response.error_code != 0)
 }
 
-fn update_features(response: &UpdateFeaturesResponse) -> Result<(), String> {
+fn update_features(response: &UpdateFeaturesResponse) -> Result<(), WrongField> {
     expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
     let of_feature = response.results.iter().map(|result| (result.error_code, result.error_message.is_some()));
     let results = of_feature.chain([(response.error_code, response.error_message.is_some())]);
@@ -287,6 +336,10 @@ fn expect_eq<T: PartialEq + std::fmt::Display>(
     subject: impl std::fmt::Display,
     actual: T,
     expected: T,
-) -> Result<(), String> {
-    if actual == expected { Ok(()) } else { Err(format!("{subject}: expected {expected}, got {actual}")) }
+) -> Result<(), WrongField> {
+    if actual == expected {
+        Ok(())
+    } else {
+        Err(wrong(format!("{subject}: {expected}"), format!("{subject}: {actual}")))
+    }
 }

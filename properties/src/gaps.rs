@@ -11,7 +11,8 @@ use std::collections::BTreeMap;
 
 use tidelog_core::id::{ProducerId, TopicId};
 
-use crate::violation::{Violation, Violations};
+use crate::violation::{Violation, Violations, without_details};
+use crate::{DetailedViolation, Details, Stamp, Subject};
 
 /// A record batch as it is stored in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -30,7 +31,8 @@ pub use StoredBatch as Stands;
 /// The sequence gap checker. See the [module documentation](self).
 #[derive(Debug, Default)]
 pub struct Gaps {
-    partitions: BTreeMap<(TopicId, i32), BTreeMap<i64, StoredBatch>>,
+    now: Stamp,
+    partitions: BTreeMap<(TopicId, i32), BTreeMap<i64, (StoredBatch, Stamp)>>,
 }
 
 /// Sequence numbers wrap from 2^31-1 to 0.
@@ -44,9 +46,14 @@ impl Gaps {
         Self::default()
     }
 
+    /// Sets the time and actor of the following events, for the facts of a violation.
+    pub fn at(&mut self, now: Stamp) {
+        self.now = now;
+    }
+
     /// Records a batch that a broker returned to a consumer.
     pub fn seen(&mut self, topic: TopicId, partition: i32, batch: StoredBatch) {
-        self.partitions.entry((topic, partition)).or_default().insert(batch.base, batch);
+        self.partitions.entry((topic, partition)).or_default().entry(batch.base).or_insert((batch, self.now)).0 = batch;
     }
 
     /// Checks the recorded batches and returns the violations.
@@ -59,11 +66,20 @@ impl Gaps {
         carryover_below: impl Fn(TopicId) -> Option<ProducerId>,
         restarted: impl Fn(TopicId, i32, i64) -> bool,
     ) -> Vec<Violation> {
+        without_details(self.detailed_violations(carryover_below, restarted))
+    }
+
+    /// Like [`Self::violations`], with the details of each.
+    pub fn detailed_violations(
+        &self,
+        carryover_below: impl Fn(TopicId) -> Option<ProducerId>,
+        restarted: impl Fn(TopicId, i32, i64) -> bool,
+    ) -> Vec<DetailedViolation> {
         let mut violations = Violations::default();
         for ((topic, partition), batches) in &self.partitions {
             if let Some(carryover_below) = carryover_below(*topic) {
                 let restarted = |base| restarted(*topic, *partition, base);
-                check_partition(&format!("{topic}-{partition}"), batches, carryover_below, restarted, &mut violations);
+                check_partition((*topic, *partition), batches, carryover_below, restarted, &mut violations);
             }
         }
         violations.into_vec()
@@ -71,15 +87,15 @@ impl Gaps {
 }
 
 fn check_partition(
-    name: &str,
-    batches: &BTreeMap<i64, StoredBatch>,
+    (topic, partition): (TopicId, i32),
+    batches: &BTreeMap<i64, (StoredBatch, Stamp)>,
     carryover_below: ProducerId,
     restarted: impl Fn(i64) -> bool,
     violations: &mut Violations,
 ) {
     let mut known: BTreeMap<ProducerId, (StoredBatch, i16, i32)> = BTreeMap::new();
     let mut end = 0;
-    for batch in batches.values() {
+    for (batch, read) in batches.values() {
         if batch.base != end {
             return;
         }
@@ -94,7 +110,8 @@ fn check_partition(
         if good || restarted(batch.base) {
             continue;
         }
-        violations.add("sequence-gap", name.to_owned(), || {
+        let name = format!("{topic}-{partition}");
+        violations.add("sequence-gap", name.clone(), || {
             let message = match before {
                 None => format!(
                     "The batch at offset {} of {name} is its producer's first, but starts at sequence \
@@ -108,9 +125,25 @@ fn check_partition(
                     batch.base, last.base
                 ),
             };
-            let detail =
-                format!("producer {producer}; only producer ids below {carryover_below} may start mid-sequence");
-            (message, vec![detail])
+            let next = before.filter(|(_, of, _)| *of == epoch).map_or(0, |(.., next)| next);
+            let previous = before.map(|(last, ..)| {
+                batches[&last.base]
+                    .1
+                    .fact(format!("A fetch returns the previous batch of producer {producer} at offset {}", last.base))
+            });
+            let details =
+                Details::new(format!("sequence {next}"), format!("sequence {first} of epoch {epoch}"))
+                    .about([
+                        Subject::Partition(topic.to_string(), partition),
+                        Subject::Offset(batch.base),
+                        Subject::Producer(producer.0),
+                    ])
+                    .facts(previous)
+                    .fact(read.fact(format!(
+                        "A fetch returns sequence {first} of producer {producer} at offset {}",
+                        batch.base
+                    )));
+            (message, details)
         });
     }
 }

@@ -4,17 +4,19 @@
 //! once a broker acknowledges it. A commit without a response may still take effect, once, at any later time. The
 //! checker does not know which broker is the coordinator or what its log contains.
 
+mod commits;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_core::client::{Assignor, Subscription, decode_assignment};
 use tidelog_core::id::{ConnId, NodeId, RaftGroupId, RequestId};
-use tidelog_core::kafka::messages::{
-    JoinGroupRequest, JoinGroupResponse, OffsetCommitRequest, OffsetFetchRequest, OffsetFetchResponse, SyncGroupRequest,
-};
+use tidelog_core::kafka::messages::{JoinGroupRequest, JoinGroupResponse, OffsetCommitRequest, SyncGroupRequest};
 use tidelog_core::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody};
 
+use crate::details::list;
 use crate::fields::{Groups as Partitions, Topic};
-use crate::violation::{Violation, Violations};
+use crate::violation::{Violation, Violations, without_details};
+use crate::{DetailedViolation, Details, Stamp, Subject};
 
 /// Identifies a client connection to a broker.
 type Connection = (NodeId, ConnId);
@@ -51,6 +53,9 @@ struct Write {
 /// A generation: the protocol and members that its leader received, and the assignments that the leader sent.
 #[derive(Debug, Default)]
 struct Generation {
+    /// When the group leader received the members, and when it last sent assignments.
+    formed: Stamp,
+    synced: Stamp,
     membership: Option<(String, BTreeSet<String>)>,
     /// The members' subscriptions. Only kept for cooperative rebalancing, where a partition must be revoked before it
     /// is reassigned.
@@ -66,6 +71,7 @@ struct StaticMember {
     broker: NodeId,
     requested_at: u64,
     responded_at: u64,
+    stamp: Stamp,
 }
 
 impl Generation {
@@ -96,13 +102,13 @@ impl Generation {
 struct Group {
     generations: BTreeMap<i32, Generation>,
     /// The sequence number of the first JoinGroup response with each generation.
-    first_seen: BTreeMap<i32, u64>,
+    first_seen: BTreeMap<i32, (u64, Stamp)>,
     /// The last generation that each member received.
     members: BTreeMap<String, i32>,
     /// The member ids assigned to each group instance id.
     names: BTreeMap<String, Vec<StaticMember>>,
     /// The protocol metadata, such as a subscription, with which each member is part of each generation.
-    metadata: BTreeMap<(i32, String), Vec<u8>>,
+    metadata: BTreeMap<(i32, String), (Vec<u8>, Stamp)>,
     commits: BTreeMap<RaftGroupId, Vec<Write>>,
     /// The sequence number at which the offset of each partition last expired.
     expired: BTreeMap<RaftGroupId, u64>,
@@ -173,6 +179,9 @@ struct PendingRequest {
 /// The consumer group checker. See the [module documentation](self).
 #[derive(Debug, Default)]
 pub struct ConsumerGroups {
+    /// The arrival of the current request, and the current request or response.
+    requested: Stamp,
+    current: Stamp,
     seq: u64,
     now: u64,
     /// Unless this is `Never`, an empty group may also expire as a whole.
@@ -224,6 +233,7 @@ impl ConsumerGroups {
     pub fn asked(&mut self, connection: Connection, id: RequestId, request: &Request, partitions: Partitions<'_>) {
         self.seq += 1;
         let at = self.seq;
+        self.current = Stamp::broker(self.now, connection.0);
         let mut targets = Vec::new();
         match &request.body {
             RequestBody::OffsetCommit(commit) => {
@@ -269,6 +279,7 @@ impl ConsumerGroups {
     pub fn answered(&mut self, connection: Connection, id: RequestId, response: &Response, partitions: Partitions<'_>) {
         let Some(PendingRequest { at, body, targets, now }) = self.open.remove(&(connection, id)) else { return };
         self.seq += 1;
+        [self.requested, self.current] = [now, self.now].map(|at| Stamp::broker(at, connection.0));
         self.track_activity(&body, &response.body, now);
         match (body, &response.body) {
             (RequestBody::JoinGroup(request), ResponseBody::JoinGroup(response)) if response.error_code == 0 => {
@@ -285,6 +296,7 @@ impl ConsumerGroups {
                         broker,
                         requested_at: at,
                         responded_at,
+                        stamp: self.current,
                     });
                 }
                 self.joined(at, &request.group_id, response);
@@ -346,11 +358,16 @@ impl ConsumerGroups {
 
     /// Returns the violations found so far.
     pub fn violations(&self) -> Vec<Violation> {
+        without_details(self.detailed_violations())
+    }
+
+    /// Like [`Self::violations`], with the details of each.
+    pub fn detailed_violations(&self) -> Vec<DetailedViolation> {
         self.violations.clone().into_vec()
     }
 
     fn joined(&mut self, requested_at: u64, name: &str, response: &JoinGroupResponse) {
-        let (now, number) = (self.seq, response.generation_id);
+        let (now, number) = ((self.seq, self.current), response.generation_id);
         let group = self.groups.entry(name.to_owned()).or_default();
         let is_older = group.first_seen.last_key_value().is_some_and(|(last, _)| *last > number);
         // A delayed response with an old generation does not mean that the group expired (seed 0xb71b0f).
@@ -372,7 +389,16 @@ impl ConsumerGroups {
                     "Member {member} of consumer group {name} received generation {number} after generation \
                      {before}."
                 );
-                (detail, Vec::new())
+                let details = Details::new(format!("generation {before} or later"), format!("generation {number}"))
+                    .about(subjects(name, member))
+                    .facts(
+                        group
+                            .first_seen
+                            .get(&before)
+                            .map(|(_, at)| at.fact(format!("Generation {before} of {name} starts"))),
+                    )
+                    .fact(self.current.fact(format!("JoinGroup returns generation {number} to member {member}")));
+                (detail, details)
             });
         }
         if response.members.is_empty() || response.skip_assignment {
@@ -394,13 +420,20 @@ impl ConsumerGroups {
                 response.members.iter().map(|one| (one.member_id.clone(), Subscription::decode(&one.metadata)));
             generation.subscriptions = decoded.collect();
         }
+        let formed = std::mem::replace(&mut generation.formed, self.current);
         if let Some(before) = generation.membership.replace(new.clone()).filter(|before| *before != new) {
             self.violations.add("generation-repeated", name.to_owned(), || {
                 let message = format!(
                     "Generation {number} of consumer group {name} was formed twice, with different members or \
                      protocols."
                 );
-                (message, vec![format!("{before:?}"), format!("{new:?}")])
+                let [before, new] =
+                    [before, new].map(|(protocol, members)| format!("members {} ({protocol})", list(members)));
+                let details = Details::new(&before, &new)
+                    .about(subjects(name, &response.member_id))
+                    .fact(formed.fact(format!("Generation {number} of {name} starts with {before}")))
+                    .fact(self.current.fact(format!("Generation {number} starts again with {new}")));
+                (message, details)
             });
         }
     }
@@ -414,14 +447,27 @@ impl ConsumerGroups {
         let own = selected.map(|protocol| (&response.member_id, &protocol.metadata));
         for (member, metadata) in own.into_iter().chain(response.members.iter().map(|it| (&it.member_id, &it.metadata)))
         {
-            let known = group.metadata.entry((number, member.clone())).or_insert_with(|| metadata.to_vec());
+            let (known, since) =
+                group.metadata.entry((number, member.clone())).or_insert_with(|| (metadata.to_vec(), self.current));
             if known[..] != metadata[..] {
                 self.violations.add("stale-subscription", name.clone(), || {
                     let message = format!(
                         "Member {member} of consumer group {name} is part of generation {number} with two different \
-                         subscriptions, so its assignment may lack a topic."
+                         subscriptions."
                     );
-                    (message, Vec::new())
+                    let [old, new] =
+                        [known.clone().into(), metadata.clone()].map(|it| list(Subscription::decode(&it).topics));
+                    let details = Details::new(
+                        format!("a new generation for the subscription to {new}"),
+                        format!("still generation {number}, formed for {old}"),
+                    )
+                    .about(subjects(name, member))
+                    .fact(
+                        since.fact(format!("Member {member} joins generation {number} of {name}, subscribed to {old}")),
+                    )
+                    .fact(self.requested.fact(format!("JoinGroup arrives; the member now subscribes to {new}")))
+                    .fact(self.current.fact(format!("JoinGroup returns generation {number} again")));
+                    (message, details)
                 });
             }
         }
@@ -478,12 +524,16 @@ impl ConsumerGroups {
         if let Some(other) = given.iter().find(|it| {
             it.id != id && it.requested_at > own.responded_at && it.responded_at < requested_at && is_visible(it.broker)
         }) {
-            let (name, other) = (name.cloned().unwrap_or_default(), other.id.clone());
+            let (name, took_over, other) = (name.cloned().unwrap_or_default(), other.stamp, &other.id);
             self.violations.add("fence-lost", group.to_owned(), || {
                 let detail = format!("member {other} had already taken over its instance id {name}");
                 (
                     format!("A request from member {id} of consumer group {group} was accepted, although {detail}."),
-                    Vec::new(),
+                    Details::new("FENCED_INSTANCE_ID", "the request succeeds")
+                        .about(subjects(group, id))
+                        .fact(own.stamp.fact(format!("Member {id} joins with instance id {name}")))
+                        .fact(took_over.fact(format!("Member {other} takes over that instance id")))
+                        .fact(self.current.fact(format!("The coordinator accepts a request from member {id}"))),
                 )
             });
         }
@@ -499,11 +549,23 @@ impl ConsumerGroups {
             self.violations.add("double-owner", name.clone(), || {
                 let detail =
                     format!("Generation {number} of consumer group {name} assigns {topic}-{partition} to member {one}");
-                (format!("{detail}, although member {other} owns it."), Vec::new())
+                (
+                    format!("{detail}, although member {other} owns it."),
+                    Details::new(
+                        format!("member {other} revokes {topic}-{partition} first"),
+                        format!("member {one} gets it too"),
+                    )
+                    .about(subjects(name, &one))
+                    .about([Subject::Member(other.clone()), Subject::Partition(topic.clone(), partition)])
+                    .fact(group.generations[&number].formed.fact(format!("Generation {number} of {name} starts")))
+                    .fact(self.current.fact(detail)),
+                )
             });
         }
         let shares = sync.assignments.iter().map(|one| (one.member_id.clone(), one.assignment.to_vec())).collect();
-        group.generations.entry(sync.generation_id).or_default().syncs.push(shares);
+        let generation = group.generations.entry(sync.generation_id).or_default();
+        generation.synced = self.current;
+        generation.syncs.push(shares);
     }
 
     /// Checks that all members of a generation receive their assignments from the same SyncGroup request of the leader.
@@ -527,130 +589,19 @@ impl ConsumerGroups {
         if generation.syncs.is_empty() {
             let (group, number, member) = (&request.group_id, request.generation_id, &request.member_id);
             self.violations.add("assignment-split", group.clone(), || {
-                let detail = "received a different assignment than the group leader sent for it";
-                (format!("Member {member} of consumer group {group} {detail} (generation {number})."), Vec::new())
-            });
-        }
-    }
-
-    fn committed(
-        &mut self,
-        began: u64,
-        request: &OffsetCommitRequest,
-        results: impl Iterator<Item = ((Option<RaftGroupId>, i64), i16)>,
-    ) {
-        let (name, now) = (&request.group_id, self.seq);
-        let Some(group) = self.groups.get_mut(name) else { return };
-        let mut accepted = false;
-        for ((target, offset), code) in results {
-            let Some(writes) = target.and_then(|target| group.commits.get_mut(&target)) else { continue };
-            let Some(at) = writes.iter().position(|write| write.began == began && write.offset == offset) else {
-                continue;
-            };
-            if code == 0 {
-                writes[at].ended = Some(now);
-                accepted = true;
-            } else if DEFINITE_ERRORS.iter().any(|error| error.code() == code) {
-                writes.remove(at);
-            }
-        }
-        let known = request.generation_id;
-        let newer = group.first_seen.range(known.saturating_add(1)..).find(|(_, first_seen)| **first_seen < began);
-        if let Some((newer, _)) = newer.filter(|_| accepted && known >= 0) {
-            let member = &request.member_id;
-            self.violations.add("stale-commit", name.clone(), || {
-                let detail = format!("although generation {newer} had started before it was sent");
-                (
-                    format!(
-                        "An offset commit by member {member} in generation {known} of consumer group {name} was \
-                         accepted, {detail}."
-                    ),
-                    Vec::new(),
-                )
-            });
-        }
-    }
-
-    /// Checks that each fetched offset was committed, and was not overwritten before the fetch was sent.
-    fn check_fetched_offsets(
-        &mut self,
-        fetch: (u64, Connection),
-        response: &OffsetFetchResponse,
-        partitions: Partitions<'_>,
-    ) {
-        for group in response.groups.iter().filter(|group| group.error_code == 0) {
-            let Some(known) = self.groups.get(&group.group_id) else { continue };
-            for topic in &group.topics {
-                for one in &topic.partitions {
-                    let Some(target) = partitions(Topic::of(&topic.name, topic.topic_id), one.partition_index) else {
-                        continue;
-                    };
-                    let writes = known.commits.get(&target).map(Vec::as_slice).unwrap_or_default();
-                    let offset = one.committed_offset;
-                    let expired = offset < 0 && known.may_have_expired(self.expiry, target, fetch, self.now);
-                    let deleting = offset < 0 && self.deleting.contains(&target);
-                    if deleting
-                        || expired
-                        || is_legal(writes, offset, fetch)
-                        || known.unresolved_offsets.contains(&offset)
-                    {
-                        continue;
-                    }
-                    let (name, partition) = (&group.group_id, one.partition_index);
-                    let kind = if offset < 0 { "lost-commit" } else { "commit-regress" };
-                    self.violations.add(kind, format!("{name} {}", topic.name), || {
-                        let last = writes.iter().rev().take(5).map(|write| format!("{write:?}")).collect();
-                        let target = format!("{}-{partition}", topic.name);
-                        let detail = "which was not the committed offset at any time during the request";
-                        (
-                            format!(
-                                "OffsetFetch for consumer group {name} returned offset {offset} for {target}, {detail}."
-                            ),
-                            last,
-                        )
-                    });
-                }
-            }
-        }
-    }
-
-    /// Checks that a fetch of all offsets of a group omits no committed partition.
-    fn check_missing_offsets(
-        &mut self,
-        fetch: (u64, Connection),
-        request: &OffsetFetchRequest,
-        response: &OffsetFetchResponse,
-        partitions: Partitions<'_>,
-    ) {
-        for group in response.groups.iter().filter(|group| group.error_code == 0) {
-            let all = request.groups.iter().any(|it| it.group_id == group.group_id && it.topics.is_none());
-            let Some(known) = self.groups.get(&group.group_id).filter(|_| all) else { continue };
-            let listed = group.topics.iter().flat_map(|topic| {
-                let target = |partition| partitions(Topic::of(&topic.name, topic.topic_id), partition);
-                topic.partitions.iter().map(move |one| (target(one.partition_index), one.committed_offset))
-            });
-            let listed: Vec<(Option<RaftGroupId>, i64)> = listed.collect();
-            for (target, writes) in &known.commits {
-                let expired = known.may_have_expired(self.expiry, *target, fetch, self.now);
-                // A broker also returns offsets for topics that it does not know yet. Those are matched by their value.
-                let fits = |(of, offset): &(Option<RaftGroupId>, i64)| {
-                    of.map_or_else(|| is_legal(writes, *offset, fetch), |of| of == *target)
-                };
-                if listed.iter().any(fits) || self.deleting.contains(target) || expired || is_legal(writes, -1, fetch) {
-                    continue;
-                }
-                let name = &group.group_id;
-                self.violations.add("lost-commit", name.clone(), || {
-                    let last = writes.iter().rev().take(5).map(|write| format!("{write:?}")).collect();
-                    (
-                        format!(
-                            "OffsetFetch for consumer group {name} omitted a partition with a committed offset (Raft \
-                             group id {target})."
-                        ),
-                        last,
+                let partitions = decode_assignment(&assignment.to_vec().into());
+                let received = list(partitions.iter().map(|(topic, index)| format!("{topic}-{index}")));
+                let details = Details::new("the partitions that the group leader assigned", &received)
+                    .about(subjects(group, member))
+                    .fact(
+                        generation
+                            .synced
+                            .fact(format!("The group leader sends the assignments of generation {number}")),
                     )
-                });
-            }
+                    .fact(self.current.fact(format!("SyncGroup returns {received} to member {member}")));
+                let detail = "received a different assignment than the group leader sent for it";
+                (format!("Member {member} of consumer group {group} {detail} (generation {number})."), details)
+            });
         }
     }
 }
@@ -680,6 +631,10 @@ fn commit_targets(commit: &OffsetCommitRequest, partitions: Partitions<'_>) -> V
         topic.partitions.iter().map(move |one| (partitions(named, one.partition_index), one.committed_offset))
     });
     topics.collect()
+}
+
+fn subjects(group: &str, member: &str) -> [Subject; 2] {
+    [Subject::ConsumerGroup(group.to_owned()), Subject::Member(member.to_owned())]
 }
 
 #[cfg(test)]

@@ -8,6 +8,8 @@ mod json;
 
 use serde::{Deserialize, Serialize};
 
+use crate::Fact;
+
 pub use json::ReadError;
 
 /// Identifies an operation by its position in invocation order, starting at 0.
@@ -152,6 +154,22 @@ pub enum Op {
     },
 }
 
+impl Op {
+    /// Returns the name or label of the topic.
+    pub(crate) fn topic(&self) -> &str {
+        match self {
+            Op::Send(Send { topic, .. })
+            | Op::Poll(Poll { topic, .. })
+            | Op::Assign { topic, .. }
+            | Op::Seek { topic, .. }
+            | Op::Offsets { topic, .. }
+            | Op::CreateTopic { topic, .. }
+            | Op::DeleteTopic { topic }
+            | Op::DeleteRecords { topic, .. } => topic,
+        }
+    }
+}
+
 /// The result of an operation, as far as the client can know it.
 ///
 /// Use [`Unknown`](Self::Unknown) for a timeout, a disconnect, and any retriable error (including
@@ -237,7 +255,7 @@ pub struct History {
     records: Vec<Record>,
     /// The order of events, which is needed to serialize `records` as lines.
     order: Vec<Step>,
-    anomalies: Vec<String>,
+    anomalies: Vec<Fact>,
     now: u64,
 }
 
@@ -271,8 +289,8 @@ impl History {
                 self.records[at].retries = self.records[at].retries.saturating_add(1);
                 self.order.push(Step::Retried(id, time));
             }
-            Some(_) => self.anomalies.push(format!("operation {} was retried after it completed", id.0)),
-            None => self.anomalies.push(format!("operation {} was retried but never invoked", id.0)),
+            Some(_) => self.anomaly(format!("Operation {} was retried after it completed", id.0)),
+            None => self.anomaly(format!("Operation {} was retried but never invoked", id.0)),
         }
     }
 
@@ -284,8 +302,8 @@ impl History {
                 self.records[at].completed = Some((moment, outcome));
                 self.order.push(Step::Completed(id));
             }
-            Some(_) => self.anomalies.push(format!("operation {} completed twice", id.0)),
-            None => self.anomalies.push(format!("operation {} completed but was never invoked", id.0)),
+            Some(_) => self.anomaly(format!("Operation {} completed twice", id.0)),
+            None => self.anomaly(format!("Operation {} completed but was never invoked", id.0)),
         }
     }
 
@@ -296,8 +314,8 @@ impl History {
             Some(Op::Send(send)) => &mut send.topic,
             Some(Op::CreateTopic { topic, .. }) => topic,
             Some(_) | None => {
-                self.anomalies.push(format!(
-                    "operation {} cannot be relabelled as {label}: it is not a send or a topic creation",
+                self.anomaly(format!(
+                    "Operation {} cannot be relabelled as {label}: it is not a send or a topic creation",
                     id.0
                 ));
                 return;
@@ -306,7 +324,8 @@ impl History {
         if name_of(label) == topic.as_str() {
             label.clone_into(topic);
         } else {
-            self.anomalies.push(format!("operation {} cannot be relabelled as {label}: its topic is {topic}", id.0));
+            let text = format!("Operation {} cannot be relabelled as {label}: its topic is {topic}", id.0);
+            self.anomaly(text);
         }
     }
 
@@ -332,8 +351,12 @@ impl History {
     }
 
     /// Returns a description of each inconsistent event.
-    pub(crate) fn anomalies(&self) -> &[String] {
+    pub(crate) fn anomalies(&self) -> &[Fact] {
         &self.anomalies
+    }
+
+    fn anomaly(&mut self, text: String) {
+        self.anomalies.push(Fact::new(self.now, text));
     }
 
     fn slot(&self, id: OpId) -> Option<usize> {
@@ -342,7 +365,7 @@ impl History {
 
     fn moment(&mut self, time: u64) -> Moment {
         if time < self.now {
-            self.anomalies.push(format!("time went back from {} to {time} microseconds", self.now));
+            self.anomaly(format!("Time went back from {} to {time} microseconds", self.now));
         }
         self.now = self.now.max(time);
         Moment { seq: self.order.len() as u64, time }

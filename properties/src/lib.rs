@@ -2,6 +2,7 @@
 //!
 //! The property tests, the simulator and the Jepsen-style tests of real clusters all use these checkers. Each returns a
 //! list of [`Violation`]s. An event that a checker cannot interpret is reported as `unexplained`, not ignored.
+//! A [`DetailedViolation`] also has the subjects, the expected and observed values, and the events that were compared.
 //!
 //! # Example
 //!
@@ -69,6 +70,7 @@ pub mod history;
 pub mod model;
 pub mod offset_expiry;
 pub mod producers;
+mod requests;
 pub mod responses;
 pub mod retention;
 pub mod rows;
@@ -79,11 +81,11 @@ pub mod transactions;
 pub mod violation;
 pub mod whitebox;
 
-pub use client::check_history;
 #[doc(hidden)]
 #[allow(deprecated)]
 pub use client::judge;
-pub use details::{Details, Fact, ReplicaField, Subject};
+pub use client::{check_history, check_history_detailed};
+pub use details::{Details, Fact, ReplicaField, Stamp, Subject};
 pub use gaps::Gaps;
 pub use groups::ConsumerGroups;
 pub use history::History;
@@ -96,5 +98,5 @@ pub use sequences::Sequences;
 pub use tables::Tables;
 pub use timestamps::Timestamps;
 pub use transactions::Transactions;
-pub use violation::Violation;
+pub use violation::{DetailedViolation, Violation};
 pub use whitebox::Whitebox;

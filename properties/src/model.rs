@@ -10,6 +10,7 @@
 
 mod cluster;
 mod configs;
+mod facts;
 mod groups;
 mod offsets;
 mod records;
@@ -24,7 +25,7 @@ pub use configs::{SETTINGS, Setting, Values};
 pub use groups::{Group, Member, partition_of_key};
 pub use records::Log;
 
-use crate::Violation;
+use crate::{DetailedViolation, Details, Stamp, Violation};
 
 /// The name prefix of the model's topics and groups. Other clients must not use it.
 pub const PREFIX: &str = "exam";
@@ -146,13 +147,13 @@ struct Context<'a> {
     after: &'a Cluster,
     may_be_stale: bool,
     /// The first failed requirement that a comparison of fields cannot express.
-    failure: Option<String>,
+    failure: Option<Details>,
 }
 
 impl Context<'_> {
     fn require(&mut self, holds: bool, requirement: &str) {
         if !holds {
-            self.failure.get_or_insert_with(|| format!("the model requires that {requirement}"));
+            self.failure.get_or_insert_with(|| Details::new(requirement, "that does not hold"));
         }
     }
 }
@@ -172,6 +173,7 @@ pub struct Model {
     other_configs: BTreeMap<String, configs::Set>,
     groups: BTreeMap<String, Group>,
     producers: Vec<i64>,
+    changes: facts::Changes,
 }
 
 impl Model {
@@ -201,6 +203,25 @@ impl Model {
     ///
     /// Panics if the model does not support the request.
     pub fn check(&mut self, exchange: &Exchange, after: Cluster) -> Result<(), Mismatch> {
+        self.check_detailed(exchange, after, [0, 0]).map_err(|(violation, hearsay)| {
+            let mut violation = Violation::from(*violation);
+            violation.evidence.push(format!("request: {:.900}", format!("{:?}", exchange.request.body)));
+            Mismatch { violation, hearsay }
+        })
+    }
+
+    /// Like [`Model::check`], given when the client sent the request and received the response.
+    ///
+    /// # Errors
+    ///
+    /// Returns the violation and [`Mismatch::hearsay`].
+    pub fn check_detailed(
+        &mut self,
+        exchange: &Exchange,
+        after: Cluster,
+        times: [impl Into<Stamp>; 2],
+    ) -> Result<(), (Box<DetailedViolation>, bool)> {
+        let [sent, received] = times.map(Into::into);
         let Exchange { node, ref request, told: ref actual, took_ms } = *exchange;
         let (api, version) = (request.header.api_key, request.header.api_version);
         let mut cx = Context { node, version, took_ms, after: &after, may_be_stale: false, failure: None };
@@ -219,13 +240,17 @@ impl Model {
         let expected = decode_response(frame.into(), api, version).expect("an encoded response decodes").body;
         let (failure, may_be_stale) = (difference(actual, &expected).or(cx.failure), cx.may_be_stale);
         self.cluster = after;
-        let Some(failure) = failure else { return Ok(()) };
-        let violation = Violation {
-            kind: "unlike-model",
-            sentence: format!("Broker {node} sent a wrong {api:?} v{version} response: {failure}."),
-            evidence: vec![format!("request: {:.900}", format!("{:?}", request.body))],
+        let Some(details) = failure else {
+            self.changes.record(sent, request);
+            return Ok(());
         };
-        Err(Mismatch { violation, hearsay: may_be_stale })
+        let sentence = format!(
+            "Broker {node} sent a wrong {api:?} v{version} response: {}; expected {}.",
+            details.observed, details.expected
+        );
+        let response = received.fact(format!("The response of broker {node} has {}", details.observed));
+        let details = self.changes.explain(details, sent, request).fact(response);
+        Err((Box::new(DetailedViolation::new("unlike-model", sentence, details)), may_be_stale))
     }
 
     #[doc(hidden)]
@@ -278,7 +303,7 @@ impl Model {
 }
 
 /// Describes the first difference between the `Debug` forms of two responses, taking wildcards into account.
-fn difference(actual: &ResponseBody, expected: &ResponseBody) -> Option<String> {
+fn difference(actual: &ResponseBody, expected: &ResponseBody) -> Option<Details> {
     if actual == expected {
         return None;
     }
@@ -297,10 +322,7 @@ fn difference(actual: &ResponseBody, expected: &ResponseBody) -> Option<String> 
             _ => (usize::from(actual.get(here) == Some(next)), 1),
         };
         if taken == 0 {
-            let around = |text: &[u8], at: usize| {
-                String::from_utf8_lossy(&text[at.saturating_sub(70)..text.len().min(at + 50)]).into_owned()
-            };
-            return Some(format!("`{}` should be `{}`", around(actual, here), around(expected, there)));
+            return Some(Details::new(facts::fields_at(expected, there), facts::fields_at(actual, here)));
         }
         (here, there) = (here + taken, there + given);
     }

@@ -19,7 +19,8 @@ use tidelog_core::kafka::batch::Record;
 use tidelog_core::kafka::wire::Reader;
 use tidelog_core::time::Timestamp;
 
-use crate::violation::Violation;
+use crate::details::list;
+use crate::{DetailedViolation, Details, Stamp, Subject};
 
 /// The key version of a group's metadata. Lower versions are keys of committed offsets.
 const GROUP_KEY: i16 = 2;
@@ -47,14 +48,27 @@ enum Members {
     Other,
 }
 
+impl Members {
+    fn describe(&self, group: &str) -> String {
+        match self {
+            Self::Empty(_) => format!("The last member leaves {group}"),
+            Self::Consumers(topics) => {
+                format!("A generation of {group} starts, whose members subscribe to {}", list(topics))
+            }
+            Self::Other => format!("A generation of {group} starts"),
+        }
+    }
+}
+
 /// The offset expiry checker. See the [module documentation](self).
 #[derive(Debug, Default)]
 pub struct OffsetExpiry {
+    now: Stamp,
     retention_ms: i64,
     topics: BTreeSet<String>,
     exempt: BTreeSet<String>,
-    members: BTreeMap<String, Members>,
-    committed_at: BTreeMap<OffsetKey, Timestamp>,
+    members: BTreeMap<String, (Members, Stamp)>,
+    committed_at: BTreeMap<OffsetKey, (Timestamp, Stamp)>,
     situations: BTreeSet<&'static str>,
 }
 
@@ -62,6 +76,11 @@ impl OffsetExpiry {
     /// Creates a checker for the offsets of `topics`, which must never be deleted.
     pub fn new(retention_ms: i64, topics: BTreeSet<String>) -> Self {
         Self { retention_ms, topics, ..Self::default() }
+    }
+
+    /// Sets the time and actor of the following events, for the facts of a violation.
+    pub fn at(&mut self, now: Stamp) {
+        self.now = now;
     }
 
     /// Stops checking a group, because a client deletes its offsets or commits them with its own retention time.
@@ -75,11 +94,15 @@ impl OffsetExpiry {
     ///
     /// `expired-early` if the record removes an offset or a group that must be kept, and `unexplained` if it cannot be
     /// decoded.
-    pub fn appended(&mut self, record: &Record) -> Result<Option<OffsetKey>, Violation> {
+    pub fn appended(&mut self, record: &Record) -> Result<Option<OffsetKey>, Box<DetailedViolation>> {
+        let now = self.now;
         let malformed = |flaw: Flaw| {
             let sentence =
                 format!("The record at offset {} of __consumer_offsets is malformed: {flaw}.", record.offset.0);
-            Violation { kind: "unexplained", sentence, evidence: Vec::new() }
+            let details = Details::new("an offset or a group's metadata", flaw.to_string())
+                .about([Subject::Topic("__consumer_offsets".to_owned())])
+                .fact(now.fact(format!("The coordinator writes the record at offset {}", record.offset)));
+            Box::new(DetailedViolation::new("unexplained", sentence, details))
         };
         let mut key = Reader::new(record.key.clone().unwrap_or_default(), 0, false);
         let version: i16 = key.get().map_err(malformed)?;
@@ -87,38 +110,42 @@ impl OffsetExpiry {
         if version == GROUP_KEY {
             let value = record.value.clone().map(|value| Reader::new(value, 0, false));
             match value.map(|value| read_members(value, record.timestamp)).transpose().map_err(malformed)? {
-                Some(members) => drop(self.members.insert(group, members)),
+                Some(members) => drop(self.members.insert(group, (members, self.now))),
                 None => self.group_removed(&group)?,
             }
             return Ok(None);
         }
         let key = OffsetKey { group, topic: key.get().map_err(malformed)?, partition: key.get().map_err(malformed)? };
         if record.value.is_some() {
-            self.committed_at.insert(key, record.timestamp);
+            self.committed_at.insert(key, (record.timestamp, self.now));
             return Ok(None);
         }
         self.offset_removed(&key, record.timestamp).map(|()| Some(key))
     }
 
-    fn group_removed(&mut self, group: &str) -> Result<(), Violation> {
-        let is_empty = matches!(self.members.remove(group), None | Some(Members::Empty(_)));
-        if is_empty || self.exempt.contains(group) {
+    fn group_removed(&mut self, group: &str) -> Result<(), Box<DetailedViolation>> {
+        let Some((members, since)) = self.members.remove(group) else { return Ok(()) };
+        if matches!(members, Members::Empty(_)) || self.exempt.contains(group) {
             return Ok(());
         }
         let sentence = format!("Consumer group {group} expired although it has members.");
-        Err(Violation { kind: "expired-early", sentence, evidence: Vec::new() })
+        let details = Details::new("a group with members is kept", "it is removed")
+            .about([Subject::ConsumerGroup(group.to_owned())])
+            .fact(since.fact(members.describe(group)))
+            .fact(self.now.fact(format!("The coordinator removes {group}")));
+        Err(Box::new(DetailedViolation::new("expired-early", sentence, details)))
     }
 
-    fn offset_removed(&mut self, key: &OffsetKey, now: Timestamp) -> Result<(), Violation> {
+    fn offset_removed(&mut self, key: &OffsetKey, now: Timestamp) -> Result<(), Box<DetailedViolation>> {
         let OffsetKey { group, topic, partition } = key;
         let is_checked = self.topics.contains(topic) && !self.exempt.contains(group);
-        let Some(committed_at) = self.committed_at.remove(key).filter(|_| is_checked) else { return Ok(()) };
+        let Some((committed_at, commit)) = self.committed_at.remove(key).filter(|_| is_checked) else { return Ok(()) };
         let retention = self.retention_ms;
         let too_recent = |event: &str, at: Timestamp| {
             let age = now.0.saturating_sub(at.0);
             (age < retention).then(|| format!("{event} only {age} ms ago and offsets are retained for {retention} ms"))
         };
-        let reason_to_keep = match self.members.get(group) {
+        let reason_to_keep = match self.members.get(group).map(|(members, _)| members) {
             None => None,
             Some(Members::Empty(since)) => too_recent("its last member left", *since),
             Some(Members::Consumers(topics)) if topics.contains(topic) => {
@@ -137,7 +164,15 @@ impl OffsetExpiry {
         let sentence = format!(
             "The committed offset of consumer group {group} for {topic}-{partition} expired, although {reason}."
         );
-        Err(Violation { kind: "expired-early", sentence, evidence: Vec::new() })
+        let details = Details::new(
+            format!("the offset is kept, because {reason}"),
+            format!("it expires {} ms after its commit", now.0.saturating_sub(committed_at.0)),
+        )
+        .about([Subject::ConsumerGroup(group.clone()), Subject::Partition(topic.clone(), *partition)])
+        .fact(commit.fact(format!("The coordinator stores the last commit of {group} for {topic}-{partition}")))
+        .facts(self.members.get(group).map(|(members, since)| since.fact(members.describe(group))))
+        .fact(self.now.fact(format!("The coordinator expires that offset (offsets are retained for {retention} ms)")));
+        Err(Box::new(DetailedViolation::new("expired-early", sentence, details)))
     }
 
     /// Returns the names of the situations that have occurred, which show that the checks were not vacuous.

@@ -23,7 +23,8 @@ use tidelog_core::id::{ConnId, Index, NodeId, Offset, ProducerId, RaftGroupId, R
 use tidelog_core::kafka::ErrorCode;
 
 use crate::gaps::StoredBatch;
-use crate::violation::{Violation, Violations};
+use crate::violation::{Violation, Violations, without_details};
+use crate::{DetailedViolation, Details, Fact, ReplicaField, Stamp, Subject};
 
 /// The number of recent batches that are cached per producer.
 const CACHED_BATCHES: usize = 5;
@@ -78,6 +79,7 @@ impl ProducerState {
 /// An appended batch. `restarted` is set if its producer may have been evicted before.
 #[derive(Debug)]
 struct Stored {
+    stamp: Stamp,
     sequence: Option<Sequence>,
     count: i32,
     restarted: bool,
@@ -126,10 +128,10 @@ impl Partition {
         rejected.unwrap_or(BatchOutcome::Appended(Offset(self.end)))
     }
 
-    fn append(&mut self, sequence: Option<Sequence>, count: i32, capacity: usize) {
+    fn append(&mut self, sequence: Option<Sequence>, count: i32, capacity: usize, stamp: Stamp) {
         let offset = Offset(self.end);
         let restarted = sequence.is_some_and(|(id, ..)| self.may_be_evicted(id));
-        self.stored.insert(self.end, Stored { sequence, count, restarted });
+        self.stored.insert(self.end, Stored { stamp, sequence, count, restarted });
         self.end += i64::from(count);
         let Some((id, epoch, first)) = sequence else { return };
         if !self.known.contains_key(&id) && self.known.len() >= capacity {
@@ -152,17 +154,31 @@ impl Partition {
         known.last_used = self.time;
     }
 
+    /// The checker knows the topic only by its id.
+    fn subject(&self) -> Subject {
+        Subject::Partition(self.tp.0.to_string(), self.tp.1)
+    }
+
+    /// Describes the last batch that satisfies a predicate on its offset and contents.
+    fn last_append(&self, such: impl Fn(i64, &Stored) -> bool) -> Option<Fact> {
+        let (base, stored) = self.stored.iter().rfind(|(base, stored)| such(**base, stored))?;
+        Some(
+            stored.stamp.fact(format!(
+                "The partition commits {} at offset {base}",
+                describe_batch(stored.sequence, stored.count)
+            )),
+        )
+    }
+
     fn describe(&self, sequence: Option<Sequence>) -> String {
         let Some((id, ..)) = sequence else { return "the batch has no producer id".to_owned() };
-        let bounds = format!(
-            "producer ids below {} may start mid-sequence; highest evicted id: {:?}",
-            self.carryover_below, self.max_evicted
-        );
+
         match self.known.get(&id) {
-            None => format!("the partition has no state for this producer; {bounds}"),
+            None if self.may_be_evicted(id) => "the partition may have evicted this producer".to_owned(),
+            None => "the partition has no state for this producer".to_owned(),
             Some(known) => {
                 let next = known.next.rem_euclid(SEQUENCE_MODULUS);
-                format!("the partition expects epoch {} and sequence {next} from this producer; {bounds}", known.epoch)
+                format!("the partition expects epoch {} and sequence {next} from this producer", known.epoch)
             }
         }
     }
@@ -171,6 +187,7 @@ impl Partition {
 /// A produce request that awaits its response, and its position in the order of events.
 #[derive(Debug)]
 struct PendingProduce {
+    received: Stamp,
     seq: u64,
     batches: Vec<Option<Offer>>,
 }
@@ -178,6 +195,7 @@ struct PendingProduce {
 /// The idempotent producer checker. See the [module documentation](self).
 #[derive(Debug)]
 pub struct Producers {
+    now: Stamp,
     capacity: usize,
     expiry_ms: u64,
     partitions: BTreeMap<RaftGroupId, Partition>,
@@ -187,7 +205,7 @@ pub struct Producers {
     open: BTreeMap<(NodeId, ConnId, RequestId), PendingProduce>,
     /// The position in the order of events at which each batch was last rejected with each error code.
     rejected: BTreeMap<(Offer, i16), u64>,
-    issued: BTreeSet<ProducerId>,
+    issued: BTreeMap<ProducerId, Stamp>,
     seq: u64,
     violations: Violations,
 }
@@ -196,6 +214,7 @@ impl Producers {
     /// Creates a checker for partitions that track at most `capacity` producers and evict those idle for `expiry_ms`.
     pub fn new(capacity: usize, expiry_ms: u64) -> Self {
         Self {
+            now: Stamp::default(),
             capacity,
             expiry_ms,
             partitions: BTreeMap::new(),
@@ -203,7 +222,7 @@ impl Producers {
             by_partition: BTreeMap::new(),
             open: BTreeMap::new(),
             rejected: BTreeMap::new(),
-            issued: BTreeSet::new(),
+            issued: BTreeMap::new(),
             seq: 0,
             violations: Violations::default(),
         }
@@ -262,11 +281,21 @@ impl Producers {
                     describe_outcome(fate),
                     describe_outcome(expected)
                 );
-                (message, vec![why, format!("entry {index} of Raft group {group}")])
+                let producer = sequence.map(|(id, ..)| id);
+                let details = Details::new(format!("{}: {why}", describe_outcome(expected)), describe_outcome(fate))
+                    .about([partition.subject(), Subject::Entry(index)])
+                    .about(producer.map(|id| Subject::Producer(id.0)))
+                    .facts(partition.last_append(|_, stored| stored.sequence.map(|(id, ..)| id) == producer))
+                    .fact(self.now.fact(format!(
+                        "In entry {index}, {} is {}",
+                        describe_batch(sequence, count),
+                        describe_outcome(fate)
+                    )));
+                (message, details)
             });
         }
         if matches!(fate, BatchOutcome::Appended(_)) {
-            partition.append(sequence, count, self.capacity);
+            partition.append(sequence, count, self.capacity, self.now);
         }
     }
 
@@ -274,7 +303,7 @@ impl Producers {
     /// cannot be checked.
     pub fn sent(&mut self, node: NodeId, conn: ConnId, id: RequestId, batches: Vec<Option<Offer>>) {
         self.seq += 1;
-        self.open.insert((node, conn, id), PendingProduce { seq: self.seq, batches });
+        self.open.insert((node, conn, id), PendingProduce { received: self.now, seq: self.seq, batches });
     }
 
     /// Checks a produce response, given the error code and base offset of each batch in request order.
@@ -285,32 +314,37 @@ impl Producers {
         id: RequestId,
         results: impl IntoIterator<Item = (i16, i64)>,
     ) {
-        let Some(PendingProduce { seq, batches }) = self.open.remove(&(node, conn, id)) else { return };
-        let mut results = results.into_iter();
-        for batch in batches {
-            let Some((error, base)) = results.next() else {
-                self.add(
-                    node,
-                    "batch-unanswered",
-                    format!("Broker {node} sent a produce response with fewer results than the request had batches."),
-                );
-                return;
-            };
-            if let Some(problem) = batch.and_then(|batch| self.check_result(node, batch, seq, error, base)) {
-                self.add(node, "answer-untrue", problem);
-            }
-        }
-        if results.next().is_some() {
-            self.add(
-                node,
-                "batch-unanswered",
-                format!("Broker {node} sent a produce response with more results than the request had batches."),
+        let Some(PendingProduce { received, seq, batches }) = self.open.remove(&(node, conn, id)) else { return };
+        let (mut returned, mut problems) = (0, Vec::new());
+        for (error, base) in results {
+            let batch = batches.get(returned).copied().flatten();
+            problems.extend(
+                batch
+                    .and_then(|batch| self.check_result(node, batch, seq, error, base))
+                    .map(|it| ("answer-untrue", it)),
             );
+            returned += 1;
+        }
+        if returned != batches.len() {
+            let message =
+                format!("Broker {node} sent a produce response with {returned} results for {} batches.", batches.len());
+            problems.push((
+                "batch-unanswered",
+                (message, Details::new(format!("{} results", batches.len()), format!("{returned} results"))),
+            ));
+        }
+        for (kind, (message, details)) in problems {
+            let response = self.now.fact(format!("Broker {node} responds with {}", details.observed));
+            let details = details
+                .about([Subject::Request(node, conn, id)])
+                .fact(received.fact(format!("Broker {node} receives the Produce request")))
+                .fact(response);
+            self.violations.add(kind, node.to_string(), || (message, details));
         }
     }
 
     /// Returns a violation message if the result for a batch differs from the partition's decision.
-    fn check_result(&self, node: NodeId, batch: Offer, seq: u64, code: i16, base: i64) -> Option<String> {
+    fn check_result(&self, node: NodeId, batch: Offer, seq: u64, code: i16, base: i64) -> Option<(String, Details)> {
         let Offer { group, sequence, count } = batch;
         match ErrorCode::from_code(code)? {
             ErrorCode::None => {
@@ -321,10 +355,17 @@ impl Producers {
                     let actual =
                         stored.map_or("no batch".to_owned(), |stored| describe_batch(stored.sequence, stored.count));
                     let (described, (topic, number)) = (describe_batch(sequence, count), partition.tp);
-                    format!(
+                    let message = format!(
                         "Broker {node} acknowledged {described} at offset {base} of {topic}-{number}, but \
                          {actual} starts at that offset."
+                    );
+                    let details = Details::new(
+                        format!("the offset of {described}"),
+                        format!("offset {base}, where {actual} starts"),
                     )
+                    .about([partition.subject(), Subject::Offset(base)])
+                    .facts(partition.last_append(|_, stored| (stored.sequence, stored.count) == (sequence, count)));
+                    (message, details)
                 })
             }
             error @ (ErrorCode::OutOfOrderSequenceNumber
@@ -334,11 +375,13 @@ impl Producers {
                 let decided = self.rejected.get(&(batch, code)).is_some_and(|at| *at > seq);
                 (!decided && !self.untracked.contains(&group)).then(|| {
                     let described = describe_batch(sequence, count);
-                    format!(
+                    let message = format!(
                         "Broker {node} returned {} for {described}, but Raft group {group} did not reject it \
                          with that error.",
                         error.name()
-                    )
+                    );
+                    let details = Details::new(format!("the partition's decision on {described}"), error.name());
+                    (message, details.about([Subject::RaftGroup(group)]))
                 })
             }
             _ => None,
@@ -347,10 +390,17 @@ impl Producers {
 
     /// Checks an InitProducerId response. `previous_id` is the producer id in the request, or negative if it had none.
     pub fn given(&mut self, node: NodeId, previous_id: i64, id: i64, epoch: i16) {
-        if !self.issued.insert(ProducerId(id)) && (previous_id != id || epoch == 0) {
+        if let Some(before) = self.issued.insert(ProducerId(id), self.now)
+            && (previous_id != id || epoch == 0)
+        {
             let message =
                 format!("Broker {node} allocated producer id {id} (epoch {epoch}), which had already been allocated.");
-            self.add(node, "producer-id-twice", message);
+            let details =
+                Details::new("a new producer id, or a higher epoch", format!("producer id {id} with epoch {epoch}"))
+                    .about([Subject::Producer(id)])
+                    .fact(before.fact(format!("InitProducerId returns producer id {id}")))
+                    .fact(self.now.fact(format!("InitProducerId returns it again, with epoch {epoch}")));
+            self.violations.add("producer-id-twice", node.to_string(), || (message, details));
         }
     }
 
@@ -370,7 +420,15 @@ impl Producers {
                 "A consumer read {described} at offset {base} of {topic}-{number}, but {actual} was appended \
                  at that offset."
             );
-            (message, Vec::new())
+            let details = Details::new(
+                format!("{actual} at offset {base}; the high watermark is {}", partition.end),
+                format!("Fetch returns {described}"),
+            )
+            .about([partition.subject(), Subject::Offset(base)])
+            .field(ReplicaField::HighWatermark)
+            .facts(partition.last_append(|offset, _| offset <= base))
+            .fact(self.now.fact(format!("A Fetch response returns {described} at offset {base}")));
+            (message, details)
         });
     }
 
@@ -397,13 +455,19 @@ impl Producers {
         self.violations.is_empty()
     }
 
-    /// Returns the violations found so far.
-    pub fn violations(&self) -> Vec<Violation> {
-        self.violations.clone().into_vec()
+    /// Sets the time and actor of the following events, for the facts of a violation.
+    pub fn at(&mut self, now: Stamp) {
+        self.now = now;
     }
 
-    fn add(&mut self, node: NodeId, kind: &'static str, message: String) {
-        self.violations.add(kind, node.to_string(), || (message, Vec::new()));
+    /// Returns the violations found so far.
+    pub fn violations(&self) -> Vec<Violation> {
+        without_details(self.detailed_violations())
+    }
+
+    /// Like [`Self::violations`], with the details of each.
+    pub fn detailed_violations(&self) -> Vec<DetailedViolation> {
+        self.violations.clone().into_vec()
     }
 }
 

@@ -7,12 +7,13 @@ use std::collections::{BTreeMap, VecDeque};
 
 use tidelog_core::id::{ConnId, NodeId, RequestId};
 
-use crate::violation::{Violation, Violations};
+use crate::violation::{Violation, Violations, without_details};
+use crate::{DetailedViolation, Details, Stamp, Subject};
 
 #[derive(Debug, Default)]
 struct Connection {
     /// Requests that await a response, oldest first.
-    pending: VecDeque<RequestId>,
+    pending: VecDeque<(RequestId, Stamp)>,
     last: Option<RequestId>,
     closed: bool,
 }
@@ -20,6 +21,7 @@ struct Connection {
 /// The response order checker. See the [module documentation](self).
 #[derive(Debug, Default)]
 pub struct Responses {
+    now: Stamp,
     connections: BTreeMap<(NodeId, ConnId), Connection>,
     violations: Violations,
 }
@@ -38,11 +40,19 @@ impl Responses {
                 "Request {id} arrived on connection {conn} of broker {node} out of order or after the \
                  connection closed."
             );
-            return self.add("unexplained", node, conn, message);
+            return self.add(
+                "unexplained",
+                (node, conn, id),
+                message,
+                Details::new(
+                    "ascending request ids on an open connection",
+                    format!("the broker receives request {id}"),
+                ),
+            );
         }
         connection.last = Some(id);
         if expects_response {
-            connection.pending.push_back(id);
+            connection.pending.push_back((id, self.now));
         }
     }
 
@@ -52,26 +62,47 @@ impl Responses {
         if connection.closed {
             let message =
                 format!("Broker {node} responded to request {id} on connection {conn} after the connection closed.");
-            return self.add("answered-after-close", node, conn, message);
+            return self.add(
+                "answered-after-close",
+                (node, conn, id),
+                message,
+                Details::new("no response on a closed connection", format!("the broker responds to request {id}")),
+            );
         }
         match connection.pending.front() {
-            Some(&next) if next == id => drop(connection.pending.pop_front()),
-            _ => match connection.pending.binary_search(&id) {
+            Some(&(next, _)) if next == id => drop(connection.pending.pop_front()),
+            _ => match connection.pending.binary_search_by_key(&id, |(id, _)| *id) {
                 Ok(at) => {
-                    let next = connection.pending[0];
+                    let next = connection.pending[0].0;
                     connection.pending.remove(at);
                     let message = format!(
                         "Broker {node} responded to request {id} on connection {conn} before the earlier \
                          request {next}."
                     );
-                    self.add("answered-out-of-order", node, conn, message);
+                    self.add(
+                        "answered-out-of-order",
+                        (node, conn, id),
+                        message,
+                        Details::new(
+                            format!("a response to request {next} first"),
+                            format!("the broker responds to request {id}"),
+                        ),
+                    );
                 }
                 Err(_) => {
                     let message = format!(
                         "Broker {node} responded to request {id} on connection {conn}, but that request was \
                          not awaiting a response."
                     );
-                    self.add("answered-twice", node, conn, message);
+                    self.add(
+                        "answered-twice",
+                        (node, conn, id),
+                        message,
+                        Details::new(
+                            "one response to each request",
+                            format!("the broker responds to request {id} again"),
+                        ),
+                    );
                 }
             },
         }
@@ -96,7 +127,7 @@ impl Responses {
     /// Returns the oldest pending request of each open connection.
     pub fn owed(&self) -> Vec<(NodeId, ConnId, RequestId)> {
         let oldest = |(&(node, conn), connection): (&(NodeId, ConnId), &Connection)| {
-            Some((node, conn, *connection.pending.front()?))
+            Some((node, conn, connection.pending.front()?.0))
         };
         self.connections.iter().filter_map(oldest).collect()
     }
@@ -113,7 +144,12 @@ impl Responses {
         for ((node, conn), id) in owed.collect::<Vec<_>>() {
             let message =
                 format!("Broker {node} never responded to request {id} on connection {conn}, which is still open.");
-            self.add("never-answered", node, conn, message);
+            self.add(
+                "never-answered",
+                (node, conn, id),
+                message,
+                Details::new(format!("a response to request {id}"), "the broker has not responded"),
+            );
         }
     }
 
@@ -122,18 +158,34 @@ impl Responses {
         self.violations.is_empty()
     }
 
+    /// Sets the time and actor of the following events, for the facts of a violation.
+    pub fn at(&mut self, now: Stamp) {
+        self.now = now;
+    }
+
     /// Returns the violations found so far.
     pub fn violations(&self) -> Vec<Violation> {
+        without_details(self.detailed_violations())
+    }
+
+    /// Like [`Self::violations`], with the details of each.
+    pub fn detailed_violations(&self) -> Vec<DetailedViolation> {
         self.violations.clone().into_vec()
     }
 
-    fn add(&mut self, kind: &'static str, node: NodeId, conn: ConnId, message: String) {
-        let connection = self.connections.get(&(node, conn));
-        let owed: Vec<_> = connection.into_iter().flat_map(|connection| connection.pending.iter().take(5)).collect();
-        let evidence = vec![format!(
-            "broker {node}, connection {conn}: pending {owed:?}, last request {:?}",
-            connection.and_then(|l| l.last)
-        )];
-        self.violations.add(kind, format!("{node:?} {conn:?}"), || (message, evidence));
+    fn add(
+        &mut self,
+        kind: &'static str,
+        (node, conn, id): (NodeId, ConnId, RequestId),
+        message: String,
+        details: Details,
+    ) {
+        let oldest = self.connections.get(&(node, conn)).and_then(|connection| connection.pending.front());
+        let last = self.now.fact(format!("On connection {conn}, {}", details.observed)).by(Subject::Broker(node));
+        let details = details
+            .about([Subject::Request(node, conn, id)])
+            .facts(oldest.map(|(id, at)| at.fact(format!("Broker {node} receives request {id} on connection {conn}"))))
+            .fact(last);
+        self.violations.add(kind, format!("{node} {conn}"), || (message, details));
     }
 }

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_core::kafka::batch::Record;
 use tidelog_core::time::{Duration, Instant, Timestamp};
 
-use crate::violation::Violation;
+use crate::{DetailedViolation, Details, ReplicaField, Stamp, Subject};
 
 const DAY_MS: i64 = 86_400_000;
 
@@ -63,15 +63,21 @@ impl<'a> Decision<'a> {
         Self { wall, mono, policies }
     }
 
-    fn violation(&self, kind: &'static str, sentence: String) -> Violation {
-        let evidence = self.policies.iter().map(|policy| format!("the leader's configs: {policy:?}"));
-        Violation { kind, sentence, evidence: evidence.collect() }
+    /// Describes the leader's configs: its cleanup policy, followed by `others`.
+    fn configs(&self, others: impl Fn(&Policy) -> String) -> String {
+        let describe = |policy: &Policy| {
+            let cleanup = [policy.compacts.then_some("compact"), policy.deletes.then_some("delete")];
+            let cleanup: Vec<&str> = cleanup.into_iter().flatten().collect();
+            format!("cleanup.policy={}, {}", cleanup.join(","), others(policy))
+        };
+        self.policies.iter().map(describe).collect::<Vec<_>>().join(" or ")
     }
 }
 
 /// What the checker remembers of a record.
 #[derive(Clone, Copy, Debug)]
 struct StoredRecord {
+    stamp: Stamp,
     timestamp: Timestamp,
     /// The leader's wall clock at the append.
     appended: Timestamp,
@@ -92,6 +98,7 @@ impl StoredRecord {
 /// The retention and compaction checker for one partition. See the [module documentation](self).
 #[derive(Debug, Default)]
 pub struct Retention {
+    now: Stamp,
     name: String,
     /// All records, indexed by offset.
     records: Vec<StoredRecord>,
@@ -101,9 +108,9 @@ pub struct Retention {
     deletable_below: i64,
     log_start: i64,
     /// The ascending offsets up to which leaders decided to compact, each with the time of the first such decision.
-    compactions: Vec<(i64, Instant)>,
-    /// Leaders decided to remove the tombstones below this offset.
-    tombstones_below: i64,
+    compactions: Vec<(i64, Instant, Stamp)>,
+    /// The ascending offsets below which leaders decided to remove tombstones.
+    tombstone_removals: Vec<(i64, Stamp)>,
     situations: BTreeSet<&'static str>,
 }
 
@@ -111,6 +118,11 @@ impl Retention {
     /// Creates a checker for an empty partition. Messages refer to it by `name`.
     pub fn new(name: String) -> Self {
         Self { name, ..Self::default() }
+    }
+
+    /// Sets the time and actor of the following events, for the facts of a violation.
+    pub fn at(&mut self, now: Stamp) {
+        self.now = now;
     }
 
     /// Returns the offset at which the next batch must start.
@@ -126,7 +138,14 @@ impl Retention {
                 self.records[earlier].superseded = true;
             }
             let (timestamp, value_bytes) = (*timestamp, value.as_deref().map(<[u8]>::len));
-            self.records.push(StoredRecord { timestamp, appended: at, log_bytes, value_bytes, superseded: false });
+            self.records.push(StoredRecord {
+                stamp: self.now,
+                timestamp,
+                appended: at,
+                log_bytes,
+                value_bytes,
+                superseded: false,
+            });
         }
     }
 
@@ -140,7 +159,7 @@ impl Retention {
     /// # Errors
     ///
     /// `deleted-early`, if neither DeleteRecords nor retention allows deleting one of them.
-    pub fn deletion_decided(&mut self, before: i64, decision: &Decision<'_>) -> Result<(), Violation> {
+    pub fn deletion_decided(&mut self, before: i64, decision: &Decision<'_>) -> Result<(), Box<DetailedViolation>> {
         let from = self.deletable_below;
         if before <= from {
             return Ok(());
@@ -169,7 +188,18 @@ impl Retention {
             age_ms(record.timestamp, now),
             self.bytes_after(record)
         );
-        Err(decision.violation("deleted-early", sentence))
+        let configs =
+            decision.configs(|it| format!("retention.ms={}, retention.bytes={}", it.retention_ms, it.retention_bytes));
+        let details = Details::new(
+            format!("offset {offset} is kept under {configs}"),
+            format!(
+                "it is deleted at an age of {} ms, with {} bytes after it",
+                age_ms(record.timestamp, now),
+                self.bytes_after(record)
+            ),
+        );
+        let action = format!("The leader decides to delete the records below offset {before} ({configs})");
+        Err(self.violation("deleted-early", sentence, offset, details, action))
     }
 
     /// Checks the log start offset of a replica.
@@ -177,7 +207,7 @@ impl Retention {
     /// # Errors
     ///
     /// `deleted-early`, if it is above every offset that was requested or decided.
-    pub fn log_starts_at(&mut self, offset: i64) -> Result<(), Violation> {
+    pub fn log_starts_at(&mut self, offset: i64) -> Result<(), Box<DetailedViolation>> {
         self.log_start = self.log_start.max(offset);
         if offset <= self.deletable_below {
             return Ok(());
@@ -186,7 +216,11 @@ impl Retention {
             "The log start offset of {} is {offset}, but only the records below offset {} were to be deleted.",
             self.name, self.deletable_below
         );
-        Err(Violation { kind: "deleted-early", sentence, evidence: Vec::new() })
+        let details =
+            Details::new(format!("a log start offset up to {}", self.deletable_below), format!("offset {offset}"))
+                .field(ReplicaField::LogStart);
+        let action = format!("A replica moves its log start offset to {offset} without a decision of its leader");
+        Err(self.violation("deleted-early", sentence, offset - 1, details, action))
     }
 
     /// Checks a leader's decision to compact the records below `to`, and to remove the tombstones below
@@ -201,12 +235,14 @@ impl Retention {
         to: i64,
         tombstones_to: i64,
         decision: &Decision<'_>,
-    ) -> Result<(), Violation> {
+    ) -> Result<(), Box<DetailedViolation>> {
         let result = self.check_lag(to, decision).and_then(|()| self.check_tombstones(tombstones_to, decision));
         if to > self.compacted_below() {
-            self.compactions.push((to, decision.mono));
+            self.compactions.push((to, decision.mono, self.now));
         }
-        self.tombstones_below = self.tombstones_below.max(tombstones_to);
+        if tombstones_to > self.tombstones_below() {
+            self.tombstone_removals.push((tombstones_to, self.now));
+        }
         let is_old = |policy: &Policy| {
             self.records.first().is_some_and(|first| policy.is_past_retention(first.timestamp, decision.wall))
         };
@@ -216,7 +252,7 @@ impl Retention {
         result
     }
 
-    fn check_lag(&self, to: i64, decision: &Decision<'_>) -> Result<(), Violation> {
+    fn check_lag(&self, to: i64, decision: &Decision<'_>) -> Result<(), Box<DetailedViolation>> {
         let is_allowed = |record: &StoredRecord, policy: &Policy| {
             let lag = policy.min_compaction_lag_ms;
             policy.compacts && (lag == 0 || age_ms(record.appended, decision.wall) >= lag)
@@ -231,16 +267,22 @@ impl Retention {
             self.name,
             age_ms(record.appended, decision.wall)
         );
-        Err(decision.violation("compacted-early", sentence))
+        let configs = decision.configs(|it| format!("min.compaction.lag.ms={}", it.min_compaction_lag_ms));
+        let details = Details::new(
+            format!("offset {offset} is not compacted yet under {configs}"),
+            format!("it is compacted {} ms after its append", age_ms(record.appended, decision.wall)),
+        );
+        let action = format!("The leader decides to compact the records below offset {to} ({configs})");
+        Err(self.violation("compacted-early", sentence, offset, details, action))
     }
 
-    fn check_tombstones(&self, to: i64, decision: &Decision<'_>) -> Result<(), Violation> {
-        let records = self.between(self.tombstones_below.max(self.log_start), to);
+    fn check_tombstones(&self, to: i64, decision: &Decision<'_>) -> Result<(), Box<DetailedViolation>> {
+        let records = self.between(self.tombstones_below().max(self.log_start), to);
         let Some((offset, _)) = records.filter(|(_, record)| record.is_latest_tombstone()).last() else {
             return Ok(());
         };
-        let first_compaction = self.compactions.iter().find(|(to, _)| offset < *to);
-        let kept = first_compaction.map_or(Duration(0), |(_, at)| decision.mono.since(*at)).as_millis();
+        let first_compaction = self.compactions.iter().find(|(to, ..)| offset < *to);
+        let kept = first_compaction.map_or(Duration(0), |(_, at, _)| decision.mono.since(*at)).as_millis();
         if decision.policies.iter().any(|policy| kept >= policy.delete_retention_ms.unsigned_abs()) {
             return Ok(());
         }
@@ -249,7 +291,11 @@ impl Retention {
              which is less than delete.retention.ms.",
             self.name
         );
-        Err(decision.violation("tombstone-early", sentence))
+        let configs = decision.configs(|it| format!("delete.retention.ms={}", it.delete_retention_ms));
+        let details =
+            Details::new(format!("the tombstone is kept under {configs}"), format!("it is removed after {kept} ms"));
+        let action = format!("The leader decides to remove the tombstones below offset {to} ({configs})");
+        Err(self.violation("tombstone-early", sentence, offset, details, action))
     }
 
     /// Checks a fetch at offset `from` that returned the records at the ascending `offsets`.
@@ -258,33 +304,92 @@ impl Retention {
     ///
     /// `lost-key` if the fetch skipped the latest value of a key. `compacted-early` or `tombstone-early` if it skipped
     /// another record that no decision covers.
-    pub fn fetched(&mut self, from: i64, offsets: &[i64]) -> Result<(), Violation> {
+    pub fn fetched(&mut self, from: i64, offsets: &[i64]) -> Result<(), Box<DetailedViolation>> {
         let mut next = from.max(0);
         for &offset in offsets.iter().filter(|offset| **offset >= from) {
             (next..offset.min(self.end())).try_for_each(|skipped| self.check_skipped(skipped))?;
             next = offset + 1;
             let is_empty = self.between(offset, next).any(|(_, record)| record.value_bytes == Some(0));
-            if is_empty && offset < self.tombstones_below {
+            if is_empty && offset < self.tombstones_below() {
                 self.situations.insert("empty_value_kept");
             }
         }
         Ok(())
     }
 
-    fn check_skipped(&mut self, offset: i64) -> Result<(), Violation> {
+    fn check_skipped(&mut self, offset: i64) -> Result<(), Box<DetailedViolation>> {
         let record = self.records[offset as usize];
         let (kind, problem) = match record.value_bytes {
             _ if offset >= self.compacted_below() => ("compacted-early", "no leader decided to compact".to_owned()),
             _ if record.superseded => return Ok(()),
             Some(bytes) => ("lost-key", format!("holds the latest value of its key ({bytes} bytes)")),
-            None if offset >= self.tombstones_below => ("tombstone-early", "is a tombstone that is not due".to_owned()),
+            None if offset >= self.tombstones_below() => {
+                ("tombstone-early", "is a tombstone that is not due".to_owned())
+            }
             None => {
                 self.situations.insert("tombstone_removed");
                 return Ok(());
             }
         };
         let sentence = format!("A fetch from {} skipped the record at offset {offset}, which {problem}.", self.name);
-        Err(Violation { kind, sentence, evidence: Vec::new() })
+        let details = Details::new(
+            format!("offset {offset} is returned: {}", self.describe(offset, &record)),
+            "the record is gone",
+        );
+        Err(self.violation(
+            kind,
+            sentence,
+            offset,
+            details,
+            format!("A fetch from {} skips offset {offset}", self.name),
+        ))
+    }
+
+    fn describe(&self, offset: i64, record: &StoredRecord) -> String {
+        let value = record.value_bytes.map_or("a tombstone".to_owned(), |bytes| format!("a value of {bytes} bytes"));
+        match self.latest.iter().find(|(_, latest)| **latest as i64 == offset) {
+            Some((key, _)) => {
+                format!("{value}, the latest record of key \"{}\"", key[..key.len().min(40)].escape_ascii())
+            }
+            None => value,
+        }
+    }
+
+    /// Builds a violation with the history of the record at `offset`, followed by the current `action`.
+    fn violation(
+        &self,
+        kind: &'static str,
+        sentence: String,
+        offset: i64,
+        details: Details,
+        action: String,
+    ) -> Box<DetailedViolation> {
+        let appended = self.between(offset, offset + 1).map(|(_, record)| {
+            record.stamp.fact(format!(
+                "Offset {offset} of {} is appended: {}",
+                self.name,
+                self.describe(offset, record)
+            ))
+        });
+        let compacted = self.compactions.iter().find(|(to, ..)| offset < *to);
+        let cleaned = self.tombstone_removals.iter().find(|(to, _)| offset < *to);
+        let details = details
+            .about([Subject::Offset(offset)])
+            .facts(appended)
+            .facts(
+                compacted
+                    .map(|(to, _, at)| at.fact(format!("The leader decides to compact the records below offset {to}"))),
+            )
+            .facts(
+                cleaned
+                    .map(|(to, at)| at.fact(format!("The leader decides to remove the tombstones below offset {to}"))),
+            )
+            .fact(self.now.fact(action));
+        Box::new(DetailedViolation::new(kind, sentence, details))
+    }
+
+    fn tombstones_below(&self) -> i64 {
+        self.tombstone_removals.last().map_or(0, |(to, _)| *to)
     }
 
     /// Returns the names of the situations that have occurred, which show that the checks were not vacuous.
@@ -293,7 +398,7 @@ impl Retention {
     }
 
     fn compacted_below(&self) -> i64 {
-        self.compactions.last().map_or(0, |(to, _)| *to)
+        self.compactions.last().map_or(0, |(to, ..)| *to)
     }
 
     fn log_bytes(&self) -> u64 {

@@ -7,30 +7,39 @@
 //! everything was delivered. Lines may therefore repeat, but a line never arrives for the first time before its
 //! predecessor. An exactly-once source must also commit no line twice.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use crate::violation::{Violation, Violations};
+use crate::violation::{Violation, Violations, without_details};
+use crate::{DetailedViolation, Details, Fact, Stamp, Subject};
 
 #[derive(Clone, Debug)]
 struct Row {
     line: Vec<u8>,
     refused: bool,
+    written: Stamp,
+}
+
+impl Row {
+    fn fact(&self, nth: usize) -> Fact {
+        self.written.fact(format!("Line {nth} is written to the source"))
+    }
 }
 
 /// The connector pipeline checker. See the [module documentation](self).
 #[derive(Clone, Debug, Default)]
 pub struct Rows {
+    now: Stamp,
     written: Vec<Row>,
     replayed: u64,
-    /// The lines that an exactly-once source has committed to its topic.
-    committed: BTreeSet<Vec<u8>>,
+    /// The lines that an exactly-once source has committed to its topic, each with the time of its read.
+    committed: BTreeMap<Vec<u8>, u64>,
     violations: Violations,
 }
 
 impl Rows {
     /// Records a line written to the source file, and whether the sink's server will reject it. Lines must be unique.
     pub fn written(&mut self, line: &[u8], refused: bool) {
-        self.written.push(Row { line: line.to_vec(), refused });
+        self.written.push(Row { line: line.to_vec(), refused, written: self.now });
     }
 
     /// Whether `file` contains the last line that was written with this value of `refused`.
@@ -64,10 +73,17 @@ impl Rows {
     /// Checks that `file`, the contents of the dead letter queue, contains every rejected line.
     pub fn letters(&mut self, file: &[u8]) {
         let present: BTreeSet<&[u8]> = file.split(|byte| *byte == b'\n').collect();
-        let lost = self.written.iter().filter(|row| row.refused && !present.contains(&row.line[..])).count();
+        let is_lost = |row: &Row| row.refused && !present.contains(&row.line[..]);
+        let lost = self.written.iter().filter(|row| is_lost(row)).count();
         if lost > 0 {
             self.violations.add("letter-lost", String::new(), || {
-                (format!("{lost} rejected lines are missing from the dead letter queue."), Vec::new())
+                (
+                    format!("{lost} rejected lines are missing from the dead letter queue."),
+                    Details::new("every rejected line in the dead letter queue", format!("{lost} are missing"))
+                        .about([Subject::Connect])
+                        .facts(self.written.iter().position(is_lost).map(|nth| self.written[nth].fact(nth)))
+                        .fact(self.now.fact("The dead letter queue is read to its end")),
+                )
             });
         }
     }
@@ -75,7 +91,7 @@ impl Rows {
     /// Checks the final contents of the sink's file. Set `ordered` if all lines took the same path, so that their order
     /// must be preserved.
     pub fn arrived(&mut self, file: &[u8], ordered: bool) {
-        let (mut next, mut last, mut present) = (self.next(0), None, BTreeSet::new());
+        let (mut next, mut present) = (self.next(0), BTreeSet::new());
         for line in file.split_inclusive(|byte| *byte == b'\n') {
             let text = line.strip_suffix(b"\n");
             let excerpt = || String::from_utf8_lossy(&line[..line.len().min(60)]).into_owned();
@@ -83,24 +99,37 @@ impl Rows {
                 self.violations.add("row-unknown", String::new(), || {
                     (
                         "A sink wrote a line that is not in the source file.".to_owned(),
-                        vec![format!("{:?}, after line {last:?}", excerpt())],
+                        Details::new("only lines of the source", excerpt())
+                            .about([Subject::Connect])
+                            .fact(self.now.fact(format!("The sink has the line {:?}", excerpt()))),
                     )
                 });
                 continue;
             };
             if ordered && nth > next {
                 self.violations.add("row-skipped", String::new(), || {
-                    (format!("Line {nth} reached the sink before line {next}."), vec![format!("after line {last:?}")])
+                    (
+                        format!("Line {nth} reached the sink before line {next}."),
+                        Details::new(format!("line {next}"), format!("line {nth}"))
+                            .about([Subject::Connect])
+                            .facts([next, nth].map(|nth| self.written[nth].fact(nth)))
+                            .fact(self.now.fact(format!("The sink has line {nth} before line {next}"))),
+                    )
                 });
             }
             self.replayed += u64::from(!present.insert(nth));
             next = next.max(self.next(nth + 1));
-            last = Some(nth);
         }
         let lost = (0..self.written.len()).find(|nth| !self.written[*nth].refused && !present.contains(nth));
         if let Some(lost) = lost {
             self.violations.add("row-lost", String::new(), || {
-                (format!("Line {lost} of {} never reached the sink.", self.written.len()), Vec::new())
+                (
+                    format!("Line {lost} of {} never reached the sink.", self.written.len()),
+                    Details::new(format!("line {lost} in the sink"), "it is missing")
+                        .about([Subject::Connect])
+                        .fact(self.written[lost].fact(lost))
+                        .fact(self.now.fact(format!("The sink is read to its end, without line {lost}"))),
+                )
             });
         }
     }
@@ -108,10 +137,24 @@ impl Rows {
     /// Checks a line that a `read_committed` consumer found in the topic of an exactly-once source. Report each record
     /// once.
     pub fn committed(&mut self, line: &[u8]) {
-        if !self.committed.insert(line.to_vec()) {
+        self.committed_from(line, self.now.at);
+    }
+
+    /// Like [`Rows::committed`], for a line that the task read from its source at the time `read_at`.
+    pub fn committed_from(&mut self, line: &[u8], read_at: u64) {
+        if let Some(other) = self.committed.insert(line.to_vec(), read_at) {
             self.violations.add("row-repeated", String::new(), || {
                 let line = String::from_utf8_lossy(line);
-                (format!("An exactly-once source committed the line {line:?} twice."), Vec::new())
+                (
+                    format!("An exactly-once source committed the line {line:?} twice."),
+                    Details::new(format!("the line {line:?} is committed once"), "it is committed twice")
+                        .about([Subject::Connect])
+                        .fact(Fact::new(
+                            other.min(read_at),
+                            format!("A source task reads the line {line:?}, and then commits it"),
+                        ))
+                        .fact(Fact::new(other.max(read_at), "A source task reads the same line, and commits it again")),
+                )
             });
         }
     }
@@ -122,7 +165,9 @@ impl Rows {
             (
                 "Connector tasks are in a busy loop: they were woken tens of thousands of times in one second."
                     .to_owned(),
-                Vec::new(),
+                Details::new("idle tasks wait", "tens of thousands of steps in one second")
+                    .about([Subject::Connect])
+                    .fact(self.now.fact("The tasks exceed the limit of steps in one second")),
             )
         });
     }
@@ -133,7 +178,14 @@ impl Rows {
         if after < least {
             self.violations.add("hot-loop", String::new(), || {
                 let message = "A failed connector was restarted before its backoff had elapsed.".to_owned();
-                (message, vec![format!("restarted after {after} us, expected at least {least} us")])
+                let details = Details::new(
+                    format!("a backoff of at least {} ms", least / 1_000),
+                    format!("{} ms", after / 1_000),
+                )
+                .about([Subject::Connect])
+                .fact(Fact::new(self.now.at.saturating_sub(after), "A connector fails"))
+                .fact(self.now.fact(format!("The connector is restarted after {after} microseconds")));
+                (message, details)
             });
         }
     }
@@ -141,7 +193,12 @@ impl Rows {
     /// Reports that a connector's password was found in `location`.
     pub fn secret_leaked(&mut self, location: &'static str) {
         self.violations.add("secret-told", location.to_owned(), || {
-            (format!("A connector's password was leaked in {location}."), Vec::new())
+            (
+                format!("A connector's password was leaked in {location}."),
+                Details::new("the password is masked", "it is in plain text")
+                    .about([Subject::Connect])
+                    .fact(self.now.fact(format!("The password appears in {location}"))),
+            )
         });
     }
 
@@ -151,8 +208,18 @@ impl Rows {
         self.secret_leaked(location);
     }
 
+    /// Sets the time and actor of the following events, for the facts of a violation.
+    pub fn at(&mut self, now: Stamp) {
+        self.now = now;
+    }
+
     /// Returns the violations found so far.
     pub fn violations(&self) -> Vec<Violation> {
+        without_details(self.detailed_violations())
+    }
+
+    /// Like [`Self::violations`], with the details of each.
+    pub fn detailed_violations(&self) -> Vec<DetailedViolation> {
         self.violations.clone().into_vec()
     }
 }

@@ -15,7 +15,8 @@ use std::collections::BTreeMap;
 use tidelog_core::id::{ConnId, NodeId, ProducerId, RaftGroupId, RequestId};
 use tidelog_core::kafka::ErrorCode;
 
-use crate::violation::{Violation, Violations};
+use crate::violation::{Violation, Violations, without_details};
+use crate::{DetailedViolation, Details, Stamp, Subject};
 
 /// A batch from an idempotent producer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,11 +48,12 @@ pub const BEHIND_MAX: usize = 4;
 const RUN_MAX: usize = 100;
 
 /// A received batch and its outcome so far.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 struct Arrival {
     request: RequestId,
     batch: Sent,
-    rejected: Option<ErrorCode>,
+    received: Stamp,
+    rejected: Option<(ErrorCode, Stamp)>,
     /// The batch will never be appended, so every batch behind it has a real gap.
     lost: bool,
     /// The partition found the batch to be out of order.
@@ -68,7 +70,7 @@ struct Connection {
 }
 
 impl Connection {
-    fn push(&mut self, request: RequestId, batch: Sent) {
+    fn push(&mut self, request: RequestId, batch: Sent, received: Stamp) {
         let run = self.runs.entry((batch.group, batch.producer)).or_default();
         // A correct producer never returns to an older epoch. One that does gets no guarantees, even for earlier
         // batches.
@@ -76,7 +78,7 @@ impl Connection {
         if run.len() > RUN_MAX || run.last().is_some_and(|last| !batch.follows(last.batch)) {
             run.clear();
         }
-        run.push(Arrival { request, batch, rejected: None, lost: goes_back, gap: false, taken: false });
+        run.push(Arrival { request, batch, received, rejected: None, lost: goes_back, gap: false, taken: false });
         let settled = |arrival: &&Arrival| {
             arrival.rejected.is_none() && !arrival.lost && !self.open.contains_key(&arrival.request)
         };
@@ -85,13 +87,13 @@ impl Connection {
     }
 
     /// Records the result for a batch. If it is a spurious out-of-order error, returns the earlier batch that awaits a
-    /// retry, with its error.
-    fn rejected(&mut self, request: RequestId, batch: Sent, error: ErrorCode) -> Option<(Sent, ErrorCode)> {
+    /// retry, and this one.
+    fn rejected(&mut self, request: RequestId, batch: Sent, error: ErrorCode, now: Stamp) -> Option<[Arrival; 2]> {
         let run = self.runs.get_mut(&(batch.group, batch.producer))?;
         let at = run.iter().position(|arrival| arrival.request == request && arrival.batch == batch)?;
         // A batch that is already in the log leaves no gap.
         if error.is_retriable() && error != ErrorCode::NotEnoughReplicasAfterAppend {
-            run[at].rejected = Some(error);
+            run[at].rejected = Some((error, now));
         }
         if error != ErrorCode::OutOfOrderSequenceNumber {
             let taken = [ErrorCode::None, ErrorCode::DuplicateSequenceNumber].contains(&error);
@@ -106,18 +108,15 @@ impl Connection {
             .iter()
             .position(|arrival| arrival.rejected.is_some())
             .is_some_and(|first| at - first > BEHIND_MAX);
-        let (first, why) = run
-            .iter()
-            .enumerate()
-            .filter(|(_, arrival)| !arrival.gap && !arrival.taken && !producer_knows)
-            .find_map(|(first, arrival)| Some((first, arrival.rejected?)))?;
-        (first < at).then(|| (run[first].batch, why))
+        let first = run.iter().position(|it| !it.gap && !it.taken && !producer_knows && it.rejected.is_some())?;
+        (first < at).then(|| [run[first], run[at]])
     }
 }
 
 /// The pipelined batch checker. See the [module documentation](self).
 #[derive(Debug, Default)]
 pub struct Sequences {
+    now: Stamp,
     connections: BTreeMap<(NodeId, ConnId), Connection>,
     violations: Violations,
 }
@@ -133,7 +132,7 @@ impl Sequences {
     pub fn sent(&mut self, node: NodeId, conn: ConnId, id: RequestId, batches: Vec<Option<Sent>>) {
         let connection = self.connections.entry((node, conn)).or_default();
         connection.open.insert(id, batches.clone());
-        batches.into_iter().flatten().for_each(|batch| connection.push(id, batch));
+        batches.into_iter().flatten().for_each(|batch| connection.push(id, batch, self.now));
     }
 
     /// Checks a produce response, given the error code of each batch in request order.
@@ -143,11 +142,10 @@ impl Sequences {
         let mut spurious = Vec::new();
         for (batch, code) in batches.into_iter().zip(errors) {
             let (Some(batch), Some(error)) = (batch, ErrorCode::from_code(code)) else { continue };
-            let before = connection.rejected(id, batch, error);
-            spurious.extend(before.map(|(before, why)| (batch, before, why)));
+            spurious.extend(connection.rejected(id, batch, error, self.now));
         }
-        for (batch, before, why) in spurious {
-            self.add(node, conn, batch, before, why);
+        for arrivals in spurious {
+            self.add(node, conn, arrivals);
         }
     }
 
@@ -185,12 +183,23 @@ impl Sequences {
         self.violations.is_empty()
     }
 
+    /// Sets the time and actor of the following events, for the facts of a violation.
+    pub fn at(&mut self, now: Stamp) {
+        self.now = now;
+    }
+
     /// Returns the violations found so far.
     pub fn violations(&self) -> Vec<Violation> {
+        without_details(self.detailed_violations())
+    }
+
+    /// Like [`Self::violations`], with the details of each.
+    pub fn detailed_violations(&self) -> Vec<DetailedViolation> {
         self.violations.clone().into_vec()
     }
 
-    fn add(&mut self, node: NodeId, conn: ConnId, batch: Sent, before: Sent, why: ErrorCode) {
+    fn add(&mut self, node: NodeId, conn: ConnId, [earlier, later]: [Arrival; 2]) {
+        let (before, batch) = (earlier.batch, later.batch);
         let Sent { group, producer, epoch, first, .. } = batch;
         let subject = format!("{node:?} {conn:?} {group:?} {producer:?}");
         self.violations.add("called-out-of-order", subject, || {
@@ -199,12 +208,27 @@ impl Sequences {
                  order, although the earlier batch with sequence {} was awaiting a retry.",
                 before.first
             );
-            let detail = format!(
-                "producer {producer}, epoch {epoch}: the batch with sequence {} failed with {}",
-                before.first,
-                why.name()
-            );
-            (message, vec![detail])
+            let details =
+                Details::new(
+                    format!("a retriable error, as for sequence {}", before.first),
+                    "OUT_OF_ORDER_SEQUENCE_NUMBER",
+                )
+                .about([
+                    Subject::RaftGroup(group),
+                    Subject::Producer(producer.0),
+                    Subject::Request(node, conn, later.request),
+                ])
+                .fact(
+                    earlier
+                        .received
+                        .fact(format!("Sequence {} of producer {producer} (epoch {epoch}) arrives", before.first)),
+                )
+                .fact(later.received.fact(format!("Its next batch, sequence {first}, arrives on the same connection")))
+                .facts(earlier.rejected.map(|(why, at)| {
+                    at.fact(format!("Sequence {} fails with the retriable {}", before.first, why.name()))
+                }))
+                .fact(self.now.fact(format!("Sequence {first} fails with OUT_OF_ORDER_SEQUENCE_NUMBER")));
+            (message, details)
         });
     }
 }

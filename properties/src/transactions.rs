@@ -17,6 +17,7 @@
 //!
 //! [`OpenTransactions`] and [`StableOffsets`] check that transactions end.
 
+mod facts;
 mod fencing;
 mod open;
 mod reads;
@@ -27,7 +28,8 @@ use std::ops::Range;
 pub use fencing::Session;
 pub use open::{OpenTransactions, StableOffsets};
 
-use crate::violation::{Violation, Violations};
+use crate::violation::{Violation, Violations, without_details};
+use crate::{DetailedViolation, Details, Stamp};
 
 /// A topic name and a partition index.
 pub type Partition = (String, i32);
@@ -71,9 +73,11 @@ enum State {
 #[derive(Debug)]
 struct TransactionInfo {
     session: Session,
-    began: u64,
+    began: Stamp,
     state: State,
-    commit_sent: Option<u64>,
+    commit_sent: Option<Stamp>,
+    /// When the producer learned the result of its commit, or gave up.
+    ended: Option<Stamp>,
     /// Whether a consumer has read one of its records.
     read: bool,
 }
@@ -85,7 +89,10 @@ struct Write {
     content: Content,
     /// The offset at which the record was acknowledged or first read.
     offset: Option<i64>,
-    read: bool,
+    sent: Stamp,
+    acknowledged: Option<Stamp>,
+    /// The first read.
+    read: Option<Stamp>,
 }
 
 /// The offsets that a consumer passed in one partition, and the values that it received.
@@ -94,13 +101,13 @@ struct Poll {
     partition: Partition,
     range: Range<i64>,
     values: Vec<u64>,
-    at: u64,
+    stamp: Stamp,
 }
 
 /// The transaction checker. See the [module documentation](self).
 #[derive(Debug, Default)]
 pub struct Transactions {
-    now: u64,
+    now: Stamp,
     producers: fencing::Producers,
     transactions: Vec<TransactionInfo>,
     /// The records, by their unique value.
@@ -120,35 +127,59 @@ impl Transactions {
         Self::default()
     }
 
-    /// Sets the time of the following events, in microseconds.
-    pub fn at(&mut self, now: u64) {
-        self.now = now;
+    /// Sets the time of the following events, in microseconds, or their time and actor.
+    pub fn at(&mut self, now: impl Into<Stamp>) {
+        self.now = now.into();
     }
 
     /// Records that a producer began a transaction.
     pub fn begin(&mut self, session: Session) -> Transaction {
-        let info = TransactionInfo { session, began: self.now, state: State::Open, commit_sent: None, read: false };
+        let info = TransactionInfo {
+            session,
+            began: self.now,
+            state: State::Open,
+            commit_sent: None,
+            ended: None,
+            read: false,
+        };
         self.transactions.push(info);
         Transaction(self.transactions.len() - 1)
     }
 
     /// Records that a record with the unique `value` was sent as part of a transaction.
     pub fn write(&mut self, transaction: Transaction, value: u64, partition: Partition, content: Content) {
-        self.writes.insert(value, Write { transaction, partition, content, offset: None, read: false });
+        self.writes.insert(
+            value,
+            Write { transaction, partition, content, offset: None, sent: self.now, acknowledged: None, read: None },
+        );
     }
 
     /// Records the offset at which a record was acknowledged.
     pub fn acknowledged(&mut self, value: u64, offset: i64) {
+        self.check_offset(value, offset);
+        if let Some(write) = self.writes.get_mut(&value) {
+            write.acknowledged.get_or_insert(self.now);
+        }
+    }
+
+    fn check_offset(&mut self, value: u64, offset: i64) {
         let Some(write) = self.writes.get_mut(&value) else { return };
         let first = *write.offset.get_or_insert(offset);
         if first != offset {
+            let write = &self.writes[&value];
+            let details = self
+                .explain(
+                    write,
+                    Details::new(format!("one record, at offset {first}"), format!("another at offset {offset}")),
+                )
+                .fact(self.now.fact(format!("A client finds the same record at offset {offset}")));
             let (topic, partition) = &write.partition;
             self.violations.add("transaction-duplicate", topic.clone(), || {
                 let message = format!(
                     "A transactional record was sent once, but is at the offsets {first} and {offset} of \
                      {topic}-{partition}."
                 );
-                (message, Vec::new())
+                (message, details)
             });
         }
     }
@@ -167,15 +198,16 @@ impl Transactions {
     /// Records that a commit succeeded.
     pub fn committed(&mut self, transaction: Transaction) {
         let info = &mut self.transactions[transaction.0];
-        info.state = State::Committed;
+        (info.state, info.ended) = (State::Committed, Some(self.now));
         self.situations.insert("transaction_committed");
         let sent = info.commit_sent.unwrap_or(info.began);
-        self.producers.committed(info.session, (info.began, sent), &mut self.violations);
+        self.producers.committed(info.session, [info.began, sent, self.now], &mut self.violations);
     }
 
     /// Records that a commit failed and certainly had no effect.
     pub fn refused(&mut self, transaction: Transaction) {
         let info = &mut self.transactions[transaction.0];
+        info.ended = Some(self.now);
         info.state = match info.state {
             State::Committing(1) => State::Aborted,
             State::Committing(attempts) => State::Committing(attempts - 1),
@@ -187,12 +219,17 @@ impl Transactions {
     pub fn aborting(&mut self, transaction: Transaction) {
         let info = &mut self.transactions[transaction.0];
         if info.state == State::Open {
-            info.state = State::Aborted;
+            (info.state, info.ended) = (State::Aborted, Some(self.now));
         }
     }
 
     /// Returns the violations found so far. Some are found only after [`Transactions::finish`].
     pub fn violations(&self) -> Vec<Violation> {
+        without_details(self.detailed_violations())
+    }
+
+    /// Like [`Self::violations`], with the details of each.
+    pub fn detailed_violations(&self) -> Vec<DetailedViolation> {
         let mut violations = self.violations.clone();
         self.check_aborted_reads(&mut violations);
         self.check_skipped_records(&mut violations);
@@ -216,22 +253,4 @@ impl Transactions {
     fn info(&self, write: &Write) -> &TransactionInfo {
         &self.transactions[write.transaction.0]
     }
-
-    /// Returns a line of evidence about the transaction of a record.
-    fn describe(&self, write: &Write) -> String {
-        let info = self.info(write);
-        let outcome = match (info.state, info.commit_sent) {
-            (_, None) => "never sent a commit".to_owned(),
-            (State::Committed, Some(at)) => format!("sent a commit at {} that succeeded", seconds(at)),
-            (State::Aborted, Some(at)) => format!("sent a commit at {} that was refused", seconds(at)),
-            (_, Some(at)) => format!("sent a commit at {} whose result is unknown", seconds(at)),
-        };
-        let id = self.producers.transactional_id(info.session);
-        format!("{}: a producer of {id} began the transaction, and {outcome}", seconds(info.began))
-    }
-}
-
-/// Formats a time in microseconds.
-fn seconds(micros: u64) -> String {
-    format!("{}.{:06} s", micros / 1_000_000, micros % 1_000_000)
 }

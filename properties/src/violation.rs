@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use crate::Details;
+
 /// A violated property, with a description and evidence.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Violation {
@@ -21,6 +23,46 @@ impl fmt::Display for Violation {
     }
 }
 
+/// A violation with its [`Details`]. It converts to a [`Violation`] whose evidence lists the facts.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct DetailedViolation {
+    /// The name of the property, such as `lost-write`.
+    pub kind: &'static str,
+    /// A one-sentence description of what happened.
+    pub sentence: String,
+    /// The subjects, values and events.
+    pub details: Details,
+    /// The number of further violations of the property with the same subject.
+    pub repeats: u64,
+}
+
+impl DetailedViolation {
+    /// Creates a violation. The actors of its facts are appended to its subjects, the latest first.
+    pub fn new(kind: &'static str, sentence: impl Into<String>, mut details: Details) -> Self {
+        for actor in details.facts.iter().rev().filter_map(|fact| fact.actor.as_ref()) {
+            if !details.subjects.contains(actor) {
+                details.subjects.push(actor.clone());
+            }
+        }
+        Self { kind, sentence: sentence.into(), details, repeats: 0 }
+    }
+}
+
+impl From<DetailedViolation> for Violation {
+    fn from(DetailedViolation { kind, sentence, details, repeats }: DetailedViolation) -> Self {
+        // Setting the time is optional for most checkers.
+        let has_times = details.facts.iter().any(|fact| fact.at > 0);
+        let lines = details.facts.into_iter().map(|fact| if has_times { fact.to_string() } else { fact.text });
+        let more = (repeats > 0).then(|| format!("and {repeats} more like this"));
+        Self { kind, sentence, evidence: lines.chain(more).collect() }
+    }
+}
+
+pub(crate) fn without_details(violations: Vec<DetailedViolation>) -> Vec<Violation> {
+    violations.into_iter().map(Violation::from).collect()
+}
+
 /// Returns the distinct property names in `violations`, sorted.
 pub fn kinds(violations: &[Violation]) -> Vec<&'static str> {
     let mut kinds: Vec<_> = violations.iter().map(|violation| violation.kind).collect();
@@ -33,26 +75,21 @@ pub fn kinds(violations: &[Violation]) -> Vec<&'static str> {
 /// and subject is kept, and the rest are counted.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Violations {
-    found: Vec<(Violation, u64)>,
+    found: Vec<DetailedViolation>,
     by_subject: BTreeMap<(&'static str, String), usize>,
 }
 
 impl Violations {
-    /// Adds a violation of `kind` for `subject`, such as a partition. `describe` returns the message and the evidence,
+    /// Adds a violation of `kind` for `subject`, such as a partition. `describe` returns the message and the details,
     /// and is called only for the first one.
-    pub(crate) fn add(
-        &mut self,
-        kind: &'static str,
-        subject: String,
-        describe: impl FnOnce() -> (String, Vec<String>),
-    ) {
+    pub(crate) fn add(&mut self, kind: &'static str, subject: String, describe: impl FnOnce() -> (String, Details)) {
         if let Some(&at) = self.by_subject.get(&(kind, subject.clone())) {
-            self.found[at].1 += 1;
+            self.found[at].repeats += 1;
             return;
         }
-        let (sentence, evidence) = describe();
+        let (sentence, details) = describe();
         self.by_subject.insert((kind, subject), self.found.len());
-        self.found.push((Violation { kind, sentence, evidence }, 0));
+        self.found.push(DetailedViolation::new(kind, sentence, details));
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -60,13 +97,7 @@ impl Violations {
     }
 
     /// Returns the violations in the order in which they were found.
-    pub(crate) fn into_vec(self) -> Vec<Violation> {
-        let finish = |(mut violation, more): (Violation, u64)| {
-            if more > 0 {
-                violation.evidence.push(format!("and {more} more like this"));
-            }
-            violation
-        };
-        self.found.into_iter().map(finish).collect()
+    pub(crate) fn into_vec(self) -> Vec<DetailedViolation> {
+        self.found
     }
 }

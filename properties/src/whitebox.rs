@@ -51,6 +51,7 @@ mod commands;
 mod config;
 mod group;
 mod identity;
+mod latest;
 mod replica;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -59,7 +60,8 @@ use tidelog_core::broker::Audit;
 use tidelog_core::event::Event;
 use tidelog_core::id::{ClusterId, FileId, NodeId, Offset, RaftGroupId, Term};
 
-use crate::violation::{Violation, Violations};
+use crate::violation::{Violation, Violations, without_details};
+use crate::{DetailedViolation, Details, Fact, Subject};
 use commands::Commands;
 use group::{At, Group};
 use identity::Identities;
@@ -140,15 +142,8 @@ impl Whitebox {
     /// Checks that the record at `offset` is durable on at least `needed` replicas when `node` acknowledges it.
     pub fn promised(&mut self, now: u64, node: NodeId, group: RaftGroupId, offset: Offset, needed: usize) {
         self.work += 1;
-        let holders = self.groups.get(&(self.identities.cluster(node), group)).and_then(|group| group.holders(offset));
-        if let Some(holders) = holders.filter(|holders| *holders < needed) {
-            self.violations.add("too-few-copies", format!("{group:?}"), || {
-                let message = format!(
-                    "Raft group {group}, broker {node}: acknowledged offset {offset}, which requires {needed} \
-                     durable replicas but has {holders}."
-                );
-                (message, vec![At { now, node }.describe(format_args!("acknowledges offset {offset}"))])
-            });
+        if let Some(state) = self.groups.get(&(self.identities.cluster(node), group)) {
+            state.acknowledged(At { now, node }, offset, needed, &mut self.violations);
         }
     }
 
@@ -167,26 +162,32 @@ impl Whitebox {
     /// Checks an audit of a broker that has been idle for several seconds and should use at most `target` journal
     /// files.
     pub fn rested(&mut self, now: u64, node: NodeId, audit: &Audit, target: u64) {
+        let idle = || Fact::broker(now, node, "has been idle for several seconds");
         if audit.journal_files > target {
             self.violations.add("journal-kept", format!("{node:?}"), || {
                 let message = format!(
                     "Broker {node} still has {} journal files while idle; expected at most {target}.",
                     audit.journal_files
                 );
-                (message, vec![At { now, node }.describe("is idle")])
+                let details =
+                    Details::new(format!("at most {target} journal files"), format!("{} files", audit.journal_files));
+                (message, details.fact(idle()))
             });
         }
         if audit.overdue_leases > 0 {
             self.violations.add("lease-overdue", format!("{node:?}"), || {
                 let message =
                     format!("Broker {node} keeps files pinned for a follower that is gone or no longer needs them.");
-                (message, vec![At { now, node }.describe("is idle")])
+                let details =
+                    Details::new("no pinned files", format!("files pinned for {} transfers", audit.overdue_leases));
+                (message, details.fact(idle()))
             });
         }
         if audit.unsealed {
             self.violations.add("journal-unsealed", format!("{node:?}"), || {
                 let message = format!("Broker {node} is idle but has not sealed the last block of its journal.");
-                (message, vec![At { now, node }.describe("is idle")])
+                let details = Details::new("a seal after the last journal block", "no seal");
+                (message, details.fact(idle()))
             });
         }
     }
@@ -195,7 +196,10 @@ impl Whitebox {
     pub fn orphaned(&mut self, now: u64, node: NodeId, file: FileId) {
         self.violations.add("file-orphaned", format!("{node:?}"), || {
             let message = format!("The disk of broker {node} contains {file}, which the broker does not reference.");
-            (message, vec![At { now, node }.describe(format_args!("does not reference {file}"))])
+            let details = Details::new(format!("{file} is deleted"), "the file is still on disk")
+                .about([Subject::Broker(node), Subject::File(file)])
+                .fact(Fact::broker(now, node, format!("is idle and does not reference {file}")));
+            (message, details)
         });
     }
 
@@ -224,6 +228,11 @@ impl Whitebox {
 
     /// Returns the violations found so far: the first of each property in each Raft group.
     pub fn violations(&self) -> Vec<Violation> {
+        without_details(self.detailed_violations())
+    }
+
+    /// Like [`Self::violations`], with the details of each.
+    pub fn detailed_violations(&self) -> Vec<DetailedViolation> {
         self.violations.clone().into_vec()
     }
 
@@ -237,7 +246,7 @@ impl Whitebox {
             self.violations.add("unexplained", format!("{node:?}"), || {
                 (
                     format!("Broker {node} started twice without stopping in between."),
-                    vec![At { now, node }.describe("Started")],
+                    Details::new("one start", "two starts").fact(Fact::broker(now, node, "starts again")),
                 )
             });
         }

@@ -3,23 +3,27 @@
 use tidelog_properties::connect::ConfigRequest::{Create, Delete, Patch, Put, ReadConfig, ReadState, SetState};
 use tidelog_properties::connect::ConfigResponse::{Config, Created, Done, Exists, NotFound, State};
 use tidelog_properties::connect::{
-    Attempt, ClusterCheckers, ConfigRequest, ConfigResponse, Recovery, SourceOffset, TargetState,
+    Attempt, ClusterCheckers, ConfigRequest, ConfigResponse, Recovery, SourceOffset, TargetState, TaskInstance,
 };
 use tidelog_properties::violation::kinds;
 
 const NONE: [&str; 0] = [];
 
+fn task() -> TaskInstance {
+    TaskInstance::new("source", 0, "worker-1")
+}
+
 fn check(record: impl FnOnce(&mut ClusterCheckers)) -> Vec<&'static str> {
     let mut checkers = ClusterCheckers::default();
     record(&mut checkers);
-    kinds(&checkers.violations())
+    kinds(&checkers.violations().into_iter().map(Into::into).collect::<Vec<_>>())
 }
 
 /// Checks actions, each given as its resource, epoch and time.
 fn owners(unreliable_until: Option<u64>, actions: &[(&str, u64, u64)]) -> Vec<&'static str> {
     check(|checkers| {
         unreliable_until.into_iter().for_each(|until| checkers.owners.leases_unreliable(until));
-        actions.iter().for_each(|(resource, epoch, at)| checkers.owners.acted(resource, *epoch, *at, "wrote"));
+        actions.iter().for_each(|(resource, epoch, at)| checkers.owners.acted(&task(), resource, *epoch, *at, "wrote"));
     })
 }
 
@@ -59,8 +63,8 @@ fn member_that_was_declared_lost_must_not_join_again() {
 fn offsets(read: Option<(u64, u64)>, commits: &[(u64, u64)]) -> Vec<&'static str> {
     let offset = |(epoch, position)| SourceOffset::new(Attempt::new(epoch, 0), position);
     check(|checkers| {
-        checkers.offsets.opened(0, Attempt::new(2, 0), 100, read.map(offset));
-        commits.iter().for_each(|commit| checkers.offsets.committed(0, offset(*commit)));
+        checkers.offsets.opened(&task(), 0, Attempt::new(2, 0), 100, read.map(offset));
+        commits.iter().for_each(|commit| checkers.offsets.committed(0, offset(*commit), 200.into()));
     })
 }
 

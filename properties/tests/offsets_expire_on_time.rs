@@ -7,7 +7,7 @@ use tidelog_core::id::Offset;
 use tidelog_core::kafka::batch::Record;
 use tidelog_core::kafka::wire::Writer;
 use tidelog_core::time::Timestamp;
-use tidelog_properties::{OffsetExpiry, Violation};
+use tidelog_properties::{DetailedViolation, OffsetExpiry};
 
 const RETENTION_MS: i64 = 100;
 const GROUP: &str = "readers";
@@ -55,7 +55,7 @@ impl Coordinator {
         Self { checker, now: 1_000_000, committed_at: BTreeMap::new(), generation: None, misbehaved: false }
     }
 
-    fn run(&mut self, steps: &[Step], bug: Option<Bug>) -> Result<(), Violation> {
+    fn run(&mut self, steps: &[Step], bug: Option<Bug>) -> Result<(), Box<DetailedViolation>> {
         for step in steps {
             match step {
                 Step::Commit(topic) => {
@@ -96,7 +96,7 @@ impl Coordinator {
     }
 
     /// Appends a record to `__consumer_offsets`. Returns the topic whose offset it removes.
-    fn write(&mut self, key: Writer, value: Option<Writer>) -> Result<Option<String>, Violation> {
+    fn write(&mut self, key: Writer, value: Option<Writer>) -> Result<Option<String>, Box<DetailedViolation>> {
         let (key, value) = (Some(key.into_bytes()), value.map(Writer::into_bytes));
         let record = Record { offset: Offset(0), timestamp: Timestamp(self.now), key, value, headers: Vec::new() };
         Ok(self.checker.appended(&record)?.map(|removed| removed.topic))

@@ -7,7 +7,7 @@ use tidelog_core::id::Offset;
 use tidelog_core::kafka::batch::Record;
 use tidelog_core::time::{Instant, Timestamp};
 use tidelog_properties::retention::{Decision, Policy};
-use tidelog_properties::{Retention, Violation};
+use tidelog_properties::{DetailedViolation, Retention};
 
 /// The wall clock at the start of a run. No clock jump takes it below zero.
 const START_MS: i64 = 1_000_000;
@@ -125,7 +125,7 @@ impl Log {
         }
     }
 
-    fn run(&mut self, steps: &[Step]) -> Result<(), Violation> {
+    fn run(&mut self, steps: &[Step]) -> Result<(), Box<DetailedViolation>> {
         for step in steps {
             match *step {
                 Step::Append { key, is_tombstone, bytes, skew, rolls } => {
@@ -185,7 +185,7 @@ impl Log {
         self.segments.iter().take(count).next_back().map_or(self.start, |segment| segment.end)
     }
 
-    fn delete(&mut self, before: i64) -> Result<(), Violation> {
+    fn delete(&mut self, before: i64) -> Result<(), Box<DetailedViolation>> {
         let policies = [self.configs.policy(self.compacts)];
         self.checker.deletion_decided(before, &decision(self.wall, self.mono_ms, &policies))?;
         self.start = self.start.max(before);
@@ -208,7 +208,7 @@ impl Log {
         (to, due.map_or(0, |(to, _)| *to).max(self.tombstones_to))
     }
 
-    fn compact(&mut self) -> Result<(), Violation> {
+    fn compact(&mut self) -> Result<(), Box<DetailedViolation>> {
         if !self.compacts {
             return Ok(());
         }
@@ -328,7 +328,7 @@ fn three_records(timestamp: i64) -> Retention {
     checker
 }
 
-fn kind(result: Result<(), Violation>) -> Option<&'static str> {
+fn kind(result: Result<(), Box<DetailedViolation>>) -> Option<&'static str> {
     result.err().map(|violation| violation.kind)
 }
 

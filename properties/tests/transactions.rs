@@ -245,7 +245,7 @@ fn open_transaction_must_be_known_to_its_coordinator() {
         checker.observed(0, open(starts[0]));
         checker.described(vec![described]);
         checker.observed(1, open(starts[1]));
-        kinds(&checker.violations())
+        checker.violations().iter().map(|it| it.kind).collect::<Vec<_>>()
     };
     assert_eq!(check([3, 3], 7, "out"), NONE);
     assert_eq!(check([3, 5], 7, "other"), NONE, "the call may lie between two transactions");
@@ -259,7 +259,7 @@ fn last_stable_offset_must_reach_the_first_high_watermark_in_time() {
         let mut checker = StableOffsets::new([partition("out")], 10);
         checker.sampled(&partition("out"), (0, 1), 2, 5);
         checker.sampled(&partition("out"), (at, at + 5), last_stable, 9);
-        (checker.waiting_for().is_some(), kinds(&checker.violations()))
+        (checker.waiting_for().is_some(), checker.violations().iter().map(|it| it.kind).collect::<Vec<_>>())
     };
     assert_eq!(sample(11, 4), (true, vec![]));
     assert_eq!(sample(12, 5), (false, vec![]));

@@ -3,7 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use super::facts::describe_value;
 use super::view::{Partition, View};
+use crate::Details;
 use crate::history::name_of;
 use crate::violation::Violations;
 
@@ -25,32 +27,46 @@ fn seen(view: &View<'_>, partition: &Partition<'_>, violations: &mut Violations,
                 violations.add("inconsistent-offsets", name.clone(), || {
                     (
                         format!("Consumers read two different records at offset {offset} of {name}."),
-                        vec![view.seen_line(first.poll, offset), view.seen_line(polled.id, offset)],
+                        Details::new(
+                            format!("{} at offset {offset}", describe_value(first.value)),
+                            format!("{} there", describe_value(seen.value)),
+                        )
+                        .about(partition.subjects(offset))
+                        .facts(view.read(first.poll, offset))
+                        .facts(view.read(polled.id, offset)),
                     )
                 });
             }
-            let mut report = |message: String, sent: Option<crate::history::OpId>| {
+            let mut report = |message: String, details: Details, sent: Option<crate::history::OpId>| {
                 violations.add("wrong-bytes", name.clone(), || {
-                    let mut evidence: Vec<_> = sent.map(|id| view.line(id)).into_iter().collect();
-                    evidence.push(view.seen_line(polled.id, offset));
-                    (message, evidence)
+                    let facts = sent.into_iter().flat_map(|id| view.facts(id)).chain(view.read(polled.id, offset));
+                    (message, details.about(partition.subjects(offset)).facts(facts))
                 });
             };
             let Some(value) = seen.value else {
                 report(
                     format!("The record at offset {offset} of {name} does not match any record that was sent."),
+                    Details::new("a record that was sent", "an undecodable record"),
                     None,
                 );
                 continue;
             };
             let Some(sent) = view.sends.get(&value) else {
-                report(format!("Value {value} was read at offset {offset} of {name}, but no producer sent it."), None);
+                report(
+                    format!("Value {value} was read at offset {offset} of {name}, but no producer sent it."),
+                    Details::new("a value that was sent", format!("value {value}")),
+                    None,
+                );
                 continue;
             };
             let elsewhere = sent.send.topic != partition.topic && name_of(&sent.send.topic) != name_of(partition.topic);
             if elsewhere || sent.send.partition != partition.partition {
                 report(
                     format!("Value {value} was read from {name}, but was sent to another partition."),
+                    Details::new(
+                        format!("value {value} in {}-{}", sent.send.topic, sent.send.partition),
+                        format!("in {name}"),
+                    ),
                     Some(sent.id),
                 );
             } else if sent.send.digest != seen.digest {
@@ -58,7 +74,11 @@ fn seen(view: &View<'_>, partition: &Partition<'_>, violations: &mut Violations,
                     "Value {value} at offset {offset} of {name} was read with a different key, value, header \
                      or timestamp than was sent."
                 );
-                report(message, Some(sent.id));
+                report(
+                    message,
+                    Details::new(format!("digest {}", sent.send.digest), format!("digest {}", seen.digest)),
+                    Some(sent.id),
+                );
             }
         }
     }
@@ -80,7 +100,10 @@ fn acknowledged(view: &View<'_>, partition: &Partition<'_>, violations: &mut Vio
                 violations.add("inconsistent-offsets", name.clone(), || {
                     (
                         format!("Two different values were acknowledged at offset {offset} of {name}."),
-                        vec![view.line(other), view.line(sent.id)],
+                        Details::new(format!("one value at offset {offset}"), format!("value {value} and another"))
+                            .about(partition.subjects(offset))
+                            .facts(view.facts(other))
+                            .facts(view.facts(sent.id)),
                     )
                 });
             }
@@ -96,7 +119,11 @@ fn acknowledged(view: &View<'_>, partition: &Partition<'_>, violations: &mut Vio
                         "Value {value} was sent {why}, but is stored at offsets {offset} and {} of {name}.",
                         other.0
                     ),
-                    vec![view.line(sent.id), view.seen_line(poll, offset), view.seen_line(other.1, other.0)],
+                    Details::new(format!("value {value} once"), format!("at offsets {offset} and {}", other.0))
+                        .about(partition.subjects(other.0))
+                        .facts(view.facts(sent.id))
+                        .facts(view.read(poll, offset))
+                        .facts(view.read(other.1, other.0)),
                 )
             });
         }
@@ -110,7 +137,10 @@ fn acknowledged(view: &View<'_>, partition: &Partition<'_>, violations: &mut Vio
                     format!(
                         "Value {value} was acknowledged at offset {ack} of {name}, but was read at offset {offset}."
                     ),
-                    vec![view.line(sent.id), view.seen_line(poll, offset)],
+                    Details::new(format!("value {value} at offset {ack}"), format!("at offset {offset}"))
+                        .about(partition.subjects(ack))
+                        .facts(view.facts(sent.id))
+                        .facts(view.read(poll, offset)),
                 )
             });
         }
@@ -133,7 +163,13 @@ fn keys(view: &View<'_>, partition: &Partition<'_>, violations: &mut Violations,
                         "Records with the same key were sent to both {}-{} and {name}.",
                         partition.topic, first.send.partition
                     ),
-                    vec![view.line(first.id), view.line(sent.id)],
+                    Details::new(
+                        format!("partition {}", first.send.partition),
+                        format!("partition {}", partition.partition),
+                    )
+                    .about(partition.subjects(None))
+                    .facts(view.facts(first.id))
+                    .facts(view.facts(sent.id)),
                 )
             });
         }

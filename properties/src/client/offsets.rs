@@ -7,6 +7,7 @@
 use std::collections::BTreeMap;
 
 use super::view::{OffsetLookup, Partition, View};
+use crate::Details;
 use crate::history::{OpId, Outcome, Process, Record, Which};
 use crate::violation::Violations;
 
@@ -35,7 +36,7 @@ fn check_monotonic(view: &View<'_>, partition: &Partition<'_>, violations: &mut 
             violations.add("unexplained", name.clone(), || {
                 (
                     format!("ListOffsets for the start or end of {name} succeeded without returning an offset."),
-                    vec![view.line(lookup.id)],
+                    Details::new("an offset", "none").about(partition.subjects(None)).facts(view.facts(lookup.id)),
                 )
             });
             continue;
@@ -50,7 +51,10 @@ fn check_monotonic(view: &View<'_>, partition: &Partition<'_>, violations: &mut 
                         "ListOffsets returned offset {offset} for {name}, but the final read found the end of the \
                          log at offset {end}."
                     ),
-                    vec![view.line(lookup.id), view.line(poll)],
+                    Details::new(format!("a log end offset of at least {offset}"), format!("offset {end}"))
+                        .about(partition.subjects(end))
+                        .facts(view.facts(lookup.id))
+                        .facts(view.facts(poll)),
                 )
             });
         }
@@ -72,7 +76,13 @@ fn check_monotonic(view: &View<'_>, partition: &Partition<'_>, violations: &mut 
                     "The log {end} offset of {name} went back from {} to {offset} between two lookups by one client.",
                     before.offset.unwrap_or(offset)
                 ),
-                vec![view.line(before.id), view.line(lookup.id)],
+                Details::new(
+                    format!("offset {} or higher", before.offset.unwrap_or(offset)),
+                    format!("offset {offset}"),
+                )
+                .about(partition.subjects(offset))
+                .facts(view.facts(before.id))
+                .facts(view.facts(lookup.id)),
             )
         });
     }
@@ -108,12 +118,17 @@ fn check_log_start(
                     "The log start offset of {name} is {offset}, but neither retention nor DeleteRecords \
                      allowed the records below it to be deleted."
                 ),
-                vec![view.line(lookup.id)],
+                Details::new(
+                    format!("a log start offset up to {}", partition.deletable_below),
+                    format!("offset {offset}"),
+                )
+                .about(partition.subjects(offset))
+                .facts(view.facts(lookup.id)),
             )
         });
     }
-    let deleted =
-        partition.deletions.iter().find(|(seq, start, _)| *seq < lookup.record.invoked.seq && offset < *start);
+    let earlier = partition.deletions.partition_point(|(seq, ..)| *seq < lookup.record.invoked.seq);
+    let deleted = partition.deletions[..earlier].last().filter(|(_, start, _)| offset < *start);
     if let Some((_, start, id)) = deleted {
         violations.add("deletion-forgotten", name.clone(), || {
             (
@@ -121,7 +136,10 @@ fn check_log_start(
                     "The records of {name} below offset {start} were deleted, but ListOffsets later returned \
                      log start offset {offset}."
                 ),
-                vec![view.line(*id), view.line(lookup.id)],
+                Details::new(format!("a log start offset of at least {start}"), format!("offset {offset}"))
+                    .about(partition.subjects(offset))
+                    .facts(view.facts(*id))
+                    .facts(view.facts(lookup.id)),
             )
         });
     }
@@ -129,26 +147,7 @@ fn check_log_start(
 
 /// Checks latest offsets and out-of-range errors against the highest offset that any client had observed before.
 fn check_not_stale(view: &View<'_>, partition: &Partition<'_>, violations: &mut Violations, work: &mut u64) {
-    let mut observed: Vec<(u64, i64, OpId)> = Vec::new();
-    let mut observe = |record: &Record, end: i64, id: OpId| {
-        if let Some((moment, _)) = &record.completed {
-            observed.push((moment.seq, end, id));
-        }
-    };
-    for sent in partition.sends.iter().filter(|sent| sent.acknowledged()) {
-        sent.ack_offset().into_iter().for_each(|offset| observe(sent.record, offset.saturating_add(1), sent.id));
-    }
-    for polled in &partition.polls {
-        polled
-            .records
-            .last()
-            .into_iter()
-            .for_each(|last| observe(polled.record, last.offset.saturating_add(1), polled.id));
-    }
-    for lookup in partition.lookups.iter().filter(|lookup| lookup.which == Which::Latest) {
-        lookup.offset.into_iter().for_each(|offset| observe(lookup.record, offset, lookup.id));
-    }
-    observed.sort_unstable();
+    let observed = observed_ends(partition);
     let mut highest: Vec<(i64, OpId)> = Vec::with_capacity(observed.len());
     for (_, end, id) in &observed {
         *work += 1;
@@ -171,7 +170,10 @@ fn check_not_stale(view: &View<'_>, partition: &Partition<'_>, violations: &mut 
                      have been deleted and the log was known to reach offset {end}.",
                     poll.from_offset
                 ),
-                vec![view.line(why), view.line(*id)],
+                Details::new(format!("a fetch at offset {} succeeds", poll.from_offset), "OFFSET_OUT_OF_RANGE")
+                    .about(partition.subjects(poll.from_offset))
+                    .facts(view.facts(why))
+                    .facts(view.facts(*id)),
             )
         });
     }
@@ -189,10 +191,38 @@ fn check_not_stale(view: &View<'_>, partition: &Partition<'_>, violations: &mut 
                 format!(
                     "{name} was known to reach offset {end}, but ListOffsets later returned log end offset {offset}."
                 ),
-                vec![view.line(id), view.line(lookup.id)],
+                Details::new(format!("offset {end} or higher"), format!("offset {offset}"))
+                    .about(partition.subjects(offset))
+                    .facts(view.facts(id))
+                    .facts(view.facts(lookup.id)),
             )
         });
     }
+}
+
+/// Returns each log end offset that an operation showed, in the order of completion, with its sequence number.
+fn observed_ends(partition: &Partition<'_>) -> Vec<(u64, i64, OpId)> {
+    let mut observed: Vec<(u64, i64, OpId)> = Vec::new();
+    let mut observe = |record: &Record, end: i64, id: OpId| {
+        if let Some((moment, _)) = &record.completed {
+            observed.push((moment.seq, end, id));
+        }
+    };
+    for sent in partition.sends.iter().filter(|sent| sent.acknowledged()) {
+        sent.ack_offset().into_iter().for_each(|offset| observe(sent.record, offset.saturating_add(1), sent.id));
+    }
+    for polled in &partition.polls {
+        polled
+            .records
+            .last()
+            .into_iter()
+            .for_each(|last| observe(polled.record, last.offset.saturating_add(1), polled.id));
+    }
+    for lookup in partition.lookups.iter().filter(|lookup| lookup.which == Which::Latest) {
+        lookup.offset.into_iter().for_each(|offset| observe(lookup.record, offset, lookup.id));
+    }
+    observed.sort_unstable();
+    observed
 }
 
 fn check_time_lookups(view: &View<'_>, partition: &Partition<'_>, violations: &mut Violations, work: &mut u64) {
@@ -208,10 +238,11 @@ fn check_time_lookups(view: &View<'_>, partition: &Partition<'_>, violations: &m
     for lookup in &partition.lookups {
         *work += 1;
         let Which::Time(wanted) = lookup.which else { continue };
-        let mut report = |message: String, at: Option<i64>| {
+        let mut report = |message: String, observed: String, at: Option<i64>| {
             violations.add("time-lookup", name.clone(), || {
-                let there = at.and_then(|at| Some(view.seen_line(partition.seen.get(&at)?.poll, at)));
-                (message, std::iter::once(view.line(lookup.id)).chain(there).collect())
+                let there = at.and_then(|at| view.read(partition.seen.get(&at)?.poll, at));
+                let details = Details::new(format!("the first record at or after timestamp {wanted}"), observed);
+                (message, details.about(partition.subjects(at)).facts(view.facts(lookup.id)).facts(there))
             });
         };
         let found = lookup.offset.and_then(|offset| Some((offset, partition.seen.get(&offset)?)));
@@ -222,7 +253,7 @@ fn check_time_lookups(view: &View<'_>, partition: &Partition<'_>, violations: &m
                     "A lookup of the first record at or after timestamp {wanted} in {name} returned offset \
                      {offset}, whose timestamp is {stamp}."
                 );
-                report(message, Some(offset));
+                report(message, format!("offset {offset} with timestamp {stamp}"), Some(offset));
                 continue;
             }
         }
@@ -232,6 +263,7 @@ fn check_time_lookups(view: &View<'_>, partition: &Partition<'_>, violations: &m
                     "A lookup of timestamp {wanted} in {name} returned offset {missing}, where consumers \
                      found no record."
                 ),
+                format!("offset {missing}, which has no record"),
                 None,
             );
             continue;
@@ -251,6 +283,7 @@ fn check_time_lookups(view: &View<'_>, partition: &Partition<'_>, violations: &m
                     "A lookup of the first record at or after timestamp {wanted} in {name} missed the record at \
                      offset {first}."
                 ),
+                format!("a result beyond offset {first}"),
                 Some(first),
             );
         }

@@ -12,6 +12,7 @@
 use std::collections::BTreeMap;
 
 use super::view::{Partition, Sent, View};
+use crate::Details;
 use crate::violation::Violations;
 
 /// A send and its offset. Sends that are ordered after it must not have a lower offset.
@@ -114,7 +115,10 @@ fn report(
                      at offsets {} and {offset}.",
                     written.sent.send.producer, before.sent.send.value, before.offset
                 ),
-                vec![view.line(before.sent.id), view.line(written.sent.id)],
+                Details::new(format!("value {value} after offset {}", before.offset), format!("at offset {offset}"))
+                    .about(partition.subjects(offset))
+                    .facts(view.facts(before.sent.id))
+                    .facts(view.facts(written.sent.id)),
             )
         });
     }
@@ -126,7 +130,10 @@ fn report(
                      it: at offset {offset}, which is below {}.",
                     earlier.sent.send.value, earlier.offset
                 ),
-                vec![view.line(earlier.sent.id), view.line(written.sent.id)],
+                Details::new(format!("value {value} after offset {}", earlier.offset), format!("at offset {offset}"))
+                    .about(partition.subjects(offset))
+                    .facts(view.facts(earlier.sent.id))
+                    .facts(view.facts(written.sent.id)),
             )
         });
     }

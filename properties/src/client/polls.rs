@@ -6,6 +6,7 @@
 
 use super::view::{ConsumerStep, Partition, Polled, View};
 use crate::violation::Violations;
+use crate::{Details, Fact};
 
 pub(super) fn check(view: &View<'_>, partition: &Partition<'_>, violations: &mut Violations, work: &mut u64) {
     for (&consumer, steps) in &partition.steps {
@@ -38,11 +39,7 @@ impl<'a> Reader<'a> {
         for seen in polled.records {
             *work += 1;
             if seen.offset < position {
-                self.went_back(
-                    polled,
-                    violations,
-                    format!("read offset {} when its position was {position}", seen.offset),
-                );
+                self.went_back(polled, violations, position, seen.offset);
             } else {
                 self.skipped(polled, violations, position, seen.offset, inside);
                 position = seen.offset.saturating_add(1);
@@ -50,11 +47,7 @@ impl<'a> Reader<'a> {
             inside = true;
         }
         if polled.next < position {
-            self.went_back(
-                polled,
-                violations,
-                format!("continued from offset {} when its position was {position}", polled.next),
-            );
+            self.went_back(polled, violations, position, polled.next);
         } else {
             self.skipped(polled, violations, position, polled.next, true);
         }
@@ -62,10 +55,16 @@ impl<'a> Reader<'a> {
         self.last = Some(*polled);
     }
 
-    fn went_back(&self, polled: &Polled<'_>, violations: &mut Violations, detail: String) {
+    fn went_back(&self, polled: &Polled<'_>, violations: &mut Violations, position: i64, offset: i64) {
         let name = self.partition.name();
         violations.add("nonmonotonic-poll", name.clone(), || {
-            (format!("Consumer {} went backwards in {name}: it {detail}.", self.consumer), self.evidence(polled))
+            let details = Details::new(format!("offset {position} or higher"), format!("offset {offset}"))
+                .about(self.partition.subjects(offset))
+                .facts(self.facts(polled));
+            (
+                format!("Consumer {} went backwards in {name}, from offset {position} to {offset}.", self.consumer),
+                details,
+            )
         });
     }
 
@@ -75,8 +74,11 @@ impl<'a> Reader<'a> {
         };
         let name = self.partition.name();
         violations.add("poll-skip", name.clone(), || {
-            let mut evidence = self.evidence(polled);
-            evidence.extend(self.partition.seen.get(&missed).map(|there| self.view.seen_line(there.poll, missed)));
+            let details =
+                Details::new(format!("the record at offset {missed}"), format!("a jump from offset {from} to {to}"))
+                    .about(self.partition.subjects(missed))
+                    .facts(self.partition.seen.get(&missed).and_then(|there| self.view.read(there.poll, missed)))
+                    .facts(self.facts(polled));
             let how = if inside { "within one poll" } else { "between two polls" };
             (
                 format!(
@@ -84,14 +86,12 @@ impl<'a> Reader<'a> {
                      {to} {how}.",
                     self.consumer
                 ),
-                evidence,
+                details,
             )
         });
     }
 
-    fn evidence(&self, polled: &Polled<'_>) -> Vec<String> {
-        let mut lines: Vec<_> = self.last.iter().map(|last| self.view.line(last.id)).collect();
-        lines.push(self.view.line(polled.id));
-        lines
+    fn facts(&self, polled: &Polled<'_>) -> Vec<Fact> {
+        self.last.iter().chain([polled]).flat_map(|polled| self.view.facts(polled.id)).collect()
     }
 }

@@ -6,6 +6,7 @@ use tidelog_core::client::SEQUENCE_BROKEN;
 
 use crate::history::{History, Op, OpId, Outcome, Poll, Record, Seen, Send, Which, name_of};
 use crate::violation::Violations;
+use crate::{Details, Subject};
 
 /// Kafka's name for the error on a fetch offset outside the log.
 const OUT_OF_RANGE: &str = "OFFSET_OUT_OF_RANGE";
@@ -142,10 +143,12 @@ pub(super) struct Partition<'a> {
     pub(super) covered: Ranges,
     /// Like `covered`, for final reads only.
     pub(super) covered_final: Ranges,
+    /// The highest fetch offset of a final read.
+    pub(super) final_from: Option<i64>,
     /// Records below this offset may have been deleted by DeleteRecords. `i64::MAX` if the topic has retention.
     pub(super) deletable_below: i64,
     /// Successful DeleteRecords calls: the sequence number of the completion, the new log start offset, and the
-    /// operation.
+    /// operation. Only those that raised the log start offset are kept, in order.
     pub(super) deletions: Vec<(u64, i64, OpId)>,
     /// Whether the topic may have been deleted.
     pub(super) deleted: bool,
@@ -156,6 +159,12 @@ pub(super) struct Partition<'a> {
 impl Partition<'_> {
     pub(super) fn name(&self) -> String {
         format!("{}-{}", self.topic, self.partition)
+    }
+
+    /// Returns the subjects of a violation in this partition, at `offset` if that is known.
+    pub(super) fn subjects(&self, offset: impl Into<Option<i64>>) -> impl Iterator<Item = Subject> {
+        std::iter::once(Subject::Partition(self.topic.to_owned(), self.partition))
+            .chain(offset.into().map(Subject::Offset))
     }
 
     /// Returns the offset of a send's value, as clients observed it.
@@ -183,7 +192,7 @@ impl Partition<'_> {
 
 /// The indexed history.
 pub(super) struct View<'a> {
-    history: &'a History,
+    pub(super) history: &'a History,
     pub(super) partitions: BTreeMap<(&'a str, i32), Partition<'a>>,
     pub(super) sends: BTreeMap<u64, Sent<'a>>,
     /// The first value sent with each key of a topic.
@@ -226,6 +235,8 @@ impl<'a> View<'a> {
             partition.deleted = facts.deleted.contains(partition.topic);
             partition.shares_name = facts.incarnations.contains_key(name_of(partition.topic));
             partition.index_polls(work);
+            partition.deletions.sort_unstable();
+            partition.deletions.dedup_by(|later, earlier| later.1 <= earlier.1);
         }
         view.assign_ambiguous(&facts, work);
         view
@@ -275,6 +286,7 @@ impl<'a> View<'a> {
             (_, Some(_)) => self.unexplained(
                 id,
                 "An operation completed with an outcome that belongs to another type of operation.",
+                Details::new("an outcome of this operation", "one of another operation"),
                 violations,
             ),
         }
@@ -283,17 +295,24 @@ impl<'a> View<'a> {
     fn add_send(&mut self, sent: Sent<'a>, facts: &mut TopicFacts<'a>, violations: &mut Violations) {
         let Sent { id, send, .. } = sent;
         if !matches!(send.acks, -1..=1) {
-            self.unexplained(id, "A send has an invalid acks value: it must be -1, 0 or 1.", violations);
+            self.unexplained(
+                id,
+                "A send has an invalid acks value: it must be -1, 0 or 1.",
+                Details::new("acks of -1, 0 or 1", format!("acks={}", send.acks)),
+                violations,
+            );
         }
-        if self.sends.insert(send.value, sent).is_some() {
+        let is_repeated = self.sends.insert(send.value, sent).is_some();
+        if is_repeated {
             self.unexplained(
                 id,
                 "Two sends have the same value, so neither can be checked. Values must be unique in a history.",
+                Details::new(format!("one send of value {}", send.value), "several"),
                 violations,
             );
         }
         if facts.incarnations.contains_key(name_of(&send.topic)) {
-            facts.ambiguous.push(sent);
+            facts.ambiguous.extend((!is_repeated).then_some(sent));
             return;
         }
         if let Some(hash) = send.key_hash {
@@ -310,7 +329,7 @@ impl<'a> View<'a> {
             Op::CreateTopic { topic, retention: true, .. } => {
                 facts.retained.insert(topic);
             }
-            Op::DeleteTopic { topic } if !failed => {
+            Op::DeleteTopic { topic } if !failed && !facts.deleted.contains(topic.as_str()) => {
                 facts.deleted.insert(topic);
                 facts.deleted.extend(facts.incarnations.get(topic.as_str()).into_iter().flatten());
             }
@@ -325,28 +344,32 @@ impl<'a> View<'a> {
         }
     }
 
-    fn unexplained(&self, id: OpId, message: &str, violations: &mut Violations) {
-        violations.add("unexplained", "history".into(), || (message.into(), vec![self.line(id)]));
+    fn unexplained(&self, id: OpId, message: &str, details: Details, violations: &mut Violations) {
+        violations.add("unexplained", "history".into(), || (message.into(), details.facts(self.facts(id))));
     }
 
     /// Assigns each send to a recreated topic to the incarnation in its label, and to any incarnation from which its
     /// value was read.
     fn assign_ambiguous(&mut self, facts: &TopicFacts<'a>, work: &mut u64) {
+        let mut read_from: BTreeMap<(u64, &str, i32), BTreeSet<&'a str>> = BTreeMap::new();
+        for partition in self.partitions.values().filter(|it| it.topic != name_of(it.topic)) {
+            for value in partition.locations.keys() {
+                read_from
+                    .entry((*value, name_of(partition.topic), partition.partition))
+                    .or_default()
+                    .insert(partition.topic);
+            }
+        }
         for sent in &facts.ambiguous {
             *work += 1;
-            for incarnation in facts.incarnations.get(name_of(&sent.send.topic)).into_iter().flatten() {
-                let same_incarnation = *incarnation == sent.send.topic;
-                if same_incarnation {
-                    self.partition(incarnation, sent.send.partition);
-                }
-                let Some(partition) = self.partitions.get_mut(&(*incarnation, sent.send.partition)) else {
-                    continue;
-                };
-                if same_incarnation || partition.locations.contains_key(&sent.send.value) {
-                    partition.sends.push(Sent { same_incarnation, ..*sent });
-                    partition.shares_name = true;
-                    partition.deleted = facts.deleted.contains(incarnation);
-                }
+            let (label, name) = (sent.send.topic.as_str(), name_of(&sent.send.topic));
+            let mut incarnations = read_from.remove(&(sent.send.value, name, sent.send.partition)).unwrap_or_default();
+            incarnations.extend((label != name).then_some(label));
+            for incarnation in incarnations {
+                let partition = self.partition(incarnation, sent.send.partition);
+                partition.sends.push(Sent { same_incarnation: incarnation == label, ..*sent });
+                partition.shares_name = true;
+                partition.deleted = facts.deleted.contains(incarnation);
             }
         }
     }
@@ -354,25 +377,6 @@ impl<'a> View<'a> {
     fn partition(&mut self, topic: &'a str, partition: i32) -> &mut Partition<'a> {
         let make = || Partition { topic, partition, ..Partition::default() };
         self.partitions.entry((topic, partition)).or_insert_with(make)
-    }
-
-    /// Formats an operation as a line of evidence.
-    pub(super) fn line(&self, id: OpId) -> String {
-        view_line(self.history, id)
-    }
-
-    /// Formats one record of a poll as a line of evidence.
-    pub(super) fn seen_line(&self, poll: OpId, offset: i64) -> String {
-        let value = self.history.record(poll).and_then(|record| match &record.completed {
-            Some((_, Outcome::Polled { records, .. })) => records.iter().find(|seen| seen.offset == offset),
-            _ => None,
-        });
-        let description = match value.map(|seen| seen.value) {
-            Some(Some(value)) => format!("value {value} at offset {offset}"),
-            Some(None) => format!("an undecodable record at offset {offset}"),
-            None => format!("no record at offset {offset}"),
-        };
-        format!("{}; returned {description}", self.line(poll))
     }
 }
 
@@ -382,6 +386,7 @@ impl Partition<'_> {
         let mut covered_final = Vec::new();
         for polled in &self.polls {
             *work += 1;
+            self.final_from = self.final_from.max(polled.poll.is_final.then_some(polled.poll.from_offset));
             if polled.poll.from_offset < polled.next {
                 covered.push((polled.poll.from_offset, polled.next));
                 if polled.poll.is_final {
@@ -415,86 +420,11 @@ impl Partition<'_> {
 fn incarnations(history: &History) -> BTreeMap<&str, BTreeSet<&str>> {
     let mut incarnations: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for record in history.records() {
-        let label = match &record.op {
-            Op::Send(Send { topic, .. })
-            | Op::Poll(Poll { topic, .. })
-            | Op::Assign { topic, .. }
-            | Op::Seek { topic, .. }
-            | Op::Offsets { topic, .. }
-            | Op::CreateTopic { topic, .. }
-            | Op::DeleteTopic { topic }
-            | Op::DeleteRecords { topic, .. } => topic,
-        };
+        let label = record.op.topic();
         let name = name_of(label);
         if name != label {
             incarnations.entry(name).or_default().insert(label);
         }
     }
     incarnations
-}
-
-/// Formats microseconds as seconds.
-fn seconds(time: u64) -> String {
-    format!("{}.{:06}s", time / 1_000_000, time % 1_000_000)
-}
-
-fn view_line(history: &History, id: OpId) -> String {
-    let Some(record) = history.record(id) else {
-        return format!("operation {}", id.0);
-    };
-    let description = match &record.op {
-        Op::Send(send) => format!(
-            "producer {} sends value {} to {}-{} (acks={}{})",
-            send.producer,
-            send.value,
-            send.topic,
-            send.partition,
-            send.acks,
-            if send.idempotent { ", idempotent" } else { "" }
-        ),
-        Op::Poll(poll) => {
-            let last = if poll.is_final { " (final)" } else { "" };
-            format!(
-                "consumer {} polls {}-{} from offset {}{last}",
-                poll.consumer, poll.topic, poll.partition, poll.from_offset
-            )
-        }
-        Op::Assign { consumer, topic, partition } => format!("consumer {consumer} is assigned {topic}-{partition}"),
-        Op::Seek { consumer, topic, partition, offset } => {
-            format!("consumer {consumer} seeks to offset {offset} in {topic}-{partition}")
-        }
-        Op::Offsets { topic, partition, which } => format!("looks up offset {which:?} of {topic}-{partition}"),
-        Op::CreateTopic { topic, partitions, .. } => format!("creates topic {topic} with {partitions} partitions"),
-        Op::DeleteTopic { topic } => format!("deletes topic {topic}"),
-        Op::DeleteRecords { topic, partition, before } => {
-            format!("deletes records below offset {before} in {topic}-{partition}")
-        }
-    };
-    let end = match &record.completed {
-        None => "never completed".into(),
-        Some((moment, outcome)) => {
-            let how = match outcome {
-                Outcome::Sent { offset: Some(offset) } => format!("acknowledged at offset {offset}"),
-                Outcome::Sent { offset: None } => "acknowledged".into(),
-                Outcome::Polled { records, next } => match (records.first(), records.last()) {
-                    (Some(first), Some(last)) => {
-                        format!(
-                            "{} records at offsets {}..={}, next offset {next}",
-                            records.len(),
-                            first.offset,
-                            last.offset
-                        )
-                    }
-                    _ => format!("no records, next offset {next}"),
-                },
-                Outcome::Offsets { offset, timestamp } => format!("offset {offset:?}, timestamp {timestamp:?}"),
-                Outcome::Done => "done".into(),
-                Outcome::Failed { error } => format!("failed: {error}"),
-                Outcome::Unknown { error } => format!("outcome unknown: {error}"),
-            };
-            format!("at {}: {how}", seconds(moment.time))
-        }
-    };
-    let retries = if record.retries > 0 { format!(", retried {} times", record.retries) } else { String::new() };
-    format!("{} process {}: {description}{retries}; {end}", seconds(record.invoked.time), record.process.0)
 }

@@ -5,6 +5,7 @@
 //! before it. A final read that jumps over it is a `poll-skip`.
 
 use super::view::{Partition, Polled, Sent, View};
+use crate::Details;
 use crate::violation::Violations;
 
 pub(super) fn check(view: &View<'_>, partition: &Partition<'_>, violations: &mut Violations, work: &mut u64) {
@@ -34,7 +35,7 @@ pub(super) fn check(view: &View<'_>, partition: &Partition<'_>, violations: &mut
                     "Value {value} was read at offset {offset} of {name}, but the final read of the partition did \
                      not return it."
                 ),
-                evidence(view, partition, view.seen_line(locations.lowest.1, offset)),
+                unseen(view, partition, value, Some(offset)).facts(view.read(locations.lowest.1, offset)),
             )
         });
     }
@@ -55,18 +56,26 @@ fn check_rejected(
         violations.add("failed-write-visible", name.to_owned(), || {
             (
                 format!("Value {value} was rejected with a non-retriable error, but a consumer read it from {name}."),
-                vec![view.line(sent.id), view.seen_line(locations.lowest.1, locations.lowest.0)],
+                Details::new(format!("value {value} is not stored"), format!("it is at offset {}", locations.lowest.0))
+                    .about(partition.subjects(locations.lowest.0))
+                    .facts(view.facts(sent.id))
+                    .facts(view.read(locations.lowest.1, locations.lowest.0)),
             )
         });
     }
-    if let (false, Some(error)) = (partition.deleted || partition.shares_name, sent.broken_sequence()) {
+    if !partition.deleted
+        && !partition.shares_name
+        && let Some(error) = sent.broken_sequence()
+    {
         violations.add("sequence-broken", name.to_owned(), || {
             (
                 format!(
                     "A broker rejected the sequence number of value {value} for {name}, although it was the \
                      idempotent producer's next record."
                 ),
-                vec![view.line(sent.id), error.to_owned()],
+                Details::new("the next sequence number is accepted", format!("{error:.300}"))
+                    .about(partition.subjects(None))
+                    .facts(view.facts(sent.id)),
             )
         });
     }
@@ -80,15 +89,17 @@ fn check_unread(view: &View<'_>, partition: &Partition<'_>, name: &str, sent: &S
         violations.add("lost-write", name.to_owned(), || {
             let passes = |poll: &&Polled<'_>| poll.poll.from_offset <= offset && offset < poll.next;
             let passed = partition.polls.iter().find(passes);
-            let mut evidence = vec![view.line(sent.id)];
-            evidence.extend(passed.map(|poll| view.line(poll.id)));
-            evidence.extend(partition.seen.get(&offset).map(|there| view.seen_line(there.poll, offset)));
+            let details = Details::new(format!("value {value} at offset {offset}"), "no consumer receives it")
+                .about(partition.subjects(offset))
+                .facts(view.facts(sent.id))
+                .facts(passed.into_iter().flat_map(|poll| view.facts(poll.id)))
+                .facts(partition.seen.get(&offset).and_then(|there| view.read(there.poll, offset)));
             (
                 format!(
                     "Value {value} was acknowledged at offset {offset} of {name} and then lost: consumers \
                      read past that offset without receiving it."
                 ),
-                evidence,
+                details,
             )
         });
         return;
@@ -103,7 +114,7 @@ fn check_unread(view: &View<'_>, partition: &Partition<'_>, name: &str, sent: &S
                     "Value {value} was acknowledged for {name}, but the final read of the partition did not \
                      return it."
                 ),
-                evidence(view, partition, view.line(sent.id)),
+                unseen(view, partition, value, offset).facts(view.facts(sent.id)),
             )
         });
     }
@@ -112,16 +123,17 @@ fn check_unread(view: &View<'_>, partition: &Partition<'_>, name: &str, sent: &S
 /// Whether `offset` is below the start of a final read. A final read restarts at a higher offset if retention overtakes
 /// it.
 fn below_start(partition: &Partition<'_>, offset: i64) -> bool {
-    partition.polls.iter().rev().any(|polled| polled.poll.is_final && offset < polled.poll.from_offset)
+    partition.final_from.is_some_and(|from| offset < from)
 }
 
-fn evidence(view: &View<'_>, partition: &Partition<'_>, first: String) -> Vec<String> {
+fn unseen(view: &View<'_>, partition: &Partition<'_>, value: u64, offset: Option<i64>) -> Details {
     let mut finals = partition.polls.iter().filter(|polled| polled.poll.is_final);
-    let mut lines = vec![first];
-    lines.extend(finals.next().map(|polled| view.line(polled.id)));
-    lines.extend(finals.next_back().map(|polled| view.line(polled.id)));
-    if lines.len() == 1 {
-        lines.push(format!("no final read of {}", partition.name()));
-    }
-    lines
+    let (first, last) = (finals.next(), finals.next_back());
+    let observed = match last.or(first) {
+        Some(last) => format!("it ends at offset {} without the value", last.next),
+        None => format!("no final read of {}", partition.name()),
+    };
+    Details::new(format!("the final read returns value {value}"), observed)
+        .about(partition.subjects(offset))
+        .facts(first.into_iter().chain(last).flat_map(|polled| view.facts(polled.id)))
 }

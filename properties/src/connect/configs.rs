@@ -4,12 +4,12 @@
 //! only when a response needs it to. A request without a response stays pending for ever.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
 
-use super::evidence;
-use crate::violation::Violation;
+use crate::{DetailedViolation, Details, Fact, Subject};
 
 /// The number of earlier requests that a violation lists.
-const EVIDENCE_MAX: usize = 6;
+const EARLIER_MAX: usize = 4;
 
 /// The values of two settings of a connector.
 pub type Config = [u64; 2];
@@ -64,6 +64,46 @@ pub enum ConfigResponse {
     NotFound,
 }
 
+impl fmt::Display for TargetState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Started => write!(f, "started"),
+            Self::Paused => write!(f, "paused"),
+            Self::Stopped => write!(f, "stopped"),
+        }
+    }
+}
+
+impl fmt::Display for ConfigRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Create([first, second]) => write!(f, "create the config ({first}, {second})"),
+            Self::Put([first, second]) => write!(f, "put the config ({first}, {second})"),
+            Self::Patch([Some(first), Some(second)]) => write!(f, "patch ({first}, {second}) into the config"),
+            Self::Patch([Some(first), None]) => write!(f, "patch ({first}, unchanged) into the config"),
+            Self::Patch([None, Some(second)]) => write!(f, "patch (unchanged, {second}) into the config"),
+            Self::Patch([None, None]) => write!(f, "patch nothing into the config"),
+            Self::Delete => write!(f, "delete the config"),
+            Self::SetState(state) => write!(f, "set the state \"{state}\""),
+            Self::ReadConfig => write!(f, "read the config"),
+            Self::ReadState => write!(f, "read the state"),
+        }
+    }
+}
+
+impl fmt::Display for ConfigResponse {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Created => write!(f, "created"),
+            Self::Done => write!(f, "existing connector changed"),
+            Self::Config([first, second]) => write!(f, "config ({first}, {second})"),
+            Self::State(state) => write!(f, "state \"{state}\""),
+            Self::Exists => write!(f, "already exists"),
+            Self::NotFound => write!(f, "not found"),
+        }
+    }
+}
+
 /// A connector, if it exists.
 type State = Option<(Config, TargetState)>;
 
@@ -111,12 +151,16 @@ struct Call {
 }
 
 impl Call {
-    fn describe(&self) -> String {
+    fn fact(&self) -> Fact {
         let result = match self.response {
-            Some((response, at)) => format!("{response:?} after {} ms", (at - self.sent_at) / 1_000),
-            None => "outcome unknown".to_owned(),
+            Some((response, at)) => format!("the response after {} ms is: {response}", (at - self.sent_at) / 1_000),
+            None if self.had_no_effect => "it fails as not applied".to_owned(),
+            None => "its outcome is unknown".to_owned(),
         };
-        evidence(self.sent_at, format!("{:?} on {}: {result}", self.request, self.server))
+        Fact::new(
+            self.sent_at,
+            format!("A request to {} of {} goes to {}; {result}", self.request, self.connector, self.server),
+        )
     }
 }
 
@@ -166,23 +210,25 @@ impl ConfigHistory {
     }
 
     /// Checks everything that was recorded.
-    pub fn violations(&self) -> Vec<Violation> {
+    pub fn violations(&self) -> Vec<DetailedViolation> {
         let unexplained = self.events.values().filter_map(|events| self.first_unexplained(events));
-        unexplained.map(|id| self.violation(id)).collect()
+        unexplained.map(|(id, states)| self.violation(id, &states)).collect()
     }
 
-    /// Returns the first request whose response no order of the requests explains.
-    fn first_unexplained(&self, events: &[Event]) -> Option<RequestId> {
+    /// Returns the first request whose response no order of the requests explains, and the possible states
+    /// of the connector before it.
+    fn first_unexplained(&self, events: &[Event]) -> Option<(RequestId, Vec<State>)> {
         let (mut candidates, mut pending) = (vec![Candidate::default()], BTreeSet::new());
         for event in events {
             match *event {
                 Event::Sent(id) if self.matters(id) => drop(pending.insert(id)),
                 Event::Sent(_) => {}
                 Event::Answered(id) => {
+                    let states = candidates.iter().map(|candidate| candidate.state).collect();
                     candidates = self.explain(id, candidates, &pending);
                     pending.remove(&id);
                     if candidates.is_empty() {
-                        return Some(id);
+                        return Some((id, states));
                     }
                 }
             }
@@ -224,18 +270,22 @@ impl ConfigHistory {
         explanations
     }
 
-    fn violation(&self, id: RequestId) -> Violation {
+    fn violation(&self, id: RequestId, states: &[State]) -> DetailedViolation {
         let call = &self.calls[id.0];
-        let answered_at = call.response.map_or(call.sent_at, |(_, at)| at);
-        let others = (0..self.calls.len()).rev().map(RequestId).filter(|other| *other != id && self.matters(*other));
-        let others = others.map(|other| &self.calls[other.0]);
-        let writes = others.filter(|it| it.connector == call.connector && it.request.is_write());
-        let mut evidence: Vec<String> =
-            writes.filter(|it| it.sent_at <= answered_at).take(EVIDENCE_MAX).map(Call::describe).collect();
-        evidence.push(call.describe());
-        evidence.rotate_right(1);
-        let sentence =
-            format!("No order of the requests for the connector {} explains the first response below.", call.connector);
-        Violation { kind: "config-linearizable", sentence, evidence }
+        let Call { connector, server, request, .. } = call;
+        let (response, answered_at) = call.response.expect("only a response can be unexplained");
+        let others = self.calls.iter().rev().filter(|it| it.connector == *connector && !std::ptr::eq(*it, call));
+        let writes = others.filter(|it| it.request.is_write() && it.sent_at <= answered_at);
+        let possible: BTreeSet<String> = states.iter().map(|state| request.apply(*state).1.to_string()).collect();
+        let details = Details::new(Vec::from_iter(possible).join(" or "), response.to_string())
+            .about([Subject::Connect, Subject::Connector(connector.clone())])
+            .facts(writes.take(EARLIER_MAX).map(Call::fact))
+            .fact(Fact::new(call.sent_at, format!("A request to {request} of {connector} goes to {server}")))
+            .fact(Fact::new(answered_at, format!("The response of {server} to that request is: {response}")));
+        let sentence = format!(
+            "No order of the requests for the connector {connector} explains the response of \
+             {server} to a request to {request}."
+        );
+        DetailedViolation::new("config-linearizable", sentence, details)
     }
 }

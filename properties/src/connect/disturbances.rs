@@ -1,7 +1,7 @@
 //! Checks that a change to one connector causes no rebalance and leaves the tasks of other connectors running.
 
-use super::evidence;
-use crate::violation::{Violation, Violations};
+use crate::violation::Violations;
+use crate::{DetailedViolation, Details, Fact, Subject};
 
 /// Checks the rule `undisturbed`.
 #[derive(Debug, Default)]
@@ -36,12 +36,15 @@ impl Disturbances {
     fn report(&mut self, disturbance: &str, at: u64) {
         let Some(changed) = &self.changed else { return };
         self.violations.add("undisturbed", String::new(), || {
-            (format!("While only the connector {changed} was changed, {disturbance}."), vec![evidence(at, disturbance)])
+            let details = Details::new(format!("only the tasks of {changed} are affected"), disturbance)
+                .about([Subject::Connect, Subject::Connector(changed.clone())])
+                .fact(Fact::new(at, format!("Without a fault, {disturbance}")));
+            (format!("While only the connector {changed} was changed, {disturbance}."), details)
         });
     }
 
     /// Returns the violations found so far.
-    pub fn violations(&self) -> Vec<Violation> {
+    pub fn violations(&self) -> Vec<DetailedViolation> {
         self.violations.clone().into_vec()
     }
 }

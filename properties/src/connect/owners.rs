@@ -4,14 +4,15 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 
-use super::evidence;
-use crate::violation::{Violation, Violations};
+use super::TaskInstance;
+use crate::violation::Violations;
+use crate::{DetailedViolation, Details, Fact, Subject};
 
 /// Checks the rules `single-owner` and `live-member-lost`. An owner is identified by the epoch of its assignment.
 #[derive(Debug, Default)]
 pub struct Owners {
-    /// For each resource, when each epoch first acted.
-    first_actions: BTreeMap<String, BTreeMap<u64, u64>>,
+    /// For each resource, when each epoch first acted, and in which task.
+    first_actions: BTreeMap<String, BTreeMap<u64, (u64, TaskInstance)>>,
     /// When a leader first declared each member lost, and when each last asked to join the group.
     lost: BTreeMap<String, u64>,
     joins: BTreeMap<String, u64>,
@@ -30,22 +31,28 @@ impl Owners {
     /// sentence "The old owner ...".
     ///
     /// An owner's first action must be reported with its exact time.
-    pub fn acted(&mut self, resource: &str, epoch: u64, at: u64, action: &str) {
+    pub fn acted(&mut self, task: &TaskInstance, resource: &str, epoch: u64, at: u64, action: &str) {
         let epochs = self.first_actions.entry(resource.to_owned()).or_default();
-        epochs.entry(epoch).or_insert(at);
+        epochs.entry(epoch).or_insert_with(|| (at, task.clone()));
         if self.unreliable_until.is_some_and(|until| at <= until) {
             return;
         }
-        let Some((later, since)) = epochs.range((Excluded(epoch), Unbounded)).find(|(_, since)| **since < at) else {
+        let Some((later, (since, successor))) =
+            epochs.range((Excluded(epoch), Unbounded)).find(|(_, (since, _))| *since < at)
+        else {
             return;
         };
         self.violations.add("single-owner", resource.to_owned(), || {
             let message = format!("The old owner of {resource} {action} after the new owner had started.");
-            let lines = vec![
-                evidence(*since, format!("the owner with epoch {later} started")),
-                evidence(at, format!("the owner with epoch {epoch} {action}")),
-            ];
-            (message, lines)
+            let details = Details::new(
+                "the old owner stops before the new one starts",
+                format!("it still acts {} ms later", (at - since) / 1_000),
+            )
+            .about([Subject::Connect, task.subject()])
+            .fact(task.fact(epochs[&epoch].0, epoch, "starts"))
+            .fact(successor.fact(*since, *later, "starts as the new owner"))
+            .fact(task.fact(at, epoch, &format!("is still running: it {action}")));
+            (message, details)
         });
     }
 
@@ -68,16 +75,22 @@ impl Owners {
         self.violations.add("live-member-lost", String::new(), || {
             let message =
                 "A leader declared the tasks of a worker lost, although it was still in the group.".to_owned();
-            let lines = vec![
-                evidence(lost, format!("the leader declared member {member} lost")),
-                evidence(joined, "the member joined the next generation"),
-            ];
-            (message, lines)
+            let details = Details::new(
+                "only members that have left the group are declared lost",
+                format!("{member} is still a member"),
+            )
+            .about([Subject::Connect, Subject::Member(member.to_owned())])
+            .fact(Fact::new(
+                lost,
+                format!("A worker acts as leader, and writes to the config topic that {member} is lost"),
+            ))
+            .fact(Fact::new(joined, format!("Member {member} rejoins the group with the same member id")));
+            (message, details)
         });
     }
 
     /// Returns the violations found so far.
-    pub fn violations(&self) -> Vec<Violation> {
+    pub fn violations(&self) -> Vec<DetailedViolation> {
         self.violations.clone().into_vec()
     }
 }

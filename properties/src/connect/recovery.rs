@@ -1,6 +1,6 @@
 //! Checks that the workers run exactly the configured tasks within a time limit.
 
-use crate::violation::Violation;
+use crate::{DetailedViolation, Details, Fact, Subject};
 
 /// Checks the rule `recovery` after one event, such as the loss of a worker.
 #[derive(Clone, Copy, Debug)]
@@ -22,7 +22,12 @@ impl Recovery {
     /// # Errors
     ///
     /// Returns a violation if that is not so and the time is up.
-    pub fn check(&self, now: u64, expected: Option<&[String]>, running: &[String]) -> Result<bool, Violation> {
+    pub fn check(
+        &self,
+        now: u64,
+        expected: Option<&[String]>,
+        running: &[String],
+    ) -> Result<bool, Box<DetailedViolation>> {
         let instances = |task: &String| running.iter().filter(|other| *other == task).count();
         let problem = match expected {
             None => Some("the workers do not answer REST requests".to_owned()),
@@ -36,7 +41,12 @@ impl Recovery {
         match problem {
             Some(problem) if now > self.since + self.limit => {
                 let sentence = format!("{} ms after {}, {problem}.", self.limit / 1_000, self.event);
-                Err(Violation { kind: "recovery", sentence, evidence: Vec::new() })
+                let details =
+                    Details::new(format!("every configured task runs once within {} ms", self.limit / 1_000), &problem)
+                        .about([Subject::Connect])
+                        .fact(Fact::new(self.since, format!("The time limit starts: {}", self.event)))
+                        .fact(Fact::new(now, format!("The deadline passes, and {problem}")));
+                Err(Box::new(DetailedViolation::new("recovery", sentence, details)))
             }
             problem => Ok(problem.is_none()),
         }

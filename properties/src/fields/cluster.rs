@@ -10,7 +10,7 @@ use tidelog_core::kafka::messages::{
 };
 use tidelog_core::kafka::{ErrorCode, SUPPORTED};
 
-use super::{Connection, Fields, Groups, Topic, expect_eq};
+use super::{Connection, Fields, Groups, Topic, WrongField, expect_eq, wrong};
 
 /// The value of an authorized operations field that the client did not request.
 const NOT_REQUESTED: i32 = i32::MIN;
@@ -35,12 +35,12 @@ impl ClusterInfo {
     }
 
     /// Checks a list of (id, host, port) and returns the ids.
-    fn brokers(&mut self, connection: Connection, listed: &[(i32, &str, i32)]) -> Result<BTreeSet<i32>, String> {
+    fn brokers(&mut self, connection: Connection, listed: &[(i32, &str, i32)]) -> Result<BTreeSet<i32>, WrongField> {
         let brokers: BTreeSet<i32> = listed.iter().map(|broker| broker.0).collect();
         expect_eq("number of distinct broker ids", brokers.len(), listed.len())?;
         for (node, host, port) in listed {
             if host.is_empty() || !(1..=65_535).contains(port) {
-                return Err(format!("broker {node} has no valid address"));
+                return Err(wrong("a host and a port", format!("broker {node} has no valid address")));
             }
             self.check_address(*node, host, *port)?;
             self.addresses.entry(*node).or_insert_with(|| ((*host).to_owned(), *port));
@@ -48,7 +48,7 @@ impl ClusterInfo {
         // A broker may omit fenced brokers, but never itself once it has registered.
         let own = connection.0.0.cast_signed();
         match !brokers.contains(&own) && self.listed_itself.contains(&connection) {
-            true => Err(format!("broker {own} no longer lists itself")),
+            true => Err(wrong(format!("broker {own} in its own list"), format!("broker {own} no longer lists itself"))),
             false => {
                 self.listed_itself.extend(brokers.contains(&own).then_some(connection));
                 Ok(brokers)
@@ -57,14 +57,18 @@ impl ClusterInfo {
     }
 
     /// Checks that a broker's address equals its first reported address, if there is one.
-    pub(super) fn check_address(&self, node: i32, host: &str, port: i32) -> Result<(), String> {
+    pub(super) fn check_address(&self, node: i32, host: &str, port: i32) -> Result<(), WrongField> {
         match self
             .addresses
             .get(&node)
             .filter(|(known_host, known_port)| (known_host.as_str(), *known_port) != (host, port))
         {
-            Some((known_host, known_port)) => Err(format!(
-                "broker {node} is listed at {host}:{port}, but was listed at {known_host}:{known_port} before"
+            Some((known_host, known_port)) => Err(wrong(
+                format!("{known_host}:{known_port}"),
+                format!(
+                    "broker {node} is listed at {host}:{port}, but was listed at {known_host}:{known_port} \
+                     before"
+                ),
             )),
             None => Ok(()),
         }
@@ -72,7 +76,7 @@ impl ClusterInfo {
 
     /// Checks that the cluster id never changes. A cluster without registered brokers is exempt: it is abandoned if its
     /// initial voter loses its disk before another broker learns of it.
-    fn cluster(&mut self, cluster_id: &str, brokers: &BTreeSet<i32>) -> Result<(), String> {
+    fn cluster(&mut self, cluster_id: &str, brokers: &BTreeSet<i32>) -> Result<(), WrongField> {
         if self.id.is_none() && brokers.is_empty() {
             return Ok(());
         }
@@ -87,17 +91,26 @@ impl Fields {
     }
 
     /// Checks that `node` was elected in `epoch`, which need not be the latest epoch.
-    pub(super) fn check_leader(&self, group: RaftGroupId, node: i32, epoch: i32) -> Result<(), String> {
+    pub(super) fn check_leader(&self, group: RaftGroupId, node: i32, epoch: i32) -> Result<(), WrongField> {
         match self.winners.get(&(group, epoch)) {
             Some(winner) if *winner == node => Ok(()),
-            Some(winner) => Err(format!("node {node} is reported as leader in epoch {epoch}, which node {winner} won")),
-            None => Err(format!("node {node} is reported as leader in epoch {epoch}, which had no leader")),
+            Some(winner) => Err(wrong(
+                format!("leader {winner}"),
+                format!("node {node} is reported as leader in epoch {epoch}, which node {winner} won"),
+            )),
+            None => Err(wrong(
+                format!("no leader in epoch {epoch}"),
+                format!("node {node} is reported as leader in epoch {epoch}, which had no leader"),
+            )),
         }
     }
 
-    fn controller(&self, controller_id: i32, brokers: &BTreeSet<i32>, settled_before: u64) -> Result<(), String> {
+    fn controller(&self, controller_id: i32, brokers: &BTreeSet<i32>, settled_before: u64) -> Result<(), WrongField> {
         if !(brokers.contains(&controller_id) || (controller_id == -1 && brokers.is_empty())) {
-            return Err(format!("controller {controller_id} is not in the list of brokers"));
+            return Err(wrong(
+                "a listed broker as controller",
+                format!("controller {controller_id} is not in the list of brokers"),
+            ));
         }
         let elected = self.newest(RaftGroupId::CONTROLLER, settled_before);
         elected.map_or(Ok(()), |(node, _)| expect_eq("the controller", controller_id, node))
@@ -110,7 +123,7 @@ impl Fields {
         response: &MetadataResponse,
         settled_before: u64,
         groups: Groups<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), WrongField> {
         expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
         let brokers: Vec<_> = response.brokers.iter().map(|it| (it.node_id, it.host.as_str(), it.port)).collect();
         let brokers = self.cluster.brokers(connection, &brokers)?;
@@ -126,7 +139,7 @@ impl Fields {
                     || (topic.topic_id != TopicId::ZERO && want.topic_id == topic.topic_id)
             };
             if request.topics.as_ref().is_some_and(|all| !all.iter().any(wanted)) {
-                return Err(format!("topic {name} was not requested"));
+                return Err(wrong("only requested topics", format!("topic {name} was not requested")));
             }
             if !request.include_topic_authorized_operations {
                 expect_eq(
@@ -144,7 +157,10 @@ impl Fields {
                 continue;
             }
             if topic.is_internal && !name.starts_with("__") {
-                return Err(format!("topic {name} is wrongly marked as internal"));
+                return Err(wrong(
+                    "is_internal only for internal topics",
+                    format!("topic {name} is wrongly marked as internal"),
+                ));
             }
             let replicas = topic.partitions.first().map_or(0, |partition| partition.replica_nodes.len());
             self.topics.check_topic(topic.topic_id, name, topic.partitions.len(), replicas)?;
@@ -152,7 +168,7 @@ impl Fields {
                 expect_eq("partition_index", partition.partition_index, next)?;
                 let group = groups(Topic::of(name, topic.topic_id), partition.partition_index);
                 let checked = self.partition(connection, partition, settled_before, group);
-                checked.map_err(|problem| format!("{name}-{next}: {problem}"))?;
+                checked.map_err(|problem| problem.within(format_args!("{name}-{next}")))?;
             }
         }
         Ok(())
@@ -164,50 +180,78 @@ impl Fields {
         partition: &MetadataResponsePartition,
         settled_before: u64,
         group: Option<RaftGroupId>,
-    ) -> Result<(), String> {
+    ) -> Result<(), WrongField> {
         let replicas: BTreeSet<i32> = partition.replica_nodes.iter().copied().collect();
         let within = |some: &[i32]| some.iter().all(|node| replicas.contains(node));
         if replicas.is_empty() || replicas.len() != partition.replica_nodes.len() {
-            return Err(format!("the replica list {:?} is empty or has duplicates", partition.replica_nodes));
+            return Err(wrong(
+                "distinct replicas",
+                format!("the replica list {:?} is empty or has duplicates", partition.replica_nodes),
+            ));
         }
         if !within(&partition.isr_nodes) || !within(&partition.offline_replicas) {
-            return Err(format!("the ISR or the offline replicas are not a subset of the replicas {replicas:?}"));
+            return Err(wrong(
+                "subsets of the replicas",
+                format!("the ISR or the offline replicas are not a subset of the replicas {replicas:?}"),
+            ));
         }
         if let Some(node) = partition.isr_nodes.iter().find(|node| partition.offline_replicas.contains(node)) {
-            return Err(format!("broker {node} is both in the ISR and offline"));
+            return Err(wrong(
+                "no offline replica in the ISR",
+                format!("broker {node} is both in the ISR and offline"),
+            ));
         }
         let (leader, epoch, error) = (partition.leader_id, partition.leader_epoch, partition.error_code);
         if (leader == -1) != (error == ErrorCode::LeaderNotAvailable.code()) || (leader >= 0 && error != 0) {
-            return Err(format!("leader {leader} is inconsistent with error code {error}"));
+            return Err(wrong(
+                "an error exactly if there is no leader",
+                format!("leader {leader} is inconsistent with error code {error}"),
+            ));
         }
         if leader == -1 {
             // A broker that has just started may not know the leaders yet.
             let has_settled = self.started.get(&connection.0).is_some_and(|at| *at < settled_before);
             return match group.filter(|_| has_settled).and_then(|group| self.newest(group, settled_before)) {
                 Some((node, epoch)) if group.and_then(|group| self.campaigns.get(&group)) <= Some(&epoch) => {
-                    Err(format!("no leader is reported, but node {node} was elected in epoch {epoch} long ago"))
+                    Err(wrong(
+                        format!("leader {node}"),
+                        format!("no leader is reported, but node {node} was elected in epoch {epoch} long ago"),
+                    ))
                 }
                 Some(_) | None => Ok(()),
             };
         }
         if !replicas.contains(&leader) || epoch < 1 {
-            return Err(format!(
-                "leader {leader} is not among the replicas {replicas:?}, or its epoch {epoch} is below 1"
+            return Err(wrong(
+                "a replica as leader, in an epoch from 1",
+                format!(
+                    "leader {leader} is not among the replicas {replicas:?}, or its epoch {epoch} is below \
+                     1"
+                ),
             ));
         }
         if !partition.isr_nodes.contains(&leader) {
-            return Err(format!("leader {leader} is not in the ISR {:?}", partition.isr_nodes));
+            return Err(wrong(
+                "the leader in the ISR",
+                format!("leader {leader} is not in the ISR {:?}", partition.isr_nodes),
+            ));
         }
         let Some(group) = group else { return Ok(()) };
         self.check_leader(group, leader, epoch)?;
         let before = self.epochs.insert((connection, group), epoch).unwrap_or(0);
         if epoch < before {
-            return Err(format!("the leader epoch went back from {before} to {epoch}"));
+            return Err(wrong(
+                format!("epoch {before} or later"),
+                format!("the leader epoch went back from {before} to {epoch}"),
+            ));
         }
         match self.newest(group, settled_before).filter(|elected| *elected != (leader, epoch)) {
-            Some((node, newest)) => Err(format!(
-                "node {leader} is reported as leader in epoch {epoch}, but node {node} was elected in epoch \
-                 {newest} long ago"
+            Some((node, newest)) => Err(wrong(
+                format!("leader {node} in epoch {newest}"),
+                format!(
+                    "node {leader} is reported as leader in epoch {epoch}, but node {node} was elected in \
+                     epoch {newest} long ago"
+                ),
             )),
             None => Ok(()),
         }
@@ -219,7 +263,7 @@ impl Fields {
         request: &DescribeClusterRequest,
         response: &DescribeClusterResponse,
         settled_before: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), WrongField> {
         expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
         expect_eq("endpoint_type", response.endpoint_type, request.endpoint_type)?;
         expect_eq("error_message present", response.error_message.is_some(), response.error_code != 0)?;
@@ -240,7 +284,7 @@ impl Fields {
         request: &DescribeQuorumRequest,
         response: &DescribeQuorumResponse,
         settled_before: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), WrongField> {
         expect_eq("error_message present", response.error_message.is_some(), response.error_code != 0)?;
         if response.error_code != 0 {
             return Ok(());
@@ -255,7 +299,10 @@ impl Fields {
         expect_eq("number of partitions", returned.len(), wanted.len())?;
         for ((name, want), (response_name, data)) in wanted.into_iter().zip(returned) {
             if (name, want.partition_index) != (response_name, data.partition_index) {
-                return Err(format!("{response_name}-{} was not requested", data.partition_index));
+                return Err(wrong(
+                    "only requested partitions",
+                    format!("{response_name}-{} was not requested", data.partition_index),
+                ));
             }
             self.members(connection, data, settled_before)?;
         }
@@ -267,30 +314,37 @@ impl Fields {
         connection: Connection,
         state: &DescribeQuorumPartitionState,
         settled_before: u64,
-    ) -> Result<(), String> {
+    ) -> Result<(), WrongField> {
         let members = || state.current_voters.iter().chain(&state.observers);
         let replicas: BTreeSet<_> = members().map(|it| (it.replica_id, it.replica_directory_id)).collect();
         expect_eq("number of distinct quorum members", replicas.len(), members().count())?;
         if members().any(|it| it.replica_id < 1 || it.replica_directory_id == TopicId::ZERO || it.log_end_offset < -1) {
-            return Err("a quorum member has an invalid replica id, directory id or log end offset".to_owned());
+            return Err(wrong(
+                "valid quorum members",
+                "a quorum member has an invalid replica id, directory id or log end offset",
+            ));
         }
         let ahead =
             members().find(|it| self.held.get(&it.replica_id).is_some_and(|most| it.log_end_offset > most.0 as i64));
         if let Some(DescribeQuorumReplica { replica_id, log_end_offset, .. }) = ahead {
-            return Err(format!(
-                "broker {replica_id} is reported to have entry {log_end_offset}, which it never stored"
+            return Err(wrong(
+                "an entry that the broker has stored",
+                format!("broker {replica_id} is reported to have entry {log_end_offset}, which it never stored"),
             ));
         }
         if state.current_voters.is_empty() {
-            return Err("the quorum has no voters".to_owned());
+            return Err(wrong("at least one voter", "the quorum has no voters"));
         }
         let (leader, epoch, committed) = (state.leader_id, state.leader_epoch, state.high_watermark);
         let before = self.cluster.quorum.get(&connection).copied().unwrap_or((0, 0));
         if committed < before.1 || (leader >= 0 && epoch < before.0.max(1)) {
             let (epoch_before, committed_before) = before;
-            return Err(format!(
-                "(epoch, high watermark) went back from ({epoch_before}, {committed_before}) to ({epoch}, \
-                 {committed})"
+            return Err(wrong(
+                "no decrease",
+                format!(
+                    "(epoch, high watermark) went back from ({epoch_before}, {committed_before}) to \
+                     ({epoch}, {committed})"
+                ),
             ));
         }
         if leader >= 0 {
@@ -301,16 +355,24 @@ impl Fields {
             return Ok(());
         };
         if (leader, epoch) != (node, newest) {
-            return Err(format!(
-                "node {leader} is reported as leader in epoch {epoch}, but node {node} was elected in epoch {newest}"
+            return Err(wrong(
+                format!("leader {node} in epoch {newest}"),
+                format!(
+                    "node {leader} is reported as leader in epoch {epoch}, but node {node} was elected in \
+                     epoch {newest}"
+                ),
             ));
         }
         // Only the leader knows the progress of the other voters.
         let has_all = |it: &&DescribeQuorumReplica| it.log_end_offset >= committed;
         let holders = state.current_voters.iter().filter(has_all).count();
         match NodeId(leader.unsigned_abs()) == connection.0 && holders * 2 <= state.current_voters.len() {
-            true => Err(format!(
-                "the high watermark is {committed}, but only {holders} voters are reported to have reached it"
+            true => Err(wrong(
+                "a majority at the high watermark",
+                format!(
+                    "the high watermark is {committed}, but only {holders} voters are reported to have \
+                     reached it"
+                ),
             )),
             false => Ok(()),
         }
@@ -318,23 +380,25 @@ impl Fields {
 }
 
 /// Checks the advertised API versions. `supported_version` is whether the broker supports the version of the request.
-pub(super) fn versions(response: &ApiVersionsResponse, supported_version: bool) -> Result<(), String> {
+pub(super) fn versions(response: &ApiVersionsResponse, supported_version: bool) -> Result<(), WrongField> {
     expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
     let error = if supported_version { ErrorCode::None } else { ErrorCode::UnsupportedVersion };
     expect_eq("error_code", response.error_code, error.code())?;
     let served = response.api_keys.iter().map(|api| (api.api_key, api.min_version, api.max_version));
     match served.eq(SUPPORTED.iter().map(|(api, low, high)| (api.code(), *low, *high))) {
         true => levels(response),
-        false => Err("the advertised API versions differ from the supported ones".to_owned()),
+        false => Err(wrong("the supported versions", "the advertised API versions differ from the supported ones")),
     }
 }
 
 /// Checks that the broker supports the finalized feature level.
-fn levels(response: &ApiVersionsResponse) -> Result<(), String> {
+fn levels(response: &ApiVersionsResponse) -> Result<(), WrongField> {
     let finalized = response.finalized_features.iter().map(|feature| feature.max_version_level).max();
     let supported = response.supported_features.iter().map(|feature| feature.max_version).max();
     match finalized <= supported {
         true => Ok(()),
-        false => Err("the finalized feature level is higher than the broker supports".to_owned()),
+        false => {
+            Err(wrong("a supported feature level", "the finalized feature level is higher than the broker supports"))
+        }
     }
 }

@@ -12,6 +12,8 @@ use tidelog_core::id::TopicId;
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
 
+use super::{WrongField, wrong};
+
 /// A request with one defect, in the newest supported version, and the expected error.
 type Case = (RequestBody, ErrorCode);
 
@@ -43,7 +45,7 @@ pub fn all() -> impl ExactSizeIterator<Item = &'static RequestBody> {
 }
 
 /// Checks that an invalid request is rejected with the expected error. Other requests always pass.
-pub(super) fn check(request: &RequestBody, response: &ResponseBody) -> Result<(), String> {
+pub(super) fn check(request: &RequestBody, response: &ResponseBody) -> Result<(), WrongField> {
     let Some((_, error)) = ALL.iter().find(|(invalid, _)| invalid == request) else { return Ok(()) };
     // A coordinator that is still loading accepts every heartbeat.
     let may_succeed = matches!(request, RequestBody::Heartbeat(_));
@@ -56,7 +58,9 @@ pub(super) fn check(request: &RequestBody, response: &ResponseBody) -> Result<()
             || TRANSIENT_ERRORS.iter().any(|transient| transient.code() == *code)
     };
     match errors(response).iter().find(|code| !allowed(code)) {
-        Some(code) => Err(format!("the invalid request {request:?} must fail with {error}, but got error code {code}")),
+        Some(code) => {
+            Err(wrong(format!("error {error}"), format!("error code {code} for the invalid request {request:?}")))
+        }
         None => Ok(()),
     }
 }

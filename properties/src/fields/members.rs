@@ -4,10 +4,10 @@
 use tidelog_core::kafka::messages::{DeleteRecordsPartition, DeleteRecordsPartitionResult, DeleteRecordsTopicResult};
 use tidelog_core::kafka::{RequestBody, ResponseBody};
 
-use super::expect_eq;
+use super::{WrongField, expect_eq};
 
 /// Checks that the response covers the requested items, in request order.
-pub(super) fn check_results(request: &RequestBody, response: &ResponseBody) -> Result<(), String> {
+pub(super) fn check_results(request: &RequestBody, response: &ResponseBody) -> Result<(), WrongField> {
     match (request, response) {
         (RequestBody::FindCoordinator(request), ResponseBody::FindCoordinator(response))
             if !response.coordinators.is_empty() =>
@@ -75,7 +75,7 @@ pub(super) fn check_results(request: &RequestBody, response: &ResponseBody) -> R
 }
 
 /// Does the same for requests that modify topics.
-fn check_topic_results(request: &RequestBody, response: &ResponseBody) -> Result<(), String> {
+fn check_topic_results(request: &RequestBody, response: &ResponseBody) -> Result<(), WrongField> {
     match (request, response) {
         (RequestBody::AlterConfigs(request), ResponseBody::AlterConfigs(response)) => {
             let request = request.resources.iter().map(|one| (one.resource_type, &one.resource_name));

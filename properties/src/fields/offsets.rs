@@ -8,7 +8,7 @@ use tidelog_core::kafka::messages::{
     OffsetForLeaderPartition, OffsetForLeaderPartitionResult,
 };
 
-use super::{Fields, Groups, Topic, expect_eq};
+use super::{Fields, Groups, Topic, WrongField, expect_eq, wrong};
 
 /// The special ListOffsets timestamps for the log start offset and the high watermark.
 const EARLIEST: i64 = -2;
@@ -52,19 +52,21 @@ impl Fields {
         request: &ListOffsetsRequest,
         response: &ListOffsetsResponse,
         groups: Groups<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), WrongField> {
         expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
         let wanted =
             request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it)));
         let mut returned =
             response.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.name.as_str(), it)));
         for (name, want) in wanted {
-            let (response_name, data) = returned.next().ok_or("a requested partition is missing")?;
+            let (response_name, data) = returned
+                .next()
+                .ok_or_else(|| wrong("a result for each partition", "a requested partition is missing"))?;
             let index = want.partition_index;
             if (name, index) != (response_name, data.partition_index) {
-                return Err(format!(
-                    "{name}-{index} was requested, but {response_name}-{} was returned",
-                    data.partition_index
+                return Err(wrong(
+                    "results in request order",
+                    format!("{name}-{index} was requested, but {response_name}-{} was returned", data.partition_index),
                 ));
             }
             if data.error_code != 0 {
@@ -78,15 +80,21 @@ impl Fields {
             };
             let none = data.offset == -1 && want.timestamp != EARLIEST && want.timestamp != LATEST;
             if !none && (data.offset < 0 || most.is_some_and(|most| data.offset > most)) {
-                return Err(format!(
-                    "offset {} for timestamp {} is outside the committed range of {name}-{index}",
-                    data.offset, want.timestamp
+                return Err(wrong(
+                    "a committed offset",
+                    format!(
+                        "offset {} for timestamp {} is outside the committed range of {name}-{index}",
+                        data.offset, want.timestamp
+                    ),
                 ));
             }
             if want.timestamp >= 0 && data.offset >= 0 && data.timestamp < want.timestamp {
-                return Err(format!(
-                    "{name}-{index} returned timestamp {}, which is before the requested {}",
-                    data.timestamp, want.timestamp
+                return Err(wrong(
+                    format!("timestamp {} or later", want.timestamp),
+                    format!(
+                        "{name}-{index} returned timestamp {}, which is before the requested {}",
+                        data.timestamp, want.timestamp
+                    ),
                 ));
             }
             if [EARLIEST, LATEST].contains(&want.timestamp) {
@@ -98,9 +106,11 @@ impl Fields {
             }
             let group = groups(Topic::Name(name), index).filter(|_| data.offset >= 0);
             let leads = group.map_or(Ok(()), |group| self.check_leader(group, node, data.leader_epoch));
-            leads.map_err(|problem| format!("{name}-{index}: {problem}"))?;
+            leads.map_err(|problem| problem.within(format_args!("{name}-{index}")))?;
         }
-        returned.next().map_or(Ok(()), |(name, _)| Err(format!("topic {name} has a result that was not requested")))
+        returned.next().map_or(Ok(()), |(name, _)| {
+            Err(wrong("only requested partitions", format!("topic {name} has a result that was not requested")))
+        })
     }
 
     pub(super) fn epoch_ends(
@@ -109,25 +119,29 @@ impl Fields {
         request: &OffsetForLeaderEpochRequest,
         response: &OffsetForLeaderEpochResponse,
         groups: Groups<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), WrongField> {
         expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
         let wanted =
             request.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.topic.as_str(), it)));
         let mut returned =
             response.topics.iter().flat_map(|topic| topic.partitions.iter().map(|it| (topic.topic.as_str(), it)));
         for (name, want) in wanted {
-            let (response_name, data) = returned.next().ok_or("a requested partition is missing")?;
+            let (response_name, data) = returned
+                .next()
+                .ok_or_else(|| wrong("a result for each partition", "a requested partition is missing"))?;
             let index = want.partition;
             if (name, index) != (response_name, data.partition) {
-                return Err(format!(
-                    "{name}-{index} was requested, but {response_name}-{} was returned",
-                    data.partition
+                return Err(wrong(
+                    "results in request order",
+                    format!("{name}-{index} was requested, but {response_name}-{} was returned", data.partition),
                 ));
             }
             let checked = self.epoch_end(request_seq, want, data, groups(Topic::Name(name), index));
-            checked.map_err(|problem| format!("epoch {} of {name}-{index}: {problem}", want.leader_epoch))?;
+            checked.map_err(|problem| problem.within(format_args!("epoch {} of {name}-{index}", want.leader_epoch)))?;
         }
-        returned.next().map_or(Ok(()), |(name, _)| Err(format!("topic {name} has a result that was not requested")))
+        returned.next().map_or(Ok(()), |(name, _)| {
+            Err(wrong("only requested partitions", format!("topic {name} has a result that was not requested")))
+        })
     }
 
     fn epoch_end(
@@ -136,19 +150,22 @@ impl Fields {
         want: &OffsetForLeaderPartition,
         data: &OffsetForLeaderPartitionResult,
         group: Option<RaftGroupId>,
-    ) -> Result<(), String> {
+    ) -> Result<(), WrongField> {
         let (requested_epoch, epoch, end) = (want.leader_epoch, data.leader_epoch, data.end_offset);
         let over = group.is_some_and(|group| self.ends.is_over(group, requested_epoch, request_seq));
         if data.error_code != 0 || (epoch, end) == (-1, -1) {
             expect_eq("leader_epoch of an error result", epoch, -1)?;
             expect_eq("end_offset of an error result", end, -1)?;
             return match data.error_code == 0 && over && requested_epoch >= 0 {
-                true => Err("no end offset was returned, although a later epoch has started".to_owned()),
+                true => Err(wrong("an end offset", "no end offset was returned, although a later epoch has started")),
                 false => Ok(()),
             };
         }
         if !(0..=requested_epoch).contains(&epoch) || end < 0 {
-            return Err(format!("the returned epoch {epoch} or end offset {end} is out of range"));
+            return Err(wrong(
+                "an epoch up to the requested one, and an offset",
+                format!("the returned epoch {epoch} or end offset {end} is out of range"),
+            ));
         }
         let Some(group) = group else { return Ok(()) };
         if requested_epoch == 0 {
@@ -156,7 +173,10 @@ impl Fields {
             let (least, most) = (self.ends.settled(group, request_seq), self.ends.of(group, i32::MAX));
             return match (least..=most).contains(&end) {
                 true => Ok(()),
-                false => Err(format!("the returned end offset is {end}, but the log ends between {least} and {most}")),
+                false => Err(wrong(
+                    format!("an offset from {least} to {most}"),
+                    format!("the returned end offset is {end}, but the log ends between {least} and {most}"),
+                )),
             };
         }
         // Epochs between the returned and the requested one have no records, so both must end at the same offset.
@@ -166,14 +186,17 @@ impl Fields {
             // offset.
             let deleted = expected < end && end <= self.committed(group).start;
             if !deleted && (end > expected || (over && end < expected)) {
-                return Err(format!(
-                    "the returned end offset is {end}, but the records up to epoch {epoch} end at offset \
-                     {expected}"
+                return Err(wrong(
+                    format!("offset {expected}"),
+                    format!(
+                        "the returned end offset is {end}, but the records up to epoch {epoch} end at offset \
+                         {expected}"
+                    ),
                 ));
             }
         }
         match over && epoch < requested_epoch && self.ends.of(group, epoch - 1) == end {
-            true => Err(format!("the returned epoch {epoch} has no records")),
+            true => Err(wrong("an epoch with records", format!("the returned epoch {epoch} has no records"))),
             false => Ok(()),
         }
     }

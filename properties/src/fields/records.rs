@@ -9,7 +9,7 @@ use tidelog_core::kafka::messages::{
 };
 use tidelog_core::kafka::{ErrorCode, Records};
 
-use super::{Connection, Fields, Groups, Range, Topic, expect_eq};
+use super::{Connection, Fields, Groups, Range, Topic, WrongField, expect_eq, wrong};
 
 /// The isolation level of a consumer that reads only committed records.
 const READ_COMMITTED: i8 = 1;
@@ -45,7 +45,7 @@ impl Fields {
         request: &FetchRequest,
         response: &FetchResponse,
         groups: Groups<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), WrongField> {
         expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
         expect_eq("session_id", response.session_id, 0)?;
         if response.error_code != 0 {
@@ -58,29 +58,40 @@ impl Fields {
             topic.partitions.iter().map(|partition| (topic.topic.as_str(), topic.topic_id, partition))
         });
         for (name, id, want) in wanted {
-            let (response_name, response_id, data) = returned.next().ok_or("a requested partition is missing")?;
+            let (response_name, response_id, data) = returned
+                .next()
+                .ok_or_else(|| wrong("a result for each partition", "a requested partition is missing"))?;
             let named = if id == TopicId::ZERO { name == response_name } else { id == response_id };
             if !named || want.partition != data.partition_index {
-                return Err(format!(
-                    "{name}-{} was requested, but {response_name}-{} was returned",
-                    want.partition, data.partition_index
+                return Err(wrong(
+                    "results in request order",
+                    format!(
+                        "{name}-{} was requested, but {response_name}-{} was returned",
+                        want.partition, data.partition_index
+                    ),
                 ));
             }
             let tp = PartitionRef { name, id, partition: want.partition };
             expect_eq(format_args!("preferred_read_replica of {tp}"), data.preferred_read_replica, -1)?;
-            self.isolation(request.isolation_level, data).map_err(|problem| format!("{tp}: {problem}"))?;
+            self.isolation(request.isolation_level, data).map_err(|problem| problem.within(&tp))?;
             if let Some(records) = data.records.as_ref().filter(|it| it.len() as i64 > want.partition_max_bytes.into())
                 && !is_one_batch(records)
             {
                 let (len, most) = (records.len(), want.partition_max_bytes);
-                return Err(format!("{tp} returned {len} bytes in several batches, but partition_max_bytes is {most}"));
+                return Err(wrong(
+                    format!("at most {most} bytes, or one batch"),
+                    format!("{tp} returned {len} bytes in several batches, but partition_max_bytes is {most}"),
+                ));
             }
             let (start, end) = (data.log_start_offset, data.high_watermark);
             let group = groups(Topic::of(name, id), want.partition);
             let hint = (&data.current_leader, response.node_endpoints.as_slice());
-            self.hint(hint, data.error_code, group).map_err(|problem| format!("{tp}: {problem}"))?;
+            self.hint(hint, data.error_code, group).map_err(|problem| problem.within(&tp))?;
             if !name.is_empty() && data.error_code == ErrorCode::UnknownTopicId.code() {
-                return Err(format!("{tp} was requested by name, but failed with UNKNOWN_TOPIC_ID"));
+                return Err(wrong(
+                    "UNKNOWN_TOPIC_OR_PARTITION",
+                    format!("{tp} was requested by name, but failed with UNKNOWN_TOPIC_ID"),
+                ));
             }
             if data.error_code != 0 {
                 continue;
@@ -88,33 +99,45 @@ impl Fields {
             let at = want.fetch_offset;
             let diverges = data.diverging_epoch.epoch >= 0;
             if !(0 <= start && start <= end && (diverges || (start <= at && at <= end))) {
-                return Err(format!(
-                    "the fetch at offset {at} of {tp} succeeded, but the returned log range is {start}..{end}"
+                return Err(wrong(
+                    format!("a log range that includes offset {at}"),
+                    format!(
+                        "the fetch at offset {at} of {tp} succeeded, but the returned log range is \
+                         {start}..{end}"
+                    ),
                 ));
             }
             if let Some(group) = group {
                 let committed = self.committed(group);
                 if end > committed.end || start > committed.start {
-                    return Err(format!(
-                        "the log range {start}..{end} of {tp} is ahead of the committed log, which ends at \
-                         offset {}",
-                        committed.end
+                    return Err(wrong(
+                        "a range within the committed log",
+                        format!(
+                            "the log range {start}..{end} of {tp} is ahead of the committed log, which ends at \
+                             offset {}",
+                            committed.end
+                        ),
                     ));
                 }
                 let before = self.last_fetched.insert((connection, group), Range { start, end }).unwrap_or_default();
                 if end < before.end || start < before.start {
-                    return Err(format!(
-                        "the log range of {tp} went back from {}..{} to {start}..{end}",
-                        before.start, before.end
+                    return Err(wrong(
+                        "no decrease",
+                        format!(
+                            "the log range of {tp} went back from {}..{} to {start}..{end}",
+                            before.start, before.end
+                        ),
                     ));
                 }
             }
         }
-        returned.next().map_or(Ok(()), |(name, ..)| Err(format!("topic {name} has a result that was not requested")))
+        returned.next().map_or(Ok(()), |(name, ..)| {
+            Err(wrong("only requested partitions", format!("topic {name} has a result that was not requested")))
+        })
     }
 
     /// Checks the last stable offset and the aborted transactions that a Fetch returns for one partition.
-    fn isolation(&self, level: i8, data: &PartitionData) -> Result<(), String> {
+    fn isolation(&self, level: i8, data: &PartitionData) -> Result<(), WrongField> {
         let aborted = data.aborted_transactions.as_deref().unwrap_or_default();
         if level != READ_COMMITTED || !self.has_transactions {
             expect_eq("number of aborted transactions", aborted.len(), 0)?;
@@ -124,13 +147,17 @@ impl Fields {
             return expect_eq("last_stable_offset", stable, end);
         }
         if !(start..=end).contains(&stable) {
-            return Err(format!("the last stable offset {stable} is outside the log range {start}..{end}"));
+            return Err(wrong(
+                format!("an offset from {start} to {end}"),
+                format!("the last stable offset {stable} is outside the log range {start}..{end}"),
+            ));
         }
         let records = data.records.as_ref().filter(|_| level == READ_COMMITTED).map(Records::to_bytes);
         match views(records.unwrap_or_default(), Check::Header).flatten().last().map(|it| it.last_offset().0) {
-            Some(last) if last >= stable => {
-                Err(format!("a read_committed fetch returned offset {last}, but the last stable offset is {stable}"))
-            }
+            Some(last) if last >= stable => Err(wrong(
+                format!("only offsets below {stable}"),
+                format!("a read_committed fetch returned offset {last}, but the last stable offset is {stable}"),
+            )),
             _ => Ok(()),
         }
     }
@@ -140,7 +167,7 @@ impl Fields {
         request: &ProduceRequest,
         response: &ProduceResponse,
         groups: Groups<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), WrongField> {
         expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
         let wanted = request
             .topic_data
@@ -151,16 +178,22 @@ impl Fields {
             .iter()
             .flat_map(|topic| topic.partition_responses.iter().map(|partition| (topic.name.as_str(), partition)));
         for (name, index) in wanted {
-            let (response_name, data) = returned.next().ok_or("a partition of the request is missing")?;
+            let (response_name, data) = returned
+                .next()
+                .ok_or_else(|| wrong("a result for each partition", "a partition of the request is missing"))?;
             if (name, index) != (response_name, data.index) {
-                return Err(format!(
-                    "the request wrote to {name}-{index}, but the result is for {response_name}-{}",
-                    data.index
+                return Err(wrong(
+                    "results in request order",
+                    format!(
+                        "the request wrote to {name}-{index}, but the result is for {response_name}-{}",
+                        data.index
+                    ),
                 ));
             }
             let group = groups(Topic::Name(name), index);
             let hint = (&data.current_leader, response.node_endpoints.as_slice());
-            self.hint(hint, data.error_code, group).map_err(|problem| format!("{name}-{index}: {problem}"))?;
+            self.hint(hint, data.error_code, group)
+                .map_err(|problem| problem.within(format_args!("{name}-{index}")))?;
             if !(-1..=1).contains(&request.acks) {
                 let invalid_acks = ErrorCode::InvalidRequiredAcks.code();
                 expect_eq(
@@ -182,18 +215,27 @@ impl Fields {
             // this name.
             let start = group.map_or(i64::MAX, |group| self.committed(group).start).max(data.base_offset);
             if data.base_offset >= 0 && !(0..=start).contains(&data.log_start_offset) {
-                return Err(format!(
-                    "{name}-{index} has an impossible log start offset {} for base offset {}",
-                    data.log_start_offset, data.base_offset
+                return Err(wrong(
+                    "a log start offset that the partition has reached",
+                    format!(
+                        "{name}-{index} has an impossible log start offset {} for base offset {}",
+                        data.log_start_offset, data.base_offset
+                    ),
                 ));
             }
             let end = group.map(|group| self.committed(group).end);
             if end.is_some_and(|end| data.base_offset >= end) {
-                return Err(format!("base offset {} of {name}-{index} is not committed", data.base_offset));
+                return Err(wrong(
+                    "an acknowledgement only for a committed batch",
+                    format!("base offset {} of {name}-{index} is not committed", data.base_offset),
+                ));
             }
         }
         returned.next().map_or(Ok(()), |(name, _)| {
-            Err(format!("topic {name} has a result for a partition that the request did not write to"))
+            Err(wrong(
+                "only requested partitions",
+                format!("topic {name} has a result for a partition that the request did not write to"),
+            ))
         })
     }
 
@@ -204,16 +246,24 @@ impl Fields {
         (hint, endpoints): (&LeaderIdAndEpoch, &[NodeEndpoint]),
         error: i16,
         group: Option<RaftGroupId>,
-    ) -> Result<(), String> {
+    ) -> Result<(), WrongField> {
         let (leader, epoch) = (hint.leader_id, hint.leader_epoch);
         if leader == -1 {
             return expect_eq("leader_epoch of an empty leader hint", epoch, -1);
         }
         if error == 0 {
-            return Err(format!("a successful result has a leader hint for node {leader}"));
+            return Err(wrong(
+                "a leader hint only with an error",
+                format!("a successful result has a leader hint for node {leader}"),
+            ));
         }
         let at = endpoints.iter().find(|endpoint| endpoint.node_id == leader);
-        let at = at.ok_or_else(|| format!("the leader hint names node {leader}, but its endpoint is missing"))?;
+        let at = at.ok_or_else(|| {
+            wrong(
+                "an endpoint for the leader",
+                format!("the leader hint names node {leader}, but its endpoint is missing"),
+            )
+        })?;
         self.cluster.check_address(leader, &at.host, at.port)?;
         group.map_or(Ok(()), |group| self.check_leader(group, leader, epoch))
     }

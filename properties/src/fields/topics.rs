@@ -13,7 +13,7 @@ use tidelog_core::kafka::messages::{
 };
 use tidelog_core::level::FeatureLevel;
 
-use super::{Fields, Groups, Topic, expect_eq};
+use super::{Fields, Groups, Topic, WrongField, expect_eq, wrong};
 
 /// Config sources.
 const FROM_TOPIC: i8 = 1;
@@ -103,11 +103,21 @@ impl Topics {
     }
 
     /// Checks a reported topic against the requests and, if it has an id, against earlier reports of that id.
-    pub(super) fn check_topic(&mut self, id: TopicId, name: &str, parts: usize, replicas: usize) -> Result<(), String> {
+    pub(super) fn check_topic(
+        &mut self,
+        id: TopicId,
+        name: &str,
+        parts: usize,
+        replicas: usize,
+    ) -> Result<(), WrongField> {
         let grown = self.grown.get(name).is_some_and(|grown| grown.contains(&parts));
         if !grown && !self.was_requested(name, |request| has_shape(request, parts, replicas)) {
-            return Err(format!(
-                "topic {name} has {parts} partitions with {replicas} replicas, which no client requested"
+            return Err(wrong(
+                "the requested counts",
+                format!(
+                    "topic {name} has {parts} partitions with {replicas} replicas, which no client \
+                     requested"
+                ),
             ));
         }
         if id == TopicId::ZERO {
@@ -118,7 +128,10 @@ impl Topics {
         let same = *known == reported || (grown && (&known.0, known.2) == (&reported.0, reported.2));
         match same || self.grown.contains_key(name) {
             true => Ok(()),
-            false => Err(format!("(name, partitions, replicas) of topic {id} changed from {known:?} to {reported:?}")),
+            false => Err(wrong(
+                "no change",
+                format!("(name, partitions, replicas) of topic {id} changed from {known:?} to {reported:?}"),
+            )),
         }
     }
 }
@@ -155,7 +168,7 @@ impl Fields {
         request: &CreateTopicsRequest,
         response: &CreateTopicsResponse,
         groups: Groups<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), WrongField> {
         expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
         let names = distinct(request.topics.iter().map(|topic| topic.name.as_str()));
         expect_eq("number of topics", response.topics.len(), names.len())?;
@@ -163,7 +176,7 @@ impl Fields {
             expect_eq("topic name", result.name.as_str(), name)?;
             let spec = request.topics.iter().find(|topic| topic.name == name).expect("the name comes from the request");
             let checked = self.creation(spec, result, request.validate_only, groups);
-            checked.map_err(|problem| format!("topic {name}: {problem}"))?;
+            checked.map_err(|problem| problem.within(format_args!("topic {name}")))?;
         }
         Ok(())
     }
@@ -174,7 +187,7 @@ impl Fields {
         result: &CreatableTopicResult,
         validate_only: bool,
         groups: Groups<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), WrongField> {
         let (id, parts, replicas) = (result.topic_id, result.num_partitions, result.replication_factor);
         let configs = result.configs.as_deref().unwrap_or_default();
         expect_eq("error_message present", result.error_message.is_some(), result.error_code != 0)?;
@@ -187,7 +200,10 @@ impl Fields {
         let count = |count: i64| usize::try_from(count).ok().filter(|count| *count > 0);
         let shape = count(parts.into()).zip(count(replicas.into()));
         let Some((parts, replicas)) = shape.filter(|(parts, replicas)| has_shape(request, *parts, *replicas)) else {
-            return Err(format!("{parts} partitions with {replicas} replicas do not match the request"));
+            return Err(wrong(
+                "the requested counts",
+                format!("{parts} partitions with {replicas} replicas do not match the request"),
+            ));
         };
         expect_eq("number of configs", configs.len(), DEFINITIONS.len())?;
         for (setting, config) in DEFINITIONS.iter().zip(configs) {
@@ -197,7 +213,10 @@ impl Fields {
                 || (expected.1 == FROM_DEFAULT && self.topics.may_have(&request.name, setting, reported));
             let fits = is_current && config.name == setting.name;
             if !fits || config.read_only || config.is_sensitive {
-                return Err(format!("got {config:?}, but {} should be {expected:?}", setting.name));
+                return Err(wrong(
+                    "the requested config",
+                    format!("got {config:?}, but {} should be {expected:?}", setting.name),
+                ));
             }
         }
         expect_eq("topic id absent", id == TopicId::ZERO, validate_only)?;
@@ -207,12 +226,16 @@ impl Fields {
         self.topics.check_topic(id, &request.name, parts, replicas)?;
         let known = groups(Topic::Name(&request.name), 0);
         match known.is_some() && known != groups(Topic::Id(id), 0) {
-            true => Err(format!("the returned id {id} belongs to another topic")),
+            true => Err(wrong("a new topic id", format!("the returned id {id} belongs to another topic"))),
             false => Ok(()),
         }
     }
 
-    pub(super) fn deleted(&self, request: &DeleteTopicsRequest, response: &DeleteTopicsResponse) -> Result<(), String> {
+    pub(super) fn deleted(
+        &self,
+        request: &DeleteTopicsRequest,
+        response: &DeleteTopicsResponse,
+    ) -> Result<(), WrongField> {
         expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
         let by_name = request.topic_names.iter().map(|name| (Some(name.as_str()), TopicId::ZERO));
         let either = request.topics.iter().map(|topic| (topic.name.as_deref(), topic.topic_id));
@@ -222,9 +245,12 @@ impl Fields {
             let DeletableTopicResult { name: response_name, topic_id, error_code, error_message } = result;
             let named = name.is_none_or(|name| response_name.as_deref() == Some(name));
             if !named || !((id == TopicId::ZERO) || id == *topic_id) {
-                return Err(format!(
-                    "the request deleted {name:?} with id {id}, but the result is for {response_name:?} with id \
-                     {topic_id}"
+                return Err(wrong(
+                    "results in request order",
+                    format!(
+                        "the request deleted {name:?} with id {id}, but the result is for {response_name:?} \
+                         with id {topic_id}"
+                    ),
                 ));
             }
             expect_eq("error_message present", error_message.is_some(), *error_code != 0)?;
@@ -236,9 +262,12 @@ impl Fields {
                 || response_name.is_none()
                 || known.is_some_and(|known| Some(known) != response_name.as_ref())
             {
-                return Err(format!(
-                    "the deleted topic is reported as {response_name:?} with id {topic_id}, but that id belonged \
-                     to {known:?}"
+                return Err(wrong(
+                    "the name of the deleted topic",
+                    format!(
+                        "the deleted topic is reported as {response_name:?} with id {topic_id}, but that id \
+                         belonged to {known:?}"
+                    ),
                 ));
             }
         }
@@ -250,13 +279,16 @@ impl Fields {
         node: NodeId,
         request: &DescribeConfigsRequest,
         response: &DescribeConfigsResponse,
-    ) -> Result<(), String> {
+    ) -> Result<(), WrongField> {
         expect_eq("throttle_time_ms", response.throttle_time_ms, 0)?;
         expect_eq("number of resources", response.results.len(), request.resources.len())?;
         for (want, result) in request.resources.iter().zip(&response.results) {
             let (kind, name) = (want.resource_type, &want.resource_name);
             if (kind, name) != (result.resource_type, &result.resource_name) {
-                return Err(format!("resource {name} was requested, but {} was returned", result.resource_name));
+                return Err(wrong(
+                    "results in request order",
+                    format!("resource {name} was requested, but {} was returned", result.resource_name),
+                ));
             }
             expect_eq("error_message present", result.error_message.is_some(), result.error_code != 0)?;
             if result.error_code != 0 {
@@ -270,8 +302,12 @@ impl Fields {
                 fits && documented && !config.is_sensitive && (request.include_synonyms || config.synonyms.is_empty())
             };
             if let Some(config) = result.configs.iter().find(|config| !is_consistent(config)) {
-                return Err(format!(
-                    "resource {name} has a config with wrong synonyms, documentation or sensitivity: {config:?}"
+                return Err(wrong(
+                    "the requested attributes",
+                    format!(
+                        "resource {name} has a config with wrong synonyms, documentation or sensitivity: \
+                         {config:?}"
+                    ),
                 ));
             }
             match kind {
@@ -287,7 +323,7 @@ impl Fields {
         &self,
         want: &DescribeConfigsResource,
         described: &DescribeConfigsResult,
-    ) -> Result<(), String> {
+    ) -> Result<(), WrongField> {
         let name = &want.resource_name;
         let keys = want.configuration_keys.as_ref().filter(|keys| !keys.is_empty());
         let wanted = |setting: &&Definition| keys.is_none_or(|keys| keys.iter().any(|key| key == setting.name));
@@ -309,17 +345,20 @@ impl Fields {
         };
         match self.topics.was_requested(name, fits) {
             true => Ok(()),
-            false => Err(format!("topic {name} has configs that no client requested: {:?}", described.configs)),
+            false => Err(wrong(
+                "the requested configs",
+                format!("topic {name} has configs that no client requested: {:?}", described.configs),
+            )),
         }
     }
 }
 
 /// Checks that a broker's configs contain its own id.
-fn check_broker_configs(node: NodeId, described: &DescribeConfigsResult) -> Result<(), String> {
+fn check_broker_configs(node: NodeId, described: &DescribeConfigsResult) -> Result<(), WrongField> {
     let number = node.to_string();
     let own = described.configs.iter().filter(|config| ["node.id", "broker.id"].contains(&config.name.as_str()));
     own.map(|config| config.value.as_ref()).try_for_each(|value| match value == Some(&number) {
         true => Ok(()),
-        false => Err(format!("broker {node} reports its own id as {value:?}")),
+        false => Err(wrong(format!("id {node}"), format!("broker {node} reports its own id as {value:?}"))),
     })
 }

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use super::{History, Line, OpId, Step};
 
 const VERSION: u32 = 1;
+/// The longest topic label. The checkers handle the label once for each record.
+const TOPIC_BYTES_MAX: usize = 512;
 
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -60,7 +62,7 @@ impl History {
 
     /// Parses a history from JSON lines. Skips blank lines, comments, trailing commas and byte order marks.
     pub fn from_json_lines(text: &str) -> Result<Self, ReadError> {
-        let lines = (1u64..).zip(tidelog_text::lines(text).map(tidelog_text::json::strict));
+        let lines = (1u64..).zip(tidelog_text::lines(text).map(without_comments));
         let mut lines = lines.filter(|(_, line)| !line.trim().is_empty());
         let (_, header) = lines.next().ok_or(ReadError::NoHeader)?;
         let header: Header = serde_json::from_str(&header).map_err(|_| ReadError::NoHeader)?;
@@ -73,6 +75,9 @@ impl History {
             let line: Line = serde_json::from_str(&line).map_err(|error| invalid(error.to_string()))?;
             match line {
                 Line::Invoke { id, process, time, op } => {
+                    if op.topic().len() > TOPIC_BYTES_MAX {
+                        return Err(invalid(format!("the topic is longer than {TOPIC_BYTES_MAX} bytes")));
+                    }
                     let expected = history.invoke(process, time, op);
                     if expected != id {
                         return Err(invalid(format!(
@@ -102,6 +107,13 @@ impl History {
             }
         }
     }
+}
+
+/// Removes comments and trailing commas. That scans the line once for each unterminated `/*`, so a line with many of them
+/// goes to the parser unchanged.
+fn without_comments(line: &str) -> String {
+    let after_last_comment = line.rsplit("*/").next().unwrap_or(line);
+    if after_last_comment.matches("/*").count() > 8 { line.to_owned() } else { tidelog_text::json::strict(line) }
 }
 
 fn push_line(text: &mut String, value: &impl Serialize) {

@@ -1,7 +1,8 @@
 //! Checks that a new producer fences the earlier ones of its transactional id, and that nothing else does.
 
-use super::{Transactions, seconds};
+use super::Transactions;
 use crate::violation::Violations;
+use crate::{Details, Fact, Stamp, Subject};
 
 /// A transaction that is younger than this, in microseconds, cannot have timed out. A coordinator waits at least a
 /// second, by a clock that may be fast.
@@ -17,7 +18,7 @@ pub struct Session(usize);
 struct SessionInfo {
     id: String,
     started: u64,
-    initialized: Option<u64>,
+    initialized: Option<Stamp>,
     /// No transaction that began before this time is still open.
     settled: u64,
     /// Whether the producer may have created its transactional id again after the id expired.
@@ -37,21 +38,28 @@ impl Producers {
         &self.sessions[session.0].id
     }
 
-    /// Checks a successful commit, given when its transaction began and when it was first sent.
-    pub(super) fn committed(&mut self, session: Session, (began, sent): (u64, u64), violations: &mut Violations) {
-        self.sessions[session.0].settled = sent;
+    /// Checks a successful commit, given when its transaction began, when it was first sent, and when it ended.
+    pub(super) fn committed(
+        &mut self,
+        session: Session,
+        [began, sent, ended]: [Stamp; 3],
+        violations: &mut Violations,
+    ) {
+        self.sessions[session.0].settled = sent.at;
         let own = &self.sessions[session.0];
         let Some(initialized) = own.initialized.filter(|_| !own.may_outlive_id) else { return };
-        let newer = self.sessions[session.0..].iter().filter(|other| other.id == own.id && other.started > initialized);
-        let Some(fenced_at) = newer.filter_map(|other| other.initialized).find(|at| *at < began) else { return };
+        let newer =
+            self.sessions[session.0..].iter().filter(|other| other.id == own.id && other.started > initialized.at);
+        let Some(fenced_at) = newer.filter_map(|other| other.initialized).find(|it| it.at < began.at) else { return };
         violations.add("zombie-write", own.id.clone(), || {
             let message = format!("A producer of {} committed a transaction after it had been fenced.", own.id);
-            let evidence = vec![
-                format!("{}: the producer initialized", seconds(initialized)),
-                format!("{}: a newer producer initialized", seconds(fenced_at)),
-                format!("{}: the first producer began the transaction", seconds(began)),
-            ];
-            (message, evidence)
+            let details = Details::new("the old producer's commit fails with PRODUCER_FENCED", "it succeeds")
+                .about([Subject::TransactionalId(own.id.clone())])
+                .fact(initialized.fact(format!("A producer initializes {}", own.id)))
+                .fact(fenced_at.fact(format!("A newer producer initializes {}", own.id)))
+                .fact(began.fact("The old producer begins a transaction"))
+                .fact(ended.fact("The old producer's commit succeeds"));
+            (message, details)
         });
     }
 }
@@ -59,7 +67,7 @@ impl Producers {
 impl Transactions {
     /// Records that a new producer started to initialize a transactional id.
     pub fn initializing(&mut self, transactional_id: &str) -> Session {
-        let (id, started) = (transactional_id.to_owned(), self.now);
+        let (id, started) = (transactional_id.to_owned(), self.now.at);
         let info = SessionInfo { id, started, initialized: None, settled: started, may_outlive_id: false };
         self.producers.sessions.push(info);
         Session(self.producers.sessions.len() - 1)
@@ -73,7 +81,7 @@ impl Transactions {
     /// Records that an InitProducerId request without a producer id reached a broker. Each one may fence a producer,
     /// even if it is that producer's own delayed request.
     pub fn takeover_requested(&mut self, transactional_id: &str) {
-        self.producers.takeovers.push((transactional_id.to_owned(), self.now));
+        self.producers.takeovers.push((transactional_id.to_owned(), self.now.at));
     }
 
     /// Records that an InitProducerId request with a producer id reached a cluster that may have expired the
@@ -85,7 +93,7 @@ impl Transactions {
 
     /// Records an event that may abort any transaction early: an operator's request, or a leap of a broker's clock.
     pub fn interrupted(&mut self) {
-        self.producers.interrupted = Some(self.now);
+        self.producers.interrupted = Some(self.now.at);
     }
 
     /// Checks a producer that stopped because it was fenced.
@@ -95,18 +103,21 @@ impl Transactions {
         let SessionInfo { id, started, settled, .. } = &fencing.sessions[session.0];
         let takeovers = fencing.takeovers.iter().filter(|(of, at)| of == id && at + EFFECT_WITHIN >= *started);
         let interrupted = fencing.interrupted.is_some_and(|at| at + EFFECT_WITHIN >= *settled);
-        if takeovers.count() > 1 || interrupted || self.now - settled >= TIMEOUT_MIN {
+        if takeovers.count() > 1 || interrupted || self.now.at - settled >= TIMEOUT_MIN {
             return;
         }
         self.violations.add("fenced-without-cause", id.clone(), || {
             let message = format!(
                 "A producer of {id} was fenced, although it had no successor and its transaction had not timed out."
             );
-            let evidence = vec![
-                format!("{}: the producer last initialized or committed", seconds(*settled)),
-                format!("{}: the producer was fenced", seconds(self.now)),
-            ];
-            (message, evidence)
+            let details = Details::new(
+                "the producer keeps its epoch",
+                format!("it is fenced after {} ms", (self.now.at - settled) / 1_000),
+            )
+            .about([Subject::TransactionalId(id.clone())])
+            .fact(Fact::new(*settled, format!("The only producer of {id} initializes or commits")))
+            .fact(self.now.fact("The producer is fenced"));
+            (message, details)
         });
     }
 }

@@ -5,8 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_core::id::ProducerId;
 use tidelog_core::kafka::messages::DescribedTransaction;
 
-use super::{Partition, seconds};
-use crate::violation::{Violation, Violations};
+use super::Partition;
+use crate::violation::Violations;
+use crate::{DetailedViolation, Details, Fact, Stamp, Subject};
 
 /// Finds hanging transactions (KIP-664): a transaction that is open in a partition both before and after a
 /// DescribeTransactions call must be in that call's result, together with the partition.
@@ -16,6 +17,7 @@ use crate::violation::{Violation, Violations};
 #[derive(Debug, Default)]
 pub struct OpenTransactions {
     before: BTreeSet<(Partition, ProducerId, i64)>,
+    observed_at: Stamp,
     described: Option<Vec<DescribedTransaction>>,
     violations: Violations,
 }
@@ -38,7 +40,8 @@ impl OpenTransactions {
 
     /// Checks the partition, producer id and first offset of the open transactions that DescribeProducers shows. Only
     /// a broker that has just confirmed its leadership may be the source, because any other may be behind.
-    pub fn observed(&mut self, now: u64, open: BTreeSet<(Partition, ProducerId, i64)>) {
+    pub fn observed(&mut self, now: impl Into<Stamp>, open: BTreeSet<(Partition, ProducerId, i64)>) {
+        let earlier = std::mem::replace(&mut self.observed_at, now.into());
         let before = std::mem::replace(&mut self.before, open);
         let Some(described) = self.described.take() else { return };
         for ((topic, index), producer, start) in before.intersection(&self.before) {
@@ -55,17 +58,33 @@ impl OpenTransactions {
                     "Producer {producer} has a transaction open at offset {start} of {topic}-{index} that no \
                      coordinator will end."
                 );
-                let state = match described.iter().find(|it| it.producer_id == producer.0) {
-                    Some(it) => format!("{} is in state {}", it.transactional_id, it.transaction_state),
+                let owner = described.iter().find(|it| it.producer_id == producer.0);
+                let state = match owner {
+                    Some(it) => {
+                        format!("{} is in state {}, without the partition", it.transactional_id, it.transaction_state)
+                    }
                     None => "no transactional id has this producer id".to_owned(),
                 };
-                (message, vec![format!("{}: {state}", seconds(now))])
+                let open = format!("an open transaction of producer {producer} at offset {start} of {topic}-{index}");
+                let details = Details::new(
+                    format!("a coordinator has {topic}-{index} in a transaction of producer {producer}"),
+                    &state,
+                )
+                .about([
+                    Subject::Partition(topic.clone(), *index),
+                    Subject::Offset(*start),
+                    Subject::Producer(producer.0),
+                ])
+                .about(owner.map(|it| Subject::TransactionalId(it.transactional_id.clone())))
+                .fact(earlier.fact(format!("DescribeProducers shows {open}")))
+                .fact(self.observed_at.fact(format!("The transaction is still open, but {state}")));
+                (message, details)
             });
         }
     }
 
     /// Returns the violations found so far.
-    pub fn violations(&self) -> Vec<Violation> {
+    pub fn violations(&self) -> Vec<DetailedViolation> {
         self.violations.clone().into_vec()
     }
 }
@@ -101,7 +120,15 @@ impl StableOffsets {
                      was {target} more than {} ms ago.",
                     self.limit / 1_000
                 );
-                (message, vec![format!("{}: the high watermark was sampled", seconds(since))])
+                let details = Details::new(
+                    format!("last stable offset {target} within {} ms", self.limit / 1_000),
+                    format!("still {last_stable} after {} ms", (received - since) / 1_000),
+                )
+                .about([Subject::Partition(topic.clone(), *index), Subject::Offset(last_stable)])
+                .fact(Fact::new(since, format!("The high watermark of {topic}-{index} is {target}")))
+                .fact(Fact::new(since + self.limit, "Deadline: every transaction that was open must have timed out"))
+                .fact(Fact::new(received, format!("The transaction at offset {last_stable} is still open")));
+                (message, details)
             });
         }
     }
@@ -112,7 +139,7 @@ impl StableOffsets {
     }
 
     /// Returns the violations found so far.
-    pub fn violations(&self) -> Vec<Violation> {
+    pub fn violations(&self) -> Vec<DetailedViolation> {
         self.violations.clone().into_vec()
     }
 }

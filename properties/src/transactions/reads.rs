@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::{Content, Partition, Poll, State, Transactions, Write, seconds};
+use super::{Content, Partition, Poll, State, Transactions, Write};
 use crate::violation::Violations;
+use crate::{Details, Fact, Subject};
 
 impl Transactions {
     /// Checks a poll that moved a consumer through the offsets `range` of a partition. `records` holds the offset and
@@ -15,7 +16,7 @@ impl Transactions {
         }
         let mut values: Vec<u64> = records.iter().map(|(_, value)| *value).collect();
         values.sort_unstable();
-        self.polls.push(Poll { partition: partition.clone(), range, values, at: self.now });
+        self.polls.push(Poll { partition: partition.clone(), range, values, stamp: self.now });
     }
 
     /// Like [`Transactions::polled`], for a read of the whole partition after all transactions have ended.
@@ -34,34 +35,47 @@ impl Transactions {
         let (topic, index) = partition;
         let Some(write) = self.writes.get_mut(&value).filter(|write| write.partition == *partition) else {
             return self.violations.add("unexplained", topic.clone(), || {
-                (format!("The record at offset {offset} of {topic}-{index} was never sent there."), Vec::new())
+                let details = Details::new("a value that was sent to the partition", format!("value {value}"))
+                    .about([Subject::Partition(topic.clone(), *index), Subject::Offset(offset)])
+                    .fact(self.now.fact(format!("A consumer receives value {value} at offset {offset}")));
+                (format!("The record at offset {offset} of {topic}-{index} was never sent there."), details)
             });
         };
-        write.read = true;
+        write.read.get_or_insert(self.now);
+        write.offset.get_or_insert(offset);
         let info = &mut self.transactions[write.transaction.0];
         info.read = true;
         if info.state == State::Open {
-            let began = format!("{}: its transaction began", seconds(info.began));
+            let write = &self.writes[&value];
+            let details = Details::new(
+                format!("offset {offset} is hidden while its transaction is open"),
+                "it is returned as committed",
+            );
+            let details = self.explain(write, details.facts(self.previous_commit(write))).facts(write.read_fact());
             self.violations.add("intermediate-read", topic.clone(), || {
                 let message = format!(
                     "A read_committed consumer read the record at offset {offset} of {topic}-{index} before its \
                      producer had sent a commit."
                 );
-                (message, vec![began, format!("{}: the consumer read the record", seconds(self.now))])
+                (message, details)
             });
         }
-        self.acknowledged(value, offset);
+        self.check_offset(value, offset);
     }
 
     pub(super) fn check_aborted_reads(&self, violations: &mut Violations) {
-        for write in self.writes.values().filter(|write| write.read && self.info(write).state == State::Aborted) {
+        for write in
+            self.writes.values().filter(|write| write.read.is_some() && self.info(write).state == State::Aborted)
+        {
             let ((topic, index), offset) = (&write.partition, write.offset.unwrap_or(-1));
             violations.add("aborted-read", topic.clone(), || {
                 let message = format!(
                     "A read_committed consumer read the record at offset {offset} of {topic}-{index}, although its \
                      transaction was aborted."
                 );
-                (message, vec![self.describe(write)])
+                let details =
+                    Details::new(format!("the consumer skips the aborted offset {offset}"), "it receives the record");
+                (message, self.explain(write, details).facts(write.read_fact()))
             });
         }
     }
@@ -77,7 +91,7 @@ impl Transactions {
         same_account.iter().any(|later| {
             let info = self.info(later);
             let is_later = later.offset.is_none() || later.offset > write.offset;
-            is_later && info.state != State::Aborted && info.commit_sent.is_some_and(|sent| sent <= at)
+            is_later && info.state != State::Aborted && info.commit_sent.is_some_and(|sent| sent.at <= at)
         })
     }
 
@@ -99,7 +113,7 @@ impl Transactions {
             for (offset, value) in passed.filter(|(_, value)| poll.values.binary_search(value).is_err()) {
                 let (write, (topic, index)) = (&self.writes[value], &poll.partition);
                 if let Content::Balance { account, .. } = &write.content
-                    && self.may_be_compacted(write, &accounts[account], poll.at)
+                    && self.may_be_compacted(write, &accounts[account], poll.stamp.at)
                 {
                     continue;
                 }
@@ -108,8 +122,17 @@ impl Transactions {
                         "A read_committed consumer skipped the record at offset {offset} of {topic}-{index}, \
                          although its transaction committed."
                     );
-                    let read = format!("{}: the consumer read the offsets {:?}", seconds(poll.at), poll.range);
-                    (message, vec![self.describe(write), read])
+                    let details = Details::new(
+                        format!("the consumer receives the committed offset {offset}"),
+                        "it skips the record",
+                    )
+                    .facts(self.related_facts(write, poll.stamp.at));
+                    let read = format!(
+                        "A read_committed consumer reads {topic}-{index} from offset {} to {} without offset \
+                         {offset}",
+                        poll.range.start, poll.range.end
+                    );
+                    (message, self.explain(write, details).fact(poll.stamp.fact(read)))
                 });
             }
         }
@@ -128,10 +151,19 @@ impl Transactions {
                 let (topic, index) = &write.partition;
                 violations.add("torn-transaction", topic.clone(), || {
                     let message = format!("A record of a committed transaction is missing from {topic}-{index}.");
-                    (message, vec![self.describe(write)])
+                    let details = Details::new(
+                        "the final read returns the record",
+                        format!("it ends at offset {} without it", range.end),
+                    );
+                    (message, self.explain(write, details).facts(self.final_read("does not return the record")))
                 });
             }
         }
+    }
+
+    /// `result` completes the sentence "The final read ...".
+    fn final_read(&self, result: &str) -> Option<Fact> {
+        Some(self.polls[*self.final_reads.values().max()?].stamp.fact(format!("The final read {result}")))
     }
 
     /// Returns the records of the final reads.
@@ -151,7 +183,11 @@ impl Transactions {
         let sum: i64 = latest.values().map(|(_, balance)| balance).sum();
         if sum != 0 {
             violations.add("unbalanced-accounts", String::new(), || {
-                (format!("Transfers changed the sum of {} accounts by {sum}.", latest.len()), Vec::new())
+                let accounts = self.final_records().find(|write| matches!(write.content, Content::Balance { .. }));
+                let details = Details::new("a sum of 0", format!("a sum of {sum}"))
+                    .about(accounts.map(|write| Subject::Topic(write.partition.0.clone())))
+                    .facts(self.final_read(&format!("finds balances that add up to {sum}")));
+                (format!("Transfers changed the sum of {} accounts by {sum}.", latest.len()), details)
             });
         }
     }
@@ -165,7 +201,11 @@ impl Transactions {
             if let Some(first) = outputs.insert((input, *offset), write) {
                 violations.add("copied-twice", topic.clone(), || {
                     let message = format!("The input at offset {offset} of {topic}-{index} has two committed outputs.");
-                    (message, vec![self.describe(first), self.describe(write)])
+                    let details = Details::new(
+                        format!("one committed output for offset {offset} of {topic}-{index}"),
+                        format!("outputs in the transactions {} and {}", first.transaction.0, write.transaction.0),
+                    );
+                    (message, self.explain(write, self.explain(first, details)))
                 });
             }
             if *offset >= committed {
@@ -174,7 +214,13 @@ impl Transactions {
                         "The input at offset {offset} of {topic}-{index} has a committed output, but the group's \
                          committed offset is {committed}."
                     );
-                    (message, vec![self.describe(write)])
+                    let details =
+                        Details::new(format!("a committed offset above {offset}"), format!("offset {committed}"));
+                    (
+                        message,
+                        self.explain(write, details)
+                            .facts(self.final_read(&format!("finds the committed offset {committed}"))),
+                    )
                 });
             }
         }
@@ -186,7 +232,13 @@ impl Transactions {
                         "The input at offset {offset} of {topic}-{index} has no output, although the group's \
                          committed offset is {committed}."
                     );
-                    (message, Vec::new())
+                    let copy = Content::Copy { input: input.clone(), offset };
+                    let mut details = Details::new(format!("one committed output for offset {offset}"), "none")
+                        .about([Subject::Partition(topic.clone(), *index), Subject::Offset(offset)]);
+                    if let Some(attempt) = self.writes.values().rfind(|write| write.content == copy) {
+                        details = self.explain(attempt, details);
+                    }
+                    (message, details.facts(self.final_read(&format!("finds the committed offset {committed}"))))
                 });
             }
         }

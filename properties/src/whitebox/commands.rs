@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use tidelog_core::controller::ORIGIN_WINDOW;
 use tidelog_core::controller::command::Origin;
 use tidelog_core::event::CommandOutcome;
-use tidelog_core::id::Index;
+use tidelog_core::id::{Index, RaftGroupId};
 
 use super::group::At;
 use crate::violation::Violations;
+use crate::{Details, Subject};
 
 /// No broker issues this many commands between restarts, so higher sequence numbers come from another disk.
 const COMMANDS_PER_BOOT_MAX: u64 = 1 << 24;
@@ -32,19 +33,24 @@ impl Commands {
     ) {
         let Origin { node, boot, sequence } = origin;
         let name = || format!("Command {sequence} of broker {node} (boot {boot})");
+        let subjects = || [Subject::RaftGroup(RaftGroupId::CONTROLLER), Subject::Entry(index)];
         match outcome {
             CommandOutcome::Decided => {
                 let (first, when) = *self.0.entry(origin).or_insert((index, at));
                 if first != index {
                     violations.add("command-twice", String::new(), || {
-                        let proof =
-                            [(when, first), (at, index)].map(|(at, index)| at.describe(format_args!("entry {index}")));
+                        let facts = [(when, first), (at, index)]
+                            .map(|(at, index)| at.fact(format!("executes the command in entry {index}")));
+                        let details = Details::new(
+                            format!("one execution, at entry {first}"),
+                            format!("another at entry {index}"),
+                        );
                         (
                             format!(
                                 "{} was executed by the controller at entry {first}, and again at entry {index}.",
                                 name()
                             ),
-                            proof.into(),
+                            details.about(subjects()).facts(facts),
                         )
                     });
                 }
@@ -54,8 +60,10 @@ impl Commands {
                 let overtaken = self.0.range(later(ORIGIN_WINDOW)..=later(COMMANDS_PER_BOOT_MAX)).next().is_some();
                 if !overtaken && !self.0.contains_key(&origin) {
                     violations.add("command-ignored", String::new(), || {
-                        let proof = vec![at.describe(format_args!("entry {index}"))];
-                        (format!("{} was skipped as a duplicate, but had never been executed.", name()), proof)
+                        let details = Details::new("the command is executed", "it is skipped")
+                            .about(subjects())
+                            .fact(at.fact(format!("skips the command in entry {index} as a duplicate")));
+                        (format!("{} was skipped as a duplicate, but had never been executed.", name()), details)
                     });
                 }
             }

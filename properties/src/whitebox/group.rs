@@ -1,24 +1,22 @@
-//! Cross-checks the events of the replicas of one Raft group. This module covers logs and restarts, and its submodules
-//! cover elections, commits and audits.
+//! Cross-checks the events of the replicas of one Raft group. This module covers logs, and its submodules
+//! cover restarts, elections, commits and audits.
 
 mod applying;
 mod auditing;
 mod electing;
+mod recovering;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::fmt;
 
 use tidelog_core::event::Event;
 use tidelog_core::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 
 use super::config::Config;
+use super::latest::{self, LatestEvents};
 use super::replica::Replica;
 use crate::violation::Violations;
-
-/// The number of recent events that are kept as evidence.
-const RECENT_KEPT: usize = 64;
-/// The maximum number of recent events that a violation shows.
-const RECENT_SHOWN: usize = 4;
+use crate::{Details, Fact, ReplicaField, Subject};
 
 /// The time and broker of an event.
 #[derive(Clone, Copy, Debug)]
@@ -28,8 +26,9 @@ pub(super) struct At {
 }
 
 impl At {
-    pub(super) fn describe(self, event: impl fmt::Display) -> String {
-        format!("{}.{:06}s broker {}: {event}", self.now / 1_000_000, self.now % 1_000_000, self.node)
+    /// `action` completes the sentence "Broker 1 ...".
+    pub(super) fn fact(self, action: impl fmt::Display) -> Fact {
+        Fact::broker(self.now, self.node, action)
     }
 }
 
@@ -76,13 +75,14 @@ pub(super) struct Group {
     replicas: BTreeMap<ReplicaId, Replica>,
     /// The replica that each running broker hosts.
     current: BTreeMap<NodeId, ReplicaId>,
-    recent: VecDeque<(At, Event)>,
+    latest: LatestEvents,
     /// The first audit at each applied index.
     audits: BTreeMap<Index, Audited>,
 }
 
-/// A violation before it is collected: the property name, the message, and earlier events as evidence.
-type Finding = (&'static str, String, Vec<String>);
+/// A violation before it is collected: the property name, the message, and the details that
+/// [`Group::report`] does not add.
+type Finding = (&'static str, String, Details);
 
 impl Group {
     pub(super) fn new(id: RaftGroupId) -> Self {
@@ -95,7 +95,7 @@ impl Group {
             configs: BTreeMap::new(),
             replicas: BTreeMap::new(),
             current: BTreeMap::new(),
-            recent: VecDeque::new(),
+            latest: LatestEvents::default(),
             audits: BTreeMap::new(),
         }
     }
@@ -110,27 +110,20 @@ impl Group {
     ) {
         let mut findings: Vec<Finding> = Vec::new();
         self.check(at, event, started, &mut findings, work);
-        for (kind, message, proof) in findings {
-            violations.add(kind, format!("{:?}", self.id), || {
-                let mut evidence = proof;
-                let latest = self
-                    .recent
-                    .iter()
-                    .rev()
-                    .filter(|(when, _)| when.node == at.node)
-                    .take(RECENT_SHOWN - evidence.len().min(2));
-                let mut context: Vec<_> =
-                    latest.map(|(when, event)| when.describe(format_args!("{event:?}"))).collect();
-                context.reverse();
-                evidence.extend(context);
-                evidence.push(at.describe(format_args!("{event:?}")));
-                (format!("Raft group {}, broker {}: {message}", self.id, at.node), evidence)
-            });
+        for finding in findings {
+            self.report(at, finding, &latest::describe(self.id, event), violations);
         }
-        if self.recent.len() == RECENT_KEPT {
-            self.recent.pop_front();
-        }
-        self.recent.push_back((at, event.clone()));
+        self.latest.record(at.now, at.node, event);
+    }
+
+    /// Collects a violation, with the broker's earlier events that explain it and the `action` that completes it.
+    fn report(&self, at: At, (kind, message, mut details): Finding, action: &str, violations: &mut Violations) {
+        violations.add(kind, self.id.to_string(), || {
+            details.subjects.insert(0, Subject::RaftGroup(self.id));
+            let earlier = latest::context_of(kind).iter().filter_map(|kind| self.latest.fact(self.id, at.node, *kind));
+            let details = details.about([Subject::Broker(at.node)]).facts(earlier).fact(at.fact(action));
+            (format!("Raft group {}, broker {}: {message}", self.id, at.node), details)
+        });
     }
 
     pub(super) fn crashed(&mut self, node: NodeId) {
@@ -157,23 +150,45 @@ impl Group {
         let Some(replica) = replica.filter(|replica| replica.started && replica.hard.0 < term) else {
             return;
         };
-        violations.add("spoke-early", format!("{:?}", self.id), || {
-            let durable = replica.hard.0;
-            let message = format!(
-                "Raft group {}, broker {}: sent a message in term {term}, but its durable term is {durable}.",
-                self.id, at.node
-            );
-            (message, vec![at.describe(format_args!("sends a message in term {term}"))])
-        });
+        let durable = replica.hard.0;
+        let message = format!("sent a message in term {term}, but its durable term is {durable}.");
+        let details = Details::new(
+            format!("term {term} is on disk before a message is sent in it"),
+            format!("on disk: {}", latest::describe_vote(durable, replica.hard.1)),
+        )
+        .about([Subject::Term(term)])
+        .field(ReplicaField::Term);
+        let action = format!("sends a message for Raft group {} in term {term}, which it has not synced", self.id);
+        self.report(at, ("spoke-early", message, details), &action, violations);
     }
 
-    /// Returns the number of replicas on which the record at `offset` is durable, or `None` if no replica has applied
-    /// it.
-    pub(super) fn holders(&self, offset: Offset) -> Option<usize> {
-        let at = self.applied.partition_point(|applied| applied.next_offset <= offset);
-        let entry = self.applied.get(at)?;
-        let index = Index(at as u64 + 1);
-        Some(self.replicas.values().filter(|replica| replica.holds(index, entry.term)).count())
+    /// Checks that the record at `offset` is durable on `needed` replicas, if any replica has applied it.
+    pub(super) fn acknowledged(&self, at: At, offset: Offset, needed: usize, violations: &mut Violations) {
+        let position = self.applied.partition_point(|applied| applied.next_offset <= offset);
+        let Some(entry) = self.applied.get(position) else { return };
+        let index = Index(position as u64 + 1);
+        let holders = self.replicas.values().filter(|replica| replica.holds(index, entry.term)).count();
+        if holders >= needed {
+            return;
+        }
+        let message =
+            format!("acknowledged offset {offset}, which requires {needed} durable replicas but has {holders}.");
+        let details = Details::new(
+            format!("offset {offset} is on {needed} disks (min.insync.replicas)"),
+            format!("it is on {holders}"),
+        )
+        .about([Subject::Offset(offset.0), Subject::Entry(index)])
+        .field(ReplicaField::Durable)
+        .facts(self.lagging(index, entry.term))
+        .fact(entry.at.fact(format!("applies entry {index}, which stores the batch at offset {offset}")));
+        let action = format!("acknowledges offset {offset} of Raft group {} with acks=all", self.id);
+        self.report(at, ("too-few-copies", message, details), &action, violations);
+    }
+
+    /// Returns the last sync of up to two replicas that do not have an entry on disk.
+    fn lagging(&self, index: Index, term: Term) -> impl Iterator<Item = Fact> {
+        let lagging = self.replicas.values().filter(move |replica| !replica.holds(index, term));
+        lagging.filter_map(|replica| self.latest.fact(self.id, replica.node, latest::Kind::Sync)).take(2)
     }
 
     fn check(&mut self, at: At, event: &Event, started: bool, findings: &mut Vec<Finding>, work: &mut u64) {
@@ -181,11 +196,8 @@ impl Group {
             return self.recovered(at, event, started, findings, work);
         }
         let Some(&id) = self.current.get(&at.node) else {
-            findings.push((
-                "unexplained",
-                "emitted an event for a replica that it never recovered.".into(),
-                Vec::new(),
-            ));
+            let details = Details::new("a recovery before any other event", "no recovery");
+            findings.push(("unexplained", "emitted an event for a replica that it never recovered.".into(), details));
             return;
         };
         match event {
@@ -205,7 +217,11 @@ impl Group {
                 if !self.replica(id).persist(*index, *term, work) {
                     let message =
                         format!("reported entry {index} of term {term} as durable, but no write of it was pending.");
-                    findings.push(("persisted-unknown", message, Vec::new()));
+                    let details =
+                        Details::new(format!("a pending write of entry {index} of term {term}"), "no such write")
+                            .about([Subject::Entry(*index)])
+                            .field(ReplicaField::Durable);
+                    findings.push(("persisted-unknown", message, details));
                 }
             }
             Event::HardStatePersisted { term, vote, .. } => self.hard_state(id, *term, *vote, findings),
@@ -242,19 +258,32 @@ impl Group {
         let own = replica.slot(replica.applied).flatten() == Some(term);
         if replica.leads != Some(term) || !own {
             let message = format!("served as leader of term {term} before applying an entry of that term.");
-            findings.push(("served-early", message, Vec::new()));
+            let details = Details::new(
+                format!("an applied entry of term {term}"),
+                format!("applied only up to entry {}", replica.applied),
+            )
+            .about([Subject::Term(term)])
+            .field(ReplicaField::Commit);
+            findings.push(("served-early", message, details));
         }
     }
 
     /// Checks that a replica that steps down was the leader, and that its term did not decrease.
     fn deposed(&mut self, id: ReplicaId, term: Term, findings: &mut Vec<Finding>) {
         match self.replica(id).leads.take() {
-            None => findings.push(("unexplained", "stepped down without being the leader.".into(), Vec::new())),
+            None => findings.push((
+                "unexplained",
+                "stepped down without being the leader.".into(),
+                Details::new("a leader steps down", "a follower steps down").field(ReplicaField::Role),
+            )),
             Some(led) if term < led => {
+                let details = Details::new(format!("term {led} or later"), format!("term {term}"))
+                    .about([Subject::Term(led)])
+                    .field(ReplicaField::Term);
                 findings.push((
                     "term-went-back",
                     format!("led term {led}, but stepped down in the earlier term {term}."),
-                    Vec::new(),
+                    details,
                 ));
             }
             Some(_) => {}
@@ -267,85 +296,26 @@ impl Group {
         if applied > replica.applied {
             let message =
                 format!("wrote a checkpoint at entry {applied}, but has only applied up to entry {}.", replica.applied);
-            findings.push(("checkpoint-ahead", message, Vec::new()));
+            let details = Details::new(
+                format!("a checkpoint up to entry {}", replica.applied),
+                format!("one at entry {applied}"),
+            )
+            .about([Subject::Entry(applied)]);
+            findings.push(("checkpoint-ahead", message, details));
         } else if applied < replica.checkpointed {
             let message = format!("the checkpoint went back from entry {} to entry {applied}.", replica.checkpointed);
-            findings.push(("checkpoint-lost", message, Vec::new()));
+            let details = Details::new(
+                format!("a checkpoint at entry {} or later", replica.checkpointed),
+                format!("one at entry {applied}"),
+            )
+            .about([Subject::Entry(applied)]);
+            findings.push(("checkpoint-lost", message, details));
         }
         replica.checkpointed = applied;
     }
 
     fn replica(&mut self, id: ReplicaId) -> &mut Replica {
         self.replicas.get_mut(&id).expect("`current` holds only known replicas")
-    }
-
-    fn recovered(&mut self, at: At, event: &Event, started: bool, findings: &mut Vec<Finding>, work: &mut u64) {
-        let &Event::Recovered { replica: id, term, vote, commit, applied, last, .. } = event else {
-            return;
-        };
-        if let Some(old) = self.current.insert(at.node, id).filter(|&old| old != id) {
-            self.replica(old).crash();
-        }
-        let replica = self.replicas.entry(id).or_insert_with(|| Replica::new(at.node));
-        if replica.alive || replica.node != at.node {
-            let message = format!(
-                "recovered replica {id}, which is already running or belongs elsewhere (last seen on broker {}).",
-                replica.node
-            );
-            findings.push(("unexplained", message, Vec::new()));
-            replica.crash();
-            replica.node = at.node;
-        }
-        // A snapshot's checkpoint record may have become durable just before the crash, without an event.
-        if let Some(index) = replica.repairing.take().filter(|index| *index == applied) {
-            replica.applied_ever = replica.applied_ever.max(index);
-        }
-        if let Some((index, _)) = replica.installing.take().filter(|(index, _)| *index == applied) {
-            let terms = self.committed_to(index);
-            *work += terms.len() as u64;
-            self.replica(id).install(&terms);
-        }
-        let replica = self.replica(id);
-        let (old_term, old_vote) = replica.hard;
-        if term < old_term {
-            findings.push((
-                "term-went-back",
-                format!("recovered term {term}, but term {old_term} was durable before the restart."),
-                Vec::new(),
-            ));
-        } else if term == old_term && old_vote != ReplicaId(0) && vote != old_vote {
-            let message =
-                format!("recovered a vote for replica {vote} in term {term}, but had voted for replica {old_vote}.");
-            findings.push(("vote-twice", message, Vec::new()));
-        }
-        replica.recover_hard(term, vote);
-        let durable = replica.durable_last();
-        if !replica.recover(last, work) {
-            let message =
-                format!("recovered a log that ends at entry {last}, but the durable log ended at entry {durable}.");
-            findings.push(("durable-lost", message, Vec::new()));
-        }
-        if replica.slot(last).flatten().is_some_and(|there| there > term) {
-            let message = format!("recovered term {term}, but the last log entry has a later term.");
-            findings.push(("term-went-back", message, Vec::new()));
-        }
-        if applied < replica.checkpointed || applied > replica.applied_ever {
-            let message = format!(
-                "recovered applied index {applied}; expected at least {} (the last checkpoint) and at most {} \
-                 (the highest applied entry).",
-                replica.checkpointed, replica.applied_ever
-            );
-            findings.push(("checkpoint-lost", message, Vec::new()));
-        }
-        if applied > commit || commit > last {
-            let message =
-                format!("recovered inconsistent indexes: applied {applied}, committed {commit}, last {last}.");
-            findings.push(("unexplained", message, Vec::new()));
-        }
-        replica.applied = applied;
-        if started {
-            replica.start(work);
-        }
     }
 
     fn appended(
@@ -366,7 +336,10 @@ impl Group {
         let committed = self.applied.get(position(index)).map(|applied| applied.term).filter(binds);
         if index == Index(0) || index > replica.last().next() {
             let message = format!("appended entry {index} to a log that ends at entry {}.", replica.last());
-            findings.push(("log-gap", message, Vec::new()));
+            let details = Details::new(format!("entry {} at most", replica.last().next()), format!("entry {index}"))
+                .about([Subject::Entry(index)])
+                .field(ReplicaField::LogEnd);
+            findings.push(("log-gap", message, details));
             return;
         }
         let there = replica.slot(index);
@@ -379,11 +352,29 @@ impl Group {
                 if committed == Some(old) {
                     let message =
                         format!("replaced the committed entry {index} of term {old} with an entry of term {term}.");
-                    findings.push(("committed-dropped", message, Vec::new()));
+                    let details =
+                        Details::new(format!("entry {index} keeps term {old}"), format!("it has term {term}"))
+                            .about([Subject::Entry(index)])
+                            .field(ReplicaField::LogEnd)
+                            .fact(
+                                self.applied[position(index)].at.fact(format!("applies entry {index} of term {old}")),
+                            );
+                    findings.push(("committed-dropped", message, details));
                 } else if old == term {
                     let message =
                         format!("appended entry {index} of term {term} again, which truncated the entries after it.");
-                    findings.push(("needless-truncation", message, Vec::new()));
+                    let details = Details::new(
+                        format!("the log keeps its entries up to {}", replica.last()),
+                        format!("it is truncated to append entry {index}, which it already has"),
+                    )
+                    .about([Subject::Entry(index)])
+                    .field(ReplicaField::LogEnd)
+                    .facts(
+                        self.entries
+                            .get(&(index, term))
+                            .map(|first| first.at.fact(format!("creates entry {index} of term {term}"))),
+                    );
+                    findings.push(("needless-truncation", message, details));
                 }
             }
             replica.append(index, term);
@@ -393,12 +384,15 @@ impl Group {
         let differs = first.before.zip(before).is_some_and(|(a, b)| a != b);
         if first.digest != digest || differs {
             let detail = if differs { "a different predecessor" } else { "different contents" };
-            let proof = vec![first.at.describe(format_args!(
-                "first appended entry {index} of term {term}; previous entry's term: {:?}",
-                first.before
-            ))];
+
             let message = format!("entry {index} of term {term} has {detail} than on broker {}.", first.at.node);
-            findings.push(("log-mismatch", message, proof));
+            let details = Details::new(
+                format!("the same entry {index} as on broker {}", first.at.node),
+                format!("an entry with {detail}"),
+            )
+            .about([Subject::Entry(index)])
+            .fact(first.at.fact(format!("creates entry {index} of term {term}")));
+            findings.push(("log-mismatch", message, details));
         }
         first.before = first.before.or(before);
     }

@@ -7,6 +7,7 @@ use tidelog_core::id::{ClusterId, DirectoryId, NodeId, RaftGroupId, ReplicaId};
 
 use super::group::At;
 use crate::violation::Violations;
+use crate::{Details, Subject};
 
 /// The bootstrap record on a member's disk.
 #[derive(Clone, Debug)]
@@ -57,8 +58,11 @@ impl Identities {
                          list disk {shared}.",
                         at.node
                     );
-                    let proof = [held.at.describe(held.cluster), at.describe(cluster)];
-                    (message, proof.into())
+                    let facts = [(held.at, held.cluster), (at, cluster)]
+                        .map(|(at, cluster)| at.fact(format!("joins cluster {cluster}, which lists disk {shared}")));
+                    let details =
+                        Details::new(format!("disk {shared} is a voter of one cluster"), "it is a voter of two");
+                    (message, details.facts(facts))
                 });
             }
         }
@@ -81,10 +85,12 @@ impl Identities {
                     "Raft group {group}, broker {}: uses replica id {replica}, which belongs to another disk.",
                     at.node
                 );
-                (
-                    message,
-                    vec![when.describe(format_args!("disk {first}")), at.describe(format_args!("disk {directory}"))],
-                )
+                let details =
+                    Details::new("a new replica id for the new disk", format!("replica id {replica} of the old disk"))
+                        .about([Subject::RaftGroup(group)])
+                        .fact(when.fact(format!("is replica {replica} of Raft group {group}, with disk {first}")))
+                        .fact(at.fact(format!("claims to be replica {replica} with another disk, {directory}")));
+                (message, details)
             });
         }
     }

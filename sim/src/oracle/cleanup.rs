@@ -12,13 +12,12 @@ use tidelog_core::kafka::batch::{Check, views};
 use tidelog_core::kafka::messages::FetchResponse;
 use tidelog_core::kafka::{Records, RequestBody, ResponseBody};
 use tidelog_core::time::Instant;
-use tidelog_properties::Violation;
 use tidelog_properties::fields::Topic;
 use tidelog_properties::retention::{Decision, Policy, Retention};
+use tidelog_properties::{DetailedViolation, Stamp, Subject};
 
 use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded, Run};
-use crate::report::finding::Finding;
 use crate::report::verdict::Verdict;
 use crate::scenario::{Scenario, TableSpec};
 
@@ -99,7 +98,7 @@ impl CleanupOracle {
         cx: &Context<'_>,
         emitted: &Emitted<'_>,
         (group, term, index): (RaftGroupId, Term, Index),
-    ) -> Option<Result<(), Violation>> {
+    ) -> Option<Result<(), Box<DetailedViolation>>> {
         let highest = self.partitions.get_mut(&group)?.proposed.entry(term).or_insert(Index(0));
         if index <= *highest {
             return None;
@@ -110,6 +109,7 @@ impl CleanupOracle {
         let partition = self.partitions.get_mut(&group)?;
         let policies = self.configs.get(&cx.node)?.get(&partition.topic)?.at(cx.now);
         let decision = Decision::new(emitted.clocks.wall, Instant(self.clock.now), policies);
+        partition.checker.at(cx.stamp());
         match cleanup {
             Cleanup::LogStart(offset) => Some(partition.checker.deletion_decided(offset.0, &decision)),
             Cleanup::Compaction { to, tombstones_to } => {
@@ -120,7 +120,7 @@ impl CleanupOracle {
     }
 
     /// Passes a batch to the checker when the first replica applies it.
-    fn on_batch(&mut self, group: RaftGroupId, batch: &AppliedBatch, broker: Inspection<'_>) {
+    fn on_batch(&mut self, now: Stamp, group: RaftGroupId, batch: &AppliedBatch, broker: Inspection<'_>) {
         let (Some(partition), BatchOutcome::Appended(base)) = (self.partitions.get_mut(&group), batch.fate) else {
             return;
         };
@@ -128,12 +128,19 @@ impl CleanupOracle {
             && let Some(bytes) = broker.recent_batch(group, base)
         {
             for view in views(bytes, Check::Header).flatten() {
+                partition.checker.at(now);
                 partition.checker.appended(&view.records().unwrap_or_default(), view.bytes().len() as u64, batch.stamp);
             }
         }
     }
 
-    fn on_fetched(&mut self, group: RaftGroupId, from: i64, response: &FetchResponse) -> Result<(), Violation> {
+    fn on_fetched(
+        &mut self,
+        now: Stamp,
+        group: RaftGroupId,
+        from: i64,
+        response: &FetchResponse,
+    ) -> Result<(), Box<DetailedViolation>> {
         let Some(partition) = self.partitions.get_mut(&group) else { return Ok(()) };
         let data = response.responses.first().and_then(|topic| topic.partitions.first());
         let bytes = data.and_then(|data| data.records.as_ref()).map(Records::to_bytes).unwrap_or_default();
@@ -146,13 +153,16 @@ impl CleanupOracle {
                 false => offsets.extend(view.records().unwrap_or_default().iter().map(|record| record.offset.0)),
             }
         }
+        partition.checker.at(now);
         partition.checker.fetched(from, &offsets)
     }
 
     /// Reports a violation, and stops following the topics, whose later states would only repeat it.
-    fn report(&mut self, findings: &mut Findings, result: Result<(), Violation>) {
-        if let Err(violation) = result {
-            findings.push(Verdict::History, Finding::from(violation));
+    fn report(&mut self, findings: &mut Findings, group: RaftGroupId, result: Result<(), Box<DetailedViolation>>) {
+        if let Err(mut violation) = result {
+            let Partition { topic, index, .. } = &self.partitions[&group];
+            violation.details.subjects.insert(0, Subject::Partition(topic.clone(), *index));
+            findings.push(Verdict::History, *violation);
             self.topics.clear();
             self.partitions.clear();
         }
@@ -187,19 +197,23 @@ impl Oracle for CleanupOracle {
             return;
         }
         self.clock.observe(cx.node, emitted.clocks.mono);
-        let result = match *emitted.event {
+        let (group, result) = match *emitted.event {
             Event::Applied { group: RaftGroupId::CONTROLLER, .. }
             | Event::Installed { group: RaftGroupId::CONTROLLER, .. }
             | Event::Healed { group: RaftGroupId::CONTROLLER, .. }
             | Event::Recovered { .. } => return self.read_metadata(cx.node, cx.now, emitted.broker.inspect()),
-            Event::Judged { group, judged, .. } => return self.on_batch(group, &judged, emitted.broker.inspect()),
-            Event::Appended { group, term, index, .. } => self.on_appended(cx, emitted, (group, term, index)),
-            Event::Applied { group, log_start, .. } => {
-                self.partitions.get_mut(&group).map(|partition| partition.checker.log_starts_at(log_start.0))
+            Event::Judged { group, judged, .. } => {
+                return self.on_batch(cx.stamp(), group, &judged, emitted.broker.inspect());
             }
-            _ => None,
+            Event::Appended { group, term, index, .. } => (group, self.on_appended(cx, emitted, (group, term, index))),
+            Event::Applied { group, log_start, .. } => {
+                let Some(partition) = self.partitions.get_mut(&group) else { return };
+                partition.checker.at(cx.stamp());
+                (group, Some(partition.checker.log_starts_at(log_start.0)))
+            }
+            _ => return,
         };
-        self.report(cx.findings, result.unwrap_or(Ok(())));
+        self.report(cx.findings, group, result.unwrap_or(Ok(())));
     }
 
     fn on_request(&mut self, cx: &mut Context<'_>, received: &Received<'_>) {
@@ -230,8 +244,8 @@ impl Oracle for CleanupOracle {
         if let ResponseBody::Fetch(response) = &sent.response.body
             && let Some((group, from)) = self.fetches.remove(&(cx.node, sent.conn, sent.id))
         {
-            let result = self.on_fetched(group, from, response);
-            self.report(cx.findings, result);
+            let result = self.on_fetched(cx.stamp(), group, from, response);
+            self.report(cx.findings, group, result);
         }
     }
 

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_core::broker::{Broker, GroupStatus, Status};
 use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_core::level::FeatureLevel;
+use tidelog_properties::{Details, Fact, Subject};
 
 use super::findings::Findings;
 use super::hooks::{Context, Oracle, Run};
@@ -31,6 +32,13 @@ enum Mistake {
 }
 
 impl Mistake {
+    fn group(self) -> Option<RaftGroupId> {
+        match self {
+            Self::Listed | Self::Omitted => None,
+            Self::Leader(group) | Self::InSync(group) | Self::NotOffline(group) | Self::OutOfSync(group) => Some(group),
+        }
+    }
+
     fn describe(self, node: NodeId) -> String {
         let name = invariants::group_name;
         match self {
@@ -138,7 +146,14 @@ impl Oracle for ClusterStateOracle {
                 if run.now - since > self.limit {
                     let problem =
                         format!("the Metadata response of broker {reporter} still {}", mistake.describe(node));
-                    return findings.late("wrong-cluster-state", &problem, self.limit, &[reporter, node]);
+                    let details = Details::new(
+                        format!("the true state of broker {node} within {} ms", self.limit / 1_000),
+                        problem,
+                    )
+                    .about([reporter, node].map(Subject::Broker))
+                    .about(mistake.group().map(Subject::RaftGroup))
+                    .fact(Fact::broker(since, reporter, mistake.describe(node)));
+                    return findings.late("wrong-cluster-state", run.now, self.limit, details);
                 }
                 self.mistakes.insert((reporter, node, mistake), since);
             }

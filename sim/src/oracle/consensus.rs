@@ -6,7 +6,7 @@ use tidelog_core::broker::Audit;
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::{RequestBody, ResponseBody};
 use tidelog_core::peer::{GroupMessage, MessageKind};
-use tidelog_properties::Violation;
+use tidelog_properties::DetailedViolation;
 use tidelog_properties::whitebox::Whitebox;
 
 use super::hooks::{Context, Emitted, IdleAudit, Oracle, Received, RequestKey, Responded};
@@ -95,7 +95,7 @@ impl Oracle for ConsensusOracle {
         self.checker.is_clean()
     }
 
-    fn violations(&self) -> Vec<Violation> {
-        self.checker.violations()
+    fn violations(&self) -> Vec<DetailedViolation> {
+        self.checker.detailed_violations()
     }
 }

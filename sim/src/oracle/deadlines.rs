@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use tidelog_core::id::{ConnId, NodeId, RequestId};
-use tidelog_core::kafka::{Request, RequestBody};
+use tidelog_core::kafka::{ApiKey, Request, RequestBody};
 
 /// Slack added to every deadline for disk and network latency, in microseconds.
 const GRACE: u64 = 1_500_000;
@@ -24,6 +24,7 @@ const DRIFT: u64 = 16;
 #[derive(Clone, Copy, Debug)]
 struct Pending {
     id: RequestId,
+    api: ApiKey,
     received: u64,
     deadline: u64,
 }
@@ -48,6 +49,8 @@ pub(super) struct Late {
     pub(super) node: NodeId,
     pub(super) conn: ConnId,
     pub(super) id: RequestId,
+    pub(super) api: ApiKey,
+    pub(super) received: u64,
     pub(super) allowed: u64,
     pub(super) took: u64,
 }
@@ -124,9 +127,9 @@ pub(super) fn expects_response(request: &Request) -> bool {
 impl Deadlines {
     /// Records a request that may take `allowed` microseconds. Responses are sent in order, so later requests on the
     /// connection may also take until this deadline.
-    pub(super) fn received(&mut self, now: u64, key: (NodeId, ConnId), id: RequestId, allowed: u64) {
+    pub(super) fn received(&mut self, now: u64, key: (NodeId, ConnId), id: RequestId, api: ApiKey, allowed: u64) {
         let deadline = self.reserve(now, key, allowed);
-        self.connections.entry(key).or_default().pending.push_back(Pending { id, received: now, deadline });
+        self.connections.entry(key).or_default().pending.push_back(Pending { id, api, received: now, deadline });
     }
 
     /// Reserves `allowed` microseconds on a connection without expecting a response, and returns the deadline.
@@ -168,8 +171,8 @@ impl Deadlines {
 }
 
 fn late(now: u64, (node, conn): (NodeId, ConnId), pending: Pending, excused: u64) -> Option<Late> {
-    let Pending { id, received, deadline } = pending;
-    let late = Late { node, conn, id, allowed: deadline - received, took: now - received };
+    let Pending { id, api, received, deadline } = pending;
+    let late = Late { node, conn, id, api, received, allowed: deadline - received, took: now - received };
     (now > deadline && excused < received).then_some(late)
 }
 
@@ -182,8 +185,8 @@ mod tests {
     #[test]
     fn late_response_is_reported_unless_excused() {
         let mut deadlines = Deadlines::default();
-        deadlines.received(1_000, KEY, RequestId(1), 0);
-        deadlines.received(1_000, KEY, RequestId(2), 2_000_000);
+        deadlines.received(1_000, KEY, RequestId(1), ApiKey::Fetch, 0);
+        deadlines.received(1_000, KEY, RequestId(2), ApiKey::Fetch, 2_000_000);
         assert!(deadlines.overdue(GRACE, |_| 0).is_none());
         let late = deadlines.overdue(GRACE + 2_000, |_| 0).expect("the first response is overdue");
         assert_eq!((late.id, late.took), (RequestId(1), GRACE + 1_000));
@@ -202,15 +205,15 @@ mod tests {
     #[test]
     fn deadlines_queue_per_connection_and_end_when_it_closes() {
         let mut deadlines = Deadlines::default();
-        deadlines.received(0, KEY, RequestId(1), 20_000_000);
-        deadlines.received(0, KEY, RequestId(2), 0);
+        deadlines.received(0, KEY, RequestId(1), ApiKey::Fetch, 20_000_000);
+        deadlines.received(0, KEY, RequestId(2), ApiKey::Fetch, 0);
         assert!(deadlines.responded(20_000_000, KEY, RequestId(1), 0).is_none());
         assert!(
             deadlines.responded(20_000_000, KEY, RequestId(2), 0).is_none(),
             "it inherits the deadline of the first request"
         );
         deadlines.reserve(20_000_000, KEY, 9_000_000);
-        deadlines.received(20_000_000, KEY, RequestId(3), 0);
+        deadlines.received(20_000_000, KEY, RequestId(3), ApiKey::Fetch, 0);
         assert!(deadlines.overdue(29_000_000, |_| 0).is_none(), "it is queued behind a request without a response");
         assert!(deadlines.overdue(40_000_000, |_| 0).is_some());
         deadlines.closed(KEY.0, KEY.1);

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use tidelog_core::broker::{DiskUsage, Settings};
 use tidelog_core::id::{FileId, FileKind};
+use tidelog_properties::{Details, Subject};
 
 use crate::scenario::SECOND;
 
@@ -43,53 +44,84 @@ fn preallocated_max(written: u64, settings: &Settings) -> u64 {
 
 /// Checks the log files of an idle broker: a sealed file has no unused space, and an active file only its
 /// preallocation.
-pub(crate) fn check_idle_logs(lengths: &Lengths, reported: &DiskUsage, settings: &Settings) -> Option<String> {
+pub(crate) fn check_idle_logs(lengths: &Lengths, reported: &DiskUsage, settings: &Settings) -> Option<Details> {
     reported.written.iter().find_map(|(file, written, grows)| {
         let len = lengths.get(file)?;
         let limit = if *grows { preallocated_max(*written, settings) } else { *written };
-        (*len > limit).then(|| format!("{file} is {len} bytes long but holds only {written} bytes of data"))
+        (*len > limit).then(|| {
+            Details::new(
+                format!("at most {limit} bytes"),
+                format!("{file} is {len} bytes long but holds only {written} bytes of data"),
+            )
+            .about([Subject::File(*file)])
+        })
     })
 }
 
 /// Checks the log files of a busy broker, which may not have truncated its sealed files yet.
-pub(crate) fn check_busy_logs(lengths: &Lengths, reported: &DiskUsage, settings: &Settings) -> Option<String> {
+pub(crate) fn check_busy_logs(lengths: &Lengths, reported: &DiskUsage, settings: &Settings) -> Option<Details> {
     reported.written.iter().find_map(|(file, written, _)| {
         let len = lengths.get(file).filter(|len| **len > preallocated_max(*written, settings))?;
-        Some(format!("{file} is {len} bytes long but holds only {written} bytes of data"))
+        Some(
+            Details::new(
+                format!("at most {} bytes", preallocated_max(*written, settings)),
+                format!("{file} is {len} bytes long but holds only {written} bytes of data"),
+            )
+            .about([Subject::File(*file)]),
+        )
     })
 }
 
 /// Checks the journal of a broker that has been idle for seconds.
-pub(crate) fn check_idle_journal(lengths: &Lengths, reported: &DiskUsage, settings: &Settings) -> Option<String> {
+pub(crate) fn check_idle_journal(lengths: &Lengths, reported: &DiskUsage, settings: &Settings) -> Option<Details> {
     let files = of_kind(lengths, FileKind::Journal);
     let (count, bytes, longest) = files.fold((0, 0, 0), |(count, bytes, longest): (u64, u64, u64), (_, len)| {
         (count + 1, bytes + len, longest.max(len))
     });
     if count > reported.journal_files + SPARES + 1 {
-        return Some(format!(
-            "its journal has {count} files but needs only {}, plus {SPARES} spares and the next file",
-            reported.journal_files
+        return Some(Details::new(
+            format!("at most {} journal files", reported.journal_files + SPARES + 1),
+            format!(
+                "its journal has {count} files but needs only {}, plus {SPARES} spares and the next file",
+                reported.journal_files
+            ),
         ));
     }
     // The next file comes on top of the idle size. A large block makes a file large, and a large base record makes the
     // spares large.
     let limit = settings.journal_rest_bytes.max((SPARES + 1) * longest) + settings.journal_file_bytes;
-    (bytes > limit).then(|| format!("its idle journal takes {bytes} bytes; the limit is {limit}"))
+    (bytes > limit).then(|| {
+        Details::new(
+            format!("at most {limit} bytes"),
+            format!("its idle journal takes {bytes} bytes; the limit is {limit}"),
+        )
+    })
 }
 
 /// Checks the journal of a busy broker that has needed at most `needed` files at a time on this disk.
-pub(crate) fn check_busy_journal(lengths: &Lengths, needed: u64) -> Option<String> {
+pub(crate) fn check_busy_journal(lengths: &Lengths, needed: u64) -> Option<Details> {
     let count = of_kind(lengths, FileKind::Journal).count() as u64;
     let limit = needed + EXTRA_JOURNAL_FILES;
-    (count > limit).then(|| format!("its journal has {count} files but never needed more than {needed}"))
+    (count > limit).then(|| {
+        Details::new(
+            format!("at most {limit} journal files"),
+            format!("its journal has {count} files but never needed more than {needed}"),
+        )
+    })
 }
 
 /// Checks the formation files while none is being written.
-pub(crate) fn check_formation_files(lengths: &Lengths) -> Option<String> {
+pub(crate) fn check_formation_files(lengths: &Lengths) -> Option<Details> {
     let files: Vec<(FileId, u64)> = of_kind(lengths, FileKind::Formation).collect();
     if files.len() > FORMATION_FILES {
-        return Some(format!("it has {} formation files", files.len()));
+        return Some(Details::new(
+            format!("at most {FORMATION_FILES} formation files"),
+            format!("it has {} formation files", files.len()),
+        ));
     }
     let (file, len) = files.into_iter().find(|(_, len)| *len > FORMATION_BYTES_MAX)?;
-    Some(format!("{file} is {len} bytes long"))
+    Some(
+        Details::new(format!("at most {FORMATION_BYTES_MAX} bytes"), format!("{file} is {len} bytes long"))
+            .about([Subject::File(file)]),
+    )
 }

@@ -4,6 +4,7 @@
 use tidelog_core::id::OpId;
 use tidelog_core::kafka::ResponseBody;
 use tidelog_core::kafka::batch::{Check, views};
+use tidelog_properties::{Details, Subject};
 
 use super::durability::Writes;
 use super::hooks::{Context, Emitted, Oracle, Responded};
@@ -27,8 +28,8 @@ impl Oracle for DisksOracle {
     }
 
     fn on_event(&mut self, cx: &mut Context<'_>, emitted: &Emitted<'_>) {
-        if let Some(message) = self.writes.event(cx.node, emitted.event) {
-            cx.findings.invariant("durable-early", cx.node, message);
+        if let Some((message, details)) = self.writes.event(cx.now, cx.node, emitted.event) {
+            cx.findings.invariant("durable-early", cx.node, message, details);
         }
     }
 
@@ -37,16 +38,19 @@ impl Oracle for DisksOracle {
         let ResponseBody::Fetch(fetch) = &sent.response.body else { return };
         let records = fetch.responses.iter().flat_map(|topic| &topic.partitions).filter_map(|it| it.records.as_ref());
         if let Some(damage) = records.flat_map(|it| views(it.to_bytes(), Check::Crc)).find_map(Result::err) {
-            let message = format!("broker {} returned a corrupt batch in a Fetch response: {damage}", cx.node);
-            cx.findings.invariant("damage-served", cx.node, message);
+            let message = format!("Broker {} returned a corrupt batch in a Fetch response: {damage}.", cx.node);
+            let details = Details::new("batches with valid checksums", damage.to_string())
+                .about([Subject::Request(cx.node, sent.conn, sent.id)])
+                .fact(cx.fact("returns a corrupt batch in a Fetch response"));
+            cx.findings.invariant("damage-served", cx.node, message, details);
         }
     }
 
     fn on_journal_write(&mut self, cx: &mut Context<'_>, op: OpId) {
-        self.writes.issued(cx.node, op);
+        self.writes.issued(cx.now, cx.node, op);
     }
 
     fn on_disk_done(&mut self, cx: &mut Context<'_>, op: OpId) {
-        self.writes.done(cx.node, op);
+        self.writes.done(cx.now, cx.node, op);
     }
 }

@@ -1,12 +1,13 @@
 //! Calls the hooks of all registered oracles, and merges their findings.
 
 use tidelog_core::id::NodeId;
+use tidelog_properties::DetailedViolation;
 
 use super::Registered;
 use super::ablation::Without;
 use super::findings::Findings;
 use super::hooks::{Context, Oracle, Run};
-use crate::report::finding::Finding;
+use super::transaction_requests::TransactionRequests;
 use crate::report::verdict::Verdict;
 use crate::scenario::Scenario;
 
@@ -40,7 +41,7 @@ macro_rules! register {
                 $(self.$name.is_clean())&&*
             }
 
-            fn violations(&self) -> Vec<tidelog_properties::Violation> {
+            fn violations(&self) -> Vec<tidelog_properties::DetailedViolation> {
                 [$(self.$name.violations(),)*].into_iter().flatten().collect()
             }
         }
@@ -53,12 +54,18 @@ pub(crate) struct Oracles {
     registered: Registered,
     /// The world reports the results of its own checks here too.
     pub(crate) findings: Findings,
+    pub(crate) transactions: TransactionRequests,
     without: Without,
 }
 
 impl Oracles {
     pub(crate) fn new(scenario: &Scenario, without: Without) -> Self {
-        Self { registered: Registered::new(scenario), findings: Findings::default(), without }
+        Self {
+            registered: Registered::new(scenario),
+            findings: Findings::default(),
+            transactions: TransactionRequests::default(),
+            without,
+        }
     }
 
     /// Calls a hook about broker `node` on every oracle.
@@ -90,15 +97,15 @@ impl Oracles {
     }
 
     /// Returns the findings of enabled rules: first the violations that the oracles collected, then the reported ones.
-    pub(crate) fn enabled_findings(&self) -> impl Iterator<Item = (Verdict, Finding)> {
-        let collected = self.registered.violations().into_iter().map(|it| (Verdict::Invariant, Finding::from(it)));
+    pub(crate) fn enabled_findings(&self) -> impl Iterator<Item = (Verdict, DetailedViolation)> {
+        let collected = self.registered.violations().into_iter().map(|it| (Verdict::Invariant, it));
         let all = collected.chain(self.findings.as_slice().iter().cloned());
-        all.filter(|(_, finding)| self.without.is_enabled(&finding.property))
+        all.filter(|(_, finding)| self.without.is_enabled(finding.kind))
     }
 
     /// Removes the findings of disabled rules.
-    pub(crate) fn retain_enabled(&self, findings: &mut Vec<(Verdict, Finding)>) {
-        findings.retain(|(_, finding)| self.without.is_enabled(&finding.property));
+    pub(crate) fn retain_enabled(&self, findings: &mut Vec<(Verdict, DetailedViolation)>) {
+        findings.retain(|(_, finding)| self.without.is_enabled(finding.kind));
     }
 
     /// Returns the oldest request without a response on each connection.

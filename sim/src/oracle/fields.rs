@@ -6,8 +6,8 @@ use tidelog_core::id::{ConnId, RaftGroupId, Term};
 use tidelog_core::kafka::ResponseBody;
 use tidelog_core::kafka::messages::MetadataResponse;
 use tidelog_core::peer::{GroupMessage, MessageKind};
-use tidelog_properties::Violation;
 use tidelog_properties::fields::Fields;
+use tidelog_properties::{DetailedViolation, Details, Subject};
 
 use super::hooks::{Context, Emitted, Oracle, Received, Responded};
 use crate::scenario::Scenario;
@@ -50,6 +50,8 @@ impl Oracle for FieldsOracle {
     }
 
     fn on_request(&mut self, cx: &mut Context<'_>, received: &Received<'_>) {
+        self.checker.at(cx.stamp());
+
         if received.is_model_check() {
             self.checker.overheard(received.request);
         } else {
@@ -58,13 +60,21 @@ impl Oracle for FieldsOracle {
     }
 
     fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {
+        self.checker.at(cx.stamp());
+
         let node = cx.node;
         self.checker.answered((node, sent.conn), sent.id, sent.response, sent.leaders_known_until, sent.raft_groups);
         if let ResponseBody::Metadata(metadata) = &sent.response.body
-            && let Some(problem) = misordered_replicas(sent.broker, metadata)
+            && let Some(details) = misordered_replicas(sent.broker, metadata)
         {
-            let message = format!("broker {node} sent a wrong Metadata response: {problem}");
-            cx.findings.invariant("wrong-field", node, message);
+            let message = format!("Broker {node} sent a wrong Metadata response: {}.", details.observed);
+            let fact = cx.fact(format!("responds to Metadata: {}", details.observed));
+            cx.findings.invariant(
+                "wrong-field",
+                node,
+                message,
+                details.about([Subject::Request(node, sent.conn, sent.id)]).fact(fact),
+            );
         }
     }
 
@@ -86,8 +96,8 @@ impl Oracle for FieldsOracle {
         self.checker.is_clean()
     }
 
-    fn violations(&self) -> Vec<Violation> {
-        self.checker.violations()
+    fn violations(&self) -> Vec<DetailedViolation> {
+        self.checker.detailed_violations()
     }
 }
 
@@ -96,7 +106,7 @@ fn leader_epoch(term: Term) -> i32 {
 }
 
 /// Describes a partition whose replica list does not start with its preferred leader. Kafka's tools rely on that order.
-fn misordered_replicas(broker: &Broker, metadata: &MetadataResponse) -> Option<String> {
+fn misordered_replicas(broker: &Broker, metadata: &MetadataResponse) -> Option<Details> {
     let mut partitions = metadata.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (topic, it)));
     partitions.find_map(|(topic, partition)| {
         let group = broker.inspect().partition_group(topic.topic_id, partition.partition_index)?;
@@ -104,10 +114,11 @@ fn misordered_replicas(broker: &Broker, metadata: &MetadataResponse) -> Option<S
         let (name, index) = (topic.name.as_deref().unwrap_or(""), partition.partition_index);
         let replicas = &partition.replica_nodes;
         (replicas.first() != Some(&preferred)).then(|| {
-            format!(
-                "the replicas of {name}-{index} are listed as {replicas:?}, but the preferred leader, broker \
-                 {preferred}, must be first"
+            Details::new(
+                format!("the preferred leader, broker {preferred}, is listed first"),
+                format!("the replicas of {name}-{index} are listed as {replicas:?}"),
             )
+            .about([Subject::RaftGroup(group)])
         })
     })
 }

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use tidelog_core::id::{RaftGroupId, TopicId};
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::level::FeatureLevel;
+use tidelog_properties::{Details, Fact, ReplicaField, Subject};
 
 use super::hooks::{Context, Oracle, Responded};
 use crate::machine::host;
@@ -75,7 +76,14 @@ impl Oracle for FullDisksOracle {
                     invariants::group_name(info.group),
                     info.replicas.len()
                 );
-                cx.findings.late("refused-despite-space", &problem, self.limit, &[cx.node]);
+                let details = Details::new("a replica with disk space takes over and accepts writes", problem)
+                    .about([Subject::Broker(cx.node), Subject::RaftGroup(info.group)])
+                    .field(ReplicaField::Role)
+                    .fact(Fact::new(
+                        *since,
+                        format!("Raft group {} refuses a write with KAFKA_STORAGE_ERROR", info.group),
+                    ));
+                cx.findings.late("refused-despite-space", cx.now, self.limit, details);
             }
         }
     }

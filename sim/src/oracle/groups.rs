@@ -3,8 +3,8 @@
 
 use tidelog_core::event::{Event, Missed};
 use tidelog_core::id::{ConnId, RaftGroupId};
-use tidelog_properties::Violation;
 use tidelog_properties::groups::ConsumerGroups;
+use tidelog_properties::{DetailedViolation, Details, Subject};
 
 use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Received, Responded, Run};
@@ -39,6 +39,7 @@ impl Oracle for GroupsOracle {
             match *group {
                 RaftGroupId::CONTROLLER => log.read_metadata(emitted.broker.inspect()),
                 group => {
+                    log.checker.at(cx.stamp());
                     log.on_applied((group, *next_offset), emitted.broker.inspect(), &mut self.checker, cx.findings)
                 }
             }
@@ -53,8 +54,11 @@ impl Oracle for GroupsOracle {
         };
         let node = cx.node;
         let when = if emitted.after_pause { " in its first step after a pause" } else { "" };
-        let message = format!("broker {node} removed member {member} from consumer group {group}{when}: {missed}");
-        cx.findings.invariant(rule, node, message);
+        let message = format!("Broker {node} removed member {member} from consumer group {group}{when}: {missed}.");
+        let details = Details::new("the member stays in the group", format!("it is removed{when}: {missed}"))
+            .about([Subject::ConsumerGroup(group.clone()), Subject::Member(member.clone())])
+            .fact(cx.fact(format!("removes member {member} from {group}{when}")));
+        cx.findings.invariant(rule, node, message, details);
     }
 
     fn on_request(&mut self, cx: &mut Context<'_>, received: &Received<'_>) {
@@ -68,6 +72,7 @@ impl Oracle for GroupsOracle {
     }
 
     fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {
+        self.checker.at(cx.now);
         self.checker.answered((cx.node, sent.conn), sent.id, sent.response, sent.raft_groups);
     }
 
@@ -83,7 +88,7 @@ impl Oracle for GroupsOracle {
         self.checker.is_clean()
     }
 
-    fn violations(&self) -> Vec<Violation> {
-        self.checker.violations()
+    fn violations(&self) -> Vec<DetailedViolation> {
+        self.checker.detailed_violations()
     }
 }

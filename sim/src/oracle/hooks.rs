@@ -6,10 +6,10 @@ use tidelog_core::id::{ConnId, FileId, NodeId, OpId, RequestId};
 use tidelog_core::kafka::{Request, Response};
 use tidelog_core::peer::GroupMessage;
 use tidelog_core::time::{Now, Timestamp};
-use tidelog_properties::Violation;
 use tidelog_properties::fields::Groups;
 use tidelog_properties::history::History;
 use tidelog_properties::producers::Offer;
+use tidelog_properties::{DetailedViolation, Fact, Stamp};
 
 use super::findings::Findings;
 use crate::machine::host::Host;
@@ -98,7 +98,7 @@ pub(crate) trait Oracle {
     }
 
     /// The invariant violations that the oracle has collected itself.
-    fn violations(&self) -> Vec<Violation> {
+    fn violations(&self) -> Vec<DetailedViolation> {
         Vec::new()
     }
 }
@@ -112,6 +112,17 @@ pub(crate) struct Context<'a> {
     pub(crate) now: u64,
     pub(crate) node: NodeId,
     pub(crate) findings: &'a mut Findings,
+}
+
+impl Context<'_> {
+    pub(crate) fn stamp(&self) -> Stamp {
+        Stamp::broker(self.now, self.node)
+    }
+
+    /// Describes the current event. `action` completes the sentence "Broker 1 ...".
+    pub(crate) fn fact(&self, action: impl std::fmt::Display) -> Fact {
+        Fact::broker(self.now, self.node, action)
+    }
 }
 
 /// The first argument of the hooks that are about the whole run.

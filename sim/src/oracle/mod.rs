@@ -7,8 +7,9 @@
 //!
 //! 1. Create a module here, declare it below, and write a type that implements [`Oracle`]: `rules`, `new`, and the
 //!    hooks that it needs. `timestamps.rs` is a short example.
-//! 2. Report violations from the hooks, for example with `cx.findings.invariant(RULE, cx.node, message)`.
+//! 2. Report violations from the hooks, for example with `cx.findings.invariant(RULE, cx.node, message, details)`.
 //! 3. Add `name: module::Type,` to the `register!` list below. `--without name` then disables its rules.
+//! 4. Give each rule a consequence in `report/invariants.rs`.
 //!
 //! If no hook provides the input that you need, add a method to [`Oracle`] and call it with [`Oracles::notify`].
 
@@ -32,6 +33,7 @@ mod readiness;
 mod responses;
 mod sequences;
 mod timestamps;
+mod transaction_requests;
 
 pub(crate) use dispatch::Oracles;
 pub(crate) use findings::Findings;
@@ -54,7 +56,7 @@ dispatch::register! {
 }
 
 /// The rules for Connect workers.
-pub(crate) const CONNECT_RULES: &str = "busy-task hot-loop letter-lost row-lost row-skipped row-unknown secret-told \
+const CONNECT_RULES: &str = "busy-task hot-loop letter-lost row-lost row-skipped row-unknown secret-told \
     config-linearizable fenced-offsets live-member-lost recovery row-repeated single-owner undisturbed worker-failed";
 
 /// The other names for `--without`, each with its rules. These rules are checked by the world, which has to drive the
@@ -94,4 +96,16 @@ const OTHER_RULE_SETS: &[(&str, &str)] = &[
 /// Returns every oracle name that `--without` accepts, with the rules that it disables.
 fn rule_sets() -> impl Iterator<Item = (&'static str, &'static str)> {
     Registered::rule_sets().into_iter().chain(OTHER_RULE_SETS.iter().copied())
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::report::invariants::consequence_of;
+
+    #[test]
+    fn every_rule_has_a_consequence() {
+        for rule in super::rule_sets().flat_map(|(_, rules)| rules.split(' ')).chain(["no-panic"]) {
+            assert!(consequence_of(rule).is_some_and(|text| text.ends_with('.')), "{rule}");
+        }
+    }
 }

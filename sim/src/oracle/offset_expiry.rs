@@ -11,7 +11,6 @@ use tidelog_properties::groups::ConsumerGroups;
 use tidelog_properties::offset_expiry::OffsetExpiry;
 
 use super::findings::Findings;
-use crate::report::finding::Finding;
 use crate::report::verdict::Verdict;
 use crate::scenario::Scenario;
 
@@ -79,7 +78,7 @@ impl OffsetsLog {
                         let targets = self.raft_groups.get(&(removed.topic, removed.partition));
                         targets.into_iter().flatten().for_each(|target| groups.expired(&removed.group, *target));
                     }
-                    Err(violation) => findings.push(Verdict::History, Finding::from(violation)),
+                    Err(violation) => findings.push(Verdict::History, *violation),
                 }
             }
         }

@@ -13,7 +13,7 @@ use tidelog_core::id::{ConnId, Index, ProducerId, TopicId};
 use tidelog_core::kafka::batch::{Check, views};
 use tidelog_core::kafka::messages::{FetchResponse, InitProducerIdRequest};
 use tidelog_core::kafka::{ErrorCode, Records, RequestBody, ResponseBody};
-use tidelog_properties::Violation;
+use tidelog_properties::DetailedViolation;
 use tidelog_properties::gaps::{Gaps, StoredBatch};
 use tidelog_properties::producers::Producers;
 
@@ -73,16 +73,19 @@ impl Oracle for ProducersOracle {
         self.id_requests.retain(|(node, ..), _| *node != cx.node);
     }
 
-    fn on_event(&mut self, _: &mut Context<'_>, emitted: &Emitted<'_>) {
+    fn on_event(&mut self, cx: &mut Context<'_>, emitted: &Emitted<'_>) {
         if let Event::Judged { group, index, judged } = emitted.event {
             let broker = emitted.broker.inspect();
             let has_markers =
                 self.has_transactions && broker.partition_name(*group).is_some_and(|it| it.starts_with(TOPIC_PREFIX));
+            self.checker.at(cx.stamp());
             self.checker.judged(*group, *index, judged, broker.partition(*group).filter(|_| !has_markers));
         }
     }
 
     fn on_request(&mut self, cx: &mut Context<'_>, received: &Received<'_>) {
+        self.checker.at(cx.stamp());
+
         let is_plain = matches!(&received.request.body, RequestBody::Produce(it) if it.transactional_id.is_none());
         if let Some(batches) = received.batches.filter(|_| is_plain) {
             self.checker.sent(cx.node, received.conn, received.id, batches.to_vec());
@@ -93,6 +96,8 @@ impl Oracle for ProducersOracle {
     }
 
     fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {
+        self.checker.at(cx.stamp());
+        self.gaps.at(cx.stamp());
         match &sent.response.body {
             ResponseBody::Fetch(fetch) => self.on_fetched(fetch),
             ResponseBody::InitProducerId(init) if init.error_code == ErrorCode::None.code() => {
@@ -134,7 +139,7 @@ impl Oracle for ProducersOracle {
             Some(ProducerId(i64::try_from(first).ok()?))
         };
         let state_had_expired = |topic, partition, base| self.checker.began_anew(topic, partition, base);
-        for violation in self.gaps.violations(first_new_producer, state_had_expired) {
+        for violation in self.gaps.detailed_violations(first_new_producer, state_had_expired) {
             findings.violation(violation);
         }
     }
@@ -143,8 +148,8 @@ impl Oracle for ProducersOracle {
         self.checker.is_clean()
     }
 
-    fn violations(&self) -> Vec<Violation> {
-        self.checker.violations()
+    fn violations(&self) -> Vec<DetailedViolation> {
+        self.checker.detailed_violations()
     }
 }
 

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use tidelog_core::broker::GroupStatus;
 use tidelog_core::event::Event;
 use tidelog_core::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
+use tidelog_properties::{Details, Fact, ReplicaField, Subject};
 
 use super::hooks::{Context, Emitted, Oracle};
 use crate::scenario::Scenario;
@@ -18,7 +19,7 @@ use crate::scenario::Scenario;
 pub(super) struct Readiness {
     committed: BTreeMap<RaftGroupId, Index>,
     newest: BTreeMap<RaftGroupId, Term>,
-    required: BTreeMap<NodeId, BTreeMap<RaftGroupId, Index>>,
+    required: BTreeMap<NodeId, (u64, BTreeMap<RaftGroupId, Index>)>,
 }
 
 impl Oracle for Readiness {
@@ -31,12 +32,12 @@ impl Oracle for Readiness {
     }
 
     fn on_start(&mut self, cx: &mut Context<'_>) {
-        self.started(cx.node);
+        self.started(cx.node, cx.now);
     }
 
     fn on_ready(&mut self, cx: &mut Context<'_>, replicas: &[GroupStatus]) {
-        if let Some(message) = self.check(cx.node, replicas) {
-            cx.findings.invariant("ready-early", cx.node, message);
+        if let Some((message, details)) = self.check(cx.node, replicas) {
+            cx.findings.invariant("ready-early", cx.node, message, details.fact(cx.fact("reports that it is ready")));
         }
     }
 
@@ -66,24 +67,33 @@ impl Readiness {
         *newest = term.max(*newest);
     }
 
-    fn started(&mut self, node: NodeId) {
-        self.required.insert(node, self.committed.clone());
+    fn started(&mut self, node: NodeId, now: u64) {
+        self.required.insert(node, (now, self.committed.clone()));
     }
 
     /// Checks the first ready report of an incarnation. Describes a replica that is behind, if there is one.
-    fn check(&mut self, node: NodeId, groups: &[GroupStatus]) -> Option<String> {
-        let required = self.required.remove(&node)?;
+    fn check(&mut self, node: NodeId, groups: &[GroupStatus]) -> Option<(String, Details)> {
+        let (started, required) = self.required.remove(&node)?;
         let behind =
             groups.iter().filter(|group| group.votes && group.leader != ReplicaId::default()).find(|group| {
                 let newest = self.newest.get(&group.group);
                 newest == Some(&group.term)
                     && required.get(&group.group).is_some_and(|committed| group.last < *committed)
             })?;
-        Some(format!(
-            "broker {node} reported ready, but its replica of Raft group {} ends at entry {} and entry {} was \
-                 committed before it started",
-            behind.group, behind.last, required[&behind.group]
-        ))
+        let (group, last, committed) = (behind.group, behind.last, required[&behind.group]);
+        let message = format!(
+            "Broker {node} reported ready, but its replica of Raft group {group} ends at entry \
+             {last} and entry {committed} was committed before it started."
+        );
+        let details = Details::new(format!("a log up to entry {committed}"), format!("a log up to entry {last}"))
+            .about([Subject::RaftGroup(group), Subject::Entry(committed)])
+            .field(ReplicaField::LogEnd)
+            .fact(Fact::broker(
+                started,
+                node,
+                format!("starts while Raft group {group} has committed entry {committed}"),
+            ));
+        Some((message, details))
     }
 }
 
@@ -120,7 +130,7 @@ mod tests {
         let mut ready = Readiness::default();
         ready.elected(GROUP, Term(4));
         ready.applied(GROUP, Index(9));
-        ready.started(NODE);
+        ready.started(NODE, 0);
         ready.applied(GROUP, Index(12));
         ready
     }
@@ -128,7 +138,7 @@ mod tests {
     #[test]
     fn broker_needs_only_entries_committed_before_its_start() {
         assert_eq!(started().check(NODE, &[replica_at(9)]), None);
-        let message = started().check(NODE, &[replica_at(8)]).expect("entry 9 is missing");
+        let (message, _) = started().check(NODE, &[replica_at(8)]).expect("entry 9 is missing");
         assert!(message.contains("ends at entry 8 and entry 9 was committed"), "{message}");
     }
 

@@ -1,8 +1,8 @@
 //! Checks that every request gets exactly one response, in order and in time.
 
 use tidelog_core::id::{ConnId, NodeId};
-use tidelog_properties::Violation;
 use tidelog_properties::responses::Responses;
+use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 
 use super::deadlines::{self, Deadlines, Late};
 use super::findings::Findings;
@@ -45,18 +45,22 @@ impl Oracle for ResponsesOracle {
     }
 
     fn on_request(&mut self, cx: &mut Context<'_>, received: &Received<'_>) {
+        self.checker.at(cx.stamp());
+
         let Received { conn, id, request, .. } = *received;
         let expects_response = deadlines::expects_response(request);
         self.checker.request(cx.node, conn, id, expects_response);
         let allowed = deadlines::allowed(request, self.request_timeout);
         if expects_response {
-            self.deadlines.received(cx.now, (cx.node, conn), id, allowed);
+            self.deadlines.received(cx.now, (cx.node, conn), id, request.header.api_key, allowed);
         } else {
             self.deadlines.reserve(cx.now, (cx.node, conn), allowed);
         }
     }
 
     fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {
+        self.checker.at(cx.stamp());
+
         self.checker.response(cx.node, sent.conn, sent.id);
         if let Some(late) = self.deadlines.responded(cx.now, (cx.node, sent.conn), sent.id, sent.excused_until) {
             report_late(&late, cx.findings);
@@ -83,6 +87,7 @@ impl Oracle for ResponsesOracle {
     fn on_drained(&mut self, run: &Run<'_>, _: &mut Findings) {
         let mut pending = std::mem::take(&mut self.pending_after_reads);
         pending.retain(|(node, conn, id)| !self.deadlines.has_time(run.now, (*node, *conn), *id));
+        self.checker.at(run.now.into());
         self.checker.finish_those(&pending);
     }
 
@@ -90,16 +95,18 @@ impl Oracle for ResponsesOracle {
         self.checker.is_clean()
     }
 
-    fn violations(&self) -> Vec<Violation> {
-        self.checker.violations()
+    fn violations(&self) -> Vec<DetailedViolation> {
+        self.checker.detailed_violations()
     }
 }
 
 fn report_late(late: &Late, findings: &mut Findings) {
-    let Late { node, conn, id, allowed, took } = *late;
-    let problem = format!(
-        "broker {node} had not responded to request {id} on connection {conn} (pending for {} ms)",
-        took / 1_000
-    );
-    findings.late("answered-late", &problem, allowed, &[node]);
+    let Late { node, conn, id, api, received, allowed, took } = *late;
+    let details = Details::new(
+        format!("a response to {api:?} within {} ms", allowed / 1_000),
+        format!("broker {node} had not responded to a {api:?} request (pending for {} ms)", took / 1_000),
+    )
+    .about([Subject::Broker(node), Subject::Request(node, conn, id)])
+    .fact(Fact::broker(received, node, format!("receives {api:?} as request {id} on connection {conn}")));
+    findings.late("answered-late", received + took, allowed, details);
 }

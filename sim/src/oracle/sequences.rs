@@ -3,7 +3,7 @@
 use tidelog_core::event::{BatchOutcome, Event};
 use tidelog_core::id::ConnId;
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
-use tidelog_properties::Violation;
+use tidelog_properties::DetailedViolation;
 use tidelog_properties::producers::Offer;
 use tidelog_properties::sequences::{Sent, Sequences};
 
@@ -43,6 +43,8 @@ impl Oracle for SequencesOracle {
     }
 
     fn on_request(&mut self, cx: &mut Context<'_>, received: &Received<'_>) {
+        self.checker.at(cx.stamp());
+
         let Some(batches) = received.batches else { return };
         let idempotent = |batch: &Option<Offer>| {
             let Offer { group, sequence, count } = (*batch)?;
@@ -53,6 +55,8 @@ impl Oracle for SequencesOracle {
     }
 
     fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {
+        self.checker.at(cx.stamp());
+
         if let ResponseBody::Produce(produce) = &sent.response.body {
             let partitions = produce.responses.iter().flat_map(|topic| &topic.partition_responses);
             self.checker.answered(cx.node, sent.conn, sent.id, partitions.map(|partition| partition.error_code));
@@ -67,7 +71,7 @@ impl Oracle for SequencesOracle {
         self.checker.is_clean()
     }
 
-    fn violations(&self) -> Vec<Violation> {
-        self.checker.violations()
+    fn violations(&self) -> Vec<DetailedViolation> {
+        self.checker.detailed_violations()
     }
 }

@@ -2,6 +2,7 @@
 
 use tidelog_core::kafka::RequestBody;
 use tidelog_core::kafka::batch::{Check, views};
+use tidelog_properties::Stamp;
 use tidelog_properties::history::{Op, Outcome, name_of};
 use tidelog_properties::timestamps::Timestamps;
 
@@ -24,6 +25,8 @@ impl Oracle for TimestampsOracle {
     }
 
     fn on_request(&mut self, cx: &mut Context<'_>, received: &Received<'_>) {
+        self.checker.at(cx.stamp());
+
         let RequestBody::Produce(produce) = &received.request.body else { return };
         let topics = produce.topic_data.iter().flat_map(|topic| topic.partition_data.iter().map(move |_| &topic.name));
         for (topic, batch) in topics.zip(&received.request.batches) {
@@ -40,13 +43,14 @@ impl Oracle for TimestampsOracle {
 
     fn on_finish(&mut self, run: &Run<'_>, findings: &mut Findings) {
         for record in run.history.records() {
-            if let (Op::Poll(poll), Some((_, Outcome::Polled { records, .. }))) = (&record.op, &record.completed)
+            if let (Op::Poll(poll), Some((end, Outcome::Polled { records, .. }))) = (&record.op, &record.completed)
                 && limited_topic(&run.scenario.topics, name_of(&poll.topic)).is_some()
             {
+                self.checker.at(Stamp::client(end.time, record.process.0));
                 records.iter().filter_map(|seen| seen.value).for_each(|value| self.checker.read(&poll.topic, value));
             }
         }
-        self.checker.violations().into_iter().for_each(|violation| findings.violation(violation));
+        self.checker.detailed_violations().into_iter().for_each(|violation| findings.violation(violation));
     }
 }
 

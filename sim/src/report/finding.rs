@@ -1,6 +1,6 @@
 //! Findings: violated properties and their evidence.
 
-use tidelog_properties::Violation;
+use tidelog_properties::{DetailedViolation, Subject, Violation};
 
 use crate::report::invariants;
 
@@ -13,8 +13,7 @@ pub struct Finding {
     pub sentence: String,
     /// The observations that demonstrate the violation.
     pub evidence: Vec<String>,
-    /// The brokers, Raft groups and clients involved, such as `broker 2`. Used to select related events from the
-    /// timeline.
+    /// The subjects of the violation, such as `broker 2`. The kind of the first one is part of the fingerprint.
     #[serde(skip)]
     pub about: Vec<String>,
     /// The virtual time of the earliest evidence, in microseconds, if known.
@@ -25,9 +24,7 @@ pub struct Finding {
 impl From<Violation> for Finding {
     fn from(violation: Violation) -> Self {
         let Violation { kind, sentence, mut evidence } = violation;
-        let mut about = invariants::groups_in(&sentence);
-        about.extend(invariants::brokers_in(&sentence));
-        let around = evidence.iter().filter_map(|line| invariants::parse_timestamp(line)).min();
+
         let sentence = match invariants::explanation_of(kind) {
             Some(explanation) => {
                 evidence.insert(0, sentence);
@@ -35,14 +32,37 @@ impl From<Violation> for Finding {
             }
             None => sentence,
         };
-        Self { property: kind.to_owned(), sentence, evidence, about, around }
+        Self { property: kind.to_owned(), sentence, evidence, about: Vec::new(), around: None }
     }
 }
 
-impl Finding {
-    /// A finding about one broker, without further evidence.
-    pub(crate) fn of_broker(property: &str, node: impl std::fmt::Display, sentence: String) -> Self {
-        let about = vec![format!("broker {node}")];
-        Self { property: property.to_owned(), sentence, evidence: Vec::new(), about, around: None }
+impl From<DetailedViolation> for Finding {
+    fn from(violation: DetailedViolation) -> Self {
+        let about = violation.details.subjects.iter().map(subject_name).collect();
+        let around = violation.details.facts.first().map(|fact| fact.at);
+        Self { about, around, ..Violation::from(violation).into() }
+    }
+}
+
+/// Names a subject as the timeline does.
+pub(crate) fn subject_name(subject: &Subject) -> String {
+    match subject {
+        Subject::Broker(node) => format!("broker {node}"),
+        Subject::Client(client) => format!("client {client}"),
+        Subject::Request(_, conn, id) => format!("request {id} on connection {conn}"),
+        Subject::Topic(topic) => format!("topic {topic}"),
+        Subject::Partition(topic, index) => format!("{topic}-{index}"),
+        Subject::RaftGroup(group) => invariants::group_name(*group),
+        Subject::Term(term) => format!("term {term}"),
+        Subject::Entry(index) => format!("entry {index}"),
+        Subject::Offset(offset) => format!("offset {offset}"),
+        Subject::File(file) => file.to_string(),
+        Subject::Producer(id) => format!("producer {id}"),
+        Subject::TransactionalId(id) => format!("transactional id {id}"),
+        Subject::ConsumerGroup(group) => format!("consumer group {group}"),
+        Subject::Member(member) => format!("member {member}"),
+        Subject::Connector(name) => format!("connector {name}"),
+        Subject::Connect => "Connect".to_owned(),
+        other => format!("{other:?}"),
     }
 }

@@ -1,5 +1,4 @@
-//! Explains violated internal invariants in a Kafka user's terms, and extracts the brokers, Raft groups and clients
-//! that a message mentions.
+//! Explains violated rules in a Kafka user's terms: what happened, and what it would cost.
 //!
 //! The white-box checkers describe a violation in terms of Raft. A report shows the explanation from this module first,
 //! and the checker's message as evidence. The client history checkers need no explanation.
@@ -307,66 +306,6 @@ pub(crate) fn consequence_of(rule: &str) -> Option<&'static str> {
     Some(lookup(rule)?.1)
 }
 
-/// The Raft groups that `text` mentions, named as in the timeline.
-pub(crate) fn groups_in(text: &str) -> Vec<String> {
-    let mut numbers: Vec<&str> =
-        ["Group ", "group ", "GroupId(", "(g"].iter().flat_map(|word| numbers_after(text, word)).collect();
-    if text.contains("the controller") {
-        numbers.push("0");
-    }
-    numbers.sort_unstable();
-    numbers.dedup();
-    numbers.into_iter().map(|number| format!("Raft group {number}")).collect()
-}
-
-/// The brokers that `text` mentions, named as in the timeline.
-pub(crate) fn brokers_in(text: &str) -> Vec<String> {
-    named_in(text, "broker")
-}
-
-/// The clients that `text` mentions, named as in the timeline.
-pub(crate) fn clients_in(text: &str) -> Vec<String> {
-    named_in(text, "client")
-}
-
-fn named_in(text: &str, noun: &str) -> Vec<String> {
-    let mut names: Vec<String> =
-        numbers_after(text, &format!("{noun} ")).map(|number| format!("{noun} {number}")).collect();
-    names.sort();
-    names.dedup();
-    names
-}
-
-/// The numbers that directly follow `word` in `text`.
-fn numbers_after<'a>(text: &'a str, word: &str) -> impl Iterator<Item = &'a str> {
-    let rests: Vec<&str> = text.match_indices(word).map(|(at, found)| &text[at + found.len()..]).collect();
-    let numbers = rests.into_iter().filter_map(|rest| rest.split(|c: char| !c.is_ascii_digit()).next());
-    numbers.filter(|number| !number.is_empty())
-}
-
-/// Whether `text` contains `word` without a digit after it, so that `broker 1` does not match `broker 12`.
-pub(crate) fn mentions(text: &str, word: &str) -> bool {
-    let mut found = text.match_indices(word);
-    found.any(|(at, word)| !text[at + word.len()..].starts_with(|c: char| c.is_ascii_digit()))
-}
-
-/// The partitions of `topic` that `text` mentions, as `topic/0`, `topic-0`, or with a topic id as `topic#1f/0`.
-pub(crate) fn partitions_in(text: &str, topic: &str) -> Vec<i32> {
-    let number = |at: usize| {
-        let rest = &text[at + topic.len()..];
-        let rest = match rest.strip_prefix('#') {
-            Some(topic_id) => topic_id.trim_start_matches(|c: char| c.is_ascii_alphanumeric()),
-            None => rest,
-        };
-        let digits = rest.strip_prefix(['/', '-'])?;
-        digits.split(|c: char| !c.is_ascii_digit()).next()?.parse().ok()
-    };
-    let mut partitions: Vec<i32> = text.match_indices(topic).filter_map(|(at, _)| number(at)).collect();
-    partitions.sort_unstable();
-    partitions.dedup();
-    partitions
-}
-
 /// Lists the brokers of a cluster of `count` brokers, for error messages.
 pub(crate) fn brokers(count: u32) -> String {
     match count {
@@ -378,40 +317,20 @@ pub(crate) fn brokers(count: u32) -> String {
     }
 }
 
-/// Parses the timestamp at the start of an evidence line (`12.345678s ...`) into microseconds.
-pub(crate) fn parse_timestamp(line: &str) -> Option<u64> {
-    let (time, _) = line.split_once("s ")?;
-    let (seconds, micros) = time.split_once('.')?;
-    let (seconds, micros): (u64, u64) = (seconds.parse().ok()?, micros.parse().ok()?);
-    seconds.checked_mul(1_000_000)?.checked_add(micros)
-}
-
 #[cfg(test)]
 mod tests {
+    use tidelog_properties::Subject;
+
     use super::*;
+    use crate::report::finding::subject_name;
 
     /// Saved runs store these kinds in their `failed by` lines.
     #[test]
     fn first_subject_gives_the_kind_of_a_finding() {
-        assert_eq!(kind_of(&groups_in("Raft group 0, broker 1")), "controller");
-        assert_eq!(kind_of(&groups_in("Raft group 5242880, broker 1")), "partition");
-        assert_eq!(kind_of(&brokers_in("Raft group 0, broker 1")), "broker");
-        assert_eq!(kind_of(&["topic-0-1 at offset 0".to_owned()]), "");
-    }
-
-    #[test]
-    fn subjects_and_timestamps_are_extracted_from_messages() {
-        assert_eq!(groups_in("Group 0, broker 3: it leads; Group 17 too"), ["Raft group 0", "Raft group 17"]);
-        assert_eq!(brokers_in("broker 3 and broker 12 and broker 3"), ["broker 12", "broker 3"]);
-        assert_eq!(
-            groups_in("group 12 and Some(g3), and the controller"),
-            ["Raft group 0", "Raft group 12", "Raft group 3"]
-        );
-        assert_eq!(clients_in("request 4 on connection 2 of client 11"), ["client 11"]);
-        let text = "topic-0/3 and topic-0-1, topic-0#00ff/2 and topic-01/9";
-        assert_eq!((partitions_in(text, "topic-0"), partitions_in(text, "topic-2")), (vec![1, 2, 3], vec![]));
-        assert!(mentions("broker 12, broker 1", "broker 1") && !mentions("broker 12", "broker 1"));
-        assert_eq!(parse_timestamp("59.315268s process 5: polls"), Some(59_315_268));
-        assert_eq!(parse_timestamp("durable: replica 1 to 114"), None);
+        let kind = |subject| kind_of(&[subject_name(&subject)]);
+        assert_eq!(kind(Subject::RaftGroup(RaftGroupId::CONTROLLER)), "controller");
+        assert_eq!(kind(Subject::RaftGroup(RaftGroupId(7))), "partition");
+        assert_eq!(kind(Subject::Broker(tidelog_core::id::NodeId(1))), "broker");
+        assert_eq!(kind(Subject::Partition("orders".to_owned(), 1)), "");
     }
 }

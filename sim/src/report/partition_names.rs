@@ -65,6 +65,11 @@ impl PartitionNames {
         }
     }
 
+    /// Returns the name of a topic, given its name, its `name#id` label or its id.
+    pub(crate) fn topic_name<'a>(&'a self, topic: &'a str) -> &'a str {
+        self.topics.get(topic).map_or(tidelog_properties::history::name_of(topic), String::as_str)
+    }
+
     /// Returns `text` with names for `Raft group 7`, `g7` and `TOPIC_ID/0`. Unknown ids stay as they are.
     pub(crate) fn translate(&self, text: &str) -> String {
         let mut out = String::with_capacity(text.len());

@@ -2,8 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use crate::report::invariants;
-
 /// One event in the timeline.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Moment {
@@ -93,7 +91,7 @@ impl Story {
         subjects.sort_unstable();
         subjects.dedup();
         let relevance = |moment: &Moment| {
-            let matches = subjects.iter().filter(|subject| invariants::mentions(&moment.text, subject)).count();
+            let matches = subjects.iter().filter(|subject| mentions(&moment.text, subject)).count();
             let on_subject = moment.node.is_some_and(|node| subjects.contains(&format!("broker {node}").as_str()));
             match (moment.text.starts_with("fault: "), on_subject || matches > 0) {
                 (true, true) if moment.lasts => 7,
@@ -126,6 +124,12 @@ impl std::fmt::Display for Moment {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "{:>3}.{:06} s  step {:<7} {}", self.at / 1_000_000, self.at % 1_000_000, self.step, self.text)
     }
+}
+
+/// Whether `text` contains `word` without a digit after it, so that `broker 1` does not match `broker 12`.
+fn mentions(text: &str, word: &str) -> bool {
+    let mut found = text.match_indices(word);
+    found.any(|(at, word)| !text[at + word.len()..].starts_with(|c: char| c.is_ascii_digit()))
 }
 
 #[cfg(test)]

@@ -25,6 +25,8 @@ const UNKNOWN_REPLICA: ReplicaId = ReplicaId(1 << 60);
 const HUGE: Index = Index(1 << 63);
 const GARBAGE: Bytes = Bytes::from_static(b"\xff\xff\xff");
 
+use super::TestFailure;
+
 /// The description of a flaw, and a function that introduces it.
 type Flaw<T> = (&'static str, fn(&mut T));
 
@@ -84,17 +86,26 @@ struct Reaction {
     applicants: usize,
 }
 
+impl Reaction {
+    fn describe(self) -> String {
+        let Self { accepted, notes, strays, copies_refused, bootstrap_records, applicants } = self;
+        let verb = if accepted { "acts on" } else { "ignores" };
+        format!(
+            "{verb} it ({notes} log lines, {strays} stray messages, {copies_refused} refused \
+             snapshots, {bootstrap_records} bootstrap records sent, {applicants} applicants)"
+        )
+    }
+}
+
 /// Sends forged envelopes to `broker`, impersonating `other`. Both brokers must be ready, and `broker` must not be used
 /// afterwards.
-///
-/// The error is a phrase that the caller appends to "broker N".
 pub(crate) fn check(
     broker: &mut Broker,
     now: Now,
     other: &Status,
     level: FeatureLevel,
     rng: &mut Rng,
-) -> Result<(), String> {
+) -> Result<(), TestFailure> {
     let (cluster, from, to) = (other.cluster, other.node, broker.status().node);
     let blank = Envelope { cluster, from, to, level, newest: FeatureLevel::NEWEST, ..Envelope::default() };
     let mut receiver = Receiver { broker, now, blank };
@@ -160,12 +171,12 @@ impl Receiver<'_> {
         description: &str,
         envelope: Envelope,
         expected: Reaction,
-    ) -> Result<Option<BootstrapRecord>, String> {
+    ) -> Result<Option<BootstrapRecord>, TestFailure> {
         let (reaction, charter) = self.deliver(envelope.from, envelope);
         compare(description, reaction, expected).map(|()| charter)
     }
 
-    fn check_raft_messages(&mut self, own: &GroupStatus, from: ReplicaId) -> Result<(), String> {
+    fn check_raft_messages(&mut self, own: &GroupStatus, from: ReplicaId) -> Result<(), TestFailure> {
         let (blank, term) = (self.blank.clone(), Term(own.term.0 + 1));
         let empty = RaftMessage { term: own.term, log_term: own.term, index: own.last, ..RaftMessage::default() };
         let entry = RaftEntry { term, kind: 0, context: Bytes::new(), data: Bytes::new() };
@@ -191,7 +202,7 @@ impl Receiver<'_> {
         Ok(())
     }
 
-    fn check_snapshot_messages(&mut self, own: &GroupStatus, from: ReplicaId) -> Result<(), String> {
+    fn check_snapshot_messages(&mut self, own: &GroupStatus, from: ReplicaId) -> Result<(), TestFailure> {
         let offer = Offer { term: Term(own.term.0 + 1), index_term: own.term, conf: GARBAGE, manifest: GARBAGE };
         let forged = [
             ("an undecodable snapshot offer", from, SnapshotBody::Offer(offer)),
@@ -222,7 +233,7 @@ impl Receiver<'_> {
 
     /// Sends messages from a broker that is not a member. The receiver must respond with its bootstrap record, and log
     /// each such sender once.
-    fn check_non_members(&mut self) -> Result<(), String> {
+    fn check_non_members(&mut self) -> Result<(), TestFailure> {
         let (blank, ignored) = (Envelope { from: UNKNOWN_NODE, ..self.blank.clone() }, Reaction::default());
         let formation_envelope =
             |message| Envelope { cluster: ClusterId::ZERO, formation: Some(message), ..blank.clone() };
@@ -273,11 +284,13 @@ impl Receiver<'_> {
     }
 }
 
-fn compare(description: &str, reaction: Reaction, expected: Reaction) -> Result<(), String> {
+fn compare(description: &str, reaction: Reaction, expected: Reaction) -> Result<(), TestFailure> {
     match reaction == expected {
         true => Ok(()),
-        false => Err(format!(
-            "received a forged envelope with {description} and reacted with {reaction:?}; expected {expected:?}"
+        false => Err(TestFailure::new(
+            format!("receives a forged envelope with {description}"),
+            format!("it {}", expected.describe()),
+            reaction.describe(),
         )),
     }
 }

@@ -19,6 +19,7 @@ use tidelog_core::peer::{Envelope, SnapshotBody};
 use tidelog_core::raft::{Change, Conf};
 use tidelog_core::rng::Rng;
 
+use super::TestFailure;
 use crate::machine::disk::Disk;
 use crate::robustness::corrupt_messages::Message;
 
@@ -105,13 +106,17 @@ impl Samples {
         }
     }
 
-    /// Fuzzes the decoders with all samples and with a broker's metadata image. The error is a phrase that the caller
-    /// appends to "broker N".
-    pub(crate) fn check(mut self, image: &Image, rng: &mut Rng) -> Result<(), String> {
+    /// Fuzzes the decoders with all samples and with a broker's metadata image.
+    pub(crate) fn check(mut self, image: &Image, rng: &mut Rng) -> Result<(), TestFailure> {
         self.keep(Format::Image, &image.encode());
         for (format, samples) in &self.0 {
-            let error =
-                |problem: &str, bytes: &[u8]| format!("{problem} (format {format:?}): {}", bytes.escape_ascii());
+            let error = |problem: &str, bytes: &[u8]| {
+                TestFailure::new(
+                    format!("decodes {} in the format {format:?}", bytes.escape_ascii()),
+                    "it accepts exactly what a broker can write",
+                    problem,
+                )
+            };
             let accepts =
                 |message: &Message| format.accepts(message, image).map_err(|problem| error(problem, &message.write()));
             let samples: Vec<Message> = samples.values().filter_map(|bytes| Message::read(bytes)).collect();

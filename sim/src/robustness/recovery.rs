@@ -19,9 +19,11 @@ use tidelog_core::level::FeatureLevel;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Now;
 
+use super::TestFailure;
 use crate::machine::disk::Disk;
 use crate::machine::host::Host;
 use crate::report::tally::Tally;
+use crate::report::trace::show_halt;
 
 /// The number of rounds. Each tests one failed disk operation and one damaged journal.
 const ROUNDS: usize = 6;
@@ -59,17 +61,25 @@ struct StartOutcome {
     operations: u64,
 }
 
+impl StartOutcome {
+    fn describe(&self) -> String {
+        match &self.halt {
+            Some(halt) => format!("has {}", show_halt(halt)),
+            None if self.started => format!("starts with {} replicas", self.replicas.len()),
+            None => format!("waits with {} replicas", self.replicas.len()),
+        }
+    }
+}
+
 /// Runs the recovery tests on the disk of `host`, whose journal must be sealed. `foreign` is the disk of another
 /// broker.
-///
-/// The error is a phrase that the caller appends to "broker N".
 pub(crate) fn check(
     host: &Host,
     foreign: Option<&Disk>,
     level: FeatureLevel,
     rng: &mut Rng,
     tally: &mut Tally,
-) -> Result<(), String> {
+) -> Result<(), TestFailure> {
     let files = files_of(&host.disk).collect();
     let machine =
         Machine { config: host.config.clone(), boots: host.incarnation, files, fails: None, unreadable: None };
@@ -78,19 +88,24 @@ pub(crate) fn check(
         return if host.corrupted {
             Ok(())
         } else {
-            Err(format!("does not start on an undamaged copy of its disk: {intact:?}"))
+            Err(TestFailure::new("is started on an undamaged copy of its disk", "it starts", intact.describe()))
         };
     }
     let expect_halt = |description: &str, halt_kind: fn(String) -> Halt, change: &dyn Fn(&mut Machine)| {
         let mut machine = machine.clone();
         change(&mut machine);
-        match machine.start().halt {
+        let outcome = machine.start();
+        match outcome.halt.clone() {
             Some(halt)
                 if reason(&halt).is_some_and(|message| !message.is_empty() && halt_kind(message.clone()) == halt) =>
             {
                 Ok(())
             }
-            other => Err(format!("was started {description} and did not halt with the matching error: {other:?}")),
+            _ => Err(TestFailure::new(
+                format!("is started {description}"),
+                format!("it has {}", show_halt(&halt_kind("...".to_owned()))),
+                outcome.describe(),
+            )),
         }
     };
     expect_halt("on files with another directory id", Halt::Foreign, &|it| it.config.directory = DirectoryId([7; 16]))?;
@@ -111,7 +126,11 @@ pub(crate) fn check(
     }
     let torn = machine.clone().with_torn_record().start();
     if !torn.started || torn.replicas != intact.replicas {
-        return Err(format!("does not recover after a torn write of its next formation record: {torn:?}"));
+        return Err(TestFailure::new(
+            "is started after a torn write of its next formation record",
+            format!("it {}", intact.describe()),
+            torn.describe(),
+        ));
     }
     if torn.torn {
         tally.mark(FORMATION_TORN);
@@ -121,38 +140,45 @@ pub(crate) fn check(
         expect_halt(&format!("on a disk that fails operation {nth}"), Halt::DiskFailed, &|it| it.fails = Some(nth))?;
         let mut damaged = machine.clone();
         let description = damaged.damage(rng);
-        check_recovery(damaged, &intact)
-            .map_err(|problem| format!("was started after {description}, and {problem}"))?;
+        check_recovery(damaged, &intact, &format!("is started on a copy of its disk in which {description}"))?;
     }
     Ok(())
 }
 
 /// Starts the broker twice on a damaged disk. The writes of the first start must not change which replicas the second
 /// one recovers.
-fn check_recovery(mut machine: Machine, intact: &StartOutcome) -> Result<(), String> {
+fn check_recovery(mut machine: Machine, intact: &StartOutcome, stimulus: &str) -> Result<(), TestFailure> {
     let first = machine.start();
     if let Some((group, recovered)) =
         first.replicas.iter().find(|(group, recovered)| intact.replicas.get(group) != Some(recovered))
     {
-        return Err(format!(
-            "recovered Raft group {group} as {recovered:?}; expected {:?}",
-            intact.replicas.get(group)
+        let describe =
+            |(id, term, vote, last): &_| format!("replica {id} with term {term}, vote {vote} and last entry {last}");
+        let before = intact.replicas.get(group).map_or("no replica".to_owned(), describe);
+        return Err(TestFailure::new(
+            stimulus,
+            format!("it detects the damage, or recovers {before}"),
+            format!("recovers Raft group {group} as {}", describe(recovered)),
         ));
     }
     match &first.halt {
         // With fewer than three voters, the others do not form a majority that could readmit the broker.
         Some(Halt::Corrupt(_)) if machine.config.voters.len() < 3 => {}
-        Some(halt) => return Err(format!("halted: {halt:?}")),
+        Some(_) => return Err(TestFailure::new(stimulus, "it waits to be readmitted", first.describe())),
         None if first.replicas == intact.replicas => return Ok(()),
-        None if !first.logged => return Err("dropped replicas without logging it".to_owned()),
+        None if !first.logged => {
+            return Err(TestFailure::new(stimulus, "it logs the loss", "drops replicas without logging it"));
+        }
         None => {}
     }
     let second = machine.start();
     match second.replicas.keys().eq(first.replicas.keys()) {
         true => Ok(()),
-        false => {
-            Err(format!("recovered {:?} on the first start but {:?} on the second", first.replicas, second.replicas))
-        }
+        false => Err(TestFailure::new(
+            stimulus,
+            "the same replicas on every start",
+            format!("{} at first, but then {}", first.describe(), second.describe()),
+        )),
     }
 }
 

@@ -8,10 +8,10 @@ use tidelog_core::kafka::ErrorCode;
 use tidelog_properties::connect::ClusterCheckers;
 use tidelog_properties::history::{Op, OpId, Outcome, Poll, Process, Seen, Send, Which};
 use tidelog_properties::transactions::OpenTransactions;
-use tidelog_properties::{History, Rows, Subject, Tables, Transactions};
+use tidelog_properties::{DetailedViolation, History, Rows, Stamp, Subject, Tables, Transactions};
 
 use crate::report::digest::Digest;
-use crate::report::finding::Finding;
+use crate::scenario::TableSpec;
 use crate::workload::incarnations::{TopicIncarnations, label, number};
 
 /// Records the invocation and the completion of each operation.
@@ -103,6 +103,11 @@ impl Recorder {
         self.process = Actor(process);
     }
 
+    /// Returns the current time and client.
+    pub(crate) fn stamp(&self) -> Stamp {
+        Stamp::client(self.now, self.process.0)
+    }
+
     /// Returns a new, unique record value.
     pub(crate) fn value(&mut self) -> u64 {
         self.values += 1;
@@ -130,6 +135,7 @@ impl Recorder {
 
     /// Returns the checker for compacted topics.
     pub(crate) fn tables(&mut self) -> &mut Tables {
+        self.tables.at(self.stamp());
         &mut self.tables
     }
 
@@ -144,6 +150,7 @@ impl Recorder {
 
     /// Returns the checker for Connect.
     pub(crate) fn rows(&mut self) -> &mut Rows {
+        self.rows.at(self.stamp());
         &mut self.rows
     }
 
@@ -154,7 +161,7 @@ impl Recorder {
 
     /// Returns the checker for transactions, set to the time `now`.
     pub(crate) fn transactions(&mut self, now: u64) -> &mut Transactions {
-        self.transactions.at(now);
+        self.transactions.at(Stamp::client(now, self.process.0));
         &mut self.transactions
     }
 
@@ -316,12 +323,20 @@ impl Recorder {
     }
 
     /// Checks the history, the compacted topics, the Connect output and the transactions, and returns all violations.
-    pub(crate) fn check(&self) -> Vec<Finding> {
-        let from_history = tidelog_properties::check_history(&self.history).into_iter();
-        let violations = from_history.chain(self.tables.violations()).chain(self.workers.violations());
-        let violations = violations.chain(self.rows.violations());
-        let violations = violations.chain(self.open_transactions.violations()).chain(self.transactions.violations());
-        violations.map(Finding::from).collect()
+    pub(crate) fn check(&self) -> Vec<DetailedViolation> {
+        let mut tables = self.tables.detailed_violations();
+        tables
+            .iter_mut()
+            .for_each(|it| it.details.subjects.insert(0, Subject::Partition(TableSpec::TOPIC.to_owned(), 0)));
+        [
+            tidelog_properties::check_history_detailed(&self.history),
+            tables,
+            self.workers.violations(),
+            self.rows.detailed_violations(),
+            self.open_transactions.violations(),
+            self.transactions.detailed_violations(),
+        ]
+        .concat()
     }
 
     pub(crate) fn history(&self) -> &History {

@@ -10,6 +10,7 @@ mod draw;
 use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_core::kafka::{RequestHeader, ResponseBody, decode_request, encode_request};
 use tidelog_core::rng::Rng;
+use tidelog_properties::Stamp;
 use tidelog_properties::model::{Cluster, Exchange, Model};
 
 use self::draw::{GeneratedRequest, RequestGenerator};
@@ -41,6 +42,8 @@ pub(super) struct ModelChecker {
     /// The request that has not passed yet. `sent` and `retries` refer to it.
     current: Option<GeneratedRequest>,
     sent: u64,
+    /// When the last request was sent, and when its response arrived.
+    stamps: [Stamp; 2],
     retries: u64,
     /// The request and its response, until they are checked.
     exchange: Option<Exchange>,
@@ -60,6 +63,7 @@ impl ModelChecker {
             passed: 0,
             current: None,
             sent: 0,
+            stamps: Default::default(),
             retries: 0,
             exchange: None,
             unstable_since: None,
@@ -86,9 +90,9 @@ impl ModelChecker {
         if let Some(exchange) = self.exchange.take() {
             let off_preferred_leader =
                 cluster.topics.values().flat_map(|(_, all)| all).any(|it| it.replicas[0] != it.leader);
-            match model.check(&exchange, cluster) {
+            match model.check_detailed(&exchange, cluster, self.stamps) {
                 Ok(()) => (self.current, self.retries, self.passed) = (None, 0, self.passed + 1),
-                Err(mismatch) if mismatch.hearsay && self.retries < RETRIES_MAX => {
+                Err((_, may_be_stale)) if may_be_stale && self.retries < RETRIES_MAX => {
                     self.retries += 1;
                     cx.wake = Some(cx.now + self.retries * RETRY_BACKOFF_STEP);
                     return None;
@@ -96,10 +100,7 @@ impl ModelChecker {
                 Err(_) if off_preferred_leader => {
                     return Some(ModelCheckResult::Aborted("a leadership transfer may be in progress"));
                 }
-                Err(mut mismatch) => {
-                    mismatch.violation.evidence.push(format!("this is request {} of the model check", self.passed + 1));
-                    return Some(ModelCheckResult::Failed(mismatch.violation));
-                }
+                Err((violation, _)) => return Some(ModelCheckResult::Failed(*violation)),
             }
         }
         if self.passed == self.requests {
@@ -108,7 +109,7 @@ impl ModelChecker {
         let current = self.current.get_or_insert_with(|| self.generator.draw(model, &mut self.rng));
         let conn = self.connections.get_or_open(current.node, &mut cx.net_effects);
         self.connections.send(conn, current.version, &current.body, (), &mut cx.net_effects);
-        self.sent = cx.now;
+        (self.sent, self.stamps[0]) = (cx.now, cx.recorder.stamp());
         None
     }
 
@@ -161,6 +162,7 @@ impl Program for ModelChecker {
             return self.end(ModelCheckResult::Aborted("a connection was closed"), cx);
         }
         if let Some(((), response)) = self.connections.handle(input, &mut cx.net_effects).pop() {
+            self.stamps[1] = cx.recorder.stamp();
             self.on_response(response, cx.now);
             cx.wake = Some(cx.now + 1);
         }

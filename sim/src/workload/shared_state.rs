@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_properties::Violation;
+use tidelog_properties::DetailedViolation;
 use tidelog_properties::model::Cluster;
 use tidelog_properties::transactions::StableOffsets;
 
@@ -24,7 +24,7 @@ pub(crate) enum ModelCheckResult {
     Passed,
     /// The model cannot predict further responses, for the given reason.
     Aborted(&'static str),
-    Failed(Violation),
+    Failed(DetailedViolation),
 }
 
 /// The state that the transactional workloads share with each other and with the simulator.
@@ -51,7 +51,7 @@ pub(crate) struct SharedWorkers {
     pub(super) have_stopped: bool,
     /// Whether the observer has done so, or the workload has ended with `violation`.
     pub(crate) finished: bool,
-    pub(crate) violation: Option<Violation>,
+    pub(crate) violation: Option<DetailedViolation>,
     /// Whether the simulator has moved on to the other liveness checks.
     pub(crate) was_awaited: bool,
     /// A phrase that follows "is waiting for".

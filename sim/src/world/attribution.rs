@@ -1,12 +1,16 @@
 //! Attributes a failure to brokers, Raft groups and clients, so that its report can show the relevant part of the
 //! timeline. Also identifies the broker or client that was running when a panic occurred.
 
+use std::collections::BTreeSet;
+
 use tidelog_core::broker::Broker;
 use tidelog_core::effect::Input;
 use tidelog_core::id::{ConnId, NodeId, OpId, RaftGroupId, RequestId};
+use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 
 use super::World;
-use crate::report::finding::Finding;
+use super::clients::INCARNATION_STRIDE;
+use crate::report::finding::subject_name;
 use crate::report::invariants;
 
 /// The broker or client that is taking a step.
@@ -43,47 +47,84 @@ impl From<&Input> for Cause {
 }
 
 impl World {
-    /// Describes which broker or client panicked, and on which input. The text has no `: `, which separates it from the
-    /// panic message in a fingerprint.
-    pub(super) fn describe_panic(&self) -> String {
-        let (broker_index, cause) = match self.running {
-            None => return "the simulator panicked".to_owned(),
-            Some(Actor::Client(client)) => return format!("client {client} panicked"),
-            Some(Actor::Broker(broker_index, cause)) => (broker_index, cause),
+    /// Describes which broker or client panicked, and on which input. The first `: ` of the sentence precedes the panic
+    /// message, which fingerprints rely on.
+    pub(super) fn describe_panic(&self, message: &str) -> DetailedViolation {
+        let (actor, (handling, others)) = match self.running {
+            None => (None, Default::default()),
+            Some(Actor::Client(client)) => (Some(Subject::Client(client.into())), Default::default()),
+            Some(Actor::Broker(index, cause)) => {
+                (Some(Subject::Broker(NodeId(index + 1))), self.describe_input(NodeId(index + 1), cause))
+            }
         };
-        let sender = |conn: ConnId| {
-            let wire =
-                self.hosts[broker_index as usize].process.as_ref().and_then(|process| process.connections.get(&conn));
-            let client = wire.and_then(|wire| self.wires.get(wire)).map(|wire| wire.client);
-            client.map_or_else(String::new, |client| format!(" from client {client}"))
-        };
-        let handling = match cause {
-            Cause::Request(conn, id) => format!(" while handling request {id} on connection {conn}{}", sender(conn)),
-            Cause::Connection(conn) => format!(" while handling connection {conn}{}", sender(conn)),
-            Cause::Peer(from) => format!(" while handling a message from broker {from}"),
-            Cause::Disk(op) => format!(" while handling the result of disk operation {}", op.0),
-            Cause::Other => String::new(),
-        };
-        format!("broker {} panicked{handling}", broker_index + 1)
+        let name = actor.as_ref().map_or("the simulator".to_owned(), subject_name);
+        let details = Details::new("no panic", message)
+            .about(actor.clone())
+            .about(others)
+            .fact(Fact::new(self.now, format!("A panic stops {name}{handling}")).by(actor));
+        DetailedViolation::new("no-panic", format!("{name} panicked{handling}: {message}"), details)
     }
 
-    /// Returns the search terms that select the timeline entries for a finding: the brokers, Raft groups and clients
-    /// that it names, the Raft groups of the partitions that it names, and the leaders of all those groups. A stuck
-    /// client that names none of these is assumed to wait for the controller.
-    pub(super) fn subjects_of(&self, finding: &Finding) -> Vec<String> {
-        let mut about = finding.about.clone();
-        let texts = finding.evidence.first().into_iter().chain([&finding.sentence]);
-        for text in texts {
-            about.extend(invariants::brokers_in(text));
-            about.extend(invariants::groups_in(text));
-            about.extend(invariants::clients_in(text));
-            for spec in &self.scenario.topics {
-                for partition in invariants::partitions_in(text, &spec.name) {
-                    about.extend(self.group_of(&spec.name, partition).map(invariants::group_name));
+    /// Returns a phrase that starts with " while handling", or is empty, and the subjects of the input.
+    fn describe_input(&self, node: NodeId, cause: Cause) -> (String, Vec<Subject>) {
+        let sender = |conn| self.client_of(node, conn);
+        let from = |conn| sender(conn).map_or_else(String::new, |client| format!(" from {}", subject_name(&client)));
+        match cause {
+            Cause::Request(conn, id) => (
+                format!(" while handling request {id} on connection {conn}{}", from(conn)),
+                vec![Subject::Request(node, conn, id)],
+            ),
+            Cause::Connection(conn) => {
+                (format!(" while handling connection {conn}{}", from(conn)), Vec::from_iter(sender(conn)))
+            }
+            Cause::Peer(peer) => (format!(" while handling a message from broker {peer}"), vec![Subject::Broker(peer)]),
+            Cause::Disk(op) => (format!(" while handling the result of disk operation {}", op.0), Vec::new()),
+            Cause::Other => Default::default(),
+        }
+    }
+
+    fn client_of(&self, node: NodeId, conn: ConnId) -> Option<Subject> {
+        let wire = self.hosts[node.0 as usize - 1].process.as_ref()?.connections.get(&conn)?;
+        Some(Subject::Client(self.wires.get(wire)?.client.into()))
+    }
+
+    /// Adds what only the simulator knows to a violation, and identifies clients by index and topics by name.
+    pub(super) fn attribute(&self, mut violation: DetailedViolation) -> DetailedViolation {
+        let mut details = self.oracles.transactions.explain(violation.kind, violation.details);
+        let senders = details.subjects.iter().filter_map(|subject| match subject {
+            Subject::Request(node, conn, _) => self.client_of(*node, *conn),
+            _ => None,
+        });
+        let others: Vec<Subject> = senders.chain(details.facts.iter().filter_map(|fact| fact.actor.clone())).collect();
+        details.subjects.extend(others);
+        for subject in details.subjects.iter_mut().chain(details.facts.iter_mut().flat_map(|fact| &mut fact.actor)) {
+            match subject {
+                Subject::Client(process) => *process %= INCARNATION_STRIDE,
+                Subject::Topic(topic) | Subject::Partition(topic, _) => {
+                    *topic = self.partition_names.topic_name(topic).to_owned()
                 }
+                _ => {}
             }
         }
-        if finding.property == "stuck" && about.iter().all(|subject| subject.starts_with("client ")) {
+        let mut seen = BTreeSet::new();
+        details.subjects.retain(|subject| seen.insert(subject.clone()));
+        violation.details = details;
+        violation
+    }
+
+    /// Returns the search terms that select the timeline entries for a violation: its subjects, the Raft groups of its
+    /// partitions, and the leaders of all its Raft groups. A stuck client without other subjects is assumed to wait for
+    /// the controller.
+    pub(super) fn subjects_of(&self, violation: &DetailedViolation) -> Vec<String> {
+        let subjects = &violation.details.subjects;
+        let term = |subject: &Subject| match subject {
+            Subject::Partition(topic, index) => self.group_of(topic, *index).map(invariants::group_name),
+            // These would match the entries of other partitions.
+            Subject::Term(_) | Subject::Entry(_) | Subject::Offset(_) => None,
+            other => Some(subject_name(other)),
+        };
+        let mut about: Vec<String> = subjects.iter().filter_map(term).collect();
+        if violation.kind == "stuck" && subjects.iter().all(|subject| matches!(subject, Subject::Client(_))) {
             about.push(invariants::group_name(RaftGroupId::CONTROLLER));
         }
         if about.contains(&invariants::group_name(RaftGroupId::CONTROLLER)) {
@@ -134,9 +175,8 @@ mod tests {
         world
     }
 
-    fn finding(property: &str, sentence: &str) -> Finding {
-        let (property, sentence) = (property.to_owned(), sentence.to_owned());
-        Finding { property, sentence, evidence: Vec::new(), about: Vec::new(), around: None }
+    fn stuck(subjects: &[Subject]) -> DetailedViolation {
+        DetailedViolation::new("stuck", "", Details::new("progress", "none").about(subjects.to_vec()))
     }
 
     #[test]
@@ -175,12 +215,12 @@ mod tests {
         let world = world_in_final_reads();
         let group = world.group_of("topic-0", 0).expect("the partition exists");
         let leader = world.leaders.get(&group).expect("the partition has a leader");
-        let about = world.subjects_of(&finding("stuck", "client 4 waits for the records of topic-0-0 (final reader)"));
+        let about = world.subjects_of(&stuck(&[Subject::Client(4), Subject::Partition("topic-0".to_owned(), 0)]));
         let mut expected = vec!["client 4".to_owned(), format!("Raft group {group}"), format!("broker {leader}")];
         expected.sort();
         assert_eq!(about, expected);
         let controller = world.leaders.get(&RaftGroupId::CONTROLLER).expect("the metadata log has a leader");
-        let about = world.subjects_of(&finding("stuck", "client 0 waits for the creation of a topic"));
+        let about = world.subjects_of(&stuck(&[Subject::Client(0)]));
         assert_eq!(about, ["Raft group 0", &format!("broker {controller}"), "client 0", "the controller"]);
     }
 
@@ -201,7 +241,11 @@ mod tests {
             "{sentence}"
         );
         let named = format!("broker {}", broker_index + 1);
-        assert!(world.subjects_of(&outcome.findings[0]).contains(&named));
-        assert!(outcome.chain.iter().any(|moment| invariants::mentions(&moment.text, &named)), "{:?}", outcome.chain);
+        let node = NodeId(broker_index + 1);
+        assert_eq!(
+            world.details()[0].subjects,
+            [Subject::Broker(node), Subject::Request(node, conn, RequestId(5)), Subject::Client(client.into())]
+        );
+        assert!(outcome.chain.iter().any(|moment| moment.text.contains(&named)), "{:?}", outcome.chain);
     }
 }

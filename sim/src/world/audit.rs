@@ -5,13 +5,12 @@ use std::collections::BTreeMap;
 use tidelog_core::broker::{Broker, GroupAudit};
 use tidelog_core::id::{FileId, FileKind, NodeId, RaftGroupId};
 use tidelog_core::kafka::batch::{Check, views};
+use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 
 use super::World;
 use crate::machine::host::{Host, Process};
 use crate::oracle::{Findings, IdleAudit, disk_usage};
-use crate::report::finding::Finding;
 use crate::report::invariants;
-use crate::report::verdict::Verdict;
 use crate::scenario::SECOND;
 use crate::workload::transactions::ACCOUNTS;
 
@@ -49,34 +48,45 @@ impl World {
             };
             if let Some(group) = audit.groups.iter().find(|it| !rolls_by_time(it) && has_small_segments(it, limit)) {
                 let message = format!(
-                    "broker {node} stores Raft group {} in many segments that are far below the segment size",
+                    "Broker {node} stores Raft group {} in many segments that are far below the segment size.",
                     group.group
                 );
-                let evidence = vec![format!("end offset and size in bytes of each segment: {:?}", group.segments)];
-                let finding = Finding { evidence, ..Finding::of_broker("segments-small", node, message) };
-                self.oracles.findings.push(Verdict::Invariant, finding);
+                let bytes: u64 = group.segments.iter().map(|(_, bytes)| bytes).sum();
+                let details = Details::new(
+                    format!("segments of about {limit} bytes"),
+                    format!("{} segments for {bytes} bytes", group.segments.len()),
+                )
+                .about([Subject::RaftGroup(group.group)]);
+                self.oracles.findings.invariant("segments-small", node, message, audited(self.now, node, details));
             }
             let largest = crate::machine::host::segment_bytes(&self.scenario, 0);
             if let Some((file, bytes)) = oversized_segment(host, process, largest) {
                 let message = format!(
-                    "broker {node} did not roll {file} at the segment size of {largest} bytes: it has {bytes} bytes \
-                     before its last batch"
+                    "Broker {node} did not roll {file} at the segment size of {largest} bytes: it has {bytes} bytes \
+                     before its last batch."
                 );
-                self.oracles.findings.invariant("segments-large", node, message);
+                let details = Details::new(format!("about {largest} bytes"), format!("{bytes} bytes in {file}"))
+                    .about([Subject::File(file)]);
+                self.oracles.findings.invariant("segments-large", node, message, audited(self.now, node, details));
             }
             if audit.scrubs && self.now > process.booted_at + SCRUB_TIMEOUT {
-                let message = format!(
-                    "broker {node} has not finished a scrub of its files since it started, so corruption would go \
-                     unnoticed"
-                );
-                self.oracles.findings.liveness("scrub-overdue", node, message);
+                let message = format!("Broker {node} has not finished a scrub of its files since it started.");
+                let details =
+                    Details::new(format!("a scrub within {} s", SCRUB_TIMEOUT / SECOND), "an unfinished scrub")
+                        .fact(self.start_fact(host.index));
+                self.oracles.findings.liveness("scrub-overdue", node, message, audited(self.now, node, details));
             }
             self.oracles.notify(self.now, node, |oracle, cx| oracle.on_audit(cx, &audit));
             if stuck {
                 continue;
             }
-            if host.journal_writes - host.journal_writes_at_final_read > CLOSING_WRITES_MAX {
-                report_restless_journal(&mut self.oracles.findings, node);
+            let writes = host.journal_writes - host.journal_writes_at_final_read;
+            if writes > CLOSING_WRITES_MAX {
+                let details = Details::new(
+                    format!("at most {CLOSING_WRITES_MAX} journal writes after the final reads"),
+                    format!("{writes} writes"),
+                );
+                report_restless_journal(&mut self.oracles.findings, self.now, node, details);
             }
         }
         if !stuck {
@@ -94,7 +104,7 @@ impl World {
                 audit.groups.iter_mut().for_each(|group| group.damage = None);
             }
             if let Some(problem) = self.excess_disk_usage(host, process) {
-                report_disk_usage(&mut self.oracles.findings, node, &problem);
+                report_disk_usage(&mut self.oracles.findings, self.now, node, problem);
             }
             let known = |file: &FileId| match file.kind() {
                 FileKind::Segment | FileKind::SegmentIndex | FileKind::State => audit.files.contains(file),
@@ -109,7 +119,7 @@ impl World {
     }
 
     /// Describes excess disk usage. Checks only the kinds of files that the broker is not working on.
-    fn excess_disk_usage(&self, host: &Host, process: &Process) -> Option<String> {
+    fn excess_disk_usage(&self, host: &Host, process: &Process) -> Option<Details> {
         let (lengths, reported) = (host.disk.lengths(), process.broker.inspect().space());
         let settings = &host.config.settings;
         let logs = || match process.broker.inspect().has_file_io() || host.corrupted {
@@ -136,7 +146,7 @@ impl World {
         let journal = disk_usage::check_busy_journal(&lengths, host.journal_needed);
         let logs = || disk_usage::check_busy_logs(&lengths, &process.broker.inspect().space(), &host.config.settings);
         if let Some(excess) = journal.or_else(|| if settled && disk_healthy { logs() } else { None }) {
-            report_disk_usage(&mut self.oracles.findings, NodeId(broker_index + 1), &excess);
+            report_disk_usage(&mut self.oracles.findings, self.now, NodeId(broker_index + 1), excess);
         }
     }
 
@@ -159,18 +169,28 @@ impl World {
         if let Some((partition, replicas)) = replicas.into_iter().find(|(_, replicas)| *replicas < least) {
             let name = invariants::group_name(partition);
             let message = format!("{name} stores committed offsets but has only {replicas} replicas");
-            self.oracles.findings.report(Verdict::Invariant, "offsets-thin", Vec::new(), message);
+            let details = Details::new(format!("{least} replicas"), format!("{replicas} replicas"))
+                .about([Subject::RaftGroup(partition)])
+                .fact(Fact::new(self.now, &message));
+            self.oracles.findings.violation(DetailedViolation::new("offsets-thin", message + ".", details));
         }
     }
 }
 
-pub(super) fn report_restless_journal(findings: &mut Findings, node: NodeId) {
-    let message = format!("broker {node} keeps writing to its journal, although no client request requires it");
-    findings.liveness("journal-restless", node, message);
+pub(super) fn report_restless_journal(findings: &mut Findings, now: u64, node: NodeId, details: Details) {
+    let message = format!("Broker {node} keeps writing to its journal, although no client request requires it.");
+    findings.liveness("journal-restless", node, message, audited(now, node, details));
 }
 
-fn report_disk_usage(findings: &mut Findings, node: NodeId, excess: &str) {
-    findings.invariant("space-kept", node, format!("broker {node} uses more disk space than it needs: {excess}"));
+fn report_disk_usage(findings: &mut Findings, now: u64, node: NodeId, excess: Details) {
+    let message = format!("Broker {node} uses more disk space than it needs: {}.", excess.observed);
+    findings.invariant("space-kept", node, message, audited(now, node, excess));
+}
+
+/// Adds the audit that made a violation visible.
+fn audited(now: u64, node: NodeId, details: Details) -> Details {
+    let fact = Fact::broker(now, node, format!("is audited: {}", details.observed));
+    details.fact(fact)
 }
 
 /// Whether more than three, and more than a fifth, of the pairs of adjacent segments would fit into one segment.

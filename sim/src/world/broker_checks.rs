@@ -2,6 +2,7 @@
 
 use tidelog_core::coverage;
 use tidelog_core::id::{FileId, NodeId};
+use tidelog_properties::{Details, Fact, ReplicaField, Subject};
 
 use super::World;
 use super::audit::report_restless_journal;
@@ -12,6 +13,11 @@ use crate::report::invariants;
 const RELOCATIONS_MAX: u64 = 250;
 
 impl World {
+    /// Describes the last start of a broker.
+    pub(super) fn start_fact(&self, broker_index: u32) -> Fact {
+        Fact::broker(self.hosts[broker_index as usize].booted_at, NodeId(broker_index + 1), "starts")
+    }
+
     /// Checks a broker that survived a step. The step reported a failed write of `failed_files`, or the loss of peer
     /// `lost`, if these are set.
     pub(super) fn check_after_step(
@@ -29,36 +35,63 @@ impl World {
         }
         if let Some(file) = failed_files.into_iter().flatten().find(|file| broker.inspect().needs(*file)) {
             let message = format!(
-                "broker {node} kept running after a write to {file} failed, although the contents of the file are \
-                 now unknown"
+                "Broker {node} kept running after a write to {file} failed, although the contents of the file are \
+                 now unknown."
             );
-            self.oracles.findings.invariant("went-on", node, message);
+            let details = Details::new(
+                format!("the broker halts after the I/O error on {file}"),
+                "it keeps running, and still relies on the file",
+            )
+            .about([Subject::File(file)])
+            .fact(Fact::broker(self.now, node, format!("gets an I/O error for a write or sync of {file}")))
+            .fact(Fact::broker(self.now, node, "continues as if the operation had succeeded"));
+            self.oracles.findings.invariant("went-on", node, message, details);
         }
         if let Some((lost, group)) = lost.and_then(|lost| Some((lost, broker.inspect().follows(lost)?))) {
             let message = format!(
-                "broker {node} still follows broker {lost} as the leader of {} after it was notified that broker \
-                 {lost} is down",
+                "Broker {node} still follows broker {lost} as the leader of {} after it was notified that broker \
+                 {lost} is down.",
                 invariants::group_name(group)
             );
-            self.oracles.findings.liveness("lost-leader-awaited", node, message);
+            let details = Details::new(
+                format!("broker {node} gives up on its leader at once"),
+                format!("it still follows broker {lost}"),
+            )
+            .about([Subject::RaftGroup(group), Subject::Broker(lost)])
+            .field(ReplicaField::Role)
+            .fact(Fact::broker(self.now, node, format!("learns that the connection to broker {lost} has closed")))
+            .fact(Fact::broker(
+                self.now,
+                node,
+                format!("keeps waiting for broker {lost} as the leader of Raft group {group}"),
+            ));
+            self.oracles.findings.liveness("lost-leader-awaited", node, message, details);
         }
     }
 
     /// Checks that the injected faults explain a coverage point that a broker reached.
     pub(super) fn check_coverage_point(&mut self, broker_index: u32, point: &str) {
-        let node = broker_index + 1;
+        let node = NodeId(broker_index + 1);
         let damaged = point == coverage::DAMAGE_FOUND || point == coverage::SUSPENDED;
         if damaged && (!self.hosts[broker_index as usize].corrupted || self.hosts[broker_index as usize].repaired) {
             let message = format!(
-                "broker {node} found corrupt files, although no fault other than crashes was injected: it relied on \
-                 data that was not durable, and can repair the files only from another replica"
+                "Broker {node} found corrupt files, although no fault other than crashes was injected: it relied on \
+                 data that was not durable, and can repair the files only from another replica."
             );
-            self.oracles.findings.invariant("damage-made", node, message);
+            let details = Details::new("intact files after a crash", "corrupt files")
+                .fact(self.start_fact(broker_index))
+                .fact(Fact::broker(self.now, node, "finds corrupt files"));
+            self.oracles.findings.invariant("damage-made", node, message, details);
         }
         if point == coverage::ENTRIES_CARRIED {
             self.hosts[broker_index as usize].relocations += 1;
             if self.hosts[broker_index as usize].relocations == RELOCATIONS_MAX {
-                report_restless_journal(&mut self.oracles.findings, NodeId(node));
+                report_restless_journal(
+                    &mut self.oracles.findings,
+                    self.now,
+                    node,
+                    Details::new("an entry is relocated once", format!("{RELOCATIONS_MAX} relocations")),
+                );
             }
         }
     }
@@ -66,8 +99,11 @@ impl World {
     /// Reports a broker that halted without a cause.
     pub(super) fn on_unexpected_halt(&mut self, broker_index: u32, why: &str) {
         self.end_process(broker_index, false);
-        let node = broker_index + 1;
-        let message = format!("broker {node} halted, although no fault other than crashes was injected: {why}");
-        self.oracles.findings.invariant("restart", node, message);
+        let node = NodeId(broker_index + 1);
+        let message = format!("Broker {node} halted, although no fault other than crashes was injected: {why}.");
+        let details = Details::new("the broker runs", format!("it halts: {why}"))
+            .fact(self.start_fact(broker_index))
+            .fact(Fact::broker(self.now, node, format!("halts: {why}")));
+        self.oracles.findings.invariant("restart", node, message, details);
     }
 }

@@ -33,6 +33,7 @@ impl World {
         id: RequestId,
         request: &Request,
     ) {
+        self.oracles.transactions.on_request(self.now, (NodeId(broker_index + 1), conn, id), request);
         self.observe_fencing(&request.body);
         self.observe_lease_request(broker_index, &request.body);
         let Some(process) = &self.hosts[broker_index as usize].process else { return };
@@ -74,6 +75,12 @@ impl World {
         }
         let Some(process) = &host.process else { return };
         let (broker, topics) = (&process.broker, self.scenario.topics.as_slice());
+        self.oracles.transactions.on_response(
+            self.now,
+            (host.config.node, conn, id),
+            process.booted_at,
+            &response.body,
+        );
         let settled = matches!(self.phase, Phase::Reading { .. } | Phase::Closing { .. })
             && self.now >= self.stale_quiescence_until;
         let sent = Responded {

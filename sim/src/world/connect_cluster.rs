@@ -4,9 +4,9 @@
 use tidelog_core::id::NodeId;
 use tidelog_core::kafka::RequestBody;
 use tidelog_properties::model::{OFFSETS_TOPIC, partition_of_key};
+use tidelog_properties::{Details, Subject};
 
 use super::World;
-use crate::report::finding::Finding;
 use crate::report::verdict::Verdict;
 use crate::scenario::SECOND;
 use crate::workload::connect::cluster::GROUP;
@@ -49,7 +49,7 @@ impl World {
         }
         if let Some(violation) = self.shared.workers.violation.take() {
             let verdict = if violation.kind == "recovery" { Verdict::Liveness } else { Verdict::Invariant };
-            self.oracles.findings.push(verdict, Finding::from(violation));
+            self.oracles.findings.push(verdict, violation);
         }
         if self.shared.workers.brokers_idle_since.is_none() && self.why_not_idle().is_none() {
             self.shared.workers.brokers_idle_since = Some(self.now);
@@ -58,7 +58,13 @@ impl World {
             self.shared.workers.was_awaited = true;
             self.start_liveness_checks();
         } else if self.now > self.scenario.chaos + WORKLOAD_TIMEOUT {
-            self.report_stuck(&format!("the Connect workload is waiting for {}", self.shared.workers.waiting_for));
+            self.report_stuck(
+                Details::new(
+                    "the Connect workload finishes",
+                    format!("the Connect workload is waiting for {}", self.shared.workers.waiting_for),
+                )
+                .about([Subject::Connect]),
+            );
         }
         false
     }

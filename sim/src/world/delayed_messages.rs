@@ -12,12 +12,12 @@ use tidelog_core::event::CommandOutcome;
 use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_core::peer::{Envelope, MessageKind};
 use tidelog_core::rng::Rng;
+use tidelog_properties::{Details, Fact};
 
 use super::{Phase, SimEvent, World};
 use crate::network::Delivery;
 use crate::random::distribution;
 use crate::random::streams;
-use crate::report::verdict::Verdict;
 use crate::scenario::SECOND;
 
 /// The kind of a kept message.
@@ -255,16 +255,26 @@ impl World {
         let Some(process) = host.process.as_ref().filter(|process| process.wrote_formation) else { return };
         let replaced = members.iter().find_map(|(node, directory)| {
             let (_, when) = self.replaced_disks.iter().find(|(replaced, _)| replaced == directory)?;
-            (*when < process.booted_at).then_some(*node)
+            (*when < process.booted_at).then_some((*node, *when))
         });
-        if let Some(member) = replaced {
-            let node = broker_index + 1;
+        if let Some((member, when)) = replaced {
+            let node = NodeId(broker_index + 1);
             let message = format!(
-                "broker {node} bootstrapped a cluster with the vote of a disk of broker {member} that was replaced \
-                 before broker {node} started"
+                "Broker {node} bootstrapped a cluster with the vote of a disk of broker {member} that was replaced \
+                 before broker {node} started."
             );
-            let subjects = vec![format!("broker {node}"), format!("broker {member}")];
-            self.oracles.findings.report(Verdict::Invariant, "founded-on-nothing", subjects, message);
+            let details = Details::new(
+                "only votes of current disks count",
+                format!("the vote of broker {member}'s old disk counts"),
+            )
+            .fact(Fact::broker(when, member, "gets an empty disk"))
+            .fact(self.start_fact(broker_index))
+            .fact(Fact::broker(
+                self.now,
+                node,
+                format!("bootstraps a cluster that lists the old disk of broker {member}"),
+            ));
+            self.oracles.findings.invariant("founded-on-nothing", node, message, details);
         }
     }
 }

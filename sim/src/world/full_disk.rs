@@ -2,6 +2,7 @@
 //! space.
 
 use tidelog_core::id::{NodeId, RaftGroupId};
+use tidelog_properties::{Details, Fact};
 
 use super::{Phase, SimEvent, World};
 use crate::report::invariants;
@@ -101,11 +102,11 @@ impl World {
     }
 
     fn report_full_start(&mut self, broker_index: u32, problem: &str) {
-        let (node, millis) = (broker_index + 1, self.full_start_timeout() / 1_000);
-        let message = format!(
-            "broker {node} was restarted on a full disk, and after {millis} ms {problem}: clients cannot read from \
-             it, or delete a topic to free space"
-        );
-        self.oracles.findings.liveness("full-start", node, message);
+        let (node, millis) = (NodeId(broker_index + 1), self.full_start_timeout() / 1_000);
+        let message = format!("Broker {node} was restarted on a full disk, and after {millis} ms {problem}.");
+        let details = Details::new(format!("the broker starts from its reserved files within {millis} ms"), problem)
+            .fact(Fact::broker(self.hosts[broker_index as usize].booted_at, node, "starts on a full disk"))
+            .fact(Fact::broker(self.now, node, format!("misses the deadline: {problem}")));
+        self.oracles.findings.liveness("full-start", node, message, details);
     }
 }

@@ -1,14 +1,13 @@
 //! Runs the final checks and builds the outcome of a run.
 
-use tidelog_properties::Details;
 use tidelog_properties::history::{self, Op};
+use tidelog_properties::{DetailedViolation, Details, Stamp, Subject};
 
 use super::World;
 use super::attribution::{Actor, Cause};
-use crate::oracle::CONNECT_RULES;
 use crate::report::finding::Finding;
 use crate::report::verdict::{Outcome, Verdict};
-use crate::scenario::{SECOND, TopicSpec};
+use crate::scenario::TopicSpec;
 
 /// A run with fewer acknowledged records is vacuous.
 const ACKED_MIN: u64 = 100;
@@ -27,7 +26,7 @@ impl World {
             self.record.transactions(self.now).situations().for_each(|name| self.tally.mark(name));
             self.check_consumer_groups();
         }
-        let mut findings: Vec<(Verdict, Finding)> = self.oracles.enabled_findings().collect();
+        let mut findings: Vec<(Verdict, DetailedViolation)> = self.oracles.enabled_findings().collect();
         if findings.iter().all(|(verdict, _)| *verdict == Verdict::Liveness) && !cut_short {
             for host in &self.hosts {
                 if let Some(process) = &host.process {
@@ -38,7 +37,7 @@ impl World {
             }
             // Missing records prove nothing if the final reads did not finish.
             let stuck = !findings.is_empty();
-            let seen = self.record.check().into_iter().filter(|finding| !(stuck && finding.property == "unseen"));
+            let seen = self.record.check().into_iter().filter(|finding| !(stuck && finding.kind == "unseen"));
             findings.splice(0..0, seen.map(|finding| (Verdict::History, finding)));
             if findings.is_empty() && self.scenario.drills {
                 findings.extend(self.run_robustness_tests().into_iter().map(|finding| (Verdict::Invariant, finding)));
@@ -63,21 +62,37 @@ impl World {
             let done = self.shared.consumed_by(group);
             let read =
                 self.record.history().records().iter().filter_map(|record| match (&record.op, &record.completed) {
-                    (Op::Poll(poll), Some((_, history::Outcome::Polled { records, .. }))) if poll.is_final => {
-                        Some((poll, records))
+                    (Op::Poll(poll), Some((end, history::Outcome::Polled { records, .. }))) if poll.is_final => {
+                        Some((poll, records, Stamp::client(end.time, record.process.0)))
                     }
                     _ => None,
                 });
-            let missed = read.filter(|(poll, _)| keeps_all(&poll.topic)).find_map(|(poll, records)| {
+            let missed = read.filter(|(poll, ..)| keeps_all(&poll.topic)).find_map(|(poll, records, read)| {
                 let missed = records.iter().find(|seen| seen.value.is_some_and(|value| !done.contains(&value)))?;
-                Some(format!("{}-{} at offset {}", poll.topic, poll.partition, missed.offset))
+                Some((poll, missed, read))
             });
-            if let Some(record) = missed {
-                let message = format!(
-                    "consumer group group-{group} committed an offset past the record in {record}, but no member \
-                     received that record"
+            if let Some((poll, missed, read)) = missed {
+                let (group, record) = (
+                    format!("group-{group}"),
+                    format!("offset {} of {}-{}", missed.offset, poll.topic, poll.partition),
                 );
-                self.oracles.findings.report(Verdict::History, "group-skip", vec![record], message);
+                let message = format!(
+                    "Consumer group {group} committed an offset past {record}, but no member received that \
+                     record."
+                );
+                let mut calls = self.record.history().records().iter();
+                let sent = calls.find(|it| matches!(&it.op, Op::Send(send) if Some(send.value) == missed.value));
+                let details = Details::new(format!("a member receives {record}"), "the group skips it")
+                    .about([
+                        Subject::ConsumerGroup(group),
+                        Subject::Partition(poll.topic.clone(), poll.partition),
+                        Subject::Offset(missed.offset),
+                    ])
+                    .facts(
+                        sent.map(|it| Stamp::client(it.invoked.time, it.process.0).fact("A producer sends the record")),
+                    )
+                    .fact(read.fact(format!("The final read finds {record}, which no member has received")));
+                self.oracles.findings.push(Verdict::History, DetailedViolation::new("group-skip", message, details));
             }
         }
     }
@@ -86,14 +101,7 @@ impl World {
     pub fn panicked(&mut self, message: &str) -> Outcome {
         self.tally.acked = self.record.acked();
         self.tally.polled = self.record.records_polled();
-        let subject = self.describe_panic();
-        let finding = Finding {
-            property: "no-panic".to_owned(),
-            sentence: format!("{subject}: {message}"),
-            evidence: Vec::new(),
-            about: Vec::new(),
-            around: None,
-        };
+        let finding = self.describe_panic(message);
         self.build_outcome(Verdict::Panic, vec![finding])
     }
 
@@ -116,37 +124,36 @@ impl World {
     }
 
     /// Selects the timeline entries that explain the first finding, and then replaces Raft group ids with names.
-    fn build_outcome(&mut self, verdict: Verdict, mut findings: Vec<Finding>) -> Outcome {
-        let (about, around) = match findings.first() {
-            Some(finding) => (self.subjects_of(finding), finding.around),
-            None => (Vec::new(), None),
-        };
-        // A history violation is often detected long after it happened, so show the timeline only until shortly after
-        // it.
-        let until = match verdict {
-            Verdict::History => around.map_or(self.now, |at| at + SECOND),
-            Verdict::Pass
-            | Verdict::Invariant
-            | Verdict::Liveness
-            | Verdict::Panic
-            | Verdict::Nondeterminism
-            | Verdict::Vacuous => self.now,
-        };
+    fn build_outcome(&mut self, verdict: Verdict, violations: Vec<DetailedViolation>) -> Outcome {
+        // A broker that panicked may have created partitions in the step whose events were lost.
+        (0..self.scenario.brokers).for_each(|broker_index| self.learn_partition_names(broker_index));
+        let violations: Vec<_> = violations.into_iter().map(|it| self.attribute(it)).collect();
+        self.details = violations.iter().map(|it| it.details.clone()).collect();
+        let about = violations.first().map(|first| self.subjects_of(first)).unwrap_or_default();
+        let visible_at = self.details.first().and_then(|first| first.facts.last()).map(|fact| fact.at);
+        let mut findings: Vec<Finding> = violations.into_iter().map(Finding::from).collect();
+        // A history violation is often detected long after it became visible.
+        let until = visible_at.unwrap_or(self.now);
         let mut chain = self.story.chain(&about, until, 5);
-        let is_connect_rule = |finding: &Finding| CONNECT_RULES.split(' ').any(|rule| rule == finding.property);
-        if findings.first().is_some_and(is_connect_rule) || self.story.is_about_connect(&about) {
+        if self.details.first().is_some_and(|first| first.subjects.contains(&Subject::Connect))
+            || self.story.is_about_connect(&about)
+        {
             chain.extend(self.story.connect_chain(until, 6));
             chain.sort_by_key(|moment| moment.at);
         }
-        // A broker that panicked may have created partitions in the step whose events were lost.
-        (0..self.scenario.brokers).for_each(|broker_index| self.learn_partition_names(broker_index));
+
         self.translated_story.take();
         // `Finding::about` keeps the ids, because fingerprints are made from it.
         let texts = findings.iter_mut().flat_map(|finding| finding.evidence.iter_mut().chain([&mut finding.sentence]));
         for text in texts.chain(chain.iter_mut().map(|moment| &mut moment.text)) {
             *text = self.partition_names.translate(text);
         }
-        self.details = findings.iter().map(|it| Details::new("no violation", &it.sentence)).collect();
+
+        for Details { expected, observed, facts, .. } in &mut self.details {
+            for text in facts.iter_mut().map(|fact| &mut fact.text).chain([expected, observed]) {
+                *text = self.partition_names.translate(text);
+            }
+        }
         Outcome {
             seed: self.scenario.seed,
             verdict,
@@ -162,12 +169,11 @@ impl World {
 
 #[cfg(test)]
 mod tests {
-    use tidelog_properties::Violation;
 
     use super::*;
     use crate::saved::shrink::Fingerprint;
-    use crate::scenario::Scenario;
     use crate::scenario::plan::Plan;
+    use crate::scenario::{SECOND, Scenario};
     use crate::world::Options;
 
     #[test]
@@ -182,12 +188,12 @@ mod tests {
         let failed_write = "Connect: failed to save source offsets, will retry: the disk reports an I/O error";
         assert!(world.story().moments().iter().any(|moment| moment.text == failed_write));
 
-        let mut report = |kind| {
-            let violation = Violation { kind, sentence: String::new(), evidence: Vec::new() };
-            let chain = world.build_outcome(Verdict::History, vec![Finding::from(violation)]).chain;
+        let mut report = |subject| {
+            let violation = DetailedViolation::new("row-lost", "", Details::new("a line", "none").about([subject]));
+            let chain = world.build_outcome(Verdict::History, vec![violation]).chain;
             chain.iter().any(|moment| moment.text.starts_with("Connect: task "))
         };
-        assert_eq!((report("row-lost"), report("lost-write")), (true, false));
+        assert_eq!((report(Subject::Connect), report(Subject::Offset(0))), (true, false));
     }
 
     #[test]
@@ -203,11 +209,22 @@ mod tests {
         let (group, name) = (deleted.groups[0], format!("{}-0", deleted.name));
 
         let sentence = format!("Raft group {group}, broker 1: lost an entry");
-        let violation = Violation { kind: "durable-lost", sentence, evidence: Vec::new() };
-        let outcome = world.build_outcome(Verdict::Invariant, vec![Finding::from(violation)]);
+        let subjects = [
+            Subject::RaftGroup(group),
+            Subject::Partition(format!("{}#{}", deleted.name, deleted.id), 0),
+            Subject::Client(20_003),
+        ];
+        let expected = [Subject::RaftGroup(group), Subject::Partition(deleted.name.clone(), 0), Subject::Client(3)];
+        let violation = DetailedViolation::new(
+            "durable-lost",
+            sentence,
+            Details::new(format!("an entry of Raft group {group}"), "none").about(subjects),
+        );
+        let outcome = world.build_outcome(Verdict::Invariant, vec![violation]);
 
         assert_eq!(outcome.findings[0].evidence, [format!("{name}, broker 1: lost an entry")]);
         assert_eq!(Fingerprint::of(&outcome).map(|it| it.to_string()).as_deref(), Some("durable-lost of partition"));
+        assert_eq!(world.details(), [Details::new(format!("an entry of {name}"), "none").about(expected)]);
         let timeline = || outcome.chain.iter().chain(world.story().moments()).map(|moment| moment.text.as_str());
         assert!(timeline().any(|text| text.contains("is elected leader of the metadata log")));
         assert_eq!(timeline().find(|text| text.contains("leader of Raft group")), None);

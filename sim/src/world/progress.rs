@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use tidelog_core::formation::Membership;
 use tidelog_core::id::{NodeId, RaftGroupId};
+use tidelog_properties::history::Outcome;
+use tidelog_properties::{DetailedViolation, Details, Fact, Stamp, Subject};
 
+use super::clients::INCARNATION_STRIDE;
 use super::{Phase, SimEvent, World};
 use crate::oracle::{Findings, Oracle, Run};
 use crate::report::invariants;
@@ -57,7 +60,7 @@ impl World {
             (Phase::Settling { deadline, .. } | Phase::Reading { deadline }, Some(stuck))
                 if self.now >= deadline && !self.is_still_reading(deadline) =>
             {
-                self.report_stuck(&stuck);
+                self.report_stuck(stuck);
                 self.phase = Phase::Done;
                 return;
             }
@@ -91,9 +94,11 @@ impl World {
         self.oracles.notify_run(&run, hook);
     }
 
-    pub(super) fn report_stuck(&mut self, problem: &str) {
-        let message = format!("{} s after all faults ended, {problem}", (self.now - self.scenario.chaos) / SECOND);
-        self.oracles.findings.report(Verdict::Liveness, "stuck", Vec::new(), message);
+    pub(super) fn report_stuck(&mut self, problem: Details) {
+        let text =
+            format!("{} s after all faults ended, {}", (self.now - self.scenario.chaos) / SECOND, problem.observed);
+        let details = problem.fact(Fact::new(self.scenario.chaos, "All faults end")).fact(Fact::new(self.now, &text));
+        self.oracles.findings.push(Verdict::Liveness, DetailedViolation::new("stuck", text + ".", details));
     }
 
     /// Whether to extend the deadline because consumers still make progress, as one with a small fetch size and a long
@@ -112,24 +117,37 @@ impl World {
         if let Some((broker_index, client)) = muted.map(|wire| (wire.broker, wire.client)) {
             let problem =
                 format!("broker {} has not resumed reading from the connection of client {client}", broker_index + 1);
-            self.oracles.findings.late("muted", &problem, CLOSING_TIME, &[NodeId(broker_index + 1)]);
+            let details = Details::new("the broker reads from every idle connection", problem)
+                .about([Subject::Broker(NodeId(broker_index + 1)), Subject::Client(client.into())])
+                .fact(Fact::new(self.now - CLOSING_TIME, "The final reads end"));
+            self.oracles.findings.late("muted", self.now, CLOSING_TIME, details);
         }
     }
 
     /// Describes why the brokers have not settled yet, or returns `None` if they have.
-    pub(super) fn stuck_brokers(&self) -> Option<String> {
+    pub(super) fn stuck_brokers(&self) -> Option<Details> {
         let mut led = BTreeMap::new();
         for host in &self.hosts {
-            let node = host.index + 1;
+            let node = host.config.node;
             if host.lost {
                 continue;
             }
             let Some(process) = &host.process else {
-                return Some(format!("broker {node} is not running"));
+                return Some(
+                    Details::new("every broker runs", format!("broker {node} is not running"))
+                        .about([Subject::Broker(node)]),
+                );
             };
             let status = process.broker.status();
             if !status.ready {
-                return Some(format!("broker {node} is not ready: it is waiting for {}", status.waiting_for));
+                return Some(
+                    Details::new(
+                        "every broker is ready",
+                        format!("broker {node} is not ready: it is waiting for {}", status.waiting_for),
+                    )
+                    .about([Subject::Broker(node)])
+                    .fact(self.start_fact(host.index)),
+                );
             }
             for group in status.groups {
                 *led.entry(group.group).or_insert(false) |= group.serving;
@@ -145,20 +163,63 @@ impl World {
         if let (Some(least), Some(most)) = (known.iter().min(), known.iter().max())
             && least.0 != most.0
         {
-            return Some(format!("the metadata of broker {} is behind that of broker {}", least.1, most.1));
+            return Some(
+                Details::new(
+                    "all brokers have the same metadata",
+                    format!("the metadata of broker {} is behind that of broker {}", least.1, most.1),
+                )
+                .about([Subject::Broker(least.1), Subject::RaftGroup(RaftGroupId::CONTROLLER)]),
+            );
         }
         let leaderless = led.into_iter().find(|(_, served)| !served)?;
-        Some(format!("{} has no active leader", invariants::group_name(leaderless.0)))
+        Some(
+            Details::new(
+                "every partition has a leader",
+                format!("{} has no active leader", invariants::group_name(leaderless.0)),
+            )
+            .about([Subject::RaftGroup(leaderless.0)]),
+        )
     }
 
-    fn stuck_clients(&self, quiet_from: u64) -> Option<String> {
+    fn stuck_clients(&self, quiet_from: u64) -> Option<Details> {
         if self.now < quiet_from {
-            return Some("clients are still starting new operations".to_owned());
+            return Some(Details::new("all clients finish", "clients are still starting new operations"));
         }
-        let (at, client) = self.clients.iter().enumerate().find(|(_, client)| !client.program.idle())?;
-        let errors: Vec<String> = client.client.retriable_errors().iter().take(3).map(ToString::to_string).collect();
+        self.clients.iter().position(|client| !client.program.idle()).map(|client| self.waiting_client(client))
+    }
+
+    /// Describes what a client waits for, its last errors, and its last progress.
+    pub(super) fn waiting_client(&self, at: usize) -> Details {
+        let client = &self.clients[at];
+        let mut retried = client.client.retriable_errors();
+        retried.truncate(3);
+        let errors: Vec<String> = retried.iter().map(ToString::to_string).collect();
         let last_errors =
             if errors.is_empty() { String::new() } else { format!("; last errors: {}", errors.join(", ")) };
-        Some(format!("client {at} is waiting for {}{last_errors}", client.program.waiting_for()))
+        let process = at as u64 + client.incarnation * INCARNATION_STRIDE;
+        let calls = || self.record.history().records().iter().filter(|record| record.process.0 == process);
+        let results = calls().filter_map(|record| record.completed.as_ref());
+        let succeeded = results
+            .filter(|(_, it)| !matches!(it, Outcome::Failed { .. } | Outcome::Unknown { .. }))
+            .map(|(end, _)| end.time)
+            .max();
+        let pending = calls().rfind(|record| record.completed.is_none()).map(|record| record.invoked.time);
+        Details::new(
+            format!("client {at} finishes its work"),
+            format!("client {at} is waiting for {}{last_errors}", client.program.waiting_for()),
+        )
+        .about([Subject::Client(process)])
+        .about(retried.iter().filter_map(|it| it.place.clone()).map(|(topic, index)| Subject::Partition(topic, index)))
+        .about(retried.iter().filter_map(|it| Some(Subject::Broker(NodeId(it.broker?.try_into().ok()?)))))
+        .facts(
+            succeeded.map(|time| {
+                Stamp::client(time, process).fact(format!("Client {at} completes its last successful call"))
+            }),
+        )
+        .facts(
+            pending.map(|time| {
+                Stamp::client(time, process).fact(format!("Client {at} starts a call that does not complete"))
+            }),
+        )
     }
 }

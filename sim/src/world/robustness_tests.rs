@@ -4,17 +4,18 @@
 
 use tidelog_core::broker::Status;
 use tidelog_core::rng::Rng;
+use tidelog_properties::{DetailedViolation, Details, Fact};
 
 use super::World;
 use super::attribution::{Actor, Cause};
 use crate::random::streams;
-use crate::report::finding::Finding;
+use crate::robustness::TestFailure;
 use crate::robustness::forged_envelopes;
 use crate::robustness::recovery;
 use crate::scenario::SECOND;
 
 impl World {
-    pub(super) fn run_robustness_tests(&mut self) -> Vec<Finding> {
+    pub(super) fn run_robustness_tests(&mut self) -> Vec<DetailedViolation> {
         let mut rng = Rng::stream(self.scenario.seed, &[streams::ROBUSTNESS]);
         let brokers = self.hosts.iter().filter_map(|host| Some(&host.process.as_ref()?.broker));
         let intact = brokers.filter(|broker| !broker.inspect().is_damaged()).map(|broker| broker.status());
@@ -52,8 +53,11 @@ impl World {
             ));
         }
         self.running = None;
-        let finding = |(rule, result): (&str, Result<(), String>)| {
-            Some(Finding::of_broker(rule, node, format!("broker {node} {}", result.err()?)))
+        let finding = |(rule, result): (&'static str, Result<(), TestFailure>)| {
+            let TestFailure { stimulus, expected, observed } = result.err()?;
+            let details = Details::new(expected, format!("it {observed}"))
+                .facts([&stimulus, &observed].map(|action| Fact::broker(self.now, node, action)));
+            Some(DetailedViolation::new(rule, format!("Broker {node} {stimulus}, and {observed}."), details))
         };
         results.into_iter().filter_map(finding).collect()
     }

@@ -6,9 +6,9 @@
 
 use tidelog_properties::model::OFFSETS_TOPIC;
 use tidelog_properties::transactions::StableOffsets;
+use tidelog_properties::{Details, Subject};
 
 use super::{SimEvent, World};
-use crate::report::finding::Finding;
 use crate::report::verdict::Verdict;
 use crate::scenario::{SECOND, TransactionSpec};
 use crate::workload::transactions::{self, ABANDONED_TIMEOUT};
@@ -61,7 +61,7 @@ impl World {
         };
         match result {
             Ok(stage) => self.transaction_check = TransactionCheck { stage, since: None },
-            Err(problem) if self.now > since + STAGE_TIMEOUT => self.report_stuck(&problem),
+            Err(problem) if self.now > since + STAGE_TIMEOUT => self.report_stuck(problem),
             Err(_) => {}
         }
         false
@@ -78,12 +78,9 @@ impl World {
         Stage::Opening { client }
     }
 
-    fn await_open_transaction(&mut self, spec: &TransactionSpec, client: u32) -> Result<Stage, String> {
+    fn await_open_transaction(&mut self, spec: &TransactionSpec, client: u32) -> Result<Stage, Details> {
         let Some((coordinator, began)) = self.shared.transactions.abandoned else {
-            return Err(format!(
-                "client {client} is waiting for {}",
-                self.clients[client as usize].program.waiting_for()
-            ));
+            return Err(self.waiting_client(client as usize));
         };
         self.kill_client(client, u64::MAX);
         // A new coordinator computes the remaining time from wall clocks, so it needs clocks that have never jumped.
@@ -106,7 +103,7 @@ impl World {
         self.shared.transactions.stable_offsets = Some(StableOffsets::new(partitions, limit));
     }
 
-    fn await_stable_offsets(&mut self, kill: Option<(u32, u64)>) -> Result<Stage, String> {
+    fn await_stable_offsets(&mut self, kill: Option<(u32, u64)>) -> Result<Stage, Details> {
         if let Some((broker_index, _)) = kill.filter(|(_, at)| self.now >= *at) {
             let text = format!("broker {}, which coordinates an open transaction, is killed", broker_index + 1);
             self.add_to_timeline(Some(broker_index), text);
@@ -116,10 +113,14 @@ impl World {
         }
         let checker = self.shared.transactions.stable_offsets.as_ref().expect("the stage began with a checker");
         for violation in checker.violations() {
-            self.oracles.findings.push(Verdict::Liveness, Finding::from(violation));
+            self.oracles.findings.push(Verdict::Liveness, violation);
         }
         if let Some((topic, index)) = checker.waiting_for() {
-            return Err(format!("the last stable offset of {topic}-{index} is below the high watermark or unknown"));
+            return Err(Details::new(
+                "every transaction ends",
+                format!("the last stable offset of {topic}-{index} is below the high watermark or unknown"),
+            )
+            .about([Subject::Partition(topic.clone(), *index)]));
         }
         if let Some(problem) = self.stuck_brokers() {
             return Err(problem);

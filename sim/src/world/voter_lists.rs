@@ -5,6 +5,7 @@
 //! must name the mismatch.
 
 use tidelog_core::id::NodeId;
+use tidelog_properties::{Details, Fact};
 
 use super::{SimEvent, World};
 use crate::scenario::SECOND;
@@ -60,9 +61,12 @@ impl World {
     }
 
     fn report_ignored_list(&mut self, broker_index: u32, problem: &str) {
-        let node = broker_index + 1;
+        let node = NodeId(broker_index + 1);
         let message =
-            format!("broker {node} was started with a different voter list than the other brokers, but {problem}");
-        self.oracles.findings.invariant("list-ignored", node, message);
+            format!("Broker {node} was started with a different voter list than the other brokers, but {problem}.");
+        let details = Details::new("the broker names the mismatch and joins no cluster", problem)
+            .fact(Fact::broker(self.hosts[broker_index as usize].booted_at, node, "starts with a wrong voter list"))
+            .fact(Fact::new(self.now, format!("The voter lists still differ, but {problem}")));
+        self.oracles.findings.invariant("list-ignored", node, message, details);
     }
 }

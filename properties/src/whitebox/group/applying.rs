@@ -4,6 +4,7 @@ use tidelog_core::id::{Index, ReplicaId, Term};
 
 use super::{Applied, Finding, Group, position};
 use crate::whitebox::replica::Replica;
+use crate::{Details, ReplicaField, Subject};
 
 impl Group {
     /// Checks a snapshot whose checkpoint record became durable. The replica now has exactly the committed entries up
@@ -20,24 +21,36 @@ impl Group {
         *work += terms.len() as u64;
         let replica = self.replica(id);
         if replica.installing.take() != Some((index, state.term)) {
+            let details =
+                Details::new("an installation starts before it ends", "it only ends").about([Subject::Entry(index)]);
             findings.push((
                 "unexplained",
                 format!("finished installing a snapshot at entry {index} that it had not started to install."),
-                Vec::new(),
+                details,
             ));
         }
         let before = replica.applied;
         match self.applied.get(position(index)) {
             None => {
                 let message = format!("installed a snapshot at entry {index}, which no replica has applied.");
-                findings.push(("divergence", message, Vec::new()));
+                let details = Details::new(
+                    format!("a snapshot up to entry {}", self.applied.len()),
+                    format!("one at entry {index}"),
+                )
+                .about([Subject::Entry(index)])
+                .field(ReplicaField::Commit);
+                findings.push(("divergence", message, details));
                 return;
             }
             Some(first) => check_same_state(index, first, &state, findings),
         }
         if index < before {
             let message = format!("installed a snapshot at entry {index}, but had already applied entry {before}.");
-            findings.push(("snapshot-regress", message, Vec::new()));
+            let details =
+                Details::new(format!("a snapshot at entry {before} or later"), format!("one at entry {index}"))
+                    .about([Subject::Entry(index)])
+                    .field(ReplicaField::Commit);
+            findings.push(("snapshot-regress", message, details));
         }
         self.replica(id).install(&terms);
     }
@@ -48,7 +61,13 @@ impl Group {
         match self.applied.get(position(index)) {
             None => {
                 let message = format!("repaired its files from a copy at entry {index}, which no replica has applied.");
-                findings.push(("divergence", message, Vec::new()));
+                let details = Details::new(
+                    format!("a snapshot up to entry {}", self.applied.len()),
+                    format!("one at entry {index}"),
+                )
+                .about([Subject::Entry(index)])
+                .field(ReplicaField::Commit);
+                findings.push(("divergence", message, details));
                 return;
             }
             Some(first) => check_same_state(index, first, state, findings),
@@ -59,7 +78,13 @@ impl Group {
                 "repaired its files from a copy at entry {index}, but had already applied entry {}.",
                 replica.applied
             );
-            findings.push(("snapshot-regress", message, Vec::new()));
+            let details = Details::new(
+                format!("a snapshot at entry {} or later", replica.applied),
+                format!("one at entry {index}"),
+            )
+            .about([Subject::Entry(index)])
+            .field(ReplicaField::Commit);
+            findings.push(("snapshot-regress", message, details));
         }
         replica.applied = index;
         replica.applied_ever = replica.applied_ever.max(index);
@@ -76,7 +101,10 @@ impl Group {
         let replica = self.replica(id);
         if index != replica.applied.next() {
             let message = format!("applied entry {index} directly after entry {}.", replica.applied);
-            findings.push(("applied-out-of-order", message, Vec::new()));
+            let details = Details::new(format!("entry {}", replica.applied.next()), format!("entry {index}"))
+                .about([Subject::Entry(index)])
+                .field(ReplicaField::Commit);
+            findings.push(("applied-out-of-order", message, details));
         }
         match replica.slot(index) {
             Some(Some(there)) if there == term => {}
@@ -88,7 +116,13 @@ impl Group {
                     }
                     None => format!("applied entry {index}, which is beyond the end of its log."),
                 };
-                findings.push(("applied-other-entry", message, Vec::new()));
+                let details = Details::new(
+                    format!("entry {index} of term {term} is in the log"),
+                    format!("the log, which ends at entry {}, lacks it", replica.last()),
+                )
+                .about([Subject::Entry(index)])
+                .field(ReplicaField::LogEnd);
+                findings.push(("applied-other-entry", message, details));
             }
         }
         replica.applied = index;
@@ -99,7 +133,8 @@ impl Group {
             None => findings.push((
                 "unexplained",
                 format!("applied entry {index}, but no replica has applied the entry before it."),
-                Vec::new(),
+                Details::new(format!("entry {} at most", self.applied.len() + 1), format!("entry {index}"))
+                    .about([Subject::Entry(index)]),
             )),
         }
     }
@@ -114,12 +149,21 @@ impl Group {
                  ({term}, {}, {}).",
                 before.term, before.next_offset, before.log_start, applied.next_offset, applied.log_start
             );
-            findings.push(("offset-went-back", message, Vec::new()));
+            let details = Details::new(format!("at least {before}"), format!("a state of {applied}"))
+                .about([Subject::Entry(index)])
+                .field(ReplicaField::HighWatermark);
+            findings.push(("offset-went-back", message, details));
         }
         if applied.log_start > applied.next_offset {
             let message =
                 format!("log start offset {} is beyond log end offset {}.", applied.log_start, applied.next_offset);
-            findings.push(("offset-went-back", message, Vec::new()));
+            let details = Details::new(
+                format!("a log start offset up to {}", applied.next_offset),
+                format!("offset {}", applied.log_start),
+            )
+            .about([Subject::Entry(index)])
+            .field(ReplicaField::LogStart);
+            findings.push(("offset-went-back", message, details));
         }
         self.applied.push(applied);
         let newest = self.leaders.keys().next_back().map_or(term, |newest| term.max(*newest));
@@ -129,10 +173,11 @@ impl Group {
         let holds = |id| self.replicas.get(&id).is_some_and(|replica| replica.holds(index, term));
         let mut configs = self.configs.range(..index).rev().map(|(_, config)| config);
         let Some(config) = configs.next() else {
+            let details = Details::new("a set of voters", "none").about([Subject::Entry(index)]);
             findings.push((
                 "unexplained",
                 format!("entry {index} was committed without a known configuration."),
-                Vec::new(),
+                details,
             ));
             return;
         };
@@ -143,11 +188,14 @@ impl Group {
                 |(id, replica): (&ReplicaId, &Replica)| format!("replica {id} up to entry {}", replica.durable_last());
             let durable: Vec<_> = self.replicas.iter().map(state).collect();
             let message = format!("applied entry {index} of term {term} before it was durable on a quorum.");
-            findings.push((
-                "commit-without-quorum",
-                message,
-                vec![format!("durable: {}; voters: {config}", durable.join(", "))],
-            ));
+            let details = Details::new(
+                format!("entry {index} is on disk on a majority of the replicas {config}"),
+                format!("on disk: {}", durable.join(", ")),
+            )
+            .about([Subject::Entry(index)])
+            .field(ReplicaField::Commit)
+            .facts(self.lagging(index, term));
+            findings.push(("commit-without-quorum", message, details));
         }
     }
 }
@@ -158,10 +206,9 @@ fn check_same_state(index: Index, first: &Applied, applied: &Applied, findings: 
     if state(first) == state(applied) {
         return;
     }
-    let proof = vec![first.at.describe(format_args!(
-        "(term, digest, log end offset, log start offset) at entry {index} is {:?}",
-        state(first)
-    ))];
+    let details = Details::new(first.to_string(), applied.to_string())
+        .about([Subject::Entry(index)])
+        .fact(first.at.fact(format!("applies entry {index} and reaches {first}")));
     let detail = if first.term != applied.term {
         "a different term"
     } else if first.next_offset != applied.next_offset || first.log_start != applied.log_start {
@@ -169,5 +216,12 @@ fn check_same_state(index: Index, first: &Applied, applied: &Applied, findings: 
     } else {
         "a different state"
     };
-    findings.push(("divergence", format!("has {detail} at entry {index} than broker {}.", first.at.node), proof));
+    findings.push(("divergence", format!("has {detail} at entry {index} than broker {}.", first.at.node), details));
+}
+
+impl std::fmt::Display for Applied {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let Self { term, digest, next_offset, log_start, .. } = self;
+        write!(f, "term {term}, offsets {log_start} to {next_offset}, state digest {digest:016x}")
+    }
 }

@@ -4,6 +4,8 @@ use tidelog_core::broker::GroupAudit;
 use tidelog_core::id::{Offset, Term};
 
 use super::{At, Audited, Finding, Group, position};
+use crate::Details;
+use crate::details::list;
 use crate::violation::Violations;
 
 impl Group {
@@ -13,7 +15,7 @@ impl Group {
             findings.push((
                 "files-damaged",
                 format!("the files on disk do not match the replica's state: {damage}."),
-                Vec::new(),
+                Details::new("files that match the replica's state", damage.to_string()),
             ));
         }
         let (ours, compacted_to) = (audit.segments.clone(), audit.compacted_to);
@@ -31,28 +33,33 @@ impl Group {
                 "has different segment boundaries at entry {} than broker {}: {:?} instead of {segments:?}.",
                 audit.applied, when.node, audit.segments
             );
-            findings.push(("segments-differ", message, Vec::new()));
+            let ends = |all: &[(Offset, u64)]| list(all.iter().map(|(end, bytes)| format!("{end} ({bytes} bytes)")));
+            let details = Details::new(
+                format!("segments that end at {}", ends(segments)),
+                format!("segments that end at {}", ends(&audit.segments)),
+            );
+            findings.push(("segments-differ", message, details));
         }
         if first != audit.state {
+            let state = audit.state;
             let message = format!("has a different state at entry {} than broker {}.", audit.applied, when.node);
-            findings.push((
-                "state-differs",
-                message,
-                vec![when.describe(format_args!("has state digest {first:016x}"))],
-            ));
+            let details = Details::new(format!("state digest {first:016x}"), format!("state digest {state:016x}"))
+                .fact(when.fact(format!("has state digest {first:016x} at entry {}", audit.applied)));
+            findings.push(("state-differs", message, details));
         }
         if let Some(epochs) = self.epochs_to(audit).filter(|epochs| *epochs != audit.epochs) {
             let message = format!(
                 "has (leader epoch, start offset) pairs {:?}; expected {epochs:?}.",
                 audit.epochs.iter().map(|(epoch, at)| (*epoch, at.0)).collect::<Vec<_>>()
             );
-            findings.push(("epochs-wrong", message, Vec::new()));
+            let starts =
+                |all: &[(i32, Offset)]| list(all.iter().map(|(epoch, at)| format!("epoch {epoch} from offset {at}")));
+            findings.push(("epochs-wrong", message, Details::new(starts(&epochs), starts(&audit.epochs))));
         }
-        for (kind, message, mut proof) in findings {
-            violations.add(kind, format!("{:?}", self.id), || {
-                proof.push(at.describe(format_args!("has applied entry {}", audit.applied)));
-                (format!("Raft group {}, broker {}: {message}", self.id, at.node), proof)
-            });
+        for finding in findings {
+            let action =
+                format!("is audited at entry {} of Raft group {}: {}", audit.applied, self.id, finding.2.observed);
+            self.report(at, finding, &action, violations);
         }
     }
 

@@ -3,15 +3,21 @@
 use tidelog_core::id::{Index, ReplicaId, Term};
 
 use super::{At, Finding, Group};
+use crate::details::list;
 use crate::whitebox::config::Config;
+use crate::whitebox::latest::describe_vote;
 use crate::whitebox::replica::Replica;
+use crate::{Details, ReplicaField, Subject};
 
 impl Group {
     pub(super) fn hard_state(&mut self, id: ReplicaId, term: Term, vote: ReplicaId, findings: &mut Vec<Finding>) {
         let replica = self.replica(id);
         let (old_term, old_vote) = replica.hard_now();
         if term < old_term {
-            findings.push(("term-went-back", format!("persisted term {term} after term {old_term}."), Vec::new()));
+            let details = Details::new(format!("term {old_term} or later"), format!("term {term}"))
+                .about([Subject::Term(old_term)])
+                .field(ReplicaField::Term);
+            findings.push(("term-went-back", format!("persisted term {term} after term {old_term}."), details));
         } else if replica
             .votes
             .get(&term)
@@ -20,18 +26,25 @@ impl Group {
             .is_some_and(|old| old != ReplicaId(0) && old != vote)
         {
             let message = format!("voted for replica {old_vote} and then for replica {vote} in term {term}.");
-            findings.push(("vote-twice", message, Vec::new()));
+            let details = Details::new(describe_vote(term, old_vote), describe_vote(term, vote))
+                .about([Subject::Term(term)])
+                .field(ReplicaField::Vote);
+            findings.push(("vote-twice", message, details));
         }
         replica.persist_hard(term, vote);
     }
 
     pub(super) fn elected(&mut self, at: At, id: ReplicaId, term: Term, findings: &mut Vec<Finding>) {
         if let Some(first) = self.leaders.get(&term) {
-            let proof = vec![first.describe(format_args!("elected in term {term}"))];
+            let details =
+                Details::new(format!("one leader in term {term}"), format!("brokers {} and {}", first.node, at.node))
+                    .about([Subject::Term(term)])
+                    .field(ReplicaField::Role)
+                    .fact(first.fact(format!("is elected leader of Raft group {} in term {term}", self.id)));
             findings.push((
                 "two-leaders",
                 format!("became leader of term {term}, which broker {} had already won.", first.node),
-                proof,
+                details,
             ));
         }
         self.leaders.entry(term).or_insert(at);
@@ -39,7 +52,11 @@ impl Group {
         replica.leads = Some(term);
         let config = replica.config;
         match config.and_then(|index| self.configs.get(&index)) {
-            None => findings.push(("unexplained", "became leader without a known configuration.".into(), Vec::new())),
+            None => findings.push((
+                "unexplained",
+                "became leader without a known configuration.".into(),
+                Details::new("a set of voters", "none").field(ReplicaField::Role),
+            )),
             Some(config) => {
                 // A replica whose durable term is later counts as a vote: it cannot vote for another candidate in this
                 // term. Its vote may never have been written separately, if the vote and the later term arrived in one
@@ -51,7 +68,13 @@ impl Group {
                 };
                 if !config.quorum(|voter| voter == id || voted(voter)) {
                     let message = format!("became leader of term {term} without durable votes from a quorum.");
-                    findings.push(("elected-without-votes", message, self.votes_in(term)));
+                    let details = Details::new(
+                        format!("durable votes from a majority of the replicas {config}"),
+                        format!("durable votes in term {term}: {}", self.votes_in(term)),
+                    )
+                    .about([Subject::Term(term)])
+                    .field(ReplicaField::Role);
+                    findings.push(("elected-without-votes", message, details));
                 }
             }
         }
@@ -59,13 +82,18 @@ impl Group {
             let index = Index(self.applied.len() as u64);
             let slot = self.replicas.get(&id).and_then(|replica| replica.slot(index));
             if slot.is_none_or(|slot| slot.is_some_and(|there| there != applied.term)) {
-                let proof =
-                    vec![applied.at.describe(format_args!("first applied entry {index} of term {}", applied.term))];
                 let message = format!(
                     "became leader of term {term} without the committed entry {index} of term {}.",
                     applied.term
                 );
-                findings.push(("leader-incomplete", message, proof));
+                let details = Details::new(
+                    format!("the leader has entry {index} of term {}", applied.term),
+                    "it lacks that entry",
+                )
+                .about([Subject::Entry(index)])
+                .field(ReplicaField::LogEnd)
+                .fact(applied.at.fact(format!("applies entry {index} of term {}", applied.term)));
+                findings.push(("leader-incomplete", message, details));
             }
         }
         if let Some(index) = config {
@@ -73,9 +101,8 @@ impl Group {
         }
     }
 
-    fn votes_in(&self, term: Term) -> Vec<String> {
-        let vote = |(id, replica): (&ReplicaId, &Replica)| format!("replica {id}: {:?}", replica.votes.get(&term));
-        vec![format!("durable votes in term {term}: {}", self.replicas.iter().map(vote).collect::<Vec<_>>().join(", "))]
+    fn votes_in(&self, term: Term) -> String {
+        list(self.replicas.iter().filter_map(|(id, it)| Some(format!("replica {id} for {}", it.votes.get(&term)?))))
     }
 
     pub(super) fn configured(&mut self, id: ReplicaId, index: Index, config: Config, findings: &mut Vec<Finding>) {
@@ -87,24 +114,28 @@ impl Group {
         let (applied, read) = (replica.applied, replica.config.is_none());
         let latest = self.configs.range(..=applied).next_back().filter(|_| read);
         let forgotten = latest.filter(|(_, latest)| !latest.same_voters(&config)).map(|(known, latest)| {
-            format!(
+            let message = format!(
                 "uses voters {config} at applied index {applied}, but entry {known} had changed them to \
                  {latest}."
-            )
+            );
+            let details = Details::new(format!("voters {latest}, as of entry {known}"), format!("voters {config}"));
+            ("configuration-forgotten", message, details.about([Subject::Entry(*known)]))
         });
         match (self.configs.get(&index), forgotten) {
             (Some(known), None) if known.same_voters(&config) => {}
-            (None, Some(message)) => {
-                findings.push(("configuration-forgotten", message, Vec::new()));
+            (None, Some(finding)) => {
+                findings.push(finding);
                 return;
             }
-            (Some(known), Some(message)) if known.same_voters(&config) => {
-                findings.push(("configuration-forgotten", message, Vec::new()));
+            (Some(known), Some(finding)) if known.same_voters(&config) => {
+                findings.push(finding);
             }
-            (Some(_), _) => {
+            (Some(known), _) => {
                 let message =
                     format!("the configuration at entry {index} has different voters than on other replicas.");
-                findings.push(("configuration-split", message, Vec::new()));
+                let details =
+                    Details::new(format!("voters {known}"), format!("voters {config}")).about([Subject::Entry(index)]);
+                findings.push(("configuration-split", message, details));
             }
             (None, None) => {
                 let before = self.configs.range(..index).next_back();
@@ -113,7 +144,12 @@ impl Group {
                     if !config.overlaps(neighbour) {
                         let message =
                             format!("the configurations at entries {other} and {index} allow disjoint quorums.");
-                        findings.push(("configuration-jump", message, Vec::new()));
+                        let details = Details::new(
+                            format!("quorums that overlap those of {neighbour}"),
+                            format!("voters {config}"),
+                        )
+                        .about([Subject::Entry(index)]);
+                        findings.push(("configuration-jump", message, details));
                     }
                 }
                 self.configs.insert(index, config);

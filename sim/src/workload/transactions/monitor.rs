@@ -159,9 +159,10 @@ impl Monitor {
     }
 
     fn end_round(&mut self, round: Round, cx: &mut WorkloadContext<'_>) {
+        let now = cx.recorder.stamp();
         let checker = cx.recorder.open_transactions();
         if !std::mem::take(&mut self.describes) {
-            checker.observed(cx.now, round.open);
+            checker.observed(now, round.open);
             self.describes = checker.has_open();
         } else if round.described.len() == transactional_ids().count() {
             checker.described(round.described.into_values().flatten().collect());

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::id::RaftGroupId;
+use tidelog_core::id::{NodeId, RaftGroupId};
+use tidelog_properties::{Details, Fact, ReplicaField, Subject};
 
 use super::{FAIL_OVER_ELECTIONS, SLACK, Step};
 use crate::report::invariants;
@@ -34,7 +35,8 @@ impl World {
         let stops = self.hosts[broker_index as usize].stop_requested.is_some();
         if stops && self.now > self.liveness.since + SHUTDOWN_TIMEOUT + SLACK {
             let problem = format!("broker {} has not finished its controlled shutdown", broker_index + 1);
-            self.report_late("stopped-late", &problem, SHUTDOWN_TIMEOUT, &[]);
+            let details = Details::new("the broker exits", problem).fact(self.shutdown_fact(broker_index));
+            self.report_late("stopped-late", details, SHUTDOWN_TIMEOUT, &[broker_index]);
             return false;
         }
         if self.hosts[broker_index as usize].process.is_none() || stops {
@@ -65,8 +67,9 @@ impl World {
         let idle = self.clients[prober].program.idle();
         // The extra second covers the new producer's retry backoff.
         if majority && !idle && self.now > self.liveness.since + limit + SECOND {
-            let problem = format!("a producer is still waiting for {}", self.clients[prober].program.waiting_for());
-            self.report_late("producers-stand", &problem, limit + SECOND, &[broker_index]);
+            let problem =
+                self.waiting_client(prober).fact(self.step_fact(format!("Broker {} is killed", broker_index + 1)));
+            self.report_late("producers-stand", problem, limit + SECOND, &[broker_index]);
             return false;
         }
         let moved = failovers.values().all(|failover| failover.served_at.is_some());
@@ -84,12 +87,16 @@ impl World {
         match self.stuck_brokers() {
             None if booted.is_some() => self.finish_check(),
             Some(problem) if booted.is_some_and(|booted| self.now > booted + limit) => {
-                let problem = format!("broker {} has restarted, but {problem}", broker_index + 1);
-                self.report_late("ready-late", &problem, limit, &[broker_index]);
+                let problem = problem.fact(self.start_fact(broker_index));
+                self.report_late("ready-late", problem, limit, &[broker_index]);
             }
             Some(_) | None => self.liveness.step = Step::Restarting { broker_index, booted },
         }
         true
+    }
+
+    fn shutdown_fact(&self, broker_index: u32) -> Fact {
+        Fact::broker(self.liveness.since, NodeId(broker_index + 1), "begins a controlled shutdown")
     }
 
     fn led_groups(&self, broker_index: u32) -> impl Iterator<Item = RaftGroupId> {
@@ -140,13 +147,21 @@ impl World {
             failover.leaderless_since.map(|from| failover.served_at.unwrap_or(self.now).saturating_sub(from))
         };
         let slow = failovers.iter().find(|(_, failover)| gap(failover).is_some_and(|gap| gap > limit));
-        let Some((group, _)) = slow else { return false };
+        let Some((group, failover)) = slow else { return false };
         let problem = format!(
             "{} has had no active leader since broker {} {why}",
             invariants::group_name(*group),
             broker_index + 1
         );
-        self.report_late("leaderless", &problem, limit, &[broker_index]);
+        let details = Details::new(format!("a new leader within {} ms", limit / 1_000), problem)
+            .about([Subject::RaftGroup(*group)])
+            .facts(
+                failover
+                    .leaderless_since
+                    .map(|at| Fact::broker(at, NodeId(broker_index + 1), format!("stops leading Raft group {group}"))),
+            )
+            .facts(failover.served_at.map(|at| Fact::new(at, "A new leader starts to serve")));
+        self.report_late("leaderless", details, limit, &[broker_index]);
         true
     }
 
@@ -187,7 +202,11 @@ impl World {
                 at + 1,
                 invariants::group_name(group)
             );
-            return self.report_late("not-handed-over", &problem, self.now - self.liveness.since, &[at]);
+            let details = Details::new("the broker transfers its leadership first", problem)
+                .about([Subject::RaftGroup(group)])
+                .field(ReplicaField::Role)
+                .fact(self.shutdown_fact(at));
+            return self.report_late("not-handed-over", details, self.now - self.liveness.since, &[at]);
         }
         // The broker must exit as soon as it leads no Raft group.
         let led =
@@ -197,7 +216,10 @@ impl World {
                 "broker {} had transferred all its leadership but had not finished its controlled shutdown",
                 at + 1
             );
-            self.report_late("stopped-late", &problem, self.now - led, &[at]);
+            let details = Details::new("the broker exits once it leads nothing", problem)
+                .fact(self.shutdown_fact(at))
+                .fact(Fact::broker(led, NodeId(at + 1), "leads no partition any more"));
+            self.report_late("stopped-late", details, self.now - led, &[at]);
         }
     }
 }

@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 
 use tidelog_core::broker::GroupStatus;
+use tidelog_core::id::NodeId;
+use tidelog_properties::{Details, Subject};
 
 use crate::report::invariants;
 use crate::world::World;
 
 impl World {
-    pub(in crate::world) fn why_not_idle(&self) -> Option<String> {
+    pub(in crate::world) fn why_not_idle(&self) -> Option<Details> {
         self.stuck_brokers()
             .or_else(|| self.lagging_voter())
             .or_else(|| self.misplaced_leader())
@@ -16,22 +18,24 @@ impl World {
     }
 
     /// Describes a partition that a broker reports as under-replicated, unless a broker has halted for good.
-    fn short_isr(&self) -> Option<String> {
+    fn short_isr(&self) -> Option<Details> {
         let complete = self.hosts.iter().all(|host| !host.lost);
         self.hosts.iter().filter(|_| complete).find_map(|host| {
             host.process.as_ref()?.broker.inspect().metadata()?.topics.into_iter().find_map(|topic| {
                 let short = topic.partitions.iter().find(|it| it.isr_nodes.len() < it.replica_nodes.len())?;
                 let (node, name) = (host.config.node, topic.name.unwrap_or_default());
-                Some(format!(
-                    "broker {node} reports the ISR of {name}-{} as {:?}",
-                    short.partition_index, short.isr_nodes
-                ))
+                let (index, isr) = (short.partition_index, &short.isr_nodes);
+                let details = Details::new(
+                    "every replica is in the ISR",
+                    format!("broker {node} reports the ISR of {name}-{index} as {isr:?}"),
+                );
+                Some(details.about([Subject::Broker(node), Subject::Partition(name, index)]))
             })
         })
     }
 
     /// Describes a voter that lacks committed entries. Until it catches up, losing another broker would block commits.
-    fn lagging_voter(&self) -> Option<String> {
+    fn lagging_voter(&self) -> Option<Details> {
         let running =
             || self.hosts.iter().filter_map(|host| Some((host.index + 1, host.process.as_ref()?.broker.status())));
         let mut committed = BTreeMap::new();
@@ -43,17 +47,20 @@ impl World {
                 group.votes && committed.get(&group.group).is_some_and(|commit| group.persisted < *commit)
             };
             if let Some(group) = status.groups.iter().find(|group| lacks(group)) {
-                return Some(format!(
-                    "broker {node} lacks committed entries of {}",
-                    invariants::group_name(group.group)
-                ));
+                return Some(
+                    Details::new(
+                        "every voter catches up",
+                        format!("broker {node} lacks committed entries of {}", invariants::group_name(group.group)),
+                    )
+                    .about([Subject::Broker(NodeId(node)), Subject::RaftGroup(group.group)]),
+                );
             }
         }
         None
     }
 
     /// Describes a partition that is not led by its preferred leader.
-    pub(super) fn misplaced_leader(&self) -> Option<String> {
+    pub(super) fn misplaced_leader(&self) -> Option<Details> {
         let running = self.hosts.iter().filter_map(|host| Some((host.index + 1, &host.process.as_ref()?.broker)));
         for (node, broker) in running {
             for group in broker.status().groups.into_iter().filter(|group| group.leading) {
@@ -62,9 +69,15 @@ impl World {
                     .filter(|preferred| self.hosts.get(preferred.0 as usize - 1).is_some_and(|host| !host.lost));
                 if let Some(preferred) = available {
                     let name = invariants::group_name(group.group);
-                    return Some(format!(
-                        "{name} is led by broker {node} instead of its preferred leader, broker {preferred}"
-                    ));
+                    let details = Details::new(
+                        format!("broker {preferred} leads {name}"),
+                        format!("{name} is led by broker {node} instead of its preferred leader, broker {preferred}"),
+                    );
+                    return Some(details.about([
+                        Subject::Broker(NodeId(node)),
+                        Subject::RaftGroup(group.group),
+                        Subject::Broker(preferred),
+                    ]));
                 }
             }
         }

@@ -2,6 +2,7 @@
 
 use tidelog_core::broker::Status;
 use tidelog_core::effect::Input;
+use tidelog_properties::{Details, Stamp, Subject};
 
 use super::{FAIL_OVER_ELECTIONS, Step};
 use crate::scenario::{LivenessCheck, SECOND, Target};
@@ -26,7 +27,7 @@ impl World {
             let limit = self.election_timeouts(LISTEN_ELECTIONS);
             self.report_late(
                 "listens-late",
-                "a consumer has not received the end offsets of all partitions",
+                self.waiting_client(listener as usize).fact(self.step_fact("A new consumer looks up all end offsets")),
                 limit,
                 &[],
             );
@@ -41,7 +42,10 @@ impl World {
                     return true;
                 }
                 let problem = "no broker holds the consumer's Fetch request open, although there are no new records";
-                self.report_late("does-not-wait", problem, now - since, &[]);
+                let details = Details::new("an empty Fetch waits for fetch.max.wait.ms", problem)
+                    .about([Subject::Client(listener.into())])
+                    .fact(self.step_fact("A consumer starts to poll at the end of every partition"));
+                self.report_late("does-not-wait", details, now - since, &[]);
                 return false;
             }
             let prober = self.clients.len();
@@ -78,13 +82,21 @@ impl World {
         };
         let (first, all) = self.shared.overdue(limit, self.now);
         if let Some(((topic, partition, offset), at)) = first {
-            let problem = format!(
-                "a waiting consumer has not received offset {offset} of {topic}-{partition}, which was \
-                     acknowledged at {}.{:06} s",
-                at / SECOND,
-                at % SECOND
+            let details = Details::new(
+                format!("the record arrives within {} ms", limit / 1_000),
+                format!("a waiting consumer has not received offset {offset} of {topic}-{partition}"),
+            )
+            .about([
+                Subject::Partition(topic.clone(), *partition),
+                Subject::Offset(*offset),
+                Subject::Client(listener.into()),
+            ])
+            .fact(self.step_fact("The consumer has a Fetch waiting for new records"))
+            .fact(
+                Stamp::client(at, prober as u64)
+                    .fact(format!("Offset {offset} of {topic}-{partition} is acknowledged")),
             );
-            self.report_late("heard-late", &problem, limit, &[]);
+            self.report_late("heard-late", details, limit, &[]);
             return false;
         }
         if all && self.clients[prober].program.idle() {

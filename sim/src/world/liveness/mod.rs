@@ -14,6 +14,7 @@ use std::collections::BTreeMap;
 use tidelog_core::effect::Input;
 use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_properties::fields::invalid_requests;
+use tidelog_properties::{Details, Fact, Subject};
 
 use super::{Phase, SimEvent, World};
 use crate::scenario::Target;
@@ -112,7 +113,9 @@ impl World {
                 "broker {} has not joined a cluster, although all initial voters are running",
                 broker_index + 1
             );
-            self.report_late("born-late", &problem, limit, &[broker_index]);
+            let details =
+                Details::new("the initial voters form a cluster", problem).fact(self.start_fact(broker_index));
+            self.report_late("born-late", details, limit, &[broker_index]);
         }
     }
 
@@ -161,7 +164,13 @@ impl World {
             STEP_TIMEOUT
         };
         if limit_applies && self.phase == Phase::Liveness && self.now > since + within {
-            self.report_stuck("a liveness check has not finished");
+            self.report_stuck(
+                Details::new(
+                    format!("each step of a check ends within {} s", within / SECOND),
+                    "a liveness check has not finished",
+                )
+                .fact(self.step_fact("The last step of the liveness check starts")),
+            );
         }
     }
 
@@ -170,7 +179,12 @@ impl World {
         match self.why_not_idle() {
             Some(problem) if self.now > self.liveness.since + self.election_timeouts(PREFERRED_LEADER_ELECTIONS) => {
                 let limit = self.election_timeouts(PREFERRED_LEADER_ELECTIONS);
-                self.report_late("not-at-rest", &format!("the cluster is not idle: {problem}"), limit, &[]);
+                self.report_late(
+                    "not-at-rest",
+                    problem.fact(self.step_fact("The wait for an idle cluster starts")),
+                    limit,
+                    &[],
+                );
             }
             Some(_) => self.liveness.idle_since = None,
             None => {
@@ -194,8 +208,9 @@ impl World {
             return false;
         }
         if self.now > self.liveness.since + limit {
-            let problem = format!("a client is still waiting for {}", program.waiting_for());
-            self.report_late("managed-late", &problem, limit, &[]);
+            let problem =
+                self.waiting_client(client as usize).fact(self.step_fact("A new client starts on an idle cluster"));
+            self.report_late("managed-late", problem, limit, &[]);
             return false;
         }
         self.liveness.step = Step::ClientTask { client, limit };
@@ -287,8 +302,13 @@ impl World {
         self.enter_step(Step::ClientTask { client, limit: STEP_TIMEOUT + u64::from(requests) * MODEL_REQUEST_TIME });
     }
 
-    fn report_late(&mut self, property: &str, problem: &str, limit: u64, broker_indexes: &[u32]) {
-        let about = broker_indexes.iter().map(|broker_index| NodeId(broker_index + 1)).collect::<Vec<_>>();
-        self.oracles.findings.late(property, problem, limit, &about);
+    /// Describes the start of the current step.
+    fn step_fact(&self, text: impl Into<String>) -> Fact {
+        Fact::new(self.liveness.since, text)
+    }
+
+    fn report_late(&mut self, rule: &'static str, mut problem: Details, limit: u64, broker_indexes: &[u32]) {
+        problem.subjects.splice(0..0, broker_indexes.iter().map(|index| Subject::Broker(NodeId(index + 1))));
+        self.oracles.findings.late(rule, self.now, limit, problem);
     }
 }

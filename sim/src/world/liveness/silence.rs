@@ -2,6 +2,7 @@
 
 use tidelog_core::broker::Status;
 use tidelog_core::id::{Index, RaftGroupId, ReplicaId, Term};
+use tidelog_properties::Details;
 
 use super::Step;
 use crate::scenario::SECOND;
@@ -55,6 +56,7 @@ impl World {
         // A saved run may specify a silence that is too short to take a baseline.
         let (from, before) = baseline.unwrap_or_default();
         let (after, settings) = (self.idle_snapshots(), self.scenario.settings());
+        let silence = self.step_fact("All clients stop");
         let ticks = (self.now - from) / settings.tick.0;
         for (broker_index, (before, after)) in before.iter().zip(&after).enumerate() {
             let node = broker_index as u32 + 1;
@@ -67,25 +69,43 @@ impl World {
             // Those writes can fill a journal file, after which every Raft group takes a checkpoint.
             let checkpoints = if expiries > 0 { 2 * around } else { 0 };
             let finding = if before.leaders != after.leaders {
-                Some(("elected-idle", format!("broker {node} saw a leader change in an idle cluster")))
+                Some((
+                    "elected-idle",
+                    "the same leaders",
+                    format!("broker {node} saw a leader change in an idle cluster"),
+                ))
             } else if steps < ticks / 2 {
                 Some((
                     "slept",
+                    "a step at every tick",
                     format!("idle broker {node} took only {steps} steps in {ticks} ticks: its timer does not fire"),
                 ))
             } else if steps > ticks * around * STEPS_PER_TICK_MAX {
-                Some(("busy-idle", format!("idle broker {node} took {steps} steps in {ticks} ticks")))
+                Some((
+                    "busy-idle",
+                    "a few steps per tick",
+                    format!("idle broker {node} took {steps} steps in {ticks} ticks"),
+                ))
             } else if writes > SILENT_WRITES_MAX + WRITES_PER_EXPIRY * expiries + checkpoints && !before.compacts {
-                Some(("busy-idle", format!("idle broker {node} wrote to its journal {writes} times")))
+                Some((
+                    "busy-idle",
+                    "no more journal writes",
+                    format!("idle broker {node} wrote to its journal {writes} times"),
+                ))
             } else {
                 None
             };
-            if let Some((property, problem)) = finding {
-                return self.report_late(property, &problem, lasts, &[broker_index as u32]);
+            if let Some((property, expected, problem)) = finding {
+                return self.report_late(
+                    property,
+                    Details::new(expected, problem).fact(silence),
+                    lasts,
+                    &[broker_index as u32],
+                );
             }
         }
         if let Some(problem) = self.why_not_idle() {
-            return self.report_late("not-at-rest", &problem, lasts, &[]);
+            return self.report_late("not-at-rest", problem.fact(silence), lasts, &[]);
         }
         let waiting = |(node, status): (u32, Option<Status>)| {
             status.filter(|status| status.waiting_requests + status.connections > 0).map(|_| node)
@@ -93,7 +113,12 @@ impl World {
         if let Some(node) = self.statuses().into_iter().find_map(waiting) {
             let problem =
                 format!("broker {node} has open connections or pending requests, although no client is running");
-            return self.report_late("nobody-there", &problem, lasts, &[node - 1]);
+            return self.report_late(
+                "nobody-there",
+                Details::new("no connections or requests", problem).fact(silence),
+                lasts,
+                &[node - 1],
+            );
         }
         self.audit_idle();
         self.finish_check();

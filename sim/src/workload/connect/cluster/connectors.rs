@@ -100,6 +100,12 @@ pub(super) fn parse_offset(partition: &SourcePartition, offset: &SourceOffset) -
     (field(partition, "partition"), checkers::SourceOffset::new(writer, field(offset, "position")))
 }
 
+/// Decodes a record of the offsets topic.
+pub(super) fn parse_offset_record(key: &[u8], value: &[u8]) -> Option<(u64, checkers::SourceOffset)> {
+    let (_, partition): (String, SourcePartition) = serde_json::from_slice(key).ok()?;
+    Some(parse_offset(&partition, &serde_json::from_slice(value).ok()?))
+}
+
 fn field(object: &SourceOffset, name: &str) -> u64 {
     object.get(name).and_then(Json::as_u64).unwrap_or_else(|| panic!("the source did not write {object:?}"))
 }

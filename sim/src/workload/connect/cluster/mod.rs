@@ -22,7 +22,7 @@ mod workers;
 use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
 use tidelog_core::mutants::Mutants;
 use tidelog_core::rng::Rng;
-use tidelog_properties::Violation;
+use tidelog_properties::{DetailedViolation, Details, Subject};
 
 use crate::random::streams;
 use crate::scenario::{ConnectClusterSpec, Scenario};
@@ -92,7 +92,7 @@ impl Cluster {
             return;
         }
         if let Err(violation) = self.try_run_due(cx) {
-            (cx.shared.workers.violation, cx.shared.workers.finished) = (Some(violation), true);
+            (cx.shared.workers.violation, cx.shared.workers.finished) = (Some(*violation), true);
             return self.workers.running().into_iter().for_each(|worker| self.workers.kill(worker, None, cx));
         }
         let times =
@@ -100,13 +100,16 @@ impl Cluster {
         cx.wake = times.into_iter().flatten().min();
     }
 
-    fn try_run_due(&mut self, cx: &mut WorkloadContext<'_>) -> Result<(), Violation> {
+    fn try_run_due(&mut self, cx: &mut WorkloadContext<'_>) -> Result<(), Box<DetailedViolation>> {
         self.faults.inject_due(&mut self.workers, cx);
         self.phases.poll(&mut self.workers, &mut self.rest, cx)?;
         for worker in self.workers.running() {
             self.run_worker(worker, cx).map_err(|problem| {
                 let sentence = format!("The Connect worker {} {problem}", worker_name(worker));
-                Violation { kind: "worker-failed", sentence, evidence: Vec::new() }
+                let details = Details::new("the worker survives temporary faults", format!("it {problem}"))
+                    .about([Subject::Connect])
+                    .fact(cx.recorder.stamp().fact(&sentence));
+                DetailedViolation::new("worker-failed", sentence, details)
             })?;
         }
         self.workers.take_exits().into_iter().for_each(|worker| self.rest.on_exit(worker, cx));

@@ -12,9 +12,8 @@ use tidelog_core::client::{
 use tidelog_core::id::Offset;
 use tidelog_core::time::Duration;
 use tidelog_properties::connect::{ConfigRequest, ConfigResponse, TargetState};
-use tidelog_spi::contract::SourcePartition;
 
-use super::connectors::parse_offset;
+use super::connectors::parse_offset_record;
 use super::rest::target_state;
 use super::settings::{self, EXTRA, IDLE, SINK, SOURCE};
 use super::{CONFIG_TOPIC, OFFSETS_TOPIC, ROWS_TOPIC, TOPIC_PARTITIONS};
@@ -88,11 +87,14 @@ impl Observer {
     fn on_record(&mut self, record: &Consumed, cx: &mut WorkloadContext<'_>) {
         let (key, value) = (record.key.as_deref().unwrap_or_default(), record.value.as_deref().unwrap_or(b"null"));
         match record.topic.as_str() {
-            ROWS_TOPIC => cx.recorder.rows().committed(value),
+            ROWS_TOPIC => {
+                let read_at = std::str::from_utf8(key).ok().and_then(|key| key.parse().ok());
+                cx.recorder.rows().committed_from(value, read_at.unwrap_or(cx.now));
+            }
             OFFSETS_TOPIC => {
-                let (_, partition): (String, SourcePartition) = serde_json::from_slice(key).expect("an offset's key");
-                let (partition, offset) = parse_offset(&partition, &serde_json::from_slice(value).expect("an offset"));
-                cx.recorder.workers().offsets.committed(partition, offset);
+                let (partition, offset) = parse_offset_record(key, value).expect("the topic holds source offsets");
+                let now = cx.recorder.stamp();
+                cx.recorder.workers().offsets.committed(partition, offset, now);
             }
             _ => {
                 let value = serde_json::from_slice(value).expect("the config topic holds JSON");

@@ -6,8 +6,8 @@
 //! 4. All rows must reach the sink, and the workers then shut down.
 
 use tidelog_core::rng::Rng;
-use tidelog_properties::Violation;
 use tidelog_properties::connect::{ConfigRequest, Recovery};
+use tidelog_properties::{DetailedViolation, Fact};
 
 use super::connectors::{PARTITIONS, row};
 use super::rest::{Call, RestClient};
@@ -76,7 +76,7 @@ impl Phases {
         workers: &mut Workers,
         rest: &mut RestClient,
         cx: &mut WorkloadContext<'_>,
-    ) -> Result<(), Violation> {
+    ) -> Result<(), Box<DetailedViolation>> {
         if cx.now < self.next_poll {
             return Ok(());
         }
@@ -145,7 +145,7 @@ impl Phases {
         workers: &Workers,
         rest: &mut RestClient,
         now: u64,
-    ) -> Result<Phase, Violation> {
+    ) -> Result<Phase, Box<DetailedViolation>> {
         if rest.is_idle() {
             rest.enqueue(Call::Survey);
         }
@@ -154,8 +154,10 @@ impl Phases {
         if !recovery.check(now, configured, &running(workers))? {
             return Ok(self.phase);
         }
-        let misreported =
-            |violation| Violation { evidence: vec!["It runs, but its status is wrong.".to_owned()], ..violation };
+        let misreported = |mut violation: Box<DetailedViolation>| {
+            violation.details.facts.push(Fact::new(now, "The task runs, but the REST API reports a wrong status"));
+            violation
+        };
         if !recovery.check(now, configured, reported).map_err(misreported)? {
             return Ok(self.phase);
         }

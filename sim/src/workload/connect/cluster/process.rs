@@ -187,7 +187,9 @@ impl Process {
                     assert!(self.tasks.values().all(|task| task.id != spec.id), "task {} is started twice", spec.id);
                     self.reports.push(Report::TaskChanged(spec.id.connector.clone()));
                     self.counter += 1;
-                    self.tasks.insert(self.counter, HostedTask::new(*spec));
+                    let task = HostedTask::new(*spec, self.index);
+                    task.log("is started", cx);
+                    self.tasks.insert(self.counter, task);
                 }
                 WorkerEffect::Task(id, message) => {
                     if let Some((&key, _)) = self.tasks.iter().find(|(_, task)| task.id == id) {
@@ -222,16 +224,17 @@ impl Process {
                 TaskEffect::Connector { attempt, message } => task.deliver(attempt, message, &mut self.rng, cx),
                 TaskEffect::Kill { attempt } => task.kill(attempt),
                 TaskEffect::Net(effect) => self.transmit(Owner::Task(key), effect, cx),
-                TaskEffect::Worker(message) => self.send_to_worker(key, message, cx.now),
+                TaskEffect::Worker(message) => self.send_to_worker(key, message, cx),
             }
         }
     }
 
-    fn send_to_worker(&mut self, key: u64, message: FromTask, now: u64) {
+    fn send_to_worker(&mut self, key: u64, message: FromTask, cx: &mut WorkloadContext<'_>) {
         let id = self.tasks[&key].id.clone();
         match &message {
             FromTask::Stopped => {
                 assert!(!self.connections.has_open(Owner::Task(key)), "task {id} has stopped with open connections");
+                self.tasks[&key].log("has stopped", cx);
                 self.tasks.remove(&key);
                 self.reports.push(Report::TaskChanged(id.connector.clone()));
             }
@@ -240,12 +243,13 @@ impl Process {
             }
             _ => {}
         }
-        self.pass(now, Message::Worker(WorkerInput::Task(id, message)));
+        self.pass(cx.now, Message::Worker(WorkerInput::Task(id, message)));
     }
 
     fn transmit(&mut self, owner: Owner, effect: Effect, cx: &mut WorkloadContext<'_>) {
+        let task = if let Owner::Task(key) = owner { self.tasks.get(&key) } else { None };
         if let Effect::Transmit { bytes, .. } = &effect
-            && let Some(sent) = traffic::observe(owner, bytes, cx)
+            && let Some(sent) = traffic::observe(self.index, task, bytes, cx)
         {
             if let (Sent::Rows { read_at }, Owner::Task(key)) = (sent, owner) {
                 self.tasks[&key].acted(read_at, "read a row that it then produced", cx);

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use serde_json::{Value as Json, json};
 use tidelog_core::connect::{RestRequest, RestResponse};
 use tidelog_core::rng::Rng;
+use tidelog_properties::Subject;
 use tidelog_properties::connect::{ConfigRequest, ConfigResponse, RequestId, TargetState};
 
 use super::connectors::Role;
@@ -34,6 +35,18 @@ pub(super) enum Call {
 }
 
 impl Call {
+    /// Adds to the timeline what a worker does with the call.
+    fn log(self, worker: usize, action: &str, cx: &mut WorkloadContext<'_>) {
+        let (connector, request) = match self {
+            Self::Config(connector, request) => (connector, request.to_string()),
+            Self::Restart { connector, .. } => (connector, "restart tasks".to_owned()),
+            Self::Survey => return,
+        };
+        let text = format!("{} {action} the request to {request} of {connector}", worker_name(worker));
+        cx.recorder
+            .connect_event(ConnectEvent::new(false, text).on(worker).about(Subject::Connector(connector.to_owned())));
+    }
+
     /// Returns the class that a worker needs for the call. Without it, a worker can neither validate nor show a config.
     fn needed_class(self) -> Option<Role> {
         use ConfigRequest::{Create, Patch, Put, ReadConfig};
@@ -218,11 +231,7 @@ impl RestClient {
         };
         self.counter += 1;
         self.pending.insert(self.counter, Pending { call, worker, recorded, is_scripted });
-        if call != Call::Survey {
-            cx.recorder.connect_event(
-                ConnectEvent::new(false, format!("{} receives {call:?}", worker_name(worker))).on(worker),
-            );
-        }
+        call.log(worker, "receives", cx);
         workers.process(worker).expect("the worker is running").submit(cx.now, self.counter, self.encode(call));
     }
 
@@ -286,7 +295,9 @@ impl RestClient {
         is_stale: bool,
         cx: &mut WorkloadContext<'_>,
     ) -> Result<(), String> {
-        let Pending { call, recorded, is_scripted, .. } = self.pending.remove(&id).ok_or("answered a request twice")?;
+        let Pending { call, worker, recorded, is_scripted } =
+            self.pending.remove(&id).ok_or("answered a request twice")?;
+        call.log(worker, &format!("responds with status {} to", response.code), cx);
         let body = response.body.as_ref().unwrap_or(&Json::Null);
         let unexpected = || format!("answered {call:?} with status {}: {body}", response.code);
         let message = body["message"].as_str().unwrap_or_default();

@@ -4,12 +4,15 @@ use tidelog_core::connect::builtin::{Builtin, Connector, Next};
 use tidelog_core::connect::{Task, TaskId, TaskInput, TaskSpec};
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Instant;
-use tidelog_properties::connect::{Attempt, Config};
+use tidelog_properties::Subject;
+use tidelog_properties::connect::{Attempt, Config, TaskInstance};
 use tidelog_spi::contract::{Class, FromConnector, ToConnector};
 
 use super::connectors::{Model, NoIo, parse_offset};
 use super::settings::Setup;
+use super::worker_name;
 use crate::workload::connect::MESSAGE_DELAY_MAX;
+use crate::workload::history::ConnectEvent;
 use crate::workload::program::WorkloadContext;
 
 /// A running connector.
@@ -32,9 +35,12 @@ pub(super) struct HostedTask {
     pub(super) id: TaskId,
     pub(super) machine: Task,
     pub(super) alarm: Option<Instant>,
+    worker: usize,
+    name: TaskInstance,
     builtin: Builtin,
     model: Model,
     instance: Option<Instance>,
+    latest: Option<Attempt>,
 }
 
 /// Describes a task with its config, for [`Recovery`](tidelog_properties::connect::Recovery).
@@ -43,10 +49,11 @@ pub(super) fn describe(connector: &str, index: u64, config: Config) -> String {
 }
 
 impl HostedTask {
-    pub(super) fn new(spec: TaskSpec) -> Self {
+    pub(super) fn new(spec: TaskSpec, worker: usize) -> Self {
         let (id, builtin) = (spec.id.clone(), spec.builtin.clone());
         let model = builtin.downcast_ref::<Model>().expect("the workload uses only its own connectors").clone();
-        Self { id, machine: Task::new(spec), alarm: None, builtin, model, instance: None }
+        let name = TaskInstance::new(&id.connector, id.nth, &worker_name(worker));
+        Self { id, worker, name, machine: Task::new(spec), alarm: None, builtin, model, instance: None, latest: None }
     }
 
     /// Describes the task if its connector is running.
@@ -55,17 +62,36 @@ impl HostedTask {
         Some(describe(&self.id.connector, self.id.nth.into(), self.model.config))
     }
 
+    /// Adds an event to the timeline. `action` completes the sentence "The task ...".
+    pub(super) fn log(&self, action: &str, cx: &mut WorkloadContext<'_>) {
+        let text = format!(
+            "task {} on {} (assignment epoch {}) {action}",
+            self.id,
+            worker_name(self.worker),
+            self.model.task.epoch
+        );
+        cx.recorder.connect_event(
+            ConnectEvent::new(false, text).on(self.worker).about(Subject::Connector(self.id.connector.clone())),
+        );
+    }
+
+    /// Identifies the latest attempt.
+    pub(super) fn attempt(&self) -> Option<Attempt> {
+        self.latest
+    }
+
     /// Reports an action that only the owner of the task and of its source partitions may take.
     pub(super) fn acted(&self, at: u64, action: &str, cx: &mut WorkloadContext<'_>) {
         let partitions = self.model.partitions().map(|partition| format!("source partition {partition}"));
         for resource in [format!("task {}", self.id)].into_iter().chain(partitions) {
-            cx.recorder.workers().owners.acted(&resource, self.model.task.epoch, at, action);
+            cx.recorder.workers().owners.acted(&self.name, &resource, self.model.task.epoch, at, action);
         }
     }
 
     pub(super) fn launch(&mut self, attempt: u32, setup: &Setup, cx: &mut WorkloadContext<'_>) {
         setup.systems.lock().attempt += u64::from(setup.spec.exactly_once.is_some());
         let identity = Attempt::new(self.model.task.epoch, setup.systems.lock().attempt);
+        self.latest = Some(identity);
         let (connector, inbox) = (Some(self.builtin.start()), Vec::new());
         self.instance =
             Some(Instance { attempt, identity, connector, inbox, inbox_since: 0, next_step: None, busy_until: 0 });
@@ -79,11 +105,13 @@ impl HostedTask {
     /// Queues a message for the connector.
     pub(super) fn deliver(&mut self, attempt: u32, message: ToConnector, rng: &mut Rng, cx: &mut WorkloadContext<'_>) {
         let Some(instance) = self.instance.as_mut().filter(|instance| instance.attempt == attempt) else { return };
+        let mut opened = Vec::new();
         if let ToConnector::Open { offsets } = &message {
             let offsets: Vec<_> = offsets.iter().map(|(partition, offset)| parse_offset(partition, offset)).collect();
             for partition in self.model.partitions() {
                 let read = offsets.iter().find(|(of, _)| *of == partition).map(|(_, offset)| *offset);
-                cx.recorder.workers().offsets.opened(partition, instance.identity, cx.now, read);
+                cx.recorder.workers().offsets.opened(&self.name, partition, instance.identity, cx.now, read);
+                opened.push(format!("partition {partition} at position {}", read.map_or(0, |it| it.position())));
             }
         }
         if instance.inbox.is_empty() {
@@ -92,6 +120,9 @@ impl HostedTask {
         instance.inbox.push(message);
         let at = cx.now + rng.between(1, MESSAGE_DELAY_MAX);
         instance.next_step = Some(instance.next_step.map_or(at, |next| next.min(at)));
+        if !opened.is_empty() {
+            self.log(&format!("opens source {}", opened.join(", ")), cx);
+        }
     }
 
     /// Returns when the connector takes its next step.

@@ -2,11 +2,15 @@
 
 use bytes::Bytes;
 use serde_json::Value as Json;
-use tidelog_core::kafka::batch::{Check, views};
+use tidelog_core::kafka::batch::{Check, Record, views};
 use tidelog_core::kafka::{ApiKey, RequestBody, decode_request};
+use tidelog_properties::Subject;
 
-use super::connections::Owner;
-use super::{CONFIG_TOPIC, OFFSETS_TOPIC, ROWS_TOPIC};
+use super::connectors::parse_offset_record;
+use super::settings::{self, EXTRA, IDLE, SINK, SOURCE};
+use super::task::HostedTask;
+use super::{CONFIG_TOPIC, OFFSETS_TOPIC, ROWS_TOPIC, worker_name};
+use crate::workload::history::ConnectEvent;
 use crate::workload::program::WorkloadContext;
 
 /// The size of a frame's length prefix, which the API key follows.
@@ -33,47 +37,105 @@ pub(super) enum Sent {
 }
 
 /// Classifies the frame of one [`Transmit`](tidelog_core::client::Effect::Transmit), and reports what it says about
-/// the members of the workers' group.
-pub(super) fn observe(owner: Owner, frame: &[Bytes], cx: &mut WorkloadContext<'_>) -> Option<Sent> {
+/// the members of the workers' group, their assignments and their offsets. The sender is `task`, or else the worker.
+pub(super) fn observe(
+    worker: usize,
+    task: Option<&HostedTask>,
+    frame: &[Bytes],
+    cx: &mut WorkloadContext<'_>,
+) -> Option<Sent> {
     let mut bytes = frame.iter().flatten().skip(PREFIX_BYTES);
-    match (ApiKey::from_code(i16::from_be_bytes([*bytes.next()?, *bytes.next()?]))?, owner) {
-        (ApiKey::Heartbeat, Owner::Worker) => return Some(Sent::Heartbeat),
-        (ApiKey::EndTxn, _) => return Some(Sent::EndTxn),
-        (ApiKey::JoinGroup | ApiKey::SyncGroup, Owner::Worker) | (ApiKey::InitProducerId | ApiKey::Produce, _) => {}
+    match (ApiKey::from_code(i16::from_be_bytes([*bytes.next()?, *bytes.next()?]))?, task) {
+        (ApiKey::Heartbeat, None) => return Some(Sent::Heartbeat),
+        (ApiKey::JoinGroup | ApiKey::SyncGroup, None)
+        | (ApiKey::InitProducerId | ApiKey::Produce | ApiKey::EndTxn, _) => {}
         _ => return None,
     }
     let request = decode_request(Bytes::from(frame.concat()).slice(PREFIX_BYTES..)).expect("a client sends requests");
-    let owners = &mut cx.recorder.workers().owners;
+    let event = |action: &str| ConnectEvent::new(false, format!("{} {action}", worker_name(worker))).on(worker);
+    let log = |action: &str, cx: &mut WorkloadContext<'_>| match task {
+        Some(task) => task.log(action, cx),
+        None => cx.recorder.connect_event(event(action)),
+    };
     let records = || {
         let batches = request.batches.iter().flatten().flat_map(|batch| views(batch.bytes(), Check::Header));
         batches.flatten().flat_map(|view| view.records().unwrap_or_default())
     };
+    if let (RequestBody::Produce(produce), Some(task)) = (&request.body, task)
+        && produce.topic_data.iter().any(|topic| topic.name == OFFSETS_TOPIC)
+    {
+        observe_offsets(task, records(), cx);
+    }
     match &request.body {
         RequestBody::JoinGroup(join) => {
-            owners.joining(&join.member_id, cx.now);
+            cx.recorder.workers().owners.joining(&join.member_id, cx.now);
             Some(Sent::JoinGroup)
         }
         RequestBody::SyncGroup(sync) => {
-            owners.joined(&sync.member_id);
+            cx.recorder.workers().owners.joined(&sync.member_id);
+            let role = if sync.assignments.is_empty() { "member" } else { "leader" };
+            let joined = event(&format!("is a {role} of generation {}, as {}", sync.generation_id, sync.member_id));
+            cx.recorder.connect_event(joined.about(Subject::Member(sync.member_id.clone())));
             (!sync.assignments.is_empty()).then_some(Sent::LeaderSync)
         }
-        RequestBody::InitProducerId(init) => match (init.transactional_id.as_deref()?, owner) {
-            (_, Owner::Task(_)) => Some(Sent::TaskInit),
-            (id, Owner::Worker) => id.starts_with("connect-cluster-").then_some(Sent::ConfigInit),
-        },
+        RequestBody::InitProducerId(init) => {
+            let id = init.transactional_id.as_deref()?;
+            log(&format!("sends InitProducerId, which fences the other producers of {id}"), cx);
+            if task.is_some() {
+                Some(Sent::TaskInit)
+            } else {
+                id.starts_with("connect-cluster-").then_some(Sent::ConfigInit)
+            }
+        }
+        RequestBody::EndTxn(end) => {
+            log(if end.committed { "sends the commit of its transaction" } else { "aborts its transaction" }, cx);
+            if let Some(attempt) = task.and_then(HostedTask::attempt).filter(|_| end.committed) {
+                cx.recorder.workers().offsets.committing(attempt, cx.now);
+            }
+            Some(Sent::EndTxn)
+        }
         RequestBody::Produce(produce) if produce.topic_data.iter().any(|topic| topic.name == ROWS_TOPIC) => {
             // The keys of source offsets are not numbers.
             let times = records().filter_map(|record| std::str::from_utf8(&record.key?).ok()?.parse().ok());
-            times.max().map(|read_at| Sent::Rows { read_at })
+            let read_at = times.max()?;
+            if produce.transactional_id.is_some() {
+                log("writes rows in its transaction", cx);
+            }
+            Some(Sent::Rows { read_at })
         }
         RequestBody::Produce(produce) if produce.topic_data.first()?.name == CONFIG_TOPIC => {
-            let values = records().filter_map(|record| serde_json::from_slice::<Json>(&record.value?).ok());
-            for assignment in values.filter(|value| value["state"] == "lost") {
-                owners.declared_lost(assignment["member"].as_str().expect("an assignment has a member"), cx.now);
-            }
+            records().for_each(|record| observe_config_record(worker, &record, cx));
             Some(Sent::ConfigRecords)
         }
         RequestBody::Produce(produce) => (produce.topic_data.first()?.name == OFFSETS_TOPIC).then_some(Sent::Offsets),
         _ => None,
     }
+}
+
+fn observe_offsets(task: &HostedTask, records: impl Iterator<Item = Record>, cx: &mut WorkloadContext<'_>) {
+    let mut positions = Vec::new();
+    for (partition, offset) in records.filter_map(|record| parse_offset_record(&record.key?, &record.value?)) {
+        cx.recorder.workers().offsets.sent(partition, offset, cx.now);
+        positions.push(format!("position {} of source partition {partition}", offset.position()));
+    }
+    task.log(&format!("writes to the offsets topic: {}", positions.join(", ")), cx);
+}
+
+fn observe_config_record(worker: usize, record: &Record, cx: &mut WorkloadContext<'_>) {
+    let key = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
+    let value: Json = record.value.as_ref().and_then(|it| serde_json::from_slice(it).ok()).unwrap_or_default();
+    let mut event =
+        ConnectEvent::new(false, format!("{} writes {key} to the config topic", worker_name(worker))).on(worker);
+    let connector = [SOURCE, SINK, EXTRA].into_iter().chain(IDLE).find(|name| key.contains(name));
+    event.subjects.extend(connector.map(|name| Subject::Connector(name.to_owned())));
+    if let Some((state, member)) = value["state"].as_str().zip(value["member"].as_str()) {
+        if state == "lost" {
+            cx.recorder.workers().owners.declared_lost(member, cx.now);
+        }
+        event.text += &format!(": {state}, member {member}");
+        event.subjects.push(Subject::Member(member.to_owned()));
+    } else if let Some([first, second]) = settings::parse_config(&value["properties"]) {
+        event.text += &format!(": config ({first}, {second})");
+    }
+    cx.recorder.connect_event(event);
 }
