@@ -1,0 +1,119 @@
+//! The page frame, stylesheet and text escaping that the web console and the failure report share.
+//!
+//! `maud` escapes every value that a template inserts. This crate is the only one that may bypass the escaping, and it
+//! does so only for `&'static str`, so data that arrives at run time is always text.
+
+use maud::{DOCTYPE, Markup, PreEscaped, html};
+pub use tidelog_text::escape;
+
+/// The base styles: colour variables for the light and dark themes, fonts, tables, badges, buttons and inputs.
+pub const STYLESHEET: &str = include_str!("base.css");
+
+/// Like [`escape`], but keeps line feeds and tabs, for text that is shown in a `pre` element.
+pub fn escape_block(text: &str) -> String {
+    let mut escaped = String::with_capacity(text.len());
+    for piece in text.split_inclusive(['\n', '\t']) {
+        let content = piece.trim_end_matches(['\n', '\t']);
+        escaped.push_str(&escape(content));
+        escaped.push_str(&piece[content.len()..]);
+    }
+    escaped
+}
+
+/// A stylesheet or a script.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Asset<'a> {
+    /// The URL of a file.
+    Link(&'a str),
+    /// Source text, which is written verbatim into an element of its own. It must not contain that element's end tag.
+    Inline(&'static str),
+}
+
+/// The frame of an HTML document.
+#[derive(Clone, Debug)]
+#[must_use]
+pub struct Page<'a> {
+    title: &'a str,
+    policy: Option<&'a str>,
+    icon: Option<&'a str>,
+    styles: Vec<Asset<'a>>,
+    scripts: Vec<Asset<'a>>,
+}
+
+impl<'a> Page<'a> {
+    /// Creates a frame without styles or scripts.
+    pub fn new(title: &'a str) -> Self {
+        Self { title, policy: None, icon: None, styles: Vec::new(), scripts: Vec::new() }
+    }
+
+    /// Sets a Content Security Policy in a `meta` element, for a page that is opened from a file.
+    pub fn content_security_policy(self, policy: &'a str) -> Self {
+        Self { policy: Some(policy), ..self }
+    }
+
+    /// Sets the URL of the page's icon.
+    pub fn icon(self, url: &'a str) -> Self {
+        Self { icon: Some(url), ..self }
+    }
+
+    /// Adds a stylesheet.
+    pub fn style(mut self, style: Asset<'a>) -> Self {
+        self.styles.push(style);
+        self
+    }
+
+    /// Adds a module script. The browser runs it after it has parsed the document.
+    pub fn script(mut self, script: Asset<'a>) -> Self {
+        self.scripts.push(script);
+        self
+    }
+
+    /// Returns the document, with `body` as the content of its `body` element.
+    pub fn render(&self, body: Markup) -> String {
+        let document = html! {
+            (DOCTYPE)
+            html lang="en" {
+                head {
+                    meta charset="utf-8";
+                    @if let Some(policy) = self.policy { meta http-equiv="Content-Security-Policy" content=(policy); }
+                    meta name="viewport" content="width=device-width, initial-scale=1";
+                    title { (escape(self.title)) }
+                    @if let Some(url) = self.icon { link rel="icon" href=(url); }
+                    @for style in &self.styles {
+                        @match style {
+                            Asset::Link(url) => { link rel="stylesheet" href=(url); }
+                            Asset::Inline(source) => { style { (PreEscaped(source)) } }
+                        }
+                    }
+                    @for script in &self.scripts {
+                        @match script {
+                            Asset::Link(url) => { script type="module" src=(url) {} }
+                            Asset::Inline(source) => { script type="module" { (PreEscaped(source)) } }
+                        }
+                    }
+                }
+                body { (body) }
+            }
+        };
+        document.into_string()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn inline_assets_are_verbatim_and_the_title_is_text() {
+        let page = Page::new("<b>\u{202e}").style(Asset::Inline("a > b {}")).script(Asset::Inline("1 < 2"));
+        let document = page.render(html! {});
+        assert!(document.contains(r"<title>&lt;b&gt;\u202e</title>"), "{document}");
+        assert!(document.contains(r#"<style>a > b {}</style><script type="module">1 < 2</script>"#), "{document}");
+    }
+
+    #[test]
+    fn block_keeps_only_line_feeds_and_tabs() {
+        assert_eq!(escape_block("a\r\n\n\tb\0"), "a\\r\n\n\tb\\u0000");
+    }
+}
