@@ -4,15 +4,15 @@ use std::collections::BTreeSet;
 
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::Input;
-use tidelog_core::id::{ConnId, DirectoryId, NodeId, RaftGroupId, TopicId};
+use tidelog_core::id::{ConnId, DirectoryId, NodeId, RaftGroupId, Term, TopicId};
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ErrorCode, ResponseBody};
 use tidelog_core::level::FeatureLevel;
-use tidelog_core::peer::{GroupMessage, MessageKind};
+use tidelog_core::peer::{Envelope, GroupMessage, MessageKind};
 use tidelog_core::time::Duration;
 
 use crate::support::disk::MemoryDisk;
-use crate::support::peers::{others, said, serves, strict};
+use crate::support::peers::{blank, hear, others, said, serves, strict};
 use crate::support::requests::batch;
 use crate::support::test_cluster::TestCluster;
 
@@ -327,4 +327,21 @@ fn brokers_become_ready_although_two_of_three_replicas_were_replaced() {
     cluster.ready();
     cluster.pass(NEWS);
     assert_eq!(agreed(&mut cluster, |response| partitions(response, "t")[0].leader_id), -1);
+}
+
+#[test]
+fn replaced_leader_reports_its_successor_in_the_isr_before_it_steps_down() {
+    let mut cluster = cluster(3, |_| {});
+    assert_eq!(assign(&mut cluster, "t", &[1, 2, 3]), 0);
+    cluster.pass(NEWS);
+    let (leader, successor) = (NodeId(1), NodeId(2));
+    let group = cluster.homes[&leader].broker.inspect().topic("t").expect("the topic exists").1[0];
+    let announcement = Envelope { leading: vec![(group, Term(99))], ..blank(&cluster, successor, leader) };
+    cluster.stop(successor);
+    cluster.pass(FENCING);
+    assert_eq!(state(&mut cluster, "t").1, [1, 3]);
+
+    hear(&mut cluster, leader, successor, announcement);
+    let partition = partitions(metadata(&mut cluster, leader), "t").remove(0);
+    assert_eq!((partition.leader_id, partition.isr_nodes), (2, vec![1, 2, 3]));
 }

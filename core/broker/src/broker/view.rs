@@ -58,13 +58,15 @@ impl View for BrokerView<'_> {
             return Vec::new();
         };
         let replicas = partition.replicas.iter().copied();
-        if let Some(leader) = self.replicas.get(group).filter(|replica| replica.raft.serving()) {
+        let leader = self.leader(group).map(|leader| leader.node);
+        // A successor's announcement can arrive before the Raft message that makes the local replica step down.
+        let has_successor = leader.is_some_and(|leader| leader != self.config.node);
+        if let Some(local) = self.replicas.get(group).filter(|replica| replica.raft.serving() && !has_successor) {
             let in_sync = |replica: &(NodeId, ReplicaId)| {
-                replica.0 == self.config.node || leader.raft.in_sync_followers().any(|follower| follower == *replica)
+                replica.0 == self.config.node || local.raft.in_sync_followers().any(|follower| follower == *replica)
             };
             return replicas.filter(in_sync).map(|(node, _)| node).collect();
         }
-        let leader = self.leader(group).map(|leader| leader.node);
         let removed = |node: NodeId| {
             self.cluster.leaders.is_out_of_sync(group, node)
                 || self.is_down(node)
