@@ -11,7 +11,7 @@ use std::process::Command;
 use serde_json::Value;
 
 /// Runs the binary, and returns its exit code, stdout and stderr.
-fn run_command(arguments: &[&str]) -> (i32, String, String) {
+pub(crate) fn run_command(arguments: &[&str]) -> (i32, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog-sim"));
     // Do not overwrite the developer's `last` seed.
     let output = command.args(arguments).env("CARGO_TARGET_DIR", env!("CARGO_TARGET_TMPDIR")).output();
@@ -21,13 +21,13 @@ fn run_command(arguments: &[&str]) -> (i32, String, String) {
 }
 
 /// Asserts that the command exits with code 1 and an empty stdout, and returns its stderr.
-fn usage_error(arguments: &[&str]) -> String {
+pub(crate) fn usage_error(arguments: &[&str]) -> String {
     let (code, stdout, stderr) = run_command(arguments);
     assert_eq!((code, stdout.as_str()), (1, ""), "{arguments:?}: {stderr}");
     stderr
 }
 
-fn file(name: &str) -> PathBuf {
+pub(crate) fn file(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name)
 }
 

@@ -28,6 +28,7 @@ mod draws;
 mod file_rotation;
 mod planted_bugs;
 mod released;
+mod reports;
 mod saved_runs;
 mod shapes;
 mod unread_output;

@@ -29,7 +29,7 @@ pub(super) fn ablate(file: &Path, budget: u64, seed_of: &dyn Fn(&str) -> Option<
         let (mutants, without) = (args::planted(bug).map_err(at_line)?, Without::new(&[name]).map_err(at_line)?);
         uncovered.retain(|other| *other != name);
         let seed = seed_of(bug).unwrap_or(1);
-        rows.push((name, bug, seed, Variant { mutants, without, until: Some(STEPS_MAX) }));
+        rows.push((name, bug, seed, Variant { mutants, without, until: Some(STEPS_MAX), ..Variant::default() }));
     }
     if rows.is_empty() {
         return Err(format!("{} lists no planted bug; see sim/ablation.tsv for the format", file.display()));

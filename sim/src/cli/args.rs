@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Parser, Subcommand};
 use tidelog_core::mutants::Mutants;
-use tidelog_sim::failure::SavedFailure;
+use tidelog_sim::Shape;
 
 #[cfg(feature = "mutants")]
 use super::near;
@@ -37,6 +37,12 @@ pub(crate) enum Command {
     Replay(Replay),
     /// Shrink a failing run to a minimal one that fails in the same way.
     Shrink(Shrink),
+    /// Write an HTML report of a run: its violation, the key events, and all other events.
+    Show(Show),
+    /// Find the step after which a failure became likely.
+    Explain(Explain),
+    /// Check a history of client operations from any system for lost, duplicated and reordered records.
+    Check(Check),
     /// Show what a typical run does, as medians over many seeds.
     Profile(Profile),
     /// Measure how many seeds it takes to catch each planted bug (needs `--features mutants`).
@@ -55,13 +61,6 @@ impl Plant {
     /// Resolves the selected bug. Fails if the name is unknown or this build has no planted bugs.
     pub(crate) fn mutants(&self) -> Result<Mutants, String> {
         self.mutant.as_deref().map_or_else(|| Ok(Mutants::default()), planted)
-    }
-
-    /// Falls back to the bug of a saved run, if none was selected and this build has planted bugs.
-    pub(crate) fn or_saved(self, saved_failure: Option<&SavedFailure>) -> Self {
-        let saved =
-            saved_failure.and_then(|saved_failure| saved_failure.mutant.clone()).filter(|_| cfg!(feature = "mutants"));
-        Self { mutant: self.mutant.or(saved) }
     }
 
     /// The option as it appears in a replay command, with a leading space. Empty if no bug is selected.
@@ -102,6 +101,94 @@ pub(crate) fn needs_feature(problem: &str, command: &str) -> String {
     )
 }
 
+/// The options that restrict what a seed generates.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub(crate) struct ShapeArgs {
+    /// Simulate this many brokers [default: chosen by the seed].
+    #[arg(long, value_name = "N")]
+    brokers: Option<u32>,
+    /// Run only these workloads. Separate the names with commas [default: chosen by the seed].
+    #[arg(long, value_name = "NAME", value_delimiter = ',', long_help = workload_help())]
+    workload: Vec<String>,
+}
+
+impl ShapeArgs {
+    pub(crate) fn shape(&self) -> Result<Shape, String> {
+        Shape::new(self.brokers, &self.workload)
+    }
+
+    /// The options as they appear in a replay command, each with a leading space.
+    pub(crate) fn flags(&self) -> String {
+        let brokers = self.brokers.map(|brokers| format!(" --brokers {brokers}"));
+        let workloads = (!self.workload.is_empty()).then(|| format!(" --workload {}", self.workload.join(",")));
+        brokers.into_iter().chain(workloads).collect()
+    }
+}
+
+fn workload_help() -> String {
+    let lines: String = Shape::workloads().iter().map(|(name, about)| format!("\n{name}: {about}")).collect();
+    format!("Run only these workloads. Separate the names with commas [default: chosen by the seed].\n{lines}")
+}
+
+/// The arguments that select one run.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct SourceArgs {
+    /// Use this seed (decimal, hex or `last`), or this file written by `run --save`.
+    #[arg(value_name = "SEED|FILE")]
+    pub(crate) source: String,
+    #[command(flatten)]
+    pub(crate) shape: ShapeArgs,
+    #[command(flatten)]
+    pub(crate) plant: Plant,
+    /// Do not enable the planted bug that the file was saved with.
+    #[arg(long, conflicts_with = "mutant")]
+    pub(crate) no_mutant: bool,
+}
+
+/// The arguments that `show` and `explain` share.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct ReportArgs {
+    #[command(flatten)]
+    pub(crate) source: SourceArgs,
+    /// Use a failing seed as it is [default: shrink it first, for up to a minute].
+    #[arg(long)]
+    pub(crate) no_shrink: bool,
+    /// Disable these kinds of faults, oracles, or rules of an oracle (implies --no-shrink).
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    pub(crate) without: Vec<String>,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Show {
+    /// Write the page to this file.
+    #[arg(long, short, value_name = "FILE", default_value = "failure.html")]
+    pub(crate) output: PathBuf,
+    #[command(flatten)]
+    pub(crate) report: ReportArgs,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Explain {
+    /// Also write the page of `show` to this file, with a plot of the result.
+    #[arg(long, short, value_name = "FILE")]
+    pub(crate) output: Option<PathBuf>,
+    /// Continue the run this many times from each sampled step.
+    #[arg(long, value_name = "N", default_value_t = 50, value_parser = clap::value_parser!(u64).range(1..=100_000))]
+    pub(crate) runs: u64,
+    #[command(flatten)]
+    pub(crate) report: ReportArgs,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Check {
+    /// Check this file of JSON lines. docs/property-tests.md describes the format.
+    #[arg(value_name = "HISTORY")]
+    pub(crate) history: PathBuf,
+    /// Print one JSON object instead of text.
+    #[arg(long)]
+    pub(crate) json: bool,
+}
+
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Run {
     /// Start at this seed: decimal, hex (0x...), or `last` for the most recent one [default: random].
@@ -131,6 +218,8 @@ pub(crate) struct Run {
     /// Shrink the failing run before saving it (see `shrink`).
     #[arg(long, requires = "save")]
     pub(crate) shrink: bool,
+    #[command(flatten)]
+    pub(crate) shape: ShapeArgs,
     #[command(flatten)]
     pub(crate) plant: Plant,
 }
@@ -185,9 +274,6 @@ pub(crate) struct Merge {
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Replay {
-    /// Replay this seed (decimal, hex or `last`), or this file written by `run --save`.
-    #[arg(value_name = "SEED|FILE")]
-    pub(crate) source: String,
     /// Print the trace: every input, effect and event.
     #[arg(long)]
     pub(crate) trace: bool,
@@ -200,7 +286,7 @@ pub(crate) struct Replay {
     /// Print only the trace lines that contain this text (implies --trace).
     #[arg(long, value_name = "TEXT")]
     pub(crate) grep: Option<String>,
-    /// Print the state of every broker at the end.
+    /// Print the state of every broker and replica at the end.
     #[arg(long)]
     pub(crate) state: bool,
     /// Print the timeline of faults, elections and restarts.
@@ -216,14 +302,11 @@ pub(crate) struct Replay {
     #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "save")]
     pub(crate) without: Vec<String>,
     #[command(flatten)]
-    pub(crate) plant: Plant,
+    pub(crate) source: SourceArgs,
 }
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Shrink {
-    /// Shrink this seed (decimal, hex or `last`), or this file written by `run --save`.
-    #[arg(value_name = "SEED|FILE")]
-    pub(crate) source: String,
     /// Write the shrunk run to this file instead of printing it.
     #[arg(long, short, value_name = "FILE")]
     pub(crate) output: Option<PathBuf>,
@@ -234,7 +317,7 @@ pub(crate) struct Shrink {
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub(crate) limit: Option<Duration>,
     #[command(flatten)]
-    pub(crate) plant: Plant,
+    pub(crate) source: SourceArgs,
 }
 
 #[derive(Clone, Debug, clap::Args)]

@@ -297,7 +297,8 @@ impl Campaign {
         for (fingerprint, Failure { seeds, seed, verdict, sentence }) in &self.failures {
             let name = verdict.name().to_uppercase();
             text += &format!("{name}  {fingerprint}, {seeds} seeds, first at {seed:#x}: {sentence}\n");
-            text += &format!("  {}\n", report::replay_command(*seed, &plant));
+            let commands = report::Commands::of_seed(*seed, &plant);
+            text += &format!("  {}\n  {}\n", commands.replay(), commands.show());
         }
         text
     }

@@ -7,7 +7,9 @@ mod out;
 mod ablate;
 mod args;
 mod campaign;
+mod check;
 mod expect;
+mod explain;
 mod fuzz;
 #[cfg(feature = "mutants")]
 mod mutants;
@@ -18,7 +20,10 @@ mod replay;
 mod report;
 mod run;
 mod seed;
+mod show;
 mod shrink;
+mod source;
+mod state;
 
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -49,6 +54,9 @@ pub(crate) fn main() -> ExitCode {
         Command::Merge(merge) => fuzz::merge(&merge),
         Command::Replay(replay) => replay::replay(&replay),
         Command::Shrink(shrink) => shrink::shrink(&shrink),
+        Command::Show(show) => show::show(&show),
+        Command::Explain(explain) => explain::explain(&explain),
+        Command::Check(check) => check::check(&check),
         Command::Profile(profile) => profile::profile(&profile),
         #[cfg(feature = "mutants")]
         Command::Mutants(scoreboard) => mutants::scoreboard(&scoreboard),

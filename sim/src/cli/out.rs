@@ -40,13 +40,16 @@ pub(crate) fn exit_on_stdout_error(error: &io::Error) -> ! {
 
 /// Reads a file or pipe as text, in any encoding that editors use. Fails at [`FILE_MIB_MAX`] MiB.
 pub(crate) fn read(file: &Path) -> io::Result<String> {
-    let mut limited = fs::File::open(file)?.take(FILE_MIB_MAX << 20);
+    read_at_most(file, FILE_MIB_MAX)
+}
+
+/// Like [`read`], with a limit of `mib_max` MiB.
+pub(crate) fn read_at_most(file: &Path, mib_max: u64) -> io::Result<String> {
+    let mut limited = fs::File::open(file)?.take(mib_max << 20);
     let mut bytes = Vec::new();
     limited.read_to_end(&mut bytes)?;
     if limited.limit() == 0 {
-        return Err(io::Error::other(format!(
-            "the file has {FILE_MIB_MAX} MiB or more, too much for a simulator file"
-        )));
+        return Err(io::Error::other(format!("the file has {mib_max} MiB or more, too much for a simulator file")));
     }
     tidelog_text::decode(&bytes).map_err(io::Error::other)
 }
@@ -62,6 +65,18 @@ pub(crate) fn write(path: &Path, text: &str) -> Result<(), String> {
     };
     let special = fs::symlink_metadata(file).is_ok_and(|metadata| !metadata.is_file());
     if special { fs::write(file, text) } else { replace() }.map_err(|error| format!("{}: {error}", path.display()))
+}
+
+/// Fails if a new file cannot be created, so that a command can report that before a long run.
+pub(crate) fn check_writable(file: &Path) -> Result<(), String> {
+    if file.is_dir() {
+        return Err(format!("{} is a directory; give the name of a file", file.display()));
+    }
+    if file.exists() {
+        return Ok(());
+    }
+    write(file, "")?;
+    fs::remove_file(file).map_err(|error| format!("{}: {error}", file.display()))
 }
 
 /// Takes an advisory lock for `file`, held until the returned handle is dropped. The lock is on a separate `.lock`

@@ -7,7 +7,7 @@ use std::sync::mpsc;
 use std::thread;
 
 use tidelog_core::mutants::Mutants;
-use tidelog_sim::{Options, Outcome, Plan, Scenario, Verdict, Without, World};
+use tidelog_sim::{Options, Outcome, Plan, Shape, Verdict, Without, World};
 
 thread_local! {
     static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
@@ -55,6 +55,7 @@ pub(crate) fn finish(world: &mut World) -> Outcome {
 pub(crate) struct Variant {
     pub(crate) mutants: Mutants,
     pub(crate) without: Without,
+    pub(crate) shape: Shape,
     /// The step limit.
     pub(crate) until: Option<u64>,
 }
@@ -67,9 +68,9 @@ impl From<Mutants> for Variant {
 
 /// Runs the scenario and plan that `seed` generates.
 pub(crate) fn run_seed(seed: u64, variant: &Variant) -> Outcome {
-    let scenario = Scenario::draw(seed);
+    let scenario = variant.shape.draw(seed);
     let plan = Plan::draw(&scenario);
-    let &Variant { mutants, ref without, until } = variant;
+    let &Variant { mutants, ref without, until, .. } = variant;
     let options = Options { mutants, without: without.clone(), until, ..Options::default() };
     finish(&mut World::new(scenario, plan, options))
 }

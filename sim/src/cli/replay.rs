@@ -1,62 +1,32 @@
 //! `replay`: runs one seed or saved run again, optionally with its trace, timeline and final state.
 
 use std::io::{BufWriter, Write};
-use std::path::Path;
 
-use tidelog_sim::failure::{self, SavedFailure};
+use tidelog_sim::failure::SavedFailure;
 use tidelog_sim::shrink::Fingerprint;
-use tidelog_sim::{Line, Options, Outcome, Plan, Scenario, Sink, Tally, Verdict, Without, World};
+use tidelog_sim::{Line, Options, Outcome, Sink, Tally, Verdict, World};
 
 use super::args::Replay;
-use super::seed::SeedArg;
-use super::{out, pool, report};
-
-/// A saved run's file.
-pub(super) struct SavedFile {
-    /// The path as given on the command line.
-    name: String,
-    pub(super) saved_failure: Option<SavedFailure>,
-}
-
-/// Generates the scenario and plan of a seed, or reads them from a file.
-pub(super) fn load(source: &str) -> Result<(Scenario, Plan, Option<SavedFile>), String> {
-    match source.parse::<SeedArg>() {
-        Ok(seed) => {
-            let scenario = Scenario::draw(seed.number()?);
-            let plan = Plan::draw(&scenario);
-            Ok((scenario, plan, None))
-        }
-        Err(not_a_seed) => {
-            let text = out::read(Path::new(source))
-                .map_err(|error| format!("{not_a_seed}; cannot read it as a file either: {error}"))?;
-            let (scenario, plan) = failure::parse(&text).map_err(|error| format!("{source}: {error}"))?;
-            Ok((scenario, plan, Some(SavedFile { name: source.to_owned(), saved_failure: SavedFailure::read(&text) })))
-        }
-    }
-}
+use super::source::Source;
+use super::{out, pool, report, state};
 
 pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
-    let (scenario, plan, file) = load(&args.source)?;
+    let source = Source::load(&args.source, &args.without)?;
+    let scenario = &source.case.scenario;
     if let Some(node) = args.node.filter(|node| !(1..=scenario.brokers).contains(node)) {
         return Err(format!("there is no broker {node} in this run: {}", scenario.broker_names()));
     }
-    let saved_failure = file.as_ref().and_then(|file| file.saved_failure.as_ref());
-    let plant = args.plant.clone().or_saved(saved_failure);
-    let mutants = plant.mutants()?;
-    let without = Without::new(&args.without)?;
-    let replay_command = match &file {
-        Some(file) => report::replay_of_file(&file.name, &plant),
-        None => report::replay_command(scenario.seed, &plant),
-    } + &report::without_flag(&args.without);
+    let saved_failure = Some(&source.saved).filter(|saved| !saved.what.is_empty());
     if let Some(file) = &args.save {
-        out::write(file, &failure::write_with(&scenario, &plan, saved_failure))?;
+        out::write(file, &source.text())?;
     }
     if let Some(file) = &args.history {
         // Fail on an unwritable file before running anything.
         std::fs::write(file, "").map_err(|error| format!("{}: {error}", file.display()))?;
     }
-    let options = Options { mutants, trace: trace(args), until: args.until, course: saved_failure.is_some(), without };
-    let mut world = World::new(scenario, plan, options);
+    let options =
+        Options { trace: trace(args), until: args.until, course: saved_failure.is_some(), ..source.options()? };
+    let mut world = source.world(options);
     let mut outcome = pool::finish(&mut world);
     // A shrunk run exists to reproduce one failure, so it is expected to test little else.
     if saved_failure.is_some() && outcome.verdict == Verdict::Vacuous {
@@ -66,10 +36,7 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
         world.story().moments().iter().for_each(|moment| println!("{moment}"));
     }
     if args.state {
-        world.statuses().iter().for_each(|(node, status)| match status {
-            Some(status) => println!("broker {node}: {status:#?}"),
-            None => println!("broker {node}: down"),
-        });
+        print!("{}", state::tables(&world));
     }
     let history = args.history.as_ref().map(|file| (file, world.history()));
     let cut_short = world.was_cut_short();
@@ -77,14 +44,11 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
         saved_failure.filter(|_| !cut_short).and_then(|saved_failure| difference(saved_failure, &outcome, &world));
     // Dropping the world flushes the trace before the verdict is printed.
     drop(world);
-    let code = print_verdict(&outcome, cut_short, &replay_command);
+    let recording = source.record_failure(&mut outcome, args.until)?;
+    let failure = report::failure(&outcome, recording.as_ref()) + &source.commands.to_string();
+    let code = print_verdict(&outcome, cut_short, &failure);
     if let Some(difference) = difference {
         println!("{difference}");
-    }
-    if let Some(name) =
-        saved_failure.and_then(|saved_failure| saved_failure.mutant.as_ref()).filter(|_| plant.mutant.is_none())
-    {
-        println!("this run was saved with the planted bug {name}; build with `--features mutants` to reproduce it");
     }
     if let Some((file, history)) = history
         && let Err(error) = std::fs::write(file, history)
@@ -134,8 +98,8 @@ fn trace(args: &Replay) -> Option<Sink> {
     }))
 }
 
-/// Prints the verdict, followed by `replay_command` for a failure. Returns the exit code.
-fn print_verdict(outcome: &Outcome, cut_short: bool, replay_command: &str) -> u8 {
+/// Prints the verdict, or the report `failure` if the run did not pass. Returns the exit code.
+fn print_verdict(outcome: &Outcome, cut_short: bool, failure: &str) -> u8 {
     let (seed, steps, hash) = (outcome.seed, outcome.steps, outcome.trace_hash);
     let Tally { acked, polled, .. } = outcome.tally;
     match outcome.verdict {
@@ -153,7 +117,7 @@ fn print_verdict(outcome: &Outcome, cut_short: bool, replay_command: &str) -> u8
             Verdict::Pass.code()
         }
         verdict => {
-            print!("{}", report::failure(outcome, replay_command));
+            print!("{failure}");
             verdict.code()
         }
     }

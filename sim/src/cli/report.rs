@@ -3,32 +3,57 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use tidelog_sim::{Outcome, Verdict};
+use tidelog_sim::{Outcome, Recording, Verdict};
 
 use super::args::Plant;
 
-/// The shell command that replays a seed.
-pub(crate) fn replay_command(seed: u64, plant: &Plant) -> String {
-    replay_of(&format!("{seed:#x}"), plant)
+/// The shell commands that replay and show one run.
+#[derive(Clone, Debug)]
+pub(crate) struct Commands {
+    needs_mutants: bool,
+    arguments: String,
 }
 
-/// The shell command that replays a saved run. The path is quoted if necessary.
-pub(crate) fn replay_of_file(file: &str, plant: &Plant) -> String {
-    let plain = |c: char| c.is_ascii_alphanumeric() || "._-+=:,@%/".contains(c);
-    match file.chars().all(plain) {
-        true => replay_of(file, plant),
-        false => replay_of(&format!("'{}'", file.replace('\'', r"'\''")), plant),
+impl Commands {
+    pub(crate) fn of_seed(seed: u64, plant: &Plant) -> Self {
+        Self::of_file(&format!("{seed:#x}"), plant)
+    }
+
+    /// The path is quoted if necessary.
+    pub(crate) fn of_file(file: &str, plant: &Plant) -> Self {
+        let is_plain = file.chars().all(|c| c.is_ascii_alphanumeric() || "._-+=:,@%/".contains(c));
+        let file = if is_plain { file.to_owned() } else { format!("'{}'", file.replace('\'', r"'\''")) };
+        Self { needs_mutants: plant.mutant.is_some(), arguments: file + &plant.flag() }
+    }
+
+    /// Appends options, each of which has a leading space.
+    pub(crate) fn with(self, flags: &str) -> Self {
+        Self { arguments: self.arguments + flags, ..self }
+    }
+
+    fn command(&self, verb: &str) -> String {
+        let features = if self.needs_mutants { " --features mutants" } else { "" };
+        format!("cargo run --release -p tidelog-sim{features} -- {verb} {}", self.arguments)
+    }
+
+    pub(crate) fn replay(&self) -> String {
+        self.command("replay")
+    }
+
+    pub(crate) fn show(&self) -> String {
+        self.command("show") + " -o failure.html"
+    }
+}
+
+impl std::fmt::Display for Commands {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        writeln!(f, "show:   {}\nreplay: {}", self.show(), self.replay())
     }
 }
 
 /// The `--without` option as it appears in a replay command, with a leading space. Empty if nothing is disabled.
 pub(crate) fn without_flag(names: &[String]) -> String {
     if names.is_empty() { String::new() } else { format!(" --without {}", names.join(",")) }
-}
-
-fn replay_of(source: &str, plant: &Plant) -> String {
-    let features = if plant.flag().is_empty() { "" } else { " --features mutants" };
-    format!("cargo run --release -p tidelog-sim{features} -- replay {source}{}", plant.flag())
 }
 
 /// Whether the run failed. A vacuous run is not a failure.
@@ -54,8 +79,8 @@ fn seconds(micros: u64) -> String {
     format!("{}.{:03}", micros / 1_000_000, micros / 1_000 % 1_000)
 }
 
-/// The report of a failed run: the finding, its evidence, the events that led to it, and the replay command.
-pub(crate) fn failure(outcome: &Outcome, replay: &str) -> String {
+/// The report of a failed run: the finding, and from the recording its details and key events.
+pub(crate) fn failure(outcome: &Outcome, recording: Option<&Recording>) -> String {
     let mut text = format!(
         "{}  seed {:#x}  at {} s of simulated time, step {}\n",
         outcome.verdict.name().to_uppercase(),
@@ -66,7 +91,6 @@ pub(crate) fn failure(outcome: &Outcome, replay: &str) -> String {
     match (outcome.findings.first(), outcome.verdict) {
         (Some(finding), _) => {
             text += &format!("{} [{}]\n", finding.sentence, finding.property);
-            finding.evidence.iter().take(3).for_each(|line| text += &format!("  {line}\n"));
         }
         (None, Verdict::Vacuous) => {
             text += &format!(
@@ -76,8 +100,13 @@ pub(crate) fn failure(outcome: &Outcome, replay: &str) -> String {
         }
         (None, _) => text += &format!("{}\n", sentence(outcome)),
     }
-    outcome.chain.iter().for_each(|moment| text += &format!("  {moment}\n"));
-    text + &format!("replay: {replay}\n")
+    if let Some(recording) = recording {
+        let details = recording.details();
+        text.extend(recording.consequence().map(|consequence| format!("{consequence}\n")));
+        text += &format!("expected: {}\nobserved: {}\n", details.expected, details.observed);
+        text.extend((1..).zip(recording.key_events()).map(|(number, event)| format!("{number:>3}. {event}\n")));
+    }
+    text
 }
 
 /// With at least this many seeds, `run` lists the rare situations that never occurred.
@@ -90,8 +119,10 @@ pub(crate) struct Summary {
     pub(crate) outcomes: Vec<Outcome>,
     pub(crate) millis: u128,
     pub(crate) plant: Plant,
-    /// The disabled faults, oracles and rules.
-    pub(crate) without: Vec<String>,
+    /// The other options that a replay needs.
+    pub(crate) flags: String,
+    /// The recording of the first failed run.
+    pub(crate) recording: Option<Recording>,
 }
 
 impl Summary {
@@ -105,8 +136,8 @@ impl Summary {
         self.failed().or_else(|| self.outcomes.iter().find(|outcome| outcome.verdict == Verdict::Vacuous))
     }
 
-    fn replay(&self, outcome: Option<&Outcome>) -> String {
-        replay_command(outcome.map_or(self.first, |outcome| outcome.seed), &self.plant) + &without_flag(&self.without)
+    fn commands(&self, outcome: Option<&Outcome>) -> Commands {
+        Commands::of_seed(outcome.map_or(self.first, |outcome| outcome.seed), &self.plant).with(&self.flags)
     }
 
     fn count(&self, verdict: Verdict) -> usize {
@@ -187,7 +218,10 @@ impl Summary {
             "chain": shown.map(|outcome| outcome.chain.iter().map(ToString::to_string).collect::<Vec<_>>()),
             "vacuous": self.count(Verdict::Vacuous),
             "elapsed_ms": self.millis,
-            "replay": self.replay(self.shown()),
+            "replay": self.commands(self.shown()).replay(),
+            "show": self.commands(self.shown()).show(),
+            "expected": self.recording.as_ref().map(|it| &it.details().expected),
+            "observed": self.recording.as_ref().map(|it| &it.details().observed),
         })
     }
 
@@ -197,13 +231,13 @@ impl Summary {
             "verdict": outcome.verdict.name(),
             "oracle": oracle(outcome),
             "sentence": sentence(outcome),
-            "replay": self.replay(Some(outcome)),
+            "replay": self.commands(Some(outcome)).replay(),
         })
     }
 
     /// The report of the run `shown`, followed by the number of seeds before it.
     pub(crate) fn failure(&self, shown: &Outcome) -> String {
-        let text = failure(shown, &self.replay(Some(shown)));
+        let text = failure(shown, self.recording.as_ref()) + &self.commands(Some(shown)).to_string();
         let (passed, vacuous) = self.before(shown);
         match (passed + vacuous, vacuous) {
             (0, _) => text,
@@ -293,7 +327,7 @@ mod tests {
 
     fn summary(verdicts: &[Verdict]) -> Summary {
         let outcomes = (7..).zip(verdicts).map(|(seed, verdict)| outcome(seed, *verdict)).collect();
-        Summary { first: 7, outcomes, millis: 1, plant: Plant::default(), without: Vec::new() }
+        Summary { first: 7, outcomes, millis: 1, plant: Plant::default(), flags: String::new(), recording: None }
     }
 
     #[test]
@@ -339,13 +373,16 @@ mod tests {
     #[test]
     fn replay_command_is_quoted_for_the_shell() {
         let plant = Plant { mutant: Some("lost-vote".to_owned()) };
-        assert_eq!(replay_command(31, &Plant::default()), "cargo run --release -p tidelog-sim -- replay 0x1f");
         assert_eq!(
-            replay_of_file("my run's", &plant),
+            Commands::of_seed(31, &Plant::default()).replay(),
+            "cargo run --release -p tidelog-sim -- replay 0x1f"
+        );
+        assert_eq!(
+            Commands::of_file("my run's", &plant).replay(),
             r"cargo run --release -p tidelog-sim --features mutants -- replay 'my run'\''s' --mutant lost-vote"
         );
         assert_eq!(
-            replay_of_file("runs/a-1.txt", &Plant::default()),
+            Commands::of_file("runs/a-1.txt", &Plant::default()).replay(),
             "cargo run --release -p tidelog-sim -- replay runs/a-1.txt"
         );
     }

@@ -6,16 +6,23 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use tidelog_sim::shrink::Case;
+use tidelog_sim::shrink::Fingerprint;
 use tidelog_sim::{Outcome, Without};
 
-use super::args::{Plant, Run};
+use super::args::Run;
 use super::pool::{self, Variant};
 use super::report::{self, Summary};
+use super::source::Source;
 use super::{seed, shrink};
 
 pub(crate) fn run(args: &Run) -> Result<u8, String> {
-    let variant = Variant { mutants: args.plant.mutants()?, without: Without::new(&args.without)?, until: None };
+    let variant = Variant {
+        mutants: args.plant.mutants()?,
+        without: Without::new(&args.without)?,
+        shape: args.shape.shape()?,
+        until: None,
+    };
+    let source = |seed: u64| Source::of_seed(seed, &args.shape, &args.plant, &args.without);
     let first = first_seed(args)?;
     let count = match (args.seeds, args.for_) {
         (Some(count), _) => count,
@@ -24,7 +31,7 @@ pub(crate) fn run(args: &Run) -> Result<u8, String> {
     };
     if let Some(file) = &args.save {
         // Fail on an unwritable file before running any seed.
-        save(file, first, None)?;
+        super::out::write(file, &source(first)?.text())?;
     }
     let started = Instant::now();
     let stop = Arc::new(AtomicBool::new(false));
@@ -50,17 +57,19 @@ pub(crate) fn run(args: &Run) -> Result<u8, String> {
     });
     progress.clear();
     outcomes.sort_by_key(|outcome| outcome.seed.wrapping_sub(first));
-    if let Some(failed) = outcomes.iter_mut().find(|outcome| report::failed(outcome)) {
-        pool::repeat(failed, &variant);
-    }
     let millis = started.elapsed().as_millis();
-    let summary = Summary { first, outcomes, millis, plant: args.plant.clone(), without: args.without.clone() };
+    let recording = match outcomes.iter_mut().find(|outcome| report::failed(outcome)) {
+        Some(failed) => source(failed.seed)?.record_failure(failed, None)?,
+        None => None,
+    };
+    let flags = args.shape.flags() + &report::without_flag(&args.without);
+    let summary = Summary { first, outcomes, millis, plant: args.plant.clone(), flags, recording };
     let shown = summary.shown();
     seed::remember(shown.map_or(first, |outcome| outcome.seed));
     print(&summary, args, interrupted.load(Ordering::Relaxed));
     let code = summary.verdict().code();
     if let (Some(file), Some(outcome)) = (&args.save, shown)
-        && let Err(error) = save(file, outcome.seed, (args.shrink && report::failed(outcome)).then_some(&args.plant))
+        && let Err(error) = save(file, source(outcome.seed)?, outcome, args.shrink)
     {
         eprintln!("tidelog-sim: {error}");
         // The exit code of a failed run takes precedence over the I/O error.
@@ -99,13 +108,13 @@ fn print(summary: &Summary, args: &Run, interrupted: bool) {
     print!("{}", summary.missing_situations());
 }
 
-/// Saves the scenario and plan of a seed. If `shrink_with` is given, shrinks the run first, with that planted bug if
-/// any.
-fn save(file: &Path, seed: u64, shrink_with: Option<&Plant>) -> Result<(), String> {
-    let run = Case::draw(seed);
+/// Saves a run and how it failed. If `shrinks` is set, a failed run is then replaced with its shrunk form.
+fn save(file: &Path, mut source: Source, outcome: &Outcome, shrinks: bool) -> Result<(), String> {
+    source.saved.what = Fingerprint::of(outcome).map(|it| it.to_string()).unwrap_or_default();
     // Save the full run first, in case shrinking fails or is interrupted.
-    super::out::write(file, &shrink::text(&run, None))?;
-    let Some(shrunk) = shrink_with.map(|plant| shrink::shrink_case(&run, plant, None)).transpose()?.flatten() else {
+    super::out::write(file, &source.text())?;
+    let Some(shrunk) = shrinks.then(|| shrink::shrink_case(&source.case, &source.plant, None)).transpose()?.flatten()
+    else {
         return Ok(());
     };
     eprintln!("{}", shrunk.summary);

@@ -9,8 +9,9 @@ use tidelog_sim::shrink::{self, Attempt, Case, Failing, Fingerprint};
 use tidelog_sim::{Options, Outcome, World};
 
 use super::args::{Plant, Shrink};
-use super::out::write;
-use super::{pool, replay, report};
+use super::out::{check_writable, write};
+use super::source::Source;
+use super::{pool, report};
 
 fn run(run: &Case, mutants: Mutants, until: Option<u64>) -> (Outcome, World) {
     let options = Options { mutants, until, course: true, ..Options::default() };
@@ -19,16 +20,11 @@ fn run(run: &Case, mutants: Mutants, until: Option<u64>) -> (Outcome, World) {
 }
 
 pub(crate) fn shrink(args: &Shrink) -> Result<u8, String> {
-    let (scenario, plan, file) = replay::load(&args.source)?;
-    let plant = args.plant.clone().or_saved(file.as_ref().and_then(|file| file.saved_failure.as_ref()));
-    let original = Case { scenario, plan };
-    if let Some(file) = args.output.as_ref().filter(|file| !file.exists()) {
-        // Fail on an unwritable file before running anything.
-        write(file, "")?;
-        std::fs::remove_file(file).map_err(|error| format!("{}: {error}", file.display()))?;
-    }
-    let Some(shrunk) = shrink_case(&original, &plant, args.limit)? else {
-        return Err(format!("{} does not fail, so there is nothing to shrink", args.source));
+    let source = Source::load(&args.source, &[])?;
+    source.options()?;
+    args.output.as_deref().map(check_writable).transpose()?;
+    let Some(shrunk) = shrink_case(&source.case, &source.plant, args.limit)? else {
+        return Err(format!("{} does not fail, so there is nothing to shrink", args.source.source));
     };
     eprintln!("{}", shrunk.summary);
     let text = if args.test { shrunk.test() } else { text(&shrunk.case, Some(&shrunk.saved_failure)) };
@@ -36,7 +32,7 @@ pub(crate) fn shrink(args: &Shrink) -> Result<u8, String> {
         Some(file) => {
             write(file, &text)?;
             if !args.test {
-                eprintln!("replay: {}", report::replay_of_file(&file.display().to_string(), &plant));
+                eprint!("{}", report::Commands::of_file(&file.display().to_string(), &source.plant));
             }
         }
         None => print!("{text}"),

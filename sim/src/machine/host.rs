@@ -248,6 +248,13 @@ impl Host {
         })
     }
 
+    /// Replaces the random streams of the machine and of its later processes.
+    pub(crate) fn reseed(&mut self, seed: u64) {
+        self.seed = seed;
+        [self.step_rng, self.disk_rng, self.crash_rng] =
+            [streams::PROCESS, streams::DISK, streams::CRASH].map(|stream| Rng::stream(seed, &[stream]));
+    }
+
     /// Replaces the disk with an empty, newly formatted one. The process must not be running.
     pub(crate) fn wipe(&mut self) {
         assert!(self.process.is_none(), "cannot replace the disk of a running broker");

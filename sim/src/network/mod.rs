@@ -62,7 +62,7 @@ struct Cut {
 /// The state of the network.
 #[derive(Debug)]
 pub(crate) struct Net {
-    links: Vec<Rng>,
+    pub(crate) links: Vec<Rng>,
     brokers: u32,
     base: NetworkFaults,
     storm: Option<(u64, NetworkFaults)>,

@@ -111,3 +111,5 @@ pub(crate) const TRANSACTIONS: u64 = 82;
 /// Whether a run has a cluster of Connect workers: `[CONNECT_CLUSTER]`. The parts of its workload:
 /// `[CONNECT_CLUSTER, part]`.
 pub(crate) const CONNECT_CLUSTER: u64 = 86;
+/// The streams of a run after `World::branch_after`: `[BRANCH, branch]`.
+pub(crate) const BRANCH: u64 = 95;

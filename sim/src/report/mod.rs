@@ -1,6 +1,7 @@
 //! The results of a run: its verdict, findings, counters, timeline and trace.
 
 pub(crate) mod digest;
+pub(crate) mod explanation;
 pub(crate) mod finding;
 pub(crate) mod invariants;
 pub(crate) mod partition_names;

@@ -70,6 +70,20 @@ impl PartitionNames {
         self.topics.get(topic).map_or(tidelog_properties::history::name_of(topic), String::as_str)
     }
 
+    /// Like [`PartitionNames::name`], but gives the id of an unknown Raft group.
+    pub(crate) fn label(&self, group: RaftGroupId) -> String {
+        self.name(group).map_or_else(|| super::invariants::group_name(group), str::to_owned)
+    }
+
+    /// Returns the Raft groups that a partition such as `orders-0` has had, oldest first.
+    pub(crate) fn groups(&self, partition: &str) -> impl DoubleEndedIterator<Item = RaftGroupId> {
+        self.partitions.iter().filter(move |(_, name)| *name == partition).map(|(group, _)| *group)
+    }
+
+    pub(crate) fn topic(&self, id: TopicId) -> Option<&str> {
+        self.topics.get(&id.to_string()).map(String::as_str)
+    }
+
     /// Returns `text` with names for `Raft group 7`, `g7` and `TOPIC_ID/0`. Unknown ids stay as they are.
     pub(crate) fn translate(&self, text: &str) -> String {
         let mut out = String::with_capacity(text.len());

@@ -1,7 +1,7 @@
 //! Runs the brokers: starts and ends their processes, feeds them inputs, and carries out their effects.
 
 use bytes::{Bytes, BytesMut};
-use tidelog_core::compute::Output;
+use tidelog_core::compute::{Job, Output};
 use tidelog_core::coverage;
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::{Effect, Effects, Input};
@@ -49,7 +49,8 @@ impl World {
         let incarnation = host.incarnation;
         self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_start(cx));
         self.schedule_full_start_check(broker_index, incarnation);
-        self.add_to_timeline(
+        self.if_recording(|scope| scope.started(broker_index + 1, incarnation));
+        self.add_to_timeline_unrecorded(
             Some(broker_index),
             format!("broker {} starts (incarnation {incarnation})", broker_index + 1),
         );
@@ -71,6 +72,7 @@ impl World {
             process.next_step = Some(at);
             self.queue.push(at, SimEvent::Step { broker_index, incarnation, at });
         }
+        self.if_recording(|scope| scope.delivered(broker_index + 1));
     }
 
     pub(super) fn wake(&mut self, broker_index: u32, incarnation: u64, at: u64) {
@@ -82,6 +84,8 @@ impl World {
             self.queue.push(at, SimEvent::Wake { broker_index, incarnation, at });
         }
         if fires {
+            // A broker has one timer for all its deadlines, so the step that set it last is not a cause.
+            self.queue.cause = None;
             self.deliver(broker_index, incarnation, Input::Wake);
         }
     }
@@ -134,6 +138,7 @@ impl World {
         trace::input(&mut self.digest, &input);
         self.trace_line(Some(broker_index), || trace::show_input(&input));
         self.extend_trace_prefix();
+        self.if_recording(|scope| scope.begin_step(broker_index + 1, &input));
         let host = &mut self.hosts[broker_index as usize];
         let cost = distribution::STEP_COST.draw(&mut host.step_rng);
         host.steps += 1;
@@ -164,6 +169,7 @@ impl World {
         self.handle_events(broker_index, true_clocks, paused, &mut effects);
         self.apply_effects(broker_index, incarnation, now + cost, &mut effects);
         effects.clear();
+        self.if_recording_broker(broker_index, |scope, broker| scope.end_step(broker));
         if let Some(process) = self.hosts[broker_index as usize].alive(incarnation) {
             process.effects = effects;
             self.check_after_step(broker_index, was_ready, fatal, lost);
@@ -208,6 +214,9 @@ impl World {
             if self.trace.is_some() {
                 self.trace_line(Some(broker_index), || format!("  event {event:?}"));
             }
+            self.if_recording_broker(broker_index, |scope, broker| {
+                broker.into_iter().for_each(|broker| scope.broker_event(broker_index + 1, broker, &event));
+            });
             self.react_to_event(broker_index, &event);
             if let Some(process) = &self.hosts[broker_index as usize].process {
                 let emitted = Emitted { event: &event, broker: &process.broker, clocks, after_pause: paused };
@@ -351,6 +360,7 @@ impl World {
 
     fn apply_effects(&mut self, broker_index: u32, incarnation: u64, at: u64, effects: &mut Effects) {
         for effect in effects.effects.drain(..) {
+            self.record_effect(broker_index, &effect);
             match effect {
                 Effect::Respond { conn, id, response } => {
                     let bytes = joined(response.encode());
@@ -362,6 +372,8 @@ impl World {
                             trace::clipped(format!("  respond {conn:?} {id:?}: {:?}", response.body), 400)
                         });
                     }
+                    let request = (NodeId(broker_index + 1), conn, id);
+                    self.if_recording(|scope| scope.response(request, &response, bytes.len()));
                     self.observe_response(broker_index, conn, id, &response);
                     self.respond(broker_index, incarnation, at, conn, bytes);
                 }
@@ -378,8 +390,13 @@ impl World {
                 Effect::Disk { op, command } => self.issue_disk_command(broker_index, incarnation, at, op, command),
                 Effect::Compute { job, job_input } => {
                     self.digest.word(job.0);
+                    let input = match &job_input {
+                        Job::Compact { batches, .. } => batches.clone(),
+                        _ => Bytes::new(),
+                    };
                     let output = Box::new(job_input.run());
-                    if matches!(*output, Output::Compacted(_)) {
+                    if let Output::Compacted(compacted) = &*output {
+                        self.if_recording(|scope| compacted.iter().for_each(|it| scope.compacted(&input, it)));
                         self.maybe_crash_in_compaction(broker_index);
                     }
                     self.queue.push(at + COMPUTE_MICROS, SimEvent::Computed { broker_index, incarnation, job, output });
@@ -553,6 +570,7 @@ impl World {
 
     /// Kills a broker's process, and cuts the machine's power if `power` is set. Returns the incarnation that ended.
     pub(super) fn end_process(&mut self, broker_index: u32, power: bool) -> u64 {
+        self.if_recording(|scope| scope.exited(broker_index + 1));
         self.hang_up_all(broker_index);
         self.check_space(broker_index);
         let host = &mut self.hosts[broker_index as usize];

@@ -88,7 +88,9 @@ impl World {
             self.queue.push(at, SimEvent::ProgramWake { client, at });
         }
         // Unlike other timeline entries, these are not hashed, so that rewording the worker's log changes no trace.
-        for ConnectEvent { is_failure, text, .. } in self.record.take_connect_events() {
+        for event in self.record.take_connect_events() {
+            self.if_recording(|scope| scope.connect_event(client, &event));
+            let ConnectEvent { is_failure, text, .. } = event;
             self.trace_line(None, || format!("*** Connect: {text}"));
             self.story.record_connect(self.now, self.steps, client, is_failure, &text);
         }
@@ -156,7 +158,9 @@ impl World {
         };
         self.digest.bytes(&bytes);
         if let Some(wire) = self.wires.get_mut(&id) {
-            wire.up.send(self.now, bytes, &mut state.rng);
+            let node = wire.broker + 1;
+            wire.up.send(self.now, bytes.clone(), &mut state.rng);
+            self.if_recording(|scope| scope.client_sent(id, (client, node), &bytes));
         }
         self.schedule(id, Direction::Up);
     }
@@ -234,6 +238,7 @@ impl World {
         state.alarm = Alarm::default();
         state.program_alarm = Alarm::default();
         let wires: Vec<u64> = std::mem::take(&mut state.wires).into_values().collect();
+        self.if_recording(|scope| scope.client_killed(client, down));
         for id in wires {
             let delivered = self.nemesis.per_mille(500);
             if let Some(wire) = self.wires.get_mut(&id) {
@@ -269,6 +274,7 @@ impl World {
         process.connections.insert(conn, id);
         wire.conn = Some(conn);
         wire.broker_open = true;
+        self.if_recording(|scope| scope.accepted(broker_index + 1, conn, id, client));
         self.deliver(broker_index, incarnation, Input::Opened { conn, peer: format!("client-{client}") });
         self.queue.push(at, SimEvent::Connected { wire: id });
     }
@@ -324,6 +330,7 @@ impl World {
             (Some((_, bytes)), Direction::Down) => {
                 if wire.client_open {
                     let (client, name) = (wire.client, wire.name);
+                    self.if_recording(|scope| scope.client_received(id, bytes.len()));
                     self.client_step(client, client::Input::Received { conn: name, bytes });
                 }
             }

@@ -59,7 +59,7 @@ impl Kept {
 /// The kept messages, and the remaining budget of redeliveries and power losses.
 #[derive(Debug)]
 pub(super) struct DelayedMessages {
-    rng: Rng,
+    pub(super) rng: Rng,
     left: u64,
     kept: Vec<Kept>,
 }

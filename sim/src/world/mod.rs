@@ -8,6 +8,7 @@
 
 mod attribution;
 mod audit;
+mod branch;
 mod broker_checks;
 mod brokers;
 mod client_traffic;
@@ -22,6 +23,7 @@ mod outcome;
 mod peers;
 mod progress;
 pub(crate) mod queue;
+mod recording;
 mod repair_restarts;
 mod robustness_tests;
 mod step_checks;
@@ -206,6 +208,12 @@ pub struct World {
     record: Recorder,
     trace: Option<Sink>,
     trace_prefix: Option<String>,
+    /// Records events for a report. See [`World::start_recording`].
+    recorder: Option<Box<crate::recording::recorder::Recorder>>,
+    /// The arguments of [`World::branch_after`], until the run reaches that step.
+    branch: Option<(u64, u64)>,
+    /// The positions of the planned faults that a branch leaves out.
+    skipped_faults: BTreeSet<usize>,
     until: Option<u64>,
     shared: SharedState,
     client_effects: Vec<client::Effect>,
@@ -280,6 +288,9 @@ impl World {
             record: Recorder::default(),
             trace: options.trace,
             trace_prefix: options.course.then(String::new),
+            recorder: None,
+            branch: None,
+            skipped_faults: BTreeSet::new(),
             until: options.until,
             shared: SharedState::default(),
             client_effects: Vec::new(),
@@ -363,6 +374,9 @@ impl World {
     pub fn run(&mut self) {
         self.translated_story.take();
         while self.phase != Phase::Done {
+            if let Some((_, branch)) = self.branch.take_if(|(step, _)| self.steps >= *step) {
+                self.reseed(branch);
+            }
             let Some((at, event)) = self.queue.pop() else {
                 unreachable!("a progress check is always scheduled until the run ends")
             };
@@ -497,8 +511,14 @@ impl World {
         }
     }
 
-    /// Adds an entry to the timeline, the trace and the trace hash.
+    /// Adds an entry to the timeline, the trace, the trace hash and the recording.
     fn add_to_timeline(&mut self, broker_index: Option<u32>, text: String) {
+        self.if_recording(|scope| scope.timeline(recording::process(broker_index), &text));
+        self.add_to_timeline_unrecorded(broker_index, text);
+    }
+
+    /// Like [`World::add_to_timeline`], for an entry that the caller records in more detail.
+    fn add_to_timeline_unrecorded(&mut self, broker_index: Option<u32>, text: String) {
         self.digest.word(self.now);
         self.digest.bytes(text.as_bytes());
         self.trace_line(broker_index, || format!("*** {text}"));

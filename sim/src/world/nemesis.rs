@@ -33,7 +33,7 @@ const FORMATION_CRASH_ODDS: u64 = 8;
 
 impl World {
     pub(super) fn inject_fault(&mut self, fault: usize) {
-        if self.phase != Phase::Faults {
+        if self.phase != Phase::Faults || self.skipped_faults.contains(&fault) {
             return;
         }
         let fault = self.plan.faults[fault].fault.clone();
@@ -148,7 +148,7 @@ impl World {
             self.hosts[broker_index as usize].fail_next = Some(down);
             // Most writes go to the journal, so half of the errors are reserved for other files.
             self.hosts[broker_index as usize].fail_outside_journal = self.nemesis.per_mille(500);
-            self.add_to_timeline(Some(broker_index), format!("fault: {fault} (broker {})", broker_index + 1));
+            self.add_planned_fault(fault, Some(broker_index));
         }
     }
 
@@ -213,7 +213,7 @@ impl World {
         if others > 0 {
             let client = 1 + nth % others;
             self.tally.fault(fault.kind());
-            self.add_to_timeline(None, format!("fault: {fault} (client {client})"));
+            self.add_to_timeline_unrecorded(None, format!("fault: {fault} (client {client})"));
             self.kill_client(client, down);
         }
     }
@@ -246,8 +246,7 @@ impl World {
 
     fn record_fault(&mut self, fault: &Fault, broker_index: Option<u32>) {
         self.tally.fault(fault.kind());
-        let suffix = broker_index.map_or(String::new(), |broker_index| format!(" (broker {})", broker_index + 1));
-        self.add_to_timeline(broker_index, format!("fault: {fault}{suffix}"));
+        self.add_planned_fault(fault, broker_index);
         if matches!(fault, Fault::Wipe { .. }) {
             self.story.mark_last_permanent();
         }
@@ -362,7 +361,7 @@ impl World {
             // Corruption that the broker has not read yet is undetected, and may be overwritten.
             self.schedule_repair_restarts(broker_index, if keeps_running { RUNS_CORRUPT_MAX + 2 * SECOND } else { 0 });
             self.record_fault(fault, Some(broker_index));
-            self.add_to_timeline(Some(broker_index), format!("fault: on broker {}, {text}", broker_index + 1));
+            self.add_lasting_fault(broker_index, format!("fault: on broker {}, {text}", broker_index + 1), u64::MAX);
             self.story.mark_last_permanent();
             // An operator may give up on a disk that has lost its whole journal.
             let odds = if self.scenario.trials > 0 { 250 } else { 500 };
@@ -411,9 +410,10 @@ impl World {
         let incarnation = host.incarnation;
         self.schedule_repair_restarts(broker_index, RUNS_CORRUPT_MAX + 2 * SECOND);
         self.record_fault(&Fault::BadRead { target: Target::Node(broker_index + 1) }, None);
-        self.add_to_timeline(
-            Some(broker_index),
+        self.add_lasting_fault(
+            broker_index,
             format!("fault: on broker {}, a bit flips in byte {at} of {file}", broker_index + 1),
+            u64::MAX,
         );
         self.story.mark_last_permanent();
         // The broker may have skipped that byte. A restart makes it scrub all files.

@@ -41,14 +41,26 @@ impl World {
             self.oracles.notify(self.now, from, |oracle, cx| oracle.on_raft_message(cx, message));
         }
         let target = to.0 - 1;
+        self.if_recording(|scope| scope.envelope_sent(&envelope));
         self.intercept_envelope(broker_index, target, &mut envelope);
         let deliveries = self.net.deliveries(broker_index, target);
+        if deliveries[0].is_none() {
+            self.record_loss(&envelope, "in the network");
+        }
         self.trace_line(Some(broker_index), || format!("  send to {to:?}: {deliveries:?} {envelope:?}"));
         self.keep_for_redelivery(broker_index, target, &envelope);
         let copies = std::iter::repeat_n(Box::new(envelope), deliveries.iter().flatten().count());
         for ((delay, how), envelope) in deliveries.into_iter().flatten().zip(copies) {
             self.queue.push(at + delay, SimEvent::Peer { sent: at, from: broker_index, to: target, envelope, how });
         }
+    }
+
+    /// Records that an envelope is lost, for `reason` unless its link is cut.
+    pub(super) fn record_loss(&mut self, envelope: &Envelope, reason: &str) {
+        let is_cut = self.recorder.is_some() && self.net.is_cut(envelope.from.0 - 1, envelope.to.0 - 1);
+        self.if_recording(|scope| {
+            scope.envelope_lost(envelope, if is_cut { "in a network partition" } else { reason })
+        });
     }
 
     /// Notifies a broker that a peer's connections have closed. The peer may have restarted by now.
@@ -67,7 +79,9 @@ impl World {
         how: Delivery,
     ) {
         let host = &self.hosts[to as usize];
-        let Some(process) = host.process.as_ref().filter(|_| !self.net.is_cut(from, to)) else { return };
+        let Some(process) = host.process.as_ref().filter(|_| !self.net.is_cut(from, to)) else {
+            return self.record_loss(&envelope, "because the receiver is down");
+        };
         if sent < process.booted_at {
             self.oracles.notify(self.now, NodeId(to + 1), |oracle, cx| oracle.on_stale_envelope(cx));
         }
@@ -88,11 +102,14 @@ impl World {
                 Ok(read) => read,
                 // A broker that was downgraded below the cluster's feature level cannot exchange messages with the
                 // others.
-                Err(BadEnvelope::Version(_)) if host.supported_level < self.level => return,
+                Err(BadEnvelope::Version(_)) if host.supported_level < self.level => {
+                    return self.record_loss(&envelope, "because the receiver is too old");
+                }
                 Err(error) => panic!("broker {} cannot decode an envelope from broker {}: {error}", to + 1, from + 1),
             };
         }
         let incarnation = host.incarnation;
+        self.if_recording(|scope| scope.envelope_arrived(&envelope, how));
         self.corrupt_snapshot_chunks(to, &mut envelope);
         self.deliver(to, incarnation, Input::Peer { from: NodeId(from + 1), envelope });
     }

@@ -3,6 +3,8 @@
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
+use crate::recording::event::EventId;
+
 /// The number of low bits of a key that hold the slot index.
 const SLOT_BITS: u32 = 26;
 
@@ -13,14 +15,17 @@ pub(crate) struct Queue<T> {
     keys: BinaryHeap<Reverse<u128>>,
     /// A key that is smaller than all keys in the heap. Most events are due at once and so bypass the heap.
     first: Option<u128>,
-    slots: Vec<Option<T>>,
+    slots: Vec<Option<(T, Option<EventId>)>>,
     free: Vec<usize>,
     sequence: u64,
+    /// The recorded event that causes what is scheduled next. Removing an entry restores the cause that it was
+    /// scheduled with.
+    pub(crate) cause: Option<EventId>,
 }
 
 impl<T> Queue<T> {
     pub(crate) fn new() -> Self {
-        Self { keys: BinaryHeap::new(), first: None, slots: Vec::new(), free: Vec::new(), sequence: 0 }
+        Self { keys: BinaryHeap::new(), first: None, slots: Vec::new(), free: Vec::new(), sequence: 0, cause: None }
     }
 
     /// Schedules `event` for time `at`.
@@ -31,7 +36,7 @@ impl<T> Queue<T> {
             self.slots.push(None);
             self.slots.len() - 1
         });
-        self.slots[slot] = Some(event);
+        self.slots[slot] = Some((event, self.cause));
         self.sequence += 1 << SLOT_BITS;
         let key = u128::from(at) << 64 | u128::from(self.sequence | slot as u64);
         let first = self.first.or_else(|| self.keys.peek().map(|key| key.0));
@@ -46,7 +51,9 @@ impl<T> Queue<T> {
         let key = self.first.take().or_else(|| Some(self.keys.pop()?.0))?;
         let slot = key as usize % (1 << SLOT_BITS);
         self.free.push(slot);
-        Some(((key >> 64) as u64, self.slots[slot].take().expect("every key refers to a filled slot")))
+        let (event, cause) = self.slots[slot].take().expect("every key refers to a filled slot");
+        self.cause = cause;
+        Some(((key >> 64) as u64, event))
     }
 }
 

@@ -71,7 +71,7 @@ struct DelayedRequest {
 pub(super) struct TransactionFaults {
     /// The faults that are still allowed.
     spec: TransactionSpec,
-    rng: Rng,
+    pub(super) rng: Rng,
     /// The delayed requests, by connection.
     delayed: BTreeMap<u64, DelayedRequest>,
     /// Recent transaction messages by receiver, each with its sender and the time at which it was sent.
@@ -154,6 +154,7 @@ impl World {
         let (api, client) = (delayed.request.header.api_key, wire.client);
         self.tally.fault("delayed_request");
         self.trace_line(None, || format!("*** fault: the {api:?} request of client {client} is delayed"));
+        self.if_recording(|scope| scope.request_delayed(id, delayed.id));
         self.transaction_faults.delayed.insert(id, delayed);
         self.queue.push(self.now + 1, SimEvent::ClientHangsUp { wire: id });
         let at = (self.now + DELAY_MAX).min(self.scenario.chaos);
@@ -212,7 +213,7 @@ impl World {
             self.set_full_until(full, self.hosts[full as usize].full_until.max(self.now + lasts));
             self.tally.fault("disk_full");
             let text = format!("fault: the disk of broker {} is full as a transaction ends", full + 1);
-            return self.add_to_timeline(Some(full), text);
+            return self.add_lasting_fault(full, text, lasts);
         }
         if !faults.takes_crash(END_ODDS) {
             return;
@@ -245,10 +246,13 @@ impl World {
 
     /// Applies the faults for an envelope that is being sent, and keeps a copy of its transaction messages.
     pub(super) fn intercept_envelope(&mut self, from: u32, to: u32, envelope: &mut Envelope) {
-        let faults = &mut self.transaction_faults;
-        if faults.raft_loss.is_some_and(|(broker_index, until)| broker_index == from && self.now < until) {
-            envelope.messages.clear();
+        let loses = self.transaction_faults.raft_loss.is_some_and(|(sender, until)| sender == from && self.now < until);
+        if loses && !envelope.messages.is_empty() {
+            let messages = std::mem::take(&mut envelope.messages);
+            let lost = Envelope { from: envelope.from, to: envelope.to, messages, ..Envelope::default() };
+            self.record_loss(&lost, "as a transaction ends");
         }
+        let faults = &mut self.transaction_faults;
         if envelope.transactions.is_empty() || self.phase != Phase::Faults {
             return;
         }
@@ -279,7 +283,7 @@ impl World {
                 self.end_fault_after(id, self.election_timeouts(2));
                 self.tally.fault("transaction_crash");
                 let text = format!("fault: broker {} is cut off as it ends a transaction", broker_index + 1);
-                self.add_to_timeline(Some(broker_index), text);
+                self.add_lasting_fault(broker_index, text, self.election_timeouts(2));
             }
             TransactionFault::ShiftClock { broker_index } => {
                 let Some(process) = &mut self.hosts[broker_index as usize].process else { return };

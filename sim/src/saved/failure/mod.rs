@@ -94,11 +94,18 @@ impl SavedFailure {
             .as_bytes()
             .chunks(TRACE_DIGITS_PER_LINE)
             .map(|part| format!("failed course {}\n", std::str::from_utf8(part).expect("hex digits are ASCII")));
-        format!("failed by {}\n", self.what) + &mutant.chain(course).collect::<String>()
+        let fingerprint = (!self.what.is_empty()).then(|| format!("failed by {}\n", self.what));
+        fingerprint.into_iter().chain(mutant).chain(course).collect()
     }
 
     /// Reads the `failed` lines of a text that [`parse`] accepts. Returns `None` if it has no `failed by` line.
     pub fn read(text: &str) -> Option<Self> {
+        Some(Self::read_partial(text)).filter(|saved_failure| !saved_failure.what.is_empty())
+    }
+
+    /// Like [`SavedFailure::read`], but leaves the fields of missing lines empty. A run that passed with a planted bug
+    /// has only that line.
+    pub fn read_partial(text: &str) -> Self {
         let mut saved_failure = Self::default();
         for (line, _) in content_lines(text) {
             match split_line(line) {
@@ -108,7 +115,7 @@ impl SavedFailure {
                 _ => {}
             }
         }
-        (!saved_failure.what.is_empty()).then_some(saved_failure)
+        saved_failure
     }
 
     /// The last step (counted from 1) that the trace prefix covers.

@@ -1,0 +1,179 @@
+"""Tests the failure report in a browser. `tidelog-sim` must be built with `--features mutants`."""
+
+import argparse
+import re
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from browser import IMAGES, LAPTOP, check_accessibility, check_fits_phone, checked_page, launch
+from playwright.sync_api import Browser, Page, expect
+
+SEEDS = Path(__file__).resolve().parents[2] / "sim" / "seeds"
+VOTE = str(SEEDS / "vote-forgotten.txt")
+
+
+class Reports:
+    """Runs the simulator in a temporary directory, and opens the pages that it writes."""
+
+    def __init__(self, browser: Browser, simulator: Path, directory: Path) -> None:
+        self.browser, self.simulator, self.directory = browser, simulator, directory
+
+    def run(self, *arguments: str, status: int = 0) -> str:
+        command = [str(self.simulator), *arguments]
+        result = subprocess.run(command, cwd=self.directory, capture_output=True, text=True, check=False)
+        assert result.returncode == status, result
+        return result.stdout
+
+    @contextmanager
+    def open(self, *arguments: str, **options: Any) -> Iterator[Page]:
+        self.run(*arguments, "-o", "page.html")
+        url = (self.directory / "page.html").as_uri()
+        with checked_page(self.browser, url, **options) as page:
+            page.goto(url)
+            if options.get("java_script_enabled", True):
+                expect(page.locator("#selected-text")).to_be_attached()
+            yield page
+
+
+def first_screen_is_complete_without_scripts(reports: Reports) -> None:
+    for name in ["vote-forgotten", "aborted-list-missing", "task-outlives-lease"]:
+        with reports.open("show", str(SEEDS / f"{name}.txt"), java_script_enabled=False) as page:
+            box = page.locator("#summary").bounding_box()
+            assert box and box["y"] + box["height"] <= LAPTOP["height"], (name, box)
+            assert 3 <= page.locator("#diagram tbody tr").count() <= 12
+            assert all(page.locator("header dd, .consequence").all_inner_texts())
+
+
+def terminal_prints_the_same_key_events(reports: Reports) -> None:
+    printed = re.findall(r"^ +\d+\. .*? step \d+ +(.*)$", reports.run("replay", VOTE, status=2), re.MULTILINE)
+    with reports.open("show", VOTE) as page:
+        rows = page.locator("#diagram .text").all_inner_texts()
+        assert [row.removeprefix("Violation: ") for row in rows] == printed
+
+
+def replicas_match_replay_state(reports: Reports) -> None:
+    with reports.open("show", VOTE) as page:
+        expect(page.locator("#replicas .wrong")).to_have_text("none")
+        step = page.locator("#replicas caption").inner_text().split()[-1]
+        rows = [row.split() for row in page.locator("#replicas tbody tr").all_inner_texts()]
+    state = reports.run("replay", VOTE, "--until", step, "--state", status=2)
+    printed = [line.split() for line in re.findall(r"^the metadata log (.*)$", state, re.MULTILINE)]
+    without_vote = [row[:3] + row[4:] for row in rows if row[1] != "down"]
+    assert printed and without_vote == printed, (rows, printed)
+
+
+def keys_lead_from_the_violation_to_its_fault(reports: Reports) -> None:
+    with reports.open("show", VOTE) as page:
+        def press(key: str) -> str:
+            page.keyboard.press(key)
+            return page.locator("#selected-text").inner_text()
+
+        violation = press("v")
+        expect(page.locator("[aria-selected=true]")).to_have_attribute("data-kind", "violation")
+        expect(page.locator("#list")).to_be_in_viewport()
+        chain = [press("c")]
+        assert "no vote" in chain[0]
+        expect(page.locator("#selected tr", has_text="vote").first.locator("td")).to_have_text([re.compile(r"\d"), "none"])
+        while (cause := press("c")) != chain[-1]:
+            chain.append(cause)
+        assert chain[-2].endswith("restarts") and "power" in chain[-1], chain
+        assert press("e") == chain[-2]
+        assert [press("v"), press("f")] == [violation, chain[-1]]
+        assert press("j") != chain[-1] and press("k") == chain[-1]
+        page.get_by_role("button", name="violation").click()
+        expect(page.locator("#selected-text")).to_have_text(violation)
+        page.locator("#diagram .row-number a").last.click()
+        expect(page.locator("#selected-text")).to_have_text(chain[0])
+
+
+def filters_narrow_the_list_and_survive_a_reload(reports: Reports) -> None:
+    with reports.open("show", str(SEEDS / "fetch-past-watermark.txt")) as page:
+        def count() -> int:
+            return int(page.locator("#count").inner_text().split()[0])
+
+        counts = [count()]
+        for box in ["#routine", "#unrelated"]:
+            page.check(box)
+            counts.append(count())
+        assert counts[0] < counts[1] < counts[2] and page.locator(".event").count() < 40, counts
+        page.select_option("#kind", "disk")
+        counts.append(count())
+        page.select_option("#process", "broker 1")
+        counts.append(count())
+        page.locator("#list").focus()
+        page.keyboard.type("/Journal\n")
+        counts.append(count())
+        assert counts[2] > counts[3] > counts[4] > counts[5] > 0, counts
+        page.reload()
+        expect(page.locator("#selected-text")).to_have_text(re.compile("broker 1 .*journal"))
+        assert count() == counts[-1]
+
+
+def embedded_run_reproduces_the_shrunk_failure(reports: Reports) -> None:
+    with reports.open("show", "1", "--mutant", "ack-before-sync") as page:
+        expect(page.locator("#origin")).to_contain_text("seed 0x1, shrunk")
+        with page.expect_download() as download:
+            page.get_by_role("link", name="Save").click()
+        download.value.save_as(reports.directory / download.value.suggested_filename)
+        command = page.locator("#origin code").inner_text().split(" -- ")[1]
+        assert page.locator("dd.wrong").inner_text() in reports.run(*command.split(), status=2)
+
+
+def explanation_is_plotted_and_the_page_is_accessible(reports: Reports) -> None:
+    with reports.open("explain", VOTE, "--runs", "10") as page:
+        assert page.locator("#plot circle").count() >= 12
+        expect(page.locator("#explanation")).to_contain_text("became likely")
+        check_accessibility(page)
+        check_fits_phone(page)
+
+
+def passing_run_has_events_and_its_name_stays_text(reports: Reports) -> None:
+    name = "<img src=x onerror=alert(1)>.txt"
+    shutil.copy(VOTE, reports.directory / name)
+    with reports.open("show", name, "--no-mutant") as page:
+        expect(page.locator("h1")).to_contain_text("No check failed")
+        expect(page.locator("#origin")).to_contain_text(name)
+        assert page.locator(".event").count() > 10 and page.locator("#diagram, img").count() == 0
+
+
+def screenshot(reports: Reports) -> None:
+    shutil.copy(SEEDS / "marker-before-prepare.txt", reports.directory / "saved.txt")
+    with reports.open("show", "saved.txt") as page:
+        page.screenshot(path=IMAGES / "failure-report.png")
+
+
+TESTS = [
+    first_screen_is_complete_without_scripts,
+    terminal_prints_the_same_key_events,
+    replicas_match_replay_state,
+    keys_lead_from_the_violation_to_its_fault,
+    filters_narrow_the_list_and_survive_a_reload,
+    embedded_run_reproduces_the_shrunk_failure,
+    explanation_is_plotted_and_the_page_is_accessible,
+    passing_run_has_events_and_its_name_stays_text,
+]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binaries", type=Path)
+    parser.add_argument("--screenshot", action="store_true", help="write the README's image instead of testing")
+    arguments = parser.parse_args()
+    with launch() as browser, tempfile.TemporaryDirectory() as directory:
+        reports = Reports(browser, arguments.binaries / "tidelog-sim", Path(directory))
+        if arguments.screenshot:
+            screenshot(reports)
+            return
+        for test in TESTS:
+            test(reports)
+            print(f"ok: {test.__name__}", flush=True)
+    print(f"report: {len(TESTS)} passed, 0 failed")
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,72 @@
+//! `show`: writes the HTML report of a run, and prints its key events.
+
+use std::path::Path;
+use std::time::Duration;
+
+use tidelog_sim::{Explanation, Outcome, Provenance, Recording};
+
+use super::args::{ReportArgs, Show};
+use super::report::{self, Commands};
+use super::source::Source;
+use super::{out, shrink};
+
+/// The CPU time for shrinking a seed.
+const SHRINK_LIMIT: Duration = Duration::from_secs(60);
+
+pub(crate) fn show(args: &Show) -> Result<u8, String> {
+    let run = RecordedRun::new(&args.report, Some(&args.output))?;
+    if report::failed(&run.outcome) {
+        print!("{}", report::failure(&run.outcome, Some(&run.recording)));
+    } else {
+        println!("{} does not fail, so the page has no key events", run.provenance.source);
+    }
+    run.write_page(&args.output, None)?;
+    Ok(0)
+}
+
+/// A run that is ready to be reported.
+pub(super) struct RecordedRun {
+    pub(super) source: Source,
+    pub(super) outcome: Outcome,
+    pub(super) recording: Recording,
+    provenance: Provenance,
+}
+
+impl RecordedRun {
+    /// Loads, shrinks and records a run. Fails early if the page cannot be written to `output`.
+    pub(super) fn new(args: &ReportArgs, output: Option<&Path>) -> Result<Self, String> {
+        let mut source = Source::load(&args.source, &args.without)?;
+        if let Some(output) = output {
+            out::check_writable(output)?;
+            let input = source.file.as_ref().and_then(|file| std::fs::canonicalize(file).ok());
+            if input.is_some() && input == output.canonicalize().ok() {
+                return Err(format!("the page would replace the saved run {}; choose another file", output.display()));
+            }
+        }
+        let mut provenance = Provenance::default();
+        let seed = format!("seed {:#x}", source.case.scenario.seed);
+        provenance.source = source.file.as_ref().map_or(seed.clone(), |file| format!("{file} ({seed})"));
+        if source.file.is_none() && !args.no_shrink && args.without.is_empty() {
+            eprintln!("running {seed}; a failure is shrunk for up to a minute (--no-shrink skips that)");
+            if let Some(shrunk) = shrink::shrink_case(&source.case, &source.plant, Some(SHRINK_LIMIT))? {
+                eprintln!("shrunk {}", shrunk.summary.lines().next().unwrap_or_default());
+                (source.case, source.saved) = (shrunk.case, shrunk.saved_failure);
+                source.commands = Commands::of_file(Provenance::RUN_FILE, &source.plant);
+            }
+        }
+        // Only the shrinker lists the turns of the clients.
+        provenance.shrunk = !source.case.scenario.turns.is_empty();
+        provenance.version = env!("TIDELOG_VERSION").to_owned();
+        provenance.replay = source.commands.replay();
+        provenance.saved_run = source.text();
+        let (outcome, recording) =
+            source.record(None)?.ok_or("the run gave another trace the second time, so it cannot be recorded")?;
+        Ok(Self { source, outcome, recording, provenance })
+    }
+
+    pub(super) fn write_page(&self, file: &Path, explanation: Option<&Explanation>) -> Result<(), String> {
+        out::write(file, &self.recording.to_html(&self.provenance, explanation))?;
+        println!("wrote {}", file.display());
+        Ok(())
+    }
+}

@@ -1,0 +1,91 @@
+//! Describes the requests and responses of consumer groups.
+
+use tidelog_core::client::{Subscription, decode_assignment};
+use tidelog_core::id::TopicId;
+use tidelog_core::kafka::{RequestBody, ResponseBody};
+use tidelog_properties::Subject;
+
+use super::Describer;
+use crate::recording::event::{Description, Tag, Weight};
+use crate::report::trace::clipped;
+
+/// Member ids end in a UUID, of which a few characters suffice.
+const MEMBER_CHARS_MAX: usize = 24;
+
+impl Describer<'_> {
+    pub(super) fn group_request(&self, request: &RequestBody) -> Option<Description> {
+        let in_generation = |id: &str, generation: i32| member(id).map(|it| format!("{it}, generation {generation}"));
+        let (group, fields) = match request {
+            RequestBody::JoinGroup(join) => {
+                let protocol = join.protocols.first().filter(|_| join.protocol_type == "consumer");
+                let topics = protocol.map(|it| Subscription::decode(&it.metadata).topics.join(" and "));
+                let topics = topics.map_or_else(String::new, |topics| format!(", subscribed to {topics}"));
+                (&join.group_id, member(&join.member_id).map(|it| format!("{it}{topics}")).weight(Weight::Major))
+            }
+            RequestBody::SyncGroup(sync) => (&sync.group_id, in_generation(&sync.member_id, sync.generation_id)),
+            RequestBody::Heartbeat(beat) => {
+                (&beat.group_id, in_generation(&beat.member_id, beat.generation_id).weight(Weight::Routine))
+            }
+            RequestBody::LeaveGroup(leave) => {
+                let id = leave.members.first().map_or(&leave.member_id, |it| &it.member_id);
+                (&leave.group_id, member(id).weight(Weight::Major))
+            }
+            RequestBody::OffsetCommit(commit) => {
+                let offsets = self.list(commit.topics.iter().flat_map(|topic| {
+                    let name = (topic.name.as_str(), topic.topic_id);
+                    topic.partitions.iter().map(move |it| self.committed(name, it.partition_index, it.committed_offset))
+                }));
+                let sender = in_generation(&commit.member_id, commit.generation_id);
+                (&commit.group_id, sender.map(|it| format!("{it}, {}", offsets.text)).tagged(offsets.tags))
+            }
+            RequestBody::OffsetFetch(fetch) => {
+                let group = fetch.groups.first().map_or(&fetch.group_id, |it| &it.group_id);
+                (group, Description::new(format!("require_stable={}", fetch.require_stable)).weight(Weight::Major))
+            }
+            _ => return None,
+        };
+        Some(fields.map(|fields| format!("{group}, {fields}")).about(Subject::ConsumerGroup(group.clone())))
+    }
+
+    pub(super) fn group_response(&self, response: &ResponseBody) -> Option<Description> {
+        Some(match response {
+            ResponseBody::JoinGroup(join) => {
+                let role = if join.leader == join.member_id { "leader" } else { "follower" };
+                member(&join.member_id).map(|_| format!("generation {}, as {role}", join.generation_id))
+            }
+            ResponseBody::SyncGroup(sync) if sync.protocol_type.as_deref() == Some("consumer") => {
+                let partitions = decode_assignment(&sync.assignment).into_iter();
+                self.list(
+                    partitions.map(|(topic, index)| self.in_partition((&topic, TopicId::ZERO), index, str::to_owned)),
+                )
+                .map(|partitions| format!("assignment [{partitions}]"))
+            }
+            ResponseBody::OffsetFetch(fetch) => {
+                let old = fetch.topics.iter().flat_map(|topic| {
+                    let name = (topic.name.as_str(), TopicId::ZERO);
+                    topic.partitions.iter().map(move |it| self.committed(name, it.partition_index, it.committed_offset))
+                });
+                let new = fetch.groups.iter().flat_map(|group| &group.topics).flat_map(|topic| {
+                    let name = (topic.name.as_str(), topic.topic_id);
+                    topic.partitions.iter().map(move |it| self.committed(name, it.partition_index, it.committed_offset))
+                });
+                self.list(old.chain(new)).map(|text| if text.is_empty() { "no offsets" } else { text }.to_owned())
+            }
+            _ => return None,
+        })
+    }
+
+    /// Describes a committed offset.
+    pub(super) fn committed(&self, topic: (&str, TopicId), index: i32, offset: i64) -> Description {
+        let (name, group) = self.partition(topic, index);
+        let text = if offset < 0 { format!("no offset for {name}") } else { format!("offset {offset} for {name}") };
+        Description::new(text).tagged(group.map(|group| Tag::Offsets(group, offset.max(0)..=offset.max(0))))
+    }
+}
+
+fn member(id: &str) -> Description {
+    if id.is_empty() {
+        return Description::new("no member id");
+    }
+    Description::new(clipped(id.to_owned(), MEMBER_CHARS_MAX)).about(Subject::Member(id.to_owned()))
+}

@@ -1,0 +1,126 @@
+//! Decides how closely an event relates to a violation.
+
+use std::collections::BTreeSet;
+
+use tidelog_core::id::RaftGroupId;
+use tidelog_properties::{Details, Subject};
+
+use super::event::{Event, Kind, Process, Tag};
+use crate::report::partition_names::PartitionNames;
+
+/// What an event has in common with a violation, from least to most.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum Relation {
+    None,
+    /// The event happens at one of the violation's processes, and is not about another partition.
+    Process,
+    Partition,
+    /// The same producer, transactional id, consumer group, member or connector.
+    Application,
+    /// Another record with the same key.
+    Key,
+    /// The same record, log entry, request or file.
+    Record,
+}
+
+/// The subjects of a violation, extended by the producers and keys of its records.
+#[derive(Debug, Default)]
+pub(crate) struct Focus {
+    pub(crate) groups: Vec<RaftGroupId>,
+    pub(super) processes: BTreeSet<Process>,
+    subjects: BTreeSet<Subject>,
+    offsets: Vec<(RaftGroupId, i64)>,
+    entries: Vec<(RaftGroupId, u64)>,
+    keys: BTreeSet<(RaftGroupId, u32)>,
+}
+
+/// Returns the process that a subject names, if it names one.
+pub(super) fn process_of(subject: &Subject) -> Option<Process> {
+    match subject {
+        Subject::Broker(node) | Subject::Request(node, ..) => Some(Process::Broker(node.0)),
+        Subject::Client(client) => u32::try_from(*client).ok().map(Process::Client),
+        _ => None,
+    }
+}
+
+impl Focus {
+    pub(super) fn new(details: &Details, names: &PartitionNames, events: &[Event]) -> Self {
+        let mut focus = Self { subjects: details.subjects.iter().cloned().collect(), ..Self::default() };
+        let actors = details.facts.iter().filter_map(|fact| fact.actor.as_ref());
+        focus.processes = details.subjects.iter().chain(actors).filter_map(process_of).collect();
+        // A partition has one Raft group for each time that its topic was created.
+        let mut latest = Vec::new();
+        for subject in &details.subjects {
+            match subject {
+                Subject::RaftGroup(group) => latest = vec![*group],
+                Subject::Partition(topic, index) => {
+                    latest = names.groups(&format!("{topic}-{index}")).collect();
+                    focus.subjects.insert(Subject::Topic(topic.clone()));
+                }
+                Subject::Offset(offset) => focus.offsets.extend(latest.iter().map(|group| (*group, *offset))),
+                Subject::Entry(index) => focus.entries.extend(latest.iter().map(|group| (*group, index.0))),
+                _ => {}
+            }
+            let new: Vec<RaftGroupId> = latest.iter().copied().filter(|group| !focus.groups.contains(group)).collect();
+            focus.groups.extend(new);
+        }
+        focus.add_writers(events);
+        focus
+    }
+
+    /// Adds the keys and producers of the violation's records, and pairs producer ids with transactional ids.
+    fn add_writers(&mut self, events: &[Event]) {
+        let records = || events.iter().filter(|event| event.kind == Kind::Record).map(|event| &event.description.tags);
+        for tags in records() {
+            if tags.iter().any(|tag| self.tag_relation(tag) == Relation::Record) {
+                for tag in tags {
+                    match tag {
+                        Tag::Key(group, offset, key) if self.offsets.contains(&(*group, *offset)) => {
+                            self.keys.insert((*group, *key));
+                        }
+                        Tag::Subject(producer @ Subject::Producer(_)) => drop(self.subjects.insert(producer.clone())),
+                        _ => {}
+                    }
+                }
+            }
+        }
+        for tags in records() {
+            if let [Tag::Subject(producer), Tag::Subject(id @ Subject::TransactionalId(_)), ..] = tags.as_slice()
+                && (self.subjects.contains(producer) || self.subjects.contains(id))
+            {
+                self.subjects.extend([producer.clone(), id.clone()]);
+            }
+        }
+    }
+
+    fn tag_relation(&self, tag: &Tag) -> Relation {
+        match tag {
+            Tag::Subject(subject) if !self.subjects.contains(subject) => Relation::None,
+            Tag::Subject(Subject::Request(..) | Subject::File(_)) => Relation::Record,
+            Tag::Subject(Subject::Topic(_) | Subject::Connect) => Relation::Partition,
+            Tag::Subject(_) => Relation::Application,
+            Tag::Offsets(group, range) if self.offsets.iter().any(|it| it.0 == *group && range.contains(&it.1)) => {
+                Relation::Record
+            }
+            Tag::Entries(group, range) if self.entries.iter().any(|it| it.0 == *group && range.contains(&it.1)) => {
+                Relation::Record
+            }
+            Tag::Key(group, _, key) if self.keys.contains(&(*group, *key)) => Relation::Key,
+            _ if tag.group().is_some_and(|group| self.groups.contains(&group)) => Relation::Partition,
+            _ => Relation::None,
+        }
+    }
+
+    /// Whether the event is about other partitions only.
+    pub(super) fn is_elsewhere(&self, event: &Event) -> bool {
+        let mut groups = event.description.tags.iter().filter_map(Tag::group).peekable();
+        !self.groups.is_empty() && groups.peek().is_some() && groups.all(|group| !self.groups.contains(&group))
+    }
+
+    pub(crate) fn relation(&self, event: &Event) -> Relation {
+        let by_tags = event.description.tags.iter().map(|tag| self.tag_relation(tag)).max();
+        let is_local = event.process == Process::Cluster || self.processes.contains(&event.process);
+        let by_process = if is_local && !self.is_elsewhere(event) { Relation::Process } else { Relation::None };
+        by_tags.unwrap_or(Relation::None).max(by_process)
+    }
+}

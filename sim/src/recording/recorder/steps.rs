@@ -1,0 +1,258 @@
+//! Records the steps of brokers: each input, its effects, and the state of the replicas before and after.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use bytes::Bytes;
+use tidelog_core::broker::Broker;
+use tidelog_core::disk::DiskCommand;
+use tidelog_core::effect::Input;
+use tidelog_core::event::Event;
+use tidelog_core::id::{ConnId, Index, NodeId, Offset, OpId, RaftGroupId, ReplicaId, Term};
+use tidelog_core::kafka::batch::{Check, Record, views};
+
+use super::Scope;
+use crate::recording::describe;
+use crate::recording::event::{Description, EventId, Kind, Process, Tag, Weight};
+use crate::recording::state::{ReplicaState, Role, StateChange};
+
+#[derive(Debug, Default)]
+pub(super) struct Steps {
+    /// The broker that is taking a step, and the event of its input.
+    running: Option<(u32, Option<EventId>)>,
+    processes: BTreeMap<u32, BrokerProcess>,
+    /// The position of each replica's latest state, by `node.id` and Raft group.
+    states: BTreeMap<(u32, RaftGroupId), usize>,
+    /// The last entry that any replica of a Raft group has applied, and the offset that follows it.
+    applied: BTreeMap<RaftGroupId, (Index, Offset)>,
+    /// The Raft group of each record that no replica has compacted yet. A compaction job does not name it.
+    records: BTreeMap<RecordId, RaftGroupId>,
+}
+
+/// A record's offset, timestamp and the checksum of its key.
+type RecordId = (i64, i64, u32);
+
+fn record_id(record: &Record) -> RecordId {
+    (record.offset.0, record.timestamp.0, crc32c::crc32c(record.key.as_deref().unwrap_or_default()))
+}
+
+fn records(batches: &Bytes) -> impl Iterator<Item = Record> {
+    views(batches.clone(), Check::Header).map_while(Result::ok).flat_map(|batch| batch.records().unwrap_or_default())
+}
+
+/// The state that belongs to one incarnation of a broker.
+#[derive(Debug, Default)]
+struct BrokerProcess {
+    /// The cause of each input in the broker's inbox.
+    inbox: VecDeque<Option<EventId>>,
+    /// The world's id of each client connection, and its client.
+    wires: BTreeMap<ConnId, (u64, u32)>,
+    /// The disk operations in flight, each with whether it makes data durable.
+    disk: BTreeMap<OpId, (Description, bool)>,
+    votes: BTreeMap<RaftGroupId, (Term, ReplicaId)>,
+}
+
+impl Steps {
+    pub(super) fn is_running(&self) -> bool {
+        self.running.is_some()
+    }
+
+    pub(super) fn wire(&self, node: u32, conn: ConnId) -> Option<u64> {
+        Some(self.processes.get(&node)?.wires.get(&conn)?.0)
+    }
+}
+
+impl Scope<'_> {
+    fn process(&mut self, node: u32) -> &mut BrokerProcess {
+        self.recorder.steps.processes.entry(node).or_default()
+    }
+
+    /// Records an event of a broker, whose name is put before the description.
+    fn push_at(&mut self, node: u32, kind: Kind, description: Description) -> Option<EventId> {
+        self.push_cause(Process::Broker(node), kind, description.map(|text| format!("broker {node} {text}")));
+        *self.cause
+    }
+
+    pub(crate) fn started(&mut self, node: u32, incarnation: u64) {
+        *self.process(node) = BrokerProcess::default();
+        let text = if incarnation > 1 { "restarts" } else { "starts" };
+        self.push_at(node, Kind::Start, Description::new(text).weight(Weight::Major));
+    }
+
+    pub(crate) fn exited(&mut self, node: u32) {
+        // The fault, not the exit, stays the cause: one fault can end several processes.
+        let fault = *self.cause;
+        let event = self.push_at(node, Kind::Exit, Description::new("is down").weight(Weight::Major));
+        *self.cause = fault.or(event);
+        let states = self.replicas(node).into_iter().map(|state| state.with_role(Role::Down)).collect();
+        self.update_states(event, states, &BTreeSet::new());
+    }
+
+    pub(crate) fn accepted(&mut self, node: u32, conn: ConnId, wire: u64, client: u32) {
+        self.process(node).wires.insert(conn, (wire, client));
+    }
+
+    /// Notes the cause of an input that enters a broker's inbox.
+    pub(crate) fn delivered(&mut self, node: u32) {
+        let cause = *self.cause;
+        self.process(node).inbox.push_back(cause);
+    }
+
+    /// Records the input of the step that begins.
+    pub(crate) fn begin_step(&mut self, node: u32, input: &Input) {
+        self.step += 1;
+        *self.cause = self.process(node).inbox.pop_front().flatten();
+        let id = self.recorder.recorded.events.len();
+        if let Input::Request { conn, id, request } = input
+            && let Some(wire) = self.recorder.steps.wire(node, *conn)
+        {
+            self.request(wire, (NodeId(node), *conn, *id), request);
+        } else {
+            let (kind, description) = self.describe_input(node, input);
+            if let (Some(id), Input::Peer { from, .. }) = (self.push_at(node, kind, description), input) {
+                self.recorder.recorded.events[id].peer = Some(Process::Broker(from.0));
+            }
+        }
+        self.recorder.steps.running = Some((node, self.cause.filter(|cause| *cause == id)));
+    }
+
+    fn describe_input(&mut self, node: u32, input: &Input) -> (Kind, Description) {
+        let mut client = |conn| self.process(node).wires.get(conn).map_or(Process::Cluster, |it| Process::Client(it.1));
+        let (text, weight) = match input {
+            Input::Peer { from, envelope } => {
+                let text = |content: &str| format!("receives from broker {from} {content}");
+                return (Kind::Receive, self.describe().envelope(envelope).map(text));
+            }
+            Input::DiskDone { op, result } => {
+                let (command, syncs) = self.process(node).disk.remove(op).unwrap_or_default();
+                let kind = if syncs && result.is_ok() { Kind::Sync } else { Kind::Write };
+                return (kind, describe::disk_result(command, result));
+            }
+            Input::Wake => ("handles a timer".to_owned(), Weight::Routine),
+            Input::Request { .. } => ("receives a request".to_owned(), Weight::Normal),
+            Input::Opened { conn, .. } => (format!("accepts a connection from {}", client(conn)), Weight::Routine),
+            Input::Closed { conn } => (format!("loses a connection to {}", client(conn)), Weight::Normal),
+            Input::Flushed { conn } => (format!("has sent its responses to {}", client(conn)), Weight::Routine),
+            Input::Lost { node } => (format!("loses its connection to broker {node}"), Weight::Normal),
+            Input::Computed { .. } => ("receives the result of a background job".to_owned(), Weight::Normal),
+            Input::DiskSpace(_) => ("measures its free disk space".to_owned(), Weight::Routine),
+            Input::Stop => ("begins a controlled shutdown".to_owned(), Weight::Major),
+        };
+        (Kind::Input, Description::new(text).weight(weight))
+    }
+
+    /// Makes the step's input the cause of what follows. Called before each of the step's effects.
+    pub(crate) fn next_effect(&mut self) {
+        *self.cause = self.recorder.steps.running.and_then(|(_, input)| input);
+    }
+
+    fn push_effect(&mut self, kind: Kind, description: Description) {
+        let Some((node, input)) = self.recorder.steps.running else { return };
+        *self.cause = input;
+        self.push_at(node, kind, description);
+    }
+
+    /// Records an effect that has no event of its own kind. `text` follows the broker's name.
+    pub(crate) fn other_effect(&mut self, text: String, weight: Weight) {
+        self.push_effect(Kind::Note, Description::new(text).weight(weight));
+    }
+
+    pub(crate) fn disk_command(&mut self, node: u32, op: OpId, command: &DiskCommand) {
+        let (description, syncs) = describe::disk_command(command);
+        self.push_effect(Kind::Write, description.clone().map(|command| format!("begins the {command}")));
+        self.process(node).disk.insert(op, (description, syncs));
+    }
+
+    pub(crate) fn broker_event(&mut self, node: u32, broker: &Broker, event: &Event) {
+        if let Some((kind, description)) = self.describe().broker_event(event) {
+            self.push_effect(kind, description);
+        }
+        match *event {
+            Event::Recovered { group, term, vote, .. } | Event::HardStatePersisted { group, term, vote } => {
+                self.process(node).votes.insert(group, (term, vote));
+            }
+            Event::Applied { group, index, next_offset, .. } => self.applied(broker, group, index, next_offset),
+            _ => {}
+        }
+    }
+
+    /// Records the content of an entry, on the first replica that applies it.
+    fn applied(&mut self, broker: &Broker, group: RaftGroupId, index: Index, end: Offset) {
+        let (last, mut next) = self.recorder.steps.applied.get(&group).copied().unwrap_or((Index(0), Offset(0)));
+        if index <= last || group == RaftGroupId::CONTROLLER {
+            return;
+        }
+        self.recorder.steps.applied.insert(group, (index, end));
+        let cleanup = broker.inspect().cleanup_at(group, index);
+        let mut descriptions = Vec::from_iter(cleanup.and_then(|cleanup| self.describe().cleanup(group, cleanup)));
+        while next < end
+            && let Some(bytes) = broker.inspect().recent_batch(group, next)
+            && let Some(Ok(batch)) = views(bytes, Check::Header).next()
+        {
+            next = Offset(batch.last_offset().0 + 1);
+            let records = batch.records().unwrap_or_default();
+            descriptions.extend(self.describe().stored_batch(group, &batch, &records));
+            self.recorder.steps.records.extend(records.iter().map(|record| (record_id(record), group)));
+        }
+        for description in descriptions {
+            self.push_effect(Kind::Record, description.tagged([Tag::Entries(group, index.0..=index.0)]));
+        }
+    }
+
+    /// Records the records that compaction removes, on the first replica that removes them.
+    pub(crate) fn compacted(&mut self, before: &Bytes, after: &Bytes) {
+        let kept: BTreeSet<Offset> = records(after).map(|record| record.offset).collect();
+        for record in records(before).filter(|record| !kept.contains(&record.offset)) {
+            if let Some(group) = self.recorder.steps.records.remove(&record_id(&record)) {
+                self.push_effect(Kind::Record, self.describe().compacted_record(group, &record));
+            }
+        }
+    }
+
+    /// Records the state after a step. `broker` is `None` if the step ended the process.
+    pub(crate) fn end_step(&mut self, broker: Option<&Broker>) {
+        let (Some((node, input)), Some(broker)) = (self.recorder.steps.running.take(), broker) else { return };
+        let votes = &self.process(node).votes;
+        let state = |status: &tidelog_core::broker::GroupStatus| {
+            let vote = votes.get(&status.group).filter(|(term, _)| *term == status.term);
+            ReplicaState::new(node, status, vote.map_or(ReplicaId(0), |(_, vote)| *vote))
+        };
+        let mut states: Vec<ReplicaState> = broker.status().groups.iter().map(state).collect();
+        let mut removed = self.replicas(node);
+        removed.retain(|old| old.role != Role::Down && states.binary_search_by_key(&old.group, |it| it.group).is_err());
+        states.extend(removed.into_iter().map(|state| state.with_role(Role::Removed)));
+
+        let events = input.map_or(&[][..], |input| &self.recorder.recorded.events[input..]);
+        let is_idle =
+            matches!(events, [only] if only.kind == Kind::Input && only.description.weight == Weight::Routine);
+        let tagged = events.iter().flat_map(|event| &event.description.tags).filter_map(Tag::group).collect();
+        self.update_states(input, states, &tagged);
+        // Most timers do nothing. No event refers to such a step, because it scheduled only the next timer.
+        if is_idle {
+            self.recorder.recorded.events.pop_if(|event| event.states.is_empty());
+        }
+    }
+
+    /// Returns the latest states of a broker's replicas.
+    fn replicas(&self, node: u32) -> Vec<ReplicaState> {
+        let latest = self.recorder.steps.states.range((node, RaftGroupId(0))..=(node, RaftGroupId(u64::MAX)));
+        let states = latest.map(|(_, position)| self.recorder.recorded.states[*position].state);
+        states.filter(|state| state.role != Role::Removed).collect()
+    }
+
+    /// Stores the states that have changed. Attaches those, and the states of the Raft groups in `tagged`, to `event`.
+    fn update_states(&mut self, event: Option<EventId>, states: Vec<ReplicaState>, tagged: &BTreeSet<RaftGroupId>) {
+        let super::Recorder { recorded, steps, .. } = &mut *self.recorder;
+        for state in states {
+            let before = steps.states.get(&(state.node, state.group)).copied();
+            let unchanged = before.filter(|before| recorded.states[*before].state == state);
+            let after = unchanged.unwrap_or_else(|| {
+                recorded.states.push(StateChange { at: self.now, state });
+                steps.states.insert((state.node, state.group), recorded.states.len() - 1);
+                recorded.states.len() - 1
+            });
+            if let Some(event) = event.filter(|_| unchanged.is_none() || tagged.contains(&state.group)) {
+                recorded.events[event].states.push((before, after));
+            }
+        }
+    }
+}
