@@ -279,7 +279,7 @@ impl Fields {
 }
 
 /// What is wrong with a response.
-#[derive(Debug)]
+#[derive(PartialEq, Eq, Debug)]
 struct WrongField {
     expected: String,
     observed: String,

@@ -286,6 +286,7 @@ impl Producers {
                     .about([partition.subject(), Subject::Entry(index)])
                     .about(producer.map(|id| Subject::Producer(id.0)))
                     .facts(partition.last_append(|_, stored| stored.sequence.map(|(id, ..)| id) == producer))
+                    .facts(arrival(&self.open, Offer { group, sequence, count }))
                     .fact(self.now.fact(format!(
                         "In entry {index}, {} is {}",
                         describe_batch(sequence, count),
@@ -420,14 +421,18 @@ impl Producers {
                 "A consumer read {described} at offset {base} of {topic}-{number}, but {actual} was appended \
                  at that offset."
             );
-            let details = Details::new(
-                format!("{actual} at offset {base}; the high watermark is {}", partition.end),
-                format!("Fetch returns {described}"),
-            )
-            .about([partition.subject(), Subject::Offset(base)])
-            .field(ReplicaField::HighWatermark)
-            .facts(partition.last_append(|offset, _| offset <= base))
-            .fact(self.now.fact(format!("A Fetch response returns {described} at offset {base}")));
+            let details =
+                Details::new(
+                    format!("{actual} at offset {base}; the high watermark is {}", partition.end),
+                    format!("Fetch returns {described}"),
+                )
+                .about([partition.subject(), Subject::Offset(base)])
+                .field(ReplicaField::HighWatermark)
+                .facts(partition.last_append(|offset, _| offset <= base))
+                .facts(group.and_then(|&group| {
+                    arrival(&self.open, Offer { group, sequence: batch.sequence, count: batch.count })
+                }))
+                .fact(self.now.fact(format!("A Fetch response returns {described} at offset {base}")));
             (message, details)
         });
     }
@@ -469,6 +474,16 @@ impl Producers {
     pub fn detailed_violations(&self) -> Vec<DetailedViolation> {
         self.violations.clone().into_vec()
     }
+}
+
+/// Describes the arrival of a batch whose request has no response yet.
+fn arrival<K>(open: &BTreeMap<K, PendingProduce>, batch: Offer) -> Option<Fact> {
+    let pending = open.values().find(|pending| pending.batches.contains(&Some(batch)))?;
+    Some(
+        pending
+            .received
+            .fact(format!("A Produce request arrives with {}", describe_batch(batch.sequence, batch.count))),
+    )
 }
 
 fn describe_batch(sequence: Option<Sequence>, count: i32) -> String {

@@ -137,23 +137,23 @@ impl Rows {
     /// Checks a line that a `read_committed` consumer found in the topic of an exactly-once source. Report each record
     /// once.
     pub fn committed(&mut self, line: &[u8]) {
-        self.committed_from(line, self.now.at);
+        self.committed_from(line, self.now.at, |_, details| details);
     }
 
-    /// Like [`Rows::committed`], for a line that the task read from its source at the time `read_at`.
-    pub fn committed_from(&mut self, line: &[u8], read_at: u64) {
+    /// Like [`Rows::committed`], for a line that the task read from its source at the time `read_at`. `explain` gets
+    /// the times of both reads of a repeated line, and may add to the details.
+    pub fn committed_from(&mut self, line: &[u8], read_at: u64, explain: impl FnOnce([u64; 2], Details) -> Details) {
         if let Some(other) = self.committed.insert(line.to_vec(), read_at) {
             self.violations.add("row-repeated", String::new(), || {
                 let line = String::from_utf8_lossy(line);
+                let (first, second) = (other.min(read_at), other.max(read_at));
+                let details = Details::new(format!("the line {line:?} is committed once"), "it is committed twice")
+                    .about([Subject::Connect])
+                    .fact(Fact::new(first, format!("A source task reads the line {line:?}, and then commits it")))
+                    .fact(Fact::new(second, "A source task reads the same line, and commits it again"));
                 (
                     format!("An exactly-once source committed the line {line:?} twice."),
-                    Details::new(format!("the line {line:?} is committed once"), "it is committed twice")
-                        .about([Subject::Connect])
-                        .fact(Fact::new(
-                            other.min(read_at),
-                            format!("A source task reads the line {line:?}, and then commits it"),
-                        ))
-                        .fact(Fact::new(other.max(read_at), "A source task reads the same line, and commits it again")),
+                    explain([first, second], details),
                 )
             });
         }

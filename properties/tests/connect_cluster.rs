@@ -49,7 +49,7 @@ fn owners_may_overlap_only_while_leases_are_unreliable() {
 fn member_that_was_declared_lost_must_not_join_again() {
     let joins_at = |member, at| {
         check(|checkers| {
-            checkers.owners.declared_lost("lost", 10);
+            checkers.owners.declared_lost("worker-1", "lost", 10);
             checkers.owners.joining(member, at);
             checkers.owners.joined(member);
         })

@@ -95,7 +95,7 @@ impl fmt::Display for ConfigResponse {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Created => write!(f, "created"),
-            Self::Done => write!(f, "existing connector changed"),
+            Self::Done => write!(f, "done, the connector existed"),
             Self::Config([first, second]) => write!(f, "config ({first}, {second})"),
             Self::State(state) => write!(f, "state \"{state}\""),
             Self::Exists => write!(f, "already exists"),

@@ -83,6 +83,8 @@ pub struct SourceOffsets {
     partitions: BTreeMap<u64, Partition>,
     /// When each attempt sent the commit of a transaction.
     transaction_commits: BTreeSet<(Attempt, u64)>,
+    /// The time, task and new state of each assignment record.
+    assignments: Vec<(u64, String, String)>,
 }
 
 impl SourceOffsets {
@@ -111,6 +113,43 @@ impl SourceOffsets {
     /// Records that an attempt sends the commit of a transaction, for the facts of a violation.
     pub fn committing(&mut self, attempt: Attempt, at: u64) {
         self.transaction_commits.insert((attempt, at));
+    }
+
+    /// Records that a worker writes the assignment state of a task, such as `source-0`, for the facts of a violation.
+    pub fn assignment_written(&mut self, task: &str, state: &str, at: u64) {
+        self.assignments.push((at, task.to_owned(), state.to_owned()));
+    }
+
+    /// Describes the last two assignment records of a task before it opened, as one fact.
+    fn assignment_fact(&self, open: &Open) -> Option<Fact> {
+        let id = open.task.id();
+        let mut records = self.assignments.iter().rev().filter(|(at, task, _)| *at <= open.at && *task == id);
+        let (at, _, state) = records.next()?;
+        let before = records.next().map_or("unassigned", |(.., state)| state);
+        Some(Fact::new(*at, format!("The assignment of {id} changes from {before:?} to {state:?}")))
+    }
+
+    /// Adds what happened to a source partition's offset between two reads of the same row.
+    pub fn explain_reread(&self, number: u64, [first, second]: [u64; 2], details: Details) -> Details {
+        let Some(partition) = self.partitions.get(&number) else { return details };
+        let [Some(old), Some(new)] = [first, second].map(|at| partition.opens.iter().rfind(|it| it.at <= at)) else {
+            return details;
+        };
+        let fact = |at, action: &str| old.task.fact(at, old.attempt.epoch, action);
+        let sent =
+            partition.sent.iter().find(|(offset, at)| offset.writer == old.attempt && (first..second).contains(at));
+        let commit =
+            self.transaction_commits.range((old.attempt, first)..=(old.attempt, second.max(first))).next().map(
+                |(_, at)| {
+                    let offset = if sent.is_some_and(|(_, sent)| sent <= at) { "after" } else { "without" };
+                    fact(*at, &format!("sends the commit of its transaction {offset} writing an offset"))
+                },
+            );
+        details
+            .about([new.task.subject()])
+            .facts(commit)
+            .facts(sent.map(|(it, at)| fact(*at, &format!("writes position {} to the offsets topic", it.position))))
+            .fact(new.fact(number))
     }
 
     /// Describes how an offset was written: the start of its attempt, its send and its commit.
@@ -145,6 +184,7 @@ impl SourceOffsets {
                     )
                     .about([Subject::Connect, open.task.subject()])
                     .facts(self.write_facts(*number, *missed))
+                    .facts(self.assignment_fact(open))
                     .fact(open.fact(*number))
                     .fact(seen.fact(format!("A read_committed consumer finds position {position} of the old task")));
                     (message, details)

@@ -13,9 +13,11 @@ use crate::{DetailedViolation, Details, Fact, Subject};
 pub struct Owners {
     /// For each resource, when each epoch first acted, and in which task.
     first_actions: BTreeMap<String, BTreeMap<u64, (u64, TaskInstance)>>,
-    /// When a leader first declared each member lost, and when each last asked to join the group.
-    lost: BTreeMap<String, u64>,
+    /// When and by which worker each member was first declared lost, and when each last asked to join the group.
+    lost: BTreeMap<String, (u64, String)>,
     joins: BTreeMap<String, u64>,
+    /// When each generation got its leader, and the name of that worker.
+    leaders: Vec<(u64, i32, String)>,
     unreliable_until: Option<u64>,
     violations: Violations,
 }
@@ -57,8 +59,13 @@ impl Owners {
     }
 
     /// Records that a leader has decided that this member of the group is gone for good.
-    pub fn declared_lost(&mut self, member: &str, at: u64) {
-        self.lost.entry(member.to_owned()).or_insert(at);
+    pub fn declared_lost(&mut self, leader: &str, member: &str, at: u64) {
+        self.lost.entry(member.to_owned()).or_insert((at, leader.to_owned()));
+    }
+
+    /// Records that a worker leads a generation of the group, for the facts of a violation.
+    pub fn leads(&mut self, worker: &str, generation: i32, at: u64) {
+        self.leaders.push((at, generation, worker.to_owned()));
     }
 
     /// Records that a member sends JoinGroup.
@@ -68,22 +75,29 @@ impl Owners {
 
     /// Checks a member whose last JoinGroup request has succeeded.
     pub fn joined(&mut self, member: &str) {
-        let (Some(&lost), Some(&joined)) = (self.lost.get(member), self.joins.get(member)) else { return };
+        let (Some(&(lost, ref leader)), Some(&joined)) = (self.lost.get(member), self.joins.get(member)) else {
+            return;
+        };
         if joined <= lost || self.unreliable_until.is_some_and(|until| lost <= until) {
             return;
         }
         self.violations.add("live-member-lost", String::new(), || {
             let message =
                 "A leader declared the tasks of a worker lost, although it was still in the group.".to_owned();
+            let earlier = || self.leaders.iter().filter(|(at, ..)| *at <= lost);
+            let terms = earlier()
+                .rfind(|(.., worker)| worker == leader)
+                .into_iter()
+                .chain(earlier().max_by_key(|(_, generation, _)| generation));
             let details = Details::new(
                 "only members that have left the group are declared lost",
                 format!("{member} is still a member"),
             )
             .about([Subject::Connect, Subject::Member(member.to_owned())])
-            .fact(Fact::new(
-                lost,
-                format!("A worker acts as leader, and writes to the config topic that {member} is lost"),
-            ))
+            .facts(terms.map(|(at, generation, worker)| {
+                Fact::new(*at, format!("The leader of generation {generation} is {worker}"))
+            }))
+            .fact(Fact::new(lost, format!("As leader, {leader} writes to the config topic that {member} is lost")))
             .fact(Fact::new(joined, format!("Member {member} rejoins the group with the same member id")));
             (message, details)
         });

@@ -16,6 +16,10 @@ impl TaskInstance {
         Self { connector: connector.to_owned(), index, worker: worker.to_owned() }
     }
 
+    pub(super) fn id(&self) -> String {
+        format!("{}-{}", self.connector, self.index)
+    }
+
     pub(super) fn subject(&self) -> Subject {
         Subject::Connector(self.connector.clone())
     }

@@ -181,26 +181,7 @@ impl Fields {
         settled_before: u64,
         group: Option<RaftGroupId>,
     ) -> Result<(), WrongField> {
-        let replicas: BTreeSet<i32> = partition.replica_nodes.iter().copied().collect();
-        let within = |some: &[i32]| some.iter().all(|node| replicas.contains(node));
-        if replicas.is_empty() || replicas.len() != partition.replica_nodes.len() {
-            return Err(wrong(
-                "distinct replicas",
-                format!("the replica list {:?} is empty or has duplicates", partition.replica_nodes),
-            ));
-        }
-        if !within(&partition.isr_nodes) || !within(&partition.offline_replicas) {
-            return Err(wrong(
-                "subsets of the replicas",
-                format!("the ISR or the offline replicas are not a subset of the replicas {replicas:?}"),
-            ));
-        }
-        if let Some(node) = partition.isr_nodes.iter().find(|node| partition.offline_replicas.contains(node)) {
-            return Err(wrong(
-                "no offline replica in the ISR",
-                format!("broker {node} is both in the ISR and offline"),
-            ));
-        }
+        let replicas = check_replicas(partition)?;
         let (leader, epoch, error) = (partition.leader_id, partition.leader_epoch, partition.error_code);
         if (leader == -1) != (error == ErrorCode::LeaderNotAvailable.code()) || (leader >= 0 && error != 0) {
             return Err(wrong(
@@ -224,10 +205,7 @@ impl Fields {
         if !replicas.contains(&leader) || epoch < 1 {
             return Err(wrong(
                 "a replica as leader, in an epoch from 1",
-                format!(
-                    "leader {leader} is not among the replicas {replicas:?}, or its epoch {epoch} is below \
-                     1"
-                ),
+                format!("leader {leader} is not among the replicas {replicas:?}, or its epoch {epoch} is below 1"),
             ));
         }
         if !partition.isr_nodes.contains(&leader) {
@@ -401,4 +379,26 @@ fn levels(response: &ApiVersionsResponse) -> Result<(), WrongField> {
             Err(wrong("a supported feature level", "the finalized feature level is higher than the broker supports"))
         }
     }
+}
+
+/// Checks the replica lists of a partition against each other, and returns the replicas.
+fn check_replicas(partition: &MetadataResponsePartition) -> Result<BTreeSet<i32>, WrongField> {
+    let replicas: BTreeSet<i32> = partition.replica_nodes.iter().copied().collect();
+    let within = |some: &[i32]| some.iter().all(|node| replicas.contains(node));
+    if replicas.is_empty() || replicas.len() != partition.replica_nodes.len() {
+        return Err(wrong(
+            "distinct replicas",
+            format!("the replica list {:?} is empty or has duplicates", partition.replica_nodes),
+        ));
+    }
+    if !within(&partition.isr_nodes) || !within(&partition.offline_replicas) {
+        return Err(wrong(
+            "subsets of the replicas",
+            format!("the ISR or the offline replicas are not a subset of the replicas {replicas:?}"),
+        ));
+    }
+    if let Some(node) = partition.isr_nodes.iter().find(|node| partition.offline_replicas.contains(node)) {
+        return Err(wrong("no offline replica in the ISR", format!("broker {node} is both in the ISR and offline")));
+    }
+    Ok(replicas)
 }

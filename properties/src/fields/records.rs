@@ -108,32 +108,41 @@ impl Fields {
                 ));
             }
             if let Some(group) = group {
-                let committed = self.committed(group);
-                if end > committed.end || start > committed.start {
-                    return Err(wrong(
-                        "a range within the committed log",
-                        format!(
-                            "the log range {start}..{end} of {tp} is ahead of the committed log, which ends at \
-                             offset {}",
-                            committed.end
-                        ),
-                    ));
-                }
-                let before = self.last_fetched.insert((connection, group), Range { start, end }).unwrap_or_default();
-                if end < before.end || start < before.start {
-                    return Err(wrong(
-                        "no decrease",
-                        format!(
-                            "the log range of {tp} went back from {}..{} to {start}..{end}",
-                            before.start, before.end
-                        ),
-                    ));
-                }
+                self.fetched_range(connection, group, &tp, Range { start, end })?;
             }
         }
         returned.next().map_or(Ok(()), |(name, ..)| {
             Err(wrong("only requested partitions", format!("topic {name} has a result that was not requested")))
         })
+    }
+
+    /// Checks the log range of a Fetch against the committed log and the previous Fetch on the connection.
+    fn fetched_range(
+        &mut self,
+        connection: Connection,
+        group: RaftGroupId,
+        tp: &PartitionRef<'_>,
+        Range { start, end }: Range,
+    ) -> Result<(), WrongField> {
+        let committed = self.committed(group);
+        if end > committed.end || start > committed.start {
+            return Err(wrong(
+                "a range within the committed log",
+                format!(
+                    "the log range {start}..{end} of {tp} is ahead of the committed log, which ends at \
+                             offset {}",
+                    committed.end
+                ),
+            ));
+        }
+        let before = self.last_fetched.insert((connection, group), Range { start, end }).unwrap_or_default();
+        if end < before.end || start < before.start {
+            return Err(wrong(
+                "no decrease",
+                format!("the log range of {tp} went back from {}..{} to {start}..{end}", before.start, before.end),
+            ));
+        }
+        Ok(())
     }
 
     /// Checks the last stable offset and the aborted transactions that a Fetch returns for one partition.
@@ -195,11 +204,11 @@ impl Fields {
             self.hint(hint, data.error_code, group)
                 .map_err(|problem| problem.within(format_args!("{name}-{index}")))?;
             if !(-1..=1).contains(&request.acks) {
-                let invalid_acks = ErrorCode::InvalidRequiredAcks.code();
+                let error = ErrorCode::from_code(data.error_code).map_or("an unknown code", ErrorCode::name);
                 expect_eq(
-                    format_args!("error_code for acks={} to {name}-{index}", request.acks),
-                    data.error_code,
-                    invalid_acks,
+                    format_args!("error for acks={} to {name}-{index}", request.acks),
+                    error,
+                    ErrorCode::InvalidRequiredAcks.name(),
                 )?;
             }
             if data.error_code != 0 || !self.topics.may_stamp(name) {

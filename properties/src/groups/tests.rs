@@ -2,9 +2,9 @@
 
 use tidelog_core::kafka::messages::{
     JoinGroupRequest, JoinGroupResponseMember, OffsetCommitRequestPartition, OffsetCommitRequestTopic,
-    OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic, OffsetFetchRequestGroup,
-    OffsetFetchResponseGroup, OffsetFetchResponsePartitions, OffsetFetchResponseTopics, SyncGroupRequestAssignment,
-    SyncGroupResponse,
+    OffsetCommitResponse, OffsetCommitResponsePartition, OffsetCommitResponseTopic, OffsetFetchRequest,
+    OffsetFetchRequestGroup, OffsetFetchResponse, OffsetFetchResponseGroup, OffsetFetchResponsePartitions,
+    OffsetFetchResponseTopics, SyncGroupRequestAssignment, SyncGroupResponse,
 };
 use tidelog_core::kafka::{ApiKey, RequestHeader};
 

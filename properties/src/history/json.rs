@@ -109,8 +109,8 @@ impl History {
     }
 }
 
-/// Removes comments and trailing commas. That scans the line once for each unterminated `/*`, so a line with many of them
-/// goes to the parser unchanged.
+/// Removes comments and trailing commas. That scans the line once for each unterminated `/*`, so a line with many of
+/// them goes to the parser unchanged.
 fn without_comments(line: &str) -> String {
     let after_last_comment = line.rsplit("*/").next().unwrap_or(line);
     if after_last_comment.matches("/*").count() > 8 { line.to_owned() } else { tidelog_text::json::strict(line) }

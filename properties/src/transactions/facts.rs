@@ -7,7 +7,7 @@ impl Write {
     fn describe(&self) -> String {
         match &self.content {
             Content::Plain => "a record".to_owned(),
-            Content::Balance { account, .. } => format!("a record with the key of account {account}"),
+            Content::Balance { account, .. } => format!("a record with key {account} (compacted topic)"),
             Content::Copy { input: (topic, index), offset } => {
                 format!("the output for offset {offset} of {topic}-{index}")
             }

@@ -205,7 +205,9 @@ impl Transactions {
                         format!("one committed output for offset {offset} of {topic}-{index}"),
                         format!("outputs in the transactions {} and {}", first.transaction.0, write.transaction.0),
                     );
-                    (message, self.explain(write, self.explain(first, details)))
+                    let id = self.producers.transactional_id(self.info(write).session).to_owned();
+                    let details = self.explain(first, details).about([Subject::TransactionalId(id)]);
+                    (message, details.fact(write.fact()).facts(self.end_fact(write.transaction.0)))
                 });
             }
             if *offset >= committed {

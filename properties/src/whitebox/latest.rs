@@ -50,9 +50,8 @@ impl LatestEvents {
 /// Returns the kinds of earlier events on the same broker that explain a violation of `rule`.
 pub(super) fn context_of(rule: &str) -> &'static [Kind] {
     match rule {
-        "vote-twice" | "term-went-back" | "spoke-early" | "two-leaders" | "elected-without-votes" => {
-            &[Kind::HardState, Kind::Role]
-        }
+        "vote-twice" | "term-went-back" | "two-leaders" | "elected-without-votes" => &[Kind::HardState, Kind::Role],
+        "spoke-early" => &[Kind::Recovery, Kind::HardState, Kind::Role],
         "served-early" => &[Kind::Role, Kind::Apply],
         "leader-incomplete"
         | "log-gap"

@@ -3,16 +3,27 @@
 
 use std::collections::BTreeMap;
 
+use tidelog_core::id::NodeId;
 use tidelog_core::kafka::{Request, RequestBody, ResponseBody};
 use tidelog_properties::{Details, Fact, Subject};
 
 use super::hooks::RequestKey;
+use crate::workload::transactions::COPY_GROUP;
+
+/// Partition indexes, each with an offset.
+type Offsets = Vec<(i32, i64)>;
+
+fn describe(offsets: &Offsets) -> String {
+    let parts = offsets.iter().map(|(index, offset)| format!("offset {offset} of partition {index}"));
+    parts.collect::<Vec<_>>().join(", ")
+}
 
 #[derive(Debug)]
 enum Kind {
     Init { timeout_ms: i32 },
     Produce { topic: String, index: i32, offset: Option<i64> },
     End { commits: bool },
+    Offsets(Offsets),
 }
 
 #[derive(Debug)]
@@ -37,6 +48,9 @@ impl Handled {
                 "receives a transactional batch of {id} (producer {producer}, epoch {epoch}) for \
                  {topic}-{index}"
             ),
+            Kind::Offsets(offsets) => {
+                format!("receives {} as pending offsets of the transaction of {id}", describe(offsets))
+            }
             Kind::End { commits } => {
                 let result = if *commits { "commit" } else { "abort" };
                 format!("receives EndTxn ({result}) of {id} with epoch {epoch} on connection {conn}")
@@ -51,6 +65,8 @@ pub(crate) struct TransactionRequests {
     handled: Vec<Handled>,
     /// The position in `handled` of the first part of each request that has no response yet.
     pending: BTreeMap<RequestKey, usize>,
+    /// The successful OffsetFetch responses for the group of the copy loop.
+    fetches: Vec<(u64, NodeId, Offsets)>,
 }
 
 impl TransactionRequests {
@@ -75,6 +91,18 @@ impl TransactionRequests {
                     push(id, producer, Kind::Produce { topic, index, offset: None });
                 }
             }
+            RequestBody::TxnOffsetCommit(commit) => {
+                let offsets = commit
+                    .topics
+                    .iter()
+                    .flat_map(|it| &it.partitions)
+                    .map(|it| (it.partition_index, it.committed_offset));
+                push(
+                    &commit.transactional_id,
+                    Some((commit.producer_id, commit.producer_epoch)),
+                    Kind::Offsets(offsets.collect()),
+                );
+            }
             RequestBody::EndTxn(end) => push(
                 &end.transactional_id,
                 Some((end.producer_id, end.producer_epoch)),
@@ -87,6 +115,15 @@ impl TransactionRequests {
 
     /// Records a response of a broker that started at `booted_at`. Earlier incarnations used the same request keys.
     pub(crate) fn on_response(&mut self, now: u64, key: RequestKey, booted_at: u64, response: &ResponseBody) {
+        if let ResponseBody::OffsetFetch(fetch) = response {
+            let topics = fetch.groups.iter().filter(|it| it.group_id == COPY_GROUP).flat_map(|it| &it.topics);
+            let offsets: Offsets = topics
+                .flat_map(|it| &it.partitions)
+                .filter(|it| it.error_code == 0)
+                .map(|it| (it.partition_index, it.committed_offset))
+                .collect();
+            self.fetches.extend((!offsets.is_empty()).then_some((now, key.0, offsets)));
+        }
         let Some(first) = self.pending.remove(&key) else { return };
         let parts = self.handled[first..].iter_mut().take_while(|it| it.key == key && it.at >= booted_at);
         match response {
@@ -117,7 +154,19 @@ impl TransactionRequests {
         let end = details.facts.last().map_or(0, |fact| fact.at);
         let related: Vec<&Handled> = match (rule, opening) {
             ("zombie-write", _) => {
-                details.facts.iter().take(2).filter_map(|fact| until(fact.at).rfind(is_init)).collect()
+                let takeover = details.facts.get(1).and_then(|fact| until(fact.at).rfind(is_init));
+                takeover.into_iter().chain(until(end).rfind(is_end)).collect()
+            }
+            ("copied-twice", _) => {
+                // The offsets of the first transaction replace the fact that it began.
+                let began = details.facts.remove(0).at;
+                let offsets =
+                    until(end).find(|it| it.at >= began && matches!(it.kind, Kind::Offsets(_))).and_then(Handled::fact);
+                let fetch =
+                    self.fetches.iter().find(|(at, ..)| (began..end).contains(at)).map(|(at, node, offsets)| {
+                        Fact::broker(*at, *node, format!("responds to OffsetFetch with {}", describe(offsets)))
+                    });
+                return details.facts(offsets).facts(fetch);
             }
             ("intermediate-read", _) => until(end).rev().filter(is_end).take(2).collect(),
             (_, Some(batch)) => {

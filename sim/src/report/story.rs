@@ -39,6 +39,11 @@ impl Story {
         self.record(at, step, None, format!("Connect: {text}"));
     }
 
+    /// Returns the client that hosts the Connect workers, once one of them has had an event.
+    pub(crate) fn connect_client(&self) -> Option<u32> {
+        self.connect_client
+    }
+
     /// Returns whether the Connect worker is among these subjects.
     pub(crate) fn is_about_connect(&self, about: &[String]) -> bool {
         self.connect_client.is_some_and(|client| about.contains(&format!("client {client}")))

@@ -154,6 +154,13 @@ impl Recorder {
         &mut self.rows
     }
 
+    /// Checks a committed row that a task read from a source partition at the time `read_at`.
+    pub(crate) fn row_committed(&mut self, row: &[u8], partition: u64, read_at: u64) {
+        self.rows.committed_from(row, read_at, |reads, details| {
+            self.workers.offsets.explain_reread(partition, reads, details)
+        });
+    }
+
     /// Returns the checkers for a cluster of Connect workers.
     pub(crate) fn workers(&mut self) -> &mut ClusterCheckers {
         &mut self.workers

@@ -41,7 +41,7 @@ const TRANSFER_IDS: [&str; 2] = ["transfer-0", "transfer-1"];
 const COPY_IDS: [&str; 2] = ["copy-0", "copy-1"];
 const RAW_ID: &str = "raw";
 const ABANDONED_ID: &str = "abandoned";
-const COPY_GROUP: &str = "copy";
+pub(crate) const COPY_GROUP: &str = "copy";
 
 /// The delay before a retry, in microseconds.
 const RETRY_BACKOFF: u64 = 200_000;

@@ -1,15 +1,12 @@
 //! Attributes a failure to brokers, Raft groups and clients, so that its report can show the relevant part of the
 //! timeline. Also identifies the broker or client that was running when a panic occurred.
 
-use std::collections::BTreeSet;
-
 use tidelog_core::broker::Broker;
 use tidelog_core::effect::Input;
 use tidelog_core::id::{ConnId, NodeId, OpId, RaftGroupId, RequestId};
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 
 use super::World;
-use super::clients::INCARNATION_STRIDE;
 use crate::report::finding::subject_name;
 use crate::report::invariants;
 
@@ -83,33 +80,10 @@ impl World {
         }
     }
 
-    fn client_of(&self, node: NodeId, conn: ConnId) -> Option<Subject> {
+    /// Returns the client at the other end of an open connection.
+    pub(super) fn client_of(&self, node: NodeId, conn: ConnId) -> Option<Subject> {
         let wire = self.hosts[node.0 as usize - 1].process.as_ref()?.connections.get(&conn)?;
         Some(Subject::Client(self.wires.get(wire)?.client.into()))
-    }
-
-    /// Adds what only the simulator knows to a violation, and identifies clients by index and topics by name.
-    pub(super) fn attribute(&self, mut violation: DetailedViolation) -> DetailedViolation {
-        let mut details = self.oracles.transactions.explain(violation.kind, violation.details);
-        let senders = details.subjects.iter().filter_map(|subject| match subject {
-            Subject::Request(node, conn, _) => self.client_of(*node, *conn),
-            _ => None,
-        });
-        let others: Vec<Subject> = senders.chain(details.facts.iter().filter_map(|fact| fact.actor.clone())).collect();
-        details.subjects.extend(others);
-        for subject in details.subjects.iter_mut().chain(details.facts.iter_mut().flat_map(|fact| &mut fact.actor)) {
-            match subject {
-                Subject::Client(process) => *process %= INCARNATION_STRIDE,
-                Subject::Topic(topic) | Subject::Partition(topic, _) => {
-                    *topic = self.partition_names.topic_name(topic).to_owned()
-                }
-                _ => {}
-            }
-        }
-        let mut seen = BTreeSet::new();
-        details.subjects.retain(|subject| seen.insert(subject.clone()));
-        violation.details = details;
-        violation
     }
 
     /// Returns the search terms that select the timeline entries for a violation: its subjects, the Raft groups of its

@@ -1,10 +1,13 @@
 //! Runs the final checks and builds the outcome of a run.
 
+use std::collections::BTreeSet;
+
 use tidelog_properties::history::{self, Op};
 use tidelog_properties::{DetailedViolation, Details, Stamp, Subject};
 
 use super::World;
 use super::attribution::{Actor, Cause};
+use super::clients::INCARNATION_STRIDE;
 use crate::report::finding::Finding;
 use crate::report::verdict::{Outcome, Verdict};
 use crate::scenario::TopicSpec;
@@ -121,6 +124,35 @@ impl World {
         for text in learned {
             self.trace_line(None, || text);
         }
+    }
+
+    /// Adds what only the simulator knows to a violation, and identifies clients by index and topics by name.
+    fn attribute(&self, mut violation: DetailedViolation) -> DetailedViolation {
+        let mut details = self.oracles.transactions.explain(violation.kind, violation.details);
+        if let Some(client) = self.story.connect_client().filter(|_| details.subjects.contains(&Subject::Connect)) {
+            for fact in &mut details.facts {
+                fact.actor.get_or_insert(Subject::Client(client.into()));
+            }
+        }
+        let senders = details.subjects.iter().filter_map(|subject| match subject {
+            Subject::Request(node, conn, _) => self.client_of(*node, *conn),
+            _ => None,
+        });
+        let others: Vec<Subject> = senders.chain(details.facts.iter().filter_map(|fact| fact.actor.clone())).collect();
+        details.subjects.extend(others);
+        for subject in details.subjects.iter_mut().chain(details.facts.iter_mut().flat_map(|fact| &mut fact.actor)) {
+            match subject {
+                Subject::Client(process) => *process %= INCARNATION_STRIDE,
+                Subject::Topic(topic) | Subject::Partition(topic, _) => {
+                    *topic = self.partition_names.topic_name(topic).to_owned()
+                }
+                _ => {}
+            }
+        }
+        let mut seen = BTreeSet::new();
+        details.subjects.retain(|subject| seen.insert(subject.clone()));
+        violation.details = details;
+        violation
     }
 
     /// Selects the timeline entries that explain the first finding, and then replaces Raft group ids with names.

@@ -1,7 +1,7 @@
 //! Checks that a restarted replica recovers everything that it had made durable.
 
 use tidelog_core::event::Event;
-use tidelog_core::id::{ReplicaId, Term};
+use tidelog_core::id::{Index, ReplicaId, Term};
 
 use super::{At, Finding, Group};
 use crate::whitebox::latest::describe_vote;
@@ -64,30 +64,8 @@ impl Group {
                 .field(ReplicaField::Term);
             findings.push(("term-went-back", message, details));
         }
-        if applied < replica.checkpointed || applied > replica.applied_ever {
-            let message = format!(
-                "recovered applied index {applied}; expected at least {} (the last checkpoint) and at most {} \
-                 (the highest applied entry).",
-                replica.checkpointed, replica.applied_ever
-            );
-            let details = Details::new(
-                format!("an applied index from {} to {}", replica.checkpointed, replica.applied_ever),
-                format!("applied index {applied}"),
-            )
-            .about([Subject::Entry(applied)])
-            .field(ReplicaField::Commit);
-            findings.push(("checkpoint-lost", message, details));
-        }
-        if applied > commit || commit > last {
-            let message =
-                format!("recovered inconsistent indexes: applied {applied}, committed {commit}, last {last}.");
-            let details = Details::new(
-                "applied <= committed <= last",
-                format!("applied {applied}, committed {commit}, last {last}"),
-            )
-            .field(ReplicaField::Commit);
-            findings.push(("unexplained", message, details));
-        }
+
+        check_indexes(replica, [applied, commit, last], findings);
         replica.applied = applied;
         if started {
             replica.start(work);
@@ -113,5 +91,29 @@ fn check_hard_state(replica: &Replica, id: ReplicaId, (term, vote): (Term, Repli
             .about([Subject::Term(term)])
             .field(ReplicaField::Vote);
         findings.push(("vote-twice", message, details));
+    }
+}
+
+fn check_indexes(replica: &Replica, [applied, commit, last]: [Index; 3], findings: &mut Vec<Finding>) {
+    if applied < replica.checkpointed || applied > replica.applied_ever {
+        let message = format!(
+            "recovered applied index {applied}; expected at least {} (the last checkpoint) and at most {} \
+                 (the highest applied entry).",
+            replica.checkpointed, replica.applied_ever
+        );
+        let details = Details::new(
+            format!("an applied index from {} to {}", replica.checkpointed, replica.applied_ever),
+            format!("applied index {applied}"),
+        )
+        .about([Subject::Entry(applied)])
+        .field(ReplicaField::Commit);
+        findings.push(("checkpoint-lost", message, details));
+    }
+    if applied > commit || commit > last {
+        let message = format!("recovered inconsistent indexes: applied {applied}, committed {commit}, last {last}.");
+        let details =
+            Details::new("applied <= committed <= last", format!("applied {applied}, committed {commit}, last {last}"))
+                .field(ReplicaField::Commit);
+        findings.push(("unexplained", message, details));
     }
 }

@@ -53,6 +53,10 @@ impl World {
             self.liveness.step = Step::Silent { lasts, baseline };
             return;
         }
+        self.check_silence(lasts, baseline);
+    }
+
+    fn check_silence(&mut self, lasts: u64, baseline: Option<(u64, Vec<IdleSnapshot>)>) {
         // A saved run may specify a silence that is too short to take a baseline.
         let (from, before) = baseline.unwrap_or_default();
         let (after, settings) = (self.idle_snapshots(), self.scenario.settings());

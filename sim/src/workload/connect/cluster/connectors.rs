@@ -94,6 +94,10 @@ pub(super) fn row(partition: u64, number: u64) -> String {
     format!("{partition}-{number}")
 }
 
+pub(super) fn partition_of_row(row: &[u8]) -> Option<u64> {
+    std::str::from_utf8(row).ok()?.split_once('-')?.0.parse().ok()
+}
+
 /// Decodes a source partition and its offset.
 pub(super) fn parse_offset(partition: &SourcePartition, offset: &SourceOffset) -> (u64, checkers::SourceOffset) {
     let writer = Attempt::new(field(offset, "epoch"), field(offset, "attempt"));

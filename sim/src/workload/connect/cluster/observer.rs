@@ -13,7 +13,7 @@ use tidelog_core::id::Offset;
 use tidelog_core::time::Duration;
 use tidelog_properties::connect::{ConfigRequest, ConfigResponse, TargetState};
 
-use super::connectors::parse_offset_record;
+use super::connectors::{parse_offset_record, partition_of_row};
 use super::rest::target_state;
 use super::settings::{self, EXTRA, IDLE, SINK, SOURCE};
 use super::{CONFIG_TOPIC, OFFSETS_TOPIC, ROWS_TOPIC, TOPIC_PARTITIONS};
@@ -89,7 +89,11 @@ impl Observer {
         match record.topic.as_str() {
             ROWS_TOPIC => {
                 let read_at = std::str::from_utf8(key).ok().and_then(|key| key.parse().ok());
-                cx.recorder.rows().committed_from(value, read_at.unwrap_or(cx.now));
+                cx.recorder.row_committed(
+                    value,
+                    partition_of_row(value).unwrap_or_default(),
+                    read_at.unwrap_or(cx.now),
+                );
             }
             OFFSETS_TOPIC => {
                 let (partition, offset) = parse_offset_record(key, value).expect("the topic holds source offsets");

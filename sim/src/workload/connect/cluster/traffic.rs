@@ -61,10 +61,11 @@ pub(super) fn observe(
         let batches = request.batches.iter().flatten().flat_map(|batch| views(batch.bytes(), Check::Header));
         batches.flatten().flat_map(|view| view.records().unwrap_or_default())
     };
-    if let (RequestBody::Produce(produce), Some(task)) = (&request.body, task)
+    if let RequestBody::Produce(produce) = &request.body
         && produce.topic_data.iter().any(|topic| topic.name == OFFSETS_TOPIC)
     {
-        observe_offsets(task, records(), cx);
+        let action = observe_offsets(records(), cx);
+        log(&action, cx);
     }
     match &request.body {
         RequestBody::JoinGroup(join) => {
@@ -73,8 +74,11 @@ pub(super) fn observe(
         }
         RequestBody::SyncGroup(sync) => {
             cx.recorder.workers().owners.joined(&sync.member_id);
-            let role = if sync.assignments.is_empty() { "member" } else { "leader" };
-            let joined = event(&format!("is a {role} of generation {}, as {}", sync.generation_id, sync.member_id));
+            if !sync.assignments.is_empty() {
+                cx.recorder.workers().owners.leads(&worker_name(worker), sync.generation_id, cx.now);
+            }
+            let role = if sync.assignments.is_empty() { "a member" } else { "the leader" };
+            let joined = event(&format!("is {role} of generation {}, as {}", sync.generation_id, sync.member_id));
             cx.recorder.connect_event(joined.about(Subject::Member(sync.member_id.clone())));
             (!sync.assignments.is_empty()).then_some(Sent::LeaderSync)
         }
@@ -88,7 +92,8 @@ pub(super) fn observe(
             }
         }
         RequestBody::EndTxn(end) => {
-            log(if end.committed { "sends the commit of its transaction" } else { "aborts its transaction" }, cx);
+            let result = if end.committed { "commit" } else { "abort" };
+            log(&format!("sends the {result} of its transaction ({})", end.transactional_id), cx);
             if let Some(attempt) = task.and_then(HostedTask::attempt).filter(|_| end.committed) {
                 cx.recorder.workers().offsets.committing(attempt, cx.now);
             }
@@ -112,25 +117,31 @@ pub(super) fn observe(
     }
 }
 
-fn observe_offsets(task: &HostedTask, records: impl Iterator<Item = Record>, cx: &mut WorkloadContext<'_>) {
+/// Reports the source offsets among `records`, and describes their write.
+fn observe_offsets(records: impl Iterator<Item = Record>, cx: &mut WorkloadContext<'_>) -> String {
     let mut positions = Vec::new();
     for (partition, offset) in records.filter_map(|record| parse_offset_record(&record.key?, &record.value?)) {
         cx.recorder.workers().offsets.sent(partition, offset, cx.now);
         positions.push(format!("position {} of source partition {partition}", offset.position()));
     }
-    task.log(&format!("writes to the offsets topic: {}", positions.join(", ")), cx);
+    format!("writes to the offsets topic: {}", positions.join(", "))
 }
 
 fn observe_config_record(worker: usize, record: &Record, cx: &mut WorkloadContext<'_>) {
     let key = String::from_utf8_lossy(record.key.as_deref().unwrap_or_default());
+    // Every transaction has such a record, which only identifies it.
+    if key.starts_with("tidelog-writer-") {
+        return;
+    }
     let value: Json = record.value.as_ref().and_then(|it| serde_json::from_slice(it).ok()).unwrap_or_default();
     let mut event =
         ConnectEvent::new(false, format!("{} writes {key} to the config topic", worker_name(worker))).on(worker);
     let connector = [SOURCE, SINK, EXTRA].into_iter().chain(IDLE).find(|name| key.contains(name));
     event.subjects.extend(connector.map(|name| Subject::Connector(name.to_owned())));
     if let Some((state, member)) = value["state"].as_str().zip(value["member"].as_str()) {
+        cx.recorder.workers().offsets.assignment_written(key.trim_start_matches("tidelog-assignment-"), state, cx.now);
         if state == "lost" {
-            cx.recorder.workers().owners.declared_lost(member, cx.now);
+            cx.recorder.workers().owners.declared_lost(&worker_name(worker), member, cx.now);
         }
         event.text += &format!(": {state}, member {member}");
         event.subjects.push(Subject::Member(member.to_owned()));
