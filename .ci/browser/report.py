@@ -63,7 +63,7 @@ def replicas_match_replay_state(reports: Reports) -> None:
         rows = [row.split() for row in page.locator("#replicas tbody tr").all_inner_texts()]
     state = reports.run("replay", VOTE, "--until", step, "--state", status=2)
     printed = [line.split() for line in re.findall(r"^the metadata log (.*)$", state, re.MULTILINE)]
-    without_vote = [row[:3] + row[4:] for row in rows if row[1] != "down"]
+    without_vote = [row[:1] + row[2:4] + row[5:] for row in rows if row[2] != "down"]
     assert printed and without_vote == printed, (rows, printed)
 
 
@@ -78,7 +78,8 @@ def keys_lead_from_the_violation_to_its_fault(reports: Reports) -> None:
         expect(page.locator("#list")).to_be_in_viewport()
         chain = [press("c")]
         assert "no vote" in chain[0]
-        expect(page.locator("#selected tr", has_text="vote").first.locator("td")).to_have_text([re.compile(r"\d"), "none"])
+        votes = page.locator("#selected tr", has_text="vote").first.locator("td")
+        expect(votes).to_have_text([re.compile(r"\d"), "none"])
         while (cause := press("c")) != chain[-1]:
             chain.append(cause)
         assert chain[-2].endswith("restarts") and "power" in chain[-1], chain

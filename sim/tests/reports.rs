@@ -94,7 +94,35 @@ mod planted {
         }
     }
 
-    //KEY
+    #[test]
+    fn key_events_of_a_forgotten_vote() {
+        assert_key_events("vote-forgotten", &["voted for replica 1", "elected", "loses power", "restarts", "no vote"]);
+    }
+
+    #[test]
+    fn key_events_of_an_ignored_disk_error() {
+        assert_key_events("sync-error-ignored", &["Fault: the disk", "begins the write", "I/O error", "continues"]);
+    }
+
+    #[test]
+    fn key_events_of_an_uncommitted_read() {
+        assert_key_events("fetch-past-watermark", &["receives Produce", "in memory", "responds to Fetch"]);
+    }
+
+    #[test]
+    fn key_events_of_a_compacted_value() {
+        assert_key_events("empty-value-deletes", &["an empty value", "tombstones", "compacts table-0", "skips offset"]);
+    }
+
+    #[test]
+    fn key_events_of_a_torn_transaction() {
+        assert_key_events("marker-before-prepare", &["receives EndTxn", "commit marker", "cut off", "abort marker"]);
+    }
+
+    #[test]
+    fn key_events_of_a_task_with_two_owners() {
+        assert_key_events("task-outlives-lease", &["cut off from the brokers", "new owner", "still running"]);
+    }
 
     #[test]
     fn saved_run_remembers_its_bug_and_shape() {

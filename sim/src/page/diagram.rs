@@ -13,6 +13,9 @@ use crate::recording::Recording;
 use crate::recording::event::{Call, Event, EventId, Kind, Process};
 use crate::recording::state::Role;
 
+/// The average width of a character in a lane's label, in pixels. A label that is too wide shows its last word.
+const CHARACTER_WIDTH: usize = 5;
+
 struct Diagram<'a> {
     recording: &'a Recording,
     lanes: Vec<Process>,
@@ -45,7 +48,7 @@ pub(super) fn render(recording: &Recording, position: impl Fn(EventId) -> usize)
     html! {
         div.card.scrolls tabindex="0" {
             table #diagram {
-                thead { tr { th { "step" } th.lanes { (diagram.heading()) } th colspan="2" { (legend()) } } }
+                thead { tr { th { "step" } th.lanes { (diagram.heading(events[0].at)) } th colspan="2" { (legend()) } } }
                 tbody {
                     @for (row, (key, event)) in recording.key_events.iter().zip(&events).enumerate() {
                         @let (previous, next) = (row.checked_sub(1).map(|row| events[row]), events.get(row + 1));
@@ -85,9 +88,8 @@ impl Diagram<'_> {
         lane.map_or(self.width() / 2, |lane| lane * self.lane_width + self.lane_width / 2)
     }
 
-    fn heading(&self) -> Markup {
-        let end = self.recording.violation().map_or(0, |event| event.at);
-        let replicas = self.recording.replicas(self.group, end);
+    fn heading(&self, at: u64) -> Markup {
+        let replicas = self.recording.replicas(self.group, at);
         let label = |lane: &Process| match lane {
             Process::Client(client) => self.recording.clients.get(*client as usize).map_or("", String::as_str),
             Process::Broker(node) => replicas.get(node).map_or("", |state| state.role.name()),
@@ -97,9 +99,11 @@ impl Diagram<'_> {
             svg width=(self.width()) height="28" {
                 @for lane in &self.lanes {
                     text.name x=(self.x(*lane)) y="12" { (lane) }
-                    @let is_long = label(lane).len() * 11 / 2 > self.lane_width;
-                    text x=(self.x(*lane)) y="24" textLength=[is_long.then_some(self.lane_width - 4)]
-                        lengthAdjust="spacingAndGlyphs" { (label(lane)) }
+                    @let fits = label(lane).len() * CHARACTER_WIDTH <= self.lane_width;
+                    text x=(self.x(*lane)) y="24" {
+                        title { (label(lane)) }
+                        (label(lane).rsplit(' ').next().filter(|_| !fits).unwrap_or(label(lane)))
+                    }
                 }
             }
         }
@@ -107,7 +111,7 @@ impl Diagram<'_> {
 
     /// Draws one row. The neighbouring rows are at the times `previous` and `next`.
     fn row(&self, event: &Event, previous: Option<u64>, next: Option<u64>) -> Markup {
-        let halves = [(event.at.saturating_sub(1), "0", "50%"), (event.at, "50%", "100%")];
+        let halves = [(event.at.saturating_sub(1).max(previous.unwrap_or(0)), "0", "50%"), (event.at, "50%", "100%")];
         html! {
             svg width=(self.width()) height="100%" aria-hidden="true" {
                 @for (at, top, bottom) in halves { (self.lifelines(at, top, bottom)) }
@@ -162,6 +166,9 @@ impl Diagram<'_> {
             }
             (Kind::Send | Kind::Call | Kind::Response, Some(peer)) => arrow(x, peer),
             (_, Some(peer)) => arrow(peer, x),
+            (_, None) if event.process == Process::Cluster => html! {
+                line.symbol x1="12" x2=(self.width() - 12) stroke-dasharray="4 4" {}
+            },
             (kind, None) => marker(x, kind),
         }
     }

@@ -109,11 +109,12 @@ fn replicas(recording: &Recording) -> Markup {
         div.scrolls tabindex="0" {
             table #replicas .state {
                 caption { "Replicas of " (escape(&recording.group_name(group))) " at step " (violation.step) }
-                thead { tr { th { "broker" } @for (name, _) in COLUMNS { th { (name) } } } }
+                thead { tr { th { "broker" } th { "replica" } @for (name, _) in COLUMNS { th { (name) } } } }
                 tbody {
                     @for (node, state) in &replicas {
                         tr {
                             th scope="row" { (node) }
+                            td { (state.replica) }
                             @for ((_, field), cell) in COLUMNS.into_iter().zip(state.cells()) {
                                 @if (offender, details.field) == (Some(*node), Some(field)) {
                                     td.wrong { (cell) }
@@ -123,7 +124,7 @@ fn replicas(recording: &Recording) -> Markup {
                             }
                         }
                     }
-                    @if replicas.is_empty() { tr { td colspan="9" { "No broker has a replica yet." } } }
+                    @if replicas.is_empty() { tr { td colspan="10" { "No broker has a replica yet." } } }
                 }
             }
         }

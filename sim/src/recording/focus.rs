@@ -86,11 +86,17 @@ impl Focus {
         }
         for tags in records() {
             if let [Tag::Subject(producer), Tag::Subject(id @ Subject::TransactionalId(_)), ..] = tags.as_slice()
-                && (self.subjects.contains(producer) || self.subjects.contains(id))
+                && (self.subjects.contains(producer) || self.subjects.contains(id) || self.is_of_connector(id))
             {
                 self.subjects.extend([producer.clone(), id.clone()]);
             }
         }
+    }
+
+    /// Whether a transactional id is that of a task of the violation's connector: `GROUP-CONNECTOR-TASK`.
+    fn is_of_connector(&self, id: &Subject) -> bool {
+        let Subject::TransactionalId(id) = id else { return false };
+        self.subjects.iter().any(|it| matches!(it, Subject::Connector(name) if id.contains(&format!("-{name}-"))))
     }
 
     fn tag_relation(&self, tag: &Tag) -> Relation {
@@ -115,6 +121,18 @@ impl Focus {
     pub(super) fn is_elsewhere(&self, event: &Event) -> bool {
         let mut groups = event.description.tags.iter().filter_map(Tag::group).peekable();
         !self.groups.is_empty() && groups.peek().is_some() && groups.all(|group| !self.groups.contains(&group))
+    }
+
+    /// Whether the violation is about a consumer group, a transaction or a connector, and the event about another.
+    pub(super) fn is_other_application(&self, event: &Event) -> bool {
+        let is_application = |subject: &Subject| {
+            matches!(subject, Subject::ConsumerGroup(_) | Subject::TransactionalId(_) | Subject::Connector(_))
+        };
+        let names_one =
+            |tag: &Tag| matches!(tag, Tag::Subject(it) if is_application(it) || matches!(it, Subject::Producer(_)));
+        self.subjects.iter().any(is_application)
+            && event.description.tags.iter().any(names_one)
+            && self.relation(event) < Relation::Application
     }
 
     pub(crate) fn relation(&self, event: &Event) -> Relation {

@@ -27,6 +27,9 @@ const FAULTS_MAX: usize = 3;
 /// An event this long before the first fact still counts as part of the violation's period, in microseconds.
 const LEAD_TIME: u64 = 100_000;
 
+/// Events at most this many microseconds apart belong to one moment.
+const SAME_MOMENT: u64 = 5_000;
+
 /// One row of a report.
 #[derive(Debug)]
 pub(crate) struct KeyEvent {
@@ -108,8 +111,10 @@ fn matching_event(events: &[Event], focus: &Focus, fact: &Fact, is_taken: impl F
         (None, _) | (Some(Process::Client(_)), Process::Worker(_)) => focus.relation(event) > Relation::Process,
         (Some(actor), process) => actor == process && focus.relation(event) > Relation::None,
     };
+    // An application's call to its client library can first send the requests of earlier calls.
+    let is_own = |event: &Event| event.kind != Kind::Call || event.description.weight == Weight::Major;
     let at_time = events.partition_point(|it| it.at < fact.at)..events.partition_point(|it| it.at <= fact.at);
-    at_time.filter(|id| !is_taken(*id) && is_actor(&events[*id])).max_by_key(|id| {
+    at_time.filter(|id| !is_taken(*id) && is_actor(&events[*id]) && is_own(&events[*id])).max_by_key(|id| {
         let (event, relation) = (&events[*id], focus.relation(&events[*id]));
         let shared = words(&event.description.text).intersection(&wanted).count();
         (shared + usize::from(relation == Relation::Record), relation, event.description.weight, Reverse(*id))
@@ -138,7 +143,9 @@ impl Selection<'_> {
 
         let causes = self.causes(self.last);
         self.add_cause(self.last);
-        causes.iter().filter(|id| is_disruption(&events[**id])).take(2).for_each(|id| drop(self.add(*id)));
+        for id in causes.iter().filter(|id| is_disruption(&events[**id])).take(2) {
+            self.add(*id);
+        }
 
         let mut processes = self.focus.processes.clone();
         processes.extend(self.anchors.iter().flat_map(|id| [Some(events[*id].process), events[*id].peer]).flatten());
@@ -152,15 +159,24 @@ impl Selection<'_> {
             is_disruption(event) && affects && event.until.unwrap_or(event.at) >= start
         });
 
-        self.add_closest(2, |event, relation| relation == Relation::Record && event.kind == Kind::Record);
+        // A fact usually describes the events of its own moment already.
+        let times: Vec<u64> = self.anchors.iter().map(|id| events[*id].at).collect();
+        let is_news = |event: &Event, relation| {
+            relation == Relation::Record && times.iter().all(|at| at.abs_diff(event.at) > SAME_MOMENT)
+        };
+        self.add_closest(2, |event, relation| is_news(event, relation) && event.kind == Kind::Record);
         self.add_closest(1, |event, relation| relation == Relation::Key && event.at >= start);
-        self.add_closest(2, |event, relation| relation == Relation::Record && event.call.is_some());
-        self.add_closest(5, |event, relation| relation == Relation::Application && is_major(event));
-        self.add_closest(3, |event, relation| relation == Relation::Record && event.call.is_none());
-        self.add_closest(2, |event, relation| relation == Relation::Process && is_major(event));
+        self.add_closest(1, |event, relation| is_news(event, relation) && event.call.is_some());
+        self.add_closest(6, |event, relation| relation == Relation::Application && is_major(event));
+        self.add_closest(3, |event, relation| relation == Relation::Record && event.kind != Kind::Response);
+        self.add_closest(2, |event, relation| relation == Relation::Process && is_major(event) && event.call.is_none());
         self.add_closest(3, |event, relation| relation == Relation::Partition && is_major(event));
 
         self.anchors.clone().into_iter().rev().for_each(|anchor| self.add_cause(anchor));
+        let (missing, culprit) = ((KEY_EVENTS_MIN + 1).saturating_sub(self.chosen.len()), events[self.last].process);
+        self.add_closest(missing, |event, relation| {
+            relation >= Relation::Partition && event.process == culprit && event.description.weight > Weight::Routine
+        });
         for id in causes {
             if self.chosen.len() < KEY_EVENTS_MIN {
                 self.add(id);
@@ -187,7 +203,7 @@ impl Selection<'_> {
     fn add_cause(&mut self, id: EventId) {
         let explains = |cause: &EventId| {
             let event = &self.events[*cause];
-            self.focus.relation(event) > Relation::None && event.kind != Kind::Input
+            self.focus.relation(event) > Relation::None && !matches!(event.kind, Kind::Input | Kind::Sync)
         };
         if let Some(cause) = self.events[id].cause.filter(explains) {
             self.add(cause);
@@ -212,26 +228,27 @@ impl Selection<'_> {
         fits
     }
 
-    /// Adds up to `count` of the events that `filter` accepts. It prefers those that are close in time to a fact, and
-    /// takes one of each kind and API before it takes a second.
+    /// Adds up to `count` of the events that `filter` accepts. It prefers those that closely precede a fact. Between
+    /// two facts, it takes one of each kind and API before it takes a second.
     fn add_closest(&mut self, count: usize, filter: impl Fn(&Event, Relation) -> bool) {
         let (events, end) = (self.events, self.events[self.last].at);
         let before = (0..self.recorded_count).take_while(|id| events[*id].at <= end && *id < self.last);
         let accepts = |id: &EventId| self.is_candidate(*id) && filter(&events[*id], self.focus.relation(&events[*id]));
         let mut candidates: Vec<EventId> = before.filter(accepts).collect();
-        candidates.sort_by_key(|id| {
-            let distance = self.anchors.iter().map(|anchor| events[*anchor].at.abs_diff(events[*id].at)).min();
-            (distance, Reverse(*id))
-        });
+        let is_early = |id: &EventId| self.anchors.iter().all(|anchor| events[*id].at < events[*anchor].at);
+        let next_fact = |id: EventId| {
+            self.anchors.iter().map(|anchor| events[*anchor].at).filter(|at| *at >= events[id].at).min().unwrap_or(end)
+        };
+        candidates.sort_by_key(|id| (next_fact(*id) - events[*id].at, Reverse(*id)));
         let mut seen = BTreeMap::new();
         let mut ranked: Vec<(usize, EventId)> = Vec::new();
         for id in candidates {
             let (event, api) = (&events[id], events[id].call.map(|call| self.calls[call].api));
-            let earlier = seen.entry((event.kind, api, self.focus.is_elsewhere(event))).or_insert(0);
+            let earlier = seen.entry((next_fact(id), event.kind, api, self.focus.is_elsewhere(event))).or_insert(0);
             ranked.push((*earlier, id));
             *earlier += 1;
         }
-        ranked.sort_by_key(|(rank, _)| *rank);
+        ranked.sort_by_key(|(rank, id)| (is_early(id), *rank));
         ranked.into_iter().filter(|(_, id)| self.add(*id)).take(count).for_each(drop);
     }
 
@@ -240,8 +257,10 @@ impl Selection<'_> {
         let event = &self.events[id];
         let response = event.call.and_then(|call| self.calls[call].response);
         !self.chosen.contains(&id)
+            && !self.focus.is_other_application(event)
             && match event.kind {
                 Kind::Call | Kind::Return | Kind::Exit => false,
+                Kind::Note => event.process != Process::Cluster,
                 Kind::Request => response.is_none_or(|it| self.events[it].at > self.events[self.last].at),
                 _ => true,
             }

@@ -78,10 +78,17 @@ impl Recording {
     /// Returns the few most significant events between the two samples of an explanation's largest rise.
     pub fn turning_point(&self, explanation: &Explanation) -> Vec<Moment> {
         let Some([before, after]) = explanation.rise else { return Vec::new() };
-        let mut events: Vec<&Event> =
-            self.recorded.events.iter().filter(|event| before.at < event.at && event.at <= after.at).collect();
+        let all = &self.recorded.events;
+        let is_within = |event: &Event| before.at < event.at && event.at <= after.at;
+        // A fault that an event triggers strikes a little later.
+        let is_triggered = |event: &Event| event.kind == Kind::Fault && event.cause.is_some_and(|it| is_within(&all[it]));
+        let mut events: Vec<&Event> = all.iter().filter(|event| is_within(event) || is_triggered(event)).collect();
         events.sort_by_key(|it| Reverse((it.kind == Kind::Fault, it.description.weight, self.focus.relation(it))));
-        events.iter().take(3).map(|event| moment(event, key_events::sentence(&event.description.text))).collect()
+        let text = |event: &Event| match is_within(event) {
+            true => key_events::sentence(&event.description.text),
+            false => format!("That step triggers a fault: {}", event.description.text),
+        };
+        events.iter().take(3).map(|event| moment(event, text(event))).collect()
     }
 
     /// Returns what the violation would cost a user.

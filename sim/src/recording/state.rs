@@ -43,6 +43,7 @@ impl Role {
 pub(crate) struct ReplicaState {
     pub(crate) node: u32,
     pub(crate) group: RaftGroupId,
+    pub(crate) replica: ReplicaId,
     pub(crate) role: Role,
     term: u64,
     /// The durable vote in the current term, or 0.
@@ -64,6 +65,7 @@ impl ReplicaState {
         Self {
             node,
             group: status.group,
+            replica: status.replica,
             role,
             term: status.term.0,
             vote: vote.0,

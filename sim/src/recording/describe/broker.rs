@@ -4,7 +4,7 @@ use tidelog_core::broker::Cleanup;
 use tidelog_core::coverage;
 use tidelog_core::disk::{DiskCommand, DiskError, DiskResult};
 use tidelog_core::event::{AppliedBatch, BatchOutcome, Event};
-use tidelog_core::id::{FileId, Index, RaftGroupId, ReplicaId};
+use tidelog_core::id::{FileId, Index, RaftGroupId, ReplicaId, Term};
 use tidelog_properties::Subject;
 
 use super::{Describer, producer};
@@ -87,7 +87,7 @@ impl Describer<'_> {
         };
         let weight = match event {
             Event::Serving { .. } | Event::HardStatePersisted { .. } => Weight::Normal,
-            Event::Configured { index: Index(0), .. } => Weight::Normal,
+            Event::Configured { index: Index(0), .. } | Event::Recovered { term: Term(0), .. } => Weight::Normal,
             _ => Weight::Major,
         };
         let description = Description::new(format!("{before} {} {after}", self.group(*group)));

@@ -7,10 +7,9 @@ use tidelog_properties::Subject;
 
 use super::Describer;
 use crate::recording::event::{Description, Tag, Weight};
-use crate::report::trace::clipped;
 
-/// Member ids end in a UUID, of which a few characters suffice.
-const MEMBER_CHARS_MAX: usize = 24;
+/// Member ids end in a UUID, whose last characters tell them apart.
+const MEMBER_SUFFIX: usize = 6;
 
 impl Describer<'_> {
     pub(super) fn group_request(&self, request: &RequestBody) -> Option<Description> {
@@ -40,7 +39,8 @@ impl Describer<'_> {
             }
             RequestBody::OffsetFetch(fetch) => {
                 let group = fetch.groups.first().map_or(&fetch.group_id, |it| &it.group_id);
-                (group, Description::new(format!("require_stable={}", fetch.require_stable)).weight(Weight::Major))
+                let weight = if fetch.require_stable { Weight::Major } else { Weight::Normal };
+                (group, Description::new(format!("require_stable={}", fetch.require_stable)).weight(weight))
             }
             _ => return None,
         };
@@ -87,5 +87,6 @@ fn member(id: &str) -> Description {
     if id.is_empty() {
         return Description::new("no member id");
     }
-    Description::new(clipped(id.to_owned(), MEMBER_CHARS_MAX)).about(Subject::Member(id.to_owned()))
+    let suffix = id.get(id.len().saturating_sub(MEMBER_SUFFIX)..).unwrap_or(id);
+    Description::new(format!("member …{suffix}")).about(Subject::Member(id.to_owned()))
 }

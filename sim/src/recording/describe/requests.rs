@@ -38,13 +38,13 @@ impl Describer<'_> {
         let fields = match &response.body {
             ResponseBody::Produce(produce) => Some(self.produce_response(produce)),
             ResponseBody::Fetch(fetch) if fetch.error_code == 0 => Some(self.fetch_response(fetch)),
-            _ if failed => Some(Description::new(Vec::from_iter(errors).join(", "))),
             ResponseBody::ListOffsets(list) => Some(self.list(list.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|it| {
-                    let text = |name: &str| format!("offset {} in {name}", it.offset);
+                    let text = |name: &str| unless_error(it.error_code, || format!("offset {}", it.offset)) + " in " + name;
                     self.in_partition((&topic.name, TopicId::ZERO), it.partition_index, text)
                 })
             }))),
+            _ if failed => Some(Description::new(Vec::from_iter(errors).join(", "))),
             body => self.group_response(body).or_else(|| super::transaction_requests::response(body)),
         };
         (fields.unwrap_or_else(|| Description::new("success").weight(Weight::Routine)), failed)

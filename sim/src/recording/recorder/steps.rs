@@ -49,6 +49,8 @@ struct BrokerProcess {
     /// The disk operations in flight, each with whether it makes data durable.
     disk: BTreeMap<OpId, (Description, bool)>,
     votes: BTreeMap<RaftGroupId, (Term, ReplicaId)>,
+    /// The event that ended the process. It is the cause of the next start.
+    ended_by: Option<EventId>,
 }
 
 impl Steps {
@@ -73,7 +75,7 @@ impl Scope<'_> {
     }
 
     pub(crate) fn started(&mut self, node: u32, incarnation: u64) {
-        *self.process(node) = BrokerProcess::default();
+        *self.cause = std::mem::take(self.process(node)).ended_by;
         let text = if incarnation > 1 { "restarts" } else { "starts" };
         self.push_at(node, Kind::Start, Description::new(text).weight(Weight::Major));
     }
@@ -83,6 +85,7 @@ impl Scope<'_> {
         let fault = *self.cause;
         let event = self.push_at(node, Kind::Exit, Description::new("is down").weight(Weight::Major));
         *self.cause = fault.or(event);
+        self.process(node).ended_by = *self.cause;
         let states = self.replicas(node).into_iter().map(|state| state.with_role(Role::Down)).collect();
         self.update_states(event, states, &BTreeSet::new());
     }
