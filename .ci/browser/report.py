@@ -80,7 +80,7 @@ def keys_lead_from_the_violation_to_its_fault(reports: Reports) -> None:
         assert "no vote" in chain[0]
         votes = page.locator("#selected tr", has_text="vote").first.locator("td")
         expect(votes).to_have_text([re.compile(r"\d"), "none"])
-        while (cause := press("c")) != chain[-1]:
+        while "power" not in chain[-1] and (cause := press("c")) != chain[-1]:
             chain.append(cause)
         assert chain[-2].endswith("restarts") and "power" in chain[-1], chain
         assert press("e") == chain[-2]

@@ -81,7 +81,8 @@ impl Recording {
         let all = &self.recorded.events;
         let is_within = |event: &Event| before.at < event.at && event.at <= after.at;
         // A fault that an event triggers strikes a little later.
-        let is_triggered = |event: &Event| event.kind == Kind::Fault && event.cause.is_some_and(|it| is_within(&all[it]));
+        let is_triggered =
+            |event: &Event| event.kind == Kind::Fault && event.cause.is_some_and(|it| is_within(&all[it]));
         let mut events: Vec<&Event> = all.iter().filter(|event| is_within(event) || is_triggered(event)).collect();
         events.sort_by_key(|it| Reverse((it.kind == Kind::Fault, it.description.weight, self.focus.relation(it))));
         let text = |event: &Event| match is_within(event) {

@@ -40,7 +40,8 @@ impl Describer<'_> {
             ResponseBody::Fetch(fetch) if fetch.error_code == 0 => Some(self.fetch_response(fetch)),
             ResponseBody::ListOffsets(list) => Some(self.list(list.topics.iter().flat_map(|topic| {
                 topic.partitions.iter().map(|it| {
-                    let text = |name: &str| unless_error(it.error_code, || format!("offset {}", it.offset)) + " in " + name;
+                    let text =
+                        |name: &str| unless_error(it.error_code, || format!("offset {}", it.offset)) + " in " + name;
                     self.in_partition((&topic.name, TopicId::ZERO), it.partition_index, text)
                 })
             }))),
