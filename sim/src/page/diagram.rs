@@ -48,7 +48,13 @@ pub(super) fn render(recording: &Recording, position: impl Fn(EventId) -> usize)
     html! {
         div.card.scrolls tabindex="0" {
             table #diagram {
-                thead { tr { th { "step" } th.lanes { (diagram.heading(events[0].at)) } th colspan="2" { (legend()) } } }
+                thead {
+                    tr {
+                        th { "step" }
+                        th.lanes { span.visually-hidden { "Processes" } (diagram.heading(events[0].at)) }
+                        th colspan="2" { (legend()) }
+                    }
+                }
                 tbody {
                     @for (row, (key, event)) in recording.key_events.iter().zip(&events).enumerate() {
                         @let (previous, next) = (row.checked_sub(1).map(|row| events[row]), events.get(row + 1));
