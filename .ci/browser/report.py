@@ -82,7 +82,7 @@ def keys_lead_from_the_violation_to_its_fault(reports: Reports) -> None:
         expect(votes).to_have_text([re.compile(r"\d"), "none"])
         while "power" not in chain[-1] and (cause := press("c")) != chain[-1]:
             chain.append(cause)
-        assert chain[-2].endswith("restarts") and "power" in chain[-1], chain
+        assert "restarts" in chain[-2] and "power" in chain[-1], chain
         assert press("e") == chain[-2]
         assert [press("v"), press("f")] == [violation, chain[-1]]
         assert press("j") != chain[-1] and press("k") == chain[-1]

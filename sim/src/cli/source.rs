@@ -36,7 +36,7 @@ impl Source {
         })
     }
 
-    /// Generates the run of a seed, or reads it from a file. A file's planted bug applies unless an option overrides it.
+    /// Generates the run of a seed, or reads it from a file. Options override a file's planted bug.
     pub(super) fn load(args: &SourceArgs, without: &[String]) -> Result<Self, String> {
         let name = &args.source;
         let not_a_seed = match name.parse::<SeedArg>() {

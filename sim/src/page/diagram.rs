@@ -22,6 +22,7 @@ struct Diagram<'a> {
     lane_width: usize,
     /// The faults that have a duration.
     faults: Vec<&'a Event>,
+    starts_and_exits: Vec<&'a Event>,
     calls: Vec<&'a Call>,
     group: RaftGroupId,
 }
@@ -42,6 +43,7 @@ pub(super) fn render(recording: &Recording, position: impl Fn(EventId) -> usize)
         lane_width: (340 / lanes.len()).clamp(56, 96),
         lanes: lanes.into_iter().collect(),
         faults: recorded.events.iter().filter(|event| event.until.is_some()).collect(),
+        starts_and_exits: recorded.events.iter().filter(|it| matches!(it.kind, Kind::Start | Kind::Exit)).collect(),
         calls: events.iter().filter_map(|event| Some(&recorded.calls[event.call?])).collect(),
         group: recording.main_group(),
     };
@@ -130,8 +132,6 @@ impl Diagram<'_> {
     /// Draws the role of each broker at a time, and the faults that affect it.
     fn lifelines(&self, at: u64, top: &str, bottom: &str) -> Markup {
         let replicas = self.recording.replicas(self.group, at);
-        // Every broker has a replica of the metadata log, which shows whether it is running.
-        let metadata = self.recording.replicas(RaftGroupId::CONTROLLER, at);
         html! {
             @for lane in &self.lanes {
                 @let node = if let Process::Broker(node) = lane { Some(node) } else { None };
@@ -139,7 +139,8 @@ impl Diagram<'_> {
                 @if self.faults.iter().any(|it| affects(it) && it.at <= at && it.until > Some(at)) {
                     rect.band x=(self.x(*lane) - 16) y=(top) width="32" height="50%" {}
                 }
-                @let is_down = node.and_then(|node| metadata.get(node)).is_some_and(|it| it.role == Role::Down);
+                @let latest = self.starts_and_exits.iter().rfind(|it| it.process == *lane && it.at <= at);
+                @let is_down = latest.is_some_and(|it| it.kind == Kind::Exit);
                 @let leads = node.and_then(|node| replicas.get(node)).is_some_and(|it| it.role == Role::Leader);
                 line.lifeline.leader[leads].down[is_down] x1=(self.x(*lane)) x2=(self.x(*lane)) y1=(top) y2=(bottom) {}
             }
@@ -192,7 +193,9 @@ fn lost_message(from: usize, to: usize) -> Markup {
 fn marker(x: usize, kind: Kind) -> Markup {
     html! {
         @match kind {
-            Kind::Write | Kind::Sync => rect.symbol.hollow[kind == Kind::Write] x=(x - 5) y="-5" width="10" height="10" {},
+            Kind::Write | Kind::Sync => {
+                rect.symbol.hollow[kind == Kind::Write] x=(x - 5) y="-5" width="10" height="10" {}
+            }
             Kind::Fault => path.symbol d=(format!("M{x} -6l6 11h-12z")) {},
             _ => circle.symbol cx=(x) r="4.5" {},
         }

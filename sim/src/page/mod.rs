@@ -92,7 +92,7 @@ fn headline(recording: &Recording) -> Markup {
                 }
             } @else {
                 h1 { span.badge.info { (outcome.verdict.name()) } " No check failed." }
-                p.consequence { (outcome.tally.acked) " records were acknowledged, and " (outcome.tally.polled) " read." }
+                p.consequence { (outcome.tally.acked) " records acknowledged, " (outcome.tally.polled) " read" }
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Selects the few events that explain a violation.
 //!
-//! Nearly every step of a run is in the causal past of its violation, so causality alone selects too much. The selection
-//! starts from the facts that the oracle compared, and adds, while there is room:
+//! Nearly every step of a run is in the causal past of its violation, so causality alone selects too much. The
+//! selection starts from the facts that the oracle compared, and adds, while there is room:
 //!
 //! 1. the input that caused the violation, and the faults and restarts in its chain of causes;
 //! 2. the faults and restarts that affected its processes between the first fact and the last;
@@ -35,7 +35,7 @@ const SAME_MOMENT: u64 = 5_000;
 pub(crate) struct KeyEvent {
     pub(crate) event: EventId,
     pub(crate) text: String,
-    /// For a fact of the oracle, the request or record that it refers to.
+    /// For a fact of the oracle, the request, message or record that it refers to.
     pub(crate) detail: Option<String>,
 }
 
@@ -82,7 +82,7 @@ fn key_event(id: EventId, event: &Event, fact: Option<&str>) -> KeyEvent {
         (None, Kind::Fault) => format!("Fault: {own}"),
         (None, _) => sentence(own),
     };
-    let has_fields = event.call.is_some() || event.kind == Kind::Record;
+    let has_fields = event.call.is_some() || matches!(event.kind, Kind::Record | Kind::Send);
     KeyEvent { event: id, text, detail: (fact.is_some() && has_fields).then(|| sentence(own)) }
 }
 

@@ -55,8 +55,11 @@ impl Recording {
             {
                 event.description.text = names.translate(&event.description.text);
             }
-            if let Some(until) = event.until.as_mut().filter(|until| **until != u64::MAX && event.at < healed) {
-                *until = healed.min(*until);
+            if event.at < healed && event.until.is_some_and(|until| healed < until && until != u64::MAX) {
+                event.until = Some(healed);
+                event.description.text += &format!(" (ends early, after {} ms)", (healed - event.at) / 1_000);
+            } else if event.kind == Kind::Start && event.at == healed {
+                event.description.text += " as all faults end";
             }
         }
         let focus = Focus::new(&details, &names, &recorded.events);

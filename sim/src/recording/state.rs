@@ -9,7 +9,7 @@ pub(crate) const COLUMNS: [(&str, ReplicaField); 8] = [
     ("role", ReplicaField::Role),
     ("term", ReplicaField::Term),
     ("vote", ReplicaField::Vote),
-    ("log end", ReplicaField::LogEnd),
+    ("last entry", ReplicaField::LogEnd),
     ("durable", ReplicaField::Durable),
     ("commit", ReplicaField::Commit),
     ("log start", ReplicaField::LogStart),

@@ -60,7 +60,7 @@ impl Describer<'_> {
         let (kind, group, before, after) = match event {
             Event::Recovered { group, replica, term, vote, commit, applied, last } => {
                 let vote = ballot(*vote);
-                let state = format!("term {term}, {vote}, log end {last}, commit {commit}, checkpoint {applied}");
+                let state = format!("term {term}, {vote}, last entry {last}, commit {commit}, checkpoint {applied}");
                 (Kind::Replica, group, "opens", format!("as replica {replica}: {state}"))
             }
             Event::HardStatePersisted { group, term, vote } => {

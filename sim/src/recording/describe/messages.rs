@@ -38,9 +38,9 @@ impl Describer<'_> {
                 tag = Tag::Entries(*group, index..=index);
                 format!("an acknowledgement up to entry {index}")
             }
-            MessageKind::Vote => format!("a vote request with log end {index}"),
+            MessageKind::Vote => format!("a vote request with last entry {index}"),
             MessageKind::VoteResponse => format!("a {decision} vote"),
-            MessageKind::PreVote => format!("a pre-vote request with log end {index}"),
+            MessageKind::PreVote => format!("a pre-vote request with last entry {index}"),
             MessageKind::PreVoteResponse => format!("a {decision} pre-vote"),
             MessageKind::Heartbeat => format!("a heartbeat with commit index {commit}"),
             MessageKind::HeartbeatResponse => "a heartbeat response".to_owned(),
