@@ -3,11 +3,13 @@
 use std::collections::BTreeMap;
 
 use super::api::{
-    Broker, ConfigEntry, IsolationLevel, OffsetSpec, Operation, Outcome, Partition, QuorumMember, Resource, Topic,
+    Broker, ConfigEntry, IsolationLevel, OffsetSpec, Operation, Outcome, Partition, QuorumMember, Resource, ScanFetch,
+    Topic,
 };
 use super::connections::Outgoing;
 use super::coordinator::CoordinatorKey;
 use super::groups::{self, GroupRequest};
+use super::reads::{self, ReadRequest};
 use super::replies::{AdminReply, classify_error, incomplete_response};
 use super::topics::{self, TopicRequest};
 use super::transaction_admin::{self, TransactionRequest};
@@ -51,6 +53,7 @@ pub(super) enum AdminRequest {
     Features,
     Upgrade { level: FeatureLevel },
     Group(GroupRequest),
+    Read(ReadRequest),
     Topic(TopicRequest),
     Transaction(TransactionRequest),
     ValidateOnly(Box<AdminRequest>),
@@ -116,6 +119,10 @@ impl AdminRequest {
             Operation::AbortProducerTransaction { topic, partition, producer } => {
                 Self::Transaction(TransactionRequest::Abort { topic, partition, producer })
             }
+            Operation::ListPartitionOffsets { broker, partitions, at, level } => {
+                Self::Read(ReadRequest::Offsets { broker, partitions, timestamp: code_of(at), level })
+            }
+            Operation::ScanFetch { request } => Self::Read(ReadRequest::Fetch(request)),
             other => unreachable!("{other:?} is not a single admin request"),
         }
     }
@@ -137,6 +144,7 @@ impl AdminRequest {
             | Self::Quorum
             | Self::RegisteredBrokers
             | Self::ValidateOnly(_)
+            | Self::Read(_)
             | Self::Features => false,
         }
     }
@@ -164,6 +172,7 @@ impl AdminRequest {
         match self {
             Self::Group(GroupRequest::List { broker })
             | Self::Topic(TopicRequest::Sizes { broker })
+            | Self::Read(ReadRequest::Offsets { broker, .. } | ReadRequest::Fetch(ScanFetch { broker, .. }))
             | Self::Transaction(TransactionRequest::List { broker, .. }) => Some(*broker),
             _ => None,
         }
@@ -238,6 +247,7 @@ fn to_body(request: &AdminRequest, leader_epoch: i32, timeout: Duration) -> Requ
         .into(),
         AdminRequest::Configs { resource, .. } => configs_request(resource).into(),
         AdminRequest::Group(request) => groups::to_body(request),
+        AdminRequest::Read(request) => reads::to_body(request),
         AdminRequest::Topic(request) => topics::to_body(request, timeout_ms),
         AdminRequest::ValidateOnly(request) => topics::validate_only(to_body(request, leader_epoch, timeout)),
         AdminRequest::Transaction(request) => transaction_admin::to_body(request, timeout_ms),
@@ -331,6 +341,7 @@ fn configs_request(resource: &Resource) -> DescribeConfigsRequest {
 pub(super) fn interpret(request: &AdminRequest, body: &ResponseBody) -> AdminReply {
     match (request, body) {
         (AdminRequest::Group(request), _) => groups::interpret(request, body),
+        (AdminRequest::Read(request), _) => reads::interpret(request, body),
         (AdminRequest::Topic(request), _) => topics::interpret(request, body),
         (AdminRequest::ValidateOnly(request), _) => interpret(request, body),
         (AdminRequest::Transaction(request), _) => transaction_admin::interpret(request, body),

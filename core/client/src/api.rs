@@ -7,6 +7,7 @@ mod config;
 mod membership;
 mod operation;
 mod outcome;
+mod reads;
 mod transactions;
 
 use std::fmt;
@@ -16,6 +17,8 @@ pub use config::{Assignor, Config, GroupConfig};
 pub use membership::{Membership, MembershipConfig};
 pub use operation::Operation;
 pub use outcome::Outcome;
+pub(crate) use reads::Chunk;
+pub use reads::{PartitionOffset, ScanFetch, ScanFetched};
 pub use transactions::{
     ActiveProducer, GroupMetadata, IsolationLevel, TransactionConfig, TransactionDescription, TransactionFailure,
     TransactionFilter, TransactionListing, TransactionProtocol,

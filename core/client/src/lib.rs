@@ -45,7 +45,9 @@ mod membership;
 mod metadata;
 mod partitioner;
 mod producer;
+mod reads;
 mod replies;
+pub mod scan;
 mod settle;
 mod topics;
 mod transaction_admin;
@@ -57,9 +59,9 @@ use std::collections::BTreeSet;
 pub use api::{
     ActiveProducer, Assignment, Assignor, Broker, CallId, Config, ConfigEntry, Consumed, Effect, Failure, GroupConfig,
     GroupMember, GroupMetadata, Input, IsolationLevel, Membership, MembershipConfig, OffsetSpec, OffsetToCommit,
-    Operation, Outcome, Partition, PartitionSize, Progress, QuorumMember, Record, Resource, RetriableError, Topic,
-    TransactionConfig, TransactionDescription, TransactionFailure, TransactionFilter, TransactionListing,
-    TransactionProtocol,
+    Operation, Outcome, Partition, PartitionOffset, PartitionSize, Progress, QuorumMember, Record, Resource,
+    RetriableError, ScanFetch, ScanFetched, Topic, TransactionConfig, TransactionDescription, TransactionFailure,
+    TransactionFilter, TransactionListing, TransactionProtocol,
 };
 
 #[doc(hidden)]

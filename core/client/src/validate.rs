@@ -51,7 +51,9 @@ pub(super) fn validate(operation: &Operation) -> Option<Failure> {
             filter.states.iter().chain(&filter.pattern).find_map(|text| check_length("filter", text))
         }
         Operation::StartMembership { config } => check_length("group id", &config.group.group),
+        Operation::ListPartitionOffsets { partitions, .. } => partitions.iter().find_map(|it| check_name(&it.0)),
         Operation::SendHeartbeat
+        | Operation::ScanFetch { .. }
         | Operation::EndMembership
         | Operation::BeginTransaction
         | Operation::CommitTransaction

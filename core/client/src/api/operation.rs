@@ -2,7 +2,7 @@
 
 use super::{
     ActiveProducer, Assignment, GroupConfig, GroupMetadata, IsolationLevel, MembershipConfig, OffsetSpec,
-    OffsetToCommit, Record, Resource, TransactionConfig, TransactionFilter,
+    OffsetToCommit, Record, Resource, ScanFetch, TransactionConfig, TransactionFilter,
 };
 #[cfg(doc)]
 use super::{Failure, Input, Outcome};
@@ -310,4 +310,22 @@ pub enum Operation {
     /// Leaves the group. Returns [`Outcome::MembershipUpdated`] once the coordinator has responded, or after the
     /// delivery timeout.
     EndMembership,
+    /// Looks up an offset in many partitions with one request. Returns [`Outcome::PartitionOffsets`]. The errors of
+    /// single partitions are not retried.
+    ListPartitionOffsets {
+        /// The id of the broker that leads the partitions.
+        broker: i32,
+        /// The partitions, as topic name and index.
+        partitions: Vec<(String, i32)>,
+        /// The offset to look up. It must not be [`OffsetSpec::Offset`].
+        at: OffsetSpec,
+        /// The isolation level of this lookup.
+        level: IsolationLevel,
+    },
+    /// Fetches records for a [`Scan`](crate::scan::Scan), whatever the consumer's assignment. Returns
+    /// [`Outcome::ScanFetched`].
+    ScanFetch {
+        /// The request that the scan made.
+        request: ScanFetch,
+    },
 }

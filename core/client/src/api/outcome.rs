@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    ActiveProducer, Broker, ConfigEntry, Consumed, GroupMember, GroupMetadata, PartitionSize, Progress, QuorumMember,
-    Topic, TransactionDescription, TransactionListing, TransactionProtocol,
+    ActiveProducer, Broker, ConfigEntry, Consumed, GroupMember, GroupMetadata, PartitionOffset, PartitionSize,
+    Progress, QuorumMember, ScanFetched, Topic, TransactionDescription, TransactionListing, TransactionProtocol,
 };
 use tidelog_protocol::id::{Offset, ProducerId, TopicId};
 use tidelog_protocol::level::FeatureLevel;
@@ -202,4 +202,14 @@ pub enum Outcome {
     },
     /// A membership was started or ended, or a heartbeat was scheduled.
     MembershipUpdated,
+    /// The results of an offset lookup in many partitions.
+    PartitionOffsets {
+        /// The result for each partition.
+        offsets: Vec<PartitionOffset>,
+    },
+    /// The records that a scan requested.
+    ScanFetched {
+        /// The response, which only the scan can read.
+        response: ScanFetched,
+    },
 }

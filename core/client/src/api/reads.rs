@@ -1,0 +1,42 @@
+//! The arguments and results of the operations that read many partitions of one broker.
+
+use super::{Consumed, Failure, IsolationLevel};
+use tidelog_protocol::id::{Offset, TopicId};
+
+/// The result of an offset lookup in one of several partitions.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct PartitionOffset {
+    /// The topic name.
+    pub topic: String,
+    /// The partition index.
+    pub partition: i32,
+    /// The offset, or `None` if no record matches.
+    pub offset: Result<Option<Offset>, Failure>,
+}
+
+/// A Fetch request of a [`Scan`](crate::scan::Scan).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ScanFetch {
+    pub(crate) broker: i32,
+    pub(crate) topic: String,
+    pub(crate) topic_id: TopicId,
+    pub(crate) level: IsolationLevel,
+    /// The index, fetch offset and byte limit of each partition.
+    pub(crate) partitions: Vec<(i32, i64, i32)>,
+}
+
+/// The response to a [`ScanFetch`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ScanFetched {
+    pub(crate) partitions: Vec<(i32, Result<Chunk, Failure>)>,
+    /// The size of the response's batches, or of their records if that is larger.
+    pub(crate) bytes: usize,
+}
+
+/// All records of a partition from the fetch offset up to `next`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Chunk {
+    pub(crate) records: Vec<Consumed>,
+    pub(crate) next: i64,
+}
