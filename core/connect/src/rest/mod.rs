@@ -4,6 +4,7 @@
 //! returns the change, which a standalone worker applies in memory and a distributed one writes to the config topic.
 
 pub(super) mod checks;
+mod choices;
 mod offsets;
 mod plugins;
 mod show;

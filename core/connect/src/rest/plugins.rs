@@ -6,6 +6,7 @@ use serde_json::{Value as Json, json};
 use tidelog_spi::connector::Descriptor;
 use tidelog_spi::definition::{Absent, Importance, Key, Type};
 
+use super::choices;
 use super::show::VERSION;
 use crate::api::RestResponse;
 use crate::builtin::Registry;
@@ -169,8 +170,9 @@ pub(super) fn validate(
         let default = if let Absent::Is(default) = entry.key.absent { Some(default) } else { None };
         let (name, errors) = (&entry.name, errors.get(entry.name.as_str()).into_iter().collect::<Vec<_>>());
         let value = shown.get(name.as_str()).copied().or(default);
+        let allowed = choices::of(descriptor, name);
         let value =
-            json!({ "name": name, "value": value, "recommended_values": [], "errors": errors, "visible": true });
+            json!({ "name": name, "value": value, "recommended_values": allowed, "errors": errors, "visible": true });
         json!({ "definition": entry.definition(&all), "value": value })
     });
     let mut body = json!({
