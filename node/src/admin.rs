@@ -1,10 +1,10 @@
 //! The admin port: a minimal HTTP server for health checks and Prometheus metrics.
 //!
-//! [`ROUTES`] defines everything that it serves. `docs/reference/metrics.md` lists them. The routes are open to all
-//! clients, whatever their headers. Any other request passes the HTTP guard first.
+//! [`ROUTES`] defines what it serves itself. `docs/reference/metrics.md` lists them. The routes are open to all
+//! clients, whatever their headers. Any other request goes to the web console, if the node has one.
 
 use std::io;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -24,6 +24,10 @@ const UNRESPONSIVE: &str = "the broker is not responding";
 
 /// How long a client may take to send its request, and separately to read the response.
 const TRANSFER_MAX: Duration = Duration::from_secs(4);
+
+/// Takes over a connection whose request is for none of the [`ROUTES`], with the bytes that have been read. It gives the
+/// connection back if it has too many.
+pub(crate) type Fallback = Box<dyn Fn(TcpStream, &[u8]) -> Option<TcpStream> + Send + Sync>;
 
 /// A path that the admin port serves with GET.
 pub(crate) struct Route {
@@ -61,17 +65,19 @@ pub(crate) async fn serve(
     inbox: Inbox,
     port: watch::Receiver<Port>,
     scraper: Scraper,
+    fallback: Arc<OnceLock<Fallback>>,
 ) {
     let scraper = Arc::new(scraper);
-    let guard = Arc::new(Guard::new(socket.local_addr().ok(), None, Vec::new()));
+    let guard = Arc::new(Guard::new(socket.local_addr().ok(), Vec::new(), Vec::new()));
     let slots = Arc::new(Semaphore::new(connections_max));
     let mut acceptor = Acceptor::new(socket, "health checks");
     loop {
         let slot = Arc::clone(&slots).acquire_owned().await.expect("the semaphore is never closed");
         let (stream, peer) = acceptor.accept().await;
         let (guard, inbox, port, scraper) = (Arc::clone(&guard), inbox.clone(), port.clone(), Arc::clone(&scraper));
+        let fallback = Arc::clone(&fallback);
         tokio::spawn(async move {
-            if let Err(error) = handle_request(stream, &guard, &inbox, &port, &scraper).await {
+            if let Err(error) = handle_request(stream, &guard, &inbox, &port, &scraper, &fallback).await {
                 debug!(%peer, %error, "a request to the admin port failed");
             }
             drop(slot);
@@ -132,6 +138,7 @@ async fn handle_request(
     inbox: &Inbox,
     port: &watch::Receiver<Port>,
     scraper: &Scraper,
+    fallback: &OnceLock<Fallback>,
 ) -> io::Result<()> {
     let request = timeout(TRANSFER_MAX, read_request(&mut stream)).await??;
     let line = request.split(|byte| *byte == b'\r').next().unwrap_or_default();
@@ -139,13 +146,18 @@ async fn handle_request(
     let mut words = line.split(' ');
     let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
     let path = target.split('?').next().unwrap_or_default();
-    let (code, text) = match ROUTES.iter().find(|route| route.path == path) {
-        Some(route) if method == "GET" => match route.handler.run(inbox, port, scraper).await {
+    let (code, text) = match (ROUTES.iter().find(|route| route.path == path), fallback.get()) {
+        (Some(route), _) if method == "GET" => match route.handler.run(inbox, port, scraper).await {
             Ok(body) => ("200 OK", body),
             Err(reason) => ("503 Service Unavailable", reason),
         },
-        Some(_) => ("405 Method Not Allowed", "only GET is supported".to_owned()),
-        None => match guard.admit(|name| header(&request, name)) {
+        (Some(_), _) => ("405 Method Not Allowed", "only GET is supported".to_owned()),
+        (None, Some(fallback)) => {
+            let Some(refused) = fallback(stream, &request) else { return Ok(()) };
+            stream = refused;
+            ("503 Service Unavailable", "the console has too many open requests; try again".to_owned())
+        }
+        (None, None) => match guard.admit(|name| header(&request, name)) {
             Ok(()) => {
                 let paths: Vec<_> = ROUTES.iter().map(|route| route.path).collect();
                 ("404 Not Found", format!("unknown path; available paths: {}", paths.join(", ")))

@@ -193,6 +193,12 @@ impl Driver {
         }
     }
 
+    /// Whether every operation has completed.
+    #[cfg(not(madsim))]
+    pub(crate) fn is_idle(&self) -> bool {
+        self.client.open_calls() == 0
+    }
+
     /// Whether [`Driver::next`] has a result ready.
     pub fn has_ended(&self) -> bool {
         !self.done.is_empty()

@@ -11,7 +11,7 @@ const EXAMPLE: &str =
     "expected 2026-03-01T12:00:00.000 (UTC), 2026-03-01T12:00:00+01:00, or milliseconds since the Unix epoch";
 
 /// Returns milliseconds since the Unix epoch.
-pub(super) fn parse(text: &str) -> Result<i64, String> {
+pub(crate) fn parse(text: &str) -> Result<i64, String> {
     let millis = text.parse::<i64>().ok().or_else(|| date(text));
     millis.filter(|millis| *millis >= 0).ok_or_else(|| EXAMPLE.to_owned())
 }

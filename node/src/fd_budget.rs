@@ -6,10 +6,11 @@ use std::fmt;
 use crate::cluster::VOTERS_MAX;
 use crate::error::StartError;
 use crate::limits::{
-    CONNECTIONS_MAX, FILES_NEEDED, FILES_OPEN_MAX, FILES_OTHER_MAX, HEALTH_CONNECTIONS_MAX, PEER_CONNECTIONS_MAX,
+    CONNECTIONS_MAX, CONSOLE_CONNECTIONS_MAX, FILES_NEEDED, FILES_OPEN_MAX, FILES_OTHER_MAX, HEALTH_CONNECTIONS_MAX,
+    PEER_CONNECTIONS_MAX,
 };
 
-/// Health checks and inbound broker connections each get at most 1/16 of the limit.
+/// Health checks, the console and inbound broker connections each get at most 1/16 of the limit.
 const SMALL_SHARE_DIVISOR: usize = 16;
 
 /// The most file descriptors that a node uses for each purpose.
@@ -25,14 +26,21 @@ pub(crate) struct FdBudget {
     pub(crate) peers: usize,
     /// Health check connections.
     pub(crate) health: usize,
+    /// The console's connections, inbound and outbound.
+    pub(crate) console: usize,
     /// Cached handles of data files.
     pub(crate) data: usize,
 }
 
 impl FdBudget {
     /// The limit at which every purpose gets its maximum.
-    pub(crate) const WANTED: usize =
-        CONNECTIONS_MAX + PEER_CONNECTIONS_MAX + HEALTH_CONNECTIONS_MAX + FILES_OPEN_MAX + FILES_OTHER_MAX + VOTERS_MAX;
+    pub(crate) const WANTED: usize = CONNECTIONS_MAX
+        + PEER_CONNECTIONS_MAX
+        + HEALTH_CONNECTIONS_MAX
+        + CONSOLE_CONNECTIONS_MAX
+        + FILES_OPEN_MAX
+        + FILES_OTHER_MAX
+        + VOTERS_MAX;
 
     /// Divides a limit of `allowed` file descriptors.
     ///
@@ -46,10 +54,11 @@ impl FdBudget {
         let allowed = usize::try_from(allowed).unwrap_or(usize::MAX).min(Self::WANTED);
         let peers = PEER_CONNECTIONS_MAX.min(allowed / SMALL_SHARE_DIVISOR);
         let health = HEALTH_CONNECTIONS_MAX.min(allowed / SMALL_SHARE_DIVISOR);
-        let left = allowed - peers - health - FILES_OTHER_MAX - VOTERS_MAX;
+        let console = CONSOLE_CONNECTIONS_MAX.min(allowed / SMALL_SHARE_DIVISOR);
+        let left = allowed - peers - health - console - FILES_OTHER_MAX - VOTERS_MAX;
         let data = FILES_OPEN_MAX.min(left / 2);
         let clients = CONNECTIONS_MAX.min(left - data);
-        Ok(Self { allowed, clients, peers, health, data })
+        Ok(Self { allowed, clients, peers, health, console, data })
     }
 }
 
@@ -78,8 +87,8 @@ mod tests {
     fn budget_never_exceeds_the_limit() {
         for allowed in FILES_NEEDED as u64..40_000 {
             let budget = FdBudget::of(allowed).expect("the limit is high enough");
-            let FdBudget { clients, peers, health, data, .. } = budget;
-            let all = clients + peers + health + data + FILES_OTHER_MAX + VOTERS_MAX;
+            let FdBudget { clients, peers, health, console, data, .. } = budget;
+            let all = clients + peers + health + console + data + FILES_OTHER_MAX + VOTERS_MAX;
             assert!(all as u64 <= allowed, "{allowed}: {budget:?}");
             // Enough for all other brokers of the largest cluster, plus one that reconnects before its old connection
             // closes.

@@ -7,7 +7,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use subtle::ConstantTimeEq as _;
+use subtle::{Choice, ConstantTimeEq as _};
 use tidelog_spi::json::base64;
 
 /// The headers of every response. They keep a browser from caching, embedding or executing it.
@@ -31,19 +31,19 @@ pub(crate) enum Refusal {
 
 /// The access rules of one listener.
 pub(crate) struct Guard {
-    /// `USER:PASSWORD` in base64, if requests need basic authentication (RFC 7617).
-    credentials: Option<String>,
+    /// Each `USER:PASSWORD` in base64. If there are any, requests need basic authentication (RFC 7617).
+    credentials: Vec<String>,
     /// The names that are allowed besides IP addresses and names without dots. `None` allows every name.
     hosts: Option<Vec<String>>,
 }
 
 impl Guard {
     /// Creates the guard of a listener. An unknown `address` is treated as loopback, which has the stricter rules.
-    pub(crate) fn new(address: Option<SocketAddr>, account: Option<String>, hosts: Vec<String>) -> Self {
+    pub(crate) fn new(address: Option<SocketAddr>, accounts: Vec<String>, hosts: Vec<String>) -> Self {
         let is_loopback = address.is_none_or(|address| address.ip().to_canonical().is_loopback());
         // A browser does not send the password under a foreign name, so a password makes the host check unnecessary.
-        let hosts = (is_loopback && account.is_none()).then_some(hosts);
-        Self { credentials: account.map(|account| base64(account.as_bytes())), hosts }
+        let hosts = (is_loopback && accounts.is_empty()).then_some(hosts);
+        Self { credentials: accounts.iter().map(|account| base64(account.as_bytes())).collect(), hosts }
     }
 
     /// Applies all rules. `header` returns the value of the request header with a lower-case name.
@@ -68,9 +68,12 @@ impl Guard {
 
     /// Checks only the `Authorization` header. The time taken does not depend on how much of the password matches.
     pub(crate) fn authenticate(&self, authorization: Option<&[u8]>) -> Result<(), Refusal> {
-        let Some(expected) = &self.credentials else { return Ok(()) };
+        if self.credentials.is_empty() {
+            return Ok(());
+        }
         let (scheme, given) = authorization.and_then(|it| it.split_at_checked("Basic ".len())).unwrap_or_default();
-        let matches = given.trim_ascii().ct_eq(expected.as_bytes());
+        let matches =
+            self.credentials.iter().fold(Choice::from(0), |any, it| any | given.trim_ascii().ct_eq(it.as_bytes()));
         if scheme.eq_ignore_ascii_case(b"Basic ") && matches.into() { Ok(()) } else { Err(Refusal::Unauthorized) }
     }
 
@@ -92,7 +95,7 @@ mod tests {
     use super::*;
 
     fn guard(address: &str, account: Option<&str>) -> Guard {
-        Guard::new(address.parse().ok(), account.map(str::to_owned), vec!["connect.example".to_owned()])
+        Guard::new(address.parse().ok(), Vec::from_iter(account.map(str::to_owned)), vec!["connect.example".to_owned()])
     }
 
     fn admit(guard: &Guard, headers: &[(&str, &str)]) -> Result<(), Refusal> {

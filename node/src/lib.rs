@@ -48,7 +48,7 @@
 //! | [`cli`] | The command line. |
 //!
 //! With `--cfg madsim`, nodes run on simulated machines. The `simulated` module then replaces `server` and the
-//! operating system interface, and `cli` and `connect` are left out. All other code is the same.
+//! operating system interface, and `cli`, `connect` and the web console are left out. All other code is the same.
 
 pub mod advertise;
 pub mod client;
@@ -79,9 +79,15 @@ mod text_file;
 #[cfg(not(madsim))]
 pub mod cli;
 #[cfg(not(madsim))]
+mod cluster_status;
+#[cfg(not(madsim))]
 mod compute;
 #[cfg(not(madsim))]
 pub mod connect;
+#[cfg(not(madsim))]
+mod console;
+#[cfg(not(madsim))]
+mod datetime;
 #[cfg(not(madsim))]
 mod disk_full;
 #[cfg(not(madsim))]
@@ -92,6 +98,8 @@ mod host;
 mod log_levels;
 #[cfg(not(madsim))]
 mod plugins;
+#[cfg(not(madsim))]
+mod record_json;
 #[cfg(all(test, not(madsim)))]
 mod reference;
 #[cfg(not(madsim))]

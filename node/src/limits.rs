@@ -48,6 +48,10 @@ pub(crate) const METRICS_SLICE_MAX: tidelog_core::time::Duration = tidelog_core:
 pub const HEALTH_REQUEST_BYTES_MAX: usize = 8 * 1024;
 /// The maximum number of connections to the admin port. A low open file limit reduces it.
 pub const HEALTH_CONNECTIONS_MAX: usize = 64;
+/// The maximum number of the console's connections: half from browsers, and half to brokers and the Connect worker. A
+/// low open file limit reduces it.
+#[cfg(not(madsim))]
+pub(crate) const CONSOLE_CONNECTIONS_MAX: usize = 256;
 /// The capacity of a command's queues for network events and for lines of stdin.
 pub const CLIENT_INPUTS_MAX: usize = 64;
 /// How long a command waits for a broker to accept connections.

@@ -25,6 +25,7 @@ use tracing::info;
 
 use crate::advertise::Advertise;
 use crate::compute::Compute;
+use crate::console::{self, LocalBroker};
 use crate::data_dir::DataDir;
 use crate::disk_full::DiskFullWaiter;
 use crate::disk_monitor::{TimedReport, report_disk_space};
@@ -52,6 +53,7 @@ pub struct Server {
     peer: Option<SocketAddr>,
     advertised: Advertise,
     inbox: Inbox,
+    fd_budget: FdBudget,
     /// `None` once the node has stopped.
     running: Option<Running>,
     /// Declared last, so that the directory stays locked until everything else has been dropped.
@@ -155,6 +157,7 @@ fn start_machine<M: Machine>(
         peer: peer_address,
         advertised,
         inbox,
+        fd_budget,
         running: Some(Running { driver, tasks, runtime }),
         directory,
         worker,
@@ -191,6 +194,14 @@ impl Server {
     #[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes have no worker"))]
     pub(crate) fn add_worker_metrics(&self, scraper: WorkerScraper) {
         self.worker.get_or_init(|| scraper);
+    }
+
+    /// Serves the web console on the admin port until the node stops. It reaches this broker at `address`.
+    pub(crate) fn start_console(&self, settings: console::Settings, address: SocketAddr) -> io::Result<()> {
+        let broker = LocalBroker { address, inbox: self.inbox.clone(), port: self.tasks().port() };
+        let console = console::start(settings, broker, self.fd_budget.console / 2)?;
+        self.tasks().console.get_or_init(|| console);
+        Ok(())
     }
 
     /// Returns the broker's status, or `None` if the broker has stopped or does not respond in time.

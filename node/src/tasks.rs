@@ -5,7 +5,7 @@
 //! real and simulated nodes share it.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::task::JoinHandle;
@@ -57,6 +57,9 @@ pub(crate) struct NetworkTasks {
     shutdown: Arc<Notify>,
     #[cfg_attr(madsim, allow(dead_code, reason = "only `server` uses it"))]
     port: watch::Receiver<Port>,
+    /// The web console, once it has been started.
+    #[cfg_attr(madsim, allow(dead_code, reason = "only `server` uses it"))]
+    pub(crate) console: Arc<OnceLock<admin::Fallback>>,
 }
 
 /// A cloneable handle that starts a node's graceful shutdown.
@@ -96,11 +99,19 @@ impl NetworkTasks {
         };
         let listener = tokio::spawn(listener.run("--listen"));
         let links = links.run(sockets.peers, inbox, bounds.peers, bounds.peer_inbox_bytes, &counters.peers_refused);
+        let console = Arc::default();
         if let Some(admin) = sockets.admin {
             let scraper = Scraper::new(inbox.clone(), counters, bounds.connections);
-            tokio::spawn(admin::serve(admin, bounds.health, inbox.clone(), port.clone(), scraper));
+            tokio::spawn(admin::serve(
+                admin,
+                bounds.health,
+                inbox.clone(),
+                port.clone(),
+                scraper,
+                Arc::clone(&console),
+            ));
         }
-        Self { listener, links, slots, bounds, shutdown, port }
+        Self { listener, links, slots, bounds, shutdown, port, console }
     }
 
     /// Returns a handle that shuts the node down.

@@ -5,7 +5,6 @@ use std::io::{self, Write};
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
-use serde_json::{Value, json};
 use tidelog_core::client::{
     Assignment, Config, Consumed, Failure, GroupConfig, IsolationLevel, OffsetSpec, Operation, Outcome, Progress, Topic,
 };
@@ -325,24 +324,5 @@ pub(super) fn print(out: &mut impl Write, args: &ConsumeArgs, record: &Consumed)
     if !args.client.json {
         return args.format.print(out, record);
     }
-    let headers = record.headers.iter().map(|(name, value)| json!([name, text_or_hex(value.as_deref())]));
-    let value = json!({
-        "topic": record.topic,
-        "partition": record.partition,
-        "offset": record.offset.0,
-        "timestamp": record.timestamp.0,
-        "key": text_or_hex(record.key.as_deref()),
-        "value": text_or_hex(record.value.as_deref()),
-        "headers": headers.collect::<Vec<_>>(),
-    });
-    print_json(out, &value)
-}
-
-/// Converts bytes to a JSON string, or to `{"hex": ...}` if they are not UTF-8.
-fn text_or_hex(bytes: Option<&[u8]>) -> Value {
-    match bytes.map(|bytes| (std::str::from_utf8(bytes), bytes)) {
-        None => Value::Null,
-        Some((Ok(text), _)) => json!(text),
-        Some((Err(_), bytes)) => json!({"hex": bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>()}),
-    }
+    print_json(out, &crate::record_json::to_json(record))
 }

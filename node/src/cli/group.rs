@@ -78,7 +78,7 @@ pub struct ResetArgs {
     pub to_offset: Option<i64>,
     /// Reset to the first record at or after this time: 2026-03-01T12:00:00.000 (UTC unless an offset such as +01:00
     /// follows), or milliseconds since the Unix epoch
-    #[arg(long, group = "to", value_name = "TIME", value_parser = super::datetime::parse)]
+    #[arg(long, group = "to", value_name = "TIME", value_parser = crate::datetime::parse)]
     pub to_datetime: Option<i64>,
     /// Move the committed offsets forward by N, or back if N is negative
     #[arg(long, group = "to", value_name = "N", allow_negative_numbers = true)]

@@ -10,8 +10,8 @@ mod client;
 mod cluster;
 mod connect;
 mod connector;
+mod console;
 mod consume;
-mod datetime;
 mod error;
 mod format;
 mod group;
@@ -30,6 +30,7 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+pub use console::ConsoleArgs;
 use error::CommandError;
 
 pub use apply::ApplyArgs;

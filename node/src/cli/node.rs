@@ -2,7 +2,6 @@
 
 use std::fmt::Write as _;
 use std::io::Write as _;
-use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,12 +10,15 @@ use tidelog_core::broker;
 use tidelog_core::id::NodeId;
 use tracing::{Level, info};
 
+use super::console::{ConsoleArgs, DEFAULT_PORT, reachable};
 use super::error::CommandError;
 use super::log;
 use super::topic::key_value;
 use crate::advertise::Advertise;
 use crate::cluster::Cluster;
 use crate::connect::{EmbeddedWorker, Plan};
+use crate::console::Worker;
+use crate::error::StartError;
 use crate::kafka_settings::{self, KafkaSettings, ParsedSettings};
 use crate::options::Options;
 use crate::server::{self, Server};
@@ -44,7 +46,8 @@ pub struct NodeArgs {
     /// Create a missing topic when a producer requests it (Kafka: auto.create.topics.enable) [default: true]
     #[arg(long, value_name = "BOOL", action = ArgAction::Set)]
     pub auto_create: Option<bool>,
-    /// Serve /livez, /readyz and /metrics over HTTP on this address [default: disabled]
+    /// Serve the web console, /livez, /readyz and /metrics over HTTP on this address [default: 127.0.0.1:9080 if it is
+    /// free; disabled with --cluster or --console off]
     #[arg(long, value_name = "HOST:PORT")]
     pub admin_listen: Option<String>,
     /// List the controller quorum's voters, including this broker, by ID and inter-broker address (Kafka:
@@ -67,10 +70,13 @@ pub struct NodeArgs {
     /// `tidelog connect standalone`, or with a group.id as for `tidelog connect distributed` [default: none]
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub connect: Vec<PathBuf>,
-    /// Accept this name in the Host header of requests to a Connect REST API that listens on loopback without a
-    /// password; can be repeated [default: only IP addresses and names without dots]
+    /// Accept this name in the Host header of requests to a console or Connect REST API that listens on loopback
+    /// without a password; can be repeated [default: only IP addresses and names without dots]
     #[arg(long = "http-host", value_name = "NAME")]
     pub http_hosts: Vec<String>,
+    /// The flags of the web console.
+    #[command(flatten)]
+    pub console: ConsoleArgs,
     /// Record every input of this broker to a new file for `tidelog replay`; the file grows quickly [default: none]
     #[arg(long, value_name = "FILE")]
     pub record: Option<PathBuf>,
@@ -135,14 +141,20 @@ impl NodeArgs {
 pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     let mut connectors =
         args.connect.split_first().map(|(worker, connectors)| Plan::read(worker, connectors)).transpose()?;
-    if let Some(plan) = &mut connectors {
-        plan.allow_http_hosts(args.http_hosts.clone());
-    }
+    let (console, accounts, mut hosts) = (args.console.clone(), args.console.accounts()?, args.http_hosts.clone());
     let settings = args.settings()?;
     let broker = args.broker_options(settings.clone())?;
     let options = args.into_options(&settings)?;
-    let server = server::start_with_broker_options(&options, broker).map_err(|error| error.to_string())?;
-    let worker = connectors.map(|plan| start_worker(plan, &server)).transpose()?;
+    let wants_admin_port = console.is_enabled() && connectors.as_ref().is_none_or(|it| it.rest_port() != DEFAULT_PORT);
+    let server = start(&options, broker, wants_admin_port).map_err(|error| error.to_string())?;
+    hosts.push(server.advertised().host.clone());
+    if let Some(plan) = &mut connectors {
+        plan.allow_http_hosts(hosts.clone());
+        plan.set_http_accounts(accounts.clone());
+    }
+    let (worker, rest_api) = connectors.map(|plan| start_worker(plan, &server)).transpose()?.unzip();
+    hosts.extend(options.admin_listen.clone());
+    let console_url = console.start(&server, accounts, hosts, rest_api.flatten())?;
     let stop_worker = async {
         if let Some(worker) = worker {
             worker.end().await;
@@ -153,8 +165,9 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
         .map_err(|error| format!("could not install the signal handlers ({error}): try again"))?;
     if wait_ready(&server) {
         let mut out = std::io::stdout().lock();
+        let banner = banner(&server, &options, console_url.as_deref());
         // The node keeps running without a usable stdout.
-        if let Err(error) = out.write_all(banner(&server, &options).as_bytes()).and_then(|()| out.flush()) {
+        if let Err(error) = out.write_all(banner.as_bytes()).and_then(|()| out.flush()) {
             info!(%error, "could not print the startup message to stdout");
         }
     }
@@ -166,16 +179,33 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     Ok(())
 }
 
-/// Starts a Connect worker in this process, as a client of `server`.
-fn start_worker(mut plan: Plan, server: &Server) -> Result<EmbeddedWorker, String> {
-    let address = server.address();
-    let host = if address.ip().is_unspecified() { Ipv4Addr::LOCALHOST.into() } else { address.ip() };
-    *plan.bootstrap() = vec![(host.to_string(), address.port())];
-    plan.allow_http_hosts([server.advertised().host.clone()]);
+/// Starts the broker. With `wants_admin_port`, a single-node cluster gets the default admin port if that is free.
+fn start(options: &Options, broker: broker::Options, wants_admin_port: bool) -> Result<Server, StartError> {
+    let is_client_port = options.listen.ends_with(&format!(":{DEFAULT_PORT}"));
+    if wants_admin_port && options.cluster.is_none() && options.admin_listen.is_none() && !is_client_port {
+        let with_default = Options { admin_listen: Some(format!("127.0.0.1:{DEFAULT_PORT}")), ..options.clone() };
+        match server::start_with_broker_options(&with_default, broker.clone()) {
+            Err(StartError::PortInUse { flag, address } | StartError::NoListen { flag, address, .. })
+                if flag == "--admin-listen" =>
+            {
+                info!("running without the console, because {address} is not free: choose another with --admin-listen");
+            }
+            result => return result,
+        }
+    }
+    server::start_with_broker_options(options, broker)
+}
+
+/// Starts a Connect worker in this process, as a client of `server`. Also returns the console's client for it.
+fn start_worker(mut plan: Plan, server: &Server) -> Result<(EmbeddedWorker, Option<Worker>), String> {
+    let address = reachable(server.address());
+    *plan.bootstrap() = vec![(address.ip().to_string(), address.port())];
     plan.set_default_offsets_file(&server.directory().path().join("connect.offsets"));
+    let is_distributed = plan.is_distributed();
     let worker = plan.prepare()?;
+    let rest_api = worker.rest_address().map(|address| Worker::local(reachable(address), is_distributed));
     server.add_worker_metrics(worker.scraper.clone());
-    worker.start().map_err(|error| {
+    worker.start().map(|worker| (worker, rest_api)).map_err(|error| {
         format!("could not start the Connect worker's threads ({error}): check the limits on memory and threads")
     })
 }
@@ -198,7 +228,7 @@ fn wait_ready(server: &Server) -> bool {
 }
 
 /// The startup message, with three commands that can be pasted into a shell.
-fn banner(server: &Server, options: &Options) -> String {
+fn banner(server: &Server, options: &Options, console_url: Option<&str>) -> String {
     let program = quoted(&std::env::args().next().unwrap_or_else(|| "tidelog".to_owned()));
     let address = server.advertised();
     let server_flag =
@@ -221,6 +251,9 @@ fn banner(server: &Server, options: &Options) -> String {
     ];
     for line in lines {
         writeln!(text, "  {line}").expect("writing to a String cannot fail");
+    }
+    if let Some(url) = console_url {
+        writeln!(text, "\nWeb console: {url}").expect("writing to a String cannot fail");
     }
     // Mention the default retention only on the first start, and only if the operator has not changed it.
     let has_retention_setting = options.topics.keys().any(|config| config.starts_with("retention."));

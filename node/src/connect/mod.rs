@@ -14,7 +14,7 @@ mod task;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::io;
-use std::net::TcpListener;
+use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
 use tidelog_core::connect::builtin::Secret;
@@ -47,6 +47,8 @@ pub struct Plan {
     connectors: Vec<(ConnectorConfig, TargetState)>,
     /// The host names that REST requests may use, besides those that are always allowed.
     http_hosts: Vec<String>,
+    /// The accounts that the REST API requires, unless the worker has one of its own.
+    http_accounts: Vec<String>,
     /// The host and the port in the worker's ID, if they differ from those of the listener.
     advertised: [Option<String>; 2],
 }
@@ -74,7 +76,7 @@ impl Plan {
             known.push((connector, target));
         }
         let advertised = [ADVERTISED_HOST, ADVERTISED_PORT].map(|key| settings.get(key).map(str::to_owned));
-        Ok(Self { file: file.to_owned(), config, connectors: known, http_hosts, advertised })
+        Ok(Self { file: file.to_owned(), config, connectors: known, http_hosts, http_accounts: Vec::new(), advertised })
     }
 
     /// Returns whether the configuration is that of a distributed worker.
@@ -90,6 +92,16 @@ impl Plan {
     /// Lets requests to the REST API use these names in their `Host` header.
     pub(crate) fn allow_http_hosts(&mut self, hosts: impl IntoIterator<Item = String>) {
         self.http_hosts.extend(hosts);
+    }
+
+    /// Makes the REST API require one of these accounts, unless `tidelog.rest.auth` names another.
+    pub(crate) fn set_http_accounts(&mut self, accounts: Vec<String>) {
+        self.http_accounts = accounts;
+    }
+
+    /// The configured port of the REST API.
+    pub(crate) fn rest_port(&self) -> u16 {
+        self.config.listener.port
     }
 
     /// Stores source offsets in `file`, unless the configuration sets `offset.storage.file.filename`.
@@ -169,7 +181,8 @@ impl Plan {
         let Listener { host, account, .. } = self.config.listener;
         let rest = rest.map(|bound| {
             let hosts = self.http_hosts.into_iter().chain([host]).collect();
-            let guard = Guard::new(bound.local_addr().ok(), account.map(|Secret(account)| account), hosts);
+            let accounts = account.map_or(self.http_accounts, |Secret(account)| vec![account]);
+            let guard = Guard::new(bound.local_addr().ok(), accounts, hosts);
             (bound, guard)
         });
         let (scraper, scrapes) = WorkerScraper::new();
@@ -189,6 +202,11 @@ pub struct Prepared {
 }
 
 impl Prepared {
+    /// The address of the REST API, if the worker has one.
+    pub(crate) fn rest_address(&self) -> Option<SocketAddr> {
+        self.rest.as_ref()?.0.local_addr().ok()
+    }
+
     /// Runs the worker until `stop` completes and the worker has shut down. A distributed worker also shuts down, and
     /// logs an error, if it cannot use its group or its topics.
     pub async fn run(self, stop: impl Future<Output = ()>) {

@@ -9,6 +9,7 @@ use std::time::SystemTime;
 
 use tidelog_core::connect::builtin::{HttpClient, Request, Response, Secret};
 use tidelog_core::time::Duration;
+use tidelog_spi::json::base64;
 use ureq::http::{self, HeaderMap, Uri};
 use ureq::tls::{TlsConfig, TlsProvider};
 use ureq::unversioned::resolver::DefaultResolver;
@@ -81,6 +82,15 @@ impl UreqClient {
         }
     }
 
+    /// Sends a request and reads the whole response.
+    pub(crate) fn call(&self, request: &Request, bypass_proxy: bool) -> Result<Response, String> {
+        self.exchange(request, bypass_proxy, |mut response| {
+            let pause = retry_after(response.headers(), SystemTime::now());
+            let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_vec()?;
+            Ok(Response { code: response.status().as_u16(), pause, body: body.into() })
+        })
+    }
+
     /// Sends a GET request for a body that may be too large for memory.
     pub(crate) fn download(&self, url: &str, bypass_proxy: bool) -> Result<Download, String> {
         let request = Request { method: "GET", url: url.to_owned(), headers: Vec::new(), body: Vec::new().into() };
@@ -138,12 +148,24 @@ impl UreqClient {
 
 impl HttpClient for UreqClient {
     fn ask(&mut self, request: &Request) -> Result<Response, String> {
-        self.exchange(request, false, |mut response| {
-            let pause = retry_after(response.headers(), SystemTime::now());
-            let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_vec()?;
-            Ok(Response { code: response.status().as_u16(), pause, body: body.into() })
-        })
+        self.call(request, false)
     }
+}
+
+/// Returns the URL of a JSON API without its credentials, and the headers for requests to it.
+pub(crate) fn json_endpoint(url: &str) -> (String, Vec<(String, Secret)>) {
+    let mut headers = vec![("Content-Type".to_owned(), Secret("application/json".to_owned()))];
+    let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
+    // Move the credentials from the URL into a header, so that error messages do not reveal them.
+    let host = match rest.rsplit_once('@') {
+        Some((credentials, host)) => {
+            let credentials = format!("Basic {}", base64(credentials.as_bytes()));
+            headers.push(("Authorization".to_owned(), Secret(credentials)));
+            host
+        }
+        None => rest,
+    };
+    (format!("{scheme}://{host}"), headers)
 }
 
 /// Parses `Retry-After`. A date is compared with the server's `Date` header if there is one, so that clock skew does

@@ -6,9 +6,8 @@ use serde_json::Value as Json;
 use tidelog_core::connect::builtin::{HttpClient as _, Request, Secret};
 use tidelog_core::connect::encoded;
 use tidelog_core::time::Duration;
-use tidelog_spi::json::base64;
 
-use crate::web::UreqClient;
+use crate::web::{UreqClient, json_endpoint};
 
 /// The address of a worker with the default `listeners`.
 pub(in crate::cli) const DEFAULT_URL: &str = "http://127.0.0.1:8083";
@@ -42,19 +41,9 @@ pub(in crate::cli) struct RestClient {
 
 impl RestClient {
     pub(in crate::cli) fn new(url: &str) -> Self {
-        let mut headers = vec![("Content-Type".to_owned(), Secret("application/json".to_owned()))];
-        let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
-        // Move the credentials from the URL into a header, so that error messages do not reveal them.
-        let host = match rest.rsplit_once('@') {
-            Some((credentials, host)) => {
-                let credentials = format!("Basic {}", base64(credentials.as_bytes()));
-                headers.push(("Authorization".to_owned(), Secret(credentials)));
-                host
-            }
-            None => rest,
-        };
+        let (url, headers) = json_endpoint(url);
         let http = UreqClient::new(CONNECT_TIMEOUT, RESPONSE_TIMEOUT);
-        Self { url: format!("{scheme}://{host}"), headers, http, rebalance_timeout: std::time::Duration::ZERO }
+        Self { url, headers, http, rebalance_timeout: std::time::Duration::ZERO }
     }
 
     /// Repeats requests that a worker rejects because of a rebalance, each for up to `timeout`.

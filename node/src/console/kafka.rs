@@ -1,0 +1,211 @@
+//! The console's pool of Kafka clients, and the lookups that several pages share.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::time::{Duration, Instant};
+
+use tidelog_core::client::{Config, Failure, IsolationLevel, OffsetSpec, Operation, Outcome, Partition, Topic};
+use tidelog_core::kafka::ErrorCode;
+use tidelog_core::time;
+use tokio::sync::{Semaphore, SemaphorePermit, watch};
+
+use super::problem::Problem;
+use crate::client::{Driver, OperationResult};
+use crate::inbox::{Inbox, Message};
+use crate::net::Port;
+
+const CLIENTS_MAX: usize = 4;
+/// An idle client does not read its connections, so it is replaced long before a broker would close them.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+/// How long a page waits for a broker that it cannot reach.
+const UNREACHABLE_MAX: Duration = Duration::from_secs(2);
+
+/// Values by topic name and partition index.
+pub(super) type ByPartition<T> = BTreeMap<(String, i32), T>;
+
+/// The broker in this process.
+pub(crate) struct LocalBroker {
+    pub(crate) address: SocketAddr,
+    pub(crate) inbox: Inbox,
+    pub(crate) port: watch::Receiver<Port>,
+}
+
+pub(super) struct Pool {
+    pub(super) broker: LocalBroker,
+    slots: Semaphore,
+    idle: RefCell<Vec<(Instant, Box<Driver>)>>,
+}
+
+impl Pool {
+    pub(super) fn new(broker: LocalBroker) -> Self {
+        Self { broker, slots: Semaphore::new(CLIENTS_MAX), idle: RefCell::default() }
+    }
+
+    /// Waits for a free client. A caller must not hold another one meanwhile.
+    pub(super) async fn lease(&self) -> Result<Client<'_>, Problem> {
+        if *self.broker.port.borrow() != Port::Open {
+            let reason = self.broker.inbox.query(Message::WaitingFor).await.flatten();
+            let reason = reason.map(|reason| format!(" It is waiting for {reason}.")).unwrap_or_default();
+            return Err(Problem::unavailable(format!("This broker does not accept clients.{reason}")));
+        }
+        let slot = self.slots.acquire().await.expect("the semaphore is never closed");
+        self.close_unused();
+        Ok(Client { pool: self, driver: self.idle.borrow_mut().pop().map(|(_, driver)| driver), _slot: slot })
+    }
+
+    pub(super) fn close_unused(&self) {
+        self.idle.borrow_mut().retain(|(since, _)| since.elapsed() < IDLE_MAX);
+    }
+
+    fn connect(&self) -> Box<Driver> {
+        Box::new(Driver::new(Config {
+            client_id: "tidelog-console".to_owned(),
+            request_timeout: time::Duration::from_secs(10),
+            delivery_timeout: time::Duration::from_secs(15),
+            retry_backoff: time::Duration::from_millis(25),
+            buffer_bytes: tidelog_core::limits::REQUEST_BYTES_MAX as usize,
+            seed: u64::from_ne_bytes(crate::host::random()),
+            ..Config::new(vec![(self.broker.address.ip().to_string(), self.broker.address.port())])
+        }))
+    }
+}
+
+/// A client of the pool. It returns there when it is dropped, unless an abandoned operation could still be retried.
+pub(super) struct Client<'a> {
+    pool: &'a Pool,
+    driver: Option<Box<Driver>>,
+    _slot: SemaphorePermit<'a>,
+}
+
+impl Drop for Client<'_> {
+    fn drop(&mut self) {
+        let driver = self.driver.take().filter(|driver| driver.is_idle());
+        self.pool.idle.borrow_mut().extend(driver.map(|driver| (Instant::now(), driver)));
+    }
+}
+
+impl Client<'_> {
+    /// Runs an operation that changes the cluster. A new client has no producer state of a topic that was recreated.
+    pub(super) async fn write(&mut self, operation: Operation) -> Result<Outcome, Problem> {
+        Ok(self.driver.insert(self.pool.connect()).run(operation).await?)
+    }
+
+    /// Runs operations that change nothing, concurrently.
+    pub(super) async fn read_all(&mut self, operations: impl IntoIterator<Item = Operation>) -> Vec<OperationResult> {
+        let driver = self.driver.get_or_insert_with(|| self.pool.connect());
+        let results = driver.run_all(operations.into_iter().collect(), UNREACHABLE_MAX).await;
+        let message = "No broker could serve the request";
+        let unreachable = || Err(Failure::Definite { error: ErrorCode::RequestTimedOut, message: message.to_owned() });
+        results.into_iter().map(|result| result.unwrap_or_else(unreachable)).collect()
+    }
+
+    pub(super) async fn read(&mut self, operation: Operation) -> OperationResult {
+        self.read_all([operation]).await.remove(0)
+    }
+
+    /// Describes those of the named topics that exist, or all topics.
+    pub(super) async fn topics(&mut self, names: Option<Vec<String>>) -> Result<Vec<Topic>, Problem> {
+        let Outcome::Cluster { mut topics, .. } = self.read(Operation::Describe { topics: names }).await? else {
+            unreachable!("unexpected outcome of Describe")
+        };
+        topics.retain(|topic| !topic.partitions.is_empty());
+        Ok(topics)
+    }
+
+    /// Describes a topic. Unless `id` is empty, the topic must still have that id.
+    pub(super) async fn topic(&mut self, name: &str, id: &str) -> Result<Topic, Problem> {
+        let topic = self.topics(Some(vec![name.to_owned()])).await?.pop().ok_or_else(|| Problem::no_topic(name))?;
+        if id.is_empty() || topic.id.to_string() == id { Ok(topic) } else { Err(Problem::recreated_topic(name)) }
+    }
+
+    /// Waits briefly until a topic has at least `count` partitions, all with a leader, so that the next page shows them.
+    pub(super) async fn await_leaders(&mut self, name: &str, count: usize) {
+        let is_ready = |it: Topic| it.partitions.len() >= count && it.partitions.iter().all(|it| it.leader.is_some());
+        let started = Instant::now();
+        while !self.topic(name, "").await.is_ok_and(is_ready) && started.elapsed() < crate::limits::CLIENT_TOPIC_MAX {
+            tokio::time::sleep(crate::limits::CLIENT_REACH_PAUSE).await;
+        }
+    }
+
+    /// Runs an operation on every broker that is not fenced. Returns each broker's id and result.
+    pub(super) async fn on_each_broker(
+        &mut self,
+        operation: impl Fn(i32) -> Operation,
+    ) -> Result<Vec<(i32, OperationResult)>, Problem> {
+        let Outcome::Cluster { brokers, .. } = self.read(Operation::Describe { topics: Some(Vec::new()) }).await?
+        else {
+            unreachable!("unexpected outcome of Describe")
+        };
+        let ids = brokers.iter().map(|broker| broker.id);
+        Ok(ids.clone().zip(self.read_all(ids.map(operation)).await).collect())
+    }
+
+    /// Returns the size of each partition's largest replica, among the brokers that lead a partition of `topics`.
+    pub(super) async fn sizes(&mut self, topics: &[Topic]) -> ByPartition<i64> {
+        let operations = by_leader(topics).into_keys().map(|broker| Operation::DescribeSizes { broker });
+        let mut sizes = ByPartition::new();
+        for result in self.read_all(operations).await {
+            let Ok(Outcome::Sizes { partitions }) = result else { continue };
+            for replica in partitions.into_iter().filter(|it| topics.iter().any(|topic| topic.name == it.topic)) {
+                let size = sizes.entry((replica.topic, replica.partition)).or_default();
+                *size = replica.bytes.max(*size);
+            }
+        }
+        sizes
+    }
+
+    /// Looks up an offset in the partitions of `topics`, with one request per leader. The result omits the partitions
+    /// that cannot be read, and has `i64::MAX` for those without a record after a timestamp.
+    pub(super) async fn offsets(&mut self, topics: &[Topic], at: OffsetSpec) -> ByPartition<i64> {
+        let level = IsolationLevel::ReadUncommitted;
+        let lookup = |(broker, partitions)| Operation::ListPartitionOffsets { broker, partitions, at, level };
+        let results = self.read_all(by_leader(topics).into_iter().map(lookup)).await;
+        let offsets = results.into_iter().flat_map(|result| match result {
+            Ok(Outcome::PartitionOffsets { offsets }) => offsets,
+            _ => Vec::new(),
+        });
+        offsets.filter_map(|it| Some(((it.topic, it.partition), it.offset.ok()?.map_or(i64::MAX, |it| it.0)))).collect()
+    }
+
+    /// Describes the topics of these partitions, without their other partitions.
+    pub(super) async fn locate<T>(&mut self, partitions: &ByPartition<T>) -> Result<Vec<Topic>, Problem> {
+        let mut names: Vec<&String> = partitions.keys().map(|(topic, _)| topic).collect();
+        names.dedup();
+        let mut topics = self.topics(Some(names.into_iter().cloned().collect())).await?;
+        for topic in &mut topics {
+            topic.partitions.retain(|it| partitions.contains_key(&(topic.name.clone(), it.partition)));
+        }
+        Ok(topics)
+    }
+
+    /// Reads the committed offsets of each group.
+    pub(super) async fn committed(&mut self, groups: &[&str]) -> Vec<Result<ByPartition<i64>, Failure>> {
+        let operations = groups.iter().map(|group| Operation::GroupPositions { group: (*group).to_owned() });
+        let by_partition = |outcome| {
+            let Outcome::Positions { positions } = outcome else {
+                unreachable!("unexpected outcome of GroupPositions")
+            };
+            positions.into_iter().map(|(topic, partition, offset)| ((topic, partition), offset.0)).collect()
+        };
+        self.read_all(operations).await.into_iter().map(|result| result.map(by_partition)).collect()
+    }
+}
+
+fn by_leader(topics: &[Topic]) -> BTreeMap<i32, Vec<(String, i32)>> {
+    let mut led: BTreeMap<i32, Vec<_>> = BTreeMap::new();
+    for topic in topics {
+        for Partition { partition, leader, .. } in &topic.partitions {
+            let Some(leader) = leader else { continue };
+            led.entry(*leader).or_default().push((topic.name.clone(), *partition));
+        }
+    }
+    led
+}
+
+/// Adds up the values of a topic's partitions. Returns `None` if any is missing.
+pub(super) fn total(values: &ByPartition<i64>, topic: &Topic) -> Option<i64> {
+    let own = values.range((topic.name.clone(), 0)..(topic.name.clone(), topic.partitions.len() as i32));
+    let (count, sum) = own.fold((0, 0_i64), |(count, sum), (_, value)| (count + 1, sum.saturating_add(*value)));
+    (count == topic.partitions.len()).then_some(sum)
+}

@@ -1,0 +1,5 @@
+//! Reads, searches and decodes the records of a topic.
+
+pub(super) mod decode;
+pub(super) mod filter;
+pub(super) mod search;

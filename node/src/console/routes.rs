@@ -1,0 +1,94 @@
+//! Maps paths to pages. A form is posted to the path of the page that shows it.
+
+use axum::http::StatusCode;
+use axum::http::header::CONTENT_TYPE;
+use axum::response::{IntoResponse, Redirect, Response};
+
+use super::context::Cx;
+use super::pages::{
+    cluster, connector_form, connectors, export, group, groups, message, messages, partitions, produce, reset,
+    topic_settings, topics, transactions,
+};
+use super::problem::Problem;
+use super::view::layout::{Reply, View};
+
+pub(super) fn is_download(path: &str) -> bool {
+    matches!(path, "/topic/export" | "/topic/download")
+}
+
+pub(super) async fn get(cx: &Cx, path: &str) -> Response {
+    let (content_type, content) = match path {
+        "/assets/base.css" => ("text/css; charset=utf-8", tidelog_html::STYLESHEET),
+        "/assets/console.css" => ("text/css; charset=utf-8", include_str!("assets/console.css")),
+        "/assets/console.js" => ("text/javascript; charset=utf-8", include_str!("assets/console.js")),
+        "/assets/logo.svg" => ("image/svg+xml", include_str!("assets/logo.svg")),
+        "/topic/export" => return finish(cx, path, export::messages(cx).await),
+        "/topic/download" => return finish(cx, path, export::part(cx).await),
+        _ => return finish(cx, path, show(cx, path).await.map(Reply::from)),
+    };
+    ([(CONTENT_TYPE, content_type)], content).into_response()
+}
+
+async fn show(cx: &Cx, path: &str) -> Result<View, Problem> {
+    match path {
+        "/" => cluster::show(cx).await,
+        "/topics" => topics::list(cx).await,
+        "/topic" => messages::show(cx).await,
+        "/topic/message" => message::show(cx).await,
+        "/topic/partitions" => partitions::show(cx).await,
+        "/topic/settings" => topic_settings::show(cx).await,
+        "/groups" => groups::list(cx).await,
+        "/group" => group::show(cx).await,
+        "/transactions" => transactions::list(cx).await,
+        "/connectors" => connectors::list(cx).await,
+        "/connector" => connectors::show(cx).await,
+        "/topics/new" => topics::form(writable(cx)?),
+        "/topic/produce" => produce::form(writable(cx)?),
+        "/group/reset" => reset::form(writable(cx)?),
+        "/connectors/new" => connectors::choose_class(writable(cx)?).await,
+        "/connector/edit" => connector_form::show(writable(cx)?).await,
+        _ => Err(Problem::not_found("The console has no page at this address.")),
+    }
+}
+
+async fn submit(cx: &Cx, path: &str) -> Result<Reply, Problem> {
+    let cx = writable(cx)?;
+    match path {
+        "/topics/new" => topics::create(cx).await,
+        "/topic/message" => message::resend(cx).await,
+        "/topic/partitions" => partitions::add(cx).await,
+        "/topic/settings" => topic_settings::submit(cx).await,
+        "/topic/produce" => produce::submit(cx).await,
+        "/group" => group::delete(cx).await,
+        "/group/reset" => reset::submit(cx).await,
+        "/connector" => connectors::submit(cx).await,
+        "/connector/edit" => connector_form::submit(cx).await,
+        _ => Err(Problem::not_found("The console has no form at this address.")),
+    }
+}
+
+fn writable(cx: &Cx) -> Result<&Cx, Problem> {
+    let message = "This node was started with --console read-only.";
+    cx.can_write().then_some(cx).ok_or_else(|| Problem::new(StatusCode::FORBIDDEN, "Read-only console", message))
+}
+
+/// Submits a form. If that fails, shows the form again with the error and the user's input.
+pub(super) async fn post(cx: &Cx, path: &str) -> Response {
+    let result = match submit(cx, path).await {
+        Ok(reply) => Ok(reply),
+        Err(problem) => match show(cx, path).await {
+            Ok(view) => Ok(view.with_problem(problem).into()),
+            Err(_) => Err(problem),
+        },
+    };
+    finish(cx, path, result)
+}
+
+pub(super) fn finish(cx: &Cx, path: &str, result: Result<Reply, Problem>) -> Response {
+    match result {
+        Ok(Reply::Page(view)) => view.render(cx, path),
+        Ok(Reply::Redirect(url)) => Redirect::to(&url).into_response(),
+        Ok(Reply::Download(response)) => response,
+        Err(problem) => View::of_problem(problem).render(cx, path),
+    }
+}

@@ -1,0 +1,8 @@
+//! The parts that pages are built from.
+
+pub(super) mod chart;
+pub(super) mod form;
+pub(super) mod format;
+pub(super) mod layout;
+pub(super) mod listing;
+pub(super) mod widgets;

@@ -1,0 +1,73 @@
+//! Calls the REST API of the Connect worker whose connectors the console shows.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use serde_json::Value as Json;
+use tidelog_core::connect::builtin::{Request, Secret};
+use tidelog_core::time::Duration;
+
+use super::problem::Problem;
+use crate::host::run_blocking;
+use crate::web::{UreqClient, json_endpoint};
+
+pub(crate) struct Worker {
+    url: String,
+    headers: Vec<(String, Secret)>,
+    http: Arc<UreqClient>,
+    is_local: bool,
+    /// Whether the worker stores its connectors in topics. The REST API does not tell, so this is unknown for a remote one.
+    pub(super) is_distributed: Option<bool>,
+}
+
+impl Worker {
+    /// The worker at `--connect-url`.
+    pub(crate) fn remote(url: &str) -> Self {
+        let (url, headers) = json_endpoint(url);
+        let http = Arc::new(UreqClient::new(Duration::from_secs(5), Duration::from_secs(30)));
+        Self { url, headers, http, is_local: false, is_distributed: None }
+    }
+
+    /// The worker in this process.
+    pub(crate) fn local(address: SocketAddr, is_distributed: bool) -> Self {
+        Self { is_local: true, is_distributed: Some(is_distributed), ..Self::remote(&format!("http://{address}")) }
+    }
+
+    /// Sends a request, and returns the body of a successful response.
+    ///
+    /// The console has no more rights than its user. It passes on their `authorization` if the worker asks for a password.
+    pub(super) async fn call(
+        &self,
+        method: &'static str,
+        path: &str,
+        body: Option<&Json>,
+        authorization: Option<String>,
+    ) -> Result<Json, Problem> {
+        let (url, body) = (format!("{}{path}", self.url), body.map(Json::to_string).unwrap_or_default().into());
+        let mut request = Request { method, url, headers: self.headers.clone(), body };
+        let (http, is_local) = (Arc::clone(&self.http), self.is_local);
+        let response = run_blocking(move || {
+            let response = http.call(&request, is_local)?;
+            let Some(authorization) = authorization.filter(|_| response.code == 401) else { return Ok(response) };
+            request.headers.retain(|(name, _)| name != "Authorization");
+            request.headers.push(("Authorization".to_owned(), Secret(authorization)));
+            http.call(&request, is_local)
+        });
+        let failed = |why: String| match method == "GET" || path.ends_with("/config/validate") {
+            true => Problem::unavailable(format!("The Connect worker is not available: {why}.")),
+            false => Problem::unknown_outcome(&why),
+        };
+        let response = response.await.map_err(failed)?;
+        let body =
+            if response.body.is_empty() { Some(Json::Null) } else { serde_json::from_slice(&response.body).ok() };
+        let message = body.as_ref().and_then(|body| body["message"].as_str()).map(str::to_owned);
+        let message = message.unwrap_or_else(|| format!("{} returned HTTP {} without JSON", self.url, response.code));
+        match (response.code, body) {
+            (200..300, Some(body)) => Ok(body),
+            (401, _) => Err(Problem::unauthorized("Log in with the user and password of the Connect worker.")),
+            (404, _) => Err(Problem::not_found(message)),
+            (400..500, _) => Err(Problem::invalid(message)),
+            _ => Err(failed(message)),
+        }
+    }
+}
