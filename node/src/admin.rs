@@ -25,8 +25,8 @@ const UNRESPONSIVE: &str = "the broker is not responding";
 /// How long a client may take to send its request, and separately to read the response.
 const TRANSFER_MAX: Duration = Duration::from_secs(4);
 
-/// Takes over a connection whose request is for none of the [`ROUTES`], with the bytes that have been read. It gives the
-/// connection back if it has too many.
+/// Takes over a connection whose request is for none of the [`ROUTES`], with the bytes that have been read. It gives
+/// the connection back if it has too many.
 pub(crate) type Fallback = Box<dyn Fn(TcpStream, &[u8]) -> Option<TcpStream> + Send + Sync>;
 
 /// A path that the admin port serves with GET.

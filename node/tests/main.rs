@@ -6,6 +6,7 @@ mod commands;
 mod common;
 mod connect_cluster;
 mod connections;
+mod console;
 mod data_directory;
 mod disk_commands;
 mod edited_files;

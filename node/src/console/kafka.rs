@@ -119,7 +119,7 @@ impl Client<'_> {
         if id.is_empty() || topic.id.to_string() == id { Ok(topic) } else { Err(Problem::recreated_topic(name)) }
     }
 
-    /// Waits briefly until a topic has at least `count` partitions, all with a leader, so that the next page shows them.
+    /// Waits briefly until a topic has at least `count` partitions, all with a leader, for the next page to show.
     pub(super) async fn await_leaders(&mut self, name: &str, count: usize) {
         let is_ready = |it: Topic| it.partitions.len() >= count && it.partitions.iter().all(|it| it.leader.is_some());
         let started = Instant::now();

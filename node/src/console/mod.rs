@@ -1,7 +1,7 @@
 //! The web console: HTML pages on the admin port that show and change the cluster.
 //!
-//! The console is an ordinary Kafka client on a thread of its own, so a slow page cannot hold up the broker or its health
-//! checks. Pages are rendered on the server and work without scripts. A GET request changes nothing.
+//! The console is an ordinary Kafka client on a thread of its own, so a slow page cannot hold up the broker or its
+//! health checks. Pages are rendered on the server and work without scripts. A GET request changes nothing.
 
 mod activity;
 mod context;

@@ -16,7 +16,7 @@ pub(crate) struct Worker {
     headers: Vec<(String, Secret)>,
     http: Arc<UreqClient>,
     is_local: bool,
-    /// Whether the worker stores its connectors in topics. The REST API does not tell, so this is unknown for a remote one.
+    /// Whether the worker stores its connectors in topics. The REST API of a remote worker does not report this.
     pub(super) is_distributed: Option<bool>,
 }
 
@@ -35,7 +35,7 @@ impl Worker {
 
     /// Sends a request, and returns the body of a successful response.
     ///
-    /// The console has no more rights than its user. It passes on their `authorization` if the worker asks for a password.
+    /// The console has no more rights than its user. It passes on their `authorization` if the worker requires one.
     pub(super) async fn call(
         &self,
         method: &'static str,

@@ -13,8 +13,9 @@ use crate::metrics::{METRICS, Metric, connect};
 fn metrics_page_is_current() {
     let mut page = Page::new("Metrics and health checks", "node/src/admin.rs and node/src/metrics");
     page.block(
-        "A broker serves health checks and metrics over HTTP if it is started with `--admin-listen HOST:PORT`. The \
-         port has no authentication or TLS. [Operations](../operations.md#what-to-alert-on) lists what to alert on.",
+        "A broker serves health checks and metrics over HTTP on `--admin-listen HOST:PORT`, which is 127.0.0.1:9080 by \
+         default in a single-node cluster. These routes have no authentication or TLS. \
+         [Operations](../operations.md#what-to-alert-on) lists what to alert on.",
     );
     page.block("```sh\ntidelog node --admin-listen 127.0.0.1:9644 &\ncurl http://127.0.0.1:9644/metrics\n```");
 
@@ -24,9 +25,9 @@ fn metrics_page_is_current() {
         ROUTES.iter().map(|route| [format!("`GET {}`", route.path), escape(route.doc)]),
     );
     page.block(format!(
-        "Each route waits up to {} seconds for the broker's event loop. Other paths return 404, and other methods \
-         return 405. While a full disk keeps a node from starting, `/livez` returns 200 and every other request \
-         returns 503.",
+        "Each route waits up to {} seconds for the broker's event loop. Other methods return 405. Other paths belong \
+         to the [web console](../console.md), or return 404 without one. While a full disk keeps a node from starting, \
+         `/livez` returns 200 and every other request returns 503.",
         HEALTH_WAIT_MAX.as_secs()
     ));
 

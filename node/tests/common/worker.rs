@@ -41,14 +41,19 @@ impl Worker {
 
     /// Starts the process and waits until it is ready. The arguments follow `--connect worker.properties`.
     pub(crate) fn start(&mut self, arguments: &[&str]) {
+        let process = self.spawn(arguments);
+        let mut banner = String::new();
+        BufReader::new(process.stdout.as_mut().expect("piped")).read_line(&mut banner).expect("text");
+        assert!(!banner.is_empty(), "the broker exited during startup: {}", self.log());
+    }
+
+    /// Like [`Self::start`], but does not wait.
+    pub(crate) fn spawn(&mut self, arguments: &[&str]) -> &mut Child {
         let log = File::options().create(true).append(true).open(self.path("log")).expect("the directory is writable");
         let mut command = self.command(&["node", "--data-dir=data", &format!("--listen={}", self.broker)]);
         command.args(["--config=group.initial.rebalance.delay.ms=0", "--config=offsets.topic.num.partitions=1"]);
         command.args(["--connect", "worker.properties"]).args(arguments).stderr(log);
-        let process = self.process.insert(command.spawn().expect("tidelog starts"));
-        let mut banner = String::new();
-        BufReader::new(process.stdout.as_mut().expect("piped")).read_line(&mut banner).expect("text");
-        assert!(!banner.is_empty(), "the broker exited during startup: {}", self.log());
+        self.process.insert(command.spawn().expect("tidelog starts"))
     }
 
     pub(crate) fn kill(&mut self) {

@@ -43,7 +43,7 @@ struct Export {
 }
 
 impl Export {
-    /// Returns the next lines, or `None` at the end. It holds a client only while it reads, not while the user downloads.
+    /// Returns the next lines, or `None` at the end. Between calls it holds no client, however slow the download.
     async fn next(&mut self) -> Result<Option<String>, Problem> {
         if self.search.is_complete {
             self.partitions.start = self.partitions.start.saturating_add(PARTITIONS_MAX);

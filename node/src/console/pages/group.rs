@@ -79,11 +79,13 @@ fn offsets(
                 }
                 td.number { (or_dash(committed.get(key))) }
                 td.number { @match ends.get(key) { Some(end) => (end), None => span.badge.error { "unavailable" } } }
-                td.name { (or_dash(owner.map(|member| escape(member.instance.as_ref().unwrap_or(&member.id))))) }
+                td.name title=[owner.map(|member| escape(&member.id))] {
+                    (or_dash(owner.map(|member| escape(member.instance.as_ref().unwrap_or(&member.client_id)))))
+                }
             }
         }
     };
-    let columns = ["Topic", "#Partition", "#Lag", "#Committed offset", "#End offset", "Member"];
+    let columns = ["Topic", "#Partition", "#Lag", "#Committed offset", "#End offset", "Consumer"];
     Ok(card("Partitions", html! { (table(&columns, rows, "The group has no committed offsets.")) (pager) }))
 }
 

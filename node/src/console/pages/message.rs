@@ -8,10 +8,11 @@ use super::produce::send;
 use crate::console::context::Cx;
 use crate::console::params::{Params, url};
 use crate::console::problem::Problem;
-use crate::console::records::decode::{Decoded, FORMATS};
+use crate::console::records::decode::{Decoded, FORMATS, Kind};
 use crate::console::records::search::read_one;
 use crate::console::view::form::input;
 use crate::console::view::format::{bytes, count, time};
+use crate::console::view::json::highlight;
 use crate::console::view::layout::{Reply, View};
 use crate::console::view::widgets::{card, stat, table};
 
@@ -84,10 +85,13 @@ fn part(query: &Params, title: &str, data: Option<&[u8]>) -> Markup {
                 h2 { (title) }
                 span.badge.info { (decoded.label()) }
                 span.muted { (bytes(data.len() as i64)) }
-                @if decoded.is_cut { span.badge.warn { "only the first " (bytes(SHOWN_BYTES_MAX as i64)) " are shown" } }
+                @if decoded.is_cut { span.badge.warn { "only the first " (bytes(SHOWN_BYTES_MAX as i64)) } }
                 a href=(query.url("/topic/download", &[("part", &part)])) { "Download " (part) }
             }
-            pre.(part) tabindex="0" { code { (escape_block(&decoded.block())) } }
+            pre.(part).dump[decoded.kind == Kind::Hex] tabindex="0" {
+                @let text = escape_block(&decoded.block());
+                code { @if decoded.kind == Kind::Json { (highlight(&text)) } @else { (text) } }
+            }
         }
     }
 }

@@ -30,7 +30,7 @@ pub(in crate::console) fn form(cx: &Cx) -> Result<View, Problem> {
 fn page(cx: &Cx, preview: Markup) -> Result<View, Problem> {
     let body = html! {
         form.toolbar method="post" {
-            (input(&cx.form, "Topic", "topic", "All with offsets"))
+            (input(&cx.form, "Topic", "topic", "All"))
             (input(&cx.form, "Partitions", "partition", "All"))
             (select(&cx.form, "Reset to", "to", &TARGETS))
             (input(&cx.form, "Offset", "offset", ""))
@@ -137,9 +137,7 @@ fn preview(group: &str, planned: &ByPartition<i64>, committed: &ByPartition<i64>
         @for ((key, offset), range) in planned.iter().zip(ranges.values()) {
             @let (topic, partition) = key;
             tr {
-                td.name { (topic) }
-                td.number { (partition) }
-                td.number { (range.start()) " to " (range.end()) }
+                td { (topic) "-" (partition) }
                 td.number { (or_dash(committed.get(key))) }
                 td.number {
                     input.number name={ "new." (partition) "." (topic) } value=(offset) required pattern="[0-9]+"
@@ -153,12 +151,13 @@ fn preview(group: &str, planned: &ByPartition<i64>, committed: &ByPartition<i64>
                         Some(back) => span.badge.info { "reads " (count(back.unsigned_abs())) " again" },
                     }
                 }
+                td.number { (range.start()) " to " (range.end()) }
             }
         }
     };
     html! {
         form.card method="post" {
-            (table(&["Topic", "#Partition", "#Log", "#Committed offset", "#New offset", "Effect"], rows, ""))
+            (table(&["Partition", "#Committed", "#New offset", "Effect", "#Log"], rows, ""))
             div.footer.sticky {
                 span.muted { "This is a preview." }
                 a.button href=(named("/group", group)) { "Cancel" }

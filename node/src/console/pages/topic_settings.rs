@@ -11,6 +11,10 @@ use crate::console::view::form::{deletion, hidden};
 use crate::console::view::format::{bytes, duration};
 use crate::console::view::layout::{Reply, View};
 
+/// The configs that are changed most often. They come right after those that the topic sets.
+const COMMON: [&str; 5] =
+    ["cleanup.policy", "max.message.bytes", "min.insync.replicas", "retention.bytes", "retention.ms"];
+
 pub(in crate::console) async fn show(cx: &Cx) -> Result<View, Problem> {
     let (name, mut client) = (cx.name()?, cx.client().await?);
     let id = client.topic(name, cx.form.text("id")).await?.id.to_string();
@@ -18,7 +22,7 @@ pub(in crate::console) async fn show(cx: &Cx) -> Result<View, Problem> {
     let Outcome::TopicConfigs { mut entries, overrides } = outcome else {
         unreachable!("unexpected outcome of DescribeTopicConfigs")
     };
-    entries.sort_by_key(|entry| (!overrides.contains(&entry.name), entry.name.clone()));
+    entries.sort_by_key(|it| (!overrides.contains(&it.name), !COMMON.contains(&it.name.as_str()), it.name.clone()));
     let (main, others): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| {
         overrides.contains(&entry.name) || definition(&entry.name).is_none_or(|it| it.standing == Support::Effective)
     });
@@ -31,7 +35,7 @@ pub(in crate::console) async fn show(cx: &Cx) -> Result<View, Problem> {
                 @for entry in others { (setting(cx, entry, false)) }
             }
             @if cx.can_write() {
-                div.footer.sticky { span.muted { "An empty field uses the default." } button.primary { "Save changes" } }
+                div.footer.sticky { span.muted { "Empty fields use the default." } button.primary { "Save changes" } }
             }
         }
         @if cx.can_write() { (deletion("topic", name, &id, "This deletes all of its messages and cannot be undone.")) }

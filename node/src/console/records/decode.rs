@@ -1,7 +1,5 @@
 //! Turns the bytes of a key, value or header into text.
 
-use std::fmt::Write as _;
-
 use serde::de::IgnoredAny;
 
 /// The `format` parameter's values and their labels.
@@ -11,7 +9,7 @@ pub(in crate::console) const FORMATS: [(&str, &str); 5] =
 const INDENT_MAX: usize = 16;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Kind {
+pub(in crate::console) enum Kind {
     Json,
     Text,
     Hex,
@@ -19,7 +17,7 @@ enum Kind {
 
 /// The start of some bytes, and how to show it.
 pub(in crate::console) struct Decoded<'a> {
-    kind: Kind,
+    pub(in crate::console) kind: Kind,
     schema_id: Option<u32>,
     shown: &'a [u8],
     pub(in crate::console) is_cut: bool,
@@ -84,9 +82,8 @@ impl<'a> Decoded<'a> {
 }
 
 fn hex(bytes: &[u8]) -> String {
-    let mut text = String::new();
-    bytes.iter().for_each(|byte| write!(text, "{byte:02x} ").expect("writing to a String cannot fail"));
-    text
+    let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value)]);
+    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15), ' ']).collect()
 }
 
 /// Changes only the whitespace of valid JSON or of its start. Parsing would round numbers and drop repeated keys.

@@ -25,6 +25,7 @@ const SEARCH_TIME_MAX: Duration = Duration::from_millis(100);
 pub(in crate::console) struct Search {
     topic: String,
     filter: Filter,
+    time_max: Duration,
     pub(in crate::console) scan: Scan,
     /// The number of records that the filter has seen.
     pub(in crate::console) scanned: u64,
@@ -66,7 +67,17 @@ impl Search {
     }
 
     fn of(selection: Selection, filter: Filter) -> Self {
-        Self { topic: selection.topic.clone(), filter, scan: Scan::new(selection), scanned: 0, is_complete: false }
+        // A tail skips what it has no time for, so it gets the longer limit too.
+        let time_max =
+            if matches!(filter, Filter::All) || selection.after.is_some() { TIME_MAX } else { SEARCH_TIME_MAX };
+        Self {
+            topic: selection.topic.clone(),
+            filter,
+            time_max,
+            scan: Scan::new(selection),
+            scanned: 0,
+            is_complete: false,
+        }
     }
 
     /// Returns up to `count` further matches. It exceeds its limits only until the cursor has moved.
@@ -75,7 +86,7 @@ impl Search {
         client: &mut Client<'_>,
         count: usize,
     ) -> Result<Vec<Consumed>, Problem> {
-        let deadline = Instant::now() + if matches!(self.filter, Filter::All) { TIME_MAX } else { SEARCH_TIME_MAX };
+        let deadline = Instant::now() + self.time_max;
         let bytes_max = self.scan.bytes_read() + BYTES_MAX;
         let (mut found, mut remaining_max, mut is_exhausted) = (Vec::new(), self.scan.remaining(), false);
         while found.len() < count {

@@ -18,7 +18,9 @@ pub(in crate::console) fn input(values: &Params, label: &str, name: &str, placeh
 pub(in crate::console) fn textarea(values: &Params, label: &str, name: &str, rows: u8, placeholder: &str) -> Markup {
     // The HTML parser drops a line feed at the start, so this adds one to protect that of the value.
     let control = html! {
-        textarea #(name) name=(name) rows=(rows) placeholder=(placeholder) spellcheck="false" { "\n" (values.text(name)) }
+        textarea #(name) name=(name) rows=(rows) placeholder=(placeholder) spellcheck="false" {
+            "\n" (values.text(name))
+        }
     };
     field(label, name, control)
 }

@@ -3,6 +3,7 @@
 pub(super) mod chart;
 pub(super) mod form;
 pub(super) mod format;
+pub(super) mod json;
 pub(super) mod layout;
 pub(super) mod listing;
 pub(super) mod widgets;

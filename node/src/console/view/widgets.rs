@@ -22,8 +22,8 @@ pub(in crate::console) fn stat(label: &str, value: impl Render) -> Markup {
     html! { div { dt { (label) } dd { (value) } } }
 }
 
-/// A table that scrolls sideways by itself, or the text `empty` if there are no rows. A column whose heading starts with
-/// `#` holds numbers.
+/// A table that scrolls sideways by itself, or the text `empty` if there are no rows. A column whose heading starts
+/// with `#` holds numbers.
 pub(in crate::console) fn table(columns: &[&str], rows: Markup, empty: &str) -> Markup {
     html! {
         @if rows.0.is_empty() {

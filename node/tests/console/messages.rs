@@ -1,0 +1,138 @@
+//! Paging, searching and exporting messages, and the changes that depend on a topic's offsets or id.
+
+use std::collections::BTreeSet;
+
+use super::fixture::Console;
+use crate::released::process::eventually;
+
+/// Follows the pages to the end, and returns the cells of one column.
+fn column(console: &Console, query: &str, name: &str) -> Vec<String> {
+    let load = |path: &str| console.get(path).shows(200, "");
+    let pages = std::iter::successors(Some(load(&format!("/topic?{query}"))), |page| Some(load(&page.next()?)));
+    pages.flat_map(|page| page.between(&format!("<td class=\"mono {name}\">"), "</td>")).collect()
+}
+
+#[test]
+fn pages_of_a_compacted_topic_have_each_record_once() {
+    let console = Console::start(&["--config=log.retention.check.interval.ms=100"]);
+    let form = "name=t&partitions=1&policy=compact&settings=segment.bytes=1048576%0D%0Amin.cleanable.dirty.ratio=0.01";
+    console.post("/topics/new", form).shows(303, "");
+    let key = |number: u32| if number.is_multiple_of(25) { number.to_string() } else { "hot".to_owned() };
+    let lines: String = (0..3_300).map(|number| format!("{}:{:1000}\n", key(number), number)).collect();
+    console.run("produce t --key-separator :", &lines);
+    eventually(|| console.get("/topic/message?name=t&partition=0&offset=1").check(404, "compaction"));
+    let lasting = |query| column(&console, query, "key").into_iter().filter(|key| key != "hot").collect::<Vec<_>>();
+    let mut expected: Vec<_> = (0..3_300).step_by(25).map(key).collect();
+    assert_eq!(lasting("name=t&from=oldest"), expected);
+    expected.reverse();
+    assert_eq!(lasting("name=t"), expected);
+}
+
+#[test]
+fn page_reads_256_partitions_and_an_export_reads_all() {
+    let console = Console::start(&[]);
+    console.run("topic create t --partitions 260", "");
+    console.run("produce t --key-separator :", &(0..600).map(|number| format!("{number}:v\n")).collect::<String>());
+    console.get("/topic?name=t").shows(200, "partition=256-259");
+    let keys = ["name=t", "name=t&partition=256-259"].map(|query| column(&console, query, "key")).concat();
+    assert_eq!((keys.len(), BTreeSet::from_iter(&keys).len()), (600, 600));
+    let export = console.get("/topic/export?name=t").shows(200, "attachment; filename=\"t.jsonl\"");
+    let mut exported: Vec<_> = export.text.lines().filter(|line| line.starts_with('{')).collect();
+    exported.sort_unstable();
+    let consumed = console.run("consume t --from-beginning --exit-at-end --json", "");
+    assert_eq!(exported, Vec::from_iter(BTreeSet::from_iter(consumed.lines())));
+}
+
+#[test]
+fn search_matches_text_patterns_and_fields() {
+    let console = Console::start(&[]);
+    console.run("topic create t", "");
+    for form in [
+        r#"key=a&value={"id":9007199254740993,"items":[{"price":1.0}],"port":"Brest"}"#,
+        r#"key=b&value={"id":9007199254740992}&headers=trace=x.1"#,
+        "key=c&tombstone=on",
+        "key=d&value=",
+    ] {
+        console.post("/topic/produce?name=t", form).shows(303, "done=produced");
+    }
+    for (search, keys) in [
+        ("q=BREST", "a"),
+        ("q=x.", "b"),
+        ("match=regex&q=^[cd]$", "dc"),
+        ("match=field&q=id=9007199254740993", "a"),
+        ("match=field&q=value.items[0].price==1", "a"),
+        ("match=field&q=port=%22Brest%22", "a"),
+        ("match=field&q=headers.trace=x.1", "b"),
+        ("match=field&q=value=null", "c"),
+        ("match=field&q=value=", "d"),
+        ("match=field&q=key=b", "b"),
+        ("from=offset&offset=-9223372036854775808", "abcd"),
+        ("from=offset&offset=9223372036854775807", ""),
+        ("from=time&time=2999-01-01", ""),
+    ] {
+        assert_eq!(column(&console, &format!("name=t&{search}"), "key").concat(), keys, "{search}");
+    }
+    console.get("/topic?name=t").shows(200, ">null<").shows(200, ">empty<");
+    for invalid in ["cursor=x", "partition=2147483647", "partition=-1", "from=time", "match=regex&q=(a{999}){999}"] {
+        console.get(&format!("/topic?name=t&{invalid}")).shows(400, "Invalid");
+    }
+    console.post("/topic/produce?name=t", "value=!&value-as=base64").shows(400, "Invalid base64");
+    console.post("/topic/produce?name=t", &format!("value={}", "x".repeat(2 << 20))).shows(400, "MESSAGE_TOO_LARGE");
+}
+
+#[test]
+fn hundred_tails_each_get_a_new_message_once_while_probes_respond() {
+    let console = Console::start(&[]);
+    console.run("produce t", "old\n");
+    let tail = console.get("/topic?name=t&live=1").next().expect("a tail continues");
+    console.run("produce t", "new\n");
+    std::thread::scope(|scope| {
+        for _ in 0..100 {
+            scope.spawn(|| {
+                let page = eventually(|| console.get(&tail).check(200, ">new<"));
+                assert!(!page.text.contains(">old<") && !console.get(&page.next().unwrap()).text.contains(">new<"));
+                console.get("/livez").shows(200, "ok");
+            });
+        }
+    });
+}
+
+#[test]
+fn cursors_and_forms_of_a_deleted_topic_do_not_apply_to_its_successor() {
+    let console = Console::start(&[]);
+    console.run("produce t", "old\n");
+    let tail = console.get("/topic?name=t&live=1").next().expect("a tail continues");
+    let id = console.get("/topic/settings?name=t").between("name=\"id\" value=\"", "\"").remove(0);
+    let delete = || console.post("/topic/settings?name=t", &format!("do=delete&confirm=t&id={id}"));
+    delete().shows(303, "done=deleted");
+    console.run("produce t", "new\n");
+    let resend = console.post(&format!("/topic/message?name=t&partition=0&offset=0&id={id}"), "topic=");
+    for page in [console.get(&tail), delete(), resend] {
+        page.shows(404, "deleted and created again");
+    }
+    assert_eq!(column(&console, "name=t", "value"), ["new"]);
+}
+
+#[test]
+fn reset_preview_stays_within_the_log() {
+    let console = Console::start(&[]);
+    console.run("produce a.b", &"v\n".repeat(10));
+    console.run("group reset-offsets g --topic a.b --to-offset 4 --execute", "");
+    for (to, offset) in [
+        ("earliest", 0),
+        ("latest&topic=a.b", 10),
+        ("offset&offset=99", 10),
+        ("shift&shift=-3", 1),
+        ("shift&shift=9223372036854775807", 10),
+        ("time&time=2000-01-01+12:00", 0),
+        ("time&time=2999-01-01", 10),
+    ] {
+        console
+            .post("/group/reset?name=g", &format!("to={to}"))
+            .shows(200, &format!("\"new.0.a.b\" value=\"{offset}\""));
+    }
+    console.get("/group?name=g").shows(200, "Total lag</dt><dd>6<");
+    console.post("/group/reset?name=g", "do=commit&new.0.a.b=9").shows(303, "");
+    console.get("/group?name=g").shows(200, "Total lag</dt><dd>1<");
+    console.get("/group?name=other").shows(404, "other");
+}

@@ -1,0 +1,7 @@
+//! The web console over plain HTTP. `.ci/browser` tests its forms and its script in a browser.
+
+mod access;
+mod availability;
+mod connectors;
+mod fixture;
+mod messages;
