@@ -1,11 +1,13 @@
 //! Builds the requests and record batches that the benchmarks send.
 
+use std::ops::Range;
+
 use bytes::Bytes;
 use tidelog_core::kafka::batch::Builder;
 use tidelog_core::kafka::messages::{
     CreatableTopic, CreateTopicsRequest, FetchPartition, FetchRequest, FetchTopic, ListOffsetsPartition,
-    ListOffsetsRequest, ListOffsetsTopic, MetadataRequest, MetadataRequestTopic, PartitionProduceData, ProduceRequest,
-    TopicProduceData,
+    ListOffsetsRequest, ListOffsetsTopic, MetadataRequest, MetadataRequestTopic, OffsetCommitRequest,
+    OffsetCommitRequestPartition, OffsetCommitRequestTopic, PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use tidelog_core::kafka::{RequestBody, RequestHeader, encode_request};
 use tidelog_core::time::Timestamp;
@@ -181,6 +183,18 @@ pub fn fetch_many(topic: &str, partition: i32, offset: i64, max_bytes: i32) -> R
         }],
         ..FetchRequest::default()
     })
+}
+
+/// Builds a request that commits offset 1 in these partitions, for a group without members.
+pub fn commit(group: &str, topic: &str, partitions: Range<i32>) -> OffsetCommitRequest {
+    let offset =
+        |partition_index| OffsetCommitRequestPartition { partition_index, committed_offset: 1, ..Default::default() };
+    let topic = OffsetCommitRequestTopic {
+        name: topic.to_owned(),
+        partitions: partitions.map(offset).collect(),
+        ..Default::default()
+    };
+    OffsetCommitRequest { group_id: group.to_owned(), generation_id: -1, topics: vec![topic], ..Default::default() }
 }
 
 /// Builds a ListOffsets request for the end offset of partition 0.

@@ -23,19 +23,10 @@ fn names(numbers: Range<usize>) -> Vec<String> {
 }
 
 fn commit(group: &str, member: Option<&Member>, partitions: Range<i32>) -> RequestBody {
-    let offset =
-        |partition_index| OffsetCommitRequestPartition { partition_index, committed_offset: 1, ..Default::default() };
-    let topic = OffsetCommitRequestTopic {
-        name: WIDE.to_owned(),
-        partitions: partitions.map(offset).collect(),
-        ..Default::default()
-    };
     RequestBody::OffsetCommit(OffsetCommitRequest {
-        group_id: group.to_owned(),
         generation_id: member.map_or(-1, |member| member.generation),
         member_id: member.map(|member| member.id.clone()).unwrap_or_default(),
-        topics: vec![topic],
-        ..Default::default()
+        ..requests::commit(group, WIDE, partitions)
     })
 }
 
