@@ -10,6 +10,10 @@ pub fn strict(text: &str) -> String {
     let mut comma = None;
     while let Some(first) = rest.chars().next() {
         let blank = blank_length(rest, first);
+        if blank.is_none() && rest.starts_with("/*") {
+            // The parser rejects an unterminated comment. Searching for the end of each later one would be quadratic.
+            return json + rest;
+        }
         let length = blank.unwrap_or_else(|| if first == '"' { string_length(rest) } else { first.len_utf8() });
         let (token, after) = rest.split_at(length);
         if blank.is_some() {
@@ -31,7 +35,6 @@ fn blank_length(text: &str, first: char) -> Option<usize> {
     if first == '#' || text.starts_with("//") {
         Some(text.find(['\n', '\r']).unwrap_or(text.len()))
     } else if let Some(comment) = text.strip_prefix("/*") {
-        // An unterminated comment is left for the parser to reject.
         Some(comment.find("*/").map_or(0, |end| end + "/**/".len())).filter(|length| *length > 0)
     } else {
         is_blank(first).then(|| first.len_utf8())
@@ -61,7 +64,7 @@ mod tests {
 
     #[test]
     fn strings_and_unterminated_tokens_are_not_changed() {
-        for json in [r##"{"a\"//": "http://h/#x,}", "b": "\\", "c": "/* */"}"##, "{\"open", "{} /* open"] {
+        for json in [r##"{"a\"//": "http://h/#x,}", "b": "\\", "c": "/* */"}"##, "{\"open", "{} /* open [1,]"] {
             assert_eq!(strict(json), json);
         }
     }

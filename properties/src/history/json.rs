@@ -62,7 +62,7 @@ impl History {
 
     /// Parses a history from JSON lines. Skips blank lines, comments, trailing commas and byte order marks.
     pub fn from_json_lines(text: &str) -> Result<Self, ReadError> {
-        let lines = (1u64..).zip(tidelog_text::lines(text).map(without_comments));
+        let lines = (1u64..).zip(tidelog_text::lines(text).map(tidelog_text::json::strict));
         let mut lines = lines.filter(|(_, line)| !line.trim().is_empty());
         let (_, header) = lines.next().ok_or(ReadError::NoHeader)?;
         let header: Header = serde_json::from_str(&header).map_err(|_| ReadError::NoHeader)?;
@@ -107,13 +107,6 @@ impl History {
             }
         }
     }
-}
-
-/// Removes comments and trailing commas. That scans the line once for each unterminated `/*`, so a line with many of
-/// them goes to the parser unchanged.
-fn without_comments(line: &str) -> String {
-    let after_last_comment = line.rsplit("*/").next().unwrap_or(line);
-    if after_last_comment.matches("/*").count() > 8 { line.to_owned() } else { tidelog_text::json::strict(line) }
 }
 
 fn push_line(text: &mut String, value: &impl Serialize) {
