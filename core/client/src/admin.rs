@@ -9,6 +9,7 @@ use super::api::{
 use super::connections::Outgoing;
 use super::coordinator::CoordinatorKey;
 use super::groups::{self, GroupRequest};
+use super::limits::FETCH_VERSION_WITH_NAMES;
 use super::reads::{self, ReadRequest};
 use super::replies::{AdminReply, classify_error, incomplete_response};
 use super::topics::{self, TopicRequest};
@@ -122,6 +123,9 @@ impl AdminRequest {
             Operation::ListPartitionOffsets { broker, partitions, at, level } => {
                 Self::Read(ReadRequest::Offsets { broker, partitions, timestamp: code_of(at), level })
             }
+            Operation::ReadWatermarks { broker, partitions } => {
+                Self::Read(ReadRequest::Watermarks { broker, partitions })
+            }
             Operation::ScanFetch { request } => Self::Read(ReadRequest::Fetch(request)),
             other => unreachable!("{other:?} is not a single admin request"),
         }
@@ -172,7 +176,11 @@ impl AdminRequest {
         match self {
             Self::Group(GroupRequest::List { broker })
             | Self::Topic(TopicRequest::Sizes { broker })
-            | Self::Read(ReadRequest::Offsets { broker, .. } | ReadRequest::Fetch(ScanFetch { broker, .. }))
+            | Self::Read(
+                ReadRequest::Offsets { broker, .. }
+                | ReadRequest::Watermarks { broker, .. }
+                | ReadRequest::Fetch(ScanFetch { broker, .. }),
+            )
             | Self::Transaction(TransactionRequest::List { broker, .. }) => Some(*broker),
             _ => None,
         }
@@ -194,6 +202,9 @@ pub(super) fn encode(request: &AdminRequest, leader_epoch: i32, timeout: Duratio
     match request {
         AdminRequest::Group(request) => Outgoing { version_max: groups::version_max(request), ..outgoing },
         AdminRequest::Transaction(request) => Outgoing { version_min: request.version_min(), ..outgoing },
+        AdminRequest::Read(ReadRequest::Watermarks { .. }) => {
+            Outgoing { version_max: FETCH_VERSION_WITH_NAMES, ..outgoing }
+        }
         _ => outgoing,
     }
 }

@@ -14,9 +14,6 @@ use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::messages::{FetchPartition, FetchRequest, FetchTopic, PartitionData};
 use tidelog_protocol::time::{Duration, Instant};
 
-/// The last Fetch version that identifies topics by name. Later versions use topic ids (KIP-516).
-const VERSION_WITH_NAMES: i16 = 12;
-
 #[derive(Debug)]
 struct InFlightRequest {
     node: Node,
@@ -81,7 +78,7 @@ impl Fetcher {
                     None => {
                         let topic_id = metadata.topic_id(topic).unwrap_or(TopicId::ZERO);
                         if topic_id == TopicId::ZERO {
-                            version_max = VERSION_WITH_NAMES;
+                            version_max = limits::FETCH_VERSION_WITH_NAMES;
                         }
                         topics.push(FetchTopic { topic: topic.clone(), topic_id, partitions: vec![part] });
                     }

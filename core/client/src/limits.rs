@@ -26,3 +26,5 @@ pub(super) const CANDIDATES_MAX: usize = 3;
 pub(super) const MISSING_TOPIC_REFRESH_MAX: Duration = Duration::from_secs(5);
 /// The maximum length of a string in a request, as limited by non-flexible protocol versions.
 pub(super) const STRING_BYTES_MAX: usize = i16::MAX as usize;
+/// The last Fetch version that identifies topics by name. Later versions use topic ids (KIP-516).
+pub(super) const FETCH_VERSION_WITH_NAMES: i16 = 12;

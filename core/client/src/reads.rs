@@ -20,6 +20,7 @@ const DECODED_BYTES_MAX: usize = 16 * 1024 * 1024;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum ReadRequest {
     Offsets { broker: i32, partitions: Vec<(String, i32)>, timestamp: i64, level: IsolationLevel },
+    Watermarks { broker: i32, partitions: Vec<(String, i32, i32)> },
     Fetch(ScanFetch),
 }
 
@@ -37,6 +38,7 @@ pub(super) fn to_body(request: &ReadRequest) -> RequestBody {
             });
             ListOffsetsRequest { replica_id: -1, isolation_level: level.code(), topics: topics.collect() }.into()
         }
+        ReadRequest::Watermarks { partitions, .. } => watermarks_request(partitions).into(),
         ReadRequest::Fetch(ScanFetch { topic, topic_id, level, partitions, .. }) => {
             let partitions = partitions.iter().map(|&(partition, fetch_offset, partition_max_bytes)| FetchPartition {
                 partition,
@@ -63,6 +65,35 @@ pub(super) fn to_body(request: &ReadRequest) -> RequestBody {
     }
 }
 
+/// Fetches beyond the end of the current leader epoch. The leader responds at once that the logs diverge (KIP-595),
+/// with its watermarks and without records.
+fn watermarks_request(partitions: &[(String, i32, i32)]) -> FetchRequest {
+    let probe = |&(_, partition, last_fetched_epoch): &(String, i32, i32)| FetchPartition {
+        partition,
+        current_leader_epoch: -1,
+        fetch_offset: i64::MAX,
+        last_fetched_epoch,
+        ..FetchPartition::default()
+    };
+    let topics = partitions.chunk_by(|a, b| a.0 == b.0).map(|same| FetchTopic {
+        topic: same[0].0.clone(),
+        partitions: same.iter().map(probe).collect(),
+        ..FetchTopic::default()
+    });
+    FetchRequest { topics: topics.collect(), ..FetchRequest::default() }
+}
+
+fn watermarks(response: &FetchResponse) -> Outcome {
+    // At a feature level without leader epochs the offset is out of range instead, and the watermarks are valid too.
+    let from_leader = [ErrorCode::None, ErrorCode::OffsetOutOfRange].map(ErrorCode::code);
+    let partitions = response.responses.iter().flat_map(|topic| {
+        let valid = topic.partitions.iter().filter(|it| from_leader.contains(&it.error_code) && it.high_watermark >= 0);
+        valid
+            .map(|it| (topic.topic.clone(), it.partition_index, Offset(it.log_start_offset)..Offset(it.high_watermark)))
+    });
+    Outcome::Watermarks { partitions: partitions.collect() }
+}
+
 pub(super) fn interpret(request: &ReadRequest, body: &ResponseBody) -> AdminReply {
     match (request, body) {
         (ReadRequest::Offsets { .. }, ResponseBody::ListOffsets(response)) => {
@@ -75,6 +106,7 @@ pub(super) fn interpret(request: &ReadRequest, body: &ResponseBody) -> AdminRepl
             });
             AdminReply::Done(Outcome::PartitionOffsets { offsets: offsets.collect() })
         }
+        (ReadRequest::Watermarks { .. }, ResponseBody::Fetch(response)) => AdminReply::Done(watermarks(response)),
         (ReadRequest::Fetch(fetch), ResponseBody::Fetch(response)) => {
             classify_error(response.error_code, None, &fetch.topic, true)
                 .unwrap_or_else(|| AdminReply::Done(Outcome::ScanFetched { response: chunks(fetch, response) }))

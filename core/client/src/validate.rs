@@ -52,6 +52,7 @@ pub(super) fn validate(operation: &Operation) -> Option<Failure> {
         }
         Operation::StartMembership { config } => check_length("group id", &config.group.group),
         Operation::ListPartitionOffsets { partitions, .. } => partitions.iter().find_map(|it| check_name(&it.0)),
+        Operation::ReadWatermarks { partitions, .. } => partitions.iter().find_map(|it| check_name(&it.0)),
         Operation::SendHeartbeat
         | Operation::ScanFetch { .. }
         | Operation::EndMembership

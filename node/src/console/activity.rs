@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use tidelog_core::client::{OffsetSpec, Topic};
+use tidelog_core::client::Topic;
 
 use super::history::{History, Sample, Subject};
 use super::kafka::{ByPartition, Client, Pool, total};
@@ -47,7 +47,7 @@ pub(super) async fn measure_groups(client: &mut Client<'_>, groups: &[&str]) -> 
     committed.resize(groups.len(), None);
     let partitions = committed.iter().flatten().flat_map(ByPartition::keys).map(|key| (key.clone(), ())).collect();
     let topics = client.locate(&partitions).await?;
-    let ends = client.offsets(&topics, OffsetSpec::Latest).await;
+    let (_, ends) = client.watermarks(&topics).await;
     Ok(committed.iter().map(|offsets| group_sample(offsets.as_ref()?, &ends)).collect())
 }
 
@@ -79,6 +79,6 @@ async fn sample(clients: &Pool, subjects: &[Subject]) -> Result<Vec<(Subject, Op
     let of_groups = measure_groups(&mut client, &groups).await?;
     let of_groups = groups.iter().map(|name| Subject::Group((*name).to_owned())).zip(of_groups);
     let topics = client.topics(Some(topics)).await?;
-    let ends = client.offsets(&topics, OffsetSpec::Latest).await;
+    let (_, ends) = client.watermarks(&topics).await;
     Ok(of_groups.chain(topics.iter().map(|it| (Subject::Topic(it.name.clone()), topic_sample(it, &ends)))).collect())
 }

@@ -143,7 +143,7 @@ impl Client<'_> {
 
     /// Returns the size of each partition's largest replica, among the brokers that lead a partition of `topics`.
     pub(super) async fn sizes(&mut self, topics: &[Topic]) -> ByPartition<i64> {
-        let operations = by_leader(topics).into_keys().map(|broker| Operation::DescribeSizes { broker });
+        let operations = by_leader(topics, |_, _| ()).into_keys().map(|broker| Operation::DescribeSizes { broker });
         let mut sizes = ByPartition::new();
         for result in self.read_all(operations).await {
             let Ok(Outcome::Sizes { partitions }) = result else { continue };
@@ -155,12 +155,26 @@ impl Client<'_> {
         sizes
     }
 
-    /// Looks up an offset in the partitions of `topics`, with one request per leader. The result omits the partitions
-    /// that cannot be read, and has `i64::MAX` for those without a record after a timestamp.
-    pub(super) async fn offsets(&mut self, topics: &[Topic], at: OffsetSpec) -> ByPartition<i64> {
-        let level = IsolationLevel::ReadUncommitted;
+    /// Returns the log start offsets and the end offsets of the partitions that can be read, with one request per
+    /// leader. It does not wake quiescent Raft groups.
+    pub(super) async fn watermarks(&mut self, topics: &[Topic]) -> (ByPartition<i64>, ByPartition<i64>) {
+        let led = by_leader(topics, |name, it| (name.to_owned(), it.partition, it.leader_epoch));
+        let operations = led.into_iter().map(|(broker, partitions)| Operation::ReadWatermarks { broker, partitions });
+        let mut all = Vec::new();
+        for result in self.read_all(operations).await {
+            let Ok(Outcome::Watermarks { partitions }) = result else { continue };
+            all.extend(partitions);
+        }
+        let starts = all.iter().map(|(topic, index, range)| ((topic.clone(), *index), range.start.0)).collect();
+        (starts, all.into_iter().map(|(topic, index, range)| ((topic, index), range.end.0)).collect())
+    }
+
+    /// Returns the first offset at or after a time in the partitions that can be read, or `i64::MAX` if there is none.
+    pub(super) async fn offsets_at(&mut self, topics: &[Topic], time: time::Timestamp) -> ByPartition<i64> {
+        let (at, level) = (OffsetSpec::Timestamp(time), IsolationLevel::ReadUncommitted);
         let lookup = |(broker, partitions)| Operation::ListPartitionOffsets { broker, partitions, at, level };
-        let results = self.read_all(by_leader(topics).into_iter().map(lookup)).await;
+        let led = by_leader(topics, |name, it| (name.to_owned(), it.partition));
+        let results = self.read_all(led.into_iter().map(lookup)).await;
         let offsets = results.into_iter().flat_map(|result| match result {
             Ok(Outcome::PartitionOffsets { offsets }) => offsets,
             _ => Vec::new(),
@@ -192,12 +206,12 @@ impl Client<'_> {
     }
 }
 
-fn by_leader(topics: &[Topic]) -> BTreeMap<i32, Vec<(String, i32)>> {
+fn by_leader<T>(topics: &[Topic], item: impl Fn(&str, &Partition) -> T) -> BTreeMap<i32, Vec<T>> {
     let mut led: BTreeMap<i32, Vec<_>> = BTreeMap::new();
     for topic in topics {
-        for Partition { partition, leader, .. } in &topic.partitions {
-            let Some(leader) = leader else { continue };
-            led.entry(*leader).or_default().push((topic.name.clone(), *partition));
+        for partition in &topic.partitions {
+            let Some(leader) = partition.leader else { continue };
+            led.entry(leader).or_default().push(item(&topic.name, partition));
         }
     }
     led

@@ -134,5 +134,7 @@ fn reset_preview_stays_within_the_log() {
     console.get("/group?name=g").shows(200, "Total lag</dt><dd>6<");
     console.post("/group/reset?name=g", "do=commit&new.0.a.b=9").shows(303, "");
     console.get("/group?name=g").shows(200, "Total lag</dt><dd>1<");
+    console.run("topic delete-records a.b --partition 0 --before 3", "");
+    console.post("/group/reset?name=g", "to=earliest").shows(200, ">3 to 10<");
     console.get("/group?name=other").shows(404, "other");
 }

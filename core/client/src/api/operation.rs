@@ -322,6 +322,17 @@ pub enum Operation {
         /// The isolation level of this lookup.
         level: IsolationLevel,
     },
+    /// Reads the log start offsets and high watermarks of many partitions, for monitoring. Returns
+    /// [`Outcome::Watermarks`].
+    ///
+    /// Unlike an offset lookup, it does not make each leader confirm its leadership with its followers. That is much
+    /// cheaper, but a leader that has just been replaced may report old values.
+    ReadWatermarks {
+        /// The id of the broker that leads the partitions.
+        broker: i32,
+        /// The partitions, as topic name, index and leader epoch.
+        partitions: Vec<(String, i32, i32)>,
+    },
     /// Fetches records for a [`Scan`](crate::scan::Scan), whatever the consumer's assignment. Returns
     /// [`Outcome::ScanFetched`].
     ScanFetch {

@@ -1,6 +1,7 @@
 //! The results of successful operations.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 
 use super::{
     ActiveProducer, Broker, ConfigEntry, Consumed, GroupMember, GroupMetadata, PartitionOffset, PartitionSize,
@@ -206,6 +207,11 @@ pub enum Outcome {
     PartitionOffsets {
         /// The result for each partition.
         offsets: Vec<PartitionOffset>,
+    },
+    /// The watermarks of the partitions that could be read.
+    Watermarks {
+        /// Topic, partition, and the range from the log start offset to the high watermark.
+        partitions: Vec<(String, i32, Range<Offset>)>,
     },
     /// The records that a scan requested.
     ScanFetched {

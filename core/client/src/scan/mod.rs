@@ -227,7 +227,7 @@ impl Scan {
 
     /// Returns the next of the fetched records.
     ///
-    /// A caller that has no time for further operations may still take these. Only the order between partitions suffers.
+    /// A caller without time for more operations may still take these. Only the order between partitions suffers.
     pub fn next_record(&mut self) -> Option<Consumed> {
         let buffers = self.sources.values_mut().filter_map(|source| Some(&mut source.reader.as_mut()?.buffered));
         let heads = buffers.filter_map(|buffer| Some((buffer.front()?.timestamp, buffer)));

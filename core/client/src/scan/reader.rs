@@ -1,8 +1,8 @@
 //! Reads a range of offsets of one partition, forwards or backwards.
 //!
-//! A broker reads only forwards. To go backwards, the reader fetches a window of offsets below its position and reverses
-//! the records. Compaction leaves gaps of any length, so the window grows while it holds little data. It shrinks when
-//! one response cannot hold it.
+//! A broker reads only forwards. To go backwards, the reader fetches a window of offsets below its position and
+//! reverses the records. Compaction leaves gaps of any length, so the window grows while it holds little data. It
+//! shrinks when one response cannot hold it.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -92,7 +92,7 @@ mod tests {
 
     use super::*;
 
-    /// Reads a log with these offsets from a broker that returns `per_fetch` records. Also returns the number of fetches.
+    /// Reads a log with these offsets from a broker that returns `per_fetch` records. Also counts the fetches.
     fn read(log: &[i64], per_fetch: usize, is_backwards: bool) -> (Vec<i64>, usize) {
         let record = |offset: &i64| Consumed {
             topic: String::new(),

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use maud::{Markup, html};
-use tidelog_core::client::{GroupMember, OffsetSpec, Operation, Outcome};
+use tidelog_core::client::{GroupMember, Operation, Outcome};
 use tidelog_core::limits::TOPIC_NAME_BYTES_MAX;
 use tidelog_html::escape;
 
@@ -32,7 +32,7 @@ pub(in crate::console) async fn show(cx: &Cx) -> Result<View, Problem> {
     // The broker does not validate the assignment, which the group's leader wrote.
     owners.retain(|(topic, _), _| (1..=TOPIC_NAME_BYTES_MAX).contains(&topic.len()));
     let topics = client.locate(&owners).await?;
-    let ends = client.offsets(&topics, OffsetSpec::Latest).await;
+    let (_, ends) = client.watermarks(&topics).await;
     let (subject, sample) = (Subject::Group(name.to_owned()), group_sample(&committed, &ends));
     history.view(&subject, sample);
     let rates = history.rates(&subject);

@@ -3,7 +3,7 @@
 use std::slice::from_ref;
 
 use maud::{Markup, html};
-use tidelog_core::client::{OffsetSpec, Operation, Topic};
+use tidelog_core::client::{Operation, Topic};
 
 use crate::console::activity::topic_sample;
 use crate::console::context::Cx;
@@ -22,9 +22,7 @@ pub(in crate::console) async fn show(cx: &Cx) -> Result<View, Problem> {
     let (name, mut client) = (cx.name()?, cx.client().await?);
     let topic = client.topic(name, "").await?;
     let (shown, pager) = paginate(&cx.query, &topic.partitions)?;
-    let visible = Topic { name: name.to_owned(), partitions: shown.to_vec(), ..topic };
-    let starts = client.offsets(&[visible], OffsetSpec::Earliest).await;
-    let ends = client.offsets(from_ref(&topic), OffsetSpec::Latest).await;
+    let (starts, ends) = client.watermarks(from_ref(&topic)).await;
     let sizes = client.sizes(from_ref(&topic)).await;
     let subject = Subject::Topic(name.to_owned());
     cx.console.history.view(&subject, topic_sample(&topic, &ends));

@@ -4,7 +4,7 @@
 use std::ops::RangeInclusive;
 
 use maud::{Markup, html};
-use tidelog_core::client::{OffsetSpec, Operation, Outcome, Topic};
+use tidelog_core::client::{Operation, Outcome, Topic};
 use tidelog_core::id::Offset;
 
 use crate::console::context::Cx;
@@ -89,8 +89,7 @@ async fn ranges<T>(client: &mut Client<'_>, topics: &[Topic], wanted: &ByPartiti
     if wanted.is_empty() {
         return Err(Problem::invalid("No partition is selected. Check the topic and the partitions."));
     }
-    let starts = client.offsets(topics, OffsetSpec::Earliest).await;
-    let ends = client.offsets(topics, OffsetSpec::Latest).await;
+    let (starts, ends) = client.watermarks(topics).await;
     wanted.keys().map(|key| Ok((key.clone(), found(&starts, key)?..=found(&ends, key)?))).collect()
 }
 
@@ -115,7 +114,7 @@ async fn plan(
     let topics = client.locate(&planned).await?;
     let ranges = ranges(client, &topics, &planned).await?;
     let by_time = match form.text("to") {
-        "time" => client.offsets(&topics, OffsetSpec::Timestamp(form.time("time")?)).await,
+        "time" => client.offsets_at(&topics, form.time("time")?).await,
         _ => ByPartition::new(),
     };
     for (offset, (key, range)) in planned.values_mut().zip(&ranges) {

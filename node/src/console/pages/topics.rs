@@ -1,7 +1,7 @@
 //! The list of topics, and the form that creates one.
 
 use maud::html;
-use tidelog_core::client::{OffsetSpec, Operation};
+use tidelog_core::client::Operation;
 
 use crate::console::activity::topic_sample;
 use crate::console::context::Cx;
@@ -28,8 +28,7 @@ pub(in crate::console) async fn list(cx: &Cx) -> Result<View, Problem> {
     filter(&cx.query, &mut topics, |topic| &topic.name);
     topics.sort_by_key(|topic| topic.name.starts_with("__"));
     let (shown, pager) = paginate(&cx.query, &topics)?;
-    let starts = client.offsets(shown, OffsetSpec::Earliest).await;
-    let ends = client.offsets(shown, OffsetSpec::Latest).await;
+    let (starts, ends) = client.watermarks(shown).await;
     let sizes = client.sizes(shown).await;
     let rows = shown.iter().map(|topic| {
         let subject = Subject::Topic(topic.name.clone());
