@@ -55,9 +55,10 @@ impl FdBudget {
         let peers = PEER_CONNECTIONS_MAX.min(allowed / SMALL_SHARE_DIVISOR);
         let health = HEALTH_CONNECTIONS_MAX.min(allowed / SMALL_SHARE_DIVISOR);
         let console = CONSOLE_CONNECTIONS_MAX.min(allowed / SMALL_SHARE_DIVISOR);
-        let left = allowed - peers - health - console - FILES_OTHER_MAX - VOTERS_MAX;
-        let data = FILES_OPEN_MAX.min(left / 2);
-        let clients = CONNECTIONS_MAX.min(left - data);
+        let left = allowed - peers - health - FILES_OTHER_MAX - VOTERS_MAX;
+        // Under a low limit, the console takes its share from the cache of data files and not from the clients.
+        let data = FILES_OPEN_MAX.min(left / 2 - console);
+        let clients = CONNECTIONS_MAX.min(left - data - console);
         Ok(Self { allowed, clients, peers, health, console, data })
     }
 }

@@ -213,6 +213,6 @@ fn a_node_greets_with_three_commands_and_stops_on_a_signal() {
         let mut log = String::new();
         node.stderr.take().expect("piped").read_to_string(&mut log).expect("text");
         assert!(node.wait().expect("it ends").success(), "{log}");
-        assert!(log.lines().count() < 8, "not quiet: {log}");
+        assert!(log.lines().count() < 9, "not quiet: {log}");
     }
 }

@@ -188,7 +188,9 @@ fn start(options: &Options, broker: broker::Options, wants_admin_port: bool) -> 
             Err(StartError::PortInUse { flag, address } | StartError::NoListen { flag, address, .. })
                 if flag == "--admin-listen" =>
             {
+                let server = server::start_with_broker_options(options, broker)?;
                 info!("running without the console, because {address} is not free: choose another with --admin-listen");
+                return Ok(server);
             }
             result => return result,
         }
