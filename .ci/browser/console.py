@@ -312,7 +312,7 @@ def check_other_origin(browser: Browser, node: Node) -> None:
 
 def screenshot(browser: Browser, node: Node) -> None:
     with checked_page(
-        browser, node.url + "/", viewport={"width": 1280, "height": 800}, device_scale_factor=1.5
+        browser, node.url + "/", viewport={"width": 1280, "height": 800}, device_scale_factor=2
     ) as page:
         page.goto(f"{node.url}/topic?name=orders")
         page.locator(".message").nth(2).click()
