@@ -100,7 +100,7 @@ pub(crate) const BAD_READS: u64 = 65;
 pub(crate) const AUTO_CREATE: u64 = 66;
 /// The variations of the workloads: `[VARIATIONS]`. Their effect on the compacted topic's writer: `[VARIATIONS, 1]`. On
 /// the producers: `[VARIATIONS, 2, producer]`. On the topic admin: `[VARIATIONS, 3]`. On the Connect worker:
-/// `[VARIATIONS, 4]`.
+/// `[VARIATIONS, 4]`. On the pager: `[VARIATIONS, 5]`.
 pub(crate) const VARIATIONS: u64 = 80;
 /// The topics of a group's members: `[SUBSCRIPTIONS, group, period]`. Of its misbehaving members:
 /// `[SUBSCRIPTIONS, group]`.

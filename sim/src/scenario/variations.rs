@@ -1,6 +1,8 @@
 //! Variations of the workloads: unusual records, recompression, the configs that decide when data is removed,
 //! subscriptions that change, failing writes of source offsets, transactions, and a cluster of Connect workers.
 
+use std::num::NonZeroU8;
+
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
@@ -39,6 +41,9 @@ pub struct Variations {
     pub offset_write_failures: u64,
     /// The share of writes to the Connect source's file, per thousand, that are preceded by a rotation of the file.
     pub file_rotations: u64,
+    /// The number of records on each page of the client that pages through the compacted topic, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub page_records: Option<NonZeroU8>,
     /// The transactional workloads, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transactions: Option<TransactionSpec>,
@@ -69,6 +74,7 @@ impl Scenario {
             topic_codec: 0,
             offset_write_failures: 0,
             file_rotations: 0,
+            page_records: None,
             transactions: None,
             connect_cluster: None,
         };
@@ -92,5 +98,6 @@ impl Scenario {
         }
         self.variations.offset_write_failures = some(600, 50, 400);
         self.variations.file_rotations = some(700, 20, 300);
+        self.variations.page_records = NonZeroU8::new(some(250, 2, 40) as u8);
     }
 }

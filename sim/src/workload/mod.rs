@@ -16,6 +16,7 @@ mod misbehaving_members;
 mod model_check;
 mod multi_client;
 mod operator;
+mod pager;
 mod producer;
 pub(crate) mod program;
 mod rare_requests;
@@ -120,6 +121,7 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     programs.extend(scenario.variations.transactions.into_iter().flat_map(|it| transactions::programs(scenario, it)));
     let cluster = scenario.variations.connect_cluster.into_iter();
     programs.extend(cluster.flat_map(|spec| connect::cluster::programs(scenario, spec, mutants)));
+    programs.extend(pager::program(scenario));
     programs
 }
 
