@@ -47,8 +47,8 @@ pub(crate) struct Host {
     pub(crate) journal_writes: u64,
     /// The entries that expire producers, counted only while no client is running.
     pub(crate) producer_expiries: u64,
-    /// The value of `journal_writes` when the final read ended.
-    pub(crate) journal_writes_at_final_read: u64,
+    /// The value of `journal_writes` when the final read ended, or when a later pass of compaction did.
+    pub(crate) explained_journal_writes: u64,
     /// The number of broker steps, over all incarnations.
     pub(crate) steps: u64,
     /// The end of the latest process pause or disk stall. Response deadlines are not enforced before this time.
@@ -192,7 +192,7 @@ impl Host {
             last_journal_write: 0,
             journal_writes: 0,
             producer_expiries: 0,
-            journal_writes_at_final_read: 0,
+            explained_journal_writes: 0,
             journal_needed: 0,
             started_at: None,
             relocations: 0,

@@ -134,6 +134,10 @@ impl Program for Pager {
         self.config.clone()
     }
 
+    fn label(&self) -> String {
+        "pager".to_owned()
+    }
+
     fn restarted(&mut self, incarnation: u64) -> Config {
         (self.pending, self.stage) = (PendingCalls::default(), Stage::Lookup);
         config_for_incarnation(&self.config, incarnation)

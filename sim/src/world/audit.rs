@@ -80,7 +80,7 @@ impl World {
             if stuck {
                 continue;
             }
-            let writes = host.journal_writes - host.journal_writes_at_final_read;
+            let writes = host.journal_writes - host.explained_journal_writes;
             if writes > CLOSING_WRITES_MAX {
                 let details = Details::new(
                     format!("at most {CLOSING_WRITES_MAX} journal writes after the final reads"),

@@ -83,6 +83,12 @@ impl World {
                 .fact(Fact::broker(self.now, node, "finds corrupt files"));
             self.oracles.findings.invariant("damage-made", node, message, details);
         }
+        // With a small key map, compaction takes many passes, and each writes a checkpoint for every segment. A broker
+        // reports this point only if the compacted offset advanced, so it cannot excuse a loop.
+        if point == coverage::COMPACTED {
+            let host = &mut self.hosts[broker_index as usize];
+            host.explained_journal_writes = host.journal_writes;
+        }
         if point == coverage::ENTRIES_CARRIED {
             self.hosts[broker_index as usize].relocations += 1;
             if self.hosts[broker_index as usize].relocations == RELOCATIONS_MAX {

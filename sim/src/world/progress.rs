@@ -54,7 +54,7 @@ impl World {
             (Phase::Reading { .. }, None) => {
                 self.add_to_timeline(None, "the final consumers have read every partition".to_owned());
                 self.notify_run(|oracle, run, findings| oracle.on_reads_done(run, findings));
-                self.hosts.iter_mut().for_each(|host| host.journal_writes_at_final_read = host.journal_writes);
+                self.hosts.iter_mut().for_each(|host| host.explained_journal_writes = host.journal_writes);
                 self.phase = Phase::Closing { until: self.now + CLOSING_TIME };
             }
             (Phase::Settling { deadline, .. } | Phase::Reading { deadline }, Some(stuck))
