@@ -49,7 +49,7 @@ fn search_matches_text_patterns_and_fields() {
     console.run("topic create t", "");
     for form in [
         r#"key=a&value={"id":9007199254740993,"items":[{"price":1.0}],"port":"Brest"}"#,
-        r#"key=b&value={"id":9007199254740992}&headers=trace=x.1"#,
+        r#"key=b&value={"id":9007199254740992,"big":12345678901234567890123}&headers=trace=x.1"#,
         "key=c&tombstone=on",
         "key=d&value=",
     ] {
@@ -65,6 +65,9 @@ fn search_matches_text_patterns_and_fields() {
         ("match=field&q=headers.trace=x.1", "b"),
         ("match=field&q=value=null", "c"),
         ("match=field&q=value=", "d"),
+        ("match=field&q=port=%27Brest%27", "a"),
+        ("match=field&q=big=12345678901234567890123", "b"),
+        ("match=field&q=big=12345678901234567890124", ""),
         ("match=field&q=key=b", "b"),
         ("from=offset&offset=-9223372036854775808", "abcd"),
         ("from=offset&offset=9223372036854775807", ""),
@@ -76,6 +79,9 @@ fn search_matches_text_patterns_and_fields() {
     for invalid in ["cursor=x", "partition=2147483647", "partition=-1", "from=time", "match=regex&q=(a{999}){999}"] {
         console.get(&format!("/topic?name=t&{invalid}")).shows(400, "Invalid");
     }
+    console.get("/topic?name=t&match=field&q=id!=7").shows(400, "the only operator is =");
+    console.get("/topic/export?name=t&partition=9").shows(400, "last partition is 0");
+    console.post("/topic/produce?name=__consumer_offsets", "value=x").shows(400, "internal topic");
     console.post("/topic/produce?name=t", "value=!&value-as=base64").shows(400, "Invalid base64");
     console.post("/topic/produce?name=t", &format!("value={}", "x".repeat(2 << 20))).shows(400, "MESSAGE_TOO_LARGE");
 }

@@ -64,6 +64,7 @@ pub(in crate::console) async fn messages(cx: &Cx) -> Result<Reply, Problem> {
     let search = Search::new(&cx.query, partitions.clone())?;
     let mut export = Export { console: Rc::clone(&cx.console), query: cx.query.clone(), partitions, search };
     let mut next = export.next().await?.map(Ok);
+    export.search.require_partition(&cx.query, export.partitions.start)?;
     let (sender, mut chunks) = mpsc::channel(1);
     tokio::task::spawn_local(async move {
         while let Some(chunk) = next {

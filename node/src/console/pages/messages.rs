@@ -66,10 +66,7 @@ async fn results(cx: &Cx) -> Result<Markup, Problem> {
     let (query, is_live, selected) = (&cx.query, cx.query.has("live"), partitions(&cx.query)?);
     let mut search = Search::new(query, selected.clone())?;
     let records = search.next(&mut cx.client().await?, if query.has("after") { TAIL_ROWS } else { PAGE_ROWS }).await?;
-    let total = search.scan.partition_count() as i32;
-    if selected.start >= total {
-        return Err(query.invalid("partition", &format!("the topic's last partition is {}", total - 1)));
-    }
+    let total = search.require_partition(query, selected.start)?;
     let (progress, next) = if is_live { tail_progress(query, &search)? } else { page_progress(query, &search)? };
     let empty = match (is_live, search.is_complete) {
         (true, _) => "Waiting for messages.",
@@ -109,7 +106,8 @@ fn page_progress(query: &Params, search: &Search) -> Result<(String, Option<Stri
     let verb = if query.has("q") { "searched" } else { "read" };
     let done = format!("{} message{} {verb}", count(scanned), if scanned == 1 { "" } else { "s" });
     if search.is_complete {
-        return Ok((format!("{done}, none left"), None));
+        let limit = if query.has("committed") { " before the last stable offset" } else { "" };
+        return Ok((format!("{done}, none left{limit}"), None));
     }
     let next = query.url("/topic", &[("cursor", &search.scan.cursor().to_string()), ("scanned", &scanned.to_string())]);
     Ok((format!("{done}, {} offsets left", count(search.scan.remaining())), Some(next)))

@@ -71,6 +71,9 @@ pub(super) async fn send(
     partition: Option<i32>,
     record: Record,
 ) -> Result<Reply, Problem> {
+    if matches!(name, "__consumer_offsets" | "__transaction_state") {
+        return Err(Problem::invalid(format!("Cannot produce to {name}: only brokers write to this internal topic.")));
+    }
     let last = client.topic(name, "").await?.partitions.len() as i32 - 1;
     if let Some(partition) = partition.filter(|partition| !(0..=last).contains(partition)) {
         return Err(Problem::invalid(format!(

@@ -55,8 +55,12 @@ impl Filter {
     fn field(query: &str) -> Result<Self, Problem> {
         let invalid = || Problem::invalid("Write a field search as path = value, for example customer.id = 42.");
         let (path, value) = query.split_once('=').filter(|(path, _)| !path.trim().is_empty()).ok_or_else(invalid)?;
+        if path.trim_end().ends_with(['!', '<', '>', '~']) {
+            return Err(Problem::invalid("Invalid field search: the only operator is =."));
+        }
         let (path, value) = (path.trim(), value.strip_prefix('=').unwrap_or(value).trim());
-        let json = serde_json::from_str::<Json>(value).ok();
+        let single_quoted = value.strip_prefix('\'').and_then(|it| it.strip_suffix('\''));
+        let json = single_quoted.map(Json::from).or_else(|| serde_json::from_str::<Json>(value).ok());
         let expected = Expected { text: json.as_ref().and_then(Json::as_str).unwrap_or(value).to_owned(), json };
         if let Some(name) = path.strip_prefix("headers.") {
             return Ok(Self::Header { name: name.to_owned(), expected });
@@ -93,7 +97,11 @@ impl Expected {
             path.iter().try_fold(&document, |it, step| it.get(step).or(it.get(step.parse().unwrap_or(usize::MAX))));
         match (found, &self.json) {
             (Some(Json::String(text)), _) => *text == self.text,
-            (Some(Json::Number(a)), Some(Json::Number(b))) if a.is_f64() || b.is_f64() => a.as_f64() == b.as_f64(),
+            (Some(Json::Number(a)), Some(Json::Number(b))) if a.is_f64() || b.is_f64() => {
+                // Longer numbers can round to the same float, so they must also occur as they are written.
+                let is_exact = self.text.bytes().filter(u8::is_ascii_digit).count() <= f64::DIGITS as usize;
+                a.as_f64() == b.as_f64() && (is_exact || String::from_utf8_lossy(payload).contains(&self.text))
+            }
             (Some(found), Some(expected)) => found == expected,
             _ => false,
         }

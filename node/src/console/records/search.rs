@@ -119,6 +119,15 @@ impl Search {
         }
     }
 
+    /// Returns the topic's number of partitions. Fails if `first`, which `query` selects, is not one of them.
+    pub(in crate::console) fn require_partition(&self, query: &Params, first: i32) -> Result<i32, Problem> {
+        let total = self.scan.partition_count() as i32;
+        if first >= total {
+            return Err(query.invalid("partition", &format!("the topic's last partition is {}", total - 1)));
+        }
+        Ok(total)
+    }
+
     /// Fails if the scan has left out a partition.
     pub(in crate::console) fn require_all_partitions(&self) -> Result<(), Problem> {
         let mut failures = self.scan.failures();
