@@ -488,9 +488,9 @@ fn arrival<K>(open: &BTreeMap<K, PendingProduce>, batch: Offer) -> Option<Fact> 
 
 fn describe_batch(sequence: Option<Sequence>, count: i32) -> String {
     match sequence {
-        None => format!("a batch of {count} records without a producer id"),
+        None => format!("a {count}-record batch without a producer id"),
         Some((id, epoch, first)) => {
-            format!("a batch of {count} records (producer {id}, epoch {epoch}, sequence {first})")
+            format!("a {count}-record batch (producer {id}, epoch {epoch}, sequence {first})")
         }
     }
 }

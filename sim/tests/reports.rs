@@ -74,8 +74,10 @@ fn check_gives_a_verdict_on_the_history_in_the_manual() {
     let report: Value = serde_json::from_str(&stdout).expect("one object");
     assert_eq!((code, &report["violations"][0]["property"]), (3, &"lost-write".into()));
     assert_eq!([check(&lines[..3]).0, check(&lines[..1]).0], [0, 7]);
-    let (code, _, stderr) = check(&[lines[0], lines[1], "{"]);
-    assert!(code == 1 && stderr.contains("line 3"), "{stderr}");
+    for invalid in ["{", &lines[2].replace("offset", "ofset")] {
+        let (code, _, stderr) = check(&[lines[0], lines[1], invalid]);
+        assert!(code == 1 && stderr.contains("line 3"), "{stderr}");
+    }
 }
 
 #[cfg(feature = "mutants")]

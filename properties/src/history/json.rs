@@ -7,7 +7,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::{History, Line, OpId, Step};
+use super::{History, Line, OpId, Outcome, Step};
 
 const VERSION: u32 = 1;
 /// The longest topic label. The checkers handle the label once for each record.
@@ -70,9 +70,10 @@ impl History {
             return Err(ReadError::Version(header.tidelog_history));
         }
         let mut history = Self::new();
-        for (number, line) in lines {
+        for (number, text) in lines {
             let invalid = |reason: String| ReadError::Line { number, reason };
-            let line: Line = serde_json::from_str(&line).map_err(|error| invalid(error.to_string()))?;
+            let line: Line = serde_json::from_str(&text)
+                .map_err(|error| invalid(error.to_string().replace(" at line 1 column", " at column")))?;
             match line {
                 Line::Invoke { id, process, time, op } => {
                     if op.topic().len() > TOPIC_BYTES_MAX {
@@ -87,6 +88,9 @@ impl History {
                     }
                 }
                 Line::Retry { id, time } => history.retry(id, time),
+                Line::Complete { outcome: Outcome::Sent { offset: None }, .. } if misspells_offset(&text) => {
+                    return Err(invalid("`sent` has an unknown field and no `offset`".to_owned()));
+                }
                 Line::Complete { id, time, outcome } => history.complete(id, time, outcome),
             }
         }
@@ -107,6 +111,14 @@ impl History {
             }
         }
     }
+}
+
+/// The offset of a send is optional, so a misspelled one would silently disable the checks that need it.
+fn misspells_offset(line: &str) -> bool {
+    let event: serde_json::Value = serde_json::from_str(line).unwrap_or_default();
+    event["complete"]["outcome"]["sent"]
+        .as_object()
+        .is_some_and(|sent| !sent.is_empty() && !sent.contains_key("offset"))
 }
 
 fn push_line(text: &mut String, value: &impl Serialize) {

@@ -42,7 +42,10 @@ impl Transactions {
             .about([Subject::Partition(topic, index)])
             .about(write.offset.map(Subject::Offset))
             .about([Subject::TransactionalId(id.to_owned())])
-            .fact(info.began.fact(format!("A producer of {id} begins transaction {}", write.transaction.0)))
+            .fact(
+                info.began
+                    .fact(format!("A producer with transactional id {id} begins transaction {}", write.transaction.0)),
+            )
             .fact(write.fact())
             .facts(self.end_fact(write.transaction.0))
     }

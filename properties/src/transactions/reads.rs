@@ -118,12 +118,16 @@ impl Transactions {
                     continue;
                 }
                 violations.add("torn-transaction", topic.clone(), || {
+                    let proof = match self.info(write).state {
+                        State::Committed => "its transaction committed",
+                        _ => "another record of its transaction was read",
+                    };
                     let message = format!(
                         "A read_committed consumer skipped the record at offset {offset} of {topic}-{index}, \
-                         although its transaction committed."
+                         although {proof}."
                     );
                     let details = Details::new(
-                        format!("the consumer receives the committed offset {offset}"),
+                        format!("the consumer receives the record at offset {offset}"),
                         "it skips the record",
                     )
                     .facts(self.related_facts(write, poll.stamp.at));

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 use tidelog_properties::client::check_history_detailed;
-use tidelog_properties::history::Outcome;
+use tidelog_properties::history::{Op, Outcome};
 use tidelog_properties::{History, Violation};
 use tidelog_sim::Verdict;
 use tidelog_text::escape;
@@ -52,6 +52,9 @@ pub(crate) fn check(args: &Check) -> Result<u8, String> {
         return Ok(verdict.code());
     }
     println!("{}  {operations} operations, {acked} records acknowledged, {polled} read", verdict.name().to_uppercase());
+    if !history.records().iter().any(|record| matches!(&record.op, Op::Poll(poll) if poll.is_final)) {
+        println!("The history has no final read, so lost writes may be undetected.");
+    }
     for (details, violation) in &violations {
         println!("{} [{}]", escape(&violation.sentence), violation.kind);
         println!("expected: {}\nobserved: {}", escape(&details.expected), escape(&details.observed));

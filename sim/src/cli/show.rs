@@ -19,6 +19,9 @@ pub(crate) fn show(args: &Show) -> Result<u8, String> {
         print!("{}", report::failure(&run.outcome, Some(&run.recording)));
     } else {
         println!("{} does not fail, so the page has no key events", run.provenance.source);
+        if run.source.file.is_none() {
+            println!("A seed needs the same --mutant, --brokers, --workload and --without as the run that failed.");
+        }
     }
     run.write_page(&args.output, None)?;
     Ok(0)

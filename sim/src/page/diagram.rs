@@ -53,7 +53,7 @@ pub(super) fn render(recording: &Recording, position: impl Fn(EventId) -> usize)
                 thead {
                     tr {
                         th { "step" }
-                        th.lanes { span.visually-hidden { "Processes" } (diagram.heading(events[0].at)) }
+                        th.lanes { span.visually-hidden { "Processes" } (diagram.heading()) }
                         th colspan="2" { (legend()) }
                     }
                 }
@@ -96,12 +96,10 @@ impl Diagram<'_> {
         lane.map_or(self.width() / 2, |lane| lane * self.lane_width + self.lane_width / 2)
     }
 
-    fn heading(&self, at: u64) -> Markup {
-        let replicas = self.recording.replicas(self.group, at);
+    fn heading(&self) -> Markup {
         let label = |lane: &Process| match lane {
             Process::Client(client) => self.recording.clients.get(*client as usize).map_or("", String::as_str),
-            Process::Broker(node) => replicas.get(node).map_or("", |state| state.role.name()),
-            Process::Worker(_) | Process::Cluster => "",
+            Process::Broker(_) | Process::Worker(_) | Process::Cluster => "",
         };
         html! {
             svg width=(self.width()) height="28" {

@@ -81,8 +81,11 @@ impl fmt::Display for Explanation {
             1 => write!(f, "The failure became likely at step {}", after.step)?,
             _ => write!(f, "The failure became likely between steps {} and {}", before.step, after.step)?,
         }
-        let (before, after) = (before.failures, after.failures);
-        write!(f, ": of {runs} runs that continue with other random choices, {before} fail before and {after} after.")
+        write!(
+            f,
+            ". With other random choices, {} of {runs} runs fail from step {}, and {} from step {}.",
+            before.failures, before.step, after.failures, after.step
+        )
     }
 }
 
