@@ -78,7 +78,7 @@ const OTHER_RULE_SETS: &[(&str, &str)] = &[
     ("drills", "misrecovered"),
     ("formats", "misread"),
     ("model", "unlike-model"),
-    ("tables", "deleted-record lost-key table-disorder undeleted-key wrong-tombstone"),
+    ("tables", "deleted-record lost-key table-disorder undeleted-key wrong-page wrong-tombstone"),
     ("connect", CONNECT_RULES),
     (
         "transactions",

@@ -228,6 +228,7 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
         None,
         "An application that restores its state from the topic would get a wrong value for that key, or none.",
     ),
+    ("wrong-page", None, "A search or an export in the web console could miss or repeat messages."),
     ("deleted-record deletion-forgotten", None, "Consumers could read data that was meant to be erased."),
     ("damage-made durable-early went-on misrecovered", None, "A crash could lose acknowledged records."),
     (

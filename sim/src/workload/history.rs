@@ -35,6 +35,8 @@ pub(crate) struct Recorder {
     workers: ClusterCheckers,
     transactions: Transactions,
     open_transactions: OpenTransactions,
+    /// The violations that workloads have found themselves.
+    reported: Vec<DetailedViolation>,
 }
 
 /// An event of a Connect worker or one of its tasks.
@@ -131,6 +133,13 @@ impl Recorder {
     /// Labels the creation of a recreated topic with the id of the new incarnation.
     pub(crate) fn topic_created(&mut self, id: OpId, name: &str, topic: TopicId) {
         self.history.relabel(id, &label(name, topic));
+    }
+
+    /// Reports a violation that a workload has found itself. Only the first of each rule is kept.
+    pub(crate) fn report(&mut self, violation: DetailedViolation) {
+        if self.reported.iter().all(|earlier| earlier.kind != violation.kind) {
+            self.reported.push(violation);
+        }
     }
 
     /// Returns the checker for compacted topics.
@@ -338,6 +347,7 @@ impl Recorder {
         [
             tidelog_properties::check_history_detailed(&self.history),
             tables,
+            self.reported.clone(),
             self.workers.violations(),
             self.rows.detailed_violations(),
             self.open_transactions.violations(),

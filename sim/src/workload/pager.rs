@@ -11,6 +11,7 @@ use tidelog_core::client::{Assignment, CallId, Config, Failure, OffsetSpec, Oper
 use tidelog_core::id::Offset;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
+use tidelog_properties::{DetailedViolation, Details, Stamp, Subject};
 
 use crate::random::streams;
 use crate::scenario::{Scenario, TableSpec};
@@ -32,12 +33,26 @@ enum Stage {
 /// One reading of the whole topic.
 #[derive(Debug, Default)]
 struct Pass {
+    began: Stamp,
     is_backwards: bool,
     end: i64,
     leader_epoch: i32,
     paged: BTreeSet<i64>,
     /// The offsets that only the consumer found.
     missed: Vec<i64>,
+}
+
+impl Pass {
+    /// Reports that the pages are wrong about the record at `offset`.
+    fn report(&self, offset: i64, observed: &str, cx: &mut WorkloadContext<'_>) {
+        let (topic, direction) = (TableSpec::TOPIC, if self.is_backwards { "backwards" } else { "forwards" });
+        let message = format!("Offset {offset} of {topic}-0 is {observed}");
+        let details = Details::new(format!("offset {offset} on one page, in order"), observed)
+            .about([Subject::Partition(topic.to_owned(), 0), Subject::Offset(offset)])
+            .fact(self.began.fact(format!("A client begins to page {direction} through {topic}-0")))
+            .fact(cx.recorder.stamp().fact(&message));
+        cx.recorder.report(DetailedViolation::new("wrong-page", message + ".", details));
+    }
 }
 
 #[derive(Debug)]
@@ -67,7 +82,7 @@ impl Pager {
     }
 
     /// Returns the next operation, or `None` after a page has ended with a failure.
-    fn next_operation(&mut self) -> Option<Operation> {
+    fn next_operation(&mut self, cx: &mut WorkloadContext<'_>) -> Option<Operation> {
         while let Stage::Page(scan, room) = &mut self.stage {
             let (cursor, has_failed) = (scan.cursor(), scan.failures().next().is_some());
             if has_failed {
@@ -79,14 +94,16 @@ impl Pager {
                 return Some(operation);
             } else if let Some(Offset(offset)) = scan.next_record().map(|record| record.offset) {
                 *room -= 1;
-                let Pass { is_backwards, paged, end, .. } = &mut self.pass;
+                let Pass { is_backwards, paged, end, .. } = &self.pass;
                 let passed = if *is_backwards { paged.range(..=offset).next() } else { paged.range(offset..).next() };
-                assert!(passed.is_none(), "a page has offset {offset} after {passed:?}");
-                paged.insert(offset);
+                if let Some(passed) = passed {
+                    self.pass.report(offset, &format!("on a page after offset {passed}"), cx);
+                }
                 // The writer may be faster than the pages.
                 if !*is_backwards && offset >= *end {
                     self.stage = Stage::Assign;
                 }
+                self.pass.paged.insert(offset);
             } else {
                 self.stage = Stage::Assign;
             }
@@ -101,7 +118,7 @@ impl Pager {
         })
     }
 
-    fn on_result(&mut self, result: Result<Outcome, Failure>) -> Result<(), Failure> {
+    fn on_result(&mut self, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) -> Result<(), Failure> {
         if let Stage::Page(scan, _) = &mut self.stage {
             return scan.on_result(result);
         }
@@ -110,9 +127,12 @@ impl Pager {
         match result? {
             Outcome::Offset { offset, leader_epoch, .. } => {
                 let is_same_log = leader_epoch == pass.leader_epoch;
-                assert!(pass.missed.is_empty() || !is_same_log, "the pages skipped offsets {:?}", pass.missed);
+                if let Some(missed) = pass.missed.first().filter(|_| is_same_log) {
+                    pass.report(*missed, "on no page, although a consumer received it afterwards", cx);
+                }
+                let began = cx.recorder.stamp();
                 let end = offset.map_or(0, |offset| offset.0);
-                *pass = Pass { is_backwards: !pass.is_backwards, end, leader_epoch, ..Pass::default() };
+                *pass = Pass { began, is_backwards: !pass.is_backwards, end, leader_epoch, ..Pass::default() };
                 self.start_page(None);
             }
             Outcome::Assigned { .. } => self.stage = Stage::Consume,
@@ -145,7 +165,7 @@ impl Program for Pager {
 
     fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
         if self.pending.is_idle() && !self.draining {
-            match self.next_operation() {
+            match self.next_operation(cx) {
                 Some(operation) => self.pending.begin((), operation, cx),
                 None => cx.wake = Some(cx.now + PAUSE),
             }
@@ -154,7 +174,7 @@ impl Program for Pager {
 
     fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
         self.pending.end(call);
-        let pauses = self.on_result(result).is_err() || matches!(self.stage, Stage::Lookup);
+        let pauses = self.on_result(result, cx).is_err() || matches!(self.stage, Stage::Lookup);
         cx.wake = Some(cx.now + if pauses { PAUSE } else { 1 });
     }
 
