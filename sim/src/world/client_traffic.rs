@@ -82,7 +82,7 @@ impl World {
             &response.body,
         );
         let settled = matches!(self.phase, Phase::Reading { .. } | Phase::Closing { .. })
-            && self.now >= self.stale_quiescence_until;
+            && self.now >= self.stale_leaders_until;
         let sent = Responded {
             conn,
             id,

@@ -177,8 +177,8 @@ pub struct World {
     next_fault: u64,
     /// When the last network fault between brokers ends.
     network_faults_until: u64,
-    /// Until this time, a stale list of quiescent Raft groups may make a broker lose track of a live leader.
-    stale_quiescence_until: u64,
+    /// Until this time, a stale list of Raft groups may make a broker lose track of a live leader.
+    stale_leaders_until: u64,
     nemesis: Rng,
     crash_rng: Rng,
     formation_rng: Rng,
@@ -264,7 +264,7 @@ impl World {
             next_wire: 1,
             next_fault: 1,
             network_faults_until: 0,
-            stale_quiescence_until: 0,
+            stale_leaders_until: 0,
             nemesis: Rng::stream(seed, &[streams::NEMESIS]),
             crash_rng: Rng::stream(seed, &[streams::TARGETED_CRASH]),
             formation_rng: Rng::stream(seed, &[streams::FORMATION_CRASH]),

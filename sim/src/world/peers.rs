@@ -87,8 +87,11 @@ impl World {
         }
         // After a stale list of quiescent groups, the followers wait in vain for the next list. They may campaign twice
         // before their leader wakes up (seed 0x89746e).
-        if how != Delivery::Normal && envelope.quiescent.as_ref().is_some_and(|groups| !groups.is_empty()) {
-            self.stale_quiescence_until = self.now + self.election_timeouts(3);
+        let lists_quiescent = envelope.quiescent.as_ref().is_some_and(|groups| !groups.is_empty());
+        // A stale list of all that a broker leads hides its newer leaderships until the next gossip round.
+        let lists_leaders = envelope.status.as_ref().is_some_and(|status| status.lists_all_leaders);
+        if how != Delivery::Normal && (lists_quiescent || lists_leaders) {
+            self.stale_leaders_until = self.now + self.election_timeouts(3);
         }
         if how == Delivery::Late {
             self.oracles.notify(self.now, NodeId(to + 1), |oracle, cx| oracle.on_late_envelope(cx));
