@@ -217,7 +217,7 @@ impl Fields {
         (node, conn): Connection,
         id: RequestId,
         (received, request): (Stamp, &RequestBody),
-        WrongField { expected, observed }: WrongField,
+        WrongField { expected, observed, partition }: WrongField,
     ) {
         self.violations.add("wrong-field", node.to_string(), || {
             let message = format!(
@@ -229,6 +229,7 @@ impl Fields {
             let details = Details::new(expected, &observed)
                 .about(is_about_controller.then_some(Subject::RaftGroup(RaftGroupId::CONTROLLER)))
                 .about([Subject::Request(node, conn, id)])
+                .about(partition)
                 .about(requests::subjects(request))
                 .fact(received.fact(format!("Broker {node} receives {}", requests::describe(request))))
                 .fact(self.now.fact(format!("Broker {node} responds: {observed}")));
@@ -283,6 +284,7 @@ impl Fields {
 struct WrongField {
     expected: String,
     observed: String,
+    partition: Option<Subject>,
 }
 
 impl WrongField {
@@ -290,10 +292,15 @@ impl WrongField {
     fn within(self, part: impl std::fmt::Display) -> Self {
         Self { observed: format!("{part}: {}", self.observed), ..self }
     }
+
+    fn in_partition(self, topic: &str, index: i32) -> Self {
+        let partition = Some(Subject::Partition(topic.to_owned(), index));
+        Self { partition, ..self.within(format_args!("{topic}-{index}")) }
+    }
 }
 
 fn wrong(expected: impl Into<String>, observed: impl Into<String>) -> WrongField {
-    WrongField { expected: expected.into(), observed: observed.into() }
+    WrongField { expected: expected.into(), observed: observed.into(), partition: None }
 }
 
 fn without_records(produce: &ProduceRequest) -> ProduceRequest {

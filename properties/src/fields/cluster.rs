@@ -168,7 +168,7 @@ impl Fields {
                 expect_eq("partition_index", partition.partition_index, next)?;
                 let group = groups(Topic::of(name, topic.topic_id), partition.partition_index);
                 let checked = self.partition(connection, partition, settled_before, group);
-                checked.map_err(|problem| problem.within(format_args!("{name}-{next}")))?;
+                checked.map_err(|problem| problem.in_partition(name, next))?;
             }
         }
         Ok(())

@@ -25,7 +25,7 @@ const KEY_EVENTS_MIN: usize = 5;
 const FACTS_MAX: usize = 8;
 const FAULTS_MAX: usize = 3;
 /// An event this long before the first fact still counts as part of the violation's period, in microseconds.
-const LEAD_TIME: u64 = 100_000;
+const LEAD_TIME: u64 = 250_000;
 
 /// Events at most this many microseconds apart belong to one moment.
 const SAME_MOMENT: u64 = 5_000;

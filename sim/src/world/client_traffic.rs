@@ -81,8 +81,8 @@ impl World {
             process.booted_at,
             &response.body,
         );
-        let settled = matches!(self.phase, Phase::Reading { .. } | Phase::Closing { .. })
-            && self.now >= self.stale_leaders_until;
+        let settled =
+            matches!(self.phase, Phase::Reading { .. } | Phase::Closing { .. }) && self.now >= self.stale_leaders_until;
         let sent = Responded {
             conn,
             id,

@@ -20,7 +20,7 @@ impl Describer<'_> {
         let commands = envelope.commands.iter().map(|_| metadata("a command for the controller"));
         let bootstrap = envelope.formation.iter().map(|_| metadata("a bootstrap message"));
         let listed = self.list(raft.chain(snapshots).chain(transactions).chain(commands).chain(bootstrap));
-        listed.map(|text| if text.is_empty() { "its status" } else { text }.to_owned())
+        listed.map(|text| if text.is_empty() { "its status and leaderships" } else { text }.to_owned())
     }
 
     fn raft_message(&self, GroupMessage { group, raft, .. }: &GroupMessage) -> Description {

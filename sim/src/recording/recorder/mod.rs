@@ -143,6 +143,9 @@ impl Scope<'_> {
         let (from, to) = ends(envelope);
         let text = |content: &str| format!("{copy} of a message from {from} reaches {to}: {content}");
         if let Some(event) = self.push_cause(to, Kind::Fault, self.describe().envelope(envelope).map(text)) {
+            if how == Delivery::Late {
+                event.description.weight = Weight::Major;
+            }
             event.peer = Some(from);
         }
     }
