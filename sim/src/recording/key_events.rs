@@ -17,7 +17,7 @@ use tidelog_properties::details::Fact;
 use super::event::{Call, Description, Event, EventId, Kind, Process, Weight};
 use super::focus::{Focus, Relation, process_of};
 use super::recorder::Recorded;
-use crate::report::verdict::Outcome;
+use crate::report::verdict::{Outcome, Verdict};
 
 const KEY_EVENTS_MAX: usize = 12;
 /// With fewer key events, the violation's chain of causes is followed further.
@@ -67,7 +67,8 @@ pub(super) fn select(recorded: &mut Recorded, focus: &Focus, outcome: &Outcome, 
     let mut chosen = selection.chosen;
     chosen.sort_by_key(|id| (*id == last, events[*id].at, *id));
     let fact_of = |id: EventId| facts.iter().find(|(anchor, _)| *anchor == id).map(|(_, text)| *text);
-    let key_events = chosen.into_iter().map(|id| key_event(id, &events[id], fact_of(id))).collect();
+    let is_panic = outcome.verdict == Verdict::Panic;
+    let key_events = chosen.into_iter().map(|id| key_event(id, &events[id], fact_of(id), is_panic)).collect();
 
     let Event { at, step, process, .. } = events[last];
     let description = Description::new(&finding.sentence).weight(Weight::Major);
@@ -75,7 +76,7 @@ pub(super) fn select(recorded: &mut Recorded, focus: &Focus, outcome: &Outcome, 
     key_events
 }
 
-fn key_event(id: EventId, event: &Event, fact: Option<&str>) -> KeyEvent {
+fn key_event(id: EventId, event: &Event, fact: Option<&str>, is_panic: bool) -> KeyEvent {
     let own = &event.description.text;
     let text = match (fact, event.kind) {
         (Some(fact), _) => sentence(fact),
@@ -83,7 +84,9 @@ fn key_event(id: EventId, event: &Event, fact: Option<&str>) -> KeyEvent {
         (None, _) => sentence(own),
     };
     let has_fields = event.call.is_some() || matches!(event.kind, Kind::Record | Kind::Send);
-    KeyEvent { event: id, text, detail: (fact.is_some() && has_fields).then(|| sentence(own)) }
+    // The event of a panic is the input that was being handled.
+    let adds_detail = fact.is_some_and(|fact| fact != own) && (has_fields || is_panic);
+    KeyEvent { event: id, text, detail: adds_detail.then(|| sentence(own)) }
 }
 
 /// Capitalizes a text, unless it starts with a name, and removes its final full stop.
