@@ -12,6 +12,7 @@ use crate::machine::host::{Host, Process};
 use crate::oracle::{Findings, IdleAudit, disk_usage};
 use crate::report::invariants;
 use crate::scenario::SECOND;
+use crate::workload::WORKER_TOPICS;
 use crate::workload::transactions::ACCOUNTS;
 
 /// The most journal writes allowed after the final reads. No records are produced, but leaders may still change.
@@ -41,12 +42,11 @@ impl World {
             if !same_boundaries {
                 audit.groups.iter_mut().for_each(|group| group.segments.clear());
             }
-            // This topic has a `segment.ms` of a few seconds in every run.
-            let accounts = process.broker.inspect().image().and_then(|image| image.topic_named(ACCOUNTS));
-            let rolls_by_time = |group: &GroupAudit| {
-                timed || accounts.is_some_and(|topic| topic.partitions.iter().any(|it| it.group == group.group))
-            };
-            if let Some(group) = audit.groups.iter().find(|it| !rolls_by_time(it) && has_small_segments(it, limit)) {
+            // These topics are compacted, which shrinks their segments, and most have a `segment.ms` of a few seconds.
+            let compacted = WORKER_TOPICS.iter().chain([&ACCOUNTS]).filter_map(|it| process.broker.inspect().topic(it));
+            let compacted: Vec<RaftGroupId> = compacted.flat_map(|(_, groups)| groups).collect();
+            let may_be_small = |group: &GroupAudit| timed || compacted.contains(&group.group);
+            if let Some(group) = audit.groups.iter().find(|it| !may_be_small(it) && has_small_segments(it, limit)) {
                 let message = format!(
                     "Broker {node} stores Raft group {} in many segments that are far below the segment size.",
                     group.group

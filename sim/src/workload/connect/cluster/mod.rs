@@ -43,6 +43,7 @@ pub(crate) const GROUP: &str = "workers";
 const CONFIG_TOPIC: &str = "txn-connect-configs";
 const OFFSETS_TOPIC: &str = "txn-connect-offsets";
 const STATUS_TOPIC: &str = "txn-connect-status";
+pub(crate) const WORKER_TOPICS: [&str; 3] = [CONFIG_TOPIC, OFFSETS_TOPIC, STATUS_TOPIC];
 const ROWS_TOPIC: &str = "txn-connect-rows";
 /// The partition count of [`OFFSETS_TOPIC`] and [`ROWS_TOPIC`].
 const TOPIC_PARTITIONS: i32 = 2;
