@@ -34,7 +34,6 @@ mod topic_round_trip;
 pub(crate) mod transactions;
 mod write_probe;
 
-pub(crate) use connect::cluster::WORKER_TOPICS;
 use tidelog_core::client::Config;
 use tidelog_core::mutants::Mutants;
 use tidelog_core::rng::Rng;

@@ -12,7 +12,7 @@ use crate::machine::host::{Host, Process};
 use crate::oracle::{Findings, IdleAudit, disk_usage};
 use crate::report::invariants;
 use crate::scenario::SECOND;
-use crate::workload::WORKER_TOPICS;
+use crate::workload::connect::cluster::WORKER_TOPICS;
 use crate::workload::transactions::ACCOUNTS;
 
 /// The most journal writes allowed after the final reads. No records are produced, but leaders may still change.
