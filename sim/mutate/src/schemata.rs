@@ -24,8 +24,8 @@ const CHECK_FILES: [&str; 3] = ["check.rs", "audit.rs", "scrub.rs"];
 /// The environment variable that selects a mutation.
 pub(crate) const SELECT: &str = "TIDELOG_MUTATION";
 
-/// The top-level packages that are copied. The crates inside `core` become members as its path dependencies.
-const PACKAGES: [&str; 3] = ["core", "properties", "sim"];
+/// The packages that are copied. The crates inside `core` become members as its path dependencies.
+const PACKAGES: [&str; 4] = ["core", "node/html", "properties", "sim"];
 
 /// The maximum number of rounds of removing mutations that do not compile.
 const ROUNDS: usize = 60;
