@@ -8,8 +8,9 @@ use super::World;
 use super::audit::report_restless_journal;
 use crate::report::invariants;
 
-/// A broker that relocates journal entries this often in one run is looping. Entries are relocated only once, when an
-/// idle Raft group pins a journal file that is due for recycling.
+/// A replica relocates its journal entries only when it pins a journal file that is due for recycling. A broker is
+/// looping if it reaches both of these numbers of relocations in one run.
+const RELOCATIONS_PER_REPLICA_MAX: u64 = 30;
 const RELOCATIONS_MAX: u64 = 250;
 
 impl World {
@@ -90,13 +91,16 @@ impl World {
             host.explained_journal_writes = host.journal_writes;
         }
         if point == coverage::ENTRIES_CARRIED {
-            self.hosts[broker_index as usize].relocations += 1;
-            if self.hosts[broker_index as usize].relocations == RELOCATIONS_MAX {
+            let host = &mut self.hosts[broker_index as usize];
+            host.relocations += 1;
+            let relocations = host.relocations;
+            let replicas = || host.process.as_ref().map_or(0, |process| process.broker.status().groups.len() as u64);
+            if relocations.is_multiple_of(RELOCATIONS_MAX) && relocations >= RELOCATIONS_PER_REPLICA_MAX * replicas() {
                 report_restless_journal(
                     &mut self.oracles.findings,
                     self.now,
                     node,
-                    Details::new("an entry is relocated once", format!("{RELOCATIONS_MAX} relocations")),
+                    Details::new("a few relocations for each replica", format!("{relocations} relocations")),
                 );
             }
         }
