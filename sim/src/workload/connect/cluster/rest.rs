@@ -322,6 +322,9 @@ impl RestClient {
                 recorded.into_iter().for_each(|id| cx.recorder.workers().configs.not_applied(id));
                 return Ok(());
             }
+            // While no member of the group has a connector's class, its status does not show its target state.
+            (Call::Config(_, ConfigRequest::ReadState), 200)
+                if self.setup.spec.missing_class && body["connector"]["state"] == "UNASSIGNED" => {}
             (Call::Config(_, request), code) => {
                 let decoded = decode(request, code, body).ok_or_else(unexpected)?;
                 recorded.into_iter().for_each(|id| cx.recorder.workers().configs.answered(id, decoded, cx.now));
