@@ -248,7 +248,7 @@ impl InMemoryCluster {
                 node_state.wake_at = Some(at);
                 return;
             }
-            Effect::Mute { .. } | Effect::Unmute { .. } => return,
+            Effect::Mute { .. } | Effect::Unmute { .. } | Effect::Credentials(_) => return,
             Effect::Disk { op, command } => {
                 let result = node_state.disk.run(command);
                 Input::DiskDone { op, result }

@@ -35,3 +35,9 @@ pub use tidelog_broker::{broker, compute, coverage, disk, event, halt, journal, 
 pub use tidelog_client as client;
 pub use tidelog_connect as connect;
 pub use tidelog_protocol::{id, kafka, level, mutants, rng, time};
+
+/// Listeners, client identities, credentials and ACLs.
+pub mod security {
+    pub use tidelog_broker::security::*;
+    pub use tidelog_protocol::security::*;
+}

@@ -32,6 +32,7 @@ fn obliging(input: Input, out: &mut Effects) {
         | Input::Lost { .. }
         | Input::DiskDone { .. }
         | Input::DiskSpace(_)
+        | Input::Identified { .. }
         | Input::Computed { .. } => {}
     }
 }

@@ -47,6 +47,7 @@ impl Machine for Reluctant {
             | Input::Lost { .. }
             | Input::DiskDone { .. }
             | Input::DiskSpace(_)
+            | Input::Identified { .. }
             | Input::Computed { .. } => {}
         }
         if self.asked_to_end && self.answered >= 2 {

@@ -84,6 +84,7 @@ fn watched(scratch: &Scratch, other: &Other) -> (Server, mpsc::Receiver<(NodeId,
         | Input::Closed { .. }
         | Input::DiskDone { .. }
         | Input::DiskSpace(_)
+        | Input::Identified { .. }
         | Input::Computed { .. } => {}
     };
     let address = other.0.local_addr().expect("a port");

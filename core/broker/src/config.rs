@@ -11,6 +11,7 @@ use crate::level::FeatureLevel;
 use crate::limits::{COPY_RETRY_TICKS, PRODUCER_EXPIRES_AFTER_MS, PRODUCERS_MAX};
 use crate::mutants::Mutants;
 use crate::partition::producers::Bounds;
+use crate::security::{Endpoint, SecuritySettings};
 use crate::time::Duration;
 
 /// The identity and settings of a broker, which persist across restarts.
@@ -61,6 +62,11 @@ pub struct Options {
     pub log_level: Option<String>,
     /// Settings of the transaction coordinator.
     pub transactions: TransactionSettings,
+    /// The client listeners. The first is the default listener, and has the address in [`Config`]. Empty if the only
+    /// listener is a plaintext one.
+    pub listeners: Vec<Endpoint>,
+    /// Settings of authorization and auditing.
+    pub security: SecuritySettings,
 }
 
 /// Settings of the transaction coordinator. Start from [`TransactionSettings::default`].
@@ -105,6 +111,8 @@ impl Default for Options {
             startup_settings: BTreeMap::new(),
             log_level: None,
             transactions: TransactionSettings::default(),
+            listeners: Vec::new(),
+            security: SecuritySettings::default(),
         }
     }
 }

@@ -5,12 +5,17 @@
 //! one connection must stay in order. Wherever else order matters, the core emits the second effect only after the
 //! first has completed.
 
+use std::sync::Arc;
+
+use tidelog_protocol::security::ScramCredentials;
+
 use crate::disk::{DiskCommand, DiskResult, DiskSpace};
 use crate::event::Event;
 use crate::halt::Halt;
 use crate::id::{ConnId, JobId, NodeId, OpId, RequestId};
 use crate::kafka::{Request, Response};
 use crate::peer::Envelope;
+use crate::security::Identity;
 use crate::time::Instant;
 
 /// An external event that the host passes to the broker.
@@ -79,6 +84,14 @@ pub enum Input {
     Stop,
     /// The host measured the disk space. The broker only reports it to operators, so a host need not send it.
     DiskSpace(DiskSpace),
+    /// The host has authenticated a connection. It must come before the connection's first request. Without it, the
+    /// connection has the default [`Identity`].
+    Identified {
+        /// The connection.
+        conn: ConnId,
+        /// Its listener and principal.
+        identity: Identity,
+    },
 }
 
 /// An action that the host must perform for the broker.
@@ -107,7 +120,7 @@ pub enum Effect {
         /// The reason, for the log.
         reason: String,
     },
-    /// Stop reading from the connection, because a memory limit was reached.
+    /// Stop reading from the connection, because it reached a memory limit or a quota.
     Mute {
         /// The connection.
         conn: ConnId,
@@ -142,6 +155,8 @@ pub enum Effect {
     WakeAt(Instant),
     /// End the process. No step follows.
     Halt(Halt),
+    /// Verify logins against these credentials from now on. The host starts with none.
+    Credentials(Arc<ScramCredentials>),
 }
 
 /// The output of a step: effects for the host to perform, and events for checkers, traces and logs.

@@ -302,4 +302,6 @@ pub enum Event {
     },
     /// An informational message for the operator about a long-running operation.
     Progress(String),
+    /// An entry for the audit log.
+    Audit(Box<crate::security::AuditRecord>),
 }

@@ -55,5 +55,6 @@ pub mod peer;
 pub mod raft;
 mod replica;
 mod requests;
+pub mod security;
 
 use tidelog_protocol::{id, kafka, level, limits, mutants, rng, time};

@@ -32,4 +32,5 @@ pub mod level;
 pub mod limits;
 pub mod mutants;
 pub mod rng;
+pub mod security;
 pub mod time;

@@ -171,6 +171,7 @@ impl Field {
             (None, None, "string") => "String::new()".to_owned(),
             (None, None, "uuid") => "TopicId::ZERO".to_owned(),
             (None, None, "bytes") => "Bytes::new()".to_owned(),
+            (None, None, "secret") => "Secret::default()".to_owned(),
             (None, None, kind) if kind.starts_with("[]") => "Vec::new()".to_owned(),
             (None, None, kind) => format!("{kind}::default()"),
         }
@@ -203,6 +204,7 @@ fn scalar(kind: &str) -> &str {
         "uuid" => "TopicId",
         "records" => "Records",
         "bytes" => "Bytes",
+        "secret" => "Secret",
         other => other,
     }
 }
@@ -259,6 +261,7 @@ fn message_file(api: &Api) -> String {
         line!(out, "use crate::id::TopicId;");
     }
     let records = if uses("records") { "Records, " } else { "" };
+    let secret = if uses("secret") { "Secret, " } else { "" };
     let foreign = text.clone().filter(|field| !is_local(api, field));
     let foreign: BTreeSet<&str> = foreign.map(|field| field.element().unwrap_or(&field.kind)).collect();
     match foreign.into_iter().collect::<Vec<_>>()[..] {
@@ -266,7 +269,7 @@ fn message_file(api: &Api) -> String {
         [one] => line!(out, "use crate::kafka::messages::{one};"),
         ref several => line!(out, "use crate::kafka::messages::{{{}}};", several.join(", ")),
     }
-    line!(out, "use crate::kafka::wire::{{Flaw, Reader, {records}Wire, Writer}};");
+    line!(out, "use crate::kafka::wire::{{Flaw, Reader, {records}{secret}Wire, Writer}};");
     for item in &api.structs {
         line!(out);
         declare(out, item, api.served);

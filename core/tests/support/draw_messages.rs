@@ -42,6 +42,7 @@ pub(crate) fn draw_request(api_key: ApiKey, d: &mut Drawer) -> RequestBody {
         ApiKey::DescribeConfigs => RequestBody::DescribeConfigs(d.draw()),
         ApiKey::AlterConfigs => RequestBody::AlterConfigs(d.draw()),
         ApiKey::DescribeLogDirs => RequestBody::DescribeLogDirs(d.draw()),
+        ApiKey::SaslAuthenticate => RequestBody::SaslAuthenticate(d.draw()),
         ApiKey::CreatePartitions => RequestBody::CreatePartitions(d.draw()),
         ApiKey::DeleteGroups => RequestBody::DeleteGroups(d.draw()),
         ApiKey::ElectLeaders => RequestBody::ElectLeaders(d.draw()),
@@ -99,6 +100,7 @@ pub(crate) fn draw_response(api_key: ApiKey, d: &mut Drawer) -> ResponseBody {
         ApiKey::DescribeConfigs => ResponseBody::DescribeConfigs(d.draw()),
         ApiKey::AlterConfigs => ResponseBody::AlterConfigs(d.draw()),
         ApiKey::DescribeLogDirs => ResponseBody::DescribeLogDirs(d.draw()),
+        ApiKey::SaslAuthenticate => ResponseBody::SaslAuthenticate(d.draw()),
         ApiKey::CreatePartitions => ResponseBody::CreatePartitions(d.draw()),
         ApiKey::DeleteGroups => ResponseBody::DeleteGroups(d.draw()),
         ApiKey::ElectLeaders => ResponseBody::ElectLeaders(d.draw()),
@@ -1806,6 +1808,26 @@ impl Draw for DescribeLogDirsPartition {
             compacted_to: d.draw_if(v >= 2, 0),
             compacted_bytes: d.draw_if(v >= 2, 0),
         }
+    }
+}
+
+impl Draw for SaslAuthenticateRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.auth_bytes = d.draw();
+        this
+    }
+}
+
+impl Draw for SaslAuthenticateResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this.auth_bytes = d.draw();
+        this.session_lifetime_ms = d.draw_if(v >= 1, 0);
+        this
     }
 }
 

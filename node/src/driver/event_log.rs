@@ -84,6 +84,7 @@ impl EventLog {
                 let directory = self.directory.as_deref();
                 warn!("{}", disk_full_message(directory, needed, directory.and_then(free_bytes), starting));
             }
+            Event::Audit(_) => {}
             Event::LevelRaised { level } => {
                 info!("cluster upgraded to feature level {level}; releases that do not support it can no longer join")
             }

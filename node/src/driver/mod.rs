@@ -331,6 +331,7 @@ impl<M: Machine> Driver<M> {
                 Effect::Send { to, envelope } => self.peers.send(to, envelope),
                 Effect::Disk { op, command } => self.disk.submit(op, command),
                 Effect::Compute { job, job_input } => self.compute.submit(job, job_input),
+                Effect::Credentials(_) => {}
                 Effect::WakeAt(deadline) => self.alarm = Some(deadline),
                 Effect::Halt(reason) => halt = Some(reason),
             }

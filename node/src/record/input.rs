@@ -10,12 +10,16 @@ use tidelog_core::id::{ConnId, FileId, JobId, NodeId, OpId, RequestId};
 use tidelog_core::kafka::decode_request;
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::peer::Envelope;
+use tidelog_core::security::{Identity, Login};
 use tidelog_core::time::{Instant, Now, Timestamp};
 
 use super::bytes::{Malformed, Reader, put_bytes};
 
 /// The compute jobs that the broker has submitted and whose results it has not yet received.
 pub(super) type Jobs = BTreeMap<JobId, Job>;
+
+/// The kinds of login, in the order of their stored numbers.
+const LOGINS: [Login; 3] = [Login::None, Login::Stored, Login::External];
 
 pub(super) fn put(out: &mut Vec<u8>, now: Now, input: &Input, frame: Option<&Bytes>) {
     out.put_u64_le(now.mono.0);
@@ -62,6 +66,13 @@ pub(super) fn put(out: &mut Vec<u8>, now: Now, input: &Input, frame: Option<&Byt
             out.put_u8(10);
             out.put_u64_le(space.total_bytes);
             out.put_u64_le(space.usable_bytes);
+        }
+        Input::Identified { conn, identity } => {
+            out.put_u8(11);
+            out.put_u64_le(conn.0);
+            put_bytes(out, identity.listener.as_bytes());
+            put_bytes(out, identity.principal.as_bytes());
+            out.put_u8(identity.login as u8);
         }
         Input::Stop => out.put_u8(7),
         Input::Lost { node } => {
@@ -121,6 +132,11 @@ pub(super) fn take(r: &mut Reader, jobs: &mut Jobs) -> Result<(Now, Input), Malf
         8 => Input::Lost { node: NodeId(r.u32()?) },
         9 => Input::Flushed { conn: ConnId(r.u64()?) },
         10 => Input::DiskSpace(DiskSpace::new(r.u64()?, r.u64()?)),
+        11 => {
+            let (conn, listener, principal) = (ConnId(r.u64()?), r.string()?, r.string()?);
+            let login = *LOGINS.get(usize::from(r.u8()?)).ok_or(Malformed)?;
+            Input::Identified { conn, identity: Identity::new(listener, principal, login) }
+        }
         _ => return Err(Malformed),
     };
     r.end()?;
@@ -175,6 +191,7 @@ mod tests {
             done(Err(DiskError::Io("why".to_owned()))),
             Input::Computed { job: JobId(5), output: Output::FoundTimestamp(None) },
             Input::Stop,
+            Input::Identified { conn: ConnId(1), identity: Identity::new("SSL", "User:a", Login::External) },
             Input::DiskSpace(DiskSpace::new(9, 2)),
             Input::Lost { node: NodeId(3) },
         ] {

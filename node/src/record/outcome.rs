@@ -89,6 +89,7 @@ fn effect(digest: &mut Digest, effect: &Effect) {
             digest.bytes(reason.as_bytes());
         }
         Effect::Flush { conn } => digest.words(&[9, conn.0]),
+        Effect::Credentials(users) => digest.words(&[10, users.len() as u64]),
         Effect::Mute { conn } => digest.words(&[2, conn.0]),
         Effect::Unmute { conn } => digest.words(&[3, conn.0]),
         Effect::Send { to, envelope } => {

@@ -139,6 +139,7 @@ impl Seen {
             | Input::Flushed { .. }
             | Input::DiskDone { .. }
             | Input::DiskSpace(_)
+            | Input::Identified { .. }
             | Input::Computed { .. }
             | Input::Stop => {}
         }
@@ -155,6 +156,7 @@ impl Seen {
                 Effect::Close { .. }
                 | Effect::Flush { .. }
                 | Effect::Unmute { .. }
+                | Effect::Credentials(_)
                 | Effect::Send { .. }
                 | Effect::Disk { .. }
                 | Effect::Compute { .. }

@@ -248,6 +248,7 @@ impl Broker {
                 }
             }
             Input::Opened { conn, peer } => self.connections.opened(conn, &peer),
+            Input::Identified { conn, identity } => self.connections.identified(conn, identity),
             Input::Closed { conn } => {
                 self.connections.closed(conn);
                 self.requests.closed(conn);

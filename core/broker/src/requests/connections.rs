@@ -14,6 +14,7 @@ use crate::id::{ConnId, RequestId};
 use crate::kafka::{ErrorCode, Response};
 use crate::limits::{CONNECTION_BYTES_MAX, CONNECTION_REQUESTS_MAX, TURNED_AWAY_MAX};
 use crate::mutants::{Mutant, Mutants};
+use crate::security::Identity;
 
 /// How a request is completed.
 #[derive(Debug)]
@@ -39,6 +40,7 @@ struct InFlight {
 struct Connection {
     /// The client's address without the port.
     host: String,
+    identity: Identity,
     /// Counts up in the order in which the connections were opened, which their ids need not follow.
     number: u64,
     in_flight: VecDeque<InFlight>,
@@ -86,6 +88,12 @@ impl Connections {
         let before = self.open.insert(conn, Connection { host, number: self.next_number, ..Connection::default() });
         self.next_number += 1;
         assert!(before.is_none(), "connection {conn:?} was opened twice");
+    }
+
+    pub(crate) fn identified(&mut self, conn: ConnId, identity: Identity) {
+        if let Some(connection) = self.open.get_mut(&conn) {
+            connection.identity = identity;
+        }
     }
 
     /// The position of an open connection in the order of opening.

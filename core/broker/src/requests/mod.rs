@@ -364,6 +364,7 @@ impl Requests {
             RequestBody::AlterPartitionReassignments(request) => unsupported::reassign_partitions(cx, &caller, request),
             RequestBody::ElectLeaders(request) => unsupported::elect_leaders(cx, &caller, request),
             RequestBody::SaslHandshake(_) => unsupported::sasl_handshake(cx, &caller),
+            RequestBody::SaslAuthenticate(_) => unsupported::sasl_authenticate(cx, &caller),
             RequestBody::ConsumerGroupHeartbeat(_) => unsupported::consumer_group_heartbeat(cx, &caller),
             RequestBody::ShareGroupHeartbeat(_) => unsupported::share_group_heartbeat(cx, &caller),
             RequestBody::DescribeUserScramCredentials(request) => {

@@ -55,6 +55,10 @@ pub(super) fn sasl_handshake(cx: &mut Cx<'_>, caller: &Caller) {
     cx.respond(caller, build::<SaslHandshakeResponse>(|it| it.error_code = ErrorCode::IllegalSaslState.code()));
 }
 
+pub(super) fn sasl_authenticate(cx: &mut Cx<'_>, caller: &Caller) {
+    cx.respond(caller, build::<SaslAuthenticateResponse>(|it| it.error_code = ErrorCode::IllegalSaslState.code()));
+}
+
 pub(super) fn consumer_group_heartbeat(cx: &mut Cx<'_>, caller: &Caller) {
     log_rejection(cx, NO_CONSUMER_PROTOCOL);
     let mut response = ConsumerGroupHeartbeatResponse::default();

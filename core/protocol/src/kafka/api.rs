@@ -73,6 +73,8 @@ pub enum ApiKey {
     AlterConfigs = 33,
     /// DescribeLogDirs (35).
     DescribeLogDirs = 35,
+    /// SaslAuthenticate (36).
+    SaslAuthenticate = 36,
     /// CreatePartitions (37).
     CreatePartitions = 37,
     /// DeleteGroups (42).
@@ -148,6 +150,7 @@ pub const SUPPORTED: &[(ApiKey, i16, i16)] = &[
     (ApiKey::DescribeConfigs, 1, 4),
     (ApiKey::AlterConfigs, 0, 2),
     (ApiKey::DescribeLogDirs, 1, 5),
+    (ApiKey::SaslAuthenticate, 0, 2),
     (ApiKey::CreatePartitions, 0, 3),
     (ApiKey::DeleteGroups, 0, 2),
     (ApiKey::ElectLeaders, 0, 2),
@@ -205,6 +208,7 @@ impl ApiKey {
             32 => Some(Self::DescribeConfigs),
             33 => Some(Self::AlterConfigs),
             35 => Some(Self::DescribeLogDirs),
+            36 => Some(Self::SaslAuthenticate),
             37 => Some(Self::CreatePartitions),
             42 => Some(Self::DeleteGroups),
             43 => Some(Self::ElectLeaders),
@@ -263,6 +267,7 @@ impl ApiKey {
             Self::DescribeConfigs => 1..=4,
             Self::AlterConfigs => 0..=2,
             Self::DescribeLogDirs => 1..=5,
+            Self::SaslAuthenticate => 0..=2,
             Self::CreatePartitions => 0..=3,
             Self::DeleteGroups => 0..=2,
             Self::ElectLeaders => 0..=2,
@@ -320,6 +325,7 @@ impl ApiKey {
             Self::DescribeConfigs => 4,
             Self::AlterConfigs => 2,
             Self::DescribeLogDirs => 2,
+            Self::SaslAuthenticate => 2,
             Self::CreatePartitions => 2,
             Self::DeleteGroups => 2,
             Self::ElectLeaders => 2,
@@ -409,6 +415,8 @@ pub enum RequestBody {
     AlterConfigs(AlterConfigsRequest),
     /// DescribeLogDirs (35).
     DescribeLogDirs(DescribeLogDirsRequest),
+    /// SaslAuthenticate (36).
+    SaslAuthenticate(SaslAuthenticateRequest),
     /// CreatePartitions (37).
     CreatePartitions(CreatePartitionsRequest),
     /// DeleteGroups (42).
@@ -490,6 +498,7 @@ impl RequestBody {
             Self::DescribeConfigs(_) => ApiKey::DescribeConfigs,
             Self::AlterConfigs(_) => ApiKey::AlterConfigs,
             Self::DescribeLogDirs(_) => ApiKey::DescribeLogDirs,
+            Self::SaslAuthenticate(_) => ApiKey::SaslAuthenticate,
             Self::CreatePartitions(_) => ApiKey::CreatePartitions,
             Self::DeleteGroups(_) => ApiKey::DeleteGroups,
             Self::ElectLeaders(_) => ApiKey::ElectLeaders,
@@ -548,6 +557,7 @@ impl RequestBody {
             Self::DescribeConfigs(body) => w.put(body),
             Self::AlterConfigs(body) => w.put(body),
             Self::DescribeLogDirs(body) => w.put(body),
+            Self::SaslAuthenticate(body) => w.put(body),
             Self::CreatePartitions(body) => w.put(body),
             Self::DeleteGroups(body) => w.put(body),
             Self::ElectLeaders(body) => w.put(body),
@@ -606,6 +616,7 @@ impl RequestBody {
             ApiKey::DescribeConfigs => r.get().map(Self::DescribeConfigs),
             ApiKey::AlterConfigs => r.get().map(Self::AlterConfigs),
             ApiKey::DescribeLogDirs => r.get().map(Self::DescribeLogDirs),
+            ApiKey::SaslAuthenticate => r.get().map(Self::SaslAuthenticate),
             ApiKey::CreatePartitions => r.get().map(Self::CreatePartitions),
             ApiKey::DeleteGroups => r.get().map(Self::DeleteGroups),
             ApiKey::ElectLeaders => r.get().map(Self::ElectLeaders),
@@ -816,6 +827,12 @@ impl From<DescribeLogDirsRequest> for RequestBody {
     }
 }
 
+impl From<SaslAuthenticateRequest> for RequestBody {
+    fn from(body: SaslAuthenticateRequest) -> Self {
+        Self::SaslAuthenticate(body)
+    }
+}
+
 impl From<CreatePartitionsRequest> for RequestBody {
     fn from(body: CreatePartitionsRequest) -> Self {
         Self::CreatePartitions(body)
@@ -1007,6 +1024,8 @@ pub enum ResponseBody {
     AlterConfigs(AlterConfigsResponse),
     /// DescribeLogDirs (35).
     DescribeLogDirs(DescribeLogDirsResponse),
+    /// SaslAuthenticate (36).
+    SaslAuthenticate(SaslAuthenticateResponse),
     /// CreatePartitions (37).
     CreatePartitions(CreatePartitionsResponse),
     /// DeleteGroups (42).
@@ -1086,6 +1105,7 @@ impl ResponseBody {
             Self::DescribeConfigs(_) => ApiKey::DescribeConfigs,
             Self::AlterConfigs(_) => ApiKey::AlterConfigs,
             Self::DescribeLogDirs(_) => ApiKey::DescribeLogDirs,
+            Self::SaslAuthenticate(_) => ApiKey::SaslAuthenticate,
             Self::CreatePartitions(_) => ApiKey::CreatePartitions,
             Self::DeleteGroups(_) => ApiKey::DeleteGroups,
             Self::ElectLeaders(_) => ApiKey::ElectLeaders,
@@ -1143,6 +1163,7 @@ impl ResponseBody {
             Self::DescribeConfigs(body) => w.put(body),
             Self::AlterConfigs(body) => w.put(body),
             Self::DescribeLogDirs(body) => w.put(body),
+            Self::SaslAuthenticate(body) => w.put(body),
             Self::CreatePartitions(body) => w.put(body),
             Self::DeleteGroups(body) => w.put(body),
             Self::ElectLeaders(body) => w.put(body),
@@ -1200,6 +1221,7 @@ impl ResponseBody {
             ApiKey::DescribeConfigs => r.get().map(Self::DescribeConfigs),
             ApiKey::AlterConfigs => r.get().map(Self::AlterConfigs),
             ApiKey::DescribeLogDirs => r.get().map(Self::DescribeLogDirs),
+            ApiKey::SaslAuthenticate => r.get().map(Self::SaslAuthenticate),
             ApiKey::CreatePartitions => r.get().map(Self::CreatePartitions),
             ApiKey::DeleteGroups => r.get().map(Self::DeleteGroups),
             ApiKey::ElectLeaders => r.get().map(Self::ElectLeaders),
@@ -1407,6 +1429,12 @@ impl From<AlterConfigsResponse> for ResponseBody {
 impl From<DescribeLogDirsResponse> for ResponseBody {
     fn from(body: DescribeLogDirsResponse) -> Self {
         Self::DescribeLogDirs(body)
+    }
+}
+
+impl From<SaslAuthenticateResponse> for ResponseBody {
+    fn from(body: SaslAuthenticateResponse) -> Self {
+        Self::SaslAuthenticate(body)
     }
 }
 

@@ -111,7 +111,6 @@ const fn missing_feature(api_key: i16) -> Option<&'static str> {
     Some(match api_key {
         24..=28 | 65 | 66 => "transactions",
         34 => "moving replicas between log directories",
-        36 => "SASL authentication",
         38..=41 => "delegation tokens",
         64 | 81 => "removing brokers or voters",
         69 => "the consumer group protocol of KIP-848",

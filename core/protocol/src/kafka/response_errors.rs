@@ -41,6 +41,7 @@ impl Response {
             ResponseBody::DescribeConfigs(body) => describe_configs_response(body, self.api_version, &mut visit),
             ResponseBody::AlterConfigs(body) => alter_configs_response(body, self.api_version, &mut visit),
             ResponseBody::DescribeLogDirs(body) => describe_log_dirs_response(body, self.api_version, &mut visit),
+            ResponseBody::SaslAuthenticate(body) => sasl_authenticate_response(body, self.api_version, &mut visit),
             ResponseBody::CreatePartitions(body) => create_partitions_response(body, self.api_version, &mut visit),
             ResponseBody::DeleteGroups(body) => delete_groups_response(body, self.api_version, &mut visit),
             ResponseBody::ElectLeaders(body) => elect_leaders_response(body, self.api_version, &mut visit),
@@ -378,6 +379,10 @@ fn describe_log_dirs_response(this: &DescribeLogDirsResponse, v: i16, visit: &mu
 }
 
 fn describe_log_dirs_result(this: &DescribeLogDirsResult, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
+fn sasl_authenticate_response(this: &SaslAuthenticateResponse, _: i16, visit: &mut impl FnMut(i16)) {
     visit(this.error_code);
 }
 

@@ -13,6 +13,8 @@ use bytes::Bytes;
 
 use crate::id::TopicId;
 
+#[doc(hidden)]
+pub use crate::security::Secret;
 pub use reader::Reader;
 pub use writer::Writer;
 

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 
-use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
+use crate::kafka::wire::{Flaw, Reader, Secret, Wire, Writer};
 
 /// Sets or deletes the SCRAM credentials of users (KIP-554).
 #[derive(Clone, Debug, PartialEq, Default)]
@@ -72,8 +72,8 @@ pub struct ScramCredentialUpsertion {
     pub iterations: i32,
     /// The salt.
     pub salt: Bytes,
-    /// The hash of the salt and the password.
-    pub salted_password: Bytes,
+    /// The hash of the salt and the password. Before a broker sees it, its host replaces it with StoredKey followed by ServerKey.
+    pub salted_password: Secret,
 }
 
 impl Wire for ScramCredentialUpsertion {

@@ -1,0 +1,12 @@
+//! The types of authentication and authorization that brokers, clients and hosts share.
+
+mod acl;
+mod scram;
+mod secret;
+
+pub use acl::{AclOperation, AclPermission, CLUSTER_RESOURCE, PatternType, ResourceType};
+pub use scram::{SCRAM_ITERATIONS, ScramCredential, ScramCredentials, ScramMechanism};
+pub use secret::Secret;
+
+/// The principal of a client that has not authenticated.
+pub const ANONYMOUS: &str = "User:ANONYMOUS";
