@@ -3,6 +3,7 @@
 //! | Modules | Crate |
 //! |---|---|
 //! | [`kafka`], [`id`], [`time`], [`limits`], [`level`], [`rng`], [`mutants`] | `tidelog-protocol` |
+//! | [`sasl`] | `tidelog-sasl` |
 //! | [`client`] | `tidelog-client` |
 //! | [`connect`] | `tidelog-connect` |
 //! | [`broker`] and all others | `tidelog-broker` |
@@ -35,6 +36,7 @@ pub use tidelog_broker::{broker, compute, coverage, disk, event, halt, journal, 
 pub use tidelog_client as client;
 pub use tidelog_connect as connect;
 pub use tidelog_protocol::{id, kafka, level, mutants, rng, time};
+pub use tidelog_sasl as sasl;
 
 /// Listeners, client identities, credentials and ACLs.
 pub mod security {

@@ -73,6 +73,7 @@ mod inbox;
 mod link;
 mod metrics;
 mod net;
+mod sasl;
 mod tasks;
 mod text_file;
 
