@@ -70,12 +70,17 @@ mod compat;
 mod fd_budget;
 mod http_guard;
 mod inbox;
+#[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes read no settings"))]
+mod jaas;
 mod link;
 mod metrics;
 mod net;
 mod sasl;
 mod tasks;
+#[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes read no settings"))]
 mod text_file;
+#[cfg_attr(madsim, allow(dead_code, unused_imports, reason = "simulated nodes have no TLS"))]
+mod tls;
 
 #[cfg(not(madsim))]
 pub mod cli;

@@ -5,6 +5,7 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 use tidelog_core::connect::properties::{self, MalformedEscape};
+use tidelog_core::security::Secret;
 use tidelog_text::NotText;
 
 /// Far above any real file. It ends the read of a device such as `/dev/zero`.
@@ -21,16 +22,32 @@ pub(crate) enum FileError {
     NotText(PathBuf, NotText),
     #[error("{0}: {1}")]
     Malformed(PathBuf, MalformedEscape),
+    #[error("{0} must hold a password on one line, but has {1} lines with text")]
+    NotPassword(PathBuf, usize),
 }
 
 /// Reads a text file in any encoding that [`tidelog_text::decode`] accepts.
 pub(crate) fn read(file: &Path) -> Result<String, FileError> {
+    tidelog_text::decode(&read_bytes(file)?).map_err(|error| FileError::NotText(file.to_owned(), error))
+}
+
+/// Reads a password. As in a properties file, the whitespace around it does not count.
+pub(crate) fn read_password(file: &Path) -> Result<Secret, FileError> {
+    let text = read(file)?;
+    match tidelog_text::lines(&text).map(str::trim_end).filter(|line| !line.is_empty()).collect::<Vec<_>>()[..] {
+        [password] => Ok(Secret::new(password)),
+        ref lines => Err(FileError::NotPassword(file.to_owned(), lines.len())),
+    }
+}
+
+/// Reads a file that may be binary.
+pub(crate) fn read_bytes(file: &Path) -> Result<Vec<u8>, FileError> {
     let mut bytes = Vec::new();
     let read = File::open(file).and_then(|open| open.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
     if read.map_err(|error| FileError::Unreadable(file.to_owned(), error))? as u64 > FILE_BYTES_MAX {
         return Err(FileError::TooLarge(file.to_owned()));
     }
-    tidelog_text::decode(&bytes).map_err(|error| FileError::NotText(file.to_owned(), error))
+    Ok(bytes)
 }
 
 /// Reads the keys and values of a properties file, in file order.

@@ -5,6 +5,7 @@
 //! is a closed pipe, the command exits silently with 141.
 
 mod apply;
+mod cert;
 mod change;
 mod client;
 mod cluster;
@@ -34,6 +35,7 @@ pub use console::ConsoleArgs;
 use error::CommandError;
 
 pub use apply::ApplyArgs;
+pub use cert::CertArgs;
 pub use client::ClientArgs;
 pub use cluster::{ClusterArgs, ClusterCommand};
 pub use connect::{ConnectArgs, ConnectCommand};
@@ -96,6 +98,8 @@ pub enum Command {
     Plugin(PluginArgs),
     /// Replay a recording from `tidelog node --record` and check that the broker behaves identically
     Replay(ReplayArgs),
+    /// Create a certificate authority and TLS certificates for a trial
+    Cert(CertArgs),
 }
 
 /// Parses the arguments of this process, runs the command, and returns the exit status.
@@ -120,6 +124,7 @@ pub fn run(cli: Cli) -> ExitCode {
     log::start(&cli.log, cli.log_format);
     let result = match cli.command {
         Command::Node(args) => node::run(args),
+        Command::Cert(args) => cert::run(&args),
         Command::Topic(args) => topic::run(args),
         Command::Group(args) => group::run(args),
         Command::Txn(args) => txn::run(args),

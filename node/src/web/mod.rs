@@ -1,7 +1,7 @@
 //! A blocking HTTP and HTTPS client, used by connectors and by commands.
 
 mod proxy;
-mod tls;
+pub(crate) mod tls;
 
 use std::io::Read;
 use std::path::Path;
@@ -17,7 +17,9 @@ use ureq::unversioned::transport::{ConnectProxyConnector, Connector as _, Rustls
 use ureq::{Agent, Body, Proxy};
 
 use proxy::{Forwarding, Proxies};
-use tls::{CERT_FILE_VAR, TrustFile};
+use tls::TrustFile;
+
+use crate::tls::{CERT_FILE_VAR, ClientTls, provider};
 
 /// Bounds the memory that a misbehaving server can consume.
 const RESPONSE_BYTES_MAX: u64 = 64 * 1024 * 1024;
@@ -54,13 +56,18 @@ impl UreqClient {
         Self::with(Proxies::new(|name| std::env::var(name).ok()), &trust, connect, response)
     }
 
+    /// Like [`Self::new`], with this trust store and client certificate.
+    pub(crate) fn with_tls(tls: ClientTls, connect: Duration, response: Duration) -> Self {
+        Self::with(Proxies::new(|name| std::env::var(name).ok()), &tls.into(), connect, response)
+    }
+
     fn with(proxies: Proxies, trust: &TrustFile, connect: Duration, response: Duration) -> Self {
         let wait = |time: Duration| Some(std::time::Duration::from_micros(time.as_micros()));
         let config = |proxy: Option<Proxy>| {
             let tls = TlsConfig::builder().provider(TlsProvider::Rustls);
             Agent::config_builder()
                 .proxy(proxy)
-                .tls_config(tls.unversioned_rustls_crypto_provider(tls::provider()).build())
+                .tls_config(tls.unversioned_rustls_crypto_provider(provider()).build())
                 .http_status_as_error(false)
                 .max_redirects(0)
                 .timeout_connect(wait(connect))

@@ -1,0 +1,49 @@
+//! TLS for listeners and clients, configured with Kafka's `ssl.*` settings.
+//!
+//! [`TlsSettings`] holds the validated settings. [`ServerTls`] and [`ClientTls`] load the stores that they name, and
+//! reload them when the files change. Simulated machines have no TLS: there, both types have no values.
+
+mod settings;
+mod watched;
+
+#[cfg(not(madsim))]
+mod certificate;
+#[cfg(not(madsim))]
+mod der;
+#[cfg(not(madsim))]
+mod endpoint;
+#[cfg(not(madsim))]
+mod error;
+#[cfg(not(madsim))]
+mod mapping;
+#[cfg(not(madsim))]
+mod pem;
+#[cfg(madsim)]
+#[path = "../simulated/tls.rs"]
+mod simulated;
+#[cfg(not(madsim))]
+mod store;
+#[cfg(not(madsim))]
+mod stream;
+#[cfg(not(madsim))]
+mod suites;
+#[cfg(not(madsim))]
+mod verify;
+
+pub(crate) use self::settings::{ClientAuth, TlsSettings, is_setting};
+#[cfg(madsim)]
+pub(crate) use self::simulated::{ClientTls, HandshakeError, ServerTls, Stream};
+pub(crate) use self::watched::Watched;
+#[cfg(not(madsim))]
+pub(crate) use self::{
+    endpoint::{ClientTls, ServerTls},
+    error::HandshakeError,
+    store::{CERT_FILE_VAR, read_key_pair},
+    stream::Stream,
+    suites::provider,
+};
+
+/// Returns whether the first bytes from a peer start a TLS handshake or alert record.
+pub(crate) fn looks_like_tls(first_bytes: &[u8]) -> bool {
+    matches!(first_bytes, [0x15 | 0x16, 3, 0..=4, ..])
+}

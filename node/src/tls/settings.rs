@@ -1,0 +1,219 @@
+//! The `ssl.*` settings, under the names of Kafka's Java client and of librdkafka. Parsing reads no file.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::PathBuf;
+
+use tidelog_core::security::Secret;
+
+/// The settings that [`TlsSettings::parse`] honours.
+const SUPPORTED: &[&str] = &[
+    "enable.ssl.certificate.verification",
+    "ssl.ca.location",
+    "ssl.ca.pem",
+    "ssl.certificate.location",
+    "ssl.certificate.pem",
+    "ssl.cipher.suites",
+    "ssl.client.auth",
+    "ssl.enabled.protocols",
+    "ssl.endpoint.identification.algorithm",
+    "ssl.key.location",
+    "ssl.key.password",
+    "ssl.key.pem",
+    "ssl.keystore.certificate.chain",
+    "ssl.keystore.key",
+    "ssl.keystore.location",
+    "ssl.keystore.password",
+    "ssl.keystore.type",
+    "ssl.principal.mapping.rules",
+    "ssl.truststore.certificates",
+    "ssl.truststore.location",
+    "ssl.truststore.password",
+    "ssl.truststore.type",
+];
+
+/// Settings that select among equivalent parts of a Java runtime, or concern Kafka's way of replacing a key store.
+const WITHOUT_EFFECT: &[&str] = &[
+    "ssl.allow.dn.changes",
+    "ssl.allow.san.changes",
+    "ssl.keymanager.algorithm",
+    "ssl.protocol",
+    "ssl.secure.random.implementation",
+    "ssl.trustmanager.algorithm",
+];
+
+/// Settings that would change which keys are used or which peers are accepted.
+const UNSUPPORTED: &[&str] = &[
+    "ssl.crl.location",
+    "ssl.curves.list",
+    "ssl.engine.factory.class",
+    "ssl.engine.location",
+    "ssl.provider",
+    "ssl.providers",
+    "ssl.sigalgs.list",
+];
+
+/// Returns whether `key`, without a prefix, is a TLS setting that tidelog accepts.
+pub(crate) fn is_setting(key: &str) -> bool {
+    SUPPORTED.contains(&key) || WITHOUT_EFFECT.contains(&key)
+}
+
+/// Whether a server requests a certificate from its clients.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum ClientAuth {
+    #[default]
+    None,
+    Requested,
+    Required,
+}
+
+/// What a client checks about a server's certificate.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Verification {
+    #[default]
+    ChainAndName,
+    Chain,
+    None,
+}
+
+/// Keys or certificates, with the name of the setting that gives them.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Source {
+    File(String, PathBuf),
+    Inline(String, Secret),
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::File(setting, path) => write!(f, "{setting}={}", path.display()),
+            Self::Inline(setting, _) => f.write_str(setting),
+        }
+    }
+}
+
+/// The TLS settings of one listener or client.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub(crate) struct TlsSettings {
+    pub(crate) client_auth: ClientAuth,
+    pub(super) key: Option<Source>,
+    /// The certificate chain, unless it is stored with the key.
+    pub(super) chain: Option<Source>,
+    pub(super) key_password: Option<Secret>,
+    pub(super) keystore_password: Option<Secret>,
+    pub(super) trust: Option<Source>,
+    pub(super) truststore_password: Option<Secret>,
+    pub(super) verification: Verification,
+    pub(super) protocols: Option<String>,
+    pub(super) cipher_suites: Option<String>,
+    pub(super) mapping_rules: Option<String>,
+}
+
+impl TlsSettings {
+    /// Reads the settings from `properties`. For each setting, the first of `prefixes` that has it wins.
+    pub(crate) fn parse(properties: &BTreeMap<String, String>, prefixes: &[&str]) -> Result<Self, String> {
+        let scope = Scope { properties, prefixes };
+        if let Some((key, _)) = UNSUPPORTED.iter().find_map(|name| scope.get(name)) {
+            return Err(format!("tidelog does not support {key}: remove the setting"));
+        }
+        for name in ["ssl.keystore.type", "ssl.truststore.type"] {
+            // The content decides the format, because keytool writes PKCS12 into files that are declared as JKS.
+            scope.choice(name, &[("PEM", ()), ("PKCS12", ()), ("JKS", ())])?;
+        }
+        let client_auth =
+            [("required", ClientAuth::Required), ("requested", ClientAuth::Requested), ("none", ClientAuth::None)];
+        let text = |name| scope.get(name).map(|(_, value)| value.to_owned());
+        let trust = ["ssl.truststore.location", "ssl.truststore.certificates", "ssl.ca.location", "ssl.ca.pem"];
+        // For librdkafka, `probe` means the system's certificates.
+        let is_probe = |source: &Source| matches!(source, Source::File(_, path) if path.as_os_str() == "probe");
+        let settings = Self {
+            client_auth: scope.choice("ssl.client.auth", &client_auth)?.unwrap_or_default(),
+            key: scope.source(&["ssl.keystore.location", "ssl.keystore.key", "ssl.key.location", "ssl.key.pem"])?,
+            chain: scope.source(&[
+                "ssl.keystore.certificate.chain",
+                "ssl.certificate.location",
+                "ssl.certificate.pem",
+            ])?,
+            key_password: text("ssl.key.password").map(Secret::new),
+            keystore_password: text("ssl.keystore.password").map(Secret::new),
+            trust: scope.source(&trust)?.filter(|source| !is_probe(source)),
+            truststore_password: text("ssl.truststore.password").map(Secret::new),
+            verification: scope.verification()?,
+            protocols: text("ssl.enabled.protocols"),
+            cipher_suites: text("ssl.cipher.suites"),
+            mapping_rules: text("ssl.principal.mapping.rules"),
+        };
+        match (&settings.key, &settings.chain) {
+            (None, Some(chain)) => {
+                Err(format!("{chain} needs a private key: set ssl.keystore.key or ssl.key.location"))
+            }
+            _ => Ok(settings),
+        }
+    }
+
+    /// Returns the settings of a client that trusts the certificates in `file`. Errors call the file `origin`.
+    pub(crate) fn trusting(origin: &str, file: PathBuf) -> Self {
+        Self { trust: Some(Source::File(origin.to_owned(), file)), ..Self::default() }
+    }
+
+    /// The files that the settings name.
+    pub(super) fn files(&self) -> Vec<PathBuf> {
+        let file = |source: &Option<Source>| match source {
+            Some(Source::File(_, path)) => Some(path.clone()),
+            _ => None,
+        };
+        [&self.key, &self.chain, &self.trust].into_iter().filter_map(file).collect()
+    }
+}
+
+struct Scope<'a> {
+    properties: &'a BTreeMap<String, String>,
+    prefixes: &'a [&'a str],
+}
+
+impl Scope<'_> {
+    /// Returns the full key and the value, which may be empty.
+    fn find(&self, name: &str) -> Option<(&str, &str)> {
+        let found = self.prefixes.iter().find_map(|prefix| self.properties.get_key_value(&format!("{prefix}{name}")));
+        found.map(|(key, value)| (key.as_str(), value.trim()))
+    }
+
+    fn get(&self, name: &str) -> Option<(&str, &str)> {
+        self.find(name).filter(|(_, value)| !value.is_empty())
+    }
+
+    fn choice<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>, String> {
+        let Some((key, value)) = self.get(name) else { return Ok(None) };
+        let found = choices.iter().find(|(choice, _)| choice.eq_ignore_ascii_case(value));
+        found.map(|(_, choice)| Some(*choice)).ok_or_else(|| {
+            let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
+            format!("invalid value `{value}` for {key}: must be one of {}", names.join(", "))
+        })
+    }
+
+    /// Returns the one of these alternative settings that is set.
+    fn source(&self, names: &[&str]) -> Result<Option<Source>, String> {
+        match names.iter().filter_map(|name| self.get(name)).collect::<Vec<_>>()[..] {
+            [] => Ok(None),
+            [(key, value)] if !key.ends_with(".location") => Ok(Some(Source::Inline(key.into(), Secret::new(value)))),
+            // Errors print paths, and this one may be a private key.
+            [(key, value)] if value.contains("-----BEGIN") => {
+                Err(format!("{key} holds PEM text: set it to the path of a file"))
+            }
+            [(key, value)] => Ok(Some(Source::File(key.into(), value.into()))),
+            [(first, _), (second, _), ..] => Err(format!("both {first} and {second} are set: remove one of them")),
+        }
+    }
+
+    fn verification(&self) -> Result<Verification, String> {
+        if self.choice("enable.ssl.certificate.verification", &[("true", true), ("false", false)])? == Some(false) {
+            return Ok(Verification::None);
+        }
+        let name = "ssl.endpoint.identification.algorithm";
+        if self.find(name).is_some_and(|(_, value)| value.is_empty()) {
+            return Ok(Verification::Chain);
+        }
+        let choices = [("https", Verification::ChainAndName), ("none", Verification::Chain)];
+        Ok(self.choice(name, &choices)?.unwrap_or_default())
+    }
+}
