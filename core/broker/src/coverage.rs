@@ -71,6 +71,8 @@ pub const BROKER_FENCED: &str = "broker-fenced";
 pub const BROKER_UNFENCED: &str = "broker-unfenced";
 /// A broker started to transfer leadership because its disk was full.
 pub const FULL_DISK_TRANSFER: &str = "full-disk-transfer";
+/// A client exceeded a quota and was muted.
+pub(crate) const QUOTA_EXCEEDED: &str = "quota-exceeded";
 
 /// All coverage names.
 pub const ALL: &[&str] = &[
@@ -106,4 +108,5 @@ pub const ALL: &[&str] = &[
     BROKER_FENCED,
     BROKER_UNFENCED,
     FULL_DISK_TRANSFER,
+    QUOTA_EXCEEDED,
 ];

@@ -24,7 +24,7 @@ macro_rules! number {
 }
 
 number!(
-    /// A broker id (`node.id`). It is at least 1 and fits an `i32`.
+    /// A broker id (`node.id`). It fits an `i32`.
     NodeId(u32), "n"
 );
 number!(

@@ -447,6 +447,20 @@ pub enum Mutant {
     FencingRoundSkipped,
     /// An exactly-once source commits its offsets after its records.
     OffsetsOutsideTransaction,
+    /// An Allow ACL overrides a Deny ACL.
+    DenyAclIgnored,
+    /// A restarted broker serves clients with the ACLs on its disk.
+    StaleAclsServed,
+    /// The connections of a deleted user stay open.
+    DeletedUserServed,
+    /// A waiting fetch returns records after its ACL was deleted.
+    FetchOutlivesAcl,
+    /// Listings name resources that the client may not describe.
+    ListingsUnfiltered,
+    /// Produce skips authorization for topics that are given by id.
+    ProduceByIdUnchecked,
+    /// A connection that exceeded a quota is never read again.
+    QuotaMuteNeverEnds,
 }
 
 /// Selects the planted bug, if any.

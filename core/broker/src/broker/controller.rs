@@ -69,7 +69,7 @@ impl Broker {
     /// Sends this broker's registration, unless the metadata image already has it.
     pub(super) fn register(&mut self) {
         if self.registered() {
-            return;
+            return self.register_listeners();
         }
         let command = RegisterBroker {
             node: self.config.node,
@@ -80,6 +80,7 @@ impl Broker {
             boot: self.boot.counter,
         };
         self.send_command(Command::RegisterBroker(command).encode());
+        self.register_listeners();
     }
 
     /// Returns whether the image holds this incarnation's registration. Until it does, the controller rejects this
@@ -132,6 +133,8 @@ impl Broker {
                 | Applied::TopicDeleted { .. }
                 | Applied::BrokerFenced { .. }
                 | Applied::BrokerConfigsAltered { .. }
+                | Applied::SecurityAltered(_)
+                | Applied::ListenersRegistered { .. }
                 | Applied::ProducerIds { .. },
             )
             | Err(_) => {}

@@ -52,6 +52,7 @@
 //! - `controller` registers the broker and submits commands to the controller.
 //! - `gossip` exchanges leaders, ISRs and statuses with the other brokers.
 //! - `readiness` decides whether the broker is ready.
+//! - `security` registers the listeners, passes credentials to the host and decides when clients may be served.
 //! - `storage` owns the journal and tracks disk operations.
 //! - `view`, `status` and `audit` expose the state to request handlers, operators ([`Status`]) and checkers
 //!   ([`Inspection`]).
@@ -66,6 +67,7 @@ mod metrics;
 mod readiness;
 mod reconcile;
 mod recovery;
+mod security;
 mod serve;
 mod settle;
 mod status;
@@ -73,6 +75,9 @@ mod storage;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tidelog_protocol::security::ScramCredentials;
 
 pub use crate::config::{Boot, Config, GroupSettings, Options, Settings, TransactionSettings};
 pub use crate::controller::command::Defaults;
@@ -99,6 +104,7 @@ use crate::mutants::Mutant;
 use crate::raft::Token;
 use crate::replica::{LogJob, Replica, Replicas};
 use crate::requests::connections::Connections;
+use crate::requests::throttle::Buckets;
 use crate::requests::traffic::TrafficCounters;
 use crate::requests::{IdAllocator, Outcome, Requests, Wait, Waiter};
 use crate::time::{Duration, Instant, Now, Timestamp, WallClock};
@@ -145,6 +151,10 @@ pub struct Broker {
     requests: Requests,
     numbers: IdAllocator,
     traffic: TrafficCounters,
+    buckets: Buckets,
+    /// The credentials that the host has.
+    credentials: Arc<ScramCredentials>,
+    warned_of_authorizer: bool,
     disk_space: Option<DiskSpace>,
     /// Segment reads in flight, each with the request that waits for it.
     reads: BTreeMap<(RaftGroupId, ReadId), Waiter>,
@@ -199,6 +209,9 @@ impl Broker {
             replicas: Replicas::default(),
             requests: Requests::default(),
             traffic: TrafficCounters::default(),
+            buckets: Buckets::default(),
+            credentials: Arc::default(),
+            warned_of_authorizer: false,
             disk_space: None,
             reads: BTreeMap::new(),
             jobs: BTreeMap::new(),
@@ -248,7 +261,7 @@ impl Broker {
                 }
             }
             Input::Opened { conn, peer } => self.connections.opened(conn, &peer),
-            Input::Identified { conn, identity } => self.connections.identified(conn, identity),
+            Input::Identified { conn, identity } => self.identified(conn, identity, out),
             Input::Closed { conn } => {
                 self.connections.closed(conn);
                 self.requests.closed(conn);
@@ -410,12 +423,14 @@ impl Broker {
         self.caught_up
     }
 
-    /// Returns whether the broker can serve clients: it is running and its metadata image lists it. The image may be
-    /// stale, and partitions may have no leader. The host must not accept clients earlier; a client that sends a
-    /// request during recovery is disconnected.
+    /// Returns whether the broker can serve clients: it is running and its metadata image lists it. Partitions may have
+    /// no leader, and without SASL and ACLs the image may be older than this incarnation. The host must not accept
+    /// clients earlier; a client that sends a request during recovery is disconnected.
     pub fn accepts_clients(&self) -> bool {
         let named = |image: &Image| image.brokers().contains_key(&self.config.node);
-        matches!(self.phase, Phase::Running) && self.replicas.image().is_some_and(named)
+        matches!(self.phase, Phase::Running)
+            && self.replicas.image().is_some_and(named)
+            && self.security_waits_for().is_none()
     }
 
     #[doc(hidden)]

@@ -20,28 +20,36 @@ impl Broker {
         if self.replicas.image().is_none() {
             return "the controller".into();
         }
-        if !self.registered() {
+        if let Some(reason) = self.security_waits_for() {
+            return reason.into();
+        }
+        if !self.registered() || self.unregistered_listeners().is_some() {
             return "this broker's registration".into();
         }
         if self.replicas.suspended.awaits_renewal() {
             return "new replica ids, because the journal was damaged".into();
         }
+        // The reason is shown without a login, so it must not reveal the names of topics that ACLs protect.
+        let name_of = |group| match self.options.security.authorizer && group != RaftGroupId::CONTROLLER {
+            true => "a partition".to_owned(),
+            false => self.replicas.name_of(group),
+        };
         let here = |group: &RaftGroupId| self.replicas.should_vote(*group, self.config.node) && !self.is_lost(*group);
         // Until this replica is a voter, the quorum still depends on the replica that it replaces.
         let outside = self.replicas.iter().find(|(group, replica)| !replica.raft.votes() && here(group));
         if let Some((group, _)) = outside {
-            return format!("promotion to voter of {}", self.replicas.name_of(group));
+            return format!("promotion to voter of {}", name_of(group));
         }
         // Only Raft groups with a local replica matter. Clients can find the other leaders through other brokers.
         if let Some((group, _)) = self.replicas.iter().find(|(group, _)| self.route(*group).is_none() && here(group)) {
-            return format!("a leader of {}", self.replicas.name_of(group));
+            return format!("a leader of {}", name_of(group));
         }
         if self.caught_up {
             return String::new();
         }
         // Catching up is required only once. A replica that starts later does not make the broker unready again.
         let behind = self.replicas.iter().filter(|(group, replica)| !replica.has_caught_up() && here(group));
-        let mut behind = behind.map(|(group, _)| self.replicas.name_of(group));
+        let mut behind = behind.map(|(group, _)| name_of(group));
         match (behind.next(), behind.count()) {
             (None, _) => String::new(),
             (Some(group), 0) => format!("{group} to catch up with its leader"),

@@ -34,13 +34,16 @@ impl Broker {
             self.connections.reply(conn, id, Reply::Close("the broker is starting".into()), out);
             return;
         }
+        if let Some(reason) = self.security_waits_for() {
+            return self.connections.reply(conn, id, Reply::Close(format!("the broker is waiting for {reason}")), out);
+        }
         // While the disk lags, stop reading from a connection that produces. The request already received is still
         // served.
         if self.throttling && matches!(body, RequestBody::Produce(_)) && self.connections.throttle(conn, out) {
             out.event(Event::Sometimes(coverage::PRODUCER_HELD_BACK));
         }
-        let caller = Caller { conn, id, header };
-        self.with_requests(out, |requests, cx| requests.start(cx, caller, body, batches));
+        let caller = Caller::new(conn, id, header, self.connections.session(conn));
+        self.with_requests(out, |requests, cx| requests.start(cx, caller, body, bytes, batches));
     }
 
     /// Resumes a pending request with the outcome of one of its actions.
@@ -90,6 +93,7 @@ impl Broker {
             connections: &mut self.connections,
             ids: &mut self.numbers,
             traffic: &mut self.traffic,
+            buckets: &mut self.buckets,
             disk_space: self.disk_space,
             actions: asks,
             out,

@@ -85,6 +85,8 @@ impl Broker {
             self.cluster.preferred.transfer(now, stopping, &self.cluster.peers, &mut self.replicas, &self.config, out);
             self.storage.seal_if_idle(now, &self.config);
             self.renew_replicas();
+            self.connections.unmute_due(now, out);
+            self.buckets.sweep(now);
             self.submit_due(out);
             self.requests.changed = true;
             if !self.caught_up && self.waits_for().is_empty() {
@@ -133,6 +135,7 @@ impl Broker {
             }
             if std::mem::take(&mut self.requests.changed) {
                 self.with_requests(out, Requests::metadata_changed);
+                self.follow_security_state(out);
             }
             if !self.replicas.is_dirty() && !self.cluster.commands.has_unsent {
                 return;

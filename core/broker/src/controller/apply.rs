@@ -66,6 +66,8 @@ impl Image {
             Command::AlterConfigs(alter) => self.alter_configs(&alter),
             Command::AlterBrokerConfigs(alter) => self.alter_broker_configs(&alter),
             Command::CreatePartitions(create) => self.create_partitions(index, &create),
+            Command::AlterSecurity(alter) => self.admit(alter.origin).and_then(|()| self.alter_security(alter.change)),
+            Command::RegisterListeners(register) => self.register_listeners(register),
             Command::FenceBroker(fence) => self.fence_broker(&fence),
         };
         self.digest = self.digest_of(digest, &result).value();
@@ -117,6 +119,15 @@ impl Image {
                 let replica = self.controllers.get(node).map_or(0, |member| member.replica.0);
                 digest.u64(8).u64(u64::from(node.0)).u64(replica).u64(u64::from(*repeated))
             }
+            Ok(Applied::SecurityAltered(_)) => {
+                let state = &self.security;
+                digest
+                    .u64(13)
+                    .u64(state.acls.bytes() as u64)
+                    .u64(state.credentials.len() as u64)
+                    .u64(state.quotas.len() as u64)
+            }
+            Ok(Applied::ListenersRegistered { .. }) => digest.u64(14).u64(self.security.requires_authorizer.into()),
             Ok(Applied::LevelRaised { level }) => digest.u64(9).u64(u64::from(level.0)),
             Ok(Applied::BrokerConfigsAltered { broker }) => {
                 let configs = self.broker_configs.get(broker).into_iter().flatten();

@@ -7,6 +7,7 @@
 //! Decoding never panics, checks that numbers are in range and ids have the right length, and rejects newer versions.
 //! Semantic validation happens in [`Image::apply`](super::image::Image::apply).
 
+mod security;
 pub(super) mod wire;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use prost::Message;
 use crate::id::{DirectoryId, Index, NodeId, RaftGroupId, TopicId};
 use crate::level::FeatureLevel;
 use crate::rng::mix;
+pub use security::{AlterSecurity, RegisterListeners};
 
 /// Identifies a command, so that a retried command is applied only once.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -68,6 +70,10 @@ pub enum Command {
     FenceBroker(FenceBroker),
     /// Change the dynamic configs of a broker, or their cluster-wide defaults.
     AlterBrokerConfigs(AlterBrokerConfigs),
+    /// Change ACLs, SCRAM credentials or quotas.
+    AlterSecurity(AlterSecurity),
+    /// Register a broker's listeners, and whether it enforces ACLs.
+    RegisterListeners(RegisterListeners),
 }
 
 /// Registers a broker's id, address and data directory.
@@ -359,7 +365,10 @@ impl Command {
     /// Returns the command's origin, or `None` for idempotent commands, which need no deduplication.
     pub fn origin(&self) -> Option<Origin> {
         match self {
-            Self::RegisterBroker(_) | Self::RenewController(_) | Self::FenceBroker(_) => None,
+            Self::RegisterBroker(_) | Self::RenewController(_) | Self::FenceBroker(_) | Self::RegisterListeners(_) => {
+                None
+            }
+            Self::AlterSecurity(alter) => Some(alter.origin),
             Self::CreateTopic(create) => Some(create.origin),
             Self::DeleteTopic(delete) => Some(delete.origin),
             Self::AllocateProducerIds(allocate) => Some(allocate.origin),
@@ -375,6 +384,7 @@ impl Command {
     /// Returns the lowest format version that can represent the command.
     fn version(&self) -> u32 {
         match self {
+            Self::AlterSecurity(_) | Self::RegisterListeners(_) => 6,
             Self::FenceBroker(_) | Self::AlterBrokerConfigs(_) => 5,
             Self::AlterConfigs(_) | Self::CreatePartitions(_) => 4,
             Self::RaiseLevel(_) => 3,
@@ -456,6 +466,8 @@ impl Command {
             Self::AlterConfigs(alter) => wire::Kind::AlterConfigs(alter.into()),
             Self::AlterBrokerConfigs(alter) => wire::Kind::AlterBrokerConfigs(alter.into()),
             Self::CreatePartitions(create) => wire::Kind::CreatePartitions(create.into()),
+            Self::AlterSecurity(alter) => wire::Kind::AlterSecurity(alter.into()),
+            Self::RegisterListeners(register) => wire::Kind::RegisterListeners(register.into()),
             Self::FenceBroker(fence) => {
                 wire::Kind::FenceBroker(wire::Fence { node: fence.node.0, fenced: fence.fenced })
             }
@@ -550,6 +562,8 @@ impl Command {
             wire::Kind::AlterConfigs(alter) => Self::AlterConfigs(alter.try_into()?),
             wire::Kind::AlterBrokerConfigs(alter) => Self::AlterBrokerConfigs(alter.try_into()?),
             wire::Kind::CreatePartitions(create) => Self::CreatePartitions(create.try_into()?),
+            wire::Kind::AlterSecurity(alter) => Self::AlterSecurity(alter.try_into()?),
+            wire::Kind::RegisterListeners(register) => Self::RegisterListeners(register.try_into()?),
             wire::Kind::FenceBroker(fence) => Self::FenceBroker(FenceBroker::new(node_id(fence.node)?, fence.fenced)),
         })
     }
@@ -656,7 +670,7 @@ impl From<&Change> for wire::Change {
 }
 
 pub(super) fn node_id(raw: u32) -> Result<NodeId, CommandError> {
-    if raw == 0 || i32::try_from(raw).is_err() {
+    if i32::try_from(raw).is_err() {
         return Err(CommandError::Field("node id"));
     }
     Ok(NodeId(raw))

@@ -18,6 +18,7 @@ use crate::kafka::errors::ErrorCode;
 use crate::level::FeatureLevel;
 use crate::limits::TOPIC_PARTITIONS_MAX;
 use crate::rng::mix;
+use crate::security::state::{SecurityOutcome, SecurityState};
 
 /// A registered broker.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -297,6 +298,13 @@ pub enum Applied {
         /// The number of ids in the block.
         count: u32,
     },
+    /// ACLs, SCRAM credentials or quotas changed.
+    SecurityAltered(SecurityOutcome),
+    /// The broker's listeners are registered.
+    ListenersRegistered {
+        /// The broker id.
+        node: NodeId,
+    },
 }
 
 impl Applied {
@@ -312,7 +320,11 @@ impl Applied {
             | Self::BrokerConfigsAltered { .. }
             // The meaning of a config can depend on the feature level.
             | Self::LevelRaised { .. } => true,
-            Self::BrokerRegistered { .. } | Self::BrokerFenced { .. } | Self::ProducerIds { .. } => false,
+            Self::BrokerRegistered { .. }
+            | Self::BrokerFenced { .. }
+            | Self::ProducerIds { .. }
+            | Self::SecurityAltered(_)
+            | Self::ListenersRegistered { .. } => false,
         }
     }
 }
@@ -368,6 +380,7 @@ pub struct Image {
     pub(super) level: FeatureLevel,
     /// The dynamic configs of each broker that has any, and the cluster-wide defaults under `None`.
     pub(super) broker_configs: BTreeMap<Option<NodeId>, Overrides>,
+    pub(super) security: SecurityState,
     // The remaining fields are derived from those above.
     names: BTreeMap<String, TopicId>,
     unified: BTreeMap<String, TopicId>,
@@ -401,6 +414,7 @@ impl Image {
             next_controller: ReplicaId(1),
             level: FeatureLevel::FIRST,
             broker_configs: BTreeMap::new(),
+            security: SecurityState::default(),
             names: BTreeMap::new(),
             unified: BTreeMap::new(),
             groups: BTreeMap::new(),

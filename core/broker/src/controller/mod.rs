@@ -30,6 +30,7 @@ pub mod image;
 pub mod names;
 pub mod placement;
 pub mod responses;
+mod security;
 pub mod snapshot;
 pub mod topics;
 

@@ -2,7 +2,8 @@
 //!
 //! Decoding checks the image's invariants and rejects newer versions. Re-encoding a decoded image gives the same bytes,
 //! provided they used the version of the image's feature level. Version 2 added `former_deleted`. Version 3 added the
-//! feature level and topic kinds. Version 4 added fencing and dynamic broker configs.
+//! feature level and topic kinds. Version 4 added fencing and dynamic broker configs. Version 5 added listeners, ACLs,
+//! SCRAM credentials and quotas.
 //!
 //! Snapshots have no checksum. The code that stores or sends them adds one.
 
@@ -18,6 +19,7 @@ use super::image::{
 use super::{ORIGIN_WINDOW, configs, names};
 use crate::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, TopicId};
 use crate::level::FeatureLevel;
+use crate::security::wire::StateRecord;
 
 /// An error from decoding a snapshot.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -92,6 +94,7 @@ impl Image {
             controllers: self.controllers.iter().map(|(node, member)| Member::from_info(*node, member)).collect(),
             controllers_ever: self.next_controller.0 - 1,
             level: self.level.0,
+            security: StateRecord::new(&self.security),
             broker_configs: self
                 .broker_configs
                 .iter()
@@ -150,6 +153,10 @@ impl Image {
                 return Err(SnapshotError::Field("broker config"));
             }
             image.broker_configs.insert(broker, configs);
+        }
+        if let Some(record) = snapshot.security {
+            let state = record.parse().filter(|_| image.level >= FeatureLevel::SECURITY);
+            image.security = state.ok_or(SnapshotError::Field("security state"))?;
         }
         for topic in snapshot.topics {
             let topic = topic.into_info(&image)?;
@@ -405,6 +412,9 @@ struct Snapshot {
     /// Since version 4.
     #[prost(message, repeated, tag = "11")]
     broker_configs: Vec<BrokerConfigs>,
+    /// Since version 5.
+    #[prost(message, optional, tag = "12")]
+    security: Option<StateRecord>,
 }
 
 #[derive(Clone, PartialEq, Message)]

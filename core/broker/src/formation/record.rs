@@ -62,7 +62,7 @@ impl BootstrapRecord {
             let before = &self.members[..at];
             before.iter().all(|other| other.directory != voter.directory && other.replica != voter.replica)
         });
-        let nonzero_ids = self.members.iter().all(|voter| voter.node.0 > 0 && voter.replica.0 > 0);
+        let nonzero_ids = self.members.iter().all(|voter| voter.replica.0 > 0);
         let has_author = self.members.iter().any(|voter| voter.directory == self.founder);
         self.cluster != ClusterId::ZERO
             && self.members.len() <= VOTERS_MAX
@@ -332,7 +332,6 @@ mod tests {
             of(vec![voter(1), InitialVoter { directory: voter(1).directory, ..voter(2) }]),
             of(vec![voter(1), InitialVoter { replica: ReplicaId(1), ..voter(2) }]),
             of(vec![voter(1), InitialVoter { replica: ReplicaId(0), ..voter(2) }]),
-            of(vec![InitialVoter { node: NodeId(0), ..voter(1) }]),
         ];
         broken.iter().for_each(|bootstrap| assert!(!parses(bootstrap), "{bootstrap:?}"));
     }

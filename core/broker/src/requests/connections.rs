@@ -1,5 +1,5 @@
 //! Per-connection state: sends responses in request order, and mutes a client that has too many requests or bytes in
-//! flight.
+//! flight or has exceeded a quota.
 //!
 //! This module does not interpret requests. It only stores each connection's recently rejected batches for
 //! [`sequence_gaps`].
@@ -7,6 +7,7 @@
 //! [`sequence_gaps`]: super::sequence_gaps
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use super::sequence_gaps::{Behind, PartitionName, Sequence, SequenceGaps};
 use crate::effect::{Effect, Effects};
@@ -15,6 +16,8 @@ use crate::kafka::{ErrorCode, Response};
 use crate::limits::{CONNECTION_BYTES_MAX, CONNECTION_REQUESTS_MAX, TURNED_AWAY_MAX};
 use crate::mutants::{Mutant, Mutants};
 use crate::security::Identity;
+use crate::security::authorizer::Session;
+use crate::time::Instant;
 
 /// How a request is completed.
 #[derive(Debug)]
@@ -38,9 +41,7 @@ struct InFlight {
 
 #[derive(Debug, Default)]
 struct Connection {
-    /// The client's address without the port.
-    host: String,
-    identity: Identity,
+    session: Arc<Session>,
     /// Counts up in the order in which the connections were opened, which their ids need not follow.
     number: u64,
     in_flight: VecDeque<InFlight>,
@@ -50,6 +51,8 @@ struct Connection {
     muted: bool,
     /// Muted because disk writes are lagging.
     throttled: bool,
+    /// Muted because the client exceeded a quota.
+    over_quota: bool,
     /// A flush notification from the host is outstanding.
     flushing: bool,
     closing: bool,
@@ -57,6 +60,23 @@ struct Connection {
 }
 
 impl Connection {
+    /// Changes a reason for muting, and notifies the host if the connection has its first reason or lost its last.
+    fn change_mute(&mut self, conn: ConnId, out: &mut Effects, change: impl FnOnce(&mut Self)) {
+        let is_muted = |it: &Self| it.muted || it.throttled || it.over_quota;
+        let was_muted = is_muted(self);
+        change(self);
+        if is_muted(self) != was_muted && !self.closing {
+            out.push(if was_muted { Effect::Unmute { conn } } else { Effect::Mute { conn } });
+        }
+    }
+
+    fn close(&mut self, conn: ConnId, reason: String, out: &mut Effects) {
+        self.closing = true;
+        self.in_flight.clear();
+        self.bytes = 0;
+        out.push(Effect::Close { conn, reason });
+    }
+
     /// Whether both the request count and the bytes in flight are below half their limits, so that reading may resume.
     fn is_below_low_watermark(&self) -> bool {
         self.in_flight.len() < CONNECTION_REQUESTS_MAX / 2 && self.bytes < CONNECTION_BYTES_MAX / 2
@@ -72,6 +92,8 @@ impl Connection {
 pub(crate) struct Connections {
     open: BTreeMap<ConnId, Connection>,
     throttled: BTreeSet<ConnId>,
+    /// The connections that exceeded a quota, and when to read from them again.
+    over_quota: BTreeMap<ConnId, Instant>,
     /// The number of rejected batches tracked over all connections.
     gaps: usize,
     next_number: u64,
@@ -85,15 +107,56 @@ impl Connections {
 
     pub(crate) fn opened(&mut self, conn: ConnId, peer: &str) {
         let host = peer.rsplit_once(':').map_or(peer, |(host, _)| host).to_owned();
-        let before = self.open.insert(conn, Connection { host, number: self.next_number, ..Connection::default() });
+        let session = Arc::new(Session { host, identity: Identity::default() });
+        let before = self.open.insert(conn, Connection { session, number: self.next_number, ..Connection::default() });
         self.next_number += 1;
         assert!(before.is_none(), "connection {conn:?} was opened twice");
     }
 
     pub(crate) fn identified(&mut self, conn: ConnId, identity: Identity) {
         if let Some(connection) = self.open.get_mut(&conn) {
-            connection.identity = identity;
+            Arc::make_mut(&mut connection.session).identity = identity;
         }
+    }
+
+    /// The client of a connection. It is anonymous if the connection is closed.
+    pub(crate) fn session(&self, conn: ConnId) -> Arc<Session> {
+        self.open.get(&conn).map(|connection| Arc::clone(&connection.session)).unwrap_or_default()
+    }
+
+    pub(crate) fn ids(&self) -> Vec<ConnId> {
+        self.open.keys().copied().collect()
+    }
+
+    /// Closes a connection without sending the responses that are still due.
+    pub(crate) fn close(&mut self, conn: ConnId, reason: &str, out: &mut Effects) {
+        if let Some(connection) = self.open.get_mut(&conn).filter(|connection| !connection.closing) {
+            connection.close(conn, reason.to_owned(), out);
+        }
+    }
+
+    /// Stops reading from a connection that exceeded a quota, until the first [`Self::unmute_due`] after `until`.
+    pub(super) fn mute_until(&mut self, conn: ConnId, until: Instant, out: &mut Effects) {
+        if let Some(connection) = self.open.get_mut(&conn) {
+            connection.change_mute(conn, out, |it| it.over_quota = true);
+            self.over_quota.entry(conn).and_modify(|end| *end = until.max(*end)).or_insert(until);
+        }
+    }
+
+    pub(super) fn muted_until(&self, conn: ConnId) -> Option<Instant> {
+        self.over_quota.get(&conn).copied()
+    }
+
+    pub(crate) fn unmute_due(&mut self, now: Instant, out: &mut Effects) {
+        if self.mutants.planted(Mutant::QuotaMuteNeverEnds) {
+            return;
+        }
+        self.over_quota.retain(|conn, until| {
+            if let Some(connection) = self.open.get_mut(conn).filter(|_| *until <= now) {
+                connection.change_mute(*conn, out, |it| it.over_quota = false);
+            }
+            *until > now
+        });
     }
 
     /// The position of an open connection in the order of opening.
@@ -108,13 +171,14 @@ impl Connections {
 
     /// The client's address in Kafka's format, such as `/127.0.0.1`.
     pub(super) fn host(&self, conn: ConnId) -> String {
-        self.open.get(&conn).map(|connection| format!("/{}", connection.host)).unwrap_or_default()
+        self.open.get(&conn).map(|connection| format!("/{}", connection.session.host)).unwrap_or_default()
     }
 
     pub(crate) fn closed(&mut self, conn: ConnId) {
         let connection = self.open.remove(&conn);
         self.gaps -= connection.map_or(0, |connection| connection.gaps.len());
         self.throttled.remove(&conn);
+        self.over_quota.remove(&conn);
     }
 
     /// Stops reading from the connection until [`Connections::release`]. Returns false if it is already throttled,
@@ -123,11 +187,8 @@ impl Connections {
         let Some(connection) = self.open.get_mut(&conn).filter(|it| !it.closing && !it.throttled) else {
             return false;
         };
-        connection.throttled = true;
+        connection.change_mute(conn, out, |it| it.throttled = true);
         self.throttled.insert(conn);
-        if !connection.muted {
-            out.push(Effect::Mute { conn });
-        }
         true
     }
 
@@ -135,10 +196,7 @@ impl Connections {
     pub(crate) fn release(&mut self, out: &mut Effects) {
         for conn in std::mem::take(&mut self.throttled) {
             if let Some(connection) = self.open.get_mut(&conn) {
-                connection.throttled = false;
-                if !connection.muted && !connection.closing {
-                    out.push(Effect::Unmute { conn });
-                }
+                connection.change_mute(conn, out, |it| it.throttled = false);
             }
         }
     }
@@ -166,12 +224,7 @@ impl Connections {
         connection.bytes += bytes;
         connection.in_flight.push_back(InFlight { id, bytes, reply: None });
         let full = connection.in_flight.len() >= CONNECTION_REQUESTS_MAX || connection.bytes >= CONNECTION_BYTES_MAX;
-        if full && !connection.muted {
-            connection.muted = true;
-            if !connection.throttled {
-                out.push(Effect::Mute { conn });
-            }
-        }
+        connection.change_mute(conn, out, |it| it.muted |= full);
         true
     }
 
@@ -199,23 +252,14 @@ impl Connections {
                     out.push(Effect::Flush { conn });
                 }
                 Reply::NoResponse => {}
-                Reply::Close(reason) => {
-                    connection.closing = true;
-                    connection.in_flight.clear();
-                    connection.bytes = 0;
-                    out.push(Effect::Close { conn, reason });
-                    return;
-                }
+                Reply::Close(reason) => return connection.close(conn, reason, out),
             }
         }
         if self.mutants.planted(Mutant::FullStaysMuted) {
             return;
         }
         if connection.muted && connection.is_below_low_watermark() {
-            connection.muted = false;
-            if !connection.throttled {
-                out.push(Effect::Unmute { conn });
-            }
+            connection.change_mute(conn, out, |it| it.muted = false);
         }
     }
 

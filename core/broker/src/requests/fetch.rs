@@ -30,7 +30,7 @@ use crate::kafka::messages::{
     AbortedTransaction, EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, FetchTopic,
     FetchableTopicResponse, PartitionData,
 };
-use crate::kafka::{ErrorCode, Records, Response};
+use crate::kafka::{ErrorCode, Records};
 use crate::limits::{FETCH_RESPONSE_BYTES_MAX, FETCH_WAIT_MS_MAX};
 use crate::log::{AbortedTxn, Fetched, Read, ReadError, ReadId};
 use crate::mutants::Mutant;
@@ -591,7 +591,7 @@ impl Fetch {
                 }),
             }
         }
-        let response = Response::to(&self.caller.header, response);
+        let response = cx.response(&self.caller, response.into());
         let reply = if flush { Reply::Flush(response) } else { Reply::Respond(response) };
         cx.connections.reply(self.caller.conn, self.caller.id, reply, cx.out);
     }

@@ -6,14 +6,16 @@
 //!
 //! # Adding a request
 //!
-//! 1. Write a module with a function that starts the request, and add an arm for it to [`Requests::start`]. A request
-//!    that responds at once needs nothing more.
+//! 1. Write a module with a function that starts the request, and add an arm for it to [`Requests::dispatch`]. Decide
+//!    in [`authorize`] which rights it needs. A request that responds at once needs nothing more.
 //! 2. If the request waits, keep it in a [`Table`](pending::Table) inside a struct that implements [`Handler`].
 //!    [`delete_records`] is a short example.
 //! 3. Add a line for that struct at the end of `register_handlers!` below, with the next unused tag. This defines the
 //!    [`Kind`] to put in the request's waiters.
 
 mod alterations;
+mod audit;
+mod authorize;
 pub(crate) mod connections;
 mod coordinator;
 mod delete_records;
@@ -25,6 +27,7 @@ mod groups;
 mod handler;
 mod leader_epoch;
 mod list_offsets;
+mod listeners;
 mod markers;
 mod memory_pool;
 mod metadata;
@@ -36,15 +39,19 @@ mod recompression;
 mod record_validation;
 mod replicas;
 mod resend;
+mod security;
 mod sequence_gaps;
 #[cfg(test)]
 mod tests;
+pub(crate) mod throttle;
 mod topics;
 pub(crate) mod traffic;
 mod transactions;
 mod unsupported;
 mod verification;
 pub(crate) mod view;
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 
@@ -64,10 +71,14 @@ use crate::mutants::Mutant;
 use crate::partition::state_machine::AppendInfo;
 use crate::peer::{CallId, TxnBody, TxnMessage};
 use crate::raft::Token;
+use crate::security::authorizer::Session;
 use crate::time::{Duration, Instant, Now, Timestamp, WallClock};
+use authorize::Authorized;
 use connections::{Connections, Reply};
 use handler::{Handler, register_handlers};
 pub(crate) use pending::{Key, Wait};
+use security::{acls, quotas, users};
+use throttle::Buckets;
 use traffic::TrafficCounters;
 use view::View;
 
@@ -88,6 +99,7 @@ register_handlers! {
     producer_ids: producer_ids::ProducerIds => ProducerIds = 6;
     markers: markers::Markers => Markers = 14;
     transactions: transactions::TransactionCoordinator => Transactions = 15, TransactionsQuery = 16, TransactionalIds = 17;
+    security: security::SecurityAlterations => Security = 18;
 }
 
 /// Identifies a client request, so that its response can be encoded and routed.
@@ -96,6 +108,17 @@ pub(crate) struct Caller {
     pub(crate) conn: ConnId,
     pub(crate) id: RequestId,
     pub(crate) header: RequestHeader,
+    session: Arc<Session>,
+    /// The results of the items that authorization removed from the request.
+    denied: Option<Arc<ResponseBody>>,
+    /// Set if the request's results go to the audit log.
+    audited: Option<Arc<audit::Details>>,
+}
+
+impl Caller {
+    pub(crate) fn new(conn: ConnId, id: RequestId, header: RequestHeader, session: Arc<Session>) -> Self {
+        Self { conn, id, header, session, denied: None, audited: None }
+    }
 }
 
 /// Identifies the part of a request that awaits an [`Outcome`]. Lower layers carry it as an opaque [`Token`].
@@ -263,14 +286,26 @@ pub(crate) struct Cx<'a> {
     pub(crate) connections: &'a mut Connections,
     pub(crate) ids: &'a mut IdAllocator,
     pub(crate) traffic: &'a mut TrafficCounters,
+    pub(crate) buckets: &'a mut Buckets,
     pub(crate) disk_space: Option<DiskSpace>,
     pub(crate) actions: &'a mut Vec<Action>,
     pub(crate) out: &'a mut Effects,
 }
 
 impl Cx<'_> {
+    /// Turns a handler's result into the response for one client. Every result must pass through here.
+    fn response(&mut self, caller: &Caller, mut body: ResponseBody) -> Response {
+        if let Some(details) = &caller.audited {
+            audit::results(self, caller, details, &body);
+        }
+        authorize::finish(self, caller, &mut body);
+        listeners::rewrite_addresses(self, caller, &mut body);
+        throttle::finish(self, caller, &mut body);
+        Response::to(&caller.header, body)
+    }
+
     fn respond(&mut self, caller: &Caller, body: impl Into<ResponseBody>) {
-        let response = Response::to(&caller.header, body);
+        let response = self.response(caller, body.into());
         self.connections.reply(caller.conn, caller.id, Reply::Respond(response), self.out);
     }
 
@@ -310,15 +345,31 @@ impl Requests {
         Key(self.last_key)
     }
 
-    /// Dispatches a client request to its handler.
-    #[expect(clippy::too_many_lines, reason = "one arm for each API")]
+    /// Applies quotas and ACLs to a client request of `bytes` bytes, and starts what is allowed.
     pub(crate) fn start(
         &mut self,
         cx: &mut Cx<'_>,
-        caller: Caller,
-        body: RequestBody,
+        mut caller: Caller,
+        mut body: RequestBody,
+        bytes: u32,
         batches: Vec<Result<Batch, ErrorCode>>,
     ) {
+        match &mut body {
+            RequestBody::Produce(_) => throttle::charge_produce(cx, &caller, bytes),
+            RequestBody::Fetch(request) => throttle::limit_fetch(cx, &caller, request),
+            _ => {}
+        }
+        let Some(request) = authorize::authorize(cx, &mut caller, body, batches) else { return };
+        if cx.options.security.audit {
+            caller.audited = audit::details(request.body()).map(Arc::new);
+        }
+        self.dispatch(cx, caller, request);
+    }
+
+    /// Passes a request to its handler.
+    #[expect(clippy::too_many_lines, reason = "one arm for each API")]
+    fn dispatch(&mut self, cx: &mut Cx<'_>, caller: Caller, request: Authorized) {
+        let (body, batches) = request.into_parts();
         let key = self.key();
         let handlers = &mut self.handlers;
         match body {
@@ -355,21 +406,27 @@ impl Requests {
             RequestBody::DeleteRecords(request) => handlers.deletions.start(cx, key, caller, request),
             RequestBody::DescribeLogDirs(request) => replicas::describe_log_dirs(cx, &caller, &request),
             RequestBody::DescribeProducers(request) => replicas::describe_producers(cx, &caller, request),
-            RequestBody::DescribeAcls(_) => unsupported::describe_acls(cx, &caller),
-            RequestBody::CreateAcls(request) => unsupported::create_acls(cx, &caller, &request),
-            RequestBody::DeleteAcls(request) => unsupported::delete_acls(cx, &caller, &request),
-            RequestBody::DescribeClientQuotas(request) => unsupported::describe_client_quotas(cx, &caller, &request),
-            RequestBody::AlterClientQuotas(request) => unsupported::alter_client_quotas(cx, &caller, request),
-            RequestBody::AlterUserScramCredentials(request) => unsupported::alter_credentials(cx, &caller, request),
+            RequestBody::DescribeAcls(request) => acls::describe(cx, &caller, request),
+            RequestBody::CreateAcls(request) => {
+                handlers.security.start(cx, key, caller, acls::Creations::new(cx, request))
+            }
+            RequestBody::DeleteAcls(request) => {
+                handlers.security.start(cx, key, caller, acls::Deletions::new(cx, request))
+            }
+            RequestBody::DescribeClientQuotas(request) => quotas::describe(cx, &caller, &request),
+            RequestBody::AlterClientQuotas(request) => {
+                handlers.security.start(cx, key, caller, quotas::Changes::new(request))
+            }
+            RequestBody::AlterUserScramCredentials(request) => {
+                handlers.security.start(cx, key, caller, users::Changes::new(&request))
+            }
             RequestBody::AlterPartitionReassignments(request) => unsupported::reassign_partitions(cx, &caller, request),
             RequestBody::ElectLeaders(request) => unsupported::elect_leaders(cx, &caller, request),
             RequestBody::SaslHandshake(_) => unsupported::sasl_handshake(cx, &caller),
             RequestBody::SaslAuthenticate(_) => unsupported::sasl_authenticate(cx, &caller),
             RequestBody::ConsumerGroupHeartbeat(_) => unsupported::consumer_group_heartbeat(cx, &caller),
             RequestBody::ShareGroupHeartbeat(_) => unsupported::share_group_heartbeat(cx, &caller),
-            RequestBody::DescribeUserScramCredentials(request) => {
-                unsupported::describe_credentials(cx, &caller, request)
-            }
+            RequestBody::DescribeUserScramCredentials(request) => users::describe(cx, &caller, &request),
             RequestBody::ListPartitionReassignments(_) => unsupported::list_partition_reassignments(cx, &caller),
             RequestBody::InitProducerId(request) => match request.transactional_id {
                 Some(_) => handlers.transactions.init(cx, key, caller, request),

@@ -145,8 +145,8 @@ impl AddVoters {
             let message = format!("The request's cluster id does not match this cluster, {cluster}.");
             return cx.respond(&caller, response(ErrorCode::InconsistentClusterId, Some(message)));
         }
-        let Some(node) = u32::try_from(request.voter_id).ok().filter(|node| *node > 0).map(NodeId) else {
-            let message = "Invalid voter id: broker ids start at 1.".into();
+        let Ok(node) = u32::try_from(request.voter_id).map(NodeId) else {
+            let message = "Invalid voter id: must not be negative.".into();
             return cx.respond(&caller, response(ErrorCode::InvalidRequest, Some(message)));
         };
         let directory = DirectoryId(request.voter_directory_id.0);

@@ -227,6 +227,7 @@ impl Harness {
     fn with(&mut self, work: impl FnOnce(&mut Requests, &mut Cx<'_>)) -> Output {
         let (mut actions, mut out) = (Vec::new(), Effects::default());
         let mut cx = Cx {
+            buckets: &mut Default::default(),
             now: self.now,
             clock: WallClock::new(Duration::ZERO),
             config: &self.config,
@@ -253,9 +254,9 @@ impl Harness {
         let id = RequestId(self.last_request);
         assert!(self.connections.enqueue(self.conn, id, 100, &mut Effects::default()));
         let header = RequestHeader { api_key, api_version, correlation_id: 1, client_id: None };
-        let caller = Caller { conn: self.conn, id, header };
+        let caller = Caller::new(self.conn, id, header, Default::default());
         let batches = batches.into_iter().map(Ok).collect();
-        self.with(|requests, cx| requests.start(cx, caller, body, batches))
+        self.with(|requests, cx| requests.start(cx, caller, body, 0, batches))
     }
 
     fn resume(&mut self, waiter: Waiter, outcome: Outcome) -> Output {

@@ -7,18 +7,14 @@
 //! ConsumerGroupDescribe must stay unadvertised or fail with UNSUPPORTED_VERSION, so that admin clients fall back to
 //! DescribeGroups.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use super::{Caller, Cx};
 use crate::controller::image::PartitionInfo;
 use crate::event::Event;
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::*;
+use crate::security::Login;
 
-const NO_ACLS: &str = "No Authorizer is configured on the broker: tidelog does not support ACLs.";
-const NO_QUOTAS: &str = "tidelog does not support client quotas.";
-const NO_SCRAM: &str = "tidelog does not support SASL, so it stores no SCRAM credentials.";
-const NO_SASL: &str = "tidelog does not support SASL. Set security.protocol=PLAINTEXT in the client.";
+const NO_SASL: &str = "this listener does not use SASL. Check the port and security.protocol in the client.";
 const NO_CONSUMER_PROTOCOL: &str =
     "tidelog does not support group.protocol=consumer. Set group.protocol=classic in the consumer.";
 const NO_SHARE_GROUPS: &str = "tidelog does not support share groups. Use a consumer group instead.";
@@ -50,8 +46,12 @@ fn log_rejection(cx: &mut Cx<'_>, message: &str) {
     cx.out.event(Event::Note(format!("rejected a client request: {message}")));
 }
 
+/// The host handles SASL. During re-authentication it passes on empty requests and replaces their responses, which keeps
+/// all responses in order.
 pub(super) fn sasl_handshake(cx: &mut Cx<'_>, caller: &Caller) {
-    log_rejection(cx, NO_SASL);
+    if caller.session.identity.login == Login::None {
+        log_rejection(cx, NO_SASL);
+    }
     cx.respond(caller, build::<SaslHandshakeResponse>(|it| it.error_code = ErrorCode::IllegalSaslState.code()));
 }
 
@@ -71,73 +71,6 @@ pub(super) fn share_group_heartbeat(cx: &mut Cx<'_>, caller: &Caller) {
     let mut response = ShareGroupHeartbeatResponse::default();
     (response.error_code, response.error_message) = error(ErrorCode::UnsupportedVersion, NO_SHARE_GROUPS);
     cx.respond(caller, response);
-}
-
-pub(super) fn describe_acls(cx: &mut Cx<'_>, caller: &Caller) {
-    let (error_code, error_message) = error(ErrorCode::SecurityDisabled, NO_ACLS);
-    cx.respond(caller, DescribeAclsResponse { error_code, error_message, ..DescribeAclsResponse::default() });
-}
-
-pub(super) fn create_acls(cx: &mut Cx<'_>, caller: &Caller, request: &CreateAclsRequest) {
-    let mut result = AclCreationResult::default();
-    (result.error_code, result.error_message) = error(ErrorCode::SecurityDisabled, NO_ACLS);
-    cx.respond(caller, build::<CreateAclsResponse>(|it| it.results = vec![result; request.creations.len()]));
-}
-
-pub(super) fn delete_acls(cx: &mut Cx<'_>, caller: &Caller, request: &DeleteAclsRequest) {
-    let mut result = DeleteAclsFilterResult::default();
-    (result.error_code, result.error_message) = error(ErrorCode::SecurityDisabled, NO_ACLS);
-    cx.respond(caller, build::<DeleteAclsResponse>(|it| it.filter_results = vec![result; request.filters.len()]));
-}
-
-pub(super) fn alter_client_quotas(cx: &mut Cx<'_>, caller: &Caller, request: AlterClientQuotasRequest) {
-    let entries = request.entries.into_iter().map(|entry| {
-        build::<ClientQuotaAlterationResult>(|it| {
-            it.entity = entry.entity;
-            (it.error_code, it.error_message) = error(ErrorCode::UnsupportedVersion, NO_QUOTAS);
-        })
-    });
-    cx.respond(caller, build::<AlterClientQuotasResponse>(|it| it.entries = entries.collect()));
-}
-
-pub(super) fn alter_credentials(cx: &mut Cx<'_>, caller: &Caller, request: AlterUserScramCredentialsRequest) {
-    let deleted = request.deletions.into_iter().map(|deletion| deletion.name);
-    let users: BTreeSet<String> = deleted.chain(request.upsertions.into_iter().map(|it| it.name)).collect();
-    let results = users.into_iter().map(|user| {
-        build::<AlterUserScramCredentialsResult>(|it| {
-            it.user = user;
-            (it.error_code, it.error_message) = error(ErrorCode::UnsupportedVersion, NO_SCRAM);
-        })
-    });
-    cx.respond(caller, build::<AlterUserScramCredentialsResponse>(|it| it.results = results.collect()));
-}
-
-pub(super) fn describe_client_quotas(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeClientQuotasRequest) {
-    let mut response = DescribeClientQuotasResponse::default();
-    match request.components.iter().all(|it| matches!(it.entity_type.as_str(), "user" | "client-id" | "ip")) {
-        true => response.entries = Some(Vec::new()),
-        false => {
-            let message = "Unknown entity type: must be user, client-id or ip.";
-            (response.error_code, response.error_message) = error(ErrorCode::UnsupportedVersion, message);
-        }
-    }
-    cx.respond(caller, response);
-}
-
-pub(super) fn describe_credentials(cx: &mut Cx<'_>, caller: &Caller, request: DescribeUserScramCredentialsRequest) {
-    let users: Vec<String> = request.users.into_iter().flatten().map(|user| user.name).collect();
-    let mut occurrences: BTreeMap<&String, usize> = BTreeMap::new();
-    users.iter().for_each(|user| *occurrences.entry(user).or_default() += 1);
-    let result = |user: &String| {
-        let (error_code, error_message) = match occurrences.remove(user)? {
-            1 => error(ErrorCode::ResourceNotFound, NO_SCRAM),
-            _ => error(ErrorCode::DuplicateResource, "The request lists this user more than once."),
-        };
-        let user = user.clone();
-        Some(DescribeUserScramCredentialsResult { user, error_code, error_message, credential_infos: Vec::new() })
-    };
-    let results = users.iter().filter_map(result).collect();
-    cx.respond(caller, DescribeUserScramCredentialsResponse { results, ..Default::default() });
 }
 
 pub(super) fn list_partition_reassignments(cx: &mut Cx<'_>, caller: &Caller) {

@@ -569,6 +569,17 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
         "offsets-outside-transaction",
         "an exactly-once source commits its offsets after its records",
     ),
+    (Mutant::DenyAclIgnored, "deny-acl-ignored", "an Allow ACL overrides a Deny ACL"),
+    (Mutant::StaleAclsServed, "stale-acls-served", "a restarted broker serves clients with the ACLs on its disk"),
+    (Mutant::DeletedUserServed, "deleted-user-served", "the connections of a deleted user stay open"),
+    (Mutant::FetchOutlivesAcl, "fetch-outlives-acl", "a waiting fetch returns records after its ACL was deleted"),
+    (Mutant::ListingsUnfiltered, "listings-unfiltered", "listings name resources that the client may not describe"),
+    (
+        Mutant::ProduceByIdUnchecked,
+        "produce-by-id-unchecked",
+        "Produce skips authorization for topics that are given by id",
+    ),
+    (Mutant::QuotaMuteNeverEnds, "quota-mute-never-ends", "a connection that exceeded a quota is never read again"),
 ];
 
 /// A harmless change in behaviour. A test that fails because of it has a false positive.

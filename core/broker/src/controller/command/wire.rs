@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+use crate::security::wire::{ChangeRecord, ListenersRecord};
+
 #[derive(Clone, PartialEq, prost::Message)]
 pub(in crate::controller) struct Command {
     #[prost(uint32, tag = "1")]
     pub(in crate::controller) version: u32,
-    #[prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
+    #[prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")]
     pub(in crate::controller) kind: Option<Kind>,
 }
 
@@ -38,6 +40,32 @@ pub(in crate::controller) enum Kind {
     FenceBroker(Fence),
     #[prost(message, tag = "13")]
     AlterBrokerConfigs(AlterBrokerConfigs),
+    #[prost(message, tag = "14")]
+    AlterSecurity(AlterSecurity),
+    #[prost(message, tag = "15")]
+    RegisterListeners(RegisterListeners),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(in crate::controller) struct AlterSecurity {
+    #[prost(message, optional, tag = "1")]
+    pub(in crate::controller) origin: Option<Origin>,
+    #[prost(message, required, tag = "2")]
+    pub(in crate::controller) change: ChangeRecord,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(in crate::controller) struct RegisterListeners {
+    #[prost(uint32, tag = "1")]
+    pub(in crate::controller) node: u32,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub(in crate::controller) directory: Bytes,
+    #[prost(uint64, tag = "3")]
+    pub(in crate::controller) boot: u64,
+    #[prost(message, required, tag = "4")]
+    pub(in crate::controller) listeners: ListenersRecord,
+    #[prost(bool, tag = "5")]
+    pub(in crate::controller) allow_without_authorizer: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]

@@ -9,7 +9,7 @@ mod expiry;
 mod holding;
 mod limit_warnings;
 mod membership;
-mod offset_fetch;
+pub(super) mod offset_fetch;
 mod offsets;
 mod queries;
 mod removals;

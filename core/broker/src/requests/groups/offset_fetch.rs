@@ -58,12 +58,7 @@ pub(super) fn single(
     version: i16,
     OffsetFetchRequest { group_id, topics, require_stable, .. }: OffsetFetchRequest,
 ) -> OffsetFetchResponse {
-    let newer = |OffsetFetchRequestTopic { name, partition_indexes }| OffsetFetchRequestTopics {
-        name,
-        topic_id: TopicId::ZERO,
-        partition_indexes,
-    };
-    let topics: Option<Vec<_>> = topics.map(|topics| topics.into_iter().map(newer).collect());
+    let topics: Option<Vec<_>> = topics.map(|topics| topics.into_iter().map(newer_topic).collect());
     let found = match table {
         // Version 1 can report an error only per partition.
         Err(error) if version < TOP_LEVEL_ERROR_FROM => {
@@ -73,6 +68,18 @@ pub(super) fn single(
             group(cx, table, require_stable, OffsetFetchRequestGroup { group_id, topics, ..Default::default() }).topics
         }
     };
+    let topics = found.into_iter().map(older_topic);
+    let error_code = table.err().map_or(0, ErrorCode::code);
+    OffsetFetchResponse { topics: topics.collect(), error_code, ..OffsetFetchResponse::default() }
+}
+
+/// Converts a requested topic to its form from version 8 on.
+pub(in crate::requests) fn newer_topic(topic: OffsetFetchRequestTopic) -> OffsetFetchRequestTopics {
+    OffsetFetchRequestTopics { name: topic.name, topic_id: TopicId::ZERO, partition_indexes: topic.partition_indexes }
+}
+
+/// Converts the result of a topic to its form up to version 7.
+pub(in crate::requests) fn older_topic(topic: OffsetFetchResponseTopics) -> OffsetFetchResponseTopic {
     let older = |partition: OffsetFetchResponsePartitions| OffsetFetchResponsePartition {
         partition_index: partition.partition_index,
         committed_offset: partition.committed_offset,
@@ -80,12 +87,7 @@ pub(super) fn single(
         metadata: partition.metadata,
         error_code: partition.error_code,
     };
-    let topics = found.into_iter().map(|topic| OffsetFetchResponseTopic {
-        name: topic.name,
-        partitions: topic.partitions.into_iter().map(older).collect(),
-    });
-    let error_code = table.err().map_or(0, ErrorCode::code);
-    OffsetFetchResponse { topics: topics.collect(), error_code, ..OffsetFetchResponse::default() }
+    OffsetFetchResponseTopic { name: topic.name, partitions: topic.partitions.into_iter().map(older).collect() }
 }
 
 fn is_visible(cx: &Cx<'_>, offset: &CommittedOffset) -> bool {
@@ -137,7 +139,10 @@ fn topic_offsets(
     OffsetFetchResponseTopics { name: topic.name, topic_id: topic.topic_id, partitions }
 }
 
-fn failed_topic(topic: OffsetFetchRequestTopics, error: ErrorCode) -> OffsetFetchResponseTopics {
+pub(in crate::requests) fn failed_topic(
+    topic: OffsetFetchRequestTopics,
+    error: ErrorCode,
+) -> OffsetFetchResponseTopics {
     let failed = |index| OffsetFetchResponsePartitions { error_code: error.code(), ..partition_result(index, None) };
     let partitions = topic.partition_indexes.into_iter().map(failed).collect();
     OffsetFetchResponseTopics { name: topic.name, topic_id: topic.topic_id, partitions }

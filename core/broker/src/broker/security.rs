@@ -1,0 +1,93 @@
+//! Keeps the broker's clients and its host in line with the security state of the metadata image.
+
+use std::sync::Arc;
+
+use super::Broker;
+use crate::controller::command::{Command, RegisterListeners};
+use crate::effect::{Effect, Effects};
+use crate::event::Event;
+use crate::id::ConnId;
+use crate::level::FeatureLevel;
+use crate::mutants::Mutant;
+use crate::security::state::BrokerListeners;
+use crate::security::{Identity, Login};
+
+/// Follows "waiting for".
+const AUTHORIZER_MISSING: &str = "a restart with authorizer.class.name, because this cluster enforces ACLs. To serve \
+    clients without ACLs, set tidelog.allow.without.authorizer=true";
+
+impl Broker {
+    /// Returns what the broker must wait for before it can serve clients safely.
+    pub(super) fn security_waits_for(&self) -> Option<&'static str> {
+        if self.lacks_authorizer() {
+            return Some(AUTHORIZER_MISSING);
+        }
+        // The image on disk may hold users and ACLs that were deleted long ago (KAFKA-13649). One that includes this
+        // incarnation's registration has every change that was made before the start.
+        let settings = &self.options.security;
+        let mut brokers = self.replicas.image().into_iter().flat_map(|image| image.security().brokers.values());
+        let is_secured = settings.authorizer || settings.sasl || brokers.any(|broker| broker.authorizer);
+        let is_stale = is_secured && !self.registered() && !self.config.mutants.planted(Mutant::StaleAclsServed);
+        is_stale.then_some("this broker's registration")
+    }
+
+    fn lacks_authorizer(&self) -> bool {
+        let settings = &self.options.security;
+        !settings.authorizer
+            && !settings.allow_without_authorizer
+            && self.replicas.image().is_some_and(|image| image.security().requires_authorizer)
+    }
+
+    /// Returns this broker's listeners if the image can store them and has different ones.
+    pub(super) fn unregistered_listeners(&self) -> Option<BrokerListeners> {
+        let image = self.replicas.image().filter(|image| image.level() >= FeatureLevel::SECURITY)?;
+        let own =
+            BrokerListeners { endpoints: self.options.listeners.clone(), authorizer: self.options.security.authorizer };
+        (*image.security().brokers.get(&self.config.node).unwrap_or(&BrokerListeners::default()) != own).then_some(own)
+    }
+
+    pub(super) fn register_listeners(&mut self) {
+        let Some(listeners) = self.unregistered_listeners().filter(|_| !self.lacks_authorizer()) else { return };
+        let command = Command::RegisterListeners(RegisterListeners {
+            node: self.config.node,
+            directory: self.config.directory,
+            boot: self.boot.counter,
+            listeners,
+            allow_without_authorizer: self.options.security.allow_without_authorizer,
+        });
+        self.send_command(command.encode());
+    }
+
+    pub(super) fn identified(&mut self, conn: ConnId, identity: Identity, out: &mut Effects) {
+        self.connections.identified(conn, identity);
+        // The user may have been deleted during the login.
+        self.close_if_user_is_deleted(conn, out);
+    }
+
+    /// Passes changed credentials to the host, and disconnects the clients that may no longer be served.
+    pub(super) fn follow_security_state(&mut self, out: &mut Effects) {
+        if self.lacks_authorizer() && self.registered() && !std::mem::replace(&mut self.warned_of_authorizer, true) {
+            out.event(Event::Note(format!("this broker refuses clients and is waiting for {AUTHORIZER_MISSING}")));
+        }
+        let Some(credentials) = self.replicas.image().map(|image| &image.security().credentials) else { return };
+        if Arc::ptr_eq(credentials, &self.credentials) {
+            return;
+        }
+        if std::mem::replace(&mut self.credentials, Arc::clone(credentials)) != self.credentials {
+            out.push(Effect::Credentials(Arc::clone(&self.credentials)));
+            for conn in self.connections.ids() {
+                self.close_if_user_is_deleted(conn, out);
+            }
+        }
+    }
+
+    fn close_if_user_is_deleted(&mut self, conn: ConnId, out: &mut Effects) {
+        let session = self.connections.session(conn);
+        if session.identity.login == Login::Stored
+            && !self.credentials.contains_key(session.user())
+            && !self.config.mutants.planted(Mutant::DeletedUserServed)
+        {
+            self.connections.close(conn, "the user was deleted", out);
+        }
+    }
+}

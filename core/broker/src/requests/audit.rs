@@ -1,0 +1,154 @@
+//! Emits the audit records of denied operations and of administrative changes.
+
+use std::collections::BTreeMap;
+
+use tidelog_protocol::security::AclOperation::{self, Alter, AlterConfigs, Create, Delete};
+use tidelog_protocol::security::{CLUSTER_RESOURCE, ResourceType};
+
+use super::{Caller, Cx};
+use crate::event::Event;
+use crate::kafka::messages::{AlterConfigsResponse, IncrementalAlterConfigsResponse};
+use crate::kafka::{ErrorCode, RequestBody, ResponseBody};
+use crate::security::{AuditRecord, NAME_BYTES_MAX};
+
+/// The type and name of a resource.
+pub(super) type Resource<'a> = (ResourceType, &'a str);
+
+pub(super) const CLUSTER: Resource<'static> = (ResourceType::Cluster, CLUSTER_RESOURCE);
+
+/// What a request is to change, by the name of the resource.
+pub(super) type Details = BTreeMap<String, String>;
+
+/// The resource whose ACLs protect a resource of the config APIs.
+pub(super) fn config_resource(kind: i8, name: &str) -> Resource<'_> {
+    match kind {
+        2 => (ResourceType::Topic, name),
+        32 => (ResourceType::Group, name),
+        _ => CLUSTER,
+    }
+}
+
+pub(super) fn record(caller: &Caller, operation: AclOperation, resource: Resource<'_>, result: i16) -> AuditRecord {
+    AuditRecord {
+        principal: caller.session.identity.principal.clone(),
+        address: caller.session.host.clone(),
+        api: caller.header.api_key,
+        operation,
+        resource_type: resource.0,
+        resource: resource.1.chars().take(NAME_BYTES_MAX).collect(),
+        detail: String::new(),
+        denied: false,
+        result: ErrorCode::from_code(result).unwrap_or(ErrorCode::UnknownServerError),
+    }
+}
+
+/// Records the result of a change.
+pub(super) fn changed(
+    cx: &mut Cx<'_>,
+    caller: &Caller,
+    operation: AclOperation,
+    resource: Resource<'_>,
+    detail: &str,
+    result: i16,
+) {
+    if cx.options.security.audit {
+        let detail = detail.chars().take(4 * NAME_BYTES_MAX).collect();
+        cx.out.event(Event::Audit(Box::new(AuditRecord { detail, ..record(caller, operation, resource, result) })));
+    }
+}
+
+/// Returns `None` unless [`results`] must record the request. The handler of ACLs, users and quotas records its own
+/// changes. Config values are left out, because a client may send a password as one.
+pub(super) fn details(body: &RequestBody) -> Option<Details> {
+    let join = |names: &mut dyn Iterator<Item = &str>| names.collect::<Vec<_>>().join(", ");
+    let of_cluster = |detail: String| Some(Details::from([(CLUSTER_RESOURCE.to_owned(), detail)]));
+    match body {
+        RequestBody::CreateTopics(request) if !request.validate_only => Some(Details::new()),
+        RequestBody::DeleteTopics(_)
+        | RequestBody::DeleteRecords(_)
+        | RequestBody::DeleteGroups(_)
+        | RequestBody::WriteTxnMarkers(_) => Some(Details::new()),
+        RequestBody::CreatePartitions(request) if !request.validate_only => {
+            Some(request.topics.iter().map(|it| (it.name.clone(), format!("{} partitions", it.count))).collect())
+        }
+        RequestBody::AlterConfigs(request) if !request.validate_only => {
+            let resources = request.resources.iter();
+            Some(
+                resources
+                    .map(|it| (it.resource_name.clone(), join(&mut it.configs.iter().map(|it| &*it.name))))
+                    .collect(),
+            )
+        }
+        RequestBody::IncrementalAlterConfigs(request) if !request.validate_only => {
+            let resources = request.resources.iter();
+            Some(
+                resources
+                    .map(|it| (it.resource_name.clone(), join(&mut it.configs.iter().map(|it| &*it.name))))
+                    .collect(),
+            )
+        }
+        RequestBody::OffsetDelete(request) => {
+            Some(Details::from([(request.group_id.clone(), join(&mut request.topics.iter().map(|it| &*it.name)))]))
+        }
+        RequestBody::UpdateFeatures(request) if !request.validate_only => {
+            of_cluster(join(&mut request.feature_updates.iter().map(|it| &*it.feature)))
+        }
+        RequestBody::AddRaftVoter(request) => of_cluster(format!("broker {}", request.voter_id)),
+        _ => None,
+    }
+}
+
+/// Records the result of each change in a response.
+pub(super) fn results(cx: &mut Cx<'_>, caller: &Caller, details: &Details, body: &ResponseBody) {
+    use ResourceType::{Group, Topic};
+    let detail = |name: &str| details.get(name).map_or("", String::as_str);
+    let any_error = |codes: &mut dyn Iterator<Item = i16>| codes.filter(|code| *code != 0).min().unwrap_or(0);
+    let mut log =
+        |operation, resource: Resource<'_>, detail: &str, code| changed(cx, caller, operation, resource, detail, code);
+    match body {
+        ResponseBody::CreateTopics(response) => {
+            response.topics.iter().for_each(|it| log(Create, (Topic, &it.name), "", it.error_code));
+        }
+        ResponseBody::DeleteTopics(response) => {
+            for it in &response.responses {
+                log(Delete, (Topic, &it.name.clone().unwrap_or_else(|| it.topic_id.to_string())), "", it.error_code);
+            }
+        }
+        ResponseBody::CreatePartitions(response) => {
+            response.results.iter().for_each(|it| log(Alter, (Topic, &it.name), detail(&it.name), it.error_code));
+        }
+        ResponseBody::DeleteRecords(response) => {
+            for topic in &response.topics {
+                log(Delete, (Topic, &topic.name), "", any_error(&mut topic.partitions.iter().map(|it| it.error_code)));
+            }
+        }
+        ResponseBody::AlterConfigs(AlterConfigsResponse { responses, .. })
+        | ResponseBody::IncrementalAlterConfigs(IncrementalAlterConfigsResponse { responses, .. }) => {
+            for it in responses {
+                log(
+                    AlterConfigs,
+                    config_resource(it.resource_type, &it.resource_name),
+                    detail(&it.resource_name),
+                    it.error_code,
+                );
+            }
+        }
+        ResponseBody::DeleteGroups(response) => {
+            response.results.iter().for_each(|it| log(Delete, (Group, &it.group_id), "", it.error_code));
+        }
+        ResponseBody::OffsetDelete(response) => {
+            let partitions = response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
+            let code = any_error(&mut partitions.chain([response.error_code]));
+            details.iter().for_each(|(group, topics)| log(Delete, (Group, group), topics, code));
+        }
+        ResponseBody::WriteTxnMarkers(response) => {
+            for marker in &response.markers {
+                let mut codes = marker.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
+                log(Alter, CLUSTER, &format!("producer {}", marker.producer_id), any_error(&mut codes));
+            }
+        }
+        ResponseBody::UpdateFeatures(response) => log(Alter, CLUSTER, detail(CLUSTER_RESOURCE), response.error_code),
+        ResponseBody::AddRaftVoter(response) => log(Alter, CLUSTER, detail(CLUSTER_RESOURCE), response.error_code),
+        _ => {}
+    }
+}

@@ -1,0 +1,94 @@
+//! Authorizes the APIs of idempotent and transactional producers.
+
+use tidelog_protocol::security::AclOperation::{Alter, ClusterAction, Describe, IdempotentWrite, Read, Write};
+use tidelog_protocol::security::ResourceType;
+
+use super::check::{Access, Check, Decision, denied};
+use crate::kafka::ErrorCode;
+use crate::kafka::messages::*;
+use crate::requests::unsupported::build;
+
+/// From this version on, Kafka reserves AddPartitionsToTxn for brokers.
+const BROKERS_ONLY_FROM: i16 = 4;
+
+fn topic_result(name: &str, partitions: impl Iterator<Item = (i32, i16)>) -> TxnTopicResult {
+    let result = |result| build::<TxnPartitionResult>(|it| (it.partition_index, it.error_code) = result);
+    build::<TxnTopicResult>(|it| (it.name, it.partitions) = (name.to_owned(), partitions.map(result).collect()))
+}
+
+pub(super) fn init_producer_id(check: &mut Check<'_>, request: &InitProducerIdRequest) -> Decision {
+    let access = match &request.transactional_id {
+        Some(id) => check.transactional_id(Write, id),
+        None if check.authorizer.allows_on_any(Write, ResourceType::Topic) => Ok(()),
+        None => check.cluster(IdempotentWrite),
+    };
+    Decision::whole(access, |error_code| InitProducerIdResponse {
+        error_code,
+        producer_id: -1,
+        producer_epoch: -1,
+        throttle_time_ms: 0,
+    })
+}
+
+/// Adds all partitions or none.
+pub(super) fn add_partitions(check: &mut Check<'_>, request: &AddPartitionsToTxnRequest) -> Decision {
+    if check.version() >= BROKERS_ONLY_FROM {
+        return denied!(check.cluster(ClusterAction), AddPartitionsToTxnResponse);
+    }
+    let (id, topics) =
+        (check.transactional_id(Write, &request.v3_and_below_transactional_id), &request.v3_and_below_topics);
+    let accesses: Vec<Access> = topics.iter().map(|topic| id.and_then(|()| check.topic(Write, &topic.name))).collect();
+    let results = topics.iter().zip(&accesses).map(|(topic, access)| {
+        let count = check.image.topic_named(&topic.name).map_or(0, |topic| topic.partition_count());
+        let error = |index: &i32| match access {
+            Err(error) => *error,
+            Ok(()) if (0..count).contains(index) => ErrorCode::OperationNotAttempted,
+            Ok(()) => ErrorCode::UnknownTopicOrPartition,
+        };
+        topic_result(&topic.name, topic.partitions.iter().map(|index| (*index, error(index).code())))
+    });
+    Decision::whole(id.and(accesses.iter().copied().collect()), |_| {
+        build::<AddPartitionsToTxnResponse>(|it| it.results_by_topic_v3_and_below = results.collect())
+    })
+}
+
+/// Checks that a transaction may commit the offsets of a group.
+pub(super) fn offsets(check: &mut Check<'_>, transactional_id: &str, group: &str) -> Access {
+    check.transactional_id(Write, transactional_id).and_then(|()| check.group(Read, group))
+}
+
+pub(super) fn commit_offsets(check: &mut Check<'_>, request: &mut TxnOffsetCommitRequest) -> Decision {
+    let access = offsets(check, &request.transactional_id, &request.group_id);
+    if request.topics.is_empty() {
+        return Decision::whole(access, |_| TxnOffsetCommitResponse::default());
+    }
+    let denial = |topic: &TxnOffsetCommitRequestTopic| {
+        let code = access.and_then(|()| check.topic(Read, &topic.name)).err()?.code();
+        Some(topic_result(&topic.name, topic.partitions.iter().map(|it| (it.partition_index, code))))
+    };
+    Decision::per_item(&mut request.topics, |it: &mut TxnOffsetCommitResponse| &mut it.topics, denial)
+}
+
+pub(super) fn write_markers(check: &mut Check<'_>, request: &WriteTxnMarkersRequest) -> Decision {
+    let access = if check.has_cluster_right(ClusterAction) { Ok(()) } else { check.cluster(Alter) };
+    Decision::whole(access, |code| {
+        let topic = |topic: &TxnTopic| topic_result(&topic.name, topic.partitions.iter().map(|index| (*index, code)));
+        let markers = request.markers.iter().map(|marker| {
+            let topics = marker.topics.iter().map(topic).collect();
+            build::<WritableTxnMarkerResult>(|it| (it.producer_id, it.topics) = (marker.producer_id, topics))
+        });
+        build::<WriteTxnMarkersResponse>(|it| it.markers = markers.collect())
+    })
+}
+
+pub(super) fn describe(check: &mut Check<'_>, request: &mut DescribeTransactionsRequest) -> Decision {
+    let denial = |id: &String| {
+        let code = check.transactional_id(Describe, id).err()?.code();
+        Some(build::<DescribedTransaction>(|it| (it.error_code, it.transactional_id) = (code, id.clone())))
+    };
+    Decision::per_item(
+        &mut request.transactional_ids,
+        |it: &mut DescribeTransactionsResponse| &mut it.transaction_states,
+        denial,
+    )
+}
