@@ -89,6 +89,8 @@ mod cluster_status;
 #[cfg(not(madsim))]
 mod compute;
 #[cfg(not(madsim))]
+mod config_providers;
+#[cfg(not(madsim))]
 pub mod connect;
 #[cfg(not(madsim))]
 mod console;

@@ -1,7 +1,7 @@
 //! Reads the configuration files that users write.
 
 use std::fs::File;
-use std::io::{self, Read as _};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
 use tidelog_core::connect::properties::{self, MalformedEscape};
@@ -28,12 +28,21 @@ pub(crate) enum FileError {
 
 /// Reads a text file in any encoding that [`tidelog_text::decode`] accepts.
 pub(crate) fn read(file: &Path) -> Result<String, FileError> {
-    tidelog_text::decode(&read_bytes(file)?).map_err(|error| FileError::NotText(file.to_owned(), error))
+    decode(&read_bytes(file)?, file)
+}
+
+fn decode(bytes: &[u8], file: &Path) -> Result<String, FileError> {
+    tidelog_text::decode(bytes).map_err(|error| FileError::NotText(file.to_owned(), error))
 }
 
 /// Reads a password. As in a properties file, the whitespace around it does not count.
 pub(crate) fn read_password(file: &Path) -> Result<Secret, FileError> {
-    let text = read(file)?;
+    read_password_from(open(file)?, file)
+}
+
+/// Like [`read_password`], for a stream that errors call `file`.
+pub(crate) fn read_password_from(source: impl Read, file: &Path) -> Result<Secret, FileError> {
+    let text = decode(&read_limited(source, file)?, file)?;
     match tidelog_text::lines(&text).map(str::trim_end).filter(|line| !line.is_empty()).collect::<Vec<_>>()[..] {
         [password] => Ok(Secret::new(password)),
         ref lines => Err(FileError::NotPassword(file.to_owned(), lines.len())),
@@ -42,8 +51,16 @@ pub(crate) fn read_password(file: &Path) -> Result<Secret, FileError> {
 
 /// Reads a file that may be binary.
 pub(crate) fn read_bytes(file: &Path) -> Result<Vec<u8>, FileError> {
+    read_limited(open(file)?, file)
+}
+
+fn open(file: &Path) -> Result<File, FileError> {
+    File::open(file).map_err(|error| FileError::Unreadable(file.to_owned(), error))
+}
+
+fn read_limited(source: impl Read, file: &Path) -> Result<Vec<u8>, FileError> {
     let mut bytes = Vec::new();
-    let read = File::open(file).and_then(|open| open.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes));
+    let read = source.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes);
     if read.map_err(|error| FileError::Unreadable(file.to_owned(), error))? as u64 > FILE_BYTES_MAX {
         return Err(FileError::TooLarge(file.to_owned()));
     }

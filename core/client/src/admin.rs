@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::api::{
     Broker, ConfigEntry, IsolationLevel, OffsetSpec, Operation, Outcome, Partition, QuorumMember, Resource, ScanFetch,
-    Topic,
+    SecurityOperation, Topic,
 };
 use super::connections::Outgoing;
 use super::coordinator::CoordinatorKey;
@@ -12,6 +12,7 @@ use super::groups::{self, GroupRequest};
 use super::limits::FETCH_VERSION_WITH_NAMES;
 use super::reads::{self, ReadRequest};
 use super::replies::{AdminReply, classify_error, incomplete_response};
+use super::security_admin;
 use super::topics::{self, TopicRequest};
 use super::transaction_admin::{self, TransactionRequest};
 use tidelog_protocol::id::{DirectoryId, NodeId, Offset, TopicId};
@@ -55,6 +56,7 @@ pub(super) enum AdminRequest {
     Upgrade { level: FeatureLevel },
     Group(GroupRequest),
     Read(ReadRequest),
+    Security(Box<SecurityOperation>),
     Topic(TopicRequest),
     Transaction(TransactionRequest),
     ValidateOnly(Box<AdminRequest>),
@@ -127,6 +129,7 @@ impl AdminRequest {
                 Self::Read(ReadRequest::Watermarks { broker, partitions })
             }
             Operation::ScanFetch { request } => Self::Read(ReadRequest::Fetch(request)),
+            Operation::Security(operation) => Self::Security(operation),
             other => unreachable!("{other:?} is not a single admin request"),
         }
     }
@@ -140,6 +143,7 @@ impl AdminRequest {
             | Self::Admit { .. }
             | Self::Upgrade { .. } => true,
             Self::Group(request) => request.is_mutation(),
+            Self::Security(operation) => security_admin::is_mutation(operation),
             Self::Topic(request) => request.is_mutation(),
             Self::Transaction(request) => request.is_mutation(),
             Self::Offset { .. }
@@ -155,7 +159,8 @@ impl AdminRequest {
 
     /// Whether the request should go to the controller.
     pub(super) fn is_for_controller(&self) -> bool {
-        (self.is_mutation() || matches!(self, Self::Quorum | Self::RegisteredBrokers | Self::ValidateOnly(_)))
+        (self.is_mutation()
+            || matches!(self, Self::Quorum | Self::RegisteredBrokers | Self::ValidateOnly(_) | Self::Security(_)))
             && self.coordinator().is_none()
     }
 
@@ -259,6 +264,7 @@ fn to_body(request: &AdminRequest, leader_epoch: i32, timeout: Duration) -> Requ
         AdminRequest::Configs { resource, .. } => configs_request(resource).into(),
         AdminRequest::Group(request) => groups::to_body(request),
         AdminRequest::Read(request) => reads::to_body(request),
+        AdminRequest::Security(operation) => security_admin::to_body(operation),
         AdminRequest::Topic(request) => topics::to_body(request, timeout_ms),
         AdminRequest::ValidateOnly(request) => topics::validate_only(to_body(request, leader_epoch, timeout)),
         AdminRequest::Transaction(request) => transaction_admin::to_body(request, timeout_ms),
@@ -353,6 +359,7 @@ pub(super) fn interpret(request: &AdminRequest, body: &ResponseBody) -> AdminRep
     match (request, body) {
         (AdminRequest::Group(request), _) => groups::interpret(request, body),
         (AdminRequest::Read(request), _) => reads::interpret(request, body),
+        (AdminRequest::Security(_), _) => security_admin::interpret(body),
         (AdminRequest::Topic(request), _) => topics::interpret(request, body),
         (AdminRequest::ValidateOnly(request), _) => interpret(request, body),
         (AdminRequest::Transaction(request), _) => transaction_admin::interpret(request, body),

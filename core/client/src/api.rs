@@ -4,21 +4,25 @@
 //! Every other case is [`Failure::Unknown`].
 
 mod config;
+mod login;
 mod membership;
 mod operation;
 mod outcome;
 mod reads;
+mod security;
 mod transactions;
 
 use std::fmt;
 
 use bytes::Bytes;
 pub use config::{Assignor, Config, GroupConfig};
+pub use login::Login;
 pub use membership::{Membership, MembershipConfig};
 pub use operation::Operation;
 pub use outcome::Outcome;
 pub(crate) use reads::Chunk;
 pub use reads::{PartitionOffset, ScanFetch, ScanFetched};
+pub use security::{Acl, AclFilter, QuotaEntity, Quotas, SecurityOperation};
 pub use transactions::{
     ActiveProducer, GroupMetadata, IsolationLevel, TransactionConfig, TransactionDescription, TransactionFailure,
     TransactionFilter, TransactionListing, TransactionProtocol,
@@ -55,7 +59,8 @@ pub enum Input {
         conn: u64,
     },
     /// Starts an operation. Exactly one [`Effect::Completed`] follows, at the latest shortly after the delivery
-    /// timeout, provided that the host delivers wake-ups.
+    /// timeout, provided that the host delivers wake-ups. If a broker throttles the producer, the timeout counts
+    /// from the end of the throttle time.
     Call {
         /// An id that no pending call uses.
         call: CallId,
@@ -64,6 +69,22 @@ pub enum Input {
     },
     /// Starts several operations in one step, which is cheaper than one step for each.
     Calls(Vec<(CallId, Operation)>),
+    /// Takes the place of [`Input::Connected`] for a connection that must authenticate with SASL. It is also the reply
+    /// to [`Effect::RenewLogin`].
+    Authenticate {
+        /// The connection.
+        conn: u64,
+        /// The credentials for this login.
+        login: Box<Login>,
+    },
+    /// Takes the place of [`Input::Disconnected`] if a retry cannot help, as after an untrusted certificate. The broker
+    /// must have processed none of the requests in flight. The operations that need this broker fail.
+    Rejected {
+        /// The connection.
+        conn: u64,
+        /// The cause, and how to correct it.
+        message: String,
+    },
 }
 
 /// An action for the host. Effects must be performed in order.
@@ -98,6 +119,11 @@ pub enum Effect {
         call: CallId,
         /// The result of the operation.
         result: Result<Outcome, Failure>,
+    },
+    /// The SASL session of a connection is about to expire (KIP-368). Reply with [`Input::Authenticate`].
+    RenewLogin {
+        /// The connection.
+        conn: u64,
     },
 }
 
@@ -305,7 +331,8 @@ pub enum Failure {
     /// The operation had no effect and never will. Reads always fail with this variant.
     Definite {
         /// The broker's error code, or the closest match for a client-side error, such as
-        /// [`ErrorCode::RequestTimedOut`].
+        /// [`ErrorCode::RequestTimedOut`]. [`ErrorCode::IllegalSaslState`] stands for all TLS failures, and for a
+        /// listener with another security protocol.
         error: ErrorCode,
         /// A human-readable explanation.
         message: String,
@@ -318,6 +345,11 @@ pub enum Failure {
 }
 
 impl Failure {
+    /// Whether the broker denied the operation because of its ACLs.
+    pub fn is_unauthorized(&self) -> bool {
+        matches!(self, Self::Definite { error, .. } if is_unauthorized(*error))
+    }
+
     pub(crate) fn definite(error: ErrorCode, message: impl Into<String>) -> Self {
         Self::Definite { error, message: message.into() }
     }
@@ -327,9 +359,33 @@ impl Failure {
     }
 }
 
+pub(crate) fn is_unauthorized(error: ErrorCode) -> bool {
+    matches!(
+        error,
+        ErrorCode::TopicAuthorizationFailed
+            | ErrorCode::GroupAuthorizationFailed
+            | ErrorCode::ClusterAuthorizationFailed
+            | ErrorCode::TransactionalIdAuthorizationFailed
+    )
+}
+
+/// A failed authentication or authorization, which is not retried.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Rejection {
+    pub(crate) error: ErrorCode,
+    pub(crate) message: String,
+}
+
+impl From<Rejection> for Failure {
+    fn from(Rejection { error, message }: Rejection) -> Self {
+        Self::Definite { error, message }
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Definite { error: ErrorCode::IllegalSaslState, message } => f.write_str(message),
             Self::Definite { error, message } => write!(f, "{message} ({})", error.name()),
             Self::Unknown { why } => write!(f, "{why}; the outcome is unknown"),
         }

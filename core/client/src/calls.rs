@@ -113,6 +113,20 @@ impl Calls {
         });
     }
 
+    /// Restarts the timeouts at `until`, because the calls share their connections with the throttled producer.
+    pub(super) fn on_throttled(&mut self, until: Instant) {
+        self.calls.values_mut().for_each(|call| call.deadline = call.deadline.max(until + self.timeout));
+    }
+
+    /// Fails the calls that have timed out, and those that wait for metadata which the brokers refuse to return.
+    fn fail_overdue(&mut self, now: Instant, metadata: &Metadata, done: &mut Vec<(Owner, Result<Outcome, Failure>)>) {
+        let failure = |call: &Call| if now >= call.deadline { Some(call.time_out()) } else { call.refusal(metadata) };
+        let failed: Vec<_> = self.calls.iter().filter_map(|(number, call)| Some((*number, failure(call)?))).collect();
+        for (number, failure) in failed {
+            self.finish(number, Err(failure), done);
+        }
+    }
+
     pub(super) fn drive(
         &mut self,
         now: Instant,
@@ -121,13 +135,7 @@ impl Calls {
         done: &mut Vec<(Owner, Result<Outcome, Failure>)>,
         out: &mut Vec<Effect>,
     ) {
-        let expired: Vec<u64> =
-            self.calls.iter().filter(|(_, call)| now >= call.deadline).map(|(number, _)| *number).collect();
-        for number in expired {
-            if let Some(failure) = self.calls.get(&number).map(Call::time_out) {
-                self.finish(number, Err(failure), done);
-            }
-        }
+        self.fail_overdue(now, metadata, done);
         for (number, call) in &mut self.calls {
             if call.in_flight || now < call.not_before {
                 continue;
@@ -226,6 +234,7 @@ impl Calls {
             AdminReply::Done(outcome) => Ok(outcome),
             // The rejection may be the result of an earlier attempt that succeeded, as with TOPIC_ALREADY_EXISTS.
             AdminReply::Rejected(_, message) if call.maybe_applied => Err(Failure::unknown(message)),
+            AdminReply::PartlyApplied(message) => Err(Failure::unknown(message)),
             AdminReply::Rejected(error, message) => Err(Failure::Definite { error, message }),
             AdminReply::Retry { error, message, maybe_applied } => {
                 call.maybe_applied |= maybe_applied && call.request.is_mutation();
@@ -264,6 +273,16 @@ impl Calls {
 }
 
 impl Call {
+    fn refusal(&self, metadata: &Metadata) -> Option<Failure> {
+        let rejection = match (self.request.partition(), self.request.broker().or(self.coordinator)) {
+            _ if self.in_flight => None,
+            (Some((topic, _)), _) => metadata.topic_rejection(topic),
+            (None, Some(node)) if !metadata.knows_broker(node) => metadata.rejection(),
+            (None, _) => None,
+        }?;
+        Some(if self.maybe_applied { Failure::unknown(rejection.message) } else { rejection.into() })
+    }
+
     fn time_out(&self) -> Failure {
         let (error, why) = match &self.last_error {
             Some((error, why)) => (*error, format!("the request timed out; last error: {why}")),

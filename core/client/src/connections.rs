@@ -1,21 +1,26 @@
-//! Broker connections. They are opened on demand, start with ApiVersions, and are closed when a response is late or
-//! invalid.
+//! Broker connections. They are opened on demand, start with ApiVersions and an optional SASL login, and are closed when
+//! a response is late or invalid.
 //!
 //! Every request that expects a response gets exactly one result, either the response or [`Lost`], in send order per
 //! connection. Invalid bytes from a broker affect only that connection. Reconnects use exponential backoff.
+//!
+//! A connection takes no requests while it re-authenticates (KIP-368) or is throttled (KIP-219). After a broker has
+//! rejected the client, it takes requests for a short time only to fail them.
+
+mod stream;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 
 use bytes::Bytes;
 
-use super::api::{Config, Effect};
+use super::api::{Config, Effect, Login, Rejection};
+use super::authenticator::{Authenticator, KeyCache, Progress};
 use super::limits;
-use tidelog_protocol::kafka::messages::{ApiVersionsRequest, ApiVersionsResponse};
-use tidelog_protocol::kafka::{
-    ApiKey, ErrorCode, FrameReader, RequestBody, RequestHeader, ResponseBody, SUPPORTED, decode_response,
-    encode_request,
-};
+pub(super) use stream::{GroupApi, RequestTag};
+use stream::{Session, Stream};
+use tidelog_protocol::kafka::messages::ApiVersionsResponse;
+use tidelog_protocol::kafka::{ApiKey, ErrorCode, RequestBody, ResponseBody, SUPPORTED, decode_response};
 use tidelog_protocol::mutants::{Mutant, Mutants};
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Duration, Instant};
@@ -33,33 +38,6 @@ pub(super) enum Channel {
     Transaction,
 }
 
-/// The kind of a consumer group request. At most one of each kind is in flight.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum GroupApi {
-    FindCoordinator,
-    Join,
-    Sync,
-    Heartbeat,
-    Leave,
-    OffsetFetch,
-    Commit,
-}
-
-/// Routes a response to the component that sent the request.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum RequestTag {
-    Versions,
-    Metadata,
-    ProducerId,
-    Produce(u64),
-    Fetch(u64),
-    Call(u64),
-    Group(GroupApi, u64),
-    /// The transactional producer's coordinator lookup.
-    FindCoordinator,
-    Transaction,
-}
-
 /// The reason why a request got no response.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) enum Lost {
@@ -67,12 +45,20 @@ pub(super) enum Lost {
     Connection(String),
     /// The client and broker have no version of this API in common. The request was not sent.
     Unsupported(ApiKey),
+    /// TLS or SASL failed. The broker has not processed the request.
+    Rejected(Rejection),
+}
+
+impl From<String> for Lost {
+    fn from(reason: String) -> Self {
+        Self::Connection(reason)
+    }
 }
 
 impl fmt::Display for Lost {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Connection(reason) => f.write_str(reason),
+            Self::Connection(reason) | Self::Rejected(Rejection { message: reason, .. }) => f.write_str(reason),
             Self::Unsupported(api) => {
                 write!(
                     f,
@@ -92,22 +78,6 @@ pub(super) struct RequestResult {
 }
 
 #[derive(Debug)]
-struct Sent {
-    correlation_id: i32,
-    api_key: ApiKey,
-    api_version: i16,
-    tag: RequestTag,
-    deadline: Instant,
-}
-
-#[derive(Debug, Default)]
-struct Stream {
-    reader: FrameReader,
-    next_correlation_id: i32,
-    in_flight: VecDeque<Sent>,
-}
-
-#[derive(Debug)]
 enum State {
     Idle,
     Connecting { conn: u64, deadline: Instant },
@@ -123,6 +93,8 @@ struct Connection {
     not_before: Instant,
     /// Whether a request is waiting for the backoff to end.
     wanted: bool,
+    /// The result of all requests until `not_before`.
+    rejection: Option<Rejection>,
 }
 
 #[derive(Debug)]
@@ -137,6 +109,7 @@ pub(super) struct Connections {
     connections: BTreeMap<(Node, Channel), Connection>,
     by_conn: BTreeMap<u64, (Node, Channel)>,
     results: VecDeque<RequestResult>,
+    keys: KeyCache,
 }
 
 impl Connections {
@@ -153,6 +126,7 @@ impl Connections {
             connections: BTreeMap::new(),
             by_conn: BTreeMap::new(),
             results: VecDeque::new(),
+            keys: KeyCache::default(),
         }
     }
 
@@ -182,7 +156,15 @@ impl Connections {
     }
 
     pub(super) fn is_ready(&self, node: Node, channel: Channel) -> bool {
-        matches!(self.connections.get(&(node, channel)), Some(Connection { state: State::Ready { .. }, .. }))
+        let state = self.connections.get(&(node, channel)).map(|connection| &connection.state);
+        matches!(state, Some(State::Ready { stream, .. }) if stream.takes_requests())
+    }
+
+    /// Returns one of `nodes` that has rejected the client, if all the others are failing too.
+    pub(super) fn rejecting(&self, nodes: &[Node]) -> Option<Node> {
+        let rejects =
+            |node: &Node| self.connections.get(&(*node, Channel::Main)).is_some_and(|it| it.rejection.is_some());
+        nodes.iter().copied().find(rejects).filter(|_| nodes.iter().all(|node| self.is_failing(*node, Channel::Main)))
     }
 
     /// Returns the finalized `transaction.version` that a ready connection's broker reported, or else 0.
@@ -209,9 +191,14 @@ impl Connections {
             failures: 0,
             not_before: Instant(0),
             wanted: false,
+            rejection: None,
         });
-        match connection.state {
-            State::Ready { .. } => true,
+        match &connection.state {
+            State::Ready { stream, .. } => stream.takes_requests(),
+            State::Idle if connection.rejection.is_some() => {
+                connection.wanted = true;
+                true
+            }
             State::Connecting { .. } | State::Negotiating { .. } => false,
             State::Idle if now < connection.not_before => {
                 connection.wanted = true;
@@ -243,8 +230,9 @@ impl Connections {
         let api_key = request.body.api_key();
         let Some(Connection { state: State::Ready { conn, stream, versions, .. }, .. }) = self.connections.get_mut(&to)
         else {
-            let reason = "the connection closed before the request was sent".to_owned();
-            self.results.push_back(RequestResult { tag, result: Err(Lost::Connection(reason)) });
+            let closed = Lost::Connection("the connection closed before the request was sent".to_owned());
+            let rejection = self.connections.get(&to).and_then(|connection| connection.rejection.clone());
+            self.results.push_back(RequestResult { tag, result: Err(rejection.map_or(closed, Lost::Rejected)) });
             return false;
         };
         let version = (versions.get(&api_key))
@@ -282,6 +270,56 @@ impl Connections {
         out.push(Effect::Transmit { conn, bytes });
     }
 
+    /// Handles the credentials for a new connection, or for the renewal of a session.
+    pub(super) fn authenticate(&mut self, now: Instant, conn: u64, login: Login, out: &mut Vec<Effect>) {
+        self.connected(now, conn, out);
+        let Some(key) = self.by_conn.get(&conn).copied() else { return };
+        if let Some(
+            State::Negotiating { stream: Stream { session, .. }, .. }
+            | State::Ready { stream: Stream { session: session @ Session::AwaitingLogin { .. }, .. }, .. },
+        ) = self.connections.get_mut(&key).map(|connection| &mut connection.state)
+        {
+            *session = Session::Authenticating(Box::new(Authenticator::new(login)));
+            if let Err(lost) = self.advance_login(now, key, None, out) {
+                self.close(now, key, lost, out);
+            }
+        }
+    }
+
+    /// Starts or continues the SASL exchange, if the connection needs one and has negotiated its versions.
+    fn advance_login(
+        &mut self,
+        now: Instant,
+        key: (Node, Channel),
+        response: Option<ResponseBody>,
+        out: &mut Vec<Effect>,
+    ) -> Result<(), Lost> {
+        let Some(Connection { state, .. }) = self.connections.get_mut(&key) else { return Ok(()) };
+        let State::Ready { conn, stream, versions, .. } = state else { return Ok(()) };
+        let Session::Authenticating(authenticator) = &mut stream.session else { return Ok(()) };
+        match authenticator.step(response, &mut self.keys).map_err(Lost::Rejected)? {
+            Progress::Send(body) => {
+                let api_key = body.api_key();
+                let (_, version) = versions.get(&api_key).ok_or_else(|| Lost::Rejected(Authenticator::no_sasl()))?;
+                let awaited = Some((RequestTag::Handshake, now + self.request_timeout));
+                let bytes = stream.send(&self.client_id, api_key, *version, &body, awaited);
+                out.push(Effect::Transmit { conn: *conn, bytes });
+            }
+            Progress::Done { renew_after } => {
+                stream.session =
+                    renew_after.map_or(Session::Unlimited, |after| Session::Valid { renew_at: now + after });
+                // A broker reports its features only to an authenticated client.
+                if !std::mem::replace(&mut stream.has_logged_in, true) {
+                    let version = versions.get(&ApiKey::ApiVersions).map_or(0, |(_, high)| *high);
+                    let bytes = stream.send_api_versions(&self.client_id, version, now + self.request_timeout);
+                    out.push(Effect::Transmit { conn: *conn, bytes });
+                    *state = State::Negotiating { conn: *conn, stream: std::mem::take(stream) };
+                }
+            }
+        }
+        Ok(())
+    }
+
     pub(super) fn received(&mut self, now: Instant, conn: u64, bytes: &Bytes, out: &mut Vec<Effect>) {
         let Some(key) = self.by_conn.get(&conn).copied() else {
             return;
@@ -291,27 +329,33 @@ impl Connections {
         {
             stream.reader.feed(bytes);
         }
-        if let Err(reason) = self.read(now, key, out) {
-            self.drop_connection(now, key, &reason, out);
+        if let Err(lost) = self.read(now, key, out) {
+            self.close(now, key, lost, out);
         }
     }
 
-    fn read(&mut self, now: Instant, key: (Node, Channel), out: &mut Vec<Effect>) -> Result<(), String> {
+    fn read(&mut self, now: Instant, key: (Node, Channel), out: &mut Vec<Effect>) -> Result<(), Lost> {
         while let Some(connection) = self.connections.get_mut(&key) {
             let (State::Negotiating { stream, .. } | State::Ready { stream, .. }) = &mut connection.state else {
-                return Err("received bytes before the connection was established".to_owned());
+                return Err("received bytes before the connection was established".to_owned().into());
             };
             let frame = stream.reader.next_frame().map_err(|e| format!("the broker sent an invalid frame: {e}"))?;
             let Some(frame) = frame else { return Ok(()) };
-            let first = stream.in_flight.front().ok_or("the broker sent a response with no request in flight")?;
+            let first = stream
+                .in_flight
+                .front()
+                .ok_or_else(|| "the broker sent a response with no request in flight".to_owned())?;
             let response = decode_response(frame, first.api_key, first.api_version)
                 .map_err(|e| format!("cannot decode the broker's response: {e}"))?;
             if response.correlation_id != first.correlation_id {
-                return Err("the broker's response has an unexpected correlation id".to_owned());
+                return Err("the broker's response has an unexpected correlation id".to_owned().into());
             }
             let tag = stream.in_flight.pop_front().map(|sent| (sent.tag, sent.api_version));
+            if let Some(until) = throttled_until(now, &response.body) {
+                stream.throttle(until, self.request_timeout);
+            }
             match (response.body, tag) {
-                (ResponseBody::ApiVersions(versions), Some((RequestTag::Versions, requested_version))) => {
+                (ResponseBody::ApiVersions(versions), Some((RequestTag::Handshake, requested_version))) => {
                     connection.on_api_versions(
                         &self.client_id,
                         &versions,
@@ -319,7 +363,9 @@ impl Connections {
                         now + self.request_timeout,
                         out,
                     )?;
+                    self.advance_login(now, key, None, out)?;
                 }
+                (body, Some((RequestTag::Handshake, _))) => self.advance_login(now, key, Some(body), out)?,
                 (body, Some((tag, _))) => {
                     connection.failures = 0;
                     self.results.push_back(RequestResult { tag, result: Ok(body) });
@@ -332,11 +378,18 @@ impl Connections {
 
     pub(super) fn disconnected(&mut self, now: Instant, conn: u64) {
         if let Some(key) = self.by_conn.get(&conn).copied() {
-            self.reset(now, key, "the connection was lost");
+            self.reset(now, key, Lost::Connection("the connection was lost".to_owned()));
         }
     }
 
-    /// Closes the connections on which a connect or a request has timed out.
+    pub(super) fn rejected(&mut self, now: Instant, conn: u64, message: String) {
+        if let Some(key) = self.by_conn.get(&conn).copied() {
+            self.reset(now, key, Lost::Rejected(Rejection { error: ErrorCode::IllegalSaslState, message }));
+        }
+    }
+
+    /// Closes the connections on which a connect or a request has timed out, and ends the rejections, throttle times and
+    /// sessions whose time is up.
     pub(super) fn expire(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let late: Vec<(Node, Channel)> = (self.connections.iter())
             .filter(|(_, connection)| connection.deadline().is_some_and(|deadline| deadline <= now))
@@ -344,6 +397,14 @@ impl Connections {
             .collect();
         for key in late {
             self.drop_connection(now, key, "the broker did not respond in time", out);
+        }
+        for connection in self.connections.values_mut() {
+            connection.rejection.take_if(|_| connection.not_before <= now);
+            if let State::Ready { conn, stream, .. } = &mut connection.state
+                && stream.begin_renewal(now, self.request_timeout)
+            {
+                out.push(Effect::RenewLogin { conn: *conn });
+            }
         }
     }
 
@@ -356,17 +417,29 @@ impl Connections {
             .values()
             .filter(|connection| connection.wanted && !forgets)
             .map(|connection| connection.not_before);
-        late.chain(again).filter(|at| *at > now).min()
+        late.chain(again).chain(self.throttle_ends()).filter(|at| *at > now).min()
+    }
+
+    /// Returns the end of the throttle time of each throttled connection.
+    pub(super) fn throttle_ends(&self) -> impl Iterator<Item = Instant> {
+        self.connections.values().filter_map(|connection| match &connection.state {
+            State::Ready { stream, .. } => stream.throttled_until,
+            _ => None,
+        })
     }
 
     fn drop_connection(&mut self, now: Instant, key: (Node, Channel), reason: &str, out: &mut Vec<Effect>) {
-        if let Some(conn) = self.reset(now, key, reason) {
+        self.close(now, key, Lost::Connection(reason.to_owned()), out);
+    }
+
+    fn close(&mut self, now: Instant, key: (Node, Channel), lost: Lost, out: &mut Vec<Effect>) {
+        if let Some(conn) = self.reset(now, key, lost) {
             out.push(Effect::Disconnect { conn });
         }
     }
 
     /// Marks a connection as closed and fails its requests in flight. Returns its id if it was open.
-    fn reset(&mut self, now: Instant, key: (Node, Channel), reason: &str) -> Option<u64> {
+    fn reset(&mut self, now: Instant, key: (Node, Channel), mut lost: Lost) -> Option<u64> {
         let connection = self.connections.get_mut(&key)?;
         let (conn, stream, was_ready) = match std::mem::replace(&mut connection.state, State::Idle) {
             State::Idle => return None,
@@ -376,21 +449,37 @@ impl Connections {
         };
         self.by_conn.remove(&conn);
         // Brokers may close idle connections, so that does not count as a failure.
-        let was_idle = was_ready && stream.in_flight.is_empty();
-        if !was_idle {
+        let was_idle =
+            was_ready && stream.in_flight.is_empty() && !matches!(stream.session, Session::AwaitingLogin { .. });
+        if let Lost::Rejected(rejection) = &mut lost {
+            if let Some((host, port)) = self.addresses.get(&key.0) {
+                rejection.message = format!("broker {host}:{port}: {}", rejection.message);
+            }
+            connection.failures = connection.failures.saturating_add(1);
+            (connection.rejection, connection.not_before) = (Some(rejection.clone()), now + limits::REJECTION_TTL);
+        } else if !was_idle {
             connection.failures = connection.failures.saturating_add(1);
             let doubled = self.retry_backoff.0.saturating_mul(1 << (connection.failures - 1).min(10));
             let backoff = doubled.min(limits::BACKOFF_MAX.0).max(self.retry_backoff.0);
             connection.not_before = now + Duration(backoff) + Duration(self.rng.below(backoff / 4 + 1));
         }
         for sent in stream.in_flight {
-            if sent.tag != RequestTag::Versions {
-                self.results
-                    .push_back(RequestResult { tag: sent.tag, result: Err(Lost::Connection(reason.to_owned())) });
+            if sent.tag != RequestTag::Handshake {
+                self.results.push_back(RequestResult { tag: sent.tag, result: Err(lost.clone()) });
             }
         }
         Some(conn)
     }
+}
+
+/// Returns the time until which the broker reads nothing from the connection, because the client exceeds a quota.
+pub(super) fn throttled_until(now: Instant, response: &ResponseBody) -> Option<Instant> {
+    let millis = match response {
+        ResponseBody::Produce(response) => response.throttle_time_ms,
+        ResponseBody::Fetch(response) => response.throttle_time_ms,
+        _ => 0,
+    };
+    (millis > 0).then(|| now + Duration::from_millis(millis.unsigned_abs().into()))
 }
 
 /// A request to send. `extra_timeout` extends the request timeout by the time that the broker may hold the request.
@@ -420,7 +509,10 @@ impl Connection {
     fn deadline(&self) -> Option<Instant> {
         match &self.state {
             State::Idle => None,
-            State::Connecting { deadline, .. } => Some(*deadline),
+            State::Connecting { deadline, .. }
+            | State::Ready { stream: Stream { session: Session::AwaitingLogin { deadline }, .. }, .. } => {
+                Some(*deadline)
+            }
             State::Negotiating { stream, .. } | State::Ready { stream, .. } => {
                 stream.in_flight.iter().map(|sent| sent.deadline).min()
             }
@@ -467,32 +559,5 @@ impl Connection {
             self.state = State::Ready { conn, stream, versions, transaction_version };
         }
         Ok(())
-    }
-}
-
-impl Stream {
-    fn send_api_versions(&mut self, client_id: &str, version: i16, deadline: Instant) -> Vec<Bytes> {
-        let body = RequestBody::ApiVersions(ApiVersionsRequest {
-            client_software_name: "tidelog".to_owned(),
-            client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
-        });
-        self.send(client_id, ApiKey::ApiVersions, version, &body, Some((RequestTag::Versions, deadline)))
-    }
-
-    fn send(
-        &mut self,
-        client_id: &str,
-        api_key: ApiKey,
-        api_version: i16,
-        body: &RequestBody,
-        expects_response: Option<(RequestTag, Instant)>,
-    ) -> Vec<Bytes> {
-        let correlation_id = self.next_correlation_id;
-        self.next_correlation_id = self.next_correlation_id.wrapping_add(1);
-        if let Some((tag, deadline)) = expects_response {
-            self.in_flight.push_back(Sent { correlation_id, api_key, api_version, tag, deadline });
-        }
-        let client_id = Some(client_id.to_owned());
-        encode_request(&RequestHeader { api_key, api_version, correlation_id, client_id }, body)
     }
 }

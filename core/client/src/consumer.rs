@@ -451,6 +451,14 @@ impl Consumer {
         }
     }
 
+    /// Makes the next poll report that the partition cannot be fetched.
+    pub(super) fn on_rejected(&mut self, now: Instant, wanted: &FetchTarget, failure: Failure) {
+        let retry_at = now + self.retry_backoff;
+        if let Some(state) = self.state(wanted) {
+            (state.in_flight, state.error, state.retry_at) = (false, Some(failure), retry_at);
+        }
+    }
+
     fn state(&mut self, wanted: &FetchTarget) -> Option<&mut PartitionState> {
         self.assigned.get_mut(&wanted.tp).filter(|state| state.incarnation == wanted.incarnation)
     }

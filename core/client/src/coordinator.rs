@@ -2,8 +2,8 @@
 
 use super::connections::Node;
 use super::replies::{AdminReply, classify_error};
-use tidelog_protocol::kafka::RequestBody;
 use tidelog_protocol::kafka::messages::{FindCoordinatorRequest, FindCoordinatorResponse};
+use tidelog_protocol::kafka::{ErrorCode, RequestBody};
 
 /// The group id or transactional id whose coordinator must receive a request.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -26,7 +26,11 @@ impl CoordinatorKey {
         let one = response.coordinators.first().map(|one| (one.error_code, one.error_message.as_ref(), one.node_id));
         let (error, message, node) =
             one.unwrap_or((response.error_code, response.error_message.as_ref(), response.node_id));
-        let subject = match self {
+        let subject: &str = match self {
+            Self::Group(group) if error == ErrorCode::GroupAuthorizationFailed.code() => &format!("group {group}"),
+            Self::Transaction(id) if error == ErrorCode::TransactionalIdAuthorizationFailed.code() => {
+                &format!("transactional id {id}")
+            }
             Self::Group(_) => "the group coordinator",
             Self::Transaction(_) => "the transaction coordinator",
         };

@@ -89,20 +89,25 @@ impl Delivery {
             if let Some(count) = metadata.partition_count(now, &topic) {
                 self.producer.assign_partitions(&topic, count);
             } else if is_permanent(metadata.topic_error(&topic)) {
-                self.producer.fail_topic(&topic, metadata.topic_error(&topic), done);
+                let error = metadata.topic_error(&topic);
+                self.producer.fail_topic(&topic, error, error.name(), done);
+            } else if let Some(rejection) = metadata.rejection() {
+                self.producer.fail_topic(&topic, rejection.error, &rejection.message, done);
             }
         }
         self.producer.expire(now, |topic| metadata.topic_error(topic), done);
         let mut by_leader: BTreeMap<Node, Vec<TopicPartition>> = BTreeMap::new();
         self.producer.close_flushed_batches();
         self.unadded.clear();
+        let mut rejected = Vec::new();
         for tp in self.producer.due(now) {
             match metadata.leader(now, &tp.0, tp.1) {
                 Some(_) if self.producer.must_add(tp) => self.unadded.push(tp.clone()),
                 Some((leader, _)) => by_leader.entry(leader).or_default().push(tp.clone()),
-                None => {}
+                None => rejected.extend(metadata.topic_rejection(&tp.0).map(|rejection| (tp.clone(), rejection))),
             }
         }
+        rejected.iter().for_each(|(tp, rejection)| self.producer.fail_partition(tp, rejection, done));
         self.identity_wanted = None;
         for (leader, tps) in by_leader {
             while self.load.get(&leader).copied().unwrap_or(0) < self.producer.in_flight_max()
@@ -202,6 +207,7 @@ impl Delivery {
             Err(Lost::Unsupported(_)) => {
                 Reply::Unsupported("the broker supports no Produce version that this client can use".to_owned())
             }
+            Err(Lost::Rejected(rejection)) => Reply::Rejected(rejection.clone()),
             Err(lost @ Lost::Connection(_)) => Reply::Lost(lost.to_string()),
         };
         let mut by_partition: BTreeMap<(&str, i32), &PartitionProduceResponse> = BTreeMap::new();
@@ -268,13 +274,18 @@ impl Delivery {
             }
             Ok(ResponseBody::InitProducerId(response)) => response.error_code,
             Ok(_) | Err(Lost::Connection(_)) => ErrorCode::NetworkException.code(),
+            Err(Lost::Rejected(it)) => return self.producer.fail_without_producer_id(it.error, &it.message, done),
             Err(Lost::Unsupported(_)) => ErrorCode::UnsupportedVersion.code(),
         };
         self.identity_not_before = now + self.retry_backoff;
         let error = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
         // Any other error is retried after the backoff.
         if is_permanent(error) {
-            self.producer.fail_without_producer_id(error, done);
+            let reason = match error {
+                ErrorCode::ClusterAuthorizationFailed => "not authorized to write to any topic",
+                _ => "InitProducerId was rejected",
+            };
+            self.producer.fail_without_producer_id(error, reason, done);
         }
     }
 

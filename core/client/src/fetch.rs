@@ -42,6 +42,15 @@ impl Fetcher {
         }
     }
 
+    /// Fails the partitions whose leader the client may not look up.
+    pub(super) fn fail_rejected(now: Instant, consumer: &mut Consumer, metadata: &Metadata) {
+        for wanted in if metadata.has_rejections() { consumer.wanted(now) } else { Vec::new() } {
+            if let Some(rejection) = metadata.topic_rejection(&wanted.tp.0) {
+                consumer.on_rejected(now, &wanted, rejection.into());
+            }
+        }
+    }
+
     pub(super) fn drive(
         &mut self,
         now: Instant,
@@ -114,6 +123,12 @@ impl Fetcher {
         let Some(pending) = self.requests.remove(&number) else {
             return;
         };
+        if let Err(Lost::Rejected(rejection)) = result {
+            return pending
+                .wanted
+                .iter()
+                .for_each(|wanted| consumer.on_rejected(now, wanted, rejection.clone().into()));
+        }
         let mut by_partition: BTreeMap<(&str, i32), (TopicId, &PartitionData)> = BTreeMap::new();
         if let Ok(ResponseBody::Fetch(response)) = result
             && response.error_code == 0

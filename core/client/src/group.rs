@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::api::{
     Assignment, Assignor, CallId, Config, Effect, Failure, GroupConfig, GroupMetadata, IsolationLevel, OffsetSpec,
-    OffsetToCommit, Outcome, Progress, RetriableError,
+    OffsetToCommit, Outcome, Progress, RetriableError, is_unauthorized,
 };
 use super::assignors::{Subscription, TopicLayouts, assign, decode_assignment, decode_layouts, encode_assignment};
 use super::connections::{Channel, Connections, GroupApi, Lost, Outgoing};
@@ -90,6 +90,8 @@ pub(super) struct GroupConsumer {
     committing: Vec<Progress>,
     /// The fatal error that ended the membership, until a poll reports it.
     failed: Option<Failure>,
+    /// The same error if it was a failed authentication or authorization. Later commits fail with it too.
+    denial: Option<Failure>,
     /// The membership under which the latest records were polled. A member that lost its partitions may rejoin at any
     /// time, and must not commit the offsets of those records under its new generation.
     polled_as: Option<GroupMetadata>,
@@ -114,6 +116,7 @@ impl GroupConsumer {
             commit: None,
             committing: Vec::new(),
             failed: None,
+            denial: None,
             polled_as: None,
         }
     }
@@ -141,6 +144,9 @@ impl GroupConsumer {
         at: Option<Vec<OffsetToCommit>>,
         done: &mut Vec<Completion>,
     ) {
+        if let Some(failure) = &self.denial {
+            return done.push((call, Err(failure.clone())));
+        }
         match self.commit {
             Some(_) => {
                 let failure =
@@ -437,12 +443,13 @@ impl GroupConsumer {
         if !self.member.expects(api, number) {
             return;
         }
+        let is_rejected = matches!(result, Err(Lost::Rejected(_)));
         let event = match (api, result) {
             (GroupApi::OffsetFetch, Ok(ResponseBody::OffsetFetch(response))) => {
                 self.on_offsets(now, &response, consumer, metadata, done);
                 return;
             }
-            (GroupApi::Commit, result) => {
+            (GroupApi::Commit, result) if !is_rejected => {
                 self.committed(now, result, done);
                 return;
             }
@@ -468,20 +475,52 @@ impl GroupConsumer {
                 }
                 consumer.assign_for_group(now, Vec::new(), done);
             }
-            Some(Event::Failed(failure)) => {
-                let reported = self.call.is_some();
-                let calls = self.call.take().map(|(call, _)| call).into_iter();
-                let calls = calls.chain(self.commit.take().map(|commit| commit.call));
-                done.extend(calls.map(|call| (call, Err(failure.clone()))));
-                // A pending `Subscribe` or `Unsubscribe` has just received the failure. Otherwise the next poll reports
-                // it.
-                (self.failed, self.needs_rejoin) = ((!reported).then_some(failure), false);
-                // Drop the layouts too, so that a topic change cannot trigger a rejoin.
-                self.leader_state = LeaderState::default();
-                self.owned.clear();
-                consumer.assign_for_group(now, Vec::new(), done);
+            Some(Event::Failed(failure)) if is_rejected || failure.is_unauthorized() => {
+                self.deny(now, failure, consumer, done);
+                self.member.end();
             }
+            Some(Event::Failed(failure)) => self.fail(now, failure, consumer, done),
             None => {}
+        }
+    }
+
+    /// Reports the failure that ends the membership.
+    fn fail(&mut self, now: Instant, failure: Failure, consumer: &mut Consumer, done: &mut Vec<Completion>) {
+        let reported = self.call.is_some();
+        let calls = self.call.take().map(|(call, _)| call).into_iter();
+        let calls = calls.chain(self.commit.take().map(|commit| commit.call));
+        done.extend(calls.map(|call| (call, Err(failure.clone()))));
+        // A pending `Subscribe` or `Unsubscribe` has just received the failure. Otherwise the next poll reports
+        // it.
+        (self.failed, self.needs_rejoin) = ((!reported).then_some(failure), false);
+        // Drop the layouts too, so that a topic change cannot trigger a rejoin.
+        self.leader_state = LeaderState::default();
+        self.owned.clear();
+        consumer.assign_for_group(now, Vec::new(), done);
+    }
+
+    /// Fails and leaves the group, so that the other members take over the partitions.
+    fn deny(&mut self, now: Instant, failure: Failure, consumer: &mut Consumer, done: &mut Vec<Completion>) {
+        let maybe_sent = self.commit.take_if(|_| !self.committing.is_empty());
+        done.extend(maybe_sent.map(|commit| (commit.call, Err(Failure::unknown(failure.to_string())))));
+        self.denial = Some(failure.clone());
+        self.fail(now, failure, consumer, done);
+        self.end(false);
+    }
+
+    /// Fails if the client may not describe a subscribed topic. It would otherwise just get no partitions.
+    pub(super) fn check_topics(
+        &mut self,
+        now: Instant,
+        consumer: &mut Consumer,
+        metadata: &Metadata,
+        done: &mut Vec<Completion>,
+    ) {
+        if self.stage != Stage::Leaving
+            && metadata.has_rejections()
+            && let Some(rejection) = self.topics.iter().find_map(|topic| metadata.topic_rejection(topic))
+        {
+            self.deny(now, rejection.into(), consumer, done);
         }
     }
 
@@ -522,6 +561,11 @@ impl GroupConsumer {
         let Stage::FetchingOffsets(new) = &self.stage else { return };
         let of_group = response.groups.first();
         let error = offset_fetch_error(response);
+        if is_unauthorized(error_of(error)) {
+            let (group, topics) = (&self.config.group, self.topics.join(", "));
+            let message = format!("group {group}: not authorized to read the offsets of {topics}");
+            return self.deny(now, Failure::definite(error_of(error), message), consumer, done);
+        }
         if error != 0 {
             self.member.retry_later(now, error_of(error));
             return;

@@ -171,8 +171,9 @@ pub(super) fn offset_fetch_error(response: &OffsetFetchResponse) -> i16 {
     let several = response.groups.iter().flat_map(|group| &group.topics).flat_map(|topic| &topic.partitions);
     let one = response.topics.iter().flat_map(|topic| &topic.partitions);
     let mut errors = several.map(|one| one.error_code).chain(one.map(|one| one.error_code));
+    let hides_offset = [ErrorCode::UnstableOffsetCommit, ErrorCode::TopicAuthorizationFailed].map(ErrorCode::code);
     match response.groups.first().map_or(response.error_code, |group| group.error_code) {
-        0 => errors.find(|error| *error == ErrorCode::UnstableOffsetCommit.code()).unwrap_or(0),
+        0 => errors.find(|error| hides_offset.contains(error)).unwrap_or(0),
         error => error,
     }
 }

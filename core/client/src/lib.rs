@@ -1,7 +1,8 @@
 //! A Kafka client as a state machine without I/O. The command line, Connect, the simulator and the tests all use it.
 //!
 //! [`Client::step`] takes the current time and an [`Input`], and appends [`Effect`]s for the host to perform. One
-//! [`Client`] is a producer, a consumer and an admin client. Authentication is not supported.
+//! [`Client`] is a producer, a consumer and an admin client. The host performs TLS, and supplies the SASL credentials of
+//! each connection with [`Input::Authenticate`].
 //! [`Operation::InitTransactions`] makes the producer transactional.
 //!
 //! - Every call completes exactly once, when its outcome is known or it times out.
@@ -30,6 +31,7 @@ mod aborted;
 mod admin;
 mod api;
 mod assignors;
+mod authenticator;
 mod calls;
 mod connections;
 mod consumer;
@@ -48,6 +50,7 @@ mod producer;
 mod reads;
 mod replies;
 pub mod scan;
+mod security_admin;
 mod settle;
 mod topics;
 mod transaction_admin;
@@ -57,11 +60,12 @@ mod validate;
 use std::collections::BTreeSet;
 
 pub use api::{
-    ActiveProducer, Assignment, Assignor, Broker, CallId, Config, ConfigEntry, Consumed, Effect, Failure, GroupConfig,
-    GroupMember, GroupMetadata, Input, IsolationLevel, Membership, MembershipConfig, OffsetSpec, OffsetToCommit,
-    Operation, Outcome, Partition, PartitionOffset, PartitionSize, Progress, QuorumMember, Record, Resource,
-    RetriableError, ScanFetch, ScanFetched, Topic, TransactionConfig, TransactionDescription, TransactionFailure,
-    TransactionFilter, TransactionListing, TransactionProtocol,
+    Acl, AclFilter, ActiveProducer, Assignment, Assignor, Broker, CallId, Config, ConfigEntry, Consumed, Effect,
+    Failure, GroupConfig, GroupMember, GroupMetadata, Input, IsolationLevel, Login, Membership, MembershipConfig,
+    OffsetSpec, OffsetToCommit, Operation, Outcome, Partition, PartitionOffset, PartitionSize, Progress, QuorumMember,
+    QuotaEntity, Quotas, Record, Resource, RetriableError, ScanFetch, ScanFetched, SecurityOperation, Topic,
+    TransactionConfig, TransactionDescription, TransactionFailure, TransactionFilter, TransactionListing,
+    TransactionProtocol,
 };
 
 #[doc(hidden)]
@@ -70,7 +74,7 @@ pub use assignors::{Subscription, decode_assignment};
 
 use admin::AdminRequest;
 use calls::{Calls, Owner};
-use connections::{Connections, RequestResult, RequestTag};
+use connections::{Connections, Lost, RequestResult, RequestTag, throttled_until};
 use consumer::Consumer;
 use deliver::Delivery;
 use fetch::Fetcher;
@@ -84,8 +88,8 @@ use transactions::Transactions;
 use validate::validate;
 
 use tidelog_protocol::id::{Offset, TopicId};
-use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::batch::Compressor;
+use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::time::{Instant, Now};
 
 // Labels of the independent random streams derived from the client's seed.
@@ -169,6 +173,11 @@ impl Client {
         self.calls.in_flight().collect()
     }
 
+    /// Returns whether a broker is delaying the client's requests because it has exceeded a quota.
+    pub fn is_throttled(&self) -> bool {
+        self.net.throttle_ends().next().is_some()
+    }
+
     /// Returns the latest retriable error of each partition and call that has made no progress since. A caller can show
     /// these to explain a delay.
     pub fn retriable_errors(&self) -> Vec<RetriableError> {
@@ -210,6 +219,8 @@ impl Client {
             Input::Connected { conn } => self.net.connected(now.mono, conn, out),
             Input::Received { conn, bytes } => self.net.received(now.mono, conn, &bytes, out),
             Input::Disconnected { conn } => self.net.disconnected(now.mono, conn),
+            Input::Authenticate { conn, login } => self.net.authenticate(now.mono, conn, *login, out),
+            Input::Rejected { conn, message } => self.net.rejected(now.mono, conn, message),
             Input::Call { call, operation } => self.call(now, call, operation, &mut done),
             Input::Calls(calls) => {
                 calls.into_iter().for_each(|(call, operation)| self.call(now, call, operation, &mut done));
@@ -353,12 +364,17 @@ impl Client {
 
     fn on_result(&mut self, now: Instant, finished: RequestResult, done: &mut Vec<Completion>, out: &mut Vec<Effect>) {
         let RequestResult { tag, result } = finished;
-        if result.is_err() {
+        if let Ok(body @ ResponseBody::Produce(_)) = &result
+            && let Some(until) = throttled_until(now, body)
+        {
+            self.delivery.producer().on_throttled(until);
+        }
+        if matches!(result, Err(Lost::Connection(_) | Lost::Unsupported(_))) {
             // A broker that does not respond may have lost its leaderships.
             self.metadata.mark_stale();
         }
         match tag {
-            RequestTag::Versions => {}
+            RequestTag::Handshake => {}
             RequestTag::Metadata => self.metadata.on_result(now, result, &mut self.net, out),
             RequestTag::ProducerId => self.delivery.on_producer_id(now, result, done),
             RequestTag::Produce(number) => self.delivery.on_result(now, number, result, &mut self.metadata, done),
@@ -392,11 +408,17 @@ impl Client {
     fn drive(&mut self, now: Instant, done: &mut Vec<Completion>, out: &mut Vec<Effect>) -> bool {
         let mut results = Vec::new();
         self.metadata.begin_step();
+        let until = self.delivery.producer().throttled_until();
+        if now < until {
+            self.transactions.on_throttled(until);
+            self.calls.on_throttled(until);
+        }
         self.calls.cancel_lookups(|lookup_id| self.consumer.awaits(lookup_id));
         self.calls.drive(now, &mut self.metadata, &mut self.net, &mut results, out);
         self.dispatch(now, results, done);
         let mut may_deliver = true;
         if let Some(group) = &mut self.group {
+            group.check_topics(now, &mut self.consumer, &self.metadata, done);
             group.drive(now, &mut self.consumer, (&mut self.metadata, &mut self.net), done, out);
             may_deliver = group.is_consuming();
             self.group.take_if(|group| group.is_over());
@@ -405,6 +427,7 @@ impl Client {
         let lookups = self.consumer.due_lookups(now);
         let again = !lookups.is_empty();
         lookups.into_iter().for_each(|(owner, request)| self.calls.begin(now, &owner, request));
+        Fetcher::fail_rejected(now, &mut self.consumer, &self.metadata);
         if self.consumer.complete_poll(now, may_deliver, done)
             && let Some(group) = &mut self.group
         {

@@ -5,6 +5,8 @@ use tidelog_protocol::time::Duration;
 
 /// The maximum reconnect backoff, unless `retry_backoff` is longer.
 pub(super) const BACKOFF_MAX: Duration = Duration::from_secs(1);
+/// How long requests to a broker that has rejected the client fail without another attempt to connect.
+pub(super) const REJECTION_TTL: Duration = Duration::from_secs(1);
 /// The delay before a retry while the previous transaction is ending, which usually takes a few milliseconds.
 pub(super) const CONCURRENT_TRANSACTIONS_BACKOFF: Duration = Duration::from_millis(20);
 /// The maximum number of batches in flight per partition for an idempotent producer. Brokers deduplicate only this many

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::api::{Config, Effect, Failure, GroupConfig};
+use super::api::{Config, Effect, Failure, GroupConfig, Rejection};
 use super::connections::{Channel, Connections, GroupApi, Lost, Node, Outgoing, RequestTag};
 use super::coordinator::CoordinatorKey;
 use super::metadata::{BrokerRotation, Metadata};
@@ -296,6 +296,11 @@ impl Member {
             Ok(body) => body,
             Err(lost @ Lost::Unsupported(_)) => {
                 return Some(Event::Failed(Failure::definite(ErrorCode::UnsupportedVersion, lost.to_string())));
+            }
+            Err(Lost::Rejected(Rejection { error, message })) => {
+                let was_leaving = std::mem::replace(&mut self.state, State::Left) == State::Leaving;
+                let failure = Failure::definite(error, format!("group {}: {message}", self.config.group));
+                return (!was_leaving).then_some(Event::Failed(failure));
             }
             Err(Lost::Connection(_)) => {
                 self.on_error(now, ErrorCode::NetworkException);

@@ -4,9 +4,9 @@
 //! A partition's leader epoch never decreases while its topic id stays the same, whichever broker responds. Requests
 //! rotate among the brokers, so a broker that is cut off from the cluster cannot keep the cache stale.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use super::api::{Config, Effect, RetriableError};
+use super::api::{Config, Effect, Rejection, RetriableError};
 use super::connections::{Channel, Connections, Lost, Node, Outgoing, RequestTag};
 use super::limits;
 use tidelog_protocol::id::TopicId;
@@ -46,6 +46,10 @@ pub(super) struct Metadata {
     wanted: bool,
     /// The first missing or unreachable leader in this step.
     first_miss: Option<RetriableError>,
+    /// The result of a request that was rejected in this step, and the topics that were denied in it. Only a new result
+    /// fails operations, because the credentials and the ACLs may have changed since an older one.
+    rejection: Option<Rejection>,
+    denied: BTreeSet<String>,
     in_flight: bool,
     not_before: Instant,
     fetched_at: Option<Instant>,
@@ -65,7 +69,7 @@ impl BrokerRotation {
     }
 
     /// Returns a connected broker, preferably not the previous one. Starts connecting to others if none of them is
-    /// ready.
+    /// ready. Returns a broker that has rejected the client only if no other can be expected to accept it.
     pub(super) fn pick(&mut self, now: Instant, net: &mut Connections, out: &mut Vec<Effect>) -> Option<Node> {
         let mut nodes = net.candidates();
         if nodes.is_empty() {
@@ -86,12 +90,13 @@ impl BrokerRotation {
                 }
             }
         }
-        let found = found.or_else(|| self.last.filter(|last| net.ready(now, *last, Channel::Main, out)));
+        let is_usable = |last: &Node| net.ready(now, *last, Channel::Main, out) && net.is_ready(*last, Channel::Main);
+        let found = found.or_else(|| self.last.filter(is_usable));
         if found.is_some() {
             self.at = self.at.wrapping_add(1);
             self.last = found;
         }
-        found
+        found.or_else(|| net.rejecting(&nodes))
     }
 }
 
@@ -108,6 +113,8 @@ impl Metadata {
             needed: false,
             wanted: false,
             first_miss: None,
+            rejection: None,
+            denied: BTreeSet::new(),
             in_flight: false,
             not_before: Instant(0),
             fetched_at: None,
@@ -171,6 +178,22 @@ impl Metadata {
     /// Returns the topic's error code from the latest Metadata response.
     pub(super) fn topic_error(&self, topic: &str) -> ErrorCode {
         self.topics.get(topic).map_or(ErrorCode::UnknownTopicOrPartition, |topic| topic.error)
+    }
+
+    /// Returns the failure of the operations that wait for metadata, if the brokers have just rejected the client.
+    pub(super) fn rejection(&self) -> Option<Rejection> {
+        self.rejection.clone()
+    }
+
+    pub(super) fn has_rejections(&self) -> bool {
+        self.rejection.is_some() || !self.denied.is_empty()
+    }
+
+    /// Like [`Self::rejection`], but also if the client may not describe the topic.
+    pub(super) fn topic_rejection(&self, topic: &str) -> Option<Rejection> {
+        let error = ErrorCode::TopicAuthorizationFailed;
+        let denial = || Rejection { error, message: format!("topic {topic}: not authorized") };
+        self.rejection().or_else(|| self.denied.contains(topic).then(denial))
     }
 
     pub(super) fn topic_id(&self, topic: &str) -> Option<TopicId> {
@@ -251,6 +274,8 @@ impl Metadata {
     }
 
     pub(super) fn drive(&mut self, now: Instant, net: &mut Connections, out: &mut Vec<Effect>) {
+        self.rejection = None;
+        self.denied.clear();
         self.needed |= self.expires_at().is_some_and(|at| at <= now);
         if !(self.needed || self.wanted) || self.in_flight || now < self.not_before {
             return;
@@ -308,6 +333,11 @@ impl Metadata {
                 self.fetched_at = Some(now);
                 self.update(now, &response, net, out);
             }
+            Err(Lost::Rejected(rejection)) => {
+                (self.rejection, self.fetched_at) = (Some(rejection), Some(now));
+                // This result needs no round trip, so a backoff of zero would repeat the request forever.
+                self.not_before = self.not_before.max(now + Duration::from_millis(1));
+            }
             _ => self.needed = true,
         }
     }
@@ -338,6 +368,9 @@ impl Metadata {
             };
             topic.error = ErrorCode::from_code(entry.error_code).unwrap_or(ErrorCode::UnknownServerError);
             if topic.error != ErrorCode::None && entry.partitions.is_empty() {
+                if topic.error == ErrorCode::TopicAuthorizationFailed {
+                    self.denied.extend(entry.name.clone());
+                }
                 // Keep the cached leaders unless the topic does not exist.
                 if topic.error == ErrorCode::UnknownTopicOrPartition {
                     topic.partitions.clear();

@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::api::{CallId, Config, Failure, Outcome, Record, RetriableError};
+use super::api::{CallId, Config, Failure, Outcome, Record, Rejection, RetriableError};
 use super::limits;
 use super::partitioner::Partitioner;
 use super::settle::{Disposition, Reply, classify, depends_on_records};
@@ -141,6 +141,8 @@ pub(super) struct Producer {
     last_batch: u64,
     buffered: usize,
     transaction: Option<TransactionScope>,
+    /// The end of the latest throttle time. Delivery timeouts count from here at the earliest.
+    throttled_until: Instant,
 }
 
 impl Producer {
@@ -156,11 +158,20 @@ impl Producer {
             last_batch: 0,
             buffered: 0,
             transaction: None,
+            throttled_until: Instant(0),
         }
     }
 
     pub(super) fn set_compressor(&mut self, compressor: Compressor) {
         self.compressor = compressor;
+    }
+
+    pub(super) fn on_throttled(&mut self, until: Instant) {
+        self.throttled_until = self.throttled_until.max(until);
+    }
+
+    pub(super) fn throttled_until(&self) -> Instant {
+        self.throttled_until
     }
 
     fn encoding(&self) -> Encoding {
@@ -224,12 +235,25 @@ impl Producer {
     }
 
     /// Fails a topic's waiting records after a permanent metadata error.
-    pub(super) fn fail_topic(&mut self, topic: &str, error: ErrorCode, done: &mut Vec<Completion>) {
+    pub(super) fn fail_topic(&mut self, topic: &str, error: ErrorCode, reason: &str, done: &mut Vec<Completion>) {
         for (_, entry) in self.unassigned.remove(topic).into_iter().flatten() {
             self.buffered -= entry.bytes();
-            let message = format!("cannot produce to topic {topic}: {}", error.name());
+            let message = format!("cannot produce to topic {topic}: {reason}");
             done.push((entry.call, Err(Failure::definite(error, message))));
         }
+    }
+
+    /// Fails the records of a partition whose leader the client may not look up, except those in flight.
+    pub(super) fn fail_partition(&mut self, tp: &TopicPartition, rejection: &Rejection, done: &mut Vec<Completion>) {
+        let Some(queue) = self.queues.get_mut(tp) else { return };
+        for batch in queue.batches.iter_mut().filter(|batch| !batch.in_flight) {
+            self.buffered -= batch.bytes;
+            batch.last_error = Some((rejection.error, rejection.message.clone()));
+            let failure = batch.failure(tp, "the client cannot look up the leader");
+            done.extend(batch.entries.drain(..).map(|entry| (entry.call, Err(failure.clone()))));
+            queue.draining |= batch.sequence().is_some();
+        }
+        queue.batches.retain(|batch| batch.in_flight);
     }
 
     /// Adds a record to the partition's open batch, or starts a new one. Returns whether that closed a full batch.
@@ -255,12 +279,18 @@ impl Producer {
         had_open
     }
 
+    /// Returns the function from the time of a record's call to its delivery deadline.
+    fn expiry(&self) -> impl Fn(Instant) -> Instant + use<> {
+        let (throttled_until, timeout) = (self.throttled_until, self.config.delivery_timeout);
+        move |created| created.max(throttled_until) + timeout
+    }
+
     /// Fails the records that exceeded the delivery timeout, and bumps the epoch of drained partitions.
     pub(super) fn expire(&mut self, now: Instant, topic_error: impl Fn(&str) -> ErrorCode, done: &mut Vec<Completion>) {
-        let timeout = self.config.delivery_timeout;
+        let expiry = self.expiry();
         let mut freed = 0;
         for (topic, entries) in &mut self.unassigned {
-            while entries.front().is_some_and(|(created, _)| now >= *created + timeout) {
+            while entries.front().is_some_and(|(created, _)| now >= expiry(*created)) {
                 let Some((_, entry)) = entries.pop_front() else { break };
                 freed += entry.bytes();
                 let error = Some(topic_error(topic)).filter(|error| *error != ErrorCode::None);
@@ -271,7 +301,7 @@ impl Producer {
         self.unassigned.retain(|_, entries| !entries.is_empty());
         for (tp, queue) in &mut self.queues {
             for batch in &mut queue.batches {
-                if now < batch.created + timeout {
+                if now < expiry(batch.created) {
                     break;
                 }
                 freed += batch.bytes;
@@ -419,11 +449,11 @@ impl Producer {
     }
 
     /// Fails all unsent records that need a producer id, after InitProducerId failed permanently.
-    pub(super) fn fail_without_producer_id(&mut self, error: ErrorCode, done: &mut Vec<Completion>) {
+    pub(super) fn fail_without_producer_id(&mut self, error: ErrorCode, reason: &str, done: &mut Vec<Completion>) {
         for (tp, queue) in self.queues.iter_mut().filter(|(_, queue)| queue.identity.is_none()) {
             for mut batch in queue.batches.drain(..) {
                 self.buffered -= batch.bytes;
-                batch.last_error = Some((error, "InitProducerId was rejected".to_owned()));
+                batch.last_error = Some((error, reason.to_owned()));
                 let failure = batch.failure(tp, "the client could not obtain a producer id");
                 done.extend(batch.entries.drain(..).map(|entry| (entry.call, Err(failure.clone()))));
             }
@@ -433,10 +463,10 @@ impl Producer {
     /// Returns the earliest delivery timeout, end of linger or retry time after `now`.
     pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
         let unassigned = self.unassigned.values().filter_map(|entries| entries.front());
-        let unassigned = unassigned.map(|(created, _)| *created + self.config.delivery_timeout);
+        let unassigned = unassigned.map(|(created, _)| self.expiry()(*created));
         let queues = self.queues.values().flat_map(|queue| {
             let oldest = queue.batches.iter().find(|batch| !batch.entries.is_empty());
-            let oldest = oldest.map(|batch| batch.created + self.config.delivery_timeout);
+            let oldest = oldest.map(|batch| self.expiry()(batch.created));
             let linger = queue.batches.iter().find(|batch| !batch.in_flight);
             let linger = linger.map(|batch| batch.created + self.config.linger);
             [oldest, linger, linger.map(|_| queue.retry_at)]

@@ -1,6 +1,6 @@
 //! Classifies the response to an admin request as a success, a final rejection or a reason to retry.
 
-use super::api::Outcome;
+use super::api::{Outcome, is_unauthorized};
 use super::connections::Lost;
 use tidelog_protocol::kafka::ErrorCode;
 
@@ -9,6 +9,8 @@ pub(super) enum AdminReply {
     Done(Outcome),
     /// The broker rejected the request, and a retry would not help.
     Rejected(ErrorCode, String),
+    /// The broker applied some items of the request, and rejected others.
+    PartlyApplied(String),
     /// The request should be retried. If `maybe_applied` is set, this attempt may have taken effect.
     Retry {
         error: ErrorCode,
@@ -22,6 +24,7 @@ impl From<Lost> for AdminReply {
         let message = lost.to_string();
         match lost {
             Lost::Connection(_) => Self::Retry { error: ErrorCode::NetworkException, message, maybe_applied: true },
+            Lost::Rejected(rejection) => Self::Rejected(rejection.error, message),
             Lost::Unsupported(_) => Self::Rejected(ErrorCode::UnsupportedVersion, message),
         }
     }
@@ -44,6 +47,8 @@ pub(super) fn classify_error(
     let error = known.unwrap_or(ErrorCode::UnknownServerError);
     let name = known.map_or_else(|| format!("error {code}"), |error| error.name().to_owned());
     let message = match message {
+        // Apache Kafka's message for a denial can be a dump of the whole request.
+        _ if is_unauthorized(error) => format!("{subject}: not authorized"),
         Some(message) => format!("{subject}: {message}"),
         None => format!("{subject}: the broker returned {name}"),
     };

@@ -3,6 +3,7 @@
 //! A batch counts as definitely not appended only for errors that a broker returns before appending. For every other
 //! error it may be in the log.
 
+use super::api::Rejection;
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time::Timestamp;
@@ -16,6 +17,8 @@ pub(super) enum Reply {
     Lost(String),
     /// The batch was not sent, because the broker supports no usable Produce version.
     Unsupported(String),
+    /// The broker did not process the batch, because it has rejected the connection.
+    Rejected(Rejection),
     /// The broker responded.
     Response {
         /// The raw error code.
@@ -70,6 +73,9 @@ pub(super) fn classify(reply: &Reply, sequenced: bool, preceded: bool) -> Dispos
         Reply::Unsupported(why) => {
             let (error, message) = (ErrorCode::UnsupportedVersion, why.clone());
             return Disposition::Rejected { error, message, maybe_appended: false };
+        }
+        Reply::Rejected(Rejection { error, message }) => {
+            return Disposition::Rejected { error: *error, message: message.clone(), maybe_appended: false };
         }
         Reply::Response { error, message, base, stamp } => (*error, message, *base, *stamp),
     };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::api::{Failure, Operation, Resource};
-use super::limits;
+use super::{limits, security_admin};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX;
 
@@ -18,12 +18,7 @@ pub(super) fn validate(operation: &Operation) -> Option<Failure> {
         Operation::AlterTopic { name, .. } | Operation::CreatePartitions { name, .. } => check_name(name),
         Operation::DeleteRecords { topic, .. } => check_name(topic),
         Operation::ValidateOnly { operation } => check_validate_only(operation),
-        Operation::CreateTopic { name, configs, .. } => check_name(name).or_else(|| {
-            let long = configs.iter().find(|(key, value)| key.len().max(value.len()) > limits::STRING_BYTES_MAX)?;
-            let message =
-                format!("the name or value of config {} is too long", long.0.chars().take(80).collect::<String>());
-            Some(Failure::definite(ErrorCode::InvalidConfig, message))
-        }),
+        Operation::CreateTopic { name, configs, .. } => check_name(name).or_else(|| check_configs(configs)),
         Operation::DeleteTopic { name } | Operation::DescribeTopicConfigs { name } => check_name(name),
         Operation::Assign { partitions } | Operation::AssignEach { partitions } => {
             partitions.iter().find_map(|it| check_name(&it.topic)).or_else(|| {
@@ -53,6 +48,7 @@ pub(super) fn validate(operation: &Operation) -> Option<Failure> {
         Operation::StartMembership { config } => check_length("group id", &config.group.group),
         Operation::ListPartitionOffsets { partitions, .. } => partitions.iter().find_map(|it| check_name(&it.0)),
         Operation::ReadWatermarks { partitions, .. } => partitions.iter().find_map(|it| check_name(&it.0)),
+        Operation::Security(it) => security_admin::names(it).into_iter().find_map(|name| check_length("name", name)),
         Operation::SendHeartbeat
         | Operation::ScanFetch { .. }
         | Operation::EndMembership
@@ -86,6 +82,12 @@ fn check_name(name: &str) -> Option<Failure> {
         let message = format!("invalid topic name {name:?}: must be 1 to {TOPIC_NAME_BYTES_MAX} bytes long");
         Failure::definite(ErrorCode::InvalidTopicException, message)
     })
+}
+
+fn check_configs(configs: &[(String, String)]) -> Option<Failure> {
+    let long = configs.iter().find(|(key, value)| key.len().max(value.len()) > limits::STRING_BYTES_MAX)?;
+    let message = format!("the name or value of config {} is too long", long.0.chars().take(80).collect::<String>());
+    Some(Failure::definite(ErrorCode::InvalidConfig, message))
 }
 
 fn check_validate_only(operation: &Operation) -> Option<Failure> {

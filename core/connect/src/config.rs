@@ -12,6 +12,7 @@ use super::builtin::{Builtin, Registry, Secret};
 use super::cluster_config::{EXACTLY_ONCE, TOPIC_PREFIXES};
 use super::convert::{Format, HeaderFormat};
 use super::converter_settings;
+use super::credentials::Protocols;
 use super::delivery::Delivery;
 use super::keys::{self, DLQ_HEADERS, DLQ_REPLICAS, DLQ_TOPIC, LOG_ENABLE, PATTERN, TOLERANCE};
 use super::new_topics::NewTopics;
@@ -126,17 +127,14 @@ const WORKER_KEYS: [&str; 19] = [
 ];
 
 impl WorkerConfig {
-    /// Parses worker settings. Also returns the keys that were not recognized.
+    /// Parses worker settings. Also returns the keys that were not recognized, which include `ssl.*` and `sasl.*`: the
+    /// host must secure the connections as these and `security.protocol` require.
     ///
     /// # Errors
     ///
     /// Returns a one-line message if a setting is invalid or unsupported.
     pub fn read(settings: &Settings) -> Result<(Self, Vec<String>), String> {
-        if let Some(protocol) = settings.get("security.protocol").filter(|it| !it.eq_ignore_ascii_case("PLAINTEXT")) {
-            return Err(format!(
-                "security.protocol={protocol} is not supported: use brokers with a PLAINTEXT listener"
-            ));
-        }
+        let is_secured = Protocols::read(settings)? != Protocols::default();
         let servers = settings.get("bootstrap.servers").unwrap_or("127.0.0.1:9092").split(',').map(str::trim);
         let server = |server: &str| {
             let (host, port) = server.rsplit_once(':')?;
@@ -145,7 +143,8 @@ impl WorkerConfig {
         };
         let servers = servers.filter(|it| !it.is_empty()).map(|it| {
             let invalid = |why: &str| format!("bootstrap.servers has an invalid entry {it:?}: {why}");
-            let address = strip_listener_name(it).map_err(|error| invalid(&error.to_string()))?;
+            let bare = it.split_once("://").filter(|_| is_secured).map_or(it, |(_, address)| address);
+            let address = strip_listener_name(bare).map_err(|error| invalid(&error.to_string()))?;
             server(address).ok_or_else(|| invalid("expected HOST:PORT"))
         });
         let (mut overrides, unrecognized) = Overrides::read(settings, "")?;
@@ -355,10 +354,8 @@ impl ConnectorConfig {
         let reads = |topic: &String| {
             topics.contains(topic) || regex.as_ref().is_some_and(|it| it.is_full_match(topic) == Ok(true))
         };
-        let (overrides, unrecognized) = Overrides::read(settings, "override.").map_err(with_name)?;
-        if let Some(key) = unrecognized.first() {
-            return Err(with_name(Overrides::unsupported(key)));
-        }
+        let (overrides, unused_login) =
+            Overrides::of_connector(settings, builtin.is_sink(), worker).map_err(with_name)?;
         let errors = Errors::read(settings, &builtin).map_err(with_name)?;
         if let Some(DeadLetters { topic, .. }) = &errors.letters
             && (reads(topic) || builtin.topic().as_deref() == Some(topic))
@@ -372,7 +369,7 @@ impl ConnectorConfig {
             format!("{DLQ_TOPIC} has no effect, because the first bad record fails the task: add {TOLERANCE}=all")
         });
         let notes = keys::unknown(&keys, settings).into_iter().chain(unused).chain(keys::ignored(settings));
-        let notes = notes.map(|note| format!("connector {name}: {note}")).collect();
+        let notes = notes.chain(unused_login).map(|note| format!("connector {name}: {note}")).collect();
         converter_settings::check(settings).map_err(with_name)?;
         let transforms =
             settings.all().filter(|(key, _)| key.starts_with("transforms") || key.starts_with("predicates"));

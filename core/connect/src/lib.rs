@@ -40,6 +40,7 @@ mod config;
 mod connectors;
 mod convert;
 mod converter_settings;
+mod credentials;
 mod delivery;
 mod herder;
 mod keys;

@@ -6,7 +6,7 @@ use crate::client::{self, CallId, Client, Failure, Operation, Outcome};
 use crate::time::{Instant, Now};
 
 /// The size of each client's range of connection ids.
-const CONN_IDS: u64 = 1 << 32;
+pub(crate) const CONN_IDS: u64 = 1 << 32;
 
 /// The result of a call.
 pub(crate) type Completed = (CallId, Result<Outcome, Failure>);
@@ -59,6 +59,13 @@ impl Link {
                 self.conns.remove(&conn);
                 client::Input::Disconnected { conn }
             }),
+            client::Input::Authenticate { conn, login } => {
+                own(conn).map(|conn| client::Input::Authenticate { conn, login: login.clone() })
+            }
+            client::Input::Rejected { conn, message } => own(conn).map(|conn| {
+                self.conns.remove(&conn);
+                client::Input::Rejected { conn, message: message.clone() }
+            }),
             client::Input::Wake | client::Input::Call { .. } | client::Input::Calls(_) => None,
         };
         if let Some(input) = input {
@@ -91,6 +98,7 @@ impl Link {
                     out(client::Effect::Connect { conn: base + conn, host, port });
                 }
                 client::Effect::Transmit { conn, bytes } => out(client::Effect::Transmit { conn: base + conn, bytes }),
+                client::Effect::RenewLogin { conn } => out(client::Effect::RenewLogin { conn: base + conn }),
                 client::Effect::Disconnect { conn } => {
                     self.conns.remove(&conn);
                     out(client::Effect::Disconnect { conn: base + conn });

@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use super::credentials::{self, Credentials};
 use super::settings::{Settings, nearest};
 use super::worker_options::WorkerOptions;
 use crate::client::{self, IsolationLevel, OffsetSpec};
@@ -30,12 +31,7 @@ const ISOLATION: &str = "consumer.isolation.level";
 const COMPRESSION: &str = "producer.compression.type";
 /// Settings that cannot be changed. The listed values are accepted because they match the client's behaviour; others
 /// are rejected.
-const FIXED: [(&str, &[&str]); 4] = [
-    ("producer.acks", &["all", "-1"]),
-    ("producer.enable.idempotence", &["true"]),
-    ("producer.security.protocol", &["PLAINTEXT"]),
-    ("consumer.security.protocol", &["PLAINTEXT"]),
-];
+const FIXED: [(&str, &[&str]); 2] = [("producer.acks", &["all", "-1"]), ("producer.enable.idempotence", &["true"])];
 
 /// Producer and consumer settings that override the defaults of the tasks' Kafka clients.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -46,6 +42,8 @@ pub struct Overrides {
     compression: Option<Compression>,
     /// The codecs whose level is set, by codec name.
     levels: BTreeMap<&'static str, Compressor>,
+    /// Empty for a worker, whose credentials only the host reads.
+    pub(super) credentials: Credentials,
     /// The worker's other settings for all tasks. They are here because the public configuration structs cannot gain
     /// fields.
     pub(super) worker: WorkerOptions,
@@ -89,11 +87,25 @@ impl Overrides {
                 if !allowed.iter().any(|allowed| allowed.eq_ignore_ascii_case(value)) {
                     return Err(format!("{key}={value} is not supported: the only supported value is {}", allowed[0]));
                 }
-            } else {
+            } else if credentials::names().all(|known| known != rest) {
                 unknown.push(key.to_owned());
             }
         }
         Ok((read, unknown))
+    }
+
+    /// Parses the overrides of a connector. Also returns a warning about credentials that it does not use.
+    pub(super) fn of_connector(
+        settings: &Settings,
+        is_sink: bool,
+        worker: &Self,
+    ) -> Result<(Self, Option<String>), String> {
+        let (overrides, unrecognized) = Self::read(settings, "override.")?;
+        if let Some(key) = unrecognized.first() {
+            return Err(Self::unsupported(key));
+        }
+        let (credentials, warning) = credentials::read(settings, is_sink, &worker.worker.protocols)?;
+        Ok((Self { credentials, ..overrides }, warning))
     }
 
     /// Returns the supported keys, with `infix` after `producer.` or `consumer.`.
@@ -102,14 +114,19 @@ impl Overrides {
         let levels = levels.iter().map(String::as_str).filter(|name| level_setting(name).is_some());
         let names = NUMBERS.map(|(name, ..)| name).into_iter().chain(FIXED.map(|(name, _)| name));
         let names = names.chain([RESET, ISOLATION, COMPRESSION]).chain(levels);
-        names.map(|name| name.replacen('.', &format!(".{infix}"), 1)).collect()
+        let logins =
+            credentials::names().flat_map(|name| ["producer", "consumer"].map(|it| format!("{it}.{infix}{name}")));
+        names.map(|name| name.replacen('.', &format!(".{infix}"), 1)).chain(logins).collect()
     }
 
     /// Returns the error for an override that a connector cannot have.
-    pub(super) fn unsupported(key: &str) -> String {
+    fn unsupported(key: &str) -> String {
         let known = Self::keys("override.");
         match nearest(key, &known.iter().map(String::as_str).collect::<Vec<_>>()) {
             Some(suggestion) => format!("{key} is unknown; did you mean {suggestion}?"),
+            None if key.split_once(".override.").is_some_and(|(_, name)| credentials::is_reserved(name)) => {
+                format!("{key} is not allowed: a connector may override only credentials, so set it for the worker")
+            }
             None => format!("{key} is not supported yet: remove it"),
         }
     }

@@ -59,5 +59,5 @@ fn looks_secret(key: &str) -> bool {
     let key = key.to_lowercase();
     let parts =
         ["password", "passwd", "pwd", "secret", "token", "jaas", "credential", "api.key", "apikey", "private.key"];
-    parts.iter().any(|part| key.contains(part))
+    parts.iter().any(|part| key.contains(part)) || key.ends_with("keystore.key") || key.ends_with("key.pem")
 }

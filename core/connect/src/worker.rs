@@ -111,6 +111,11 @@ impl Worker {
         }
     }
 
+    /// Returns whether a connection in [`WorkerEffect::Net`] belongs to the admin client, which `admin.*` configures.
+    pub fn is_admin_connection(conn: u64) -> bool {
+        conn < crate::link::CONN_IDS
+    }
+
     /// Does the work that is due. Returns whether the worker has stopped, and when more work is due.
     fn drive(&mut self, now: Now, out: &mut Vec<WorkerEffect>) -> (bool, Option<Instant>) {
         let Self { connectors, offset_admin, .. } = self;

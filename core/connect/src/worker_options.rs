@@ -4,6 +4,7 @@ use super::builtin::Registry;
 use super::cluster_config::{self, ClusterConfig};
 use super::convert::HeaderFormat;
 use super::converter_settings;
+use super::credentials::Protocols;
 use super::settings::Settings;
 
 pub(super) const TRACKING: &str = "topic.tracking.enable";
@@ -12,8 +13,7 @@ pub(super) const CREATION: &str = "topic.creation.enable";
 
 /// Settings that must not be ignored, because they change where records go, the delivery guarantee or who has access.
 /// Each has the value that matches the worker's behaviour, or an empty one if only its absence does.
-const FIXED: [(&str, &str); 8] = [
-    ("admin.security.protocol", "PLAINTEXT"),
+const FIXED: [(&str, &str); 7] = [
     ("connector.client.config.override.policy", "All"),
     ("consumer.enable.auto.commit", "false"),
     ("consumer.group.id", ""),
@@ -38,13 +38,14 @@ pub(super) struct WorkerOptions {
     pub(super) warnings: Vec<String>,
     /// The connector classes.
     pub(super) registry: Registry,
+    pub(super) protocols: Protocols,
     /// `None` for a standalone worker.
     pub(super) cluster: Option<Box<ClusterConfig>>,
 }
 
 impl Default for WorkerOptions {
     fn default() -> Self {
-        let (headers, warnings, registry, cluster) = Default::default();
+        let (headers, warnings, registry, protocols, cluster) = Default::default();
         Self {
             headers,
             tracks_topics: true,
@@ -52,6 +53,7 @@ impl Default for WorkerOptions {
             creates_topics: true,
             warnings,
             registry,
+            protocols,
             cluster,
         }
     }
@@ -75,6 +77,7 @@ impl WorkerOptions {
             creates_topics: settings.flag(CREATION, true)?,
             warnings: converter_settings::without_effect(settings, [format("key")?, format("value")?]),
             registry: Registry::default(),
+            protocols: Protocols::read(settings)?,
             cluster: ClusterConfig::read(settings)?.map(Box::new),
         })
     }

@@ -131,6 +131,19 @@ impl ClientExchange {
     ///
     /// A [`ClientError`] ends the exchange.
     pub fn receive(&mut self, message: &[u8]) -> Result<Option<Secret>, ClientError> {
+        self.receive_with(message, salt_password)
+    }
+
+    /// Like [`Self::receive`], but calls `salted` in place of [`salt_password`], so that the caller can cache it.
+    ///
+    /// # Errors
+    ///
+    /// A [`ClientError`] ends the exchange.
+    pub fn receive_with(
+        &mut self,
+        message: &[u8],
+        salted: impl FnOnce(ScramMechanism, &Secret, &[u8], u32) -> Secret,
+    ) -> Result<Option<Secret>, ClientError> {
         match std::mem::replace(&mut self.0, Awaiting::Nothing) {
             Awaiting::Acceptance if message.is_empty() => Ok(None),
             Awaiting::Acceptance => Err(rejection(message)),
@@ -142,7 +155,7 @@ impl ClientExchange {
                 if !SCRAM_ITERATIONS.contains(&first.iterations) {
                     return Err(ClientError::Iterations(first.iterations));
                 }
-                let keys = Keys::derive(mechanism, &salt_password(mechanism, &password, &first.salt, first.iterations));
+                let keys = Keys::derive(mechanism, &salted(mechanism, &password, &first.salt, first.iterations));
                 // "biws" is the GS2 header "n,," in base64.
                 let without_proof = format!("c=biws,r={}", first.nonce);
                 let transcript = format!("{bare},{},{without_proof}", first.text);

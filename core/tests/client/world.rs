@@ -117,6 +117,7 @@ impl World {
                 self.arrivals.insert((self.now + LATENCY, self.sequence), (conn, bytes.concat().into()));
             }
             Effect::Disconnect { conn } => self.conns.get_mut(&conn).expect("a connection").open = false,
+            Effect::RenewLogin { .. } => unreachable!("this host supplies no login"),
             Effect::WakeAt(at) => self.wake = Some(at),
             Effect::Completed { call, result } => {
                 self.completed.push(call);

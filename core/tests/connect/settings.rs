@@ -129,7 +129,7 @@ fn new_topics_are_as_the_first_group_that_has_their_name() {
 fn a_worker_that_would_need_others_or_secrets_is_refused() {
     let cases = [
         ("group.id=connect-cluster", "distributed mode"),
-        ("security.protocol=SASL_SSL", "PLAINTEXT"),
+        ("security.protocol=TLS", "must be one of PLAINTEXT"),
         ("bootstrap.servers=localhost", "expected HOST:PORT"),
         ("bootstrap.servers=,", "bootstrap.servers is empty"),
         ("offset.flush.interval.ms=soon", "must be an integer"),

@@ -51,6 +51,7 @@ impl Wire {
                 self.correlation_ids.insert((*id, sent.0 as i32), request.header.correlation_id);
             }
             Effect::Disconnect { conn } => self.conns.retain(|_, (own, ..)| *own != conn),
+            Effect::RenewLogin { .. } => unreachable!("this host supplies no login"),
             Effect::WakeAt(_) | Effect::Completed { .. } => panic!("{effect:?} is not a network effect"),
         }
         None

@@ -6,21 +6,25 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::io::{self, Write};
 use std::net::{TcpStream, ToSocketAddrs};
-use std::sync::mpsc;
+use std::path::{Path, PathBuf};
+use std::sync::{OnceLock, mpsc};
 
 use clap::Args;
+use clap::builder::ArgPredicate;
 use serde_json::Value;
-use tidelog_core::client::{Config, Failure};
+use tidelog_core::client::{Config, Failure, Operation, Outcome, SecurityOperation};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
+use tokio::runtime::Runtime;
 
 use super::error::CommandError;
 use super::output;
 use crate::advertise::Advertise;
-use crate::client::Driver;
+use crate::client::{ClientProperties, Driver, Security, bootstrap_address};
 use crate::limits;
 pub(super) use lookup::find_topic;
 
+const DEFAULT_SERVER: &str = "127.0.0.1:9092";
 const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
 
 /// Connection and output flags of every command that connects to a cluster.
@@ -31,11 +35,15 @@ pub struct ClientArgs {
         short,
         long,
         value_name = "HOST:PORT,...",
-        default_value = "127.0.0.1:9092",
+        default_value = DEFAULT_SERVER,
+        default_value_if("command_config", ArgPredicate::IsPresent, None),
         value_delimiter = ',',
-        value_parser = Advertise::parse
+        value_parser = bootstrap_address
     )]
     pub bootstrap_server: Vec<Advertise>,
+    /// Read TLS and SASL settings, and the default for --bootstrap-server, from this file of client properties
+    #[arg(long, value_name = "FILE", env = "TIDELOG_COMMAND_CONFIG", hide_env_values = true)]
+    pub command_config: Option<PathBuf>,
     /// Print one JSON object per line
     #[arg(long)]
     pub json: bool,
@@ -61,19 +69,72 @@ impl ClientArgs {
     }
 
     /// Waits until a bootstrap broker accepts connections, then runs `command` with a new client.
-    pub(super) fn run<C, F>(&self, config: Config, command: C) -> Result<(), CommandError>
+    pub(super) fn run<C, F>(&self, mut config: Config, command: C) -> Result<(), CommandError>
     where
         C: FnOnce(Driver) -> F,
         F: Future<Output = Result<(), CommandError>>,
     {
+        let security = self.apply_command_config(&mut config)?;
+        security.prefetch()?;
         let timeout = limits::CLIENT_REACH_MAX.min(std::time::Duration::from_secs(self.timeout.into()));
-        wait_for_broker(&self.servers(), timeout, "--bootstrap-server HOST:PORT")?;
-        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        let runtime = runtime.map_err(|error| {
-            format!("could not start the async runtime ({error}): check the limits on memory and open files")
-        })?;
-        runtime.block_on(async { command(Driver::new(config)).await })
+        wait_for_broker(&config.bootstrap, timeout, "--bootstrap-server HOST:PORT")?;
+        runtime()?.block_on(async { command(Driver::with_security(config, security)).await })
     }
+
+    fn apply_command_config(&self, config: &mut Config) -> Result<Security, String> {
+        let Some(file) = &self.command_config else { return Ok(Security::default()) };
+        let (properties, in_file) = (read_command_config(file)?, |why| format!("{}: {why}", file.display()));
+        if config.bootstrap.is_empty() {
+            let with_default = ClientProperties::default().overlay([("bootstrap.servers", DEFAULT_SERVER)].into_iter());
+            let source = if properties.get("bootstrap.servers").is_some() { &properties } else { &with_default };
+            config.bootstrap = source.bootstrap().map_err(in_file)?;
+        }
+        if let Some(id) = properties.get("client.id") {
+            if id.len() > i16::MAX as usize {
+                return Err(in_file(format!("client.id is too long: it may have {} bytes", i16::MAX)));
+            }
+            id.clone_into(&mut config.client_id);
+        }
+        Security::load(&properties).map_err(in_file)
+    }
+}
+
+/// Reads the file of `--command-config`. A command may need it several times, but a pipe can be read only once.
+pub(super) fn read_command_config(file: &Path) -> Result<ClientProperties, String> {
+    static PIPE: OnceLock<(PathBuf, ClientProperties)> = OnceLock::new();
+    if let Some((_, properties)) = PIPE.get().filter(|(path, _)| path == file) {
+        return Ok(properties.clone());
+    }
+    let properties = ClientProperties::read(file)?;
+    if !file.is_file() {
+        PIPE.get_or_init(|| (file.to_owned(), properties.clone()));
+    }
+    Ok(properties)
+}
+
+fn runtime() -> Result<Runtime, String> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
+        format!("could not start the async runtime ({error}): check the limits on memory and open files")
+    })
+}
+
+/// Fails if the brokers reject a client with these settings, but not if they are merely slow.
+pub(super) fn check_login(servers: &[(String, u16)], security: Security) -> Result<(), String> {
+    let config = Config { delivery_timeout: Duration::from_secs(5), ..Config::new(servers.to_vec()) };
+    let describe = Operation::Describe { topics: Some(Vec::new()) };
+    match runtime()?.block_on(async { Driver::with_security(config, security).run(describe).await }) {
+        Err(Failure::Definite { error, message }) if !error.is_retriable() => Err(message),
+        _ => Ok(()),
+    }
+}
+
+/// Runs an operation on ACLs, users or quotas. `action` completes "could not ...".
+pub(super) async fn run_security(
+    driver: &mut Driver,
+    action: &str,
+    operation: SecurityOperation,
+) -> Result<Outcome, CommandError> {
+    driver.run(Operation::Security(Box::new(operation))).await.map_err(|failure| operation_error(action, &failure))
 }
 
 /// Checks that one of `servers` accepts connections, so that a wrong address fails early.
@@ -213,6 +274,14 @@ fn hint(error: ErrorCode, message: &str) -> &'static str {
             "; an open transaction has offsets for this group, so raise --timeout or end the transaction (`tidelog txn \
              list --state Ongoing` lists the open ones)"
         }
+        ErrorCode::SaslAuthenticationFailed => "; check the credentials in the --command-config file",
+        ErrorCode::IllegalSaslState | ErrorCode::UnsupportedSaslMechanism => {
+            "; security settings go in the file that --command-config names"
+        }
+        ErrorCode::TopicAuthorizationFailed
+        | ErrorCode::GroupAuthorizationFailed
+        | ErrorCode::ClusterAuthorizationFailed
+        | ErrorCode::TransactionalIdAuthorizationFailed => "; an administrator can grant access with `tidelog acl add`",
         ErrorCode::OffsetOutOfRange => "; use --from-beginning or another --offset",
         ErrorCode::NetworkException | ErrorCode::RequestTimedOut => {
             "; check that the brokers are running and can reach each other, or raise --timeout"

@@ -38,7 +38,7 @@ pub enum ClusterCommand {
     /// partitions from the other brokers.
     Admit {
         /// Node ID of the broker, as shown by `tidelog cluster status`
-        #[arg(value_name = "NODE_ID", value_parser = clap::value_parser!(u32).range(1..=0x7fff_ffff))]
+        #[arg(value_name = "NODE_ID", value_parser = clap::value_parser!(u32).range(0..=0x7fff_ffff))]
         node: u32,
         /// Connection and output flags.
         #[command(flatten)]

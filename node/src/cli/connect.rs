@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 use tokio::sync::oneshot;
 
-use super::client::wait_for_broker;
+use super::client::{check_login, wait_for_broker};
 use super::error::CommandError;
 use super::signals::Signals;
 use crate::connect::Plan;
@@ -65,6 +65,10 @@ pub(super) fn run(args: ConnectArgs) -> Result<(), CommandError> {
     }
     plan.allow_http_hosts(args.http_hosts);
     wait_for_broker(plan.bootstrap(), limits::CLIENT_REACH_MAX, "bootstrap.servers=HOST:PORT")?;
+    if !plan.security().is_plaintext() || is_distributed {
+        let security = plan.security().clone();
+        check_login(plan.bootstrap(), security).map_err(|why| format!("{}: {why}", worker.display()))?;
+    }
     let worker = plan.prepare()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
     let runtime = runtime.map_err(|error| {

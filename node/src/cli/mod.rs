@@ -4,6 +4,7 @@
 //! A failed command prints one error message to stderr and exits with status 1. A usage error exits with 2. If stdout
 //! is a closed pipe, the command exits silently with 141.
 
+mod acl;
 mod apply;
 mod cert;
 mod change;
@@ -21,11 +22,13 @@ mod node;
 mod output;
 mod plugin;
 mod produce;
+mod quota;
 mod replay;
 mod signals;
 mod table;
 mod topic;
 mod txn;
+mod user;
 
 use std::io::{self, Write as _};
 use std::process::ExitCode;
@@ -34,6 +37,7 @@ use clap::{Parser, Subcommand};
 pub use console::ConsoleArgs;
 use error::CommandError;
 
+pub use acl::AclArgs;
 pub use apply::ApplyArgs;
 pub use cert::CertArgs;
 pub use client::ClientArgs;
@@ -47,9 +51,11 @@ pub use log::LogFormat;
 pub use node::NodeArgs;
 pub use plugin::{PluginArgs, PluginCommand};
 pub use produce::{Acks, ProduceArgs};
+pub use quota::QuotaArgs;
 pub use replay::ReplayArgs;
 pub use topic::{TopicArgs, TopicCommand, TopicFilters};
 pub use txn::{TxnArgs, TxnCommand};
+pub use user::UserArgs;
 
 /// The exit status for invalid arguments.
 const EXIT_USAGE: u8 = 2;
@@ -88,6 +94,12 @@ pub enum Command {
     Group(GroupArgs),
     /// List, describe and abort transactions
     Txn(TxnArgs),
+    /// Create, list and delete SCRAM users, and change their passwords
+    User(UserArgs),
+    /// Add, list and remove ACLs
+    Acl(AclArgs),
+    /// Set, list and remove the quotas of users and client ids
+    Quota(QuotaArgs),
     /// Run a Kafka Connect worker, which copies data between topics and other systems
     Connect(ConnectArgs),
     /// Manage the connectors of a running Connect worker
@@ -128,6 +140,9 @@ pub fn run(cli: Cli) -> ExitCode {
         Command::Topic(args) => topic::run(args),
         Command::Group(args) => group::run(args),
         Command::Txn(args) => txn::run(args),
+        Command::User(args) => user::run(args),
+        Command::Acl(args) => acl::run(args),
+        Command::Quota(args) => quota::run(args),
         Command::Connect(args) => connect::run(args),
         Command::Connector(args) => connector::run(args),
         Command::Apply(args) => apply::run(&args),

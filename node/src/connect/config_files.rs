@@ -7,8 +7,8 @@ use tidelog_core::connect::{Providers, Settings, TargetState, WorkerConfig};
 use tidelog_spi::definition::nearest;
 use tracing::{info, warn};
 
-use super::{plugin, providers};
-use crate::text_file;
+use super::{plugin, security};
+use crate::{config_providers, text_file};
 
 /// The keys beside the settings in the body of a `POST /connectors` request.
 const REQUEST_KEYS: [&str; 3] = ["name", "config", "initial_state"];
@@ -22,13 +22,14 @@ pub(super) fn read_worker(file: &Path) -> Result<(WorkerConfig, Settings), Strin
     let read = || {
         let mut settings = Settings::read(&text)?;
         let mut known = Providers::read(&settings)?;
-        known.set_values(providers::look_up(settings.references(&known)));
+        known.set_values(config_providers::look_up(settings.references(&known)));
         settings.resolve(&known)?;
         let (mut config, unused) = WorkerConfig::read(&settings)?;
         plugin::load(&settings, &mut config)?;
         Ok((config, unused, settings))
     };
     let (config, mut unused, settings) = read().map_err(|why: String| format!("{}: {why}", file.display()))?;
+    unused.retain(|key| !security::is_setting(key));
     unused.retain(|key| {
         let Some(suggestion) = WorkerConfig::nearest_key(key) else {
             return ![super::ADVERTISED_HOST, super::ADVERTISED_PORT].contains(&key.as_str());

@@ -8,7 +8,7 @@ mod http;
 mod loggers;
 mod offsets_file;
 pub(crate) mod plugin;
-mod providers;
+mod security;
 mod task;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,6 +16,7 @@ use std::fs::File;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use tidelog_core::connect::builtin::Secret;
 use tidelog_core::connect::{
@@ -29,8 +30,10 @@ use tracing::{error, info, warn};
 
 pub(crate) use self::config_files::{ConnectorFile, STATE_KEY, parse_connector, read_connector};
 use self::http::WorkerResponse as Response;
-use crate::client::{Connections, sleep};
+use self::security::WorkerSecurity;
+use crate::client::{Connections, Security, sleep};
 use crate::clock::Clock;
+use crate::config_providers;
 use crate::host::random;
 use crate::http_guard::Guard;
 use crate::metrics::worker::{Scrapes, WorkerScraper};
@@ -44,6 +47,7 @@ const ADVERTISED_PORT: &str = "rest.advertised.port";
 pub struct Plan {
     file: PathBuf,
     config: WorkerConfig,
+    security: Arc<WorkerSecurity>,
     connectors: Vec<(ConnectorConfig, TargetState)>,
     /// The host names that REST requests may use, besides those that are always allowed.
     http_hosts: Vec<String>,
@@ -63,10 +67,11 @@ impl Plan {
         let in_file = |file: &Path, why: String| format!("{}: {why}", file.display());
         let (mut config, settings) = config_files::read_worker(file)?;
         let http_hosts = settings.get(ADVERTISED_HOST).map(str::to_owned).into_iter().collect();
+        let security = Arc::new(WorkerSecurity::load(&settings).map_err(|why| in_file(file, why))?);
         let mut known = Vec::new();
         for file in connectors {
             let (settings, target) = read_connector(file)?;
-            config.providers.set_values(providers::look_up(settings.references(&config.providers)));
+            config.providers.set_values(config_providers::look_up(settings.references(&config.providers)));
             let (connector, notes) = config.read_connector(&settings).map_err(|why| in_file(file, why))?;
             notes.iter().for_each(|note| warn!("{note}"));
             if known.iter().any(|(before, _): &(ConnectorConfig, _)| before.name == connector.name) {
@@ -76,7 +81,15 @@ impl Plan {
             known.push((connector, target));
         }
         let advertised = [ADVERTISED_HOST, ADVERTISED_PORT].map(|key| settings.get(key).map(str::to_owned));
-        Ok(Self { file: file.to_owned(), config, connectors: known, http_hosts, http_accounts: Vec::new(), advertised })
+        Ok(Self {
+            file: file.to_owned(),
+            config,
+            security,
+            connectors: known,
+            http_hosts,
+            http_accounts: Vec::new(),
+            advertised,
+        })
     }
 
     /// Returns whether the configuration is that of a distributed worker.
@@ -87,6 +100,11 @@ impl Plan {
     /// The bootstrap servers, as host and port.
     pub fn bootstrap(&mut self) -> &mut Vec<(String, u16)> {
         &mut self.config.bootstrap
+    }
+
+    /// The security settings that show which kind of listener the worker needs.
+    pub(crate) fn security(&self) -> &Security {
+        self.security.representative()
     }
 
     /// Lets requests to the REST API use these names in their `Host` header.
@@ -186,13 +204,14 @@ impl Plan {
             (bound, guard)
         });
         let (scraper, scrapes) = WorkerScraper::new();
-        Ok(Prepared { worker, file, rest, scraper, scrapes, _lock: lock })
+        Ok(Prepared { worker, security: self.security, file, rest, scraper, scrapes, _lock: lock })
     }
 }
 
 /// A worker that is ready to run.
 pub struct Prepared {
     worker: Worker,
+    security: Arc<WorkerSecurity>,
     file: PathBuf,
     rest: Option<(TcpListener, Guard)>,
     pub(crate) scraper: WorkerScraper,
@@ -229,7 +248,8 @@ impl Prepared {
             wake: None,
             tasks: BTreeMap::new(),
             file: self.file,
-            connections: Connections::new(),
+            security: Arc::clone(&self.security),
+            connections: Connections::new(move |conn| self.security.of_connection(conn)),
             inbox,
             outbox,
             requests,
@@ -296,6 +316,7 @@ struct Host {
     wake: Option<tidelog_core::time::Instant>,
     tasks: BTreeMap<TaskId, mpsc::UnboundedSender<TaskInput>>,
     file: PathBuf,
+    security: Arc<WorkerSecurity>,
     connections: Connections,
     inbox: mpsc::UnboundedReceiver<WorkerInput>,
     outbox: mpsc::UnboundedSender<WorkerInput>,
@@ -333,11 +354,11 @@ impl Host {
                     self.pending_responses.insert(self.last_request_id, responder);
                     let is_write = request.method != "GET";
                     let needed = if is_write { self.worker.references(&request.body) } else { BTreeSet::new() };
-                    let found = providers::look_up(needed);
+                    let found = config_providers::look_up(needed);
                     WorkerInput::Ask { id: self.last_request_id, request, found }
                 }
                 Some((request, reply)) = self.check_queries.recv() => {
-                    let found = providers::look_up(self.worker.references(&request.body));
+                    let found = config_providers::look_up(self.worker.references(&request.body));
                     // The HTTP client may have disconnected.
                     let _ = reply.send(self.worker.external_check(&request, &found));
                     WorkerInput::Wake
@@ -371,7 +392,8 @@ impl Host {
                         let _ = outbox.send(WorkerInput::Task(id.clone(), message));
                     };
                     self.tasks.insert(spec.id.clone(), sender.clone());
-                    tokio::spawn(task::run(*spec, self.clock, (sender, receiver), notify));
+                    let security = self.security.of_task(&spec);
+                    tokio::spawn(task::run(*spec, security, self.clock, (sender, receiver), notify));
                 }
                 WorkerEffect::Task(id, message) => {
                     if let Some(task) = self.tasks.get(&id) {
@@ -400,7 +422,7 @@ impl Host {
                 WorkerEffect::LookUp(references) => {
                     let outbox = self.outbox.clone();
                     tokio::task::spawn_blocking(move || {
-                        outbox.send(WorkerInput::LookedUp(providers::look_up(references))).is_ok()
+                        outbox.send(WorkerInput::LookedUp(config_providers::look_up(references))).is_ok()
                     });
                 }
                 WorkerEffect::SetLogLevel { logger, level } => loggers::set_cluster_level(&logger, &level),

@@ -11,7 +11,7 @@ use tokio::task::JoinHandle;
 
 use super::files::Disk;
 use super::plugin::{self, PluginConnector};
-use crate::client::{Connections, sleep};
+use crate::client::{Connections, Security, sleep};
 use crate::clock::Clock;
 use crate::web::UreqClient;
 
@@ -62,9 +62,19 @@ impl Drop for Runtime {
 
 /// Runs a task until it stops. `clock` is the worker's, which its leases refer to. `notify` sends the task's
 /// messages to the worker.
-pub(super) async fn run(spec: TaskSpec, clock: Clock, (_outbox, mut inbox): Inbox, notify: impl Fn(FromTask)) {
+pub(super) async fn run(
+    spec: TaskSpec,
+    security: Result<Security, String>,
+    clock: Clock,
+    (_outbox, mut inbox): Inbox,
+    notify: impl Fn(FromTask),
+) {
+    let security = match security {
+        Ok(security) => security,
+        Err(why) => return report_failure(why, &mut inbox, notify).await,
+    };
     let builtin = spec.builtin.clone();
-    let (mut task, mut connections) = (Task::new(spec), Connections::new());
+    let (mut task, mut connections) = (Task::new(spec), Connections::new(move |_| security.clone()));
     let (mut runtime, mut wake): (Option<Runtime>, Option<Instant>) = (None, None);
     loop {
         let wait = wake.map(|at| clock.until(at));
@@ -82,7 +92,8 @@ pub(super) async fn run(spec: TaskSpec, clock: Clock, (_outbox, mut inbox): Inbo
         let stepped = catch_unwind(AssertUnwindSafe(|| task.step(clock.now(), input, &mut effects)));
         if stepped.is_err() {
             drop(runtime);
-            return report_panic(&mut inbox, notify).await;
+            let why = "the task panicked: this is a bug in tidelog, see the worker's log".to_owned();
+            return report_failure(why, &mut inbox, notify).await;
         }
         for effect in effects {
             match effect {
@@ -111,11 +122,9 @@ async fn next_replies(runtime: Option<&mut Runtime>) -> Option<TaskInput> {
     Some(TaskInput::Connector { attempt: *attempt, said: replies.recv().await? })
 }
 
-/// Reports a task that panicked as failed, then ignores all input until the worker stops it.
-async fn report_panic(inbox: &mut mpsc::UnboundedReceiver<TaskInput>, notify: impl Fn(FromTask)) {
-    notify(FromTask::Is(State::Failed {
-        why: "the task panicked: this is a bug in tidelog, see the worker's log".to_owned(),
-    }));
+/// Reports a task that cannot run as failed, then ignores all input until the worker stops it.
+async fn report_failure(why: String, inbox: &mut mpsc::UnboundedReceiver<TaskInput>, notify: impl Fn(FromTask)) {
+    notify(FromTask::Is(State::Failed { why }));
     while let Some(input) = inbox.recv().await {
         if let TaskInput::Worker(ToTask::Stop { .. }) = input {
             return notify(FromTask::Stopped);

@@ -61,6 +61,11 @@ impl UreqClient {
         Self::with(Proxies::new(|name| std::env::var(name).ok()), &tls.into(), connect, response)
     }
 
+    /// Like [`Self::with_tls`] if there are TLS settings, otherwise like [`Self::new`].
+    pub(crate) fn with_optional_tls(tls: Option<ClientTls>, connect: Duration, response: Duration) -> Self {
+        tls.map_or_else(|| Self::new(connect, response), |tls| Self::with_tls(tls, connect, response))
+    }
+
     fn with(proxies: Proxies, trust: &TrustFile, connect: Duration, response: Duration) -> Self {
         let wait = |time: Duration| Some(std::time::Duration::from_micros(time.as_micros()));
         let config = |proxy: Option<Proxy>| {

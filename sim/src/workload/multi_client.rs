@@ -73,6 +73,7 @@ impl MultiClientProcess {
                 }
                 Effect::Transmit { conn, bytes } => cx.net_effects.push(Effect::Transmit { conn: outer(conn), bytes }),
                 Effect::Disconnect { conn } => cx.net_effects.push(Effect::Disconnect { conn: outer(conn) }),
+                Effect::RenewLogin { .. } => unreachable!("this host supplies no login"),
                 Effect::WakeAt(moment) => self.parts[nth].alarm = Some(moment),
                 Effect::Completed { call, result } => {
                     self.run_program(nth, cx, |program, cx| program.completed(call, result, cx));
@@ -120,6 +121,7 @@ impl Program for MultiClientProcess {
             Input::Connected { conn } => (inner(conn).1, Input::Connected { conn: inner(conn).0 }),
             Input::Received { conn, bytes } => (inner(conn).1, Input::Received { conn: inner(conn).0, bytes }),
             Input::Disconnected { conn } => (inner(conn).1, Input::Disconnected { conn: inner(conn).0 }),
+            Input::Authenticate { .. } | Input::Rejected { .. } => unreachable!("this host uses neither TLS nor SASL"),
             Input::Wake | Input::Call { .. } | Input::Calls(_) => {
                 unreachable!("a raw program receives only network input")
             }

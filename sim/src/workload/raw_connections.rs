@@ -119,6 +119,7 @@ impl<A> RawConnections<A> {
             Input::Received { conn, bytes } => {
                 self.connections.get_mut(&conn).map_or_else(Vec::new, |connection| connection.read(&bytes))
             }
+            Input::Authenticate { .. } | Input::Rejected { .. } => unreachable!("this host uses neither TLS nor SASL"),
             Input::Wake | Input::Call { .. } | Input::Calls(_) => {
                 unreachable!("a raw program receives only network input")
             }

@@ -99,6 +99,7 @@ impl World {
                 client::Effect::Connect { conn, host, .. } => self.connect(client, conn, &host),
                 client::Effect::Transmit { conn, bytes } => self.transmit(client, conn, joined(bytes)),
                 client::Effect::Disconnect { conn } => self.client_closes(client, conn),
+                client::Effect::RenewLogin { .. } => unreachable!("this host supplies no login"),
                 client::Effect::WakeAt(_) | client::Effect::Completed { .. } => {
                     unreachable!("a program sets timers through its context and does not complete calls")
                 }
@@ -131,6 +132,7 @@ impl World {
                 client::Effect::Connect { conn, host, .. } => self.connect(client, conn, &host),
                 client::Effect::Transmit { conn, bytes } => self.transmit(client, conn, joined(bytes)),
                 client::Effect::Disconnect { conn } => self.client_closes(client, conn),
+                client::Effect::RenewLogin { .. } => unreachable!("this host supplies no login"),
                 client::Effect::WakeAt(moment) => {
                     let state = &mut self.clients[client as usize];
                     let when = state.clock.when(moment).max(self.now + 1);

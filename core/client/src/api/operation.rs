@@ -2,7 +2,7 @@
 
 use super::{
     ActiveProducer, Assignment, GroupConfig, GroupMetadata, IsolationLevel, MembershipConfig, OffsetSpec,
-    OffsetToCommit, Record, Resource, ScanFetch, TransactionConfig, TransactionFilter,
+    OffsetToCommit, Record, Resource, ScanFetch, SecurityOperation, TransactionConfig, TransactionFilter,
 };
 #[cfg(doc)]
 use super::{Failure, Input, Outcome};
@@ -339,4 +339,6 @@ pub enum Operation {
         /// The request that the scan made.
         request: ScanFetch,
     },
+    /// Reads or changes ACLs, SCRAM users or quotas.
+    Security(Box<SecurityOperation>),
 }

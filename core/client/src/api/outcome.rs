@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::{
-    ActiveProducer, Broker, ConfigEntry, Consumed, GroupMember, GroupMetadata, PartitionOffset, PartitionSize,
-    Progress, QuorumMember, ScanFetched, Topic, TransactionDescription, TransactionListing, TransactionProtocol,
+    Acl, ActiveProducer, Broker, ConfigEntry, Consumed, GroupMember, GroupMetadata, PartitionOffset, PartitionSize,
+    Progress, QuorumMember, Quotas, ScanFetched, Topic, TransactionDescription, TransactionListing,
+    TransactionProtocol,
 };
 use tidelog_protocol::id::{Offset, ProducerId, TopicId};
 use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::security::{AclOperation, ScramMechanism};
 use tidelog_protocol::time::{Duration, Timestamp};
 
 /// The result of a successful operation.
@@ -62,7 +64,7 @@ pub enum Outcome {
     },
     /// The topic or consumer group was deleted.
     Deleted,
-    /// The topic's configs or partition count were changed.
+    /// The topic's configs or partition count, or ACLs, credentials or quotas, were changed.
     Altered,
     /// The records were deleted.
     RecordsDeleted {
@@ -217,5 +219,25 @@ pub enum Outcome {
     ScanFetched {
         /// The response, which only the scan can read.
         response: ScanFetched,
+    },
+    /// The ACLs that were listed or deleted.
+    Acls {
+        /// The ACLs, sorted.
+        acls: Vec<Acl>,
+    },
+    /// The SCRAM users.
+    Users {
+        /// The iteration count of each credential, by user name and mechanism.
+        users: BTreeMap<String, BTreeMap<ScramMechanism, u32>>,
+    },
+    /// The client's rights on a resource.
+    Rights {
+        /// The authorized operations.
+        operations: BTreeSet<AclOperation>,
+    },
+    /// The client quotas.
+    Quotas {
+        /// The quotas, sorted by entity.
+        quotas: Vec<Quotas>,
     },
 }

@@ -96,7 +96,7 @@ impl Coordinators {
             Err(AdminReply::Retry { error, message, .. }) => {
                 self.last_error = Some((RetriableError { place: None, broker: None, error }, message));
             }
-            Err(AdminReply::Done(_)) => {}
+            Err(AdminReply::Done(_) | AdminReply::PartlyApplied(_)) => {}
         }
         None
     }

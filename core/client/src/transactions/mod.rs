@@ -286,6 +286,13 @@ impl Transactions {
         }
     }
 
+    /// Restarts the timeout of the pending call at `until`, because a commit waits for the throttled records.
+    pub(super) fn on_throttled(&mut self, until: Instant) {
+        if let Some((_, deadline)) = &mut self.call {
+            *deadline = (*deadline).max(until + self.call_timeout);
+        }
+    }
+
     /// Fails the calls that have exceeded the delivery timeout.
     fn expire(&mut self, now: Instant, producer: &mut Producer, done: &mut Vec<Completion>) {
         let offsets_are_late = self.current.offsets.front().is_some_and(|offsets| offsets.deadline <= now);
@@ -347,7 +354,7 @@ impl Transactions {
             }
             Reply::Rejected(error, message) => {
                 self.coordinators.on_finished();
-                self.on_rejected(error, message, producer, done);
+                self.on_rejected(error, request.name_denied(error, message), producer, done);
             }
         }
     }
@@ -430,7 +437,8 @@ impl Transactions {
     }
 
     fn with_id(&self, message: &str) -> String {
-        format!("transactional id {}: {message}", self.config.transactional_id)
+        let prefix = format!("transactional id {}: ", self.config.transactional_id);
+        format!("{prefix}{}", message.strip_prefix(&prefix).unwrap_or(message))
     }
 
     /// Returns the error that delays a pending call, if there is one.

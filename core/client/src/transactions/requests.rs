@@ -2,7 +2,7 @@
 //!
 //! The version of a request selects the transaction protocol, so each protocol has its own version ranges (KIP-890).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::api::{GroupMetadata, OffsetToCommit, TransactionConfig, TransactionProtocol};
 use crate::connections::{Lost, Outgoing};
@@ -57,6 +57,20 @@ impl Request {
             Self::CommitOffsets { group, .. } => CoordinatorKey::Group(group.group.clone()),
             _ => CoordinatorKey::Transaction(config.transactional_id.clone()),
         }
+    }
+
+    /// Adds to the message of an authorization error the resources that it may refer to.
+    pub(super) fn name_denied(&self, error: ErrorCode, message: String) -> String {
+        let names: BTreeSet<&str> = match (error, self) {
+            (ErrorCode::TopicAuthorizationFailed, Self::AddPartitions(all)) => all.iter().map(|it| &*it.0).collect(),
+            (ErrorCode::TopicAuthorizationFailed, Self::CommitOffsets { offsets, .. }) => {
+                offsets.iter().map(|it| &*it.topic).collect()
+            }
+            (ErrorCode::GroupAuthorizationFailed, Self::AddOffsets { group }) => [group.as_str()].into(),
+            (ErrorCode::GroupAuthorizationFailed, Self::CommitOffsets { group, .. }) => [group.group.as_str()].into(),
+            _ => return message,
+        };
+        format!("{message} for {}", Vec::from_iter(names).join(" or "))
     }
 
     pub(super) fn encode(
@@ -139,6 +153,7 @@ pub(super) fn interpret(result: Result<ResponseBody, Lost>, protocol: Transactio
     let body = match result {
         Ok(body) => body,
         Err(lost @ Lost::Connection(_)) => return Reply::Retry(ErrorCode::NetworkException, lost.to_string()),
+        Err(Lost::Rejected(rejection)) => return Reply::Rejected(rejection.error, rejection.message),
         Err(lost @ Lost::Unsupported(_)) => return Reply::Rejected(ErrorCode::UnsupportedVersion, lost.to_string()),
     };
     let (error, identity) = match &body {

@@ -1,8 +1,8 @@
 //! Broker addresses as Kafka's clients accept them.
 
-/// An address whose prefix names a security protocol that tidelog does not support.
+/// An address whose prefix names a security protocol other than PLAINTEXT.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("{0}:// is not supported: use the address of a PLAINTEXT listener")]
+#[error("{0}:// is not supported here: write HOST:PORT, and select the protocol in the settings")]
 pub struct SecuredAddress(String);
 
 /// Removes the listener name from an address such as `PLAINTEXT://host:9092`, and the whitespace around it.

@@ -50,6 +50,13 @@ pub struct TaskSpec {
     pub restart_pause_max: Duration,
 }
 
+impl TaskSpec {
+    /// Returns the `sasl.*` and `ssl.*` settings that the connector overrides for this task's connections.
+    pub fn credentials(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.overrides.credentials.iter().map(|(name, value)| (*name, value.0.as_str()))
+    }
+}
+
 /// A message from the worker to a task.
 #[derive(Clone, PartialEq, Debug)]
 pub enum ToTask {

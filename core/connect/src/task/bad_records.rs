@@ -222,6 +222,10 @@ impl BadRecords {
             {
                 self.create_at = Some(now);
             }
+            // The topic may exist. If it does not, the stall check reports this error.
+            Err(failure) if failure.is_unauthorized() => {
+                (self.create_error, self.create_at) = (Some(failure.to_string()), Some(now + TOPIC_CHECK_INTERVAL));
+            }
             // Dead letters wait until a retry succeeds or another client creates the topic.
             Err(failure) => {
                 self.create_at = Some(now + CREATE_RETRY);

@@ -381,6 +381,12 @@ impl Source {
     fn on_create_topic(&mut self, now: Instant, nth: usize, result: Result<Outcome, Failure>, actions: &mut Actions) {
         self.topics[nth].creating = false;
         let why = match result {
+            // The topic may exist. If it does not, the stall check reports this error.
+            Err(failure) if failure.is_unauthorized() => {
+                let topic = &mut self.topics[nth];
+                topic.create_error = (!topic.has_accepted).then(|| failure.to_string());
+                return;
+            }
             Ok(_) | Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. }) => {
                 self.topics[nth].create_error = None;
                 return;

@@ -56,7 +56,7 @@ pub struct ApplyArgs {
 
 pub(super) fn run(args: &ApplyArgs) -> Result<(), CommandError> {
     let timeout = Duration::from_secs(args.client.timeout.into());
-    let mut worker = RestClient::new(&args.url).retrying_rebalances(timeout);
+    let mut worker = RestClient::new(&args.url, args.client.command_config.as_deref())?.retrying_rebalances(timeout);
     let mut errors = Vec::new();
     let declared = Declarations::read(&files::find(&args.files)?, &mut errors);
     require_valid(&errors)?;

@@ -36,7 +36,7 @@ fn check(args: &FileArgs, client: &mut RestClient) -> Result<Vec<ConnectorPlan>,
 
 /// Creates missing connectors and updates those whose configuration differs.
 pub(super) fn apply(args: &FileArgs) -> Result<(), CommandError> {
-    let mut client = RestClient::new(&args.worker.url);
+    let mut client = args.worker.client()?;
     let all = check(args, &mut client)?;
     if let Some(invalid) = all.iter().find(|connector| !connector.errors.is_empty()) {
         let why: Vec<&str> = invalid.errors.iter().map(|(_, why)| why.as_str()).collect();
@@ -58,7 +58,7 @@ pub(super) fn apply(args: &FileArgs) -> Result<(), CommandError> {
 
 /// Prints the changes that `apply` would make.
 pub(super) fn diff(args: &FileArgs) -> Result<(), CommandError> {
-    let all = check(args, &mut RestClient::new(&args.worker.url))?;
+    let all = check(args, &mut args.worker.client()?)?;
     let mut out = output::stdout();
     for connector in &all {
         let (name, effect, changes) = (&connector.name, connector.effect, connector.updates());
@@ -75,7 +75,7 @@ pub(super) fn diff(args: &FileArgs) -> Result<(), CommandError> {
 
 /// Prints the validation errors of each file.
 pub(super) fn validate(args: &FileArgs) -> Result<(), CommandError> {
-    let all = check(args, &mut RestClient::new(&args.worker.url))?;
+    let all = check(args, &mut args.worker.client()?)?;
     let mut out = output::stdout();
     for ConnectorPlan { name, errors, notes, .. } in &all {
         if args.worker.json {

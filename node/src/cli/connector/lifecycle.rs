@@ -79,7 +79,7 @@ fn has_error(part: &Json) -> bool {
 /// Requests the action, waits for it to complete, and prints the result.
 pub(super) fn run(action: Action, args: &NameArgs) -> Result<(), CommandError> {
     let timeout = Duration::from_secs(args.worker.timeout.into());
-    perform(action, &mut RestClient::new(&args.worker.url), &args.name, timeout)?;
+    perform(action, &mut args.worker.client()?, &args.name, timeout)?;
     let (.., done) = action.request();
     args.print_result(done)
 }

@@ -41,6 +41,9 @@ pub struct WorkerArgs {
         value_parser = rest::url
     )]
     pub url: String,
+    /// Read the trust store and the client certificate for an HTTPS URL from this file of client properties
+    #[arg(long, global = true, value_name = "FILE", env = "TIDELOG_COMMAND_CONFIG", hide_env_values = true)]
+    pub command_config: Option<PathBuf>,
     /// Print one JSON object per line
     #[arg(long, global = true)]
     pub json: bool,
@@ -132,6 +135,12 @@ pub(super) fn run(args: ConnectorArgs) -> Result<(), CommandError> {
     }
 }
 
+impl WorkerArgs {
+    fn client(&self) -> Result<RestClient, String> {
+        RestClient::new(&self.url, self.command_config.as_deref())
+    }
+}
+
 impl NameArgs {
     /// Prints the result of an operation on this connector.
     fn print_result(&self, done: &str) -> Result<(), CommandError> {
@@ -141,7 +150,7 @@ impl NameArgs {
 }
 
 fn reset(args: &NameArgs) -> Result<(), CommandError> {
-    let (name, mut client) = (&args.name, RestClient::new(&args.worker.url));
+    let (name, mut client) = (&args.name, args.worker.client()?);
     let status = client.call(&format!("find connector {name}"), "GET", &connector_path(name, "/status"), None)?;
     if status["connector"]["state"] != "STOPPED" {
         return Err(CommandError::Failed(format!(

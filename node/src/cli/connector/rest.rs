@@ -1,5 +1,6 @@
 //! A blocking client for the REST API of a Connect worker.
 
+use std::path::Path;
 use std::time::Instant;
 
 use serde_json::Value as Json;
@@ -7,6 +8,7 @@ use tidelog_core::connect::builtin::{HttpClient as _, Request, Secret};
 use tidelog_core::connect::encoded;
 use tidelog_core::time::Duration;
 
+use crate::cli::client::read_command_config;
 use crate::web::{UreqClient, json_endpoint};
 
 /// The address of a worker with the default `listeners`.
@@ -40,10 +42,16 @@ pub(in crate::cli) struct RestClient {
 }
 
 impl RestClient {
-    pub(in crate::cli) fn new(url: &str) -> Self {
+    pub(in crate::cli) fn new(url: &str, command_config: Option<&Path>) -> Result<Self, String> {
+        let tls = match command_config.filter(|_| url.starts_with("https://")) {
+            Some(file) => {
+                read_command_config(file)?.load_rest_tls().map_err(|why| format!("{}: {why}", file.display()))?
+            }
+            None => None,
+        };
         let (url, headers) = json_endpoint(url);
-        let http = UreqClient::new(CONNECT_TIMEOUT, RESPONSE_TIMEOUT);
-        Self { url, headers, http, rebalance_timeout: std::time::Duration::ZERO }
+        let http = UreqClient::with_optional_tls(tls, CONNECT_TIMEOUT, RESPONSE_TIMEOUT);
+        Ok(Self { url, headers, http, rebalance_timeout: std::time::Duration::ZERO })
     }
 
     /// Repeats requests that a worker rejects because of a rebalance, each for up to `timeout`.
@@ -73,7 +81,12 @@ impl RestClient {
         let headers = self.headers.clone();
         let body = body.map(Json::to_string).unwrap_or_default().into();
         let response = self.http.ask(&Request { method, url, headers, body }).map_err(|why| {
-            format!("{why}: start a worker with `tidelog connect standalone`, or pass its address with --url")
+            match why.to_lowercase().contains("certificate") {
+                true => format!("{why}; --command-config takes ssl.truststore.location and ssl.keystore.location"),
+                false => {
+                    format!("{why}: start a worker with `tidelog connect standalone`, or pass its address with --url")
+                }
+            }
         })?;
         let parsed = if response.body.is_empty() { Ok(Json::Null) } else { serde_json::from_slice(&response.body) };
         let hint = match path.contains("%2F") {

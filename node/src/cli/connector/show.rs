@@ -4,7 +4,7 @@ use std::io::Write;
 
 use serde_json::Value as Json;
 
-use super::rest::{RestClient, connector_path};
+use super::rest::connector_path;
 use super::{NameArgs, WorkerArgs};
 use crate::cli::client::print_json;
 use crate::cli::error::CommandError;
@@ -16,7 +16,7 @@ fn text(value: &Json) -> &str {
 
 /// Prints all connectors, and the tasks that report an error.
 pub(super) fn list(worker: &WorkerArgs) -> Result<(), CommandError> {
-    let all = RestClient::new(&worker.url).call("list the connectors", "GET", "/connectors?expand=status", None)?;
+    let all = worker.client()?.call("list the connectors", "GET", "/connectors?expand=status", None)?;
     let all: Vec<&Json> = all.as_object().into_iter().flat_map(|all| all.values()).map(|it| &it["status"]).collect();
     print(&all, worker.json, false)
 }
@@ -24,8 +24,7 @@ pub(super) fn list(worker: &WorkerArgs) -> Result<(), CommandError> {
 /// Prints one connector with all its tasks.
 pub(super) fn status(args: &NameArgs) -> Result<(), CommandError> {
     let action = format!("find connector {}", args.name);
-    let status =
-        RestClient::new(&args.worker.url).call(&action, "GET", &connector_path(&args.name, "/status"), None)?;
+    let status = args.worker.client()?.call(&action, "GET", &connector_path(&args.name, "/status"), None)?;
     print(&[&status], args.worker.json, true)
 }
 
@@ -80,8 +79,7 @@ fn print(all: &[&Json], json: bool, show_all_tasks: bool) -> Result<(), CommandE
 /// Prints a connector's offsets, one partition per line.
 pub(super) fn offsets(args: &NameArgs) -> Result<(), CommandError> {
     let action = format!("read the offsets of connector {}", args.name);
-    let response =
-        RestClient::new(&args.worker.url).call(&action, "GET", &connector_path(&args.name, "/offsets"), None)?;
+    let response = args.worker.client()?.call(&action, "GET", &connector_path(&args.name, "/offsets"), None)?;
     let mut out = output::stdout();
     let format_object = |value: &Json| {
         let pairs = value.as_object().into_iter().flatten();

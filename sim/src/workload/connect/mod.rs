@@ -497,6 +497,7 @@ impl Worker {
                 self.conns.retain(|known| *known != outer + conn);
                 Effect::Disconnect { conn: outer + conn }
             }
+            Effect::RenewLogin { .. } => unreachable!("this host supplies no login"),
             Effect::WakeAt(_) | Effect::Completed { .. } => {
                 unreachable!("tasks handle their own timers and call results")
             }

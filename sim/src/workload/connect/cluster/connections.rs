@@ -49,6 +49,7 @@ pub(super) struct Connections {
 pub(super) fn conn_of(input: &mut Input) -> &mut u64 {
     match input {
         Input::Connected { conn } | Input::Received { conn, .. } | Input::Disconnected { conn } => conn,
+        Input::Authenticate { .. } | Input::Rejected { .. } => unreachable!("this host uses neither TLS nor SASL"),
         Input::Wake | Input::Call { .. } | Input::Calls(_) => unreachable!("a raw program receives only network input"),
     }
 }
@@ -80,6 +81,7 @@ impl Connections {
                 let id = self.ids.remove(&(owner, *conn));
                 (conn, id)
             }
+            Effect::RenewLogin { .. } => unreachable!("this host supplies no login"),
             Effect::WakeAt(_) | Effect::Completed { .. } => unreachable!("{effect:?} is not a network effect"),
         };
         if let Some((id, connection)) = id.and_then(|id| Some((id, self.all.get_mut(&id)?))) {

@@ -1,24 +1,41 @@
-//! Runs the sans-IO Kafka client over TCP.
+//! Runs the sans-IO Kafka client over TCP or TLS.
 //!
 //! The client steps on the caller's task, and each connection has a task of its own. The input queue is bounded, so a
 //! slow caller applies backpressure to the broker instead of buffering its responses. Protocol logic belongs in the
 //! sans-IO client, not here.
 
+mod connection;
+#[cfg(not(madsim))]
+mod credentials;
+#[cfg(not(madsim))]
+mod oauth;
+#[cfg(not(madsim))]
+mod probe;
+#[cfg(not(madsim))]
+mod properties;
+#[cfg_attr(madsim, path = "../simulated/client_security.rs")]
+mod security;
+
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use tidelog_core::client::{CallId, Client, Config, Effect, Failure, Input, Operation, Outcome};
 use tidelog_core::kafka::batch::Compressor;
 use tidelog_core::time;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::mpsc;
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::task::JoinHandle;
 
 use crate::clock::Clock;
-use crate::host::TcpStream;
 use crate::limits;
-use crate::net::Pending;
+use connection::Connection;
+pub(crate) use security::Security;
+#[cfg(not(madsim))]
+pub(crate) use {
+    credentials::password_credentials,
+    properties::{ClientProperties, bootstrap_address},
+};
 
 /// The result of a client operation.
 pub type OperationResult = Result<Outcome, Failure>;
@@ -37,15 +54,17 @@ pub struct Driver {
 
 /// The TCP connections of a sans-IO client.
 pub(crate) struct Connections {
+    /// Returns the settings for a connection id.
+    security: Box<dyn Fn(u64) -> Security + Send + Sync>,
     conns: BTreeMap<u64, Conn>,
     inbox: mpsc::Receiver<Input>,
     outbox: mpsc::Sender<Input>,
 }
 
 impl Connections {
-    pub(crate) fn new() -> Self {
+    pub(crate) fn new(security: impl Fn(u64) -> Security + Send + Sync + 'static) -> Self {
         let (outbox, inbox) = mpsc::channel(limits::CLIENT_INPUTS_MAX);
-        Self { conns: BTreeMap::new(), inbox, outbox }
+        Self { security: Box::new(security), conns: BTreeMap::new(), inbox, outbox }
     }
 
     /// Waits for the next event on any connection, forever if there are none. Cancel safe.
@@ -59,17 +78,29 @@ impl Connections {
             Effect::Connect { conn, host, port } => self.connect(conn, host, port),
             Effect::Transmit { conn, bytes } => self.transmit(conn, bytes),
             Effect::Disconnect { conn } => self.disconnect(conn),
+            Effect::RenewLogin { conn } => self.conns.get(&conn).into_iter().for_each(|it| it.renew.notify_one()),
             Effect::WakeAt(_) | Effect::Completed { .. } => unreachable!("the caller handles these effects"),
         }
     }
 
     fn connect(&mut self, conn: u64, host: String, port: u16) {
-        self.conns.insert(conn, open(conn, host, port, self.outbox.clone()));
+        let ((writes, requests), (counter, written)) = (mpsc::unbounded_channel(), watch::channel(0));
+        let mut connection = Connection { conn, host, port, requests, written: counter, inbox: self.outbox.clone() };
+        let (security, renew) = ((self.security)(conn), Arc::new(Notify::new()));
+        let renewals = Arc::clone(&renew);
+        let task = tokio::spawn(async move {
+            let rejection = security.run(&mut connection, &renewals).await;
+            let closed = rejection.map_or(Input::Disconnected { conn }, |message| Input::Rejected { conn, message });
+            let _ = connection.inbox.send(closed).await;
+        });
+        self.conns.retain(|_, it| !it.task.is_finished());
+        self.conns.insert(conn, Conn { writes: Some(writes), queued: 0, written, renew, task });
     }
 
     fn transmit(&mut self, conn: u64, bytes: Vec<Bytes>) {
         // If the connection's task has exited, `Input::Disconnected` is already queued.
-        if let Some(writes) = self.conns.get(&conn).and_then(|conn| conn.writes.as_ref()) {
+        if let Some(Conn { writes: Some(writes), queued, .. }) = self.conns.get_mut(&conn) {
+            *queued += 1;
             let _ = writes.send(bytes);
         }
     }
@@ -79,11 +110,17 @@ impl Connections {
     }
 
     /// See [`Driver::finish`].
-    async fn finish(mut self) {
+    async fn finish(mut self, write_timeout: Duration) {
         for conn in self.conns.values_mut() {
             conn.writes = None;
         }
         self.inbox.close();
+        // A broker that enforces a quota reads slowly, so keep waiting while it reads at all.
+        for Conn { queued, written, .. } in self.conns.values_mut() {
+            while *written.borrow_and_update() < *queued
+                && matches!(tokio::time::timeout(write_timeout, written.changed()).await, Ok(Ok(())))
+            {}
+        }
         let drained = async {
             for conn in self.conns.values_mut() {
                 let _ = (&mut conn.task).await;
@@ -96,6 +133,10 @@ impl Connections {
 /// A connection, closed on drop. Clearing `writes` flushes the pending data and shuts down the write side.
 struct Conn {
     writes: Option<mpsc::UnboundedSender<Vec<Bytes>>>,
+    /// The number of requests that were passed to the task, and of those that it has written.
+    queued: u64,
+    written: watch::Receiver<u64>,
+    renew: Arc<Notify>,
     task: JoinHandle<()>,
 }
 
@@ -108,11 +149,15 @@ impl Drop for Conn {
 impl Driver {
     /// Creates a client that connects on demand. It must be created and used inside a tokio runtime.
     pub fn new(config: Config) -> Self {
+        Self::with_security(config, Security::default())
+    }
+
+    pub(crate) fn with_security(config: Config, security: Security) -> Self {
         Self {
             client: Client::new(config),
             clock: Clock::start(),
             wake: None,
-            connections: Connections::new(),
+            connections: Connections::new(move |_| security.clone()),
             done: VecDeque::new(),
             last_call: 0,
         }
@@ -147,6 +192,7 @@ impl Driver {
     ///
     /// After `wait`, it keeps waiting only for requests that a broker is working on. The result of the others is `None`:
     /// their broker is unreachable, or their partition has no leader.
+    #[cfg(not(madsim))]
     pub(crate) async fn run_all(&mut self, operations: Vec<Operation>, wait: Duration) -> Vec<Option<OperationResult>> {
         let mut results = vec![None; operations.len()];
         let calls: Vec<_> = (self.last_call + 1..).map(CallId).zip(operations).collect();
@@ -164,7 +210,7 @@ impl Driver {
                 }
                 () = &mut check => {
                     let in_flight = self.client.admin_calls_in_flight();
-                    pending.retain(|call, _| in_flight.contains(call));
+                    pending.retain(|call, _| in_flight.contains(call) || self.client.is_throttled());
                     check.set(tokio::time::sleep(limits::CLIENT_TOPIC_PAUSE));
                 }
             }
@@ -208,7 +254,8 @@ impl Driver {
     ///
     /// Call this after requests that have no response (`acks=0`), which may otherwise be lost on exit.
     pub async fn finish(self) {
-        self.connections.finish().await;
+        let timeout = self.timeout();
+        self.connections.finish(timeout).await;
     }
 
     fn step(&mut self, input: Input) {
@@ -233,61 +280,5 @@ pub(crate) async fn sleep(wait: Option<Duration>) {
     match wait {
         Some(wait) => tokio::time::sleep(wait).await,
         None => std::future::pending().await,
-    }
-}
-
-fn open(conn: u64, host: String, port: u16, inbox: mpsc::Sender<Input>) -> Conn {
-    let (writes, pending) = mpsc::unbounded_channel();
-    let task = tokio::spawn(async move {
-        if let Ok(stream) = TcpStream::connect((host.as_str(), port)).await {
-            let _ = stream.set_nodelay(true);
-            run_connection(conn, stream, pending, &inbox).await;
-        }
-        let _ = inbox.send(Input::Disconnected { conn }).await;
-    });
-    Conn { writes: Some(writes), task }
-}
-
-/// Reads and writes a connection until either direction fails or the broker closes it.
-async fn run_connection(
-    conn: u64,
-    stream: TcpStream,
-    mut queue: mpsc::UnboundedReceiver<Vec<Bytes>>,
-    inbox: &mpsc::Sender<Input>,
-) {
-    if inbox.send(Input::Connected { conn }).await.is_err() {
-        return;
-    }
-    let (mut reader, mut writer) = stream.into_split();
-    let reading = async {
-        let mut buffer = BytesMut::new();
-        loop {
-            buffer.reserve(limits::READ_BYTES);
-            match reader.read_buf(&mut buffer).await {
-                Ok(0) | Err(_) => return,
-                Ok(_) => {}
-            }
-            let bytes = buffer.split().freeze();
-            // `finish` closes the inbox. Data received after that is discarded.
-            let _ = inbox.send(Input::Received { conn, bytes }).await;
-        }
-    };
-    let writing = async {
-        while let Some(slices) = queue.recv().await {
-            let mut pending = Pending::default();
-            pending.extend(slices);
-            if writer.write_all_buf(&mut pending).await.is_err() {
-                return;
-            }
-        }
-        // Keep reading until the broker closes its side, which confirms that it read everything.
-        if writer.shutdown().await.is_ok() {
-            std::future::pending::<()>().await;
-        }
-    };
-    tokio::select! {
-        biased;
-        () = reading => {}
-        () = writing => {}
     }
 }

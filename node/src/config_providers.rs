@@ -10,7 +10,7 @@ use tidelog_spi::definition::nearest;
 use crate::text_file::{self, FileError};
 
 /// Reads the current value of each reference.
-pub(super) fn look_up(references: BTreeSet<Reference>) -> ProviderValues {
+pub(crate) fn look_up(references: BTreeSet<Reference>) -> ProviderValues {
     references.into_iter().map(|reference| (reference.clone(), value(&reference))).collect()
 }
 
@@ -32,7 +32,7 @@ fn value(reference: &Reference) -> Result<String, String> {
         }
         Reference::Environment { name } => {
             let found = env::var_os(name)
-                .ok_or_else(|| format!("environment variable {name} is not set: set it for the worker"))?;
+                .ok_or_else(|| format!("environment variable {name} is not set: set it for this process"))?;
             found
                 .into_string()
                 .map_err(|_| format!("environment variable {name} is not valid UTF-8: correct its value"))
