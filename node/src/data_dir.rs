@@ -13,6 +13,7 @@
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use rustix::fs::{CWD, FlockOperation, RenameFlags};
@@ -168,14 +169,16 @@ impl DataDir {
     }
 }
 
-/// Creates the directory if it is missing, durably.
+/// Creates the directory if it is missing, durably. Only its owner can enter it.
 fn create(path: &Path) -> Result<(), StartError> {
     if path.is_dir() {
         return Ok(());
     }
-    fs::create_dir_all(path).map_err(|error| StartError::file("create the directory", path, error))?;
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
     let parent = parent.unwrap_or(Path::new("."));
+    let created =
+        fs::create_dir_all(parent).and_then(|()| fs::DirBuilder::new().recursive(true).mode(0o700).create(path));
+    created.map_err(|error| StartError::file("create the directory", path, error))?;
     sync_directory(parent).map_err(|error| StartError::file("sync", parent, error))
 }
 

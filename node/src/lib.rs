@@ -64,6 +64,8 @@ pub mod peer;
 pub mod record;
 
 mod admin;
+#[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes have no audit log"))]
+mod audit;
 mod clock;
 mod compat;
 #[cfg(not(madsim))]
@@ -73,8 +75,11 @@ mod inbox;
 #[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes read no settings"))]
 mod jaas;
 mod link;
+#[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes have only a plaintext listener"))]
+mod listeners;
 mod metrics;
 mod net;
+#[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes have no SASL listener"))]
 mod sasl;
 mod tasks;
 #[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes read no settings"))]
@@ -82,6 +87,8 @@ mod text_file;
 #[cfg_attr(madsim, allow(dead_code, unused_imports, reason = "simulated nodes have no TLS"))]
 mod tls;
 
+#[cfg(not(madsim))]
+mod access;
 #[cfg(not(madsim))]
 pub mod cli;
 #[cfg(not(madsim))]

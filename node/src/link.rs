@@ -14,6 +14,8 @@ use crate::limits::RESPONSES_UNSENT_MAX;
 pub(crate) enum Outgoing {
     /// Sends a response.
     Response { id: RequestId, response: Response },
+    /// Sends this response in place of the broker's, which comes later. With `close`, it is the last response.
+    Replace { id: RequestId, response: Response, close: bool },
     /// Notifies the broker once all earlier responses have been sent.
     Flush,
     /// Closes the connection.

@@ -23,7 +23,9 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tracing::info;
 
+use crate::access::{BoundListener, ClientAccess, endpoints};
 use crate::advertise::Advertise;
+use crate::audit::AuditFile;
 use crate::compute::Compute;
 use crate::console::{self, LocalBroker};
 use crate::data_dir::DataDir;
@@ -32,10 +34,11 @@ use crate::disk_monitor::{TimedReport, report_disk_space};
 use crate::driver::{Driver, Machine};
 use crate::error::StartError;
 use crate::fd_budget::FdBudget;
-use crate::host::{Disk, Reserved, TcpListener};
+use crate::host::{Disk, TcpListener};
 use crate::inbox::{Inbox, Message};
 use crate::kafka_settings::describe_node;
 use crate::limits::{DRAIN_TIMEOUT, FRAMES_BYTES_MAX, INBOX_BYTES_MAX, PEER_INBOX_BYTES_MAX};
+use crate::listeners::NetworkOptions;
 use crate::metrics::Counters;
 use crate::metrics::worker::WorkerScraper;
 use crate::net::Port;
@@ -48,10 +51,10 @@ pub use crate::driver::Ended;
 
 /// A running node. Dropping it kills it.
 pub struct Server {
-    address: SocketAddr,
+    /// The first is the default listener.
+    listeners: Vec<BoundListener>,
     admin: Option<SocketAddr>,
     peer: Option<SocketAddr>,
-    advertised: Advertise,
     inbox: Inbox,
     fd_budget: FdBudget,
     /// `None` once the node has stopped.
@@ -65,6 +68,7 @@ struct Running {
     driver: JoinHandle<Ended>,
     tasks: NetworkTasks,
     runtime: Runtime,
+    audit: Option<AuditFile>,
 }
 
 /// Starts a node. Without [`Options::cluster`], it forms a single-node cluster.
@@ -83,7 +87,31 @@ pub fn start(options: &Options) -> Result<Server, StartError> {
 ///
 /// The same as [`start`].
 pub fn start_with_broker_options(options: &Options, broker: broker::Options) -> Result<Server, StartError> {
-    start_machine(options, broker, |config, broker, directory| Broker::with_options(config, broker, directory.boot()))
+    start_machine(options, broker, NetworkOptions::default(), ClientAccess::default(), new_broker)
+}
+
+/// The reason why [`start_with_network`] failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NetworkStartError {
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// A security setting cannot be honoured.
+    #[error("{0}")]
+    Security(String),
+}
+
+/// Like [`start_with_broker_options`], with several listeners, TLS and SASL.
+pub(crate) fn start_with_network(
+    options: &Options,
+    broker: broker::Options,
+    network: NetworkOptions,
+) -> Result<Server, NetworkStartError> {
+    let access = ClientAccess::start(options, &network).map_err(NetworkStartError::Security)?;
+    Ok(start_machine(options, broker, network, access, new_broker)?)
+}
+
+fn new_broker(config: Config, options: broker::Options, directory: &DataDir) -> Broker {
+    Broker::with_options(config, options, directory.boot())
 }
 
 /// Like [`start`], but runs the state machine that `machine` returns instead of a [`Broker`].
@@ -95,18 +123,20 @@ pub fn start_with<M: Machine>(
     options: &Options,
     machine: impl FnOnce(Config, &DataDir) -> M,
 ) -> Result<Server, StartError> {
-    start_machine(options, broker::Options::default(), |config, _, directory| machine(config, directory))
+    let (broker, network, access) = Default::default();
+    start_machine(options, broker, network, access, |config, _, directory| machine(config, directory))
 }
 
 fn start_machine<M: Machine>(
     options: &Options,
     mut broker: broker::Options,
+    network: NetworkOptions,
+    access: ClientAccess,
     machine: impl FnOnce(Config, broker::Options, &DataDir) -> M,
 ) -> Result<Server, StartError> {
     let fd_budget = FdBudget::of(raise_fd_limit())?;
-    let clients = reserve("--listen", &options.listen)?;
-    let address = clients.local_addr().expect("a bound socket has an address");
-    let advertised = options.advertised(address)?;
+    let (listeners, clients) = access.bind(options)?;
+    broker.listeners = endpoints(&listeners);
     let admin = options.admin_listen.as_deref().map(|listen| bind("--admin-listen", listen)).transpose()?;
     let admin_address = admin.as_ref().map(local_address);
     let peer_socket = options.listen_for_peers()?.map(|listen| bind("--peer-listen", &listen)).transpose()?;
@@ -121,10 +151,10 @@ fn start_machine<M: Machine>(
     let report = TimedReport { inbox: inbox.clone(), durations: Arc::clone(&syncs) };
     let disk = Disk::start(directory.path(), fd_budget.data, report).map_err(thread_error)?;
     let disk_space_task = report_disk_space(directory.path(), inbox.clone());
-    let counters = Counters { disk: Arc::clone(disk.counts()), syncs, ..Counters::default() };
+    let counters = Counters { disk: Arc::clone(disk.counts()), syncs, clients: access.counters, ..Counters::default() };
     let compute = Compute::start(&inbox).map_err(thread_error)?;
-    let config = options.config(directory.directory(), &advertised);
-    describe_node(options, &mut broker, address, peer_address);
+    let config = options.config(directory.directory(), &listeners[0].advertised);
+    describe_node(options, &mut broker, listeners[0].address, peer_address);
     let recorder = options.recorder(&config, &broker, &directory.boot())?;
     let machine = machine(config, broker, &directory);
     let (peers, links) = peer::queues(options.node, directory.directory(), options.cluster.as_ref());
@@ -132,7 +162,9 @@ fn start_machine<M: Machine>(
     let (elections, worker) = (Arc::clone(&counters.elections), Arc::clone(&counters.worker));
     let mut driver = Driver::new(options.node, machine, peers, disk, compute, elections, port_signal);
     driver.set_data_dir(directory.path());
-    if let Some(recorder) = recorder {
+    driver.set_security(access.users, access.audit.as_ref().map(|file| Arc::clone(&file.queue)));
+    if let Some(mut recorder) = recorder {
+        recorder.forbids_verifiers = !network.access.record_verifiers;
         driver.record(recorder);
     }
     let driver = std::thread::Builder::new().name("driver".to_owned()).spawn(move || drive(driver, &messages));
@@ -143,7 +175,7 @@ fn start_machine<M: Machine>(
     let register = |socket| TcpListener::from_std(socket).map_err(thread_error);
     let sockets = Sockets {
         clients,
-        address,
+        client_limits: network.access.limits,
         peers: peer_socket.map(register).transpose()?,
         admin: admin.map(register).transpose()?,
     };
@@ -152,13 +184,12 @@ fn start_machine<M: Machine>(
     runtime.spawn(disk_space_task);
     info!("{fd_budget}");
     Ok(Server {
-        address,
+        listeners,
         admin: admin_address,
         peer: peer_address,
-        advertised,
         inbox,
         fd_budget,
-        running: Some(Running { driver, tasks, runtime }),
+        running: Some(Running { driver, tasks, runtime, audit: access.audit }),
         directory,
         worker,
     })
@@ -167,7 +198,12 @@ fn start_machine<M: Machine>(
 impl Server {
     /// The address of the client port.
     pub fn address(&self) -> SocketAddr {
-        self.address
+        self.listeners[0].address
+    }
+
+    /// The client listeners. The first is the default listener.
+    pub(crate) fn listeners(&self) -> &[BoundListener] {
+        &self.listeners
     }
 
     /// The address of the port for health checks and metrics, if one is configured.
@@ -182,7 +218,7 @@ impl Server {
 
     /// The address that the broker advertises to clients.
     pub fn advertised(&self) -> &Advertise {
-        &self.advertised
+        &self.listeners[0].advertised
     }
 
     /// The node's data directory.
@@ -308,12 +344,13 @@ impl Server {
     }
 
     fn end(&mut self) -> Option<Ended> {
-        let Running { driver, tasks, runtime } = self.running.take()?;
+        let Running { driver, tasks, runtime, audit } = self.running.take()?;
         let ended = driver.join().unwrap_or_else(|_| Ended::Panicked("driver".to_owned()));
         if matches!(ended, Ended::Halted(_)) {
             runtime.block_on(tasks.close());
         }
         runtime.shutdown_timeout(DRAIN_TIMEOUT);
+        drop(audit);
         Some(ended)
     }
 }
@@ -329,7 +366,7 @@ impl Drop for Server {
 
 impl fmt::Debug for Server {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Server").field("address", &self.address).finish_non_exhaustive()
+        f.debug_struct("Server").field("address", &self.address()).finish_non_exhaustive()
     }
 }
 
@@ -360,12 +397,6 @@ impl Ended {
             )),
         }
     }
-}
-
-/// Binds the client port without listening on it.
-fn reserve(flag: &'static str, listen: &str) -> Result<Reserved, StartError> {
-    let address = resolve(flag, listen)?;
-    Reserved::bind(address).map_err(|error| StartError::listen(flag, address, error))
 }
 
 /// Creates a non-blocking listener that can be registered with the runtime.

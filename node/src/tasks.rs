@@ -4,27 +4,25 @@
 //! queued responses and envelopes are sent, up to a timeout. This module does not depend on how the driver is run, so
 //! real and simulated nodes share it.
 
-use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 
-use tokio::sync::{Notify, Semaphore, oneshot, watch};
+use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use crate::admin;
-use crate::host::{Reserved, TcpListener};
+use crate::host::TcpListener;
 use crate::inbox::Inbox;
 use crate::limits::{DRAIN_TIMEOUT, PEER_DRAIN_TIMEOUT};
 use crate::metrics::{Counters, Scraper};
-use crate::net::{Listener, Port, RequestMemory, all_closed};
+use crate::net::{ClientSocket, Listener, Port, RequestMemory, Slots};
 use crate::peer::Links;
+use crate::sasl::settings::ConnectionLimits;
 
 /// The sockets that a node listens on.
 pub(crate) struct Sockets {
-    /// Bound, but not listening until the broker can serve clients.
-    pub(crate) clients: Reserved,
-    /// The address of `clients`.
-    pub(crate) address: SocketAddr,
+    pub(crate) clients: Vec<ClientSocket>,
+    pub(crate) client_limits: ConnectionLimits,
     pub(crate) peers: Option<TcpListener>,
     pub(crate) admin: Option<TcpListener>,
 }
@@ -52,8 +50,7 @@ pub(crate) struct NetworkTasks {
     listener: JoinHandle<()>,
     /// The outbound connections to other brokers.
     links: Vec<JoinHandle<()>>,
-    slots: Arc<Semaphore>,
-    bounds: Bounds,
+    slots: Arc<Slots>,
     shutdown: Arc<Notify>,
     #[cfg_attr(madsim, allow(dead_code, reason = "only `server` uses it"))]
     port: watch::Receiver<Port>,
@@ -83,12 +80,11 @@ impl NetworkTasks {
         counters: Counters,
         bounds: Bounds,
     ) -> Self {
-        let slots = Arc::new(Semaphore::new(bounds.connections as usize));
+        let slots = Slots::new(bounds.connections, &sockets.client_limits);
         let shutdown = Arc::new(Notify::new());
         let (sender, port) = watch::channel(Port::NotYetOpen);
         let listener = Listener {
-            socket: sockets.clients,
-            address: sockets.address,
+            sockets: sockets.clients,
             inbox: inbox.clone(),
             memory: RequestMemory::new(bounds.frames_bytes, bounds.inbox_bytes),
             slots: Arc::clone(&slots),
@@ -97,11 +93,11 @@ impl NetworkTasks {
             shutdown: Arc::clone(&shutdown),
             port: sender,
         };
-        let listener = tokio::spawn(listener.run("--listen"));
+        let listener = tokio::spawn(listener.run());
         let links = links.run(sockets.peers, inbox, bounds.peers, bounds.peer_inbox_bytes, &counters.peers_refused);
         let console = Arc::default();
         if let Some(admin) = sockets.admin {
-            let scraper = Scraper::new(inbox.clone(), counters, bounds.connections);
+            let scraper = Scraper::new(inbox.clone(), counters, slots.capacity);
             tokio::spawn(admin::serve(
                 admin,
                 bounds.health,
@@ -111,7 +107,7 @@ impl NetworkTasks {
                 Arc::clone(&console),
             ));
         }
-        Self { listener, links, slots, bounds, shutdown, port, console }
+        Self { listener, links, slots, shutdown, port, console }
     }
 
     /// Returns a handle that shuts the node down.
@@ -138,6 +134,6 @@ impl NetworkTasks {
         };
         // Shutting down the runtime cancels any links that remain.
         let _ = timeout(PEER_DRAIN_TIMEOUT, sent).await;
-        all_closed(&self.slots, self.bounds.connections, DRAIN_TIMEOUT).await;
+        self.slots.drain(DRAIN_TIMEOUT).await;
     }
 }

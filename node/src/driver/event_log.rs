@@ -2,14 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use tidelog_core::event::Event;
 use tidelog_core::id::{NodeId, RaftGroupId, Term};
 use tidelog_core::time::{Duration, Instant};
+use tidelog_text::escape;
 use tracing::{debug, info, trace, warn};
 
 use super::Machine;
 use super::leader_changes::{Change, LeaderChanges, Summary};
+use crate::audit::{AuditQueue, Entry};
 use crate::error::disk_full_message;
 use crate::host::free_bytes;
 
@@ -24,6 +27,7 @@ pub(super) struct EventLog {
     node: NodeId,
     /// The data directory, for disk-full warnings. `None` on a simulated disk.
     pub(super) directory: Option<PathBuf>,
+    pub(super) audit: Option<Arc<AuditQueue>>,
     /// For each note, when it was last logged and how often it has occurred since.
     recent_notes: BTreeMap<String, (Instant, u64)>,
     leader_changes: LeaderChanges,
@@ -31,7 +35,13 @@ pub(super) struct EventLog {
 
 impl EventLog {
     pub(super) fn new(node: NodeId) -> Self {
-        Self { node, directory: None, recent_notes: BTreeMap::new(), leader_changes: LeaderChanges::default() }
+        Self {
+            node,
+            directory: None,
+            audit: None,
+            recent_notes: BTreeMap::new(),
+            leader_changes: LeaderChanges::default(),
+        }
     }
 
     /// Counts an occurrence of `note`. If a warning is due, returns the number of occurrences since the previous one.
@@ -76,21 +86,25 @@ impl EventLog {
     fn log(&mut self, event: Event, now: Instant, machine: &impl Machine) {
         match event {
             Event::Note(note) => match self.note_due(now, &note) {
-                Some(1) => warn!("{note}"),
-                Some(times) => warn!(times, "{note}"),
-                None => debug!("{note}"),
+                Some(1) => warn!("{}", escape(&note)),
+                Some(times) => warn!(times, "{}", escape(&note)),
+                None => debug!("{}", escape(&note)),
             },
             Event::NoRoom { needed, starting } => {
                 let directory = self.directory.as_deref();
                 warn!("{}", disk_full_message(directory, needed, directory.and_then(free_bytes), starting));
             }
-            Event::Audit(_) => {}
+            Event::Audit(record) => {
+                if let Some(audit) = &self.audit {
+                    audit.record(Entry::request(&record));
+                }
+            }
             Event::LevelRaised { level } => {
                 info!("cluster upgraded to feature level {level}; releases that do not support it can no longer join")
             }
-            Event::Progress(text) => info!("{text}"),
+            Event::Progress(text) => info!("{}", escape(&text)),
             Event::MemberRemoved { group, member, missed, .. } => {
-                info!(%group, %member, "removed a consumer group member: {missed}")
+                info!(group = %escape(&group), member = %escape(&member), "removed a consumer group member: {missed}")
             }
             Event::Chartered { cluster, replica, level, .. } if replica.0 > 0 => {
                 info!(%cluster, feature_level = %level, "joined the cluster")

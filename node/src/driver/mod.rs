@@ -18,12 +18,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use tidelog_core::broker::{Broker, MetricsScan, Status};
 use tidelog_core::effect::{Effect, Effects, Input};
+use tidelog_core::event::Event;
 use tidelog_core::halt::Halt;
 use tidelog_core::id::{ConnId, NodeId, RaftGroupId};
 use tidelog_core::time::{self, Instant, Now};
 use tokio::sync::oneshot;
 use tracing::debug;
 
+use crate::audit::AuditQueue;
 use crate::clock::Clock;
 use crate::compute::Compute;
 use crate::host::Disk;
@@ -33,6 +35,7 @@ use crate::link::Link;
 use crate::metrics::Elections;
 use crate::peer::Peers;
 use crate::record::Recorder;
+use crate::sasl::UserTable;
 use event_log::EventLog;
 
 /// Readiness checks are spaced by this multiple of their duration, which limits them to 5% of the driver's time.
@@ -130,6 +133,7 @@ pub(crate) struct Driver<M> {
     disk: Disk,
     compute: Compute,
     recorder: Option<Recorder>,
+    users: Arc<UserTable>,
     event_log: EventLog,
     elections: Arc<Elections>,
     out: Effects,
@@ -171,6 +175,7 @@ impl<M: Machine> Driver<M> {
             disk,
             compute,
             recorder: None,
+            users: Arc::default(),
             event_log: EventLog::new(node),
             elections,
             out: Effects::default(),
@@ -181,6 +186,13 @@ impl<M: Machine> Driver<M> {
     #[cfg_attr(madsim, allow(dead_code, reason = "a simulated disk has no path"))]
     pub(crate) fn set_data_dir(&mut self, directory: &Path) {
         self.event_log.directory = Some(directory.to_owned());
+    }
+
+    /// Sets where the broker's credentials and audit events go. Must be called before [`Self::start`].
+    #[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes have no security settings"))]
+    pub(crate) fn set_security(&mut self, users: Arc<UserTable>, audit: Option<Arc<AuditQueue>>) {
+        self.users = users;
+        self.event_log.audit = audit;
     }
 
     /// Records every step. Must be called before [`Self::start`].
@@ -297,6 +309,11 @@ impl<M: Machine> Driver<M> {
         if let Some(recorder) = &mut self.recorder {
             recorder.outcome(&self.out);
         }
+        for event in &self.out.events {
+            if let Event::Chartered { cluster, .. } = event {
+                self.users.set_cluster(*cluster);
+            }
+        }
         self.elections.count(&self.out.events);
         self.event_log.log_step(self.out.events.drain(..), now.mono, &self.machine);
         let mut halt = None;
@@ -331,7 +348,7 @@ impl<M: Machine> Driver<M> {
                 Effect::Send { to, envelope } => self.peers.send(to, envelope),
                 Effect::Disk { op, command } => self.disk.submit(op, command),
                 Effect::Compute { job, job_input } => self.compute.submit(job, job_input),
-                Effect::Credentials(_) => {}
+                Effect::Credentials(stored) => self.users.set_stored(stored),
                 Effect::WakeAt(deadline) => self.alarm = Some(deadline),
                 Effect::Halt(reason) => halt = Some(reason),
             }

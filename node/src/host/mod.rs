@@ -3,6 +3,7 @@
 //! With `--cfg madsim`, the `simulated` module replaces this one and provides the same items. The code that uses them
 //! is identical in both builds.
 
+mod login_threads;
 mod reserved;
 
 use std::path::Path;
@@ -10,10 +11,10 @@ pub(crate) use std::sync::mpsc::{Receiver, Sender, channel};
 
 pub(crate) use rustix::net::sockopt;
 use tidelog_core::disk::DiskSpace;
-pub(crate) use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 pub(crate) use tokio::net::{TcpListener, TcpStream};
 
 pub(crate) use crate::disk::Disk;
+pub(crate) use login_threads::LoginThreads;
 pub(crate) use reserved::{Reserved, close};
 
 /// Returns the bytes available on the file system that holds `path`, or `None` if the query fails.

@@ -60,6 +60,10 @@ pub(crate) struct ClientCounters {
     pub(crate) rejected: AtomicU64,
     /// Connections closed because of a request that is malformed, unsupported, too large or incomplete.
     pub(crate) invalid_requests: AtomicU64,
+    /// Connections closed because of a failed TLS handshake, a failed login or an expired session.
+    pub(crate) authentication_failures: AtomicU64,
+    /// Events that are missing from the audit log.
+    pub(crate) audit_dropped: AtomicU64,
     /// In the order of [`SUPPORTED`].
     pub(super) apis: Vec<ApiCounters>,
 }
@@ -87,6 +91,8 @@ impl Default for ClientCounters {
             accepted: AtomicU64::default(),
             rejected: AtomicU64::default(),
             invalid_requests: AtomicU64::default(),
+            authentication_failures: AtomicU64::default(),
+            audit_dropped: AtomicU64::default(),
             apis: SUPPORTED.iter().map(api).collect(),
         }
     }

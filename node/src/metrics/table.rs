@@ -200,6 +200,18 @@ const CONNECTIONS: &[Metric] = &[
         Source::Node(|it| load(&it.node.clients.rejected)),
     ),
     Metric::new(
+        "tidelog_authentication_failures_total",
+        Counter,
+        "Client connections closed because of a failed TLS handshake, a failed login or an expired session.",
+        Source::Node(|it| load(&it.node.clients.authentication_failures)),
+    ),
+    Metric::new(
+        "tidelog_audit_dropped_total",
+        Counter,
+        "Events missing from the audit log, because its queue was full or its file could not be written.",
+        Source::Node(|it| load(&it.node.clients.audit_dropped)),
+    ),
+    Metric::new(
         "tidelog_peers_refused_total",
         Counter,
         "Connections to the inter-broker port that were closed after a failed handshake or an invalid message.",

@@ -5,41 +5,46 @@ use std::sync::atomic::Ordering;
 
 use tidelog_core::effect::Input;
 use tidelog_core::id::ConnId;
-use tokio::io::AsyncReadExt;
 use tokio::time::timeout;
 use tracing::{debug, info};
 
+use super::log_limit::LogLimit;
+use super::login::Established;
 use super::memory::RequestMemory;
 use super::reader::Reader;
 use super::session::Session;
 use super::timing::request_timer;
+use super::transport::{Transport, linger};
 use super::writer;
-use crate::host::{OwnedReadHalf, TcpStream};
 use crate::inbox::{Inbox, Message};
-use crate::limits::{DRAIN_TIMEOUT, READ_BYTES_MIN};
+use crate::limits::DRAIN_TIMEOUT;
 use crate::link::{Link, Outgoing};
 use crate::metrics::ClientCounters;
 
+/// What the connections of all listeners share.
+pub(super) struct Shared {
+    pub(super) inbox: Inbox,
+    pub(super) memory: RequestMemory,
+    pub(super) counters: Arc<ClientCounters>,
+    /// For connections that are closed because of an invalid request.
+    pub(super) log_limit: LogLimit,
+}
+
 /// Serves a connection until it closes.
-pub(super) async fn serve(
-    stream: TcpStream,
-    peer: String,
-    conn: ConnId,
-    inbox: Inbox,
-    memory: RequestMemory,
-    counters: &Arc<ClientCounters>,
-) {
-    let (mut read, write) = stream.into_split();
+pub(super) async fn serve(established: Established, peer: String, conn: ConnId, shared: &Shared) {
+    let Established { transport: Transport { mut read, write }, frames, identity, authenticator } = established;
+    let (inbox, memory, counters) = (shared.inbox.clone(), shared.memory.clone(), &shared.counters);
     let (link, gate, queue) = Link::new();
     let weak_queue = link.downgrade();
     debug!(%conn, peer, "client connection opened");
-    let session = Session::open(conn, peer.clone(), link, inbox.clone());
+    let session = Session::open(conn, peer.clone(), identity, link, inbox.clone());
     let flushed = move || {
         inbox.send(Message::Input(Input::Flushed { conn }));
     };
     let (arrivals, completions) = request_timer(counters);
     let mut writer = tokio::spawn(writer::run(write, queue, gate.clone(), completions, flushed));
-    let reader = Reader { socket: &mut read, session: &session, gate, memory, arrivals };
+    let reader =
+        Reader { socket: &mut read, session: &session, gate, memory, arrivals, authenticator, queue: &weak_queue };
     tokio::select! {
         biased;
         end = &mut writer => {
@@ -48,10 +53,12 @@ pub(super) async fn serve(
                 linger(&mut read).await;
             }
         }
-        reason = reader.run() => {
+        reason = reader.run(frames) => {
             if reason.is_fault() {
                 counters.invalid_requests.fetch_add(1, Ordering::Relaxed);
-                info!(%conn, peer, reason = %reason, "closing client connection");
+            }
+            if reason.is_fault() && let Some(count) = shared.log_limit.due(&reason.to_string()) {
+                info!(%conn, peer, count, reason = %reason, "closing client connection");
             } else {
                 debug!(%conn, reason = %reason, "closing client connection");
             }
@@ -67,13 +74,4 @@ pub(super) async fn serve(
         }
     }
     drop(session);
-}
-
-/// Discards incoming bytes until the client closes the connection. Closing a socket with unread data resets it, and the
-/// client could lose its last responses (RFC 1122, 4.2.2.13).
-async fn linger(read: &mut OwnedReadHalf) {
-    let mut scratch = vec![0; READ_BYTES_MIN];
-    let drain = async { while matches!(read.read(&mut scratch).await, Ok(more) if more > 0) {} };
-    // A client that keeps sending is cut off.
-    let _ = timeout(DRAIN_TIMEOUT, drain).await;
 }

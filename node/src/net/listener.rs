@@ -7,22 +7,26 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tidelog_core::effect::Input;
-use tidelog_core::id::ConnId;
-use tokio::sync::{Notify, Semaphore, oneshot, watch};
-use tokio::time::{Instant, sleep_until, timeout};
+use tidelog_core::kafka::FrameReader;
+use tidelog_core::security::{ANONYMOUS, Identity, Login};
+use tokio::sync::{Notify, oneshot, watch};
+use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
 use super::acceptor::Acceptor;
-use super::connection::serve;
+use super::connection::{Shared, serve};
+use super::log_limit::LogLimit;
+use super::login::{Established, log_in};
 use super::memory::RequestMemory;
+use super::security::ListenerSecurity;
+use super::slots::Slots;
+use super::task::OwnedTask;
+use super::transport::Transport;
 use crate::error::StartError;
 use crate::host::{Reserved, TcpStream, sockopt};
 use crate::inbox::{Inbox, Message};
 use crate::limits::KEEPALIVE_AFTER;
 use crate::metrics::ClientCounters;
-
-/// The shortest interval between warnings about rejected connections.
-const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// At shutdown, the time that a newly accepted client gets to send its first request.
 const FIRST_REQUEST_GRACE: Duration = Duration::from_millis(200);
@@ -38,15 +42,23 @@ pub(crate) enum Port {
     Closed,
 }
 
-/// Accepts client connections and spawns a task for each.
-pub(crate) struct Listener {
+/// The socket of a client listener. It is bound, but does not listen until the broker can serve clients.
+pub(crate) struct ClientSocket {
     pub(crate) socket: Reserved,
-    /// The address of `socket`.
     pub(crate) address: SocketAddr,
+    /// The flag or setting that gave the address.
+    pub(crate) flag: &'static str,
+    /// `None` for the default listener, if it is a plaintext one.
+    pub(crate) name: Option<String>,
+    pub(crate) security: Option<Arc<ListenerSecurity>>,
+}
+
+/// Opens and closes all client ports together.
+pub(crate) struct Listener {
+    pub(crate) sockets: Vec<ClientSocket>,
     pub(crate) inbox: Inbox,
     pub(crate) memory: RequestMemory,
-    /// One permit per open connection.
-    pub(crate) slots: Arc<Semaphore>,
+    pub(crate) slots: Arc<Slots>,
     pub(crate) counters: Arc<ClientCounters>,
     /// Fires when the broker can serve clients.
     pub(crate) open_port: oneshot::Receiver<()>,
@@ -57,10 +69,9 @@ pub(crate) struct Listener {
 }
 
 impl Listener {
-    /// Runs the listener until shutdown. If listening fails, sends the driver an error that names `flag`, the
-    /// command-line option for the port.
-    pub(crate) async fn run(self, flag: &'static str) {
-        let Self { socket, address, inbox, memory, slots, counters, open_port, shutdown, port } = self;
+    /// Runs the listener until shutdown. If listening fails, sends the driver an error.
+    pub(crate) async fn run(self) {
+        let Self { sockets, inbox, memory, slots, counters, open_port, shutdown, port } = self;
         let _panic_guard = inbox.report_panics("listener");
         let opened = tokio::select! {
             biased;
@@ -72,112 +83,111 @@ impl Listener {
             },
         };
         if opened {
-            let socket = match socket.listen().await {
-                Ok(socket) => socket,
-                Err(error) => {
-                    inbox.send(Message::PortLost(StartError::listen(flag, address, error).to_string()));
-                    return;
-                }
-            };
-            info!(%address, "accepting client connections");
-            port.send_replace(Port::Open);
-            let mut acceptor = Acceptor::new(socket, "clients");
-            let mut admission = Admission::new(inbox.clone(), memory, slots, counters);
-            loop {
-                let (stream, peer) = tokio::select! {
-                    biased;
-                    () = shutdown.notified() => break,
-                    accepted = acceptor.accept() => accepted,
+            let shared = Arc::new(Shared { inbox: inbox.clone(), memory, counters, log_limit: LogLimit::default() });
+            let (stop, stopped) = watch::channel(());
+            let mut tasks = Vec::new();
+            for ClientSocket { socket, address, flag, name, security } in sockets {
+                let acceptor = match socket.listen().await {
+                    Ok(socket) => Acceptor::new(socket, "clients"),
+                    Err(error) => {
+                        inbox.send(Message::PortLost(StartError::listen(flag, address, error).to_string()));
+                        return;
+                    }
                 };
-                admission.admit(stream, peer);
+                info!(%address, listener = name, "accepting client connections");
+                let admission = Admission {
+                    name: name.unwrap_or_default(),
+                    security,
+                    slots: Arc::clone(&slots),
+                    shared: Arc::clone(&shared),
+                    last_admitted: None,
+                    log_limit: LogLimit::default(),
+                };
+                tasks.push(OwnedTask(tokio::spawn(admission.run(acceptor, stopped.clone()))));
             }
-            // Serve the connections that are already in the backlog.
-            for (stream, peer) in acceptor.close() {
-                admission.admit(stream, peer);
+            port.send_replace(Port::Open);
+            shutdown.notified().await;
+            stop.send_replace(());
+            for task in tasks {
+                task.join().await;
             }
-            // A client that has just connected is about to send a request, and should get a response.
-            admission.wait_for_first_request().await;
         }
         port.send_replace(Port::Closed);
         inbox.send(Message::Input(Input::Stop));
     }
 }
 
-/// Enforces the connection limit, and spawns a task for each connection within it.
+/// Enforces the connection limits on one listener, and spawns a task for each connection within them.
 struct Admission {
-    inbox: Inbox,
-    memory: RequestMemory,
-    slots: Arc<Semaphore>,
-    counters: Arc<ClientCounters>,
-    connections_max: usize,
-    next: ConnId,
+    name: String,
+    security: Option<Arc<ListenerSecurity>>,
+    slots: Arc<Slots>,
+    shared: Arc<Shared>,
     last_admitted: Option<Instant>,
-    /// When rejections were last logged. `rejected` counts those since.
-    last_warning: Option<Instant>,
-    rejected: u64,
+    log_limit: LogLimit,
 }
 
 impl Admission {
-    fn new(inbox: Inbox, memory: RequestMemory, slots: Arc<Semaphore>, counters: Arc<ClientCounters>) -> Self {
-        let connections_max = slots.available_permits();
-        Self {
-            inbox,
-            memory,
-            slots,
-            counters,
-            connections_max,
-            next: ConnId(1),
-            last_admitted: None,
-            last_warning: None,
-            rejected: 0,
+    async fn run(mut self, mut acceptor: Acceptor, mut stopped: watch::Receiver<()>) {
+        let _panic_guard = self.shared.inbox.report_panics("listener");
+        loop {
+            let (stream, peer) = tokio::select! {
+                biased;
+                _ = stopped.changed() => break,
+                accepted = acceptor.accept() => accepted,
+            };
+            self.admit(stream, peer);
         }
-    }
-
-    /// Serves a connection, or closes it if the connection limit is reached, as Apache Kafka does.
-    fn admit(&mut self, stream: TcpStream, peer: SocketAddr) {
-        let Ok(slot) = Arc::clone(&self.slots).try_acquire_owned() else {
-            self.counters.rejected.fetch_add(1, Ordering::Relaxed);
-            drop(stream);
-            return self.log_rejection(peer);
-        };
-        let conn = self.next;
-        self.next = ConnId(conn.0 + 1);
-        self.last_admitted = Some(Instant::now());
-        let (inbox, memory, counters) = (self.inbox.clone(), self.memory.clone(), Arc::clone(&self.counters));
-        counters.accepted.fetch_add(1, Ordering::Relaxed);
-        counters.open.fetch_add(1, Ordering::Relaxed);
-        tokio::spawn(async move {
-            match prepare(&stream) {
-                Ok(()) => serve(stream, peer.to_string(), conn, inbox, memory, &counters).await,
-                Err(error) => warn!(%peer, %error, "cannot set socket options; closing client connection"),
-            }
-            counters.open.fetch_sub(1, Ordering::Relaxed);
-            drop(slot);
-        });
-    }
-
-    /// Waits until the most recently accepted client has had time to send a request.
-    async fn wait_for_first_request(&self) {
+        // Serve the connections that are already in the backlog.
+        for (stream, peer) in acceptor.close() {
+            self.admit(stream, peer);
+        }
+        // A client that has just connected is about to send a request, and should get a response.
         if let Some(last_admitted) = self.last_admitted {
             sleep_until(last_admitted + FIRST_REQUEST_GRACE).await;
         }
     }
 
-    fn log_rejection(&mut self, peer: SocketAddr) {
-        self.rejected += 1;
-        if self.last_warning.is_none_or(|at| at.elapsed() >= REJECTION_LOG_INTERVAL) {
-            let (connections_max, count) = (self.connections_max, self.rejected);
-            warn!(%peer, count, "rejected a client connection: the limit of {connections_max} connections is reached");
-            self.last_warning = Some(Instant::now());
-            self.rejected = 0;
-        }
+    /// Serves a connection, or closes it if a connection limit is reached.
+    fn admit(&mut self, stream: TcpStream, peer: SocketAddr) {
+        // An IPv6 socket reports an IPv4 client as `::ffff:a.b.c.d`, which no limit or ACL would match.
+        let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+        let slot = match self.slots.take(peer.ip()) {
+            Ok(slot) => slot,
+            Err(limit) => {
+                self.shared.counters.rejected.fetch_add(1, Ordering::Relaxed);
+                if let Some(count) = self.log_limit.due(&limit) {
+                    warn!(%peer, count, "rejected a client connection: {limit}");
+                }
+                return;
+            }
+        };
+        self.last_admitted = Some(Instant::now());
+        let (name, shared) = (self.name.clone(), Arc::clone(&self.shared));
+        let login = self.security.clone().map(|security| (security, slot.start_login()));
+        shared.counters.accepted.fetch_add(1, Ordering::Relaxed);
+        shared.counters.open.fetch_add(1, Ordering::Relaxed);
+        tokio::spawn(async move {
+            let established = match (prepare(&stream), login) {
+                (Ok(()), Some((security, evicted))) => Box::pin(log_in(stream, peer, &security, &slot, evicted)).await,
+                (Ok(()), None) => Some(Established {
+                    transport: Transport::plain(stream),
+                    frames: FrameReader::new(),
+                    identity: Identity::new(name, ANONYMOUS, Login::None),
+                    authenticator: None,
+                }),
+                (Err(error), _) => {
+                    warn!(%peer, %error, "cannot set socket options; closing client connection");
+                    None
+                }
+            };
+            if let Some(established) = established {
+                serve(established, peer.to_string(), slot.conn, &shared).await;
+            }
+            shared.counters.open.fetch_sub(1, Ordering::Relaxed);
+            drop(slot);
+        });
     }
-}
-
-/// Waits until all connections have closed, for at most `limit`.
-pub(crate) async fn all_closed(slots: &Semaphore, all: u32, limit: Duration) {
-    // Shutting down the runtime closes any that remain.
-    let _ = timeout(limit, slots.acquire_many(all)).await;
 }
 
 /// Disables Nagle's algorithm to send small responses at once, and enables keepalives to detect dead clients.

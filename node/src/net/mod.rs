@@ -3,21 +3,34 @@
 //! Each connection has two tasks. The reader splits the stream into frames and decodes them, which keeps checksums and
 //! validation off the driver's thread. The writer encodes responses and sends them in order.
 //!
+//! - On a listener with TLS or SASL, both tasks start only after the handshake and the login.
 //! - Partly read requests, and requests queued for the driver, count against a shared budget ([`RequestMemory`]).
 //! - Reading pauses while the broker has muted the connection or the client is not reading its responses
 //!   ([`Gate`](crate::link::Gate)).
 //! - For each connection, the driver receives `Opened` first and exactly one `Closed` last, even if a task panics.
 
 mod acceptor;
+mod authenticator;
 mod connection;
 mod listener;
+mod log_limit;
+mod login;
 mod memory;
 mod reader;
+mod secrets;
+#[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes have only a plaintext listener"))]
+mod security;
 mod session;
+mod slots;
+mod task;
 mod timing;
+mod transport;
 mod writer;
 
 pub(crate) use acceptor::Acceptor;
-pub(crate) use listener::{Listener, Port, all_closed};
+pub(crate) use listener::{ClientSocket, Listener, Port};
 pub(crate) use memory::{RequestMemory, memory_budget, reserve_memory};
+#[cfg(not(madsim))]
+pub(crate) use security::{ListenerSecurity, Logins};
+pub(crate) use slots::Slots;
 pub(crate) use writer::Pending;

@@ -6,19 +6,23 @@ use std::io;
 use std::sync::Arc;
 use std::time::Instant;
 
+use bytes::Bytes;
 use tidelog_core::id::RequestId;
-use tidelog_core::kafka::{FrameReader, FrameTooLarge, Malformed, decode_request};
+use tidelog_core::kafka::{FrameReader, FrameTooLarge, Malformed};
 use tidelog_core::limits::REQUEST_BYTES_MAX;
+use tidelog_core::sasl::{Outcome, Reply};
 use tokio::io::AsyncReadExt;
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 
+use super::authenticator::Authenticator;
 use super::memory::{RequestMemory, reserve_memory};
+use super::secrets::decode_without_secrets;
 use super::session::Session;
 use super::timing::Arrivals;
-use crate::host::OwnedReadHalf;
+use super::transport::ReadHalf;
 use crate::limits::{CONNECTION_IDLE_MAX, FRAME_BYTES_FREE, FRAME_STALLED_MAX, READ_BYTES, READ_BYTES_MIN};
-use crate::link::Gate;
+use crate::link::{Gate, Outgoing};
 
 /// The reason why the reader stopped.
 #[derive(Debug)]
@@ -35,6 +39,8 @@ pub(super) enum CloseReason {
     Idle,
     /// The client stopped sending in the middle of a large request.
     Stalled,
+    /// The SASL session has ended, which the authenticator has reported.
+    LoggedOut,
     DriverStopped,
 }
 
@@ -47,6 +53,7 @@ impl fmt::Display for CloseReason {
             Self::Request(error) => error.fmt(f),
             Self::Idle => f.write_str("the idle timeout expired"),
             Self::Stalled => f.write_str("timed out waiting for the rest of a large request"),
+            Self::LoggedOut => f.write_str("the client is no longer logged in"),
             Self::DriverStopped => f.write_str("the node is shutting down"),
         }
     }
@@ -57,31 +64,33 @@ impl CloseReason {
     pub(super) fn is_fault(&self) -> bool {
         match self {
             Self::Frame(_) | Self::Request(_) | Self::Stalled => true,
-            Self::ClientClosed | Self::Failed(_) | Self::Idle | Self::DriverStopped => false,
+            Self::ClientClosed | Self::Failed(_) | Self::Idle | Self::LoggedOut | Self::DriverStopped => false,
         }
     }
 }
 
 /// The reading half of one connection.
 pub(super) struct Reader<'a> {
-    pub(super) socket: &'a mut OwnedReadHalf,
+    pub(super) socket: &'a mut ReadHalf,
     pub(super) session: &'a Session,
     pub(super) gate: Arc<Gate>,
     pub(super) memory: RequestMemory,
     pub(super) arrivals: Arrivals,
+    pub(super) authenticator: Option<Authenticator>,
+    /// The writer's queue.
+    pub(super) queue: &'a mpsc::WeakUnboundedSender<Outgoing>,
 }
 
 impl Reader<'_> {
-    /// Reads requests until the connection must close.
-    pub(super) async fn run(self) -> CloseReason {
-        match self.read().await {
+    /// Reads requests until the connection must close. `frames` holds the bytes that have already arrived.
+    pub(super) async fn run(self, frames: FrameReader) -> CloseReason {
+        match self.read(frames).await {
             Ok(never) => match never {},
             Err(reason) => reason,
         }
     }
 
-    async fn read(self) -> Result<std::convert::Infallible, CloseReason> {
-        let mut frames = FrameReader::new();
+    async fn read(mut self, mut frames: FrameReader) -> Result<std::convert::Infallible, CloseReason> {
         let mut last = RequestId(0);
         // Memory reserved for the current frame, if it is a large one.
         let mut frame_permit: Option<OwnedSemaphorePermit> = None;
@@ -89,14 +98,24 @@ impl Reader<'_> {
             while let Some(frame) = frames.next_frame().map_err(CloseReason::Frame)? {
                 let arrived = Instant::now();
                 self.gate.open().await;
+                last = RequestId(last.0 + 1);
+                let (frame, is_last) = match &mut self.authenticator {
+                    Some(authenticator) if !authenticator.admits(&frame) => {
+                        queue_reply(*Box::pin(authenticator.reauthenticate(frame)).await, last, self.queue)?
+                    }
+                    _ => (frame, false),
+                };
                 let permit = reserve_memory(&self.memory.inbox, frame.len()).await;
                 frame_permit = None;
-                let raw_frame = self.session.keeps_frames().then(|| frame.clone());
-                let request = decode_request(frame).map_err(CloseReason::Request)?;
-                last = RequestId(last.0 + 1);
+                let (request, raw_frame) =
+                    decode_without_secrets(frame, self.session.keeps_frames()).map_err(CloseReason::Request)?;
                 self.arrivals.received(last, &request, arrived);
                 if !self.session.request(last, request, raw_frame, permit) {
                     return Err(CloseReason::DriverStopped);
+                }
+                if is_last {
+                    // The writer closes the connection after the response.
+                    return std::future::pending().await;
                 }
             }
             self.gate.open().await;
@@ -120,6 +139,19 @@ impl Reader<'_> {
             }
         }
     }
+}
+
+/// Gives the writer a reply of the SASL session. Returns the placeholder to pass to the broker as request `id`, and
+/// whether it is the last request of the connection.
+fn queue_reply(
+    reply: Reply,
+    id: RequestId,
+    queue: &mpsc::WeakUnboundedSender<Outgoing>,
+) -> Result<(Bytes, bool), CloseReason> {
+    let close = matches!(reply.outcome, Outcome::Failed(_));
+    let (response, placeholder) = reply.response.zip(reply.placeholder).ok_or(CloseReason::LoggedOut)?;
+    let sent = queue.upgrade().and_then(|queue| queue.send(Outgoing::Replace { id, response, close }).ok());
+    sent.map(|()| (placeholder, close)).ok_or(CloseReason::DriverStopped)
 }
 
 /// Returns how many bytes of the first frame in `buffer` are missing, or zero if its length prefix is incomplete. The

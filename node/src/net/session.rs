@@ -1,8 +1,10 @@
 //! Reports the lifecycle and the requests of a client connection to the driver.
 
 use bytes::Bytes;
+use tidelog_core::effect::Input;
 use tidelog_core::id::{ConnId, RequestId};
 use tidelog_core::kafka::Request;
+use tidelog_core::security::Identity;
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::inbox::{Inbox, Message};
@@ -16,8 +18,11 @@ pub(super) struct Session {
 }
 
 impl Session {
-    pub(super) fn open(conn: ConnId, peer: String, link: Link, inbox: Inbox) -> Self {
+    pub(super) fn open(conn: ConnId, peer: String, identity: Identity, link: Link, inbox: Inbox) -> Self {
         inbox.send(Message::Opened { conn, peer, link });
+        if identity != Identity::default() {
+            inbox.send(Message::Input(Input::Identified { conn, identity }));
+        }
         Self { conn, inbox }
     }
 

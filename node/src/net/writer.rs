@@ -1,6 +1,6 @@
 //! The writing half of a client connection: encodes responses and sends them with vectored writes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, IoSlice};
 use std::sync::Arc;
 
@@ -10,20 +10,21 @@ use tokio::sync::mpsc;
 use tokio::time::timeout;
 
 use super::timing::Completions;
-use crate::host::OwnedWriteHalf;
+use super::transport::WriteHalf;
 use crate::limits::{CONNECTION_STALLED_MAX, WRITE_BYTES};
 use crate::link::{Gate, Outgoing};
 
 /// Sends queued responses until [`Outgoing::Close`] arrives or the driver drops the link, then shuts down the socket.
 /// Returns true in the first case. Calls `flushed` once the responses before an [`Outgoing::Flush`] have been sent.
 pub(super) async fn run(
-    mut socket: OwnedWriteHalf,
+    mut socket: WriteHalf,
     mut queue: mpsc::UnboundedReceiver<Outgoing>,
     gate: Arc<Gate>,
     mut completions: Completions,
     flushed: impl Fn(),
 ) -> io::Result<bool> {
     let mut pending = Pending::default();
+    let mut replacements = BTreeMap::new();
     let mut closing = false;
     while !closing && let Some(first) = queue.recv().await {
         let mut next = Some(first);
@@ -31,18 +32,21 @@ pub(super) async fn run(
         let mut flush = false;
         while let Some(outgoing) = next {
             match outgoing {
-                Outgoing::Response { id, response } => {
+                Outgoing::Response { id, mut response } => {
+                    if let Some(replacement) = replacements.remove(&id) {
+                        (response, closing) = replacement;
+                    }
                     pending.extend(response.encode());
                     completions.responded(id, &response);
                     sent = Some((id, sent.map_or(1, |(_, count)| count + 1)));
                 }
                 Outgoing::Flush => flush = true,
-                Outgoing::Close => {
-                    closing = true;
-                    break;
+                Outgoing::Replace { id, response, close } => {
+                    replacements.insert(id, (response, close));
                 }
+                Outgoing::Close => closing = true,
             }
-            next = if pending.remaining() < WRITE_BYTES { queue.try_recv().ok() } else { None };
+            next = if !closing && pending.remaining() < WRITE_BYTES { queue.try_recv().ok() } else { None };
         }
         while pending.has_remaining() {
             let written = timeout(CONNECTION_STALLED_MAX, socket.write_buf(&mut pending)).await??;
@@ -50,6 +54,7 @@ pub(super) async fn run(
                 return Err(io::ErrorKind::WriteZero.into());
             }
         }
+        timeout(CONNECTION_STALLED_MAX, socket.flush()).await??;
         if let Some((last, count)) = sent {
             gate.sent(last, count);
         }
@@ -57,7 +62,7 @@ pub(super) async fn run(
             flushed();
         }
     }
-    socket.shutdown().await?;
+    timeout(CONNECTION_STALLED_MAX, socket.shutdown()).await??;
     Ok(closing)
 }
 

@@ -8,6 +8,7 @@ use tidelog_core::controller::describe::StartupSetting;
 use tidelog_core::id::{DirectoryId, NodeId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::mutants::Mutants;
+use tidelog_core::security::Endpoint;
 use tidelog_core::time::Duration;
 
 use super::bytes::{Malformed, Reader, put_bytes};
@@ -32,6 +33,7 @@ pub(super) fn put(out: &mut Vec<u8>, config: &Config, options: &Options, boot: &
     out.put_u32_le(newest_level.0);
     put_settings(out, settings);
     put_options(out, options);
+    put_later_options(out, options);
 }
 
 fn put_optional(out: &mut Vec<u8>, text: Option<&str>) {
@@ -69,6 +71,50 @@ fn take_options(r: &mut Reader) -> Result<Options, Malformed> {
     let setting = |r: &mut Reader| Ok((r.string()?, StartupSetting::new(take_optional(r)?, r.u8()?.cast_signed())));
     options.startup_settings = r.list(setting)?.into_iter().collect();
     Ok(options)
+}
+
+/// Writes the options that recordings from before feature level 7 lack.
+fn put_later_options(out: &mut Vec<u8>, options: &Options) {
+    let Options { transactions, listeners, security, .. } = options;
+    out.put_u64_le(transactions.timeout_max.0);
+    out.put_u64_le(transactions.id_expiration.0);
+    out.put_i32_le(transactions.log_partitions);
+    out.put_u16_le(transactions.log_replicas);
+    out.put_i32_le(transactions.log_segment_bytes);
+    out.put_i16_le(transactions.epoch_max);
+    out.put_u64_le(listeners.len() as u64);
+    for endpoint in listeners {
+        put_bytes(out, endpoint.listener.as_bytes());
+        put_bytes(out, endpoint.host.as_bytes());
+        out.put_u16_le(endpoint.port);
+    }
+    out.put_u8(security.authorizer.into());
+    out.put_u8(security.allow_if_no_acl.into());
+    out.put_u8(security.allow_without_authorizer.into());
+    out.put_u8(security.sasl.into());
+    out.put_u8(security.audit.into());
+    out.put_u64_le(security.super_users.len() as u64);
+    for principal in &security.super_users {
+        put_bytes(out, principal.as_bytes());
+    }
+}
+
+fn take_later_options(r: &mut Reader, options: &mut Options) -> Result<(), Malformed> {
+    let Options { transactions, listeners, security, .. } = options;
+    transactions.timeout_max = Duration(r.u64()?);
+    transactions.id_expiration = Duration(r.u64()?);
+    transactions.log_partitions = r.u32()?.cast_signed();
+    transactions.log_replicas = r.u16()?;
+    transactions.log_segment_bytes = r.u32()?.cast_signed();
+    transactions.epoch_max = r.u16()?.cast_signed();
+    *listeners = r.list(|r| Ok(Endpoint::new(r.string()?, r.string()?, r.u16()?)))?;
+    security.authorizer = r.bool()?;
+    security.allow_if_no_acl = r.bool()?;
+    security.allow_without_authorizer = r.bool()?;
+    security.sasl = r.bool()?;
+    security.audit = r.bool()?;
+    security.super_users = r.list(Reader::string)?.into_iter().collect();
+    Ok(())
 }
 
 fn put_settings(out: &mut Vec<u8>, settings: &Settings) {
@@ -197,7 +243,10 @@ pub(super) fn take(r: &mut Reader) -> Result<(Config, Options, Boot), Malformed>
         settings: take_settings(r)?,
         mutants: Mutants::default(),
     };
-    let options = take_options(r)?;
+    let mut options = take_options(r)?;
+    if !r.0.is_empty() {
+        take_later_options(r, &mut options)?;
+    }
     r.end()?;
     Ok((config, options, boot))
 }
@@ -273,14 +322,24 @@ mod tests {
         (options.offsets_segment_bytes, options.log_level) = (3, Some("WARN".to_owned()));
         options.startup_settings.insert("shown".to_owned(), StartupSetting::new(Some("4".to_owned()), 3));
         options.startup_settings.insert("hidden".to_owned(), StartupSetting::new(None, 0));
-        let (mut bytes, mut option_bytes) = (Vec::new(), Vec::new());
+        let earlier_options = options.clone();
+        options.transactions.log_partitions = 6;
+        options.listeners.push(Endpoint::new("SSL", "there", 7));
+        (options.security.authorizer, options.security.sasl) = (true, true);
+        options.security.super_users.insert("User:admin".to_owned());
+        let (mut bytes, mut option_bytes, mut later_bytes) = (Vec::new(), Vec::new(), Vec::new());
+        put_later_options(&mut later_bytes, &options);
         put(&mut bytes, &config, &options, &boot);
         put_options(&mut option_bytes, &options);
         let taken = take(&mut Reader(bytes.clone().into())).expect("the encoded config decodes");
         assert_eq!(format!("{taken:?}"), format!("{:?}", (config, options, boot)));
         for cut in 0..bytes.len() {
             let options = take(&mut Reader(bytes[..cut].to_vec().into())).ok().map(|(_, options, _)| options);
-            assert_eq!(options, (cut == bytes.len() - option_bytes.len()).then(Options::default), "truncated at {cut}");
+            let expected = match (bytes.len() - cut).checked_sub(later_bytes.len()) {
+                Some(0) => Some(earlier_options.clone()),
+                missing => (missing == Some(option_bytes.len())).then(Options::default),
+            };
+            assert_eq!(options, expected, "truncated at {cut}");
         }
     }
 }

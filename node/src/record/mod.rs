@@ -18,6 +18,9 @@
 //! | outcome | The number of effects and of events, and a digest of each list. |
 //!
 //! A crash can truncate a recording at any byte. Replay ignores an incomplete last entry.
+//!
+//! Requests lose their passwords and tokens before they are recorded. SCRAM verifiers cannot be removed from envelopes
+//! and disk reads, so a recording is deleted when the first one appears, unless the operator has allowed them.
 
 mod bytes;
 mod config;
@@ -28,11 +31,13 @@ mod replay;
 
 use std::fs::File;
 use std::io::{self, BufWriter, Write};
+use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use ::bytes::Bytes;
 use tidelog_core::broker::{Boot, Config, Options};
-use tidelog_core::effect::{Effects, Input};
+use tidelog_core::effect::{Effect, Effects, Input};
+use tidelog_core::kafka::RequestBody;
 use tidelog_core::time::Now;
 use tracing::warn;
 
@@ -55,13 +60,16 @@ pub(crate) struct Recorder {
     path: PathBuf,
     file: Option<BufWriter<File>>,
     entry: Vec<u8>,
+    /// Whether the recording is deleted when a SCRAM verifier appears.
+    pub(crate) forbids_verifiers: bool,
 }
 
 impl Recorder {
     /// Starts a recording in a new file. Fails if the file exists, to protect the recording of an earlier run.
     pub(crate) fn create(path: &Path, config: &Config, options: &Options, boot: &Boot) -> io::Result<Self> {
-        let file = BufWriter::with_capacity(BUFFER_BYTES, File::create_new(path)?);
-        let mut recorder = Self { path: path.to_owned(), file: Some(file), entry: Vec::new() };
+        let file = File::options().write(true).create_new(true).mode(0o600).open(path)?;
+        let file = BufWriter::with_capacity(BUFFER_BYTES, file);
+        let mut recorder = Self { path: path.to_owned(), file: Some(file), entry: Vec::new(), forbids_verifiers: true };
         config::put(&mut recorder.entry, config, options, boot);
         let file = recorder.file.as_mut().expect("the file was just created");
         header::Header::write(file)?;
@@ -71,20 +79,39 @@ impl Recorder {
 
     /// Records the input of the next step. For a request, `frame` must be its raw frame.
     pub(crate) fn input(&mut self, now: Now, input: &Input, frame: Option<&Bytes>) {
-        self.entry.clear();
-        input::put(&mut self.entry, now, input, frame);
-        self.write();
+        if let Input::Request { request, .. } = input
+            && matches!(&request.body, RequestBody::AlterUserScramCredentials(alter) if !alter.upsertions.is_empty())
+        {
+            self.found_verifier();
+        }
+        self.write(|entry| input::put(entry, now, input, frame));
     }
 
     /// Records the output of the step.
     pub(crate) fn outcome(&mut self, out: &Effects) {
-        self.entry.clear();
-        Outcome::of(out).put(&mut self.entry);
-        self.write();
+        if out.effects.iter().any(|effect| matches!(effect, Effect::Credentials(users) if !users.is_empty())) {
+            self.found_verifier();
+        }
+        self.write(|entry| Outcome::of(out).put(entry));
     }
 
-    fn write(&mut self) {
+    fn found_verifier(&mut self) {
+        if !std::mem::take(&mut self.forbids_verifiers) {
+            return;
+        }
+        // Discards the buffer, which a drop would write.
+        drop(self.file.take().map(BufWriter::into_parts));
+        let file = self.path.display();
+        match std::fs::remove_file(&self.path) {
+            Ok(()) => warn!(%file, "deleted the recording, which would hold SCRAM verifiers; see --record-verifiers"),
+            Err(error) => warn!(%file, %error, "stopped the recording, which may hold SCRAM verifiers; delete it"),
+        }
+    }
+
+    fn write(&mut self, put: impl FnOnce(&mut Vec<u8>)) {
         let Some(file) = &mut self.file else { return };
+        self.entry.clear();
+        put(&mut self.entry);
         if let Err(error) = write(file, &self.entry) {
             warn!(file = %self.path.display(), %error, "cannot write the recording; recording stopped");
             self.file = None;

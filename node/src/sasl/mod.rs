@@ -1,3 +1,11 @@
-//! The node's part of SASL. [`tidelog_core::sasl`] runs the protocol.
+//! What SASL needs from the node: users, signing keys and settings. [`tidelog_core::sasl`] runs the protocol.
 
+#[cfg_attr(madsim, path = "../simulated/jwks.rs")]
+mod jwks;
+#[cfg(not(madsim))]
+mod jwt;
 pub(crate) mod settings;
+mod users;
+
+pub(crate) use jwks::TokenVerifier;
+pub(crate) use users::UserTable;

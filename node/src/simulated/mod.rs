@@ -43,3 +43,24 @@ pub(crate) async fn run_blocking<T>(work: impl FnOnce() -> T) -> T {
 pub(crate) fn free_bytes(_: &std::path::Path) -> Option<u64> {
     None
 }
+
+/// Logins run as ordinary tasks, because a simulated machine has no threads.
+#[derive(Debug)]
+pub(crate) struct LoginThreads;
+
+impl LoginThreads {
+    pub(crate) fn start() -> std::io::Result<Self> {
+        Ok(Self)
+    }
+
+    pub(crate) fn count() -> usize {
+        1
+    }
+
+    pub(crate) fn spawn<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> tokio::task::JoinHandle<T> {
+        tokio::spawn(task)
+    }
+}

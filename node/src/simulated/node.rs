@@ -15,6 +15,7 @@ use crate::driver::{Driver, Ended, Machine};
 use crate::error::StartError;
 use crate::inbox::{Inbox, Message};
 use crate::metrics::Counters;
+use crate::net::ClientSocket;
 use crate::options::{Options, resolve};
 use crate::peer;
 use crate::tasks::{Bounds, NetworkTasks, Sockets};
@@ -42,7 +43,8 @@ pub async fn run<M: Machine>(
     machine: impl FnOnce(Config, Boot) -> M,
 ) -> Result<Ended, StartError> {
     let address = resolve("--listen", &options.listen)?;
-    let clients = Reserved::bind(address);
+    let clients =
+        vec![ClientSocket { socket: Reserved::bind(address), address, flag: "--listen", name: None, security: None }];
     let advertised = options.advertised(address)?;
     let admin = match &options.admin_listen {
         Some(listen) => Some(bind("--admin-listen", listen).await?),
@@ -52,7 +54,7 @@ pub async fn run<M: Machine>(
         Some(listen) => Some(bind("--peer-listen", &listen).await?),
         None => None,
     };
-    let sockets = Sockets { clients, address, peers, admin };
+    let sockets = Sockets { clients, client_limits: Default::default(), peers, admin };
 
     let boot = Boot { counter: dir.boot(), seed: u64::from_le_bytes(random()) };
     let (inbox, messages) = Inbox::new(options.record.is_some());

@@ -1,0 +1,94 @@
+//! Prepares what the client listeners of a node need: users, login threads, the audit log and sockets.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use tidelog_core::security::Endpoint;
+
+use crate::advertise::Advertise;
+use crate::audit::AuditFile;
+use crate::error::StartError;
+use crate::host::Reserved;
+use crate::listeners::{ListenerOptions, NetworkOptions};
+use crate::metrics::ClientCounters;
+use crate::net::{ClientSocket, ListenerSecurity, Logins};
+use crate::options::{Options, resolve};
+use crate::sasl::UserTable;
+
+/// A client listener of a running node.
+pub(crate) struct BoundListener {
+    pub(crate) options: ListenerOptions,
+    pub(crate) address: SocketAddr,
+    pub(crate) advertised: Advertise,
+}
+
+/// The default has no security settings.
+#[derive(Default)]
+pub(crate) struct ClientAccess {
+    pub(crate) users: Arc<UserTable>,
+    pub(crate) audit: Option<AuditFile>,
+    pub(crate) counters: Arc<ClientCounters>,
+    listeners: Vec<(ListenerOptions, Option<Arc<ListenerSecurity>>)>,
+}
+
+impl ClientAccess {
+    /// Reads the files that the settings name, and starts the threads that they need.
+    pub(crate) fn start(options: &Options, network: &NetworkOptions) -> Result<Self, String> {
+        let settings = &network.access;
+        let has_sasl = network.listeners.iter().any(|listener| listener.sasl.is_some());
+        if has_sasl && options.record.is_some() && !settings.record_verifiers {
+            return Err("cannot use --record with a SASL listener, because the recording would hold SCRAM verifiers, \
+                        which allow password guessing: remove --record, or add --record-verifiers"
+                .to_owned());
+        }
+        let users = Arc::new(UserTable::load(settings.bootstrap.as_ref())?);
+        let counters = Arc::default();
+        let audit =
+            settings.audit_file.as_ref().map(|file| AuditFile::start(file, Arc::clone(&counters))).transpose()?;
+        let logins = network.listeners.iter().any(is_secure).then(|| {
+            let audit = audit.as_ref().map(|file| Arc::clone(&file.queue));
+            Logins::start(Arc::clone(&users), settings.limits.clone(), audit, Arc::clone(&counters))
+        });
+        let logins = logins.transpose()?.map(Arc::new);
+        let mut listeners = Vec::new();
+        for listener in &network.listeners {
+            let logins = logins.clone().filter(|_| is_secure(listener));
+            let security = logins.map(|logins| ListenerSecurity::start(listener, logins)).transpose()?;
+            listeners.push((listener.clone(), security.map(Arc::new)));
+        }
+        Ok(Self { users, audit, counters, listeners })
+    }
+
+    /// Binds the client ports without listening on them. The default listener comes first.
+    pub(crate) fn bind(&self, node: &Options) -> Result<(Vec<BoundListener>, Vec<ClientSocket>), StartError> {
+        let mut listeners = self.listeners.clone();
+        if listeners.is_empty() {
+            let (name, listen, advertise) = ("PLAINTEXT".to_owned(), node.listen.clone(), node.advertise.clone());
+            listeners.push((ListenerOptions { name, listen, advertise, tls: None, sasl: None }, None));
+        }
+        let bound = listeners.into_iter().enumerate().map(|(index, (options, security))| {
+            let flag = if index == 0 { "--listen" } else { "listeners" };
+            let address = resolve(flag, &options.listen)?;
+            let socket = Reserved::bind(address).map_err(|error| StartError::listen(flag, address, error))?;
+            let address = socket.local_addr().expect("a bound socket has an address");
+            let (listen, advertise) = (options.listen.clone(), options.advertise.clone());
+            let advertised = Options { listen, advertise, ..Options::default() }.advertised(address)?;
+            let name = (index > 0 || security.is_some()).then(|| options.name.clone());
+            Ok((BoundListener { options, address, advertised }, ClientSocket { socket, address, flag, name, security }))
+        });
+        bound.collect()
+    }
+}
+
+/// Returns the endpoints that the broker registers: none if its only listener is a plaintext one.
+pub(crate) fn endpoints(listeners: &[BoundListener]) -> Vec<Endpoint> {
+    let endpoint = |it: &BoundListener| Endpoint::new(&it.options.name, &it.advertised.host, it.advertised.port);
+    match listeners {
+        [only] if !is_secure(&only.options) => Vec::new(),
+        _ => listeners.iter().map(endpoint).collect(),
+    }
+}
+
+fn is_secure(listener: &ListenerOptions) -> bool {
+    listener.tls.is_some() || listener.sasl.is_some()
+}
