@@ -18,6 +18,7 @@ use crate::inbox::{Inbox, Message};
 use crate::limits::HEALTH_REQUEST_BYTES_MAX;
 use crate::metrics::Scraper;
 use crate::net::{Acceptor, Port};
+use crate::tls::{HttpHandshaker, ServerTls, Stream};
 
 /// The response body when the driver does not respond in time.
 const UNRESPONSIVE: &str = "the broker is not responding";
@@ -27,7 +28,7 @@ const TRANSFER_MAX: Duration = Duration::from_secs(4);
 
 /// Takes over a connection whose request is for none of the [`ROUTES`], with the bytes that have been read. It gives
 /// the connection back if it has too many.
-pub(crate) type Fallback = Box<dyn Fn(TcpStream, &[u8]) -> Option<TcpStream> + Send + Sync>;
+pub(crate) type Fallback = Box<dyn Fn(Stream<TcpStream>, &[u8]) -> Option<Stream<TcpStream>> + Send + Sync>;
 
 /// A path that the admin port serves with GET.
 pub(crate) struct Route {
@@ -41,6 +42,7 @@ enum Handler {
     Liveness,
     Readiness,
     Metrics,
+    Peers,
 }
 
 pub(crate) const ROUTES: &[Route] = &[
@@ -56,18 +58,24 @@ pub(crate) const ROUTES: &[Route] = &[
         handler: Handler::Readiness,
     },
     Route { path: "/metrics", doc: "Returns the metrics in the Prometheus text format.", handler: Handler::Metrics },
+    Route {
+        path: "/peers",
+        doc: "Lists the open connections to and from other brokers, and whether each uses TLS.",
+        handler: Handler::Peers,
+    },
 ];
 
 /// Serves the admin port forever, with one request per connection and at most `connections_max` connections.
 pub(crate) async fn serve(
     socket: TcpListener,
+    tls: Option<ServerTls>,
     connections_max: usize,
     inbox: Inbox,
     port: watch::Receiver<Port>,
     scraper: Scraper,
     fallback: Arc<OnceLock<Fallback>>,
 ) {
-    let scraper = Arc::new(scraper);
+    let (scraper, handshaker) = (Arc::new(scraper), Arc::new(HttpHandshaker::new(tls)));
     let guard = Arc::new(Guard::new(socket.local_addr().ok(), Vec::new(), Vec::new()));
     let slots = Arc::new(Semaphore::new(connections_max));
     let mut acceptor = Acceptor::new(socket, "health checks");
@@ -75,8 +83,9 @@ pub(crate) async fn serve(
         let slot = Arc::clone(&slots).acquire_owned().await.expect("the semaphore is never closed");
         let (stream, peer) = acceptor.accept().await;
         let (guard, inbox, port, scraper) = (Arc::clone(&guard), inbox.clone(), port.clone(), Arc::clone(&scraper));
-        let fallback = Arc::clone(&fallback);
+        let (fallback, handshaker) = (Arc::clone(&fallback), Arc::clone(&handshaker));
         tokio::spawn(async move {
+            let Some(stream) = handshaker.accept(stream, peer).await else { return };
             if let Err(error) = handle_request(stream, &guard, &inbox, &port, &scraper, &fallback).await {
                 debug!(%peer, %error, "a request to the admin port failed");
             }
@@ -105,13 +114,14 @@ impl Handler {
                 inbox.query(Message::Ping).await.map(|()| "ok".to_owned()).ok_or_else(|| UNRESPONSIVE.to_owned())
             }
             Self::Readiness => readiness(inbox, port).await.map(|()| "ready".to_owned()),
+            Self::Peers => Ok(scraper.counters.peers.describe()),
             Self::Metrics => Ok(scraper.scrape().await.trim_end().to_owned()),
         }
     }
 }
 
 /// Reads the head of a request, or as much of it as the size limit allows.
-async fn read_request(stream: &mut TcpStream) -> io::Result<Vec<u8>> {
+async fn read_request(stream: &mut Stream<TcpStream>) -> io::Result<Vec<u8>> {
     let mut request = Vec::new();
     while !request.windows(4).any(|window| window == b"\r\n\r\n") {
         let space = HEALTH_REQUEST_BYTES_MAX - request.len();
@@ -133,7 +143,7 @@ fn header<'a>(request: &'a [u8], name: &str) -> Option<&'a [u8]> {
 
 /// Serves one request. Reading and writing have timeouts, and each handler limits its own wait for the driver.
 async fn handle_request(
-    mut stream: TcpStream,
+    mut stream: Stream<TcpStream>,
     guard: &Guard,
     inbox: &Inbox,
     port: &watch::Receiver<Port>,
@@ -172,5 +182,5 @@ async fn handle_request(
          {headers}Connection: close\r\n\r\n{text}\n"
     );
     timeout(TRANSFER_MAX, stream.write_all(response.as_bytes())).await??;
-    stream.shutdown().await
+    timeout(TRANSFER_MAX, stream.shutdown()).await?
 }

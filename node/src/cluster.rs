@@ -33,10 +33,10 @@ impl Cluster {
                 return Err(format!("the list has an empty entry: {example}"));
             }
             let (node, address) = item.split_once('@').ok_or_else(|| format!("`{item}` has no `@`: {example}"))?;
-            let node = node.parse().ok().filter(|node| (1..=i32::MAX as u32).contains(node));
+            let node = node.parse().ok().filter(|node| *node <= i32::MAX as u32);
             let node =
                 NodeId(node.ok_or_else(|| {
-                    format!("`{item}` does not start with a node ID from 1 to 2147483647: {example}")
+                    format!("`{item}` does not start with a node ID from 0 to 2147483647: {example}")
                 })?);
             let address = Advertise::parse(address).map_err(|why| format!("invalid address in `{item}`: {why}"))?;
             if let Some((other, _)) = voters.iter().find(|(_, known)| **known == address) {
@@ -103,9 +103,9 @@ mod tests {
             ("", "empty"),
             ("1@a:1,", "empty"),
             ("a:1", "no `@`"),
-            ("0@a:1", "node ID from 1"),
-            ("one@a:1", "node ID from 1"),
-            ("2147483648@a:1", "node ID from 1"),
+            ("-1@a:1", "node ID from 0"),
+            ("one@a:1", "node ID from 0"),
+            ("2147483648@a:1", "node ID from 0"),
             ("1@a", "HOST:PORT"),
             ("1@a:0", "HOST:PORT"),
             ("1@0.0.0.0:1", "connect to 0.0.0.0"),

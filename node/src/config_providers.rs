@@ -1,13 +1,37 @@
 //! Resolves config provider references (KIP-297): properties files, directories and environment variables.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::{env, fs, io};
 
-use tidelog_core::connect::{ProviderValues, Reference};
+use tidelog_core::connect::{ProviderValues, Providers, Reference, Settings};
 use tidelog_spi::definition::nearest;
 
 use crate::text_file::{self, FileError};
+
+const PROVIDERS: &str = "config.providers";
+const BUILT_IN: [(&str, &str); 3] =
+    [("file", "FileConfigProvider"), ("dir", "DirectoryConfigProvider"), ("env", "EnvVarConfigProvider")];
+
+/// Resolves the references in the operator's own settings, where `file`, `dir` and `env` need not be declared.
+pub(crate) fn resolve(properties: &mut BTreeMap<String, String>) -> Result<(), String> {
+    let declared = properties.get(PROVIDERS).into_iter().flat_map(|list| list.split(',')).map(str::trim);
+    let names: Vec<&str> = declared.chain(BUILT_IN.map(|(name, _)| name)).collect();
+    let mut settings = Settings::default();
+    BUILT_IN.iter().for_each(|(name, class)| settings.set(&format!("{PROVIDERS}.{name}.class"), class));
+    // As in Kafka, other text in `${...}` is literal. It may be part of a password.
+    let has_reference = |value: &str| names.iter().any(|name| value.contains(&format!("${{{name}:")));
+    for (key, value) in properties.iter().filter(|(key, value)| key.starts_with(PROVIDERS) || has_reference(value)) {
+        settings.set(key, value);
+    }
+    settings.set(PROVIDERS, &names.join(","));
+    let mut providers = Providers::read(&settings)?;
+    providers.set_values(look_up(settings.references(&providers)));
+    settings.resolve(&providers)?;
+    let resolved = settings.all().filter(|(key, _)| !key.starts_with(PROVIDERS));
+    properties.extend(resolved.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    Ok(())
+}
 
 /// Reads the current value of each reference.
 pub(crate) fn look_up(references: BTreeSet<Reference>) -> ProviderValues {

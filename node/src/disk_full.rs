@@ -7,22 +7,29 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
+use rustls::{ServerConnection, StreamOwned};
 use tracing::warn;
 
 use crate::data_dir::DiskFull;
 use crate::limits::{DISK_FULL_LOG_INTERVAL, DISK_FULL_POLL_INTERVAL, HEALTH_REQUEST_BYTES_MAX};
+use crate::tls::ServerTls;
 
 /// The read and write timeout of a health check connection.
 const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(200);
 const ACCEPT_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Waits between attempts to open the data directory, and rate-limits the warnings.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct DiskFullWaiter {
     last_warning: Option<Instant>,
+    admin_tls: Option<ServerTls>,
 }
 
 impl DiskFullWaiter {
+    pub(crate) fn new(admin_tls: Option<ServerTls>) -> Self {
+        Self { last_warning: None, admin_tls }
+    }
+
     /// Blocks for one retry interval, and serves health checks on `admin`, which must be non-blocking.
     pub(crate) fn wait(&mut self, admin: Option<&TcpListener>, disk_full: &DiskFull) {
         if self.last_warning.is_none_or(|last_warning| last_warning.elapsed() >= DISK_FULL_LOG_INTERVAL) {
@@ -33,17 +40,22 @@ impl DiskFullWaiter {
         while Instant::now() < until {
             match admin.map(TcpListener::accept) {
                 // A failed health check connection does not affect startup.
-                Some(Ok((stream, _))) => drop(respond(stream, disk_full)),
+                Some(Ok((stream, _))) => drop(serve(stream, self.admin_tls.as_ref(), disk_full)),
                 Some(Err(_)) | None => std::thread::sleep(ACCEPT_POLL_INTERVAL),
             }
         }
     }
 }
 
-fn respond(mut stream: TcpStream, disk_full: &DiskFull) -> std::io::Result<()> {
+fn serve(stream: TcpStream, tls: Option<&ServerTls>, disk_full: &DiskFull) -> std::io::Result<()> {
     stream.set_nonblocking(false)?;
     stream.set_read_timeout(Some(HEALTH_CHECK_TIMEOUT))?;
     stream.set_write_timeout(Some(HEALTH_CHECK_TIMEOUT))?;
+    let Some(tls) = tls else { return respond(stream, disk_full) };
+    respond(StreamOwned::new(ServerConnection::new(tls.config()).map_err(std::io::Error::other)?, stream), disk_full)
+}
+
+fn respond(mut stream: impl Read + Write, disk_full: &DiskFull) -> std::io::Result<()> {
     let mut request = [0; HEALTH_REQUEST_BYTES_MAX];
     let mut read = 0;
     while read < request.len() && !request[..read].windows(4).any(|window| window == b"\r\n\r\n") {
@@ -59,5 +71,6 @@ fn respond(mut stream: TcpStream, disk_full: &DiskFull) -> std::io::Result<()> {
     };
     let length = text.len() + 1;
     let head = "Content-Type: text/plain; charset=utf-8\r\nConnection: close";
-    stream.write_all(format!("HTTP/1.1 {code}\r\n{head}\r\nContent-Length: {length}\r\n\r\n{text}\n").as_bytes())
+    stream.write_all(format!("HTTP/1.1 {code}\r\n{head}\r\nContent-Length: {length}\r\n\r\n{text}\n").as_bytes())?;
+    stream.flush()
 }

@@ -215,7 +215,9 @@ impl StartError {
             Self::OtherNode { found, .. } => {
                 return write!(f, "start with --node-id {found}, or choose another directory with --data-dir");
             }
-            Self::NeedsAdvertise { .. } => "add --advertise HOST:PORT with an address that clients can reach",
+            Self::NeedsAdvertise { .. } => {
+                "add --advertise HOST:PORT or advertised.listeners, with an address that clients can reach"
+            }
             Self::NotListed { .. } => "add it to the list on every broker, or set --node-id to an ID in the list",
             Self::NeedsCluster { .. } => {
                 "list the voters with --cluster 1@HOST:PORT,2@HOST:PORT,3@HOST:PORT, or remove --peer-listen"

@@ -48,7 +48,8 @@
 //! | [`cli`] | The command line. |
 //!
 //! With `--cfg madsim`, nodes run on simulated machines. The `simulated` module then replaces `server` and the
-//! operating system interface, and `cli`, `connect` and the web console are left out. All other code is the same.
+//! operating system interface, and `cli`, `connect`, `kafka_settings`, TLS and the web console are left out. All other
+//! code is the same.
 
 pub mod advertise;
 pub mod client;
@@ -57,6 +58,7 @@ pub mod data_dir;
 pub mod disk;
 pub mod driver;
 pub mod error;
+#[cfg(not(madsim))]
 pub mod kafka_settings;
 pub mod limits;
 pub mod options;

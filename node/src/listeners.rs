@@ -2,7 +2,7 @@
 
 use crate::advertise::Advertise;
 use crate::sasl::settings::{AccessSettings, SaslSettings};
-use crate::tls::ServerTls;
+use crate::tls::{PeerTls, ServerTls};
 
 /// The default is one plaintext listener.
 #[derive(Clone, Debug, Default)]
@@ -11,6 +11,16 @@ pub(crate) struct NetworkOptions {
     /// [`Options`](crate::options::Options). If there are none, those addresses describe a plaintext listener.
     pub(crate) listeners: Vec<ListenerOptions>,
     pub(crate) access: AccessSettings,
+    pub(crate) peer_tls: Option<PeerTls>,
+    pub(crate) admin_tls: Option<ServerTls>,
+}
+
+impl NetworkOptions {
+    /// The TLS configuration of every port that has one.
+    pub(crate) fn certificates(&self) -> Vec<ServerTls> {
+        let clients = self.listeners.iter().filter_map(|listener| listener.tls.as_ref());
+        clients.chain(self.peer_tls.as_ref().map(|tls| &tls.server)).chain(&self.admin_tls).cloned().collect()
+    }
 }
 
 /// A client listener.

@@ -20,7 +20,7 @@ use crate::record::Recorder;
 /// The startup options of a node. [`Options::default`] matches the defaults of the command line.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Options {
-    /// The broker's ID, 1 or greater.
+    /// The broker's ID.
     pub node: NodeId,
     /// The client listen address, as `HOST:PORT`. Port 0 picks a free port.
     pub listen: String,

@@ -46,6 +46,7 @@ use crate::options::{Options, resolve};
 use crate::peer;
 use crate::tasks::{Bounds, NetworkTasks, Sockets};
 use crate::thread::drive;
+use crate::tls::ServerTls;
 
 pub use crate::driver::Ended;
 
@@ -54,6 +55,7 @@ pub struct Server {
     /// The first is the default listener.
     listeners: Vec<BoundListener>,
     admin: Option<SocketAddr>,
+    admin_tls: Option<ServerTls>,
     peer: Option<SocketAddr>,
     inbox: Inbox,
     fd_budget: FdBudget,
@@ -141,7 +143,7 @@ fn start_machine<M: Machine>(
     let admin_address = admin.as_ref().map(local_address);
     let peer_socket = options.listen_for_peers()?.map(|listen| bind("--peer-listen", &listen)).transpose()?;
     let peer_address = peer_socket.as_ref().map(local_address);
-    let mut waiter = DiskFullWaiter::default();
+    let mut waiter = DiskFullWaiter::new(network.admin_tls.clone());
     let directory =
         DataDir::open_waiting_for_space(&options.data_dir, options.node, |why| waiter.wait(admin.as_ref(), why))?;
 
@@ -151,10 +153,12 @@ fn start_machine<M: Machine>(
     let report = TimedReport { inbox: inbox.clone(), durations: Arc::clone(&syncs) };
     let disk = Disk::start(directory.path(), fd_budget.data, report).map_err(thread_error)?;
     let disk_space_task = report_disk_space(directory.path(), inbox.clone());
-    let counters = Counters { disk: Arc::clone(disk.counts()), syncs, clients: access.counters, ..Counters::default() };
+    let tls = network.certificates();
+    let counters =
+        Counters { disk: Arc::clone(disk.counts()), syncs, clients: access.counters, tls, ..Counters::default() };
     let compute = Compute::start(&inbox).map_err(thread_error)?;
     let config = options.config(directory.directory(), &listeners[0].advertised);
-    describe_node(options, &mut broker, listeners[0].address, peer_address);
+    describe_node(options, &mut broker, &listeners, peer_address);
     let recorder = options.recorder(&config, &broker, &directory.boot())?;
     let machine = machine(config, broker, &directory);
     let (peers, links) = peer::queues(options.node, directory.directory(), options.cluster.as_ref());
@@ -178,6 +182,8 @@ fn start_machine<M: Machine>(
         client_limits: network.access.limits,
         peers: peer_socket.map(register).transpose()?,
         admin: admin.map(register).transpose()?,
+        peer_tls: network.peer_tls,
+        admin_tls: network.admin_tls.clone(),
     };
     let tasks = NetworkTasks::open(sockets, open_port, links, &inbox, counters, bounds(&fd_budget));
     drop(entered);
@@ -186,6 +192,7 @@ fn start_machine<M: Machine>(
     Ok(Server {
         listeners,
         admin: admin_address,
+        admin_tls: network.admin_tls,
         peer: peer_address,
         inbox,
         fd_budget,
@@ -209,6 +216,11 @@ impl Server {
     /// The address of the port for health checks and metrics, if one is configured.
     pub fn admin_address(&self) -> Option<SocketAddr> {
         self.admin
+    }
+
+    /// The TLS configuration of the admin port, if it serves HTTPS.
+    pub(crate) fn admin_tls(&self) -> Option<&ServerTls> {
+        self.admin_tls.as_ref()
     }
 
     /// The address of the inter-broker port, if the node has one.

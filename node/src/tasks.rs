@@ -18,6 +18,7 @@ use crate::metrics::{Counters, Scraper};
 use crate::net::{ClientSocket, Listener, Port, RequestMemory, Slots};
 use crate::peer::Links;
 use crate::sasl::settings::ConnectionLimits;
+use crate::tls::{PeerTls, ServerTls};
 
 /// The sockets that a node listens on.
 pub(crate) struct Sockets {
@@ -25,6 +26,8 @@ pub(crate) struct Sockets {
     pub(crate) client_limits: ConnectionLimits,
     pub(crate) peers: Option<TcpListener>,
     pub(crate) admin: Option<TcpListener>,
+    pub(crate) peer_tls: Option<PeerTls>,
+    pub(crate) admin_tls: Option<ServerTls>,
 }
 
 /// The node's connection and memory limits.
@@ -94,12 +97,20 @@ impl NetworkTasks {
             port: sender,
         };
         let listener = tokio::spawn(listener.run());
-        let links = links.run(sockets.peers, inbox, bounds.peers, bounds.peer_inbox_bytes, &counters.peers_refused);
+        let links = links.run(
+            sockets.peers,
+            sockets.peer_tls.as_ref(),
+            inbox,
+            bounds.peers,
+            bounds.peer_inbox_bytes,
+            &counters,
+        );
         let console = Arc::default();
         if let Some(admin) = sockets.admin {
             let scraper = Scraper::new(inbox.clone(), counters, slots.capacity);
             tokio::spawn(admin::serve(
                 admin,
+                sockets.admin_tls,
                 bounds.health,
                 inbox.clone(),
                 port.clone(),

@@ -74,14 +74,14 @@ fn a_flag_wins_over_a_setting_and_that_over_the_file() {
     assert_eq!((options.node.0, options.defaults.partitions, options.groups.size_max), (7, 4, 5));
     assert_eq!(options.data_dir.to_str(), Some("/from-flag"));
     let sentence = refused(&["--config-file", file, "--config", "ssl.keystore.location=/k"]);
-    assert!(sentence.contains("does not support TLS, SASL or ACLs"), "{sentence}");
+    assert!(sentence.contains("has no effect without a TLS listener"), "{sentence}");
     assert!(refused(&["--config-file", "/nowhere"]).contains("could not read /nowhere"));
 }
 
 #[test]
 fn flags_that_make_no_sense_are_refused() {
     for flags in [
-        ["--node-id", "0"],
+        ["--node-id", "-1"],
         ["--node-id", "2147483648"],
         ["--node-id", "one"],
         ["--advertise", "here"],

@@ -15,6 +15,7 @@ mod few_files;
 mod file_rotation;
 mod flags;
 mod health;
+mod listeners;
 mod log_format;
 mod metrics;
 mod open_port;

@@ -49,7 +49,7 @@ pub struct WorkerConfig {
     pub overrides: Overrides,
 }
 
-/// The address and credentials of the REST API.
+/// The address and credentials of the REST API. The host must serve TLS if `listeners` starts with `https://`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Listener {
     /// The host to bind.
@@ -76,19 +76,22 @@ impl Listener {
         let Some(text) = settings.get("listeners") else {
             return Ok(Self { host: "127.0.0.1".to_owned(), port: 8083, is_default: true, account });
         };
-        let hint = "specify one listener as http://HOST:PORT";
+        let hint = "specify one listener as http://HOST:PORT or https://HOST:PORT";
         if text.contains(',') {
             return Err(format!("listeners={text} has more than one listener: {hint}"));
         }
         let lower = text.to_lowercase();
         let address = lower
             .strip_prefix("http://")
+            .or_else(|| lower.strip_prefix("https://"))
             .ok_or_else(|| format!("listeners={text} uses an unsupported protocol: {hint}"))?;
         let (host, port) = address.rsplit_once(':').ok_or_else(|| format!("listeners={text} has no port: {hint}"))?;
         let port = port.parse().map_err(|_| format!("listeners={text} has an invalid port: {hint}"))?;
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let is_loopback = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
-        if !is_loopback && settings.get(AUTH).is_none() {
+        let requires_certificate = lower.starts_with("https://")
+            && settings.get("listeners.https.ssl.client.auth").is_some_and(|it| it.eq_ignore_ascii_case("required"));
+        if !is_loopback && !requires_certificate && settings.get(AUTH).is_none() {
             return Err(format!(
                 "listeners={text} would expose the REST API to other hosts without authentication: add \
                      {AUTH}=USER:PASSWORD, or {AUTH}=none to allow this"

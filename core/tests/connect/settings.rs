@@ -133,7 +133,7 @@ fn a_worker_that_would_need_others_or_secrets_is_refused() {
         ("bootstrap.servers=localhost", "expected HOST:PORT"),
         ("bootstrap.servers=,", "bootstrap.servers is empty"),
         ("offset.flush.interval.ms=soon", "must be an integer"),
-        ("listeners=https://localhost:8443", "specify one listener as http://"),
+        ("listeners=ftp://localhost:8443", "specify one listener as http://"),
         ("listeners=http://:8083", "tidelog.rest.auth=none"),
         ("listeners=http://:8083", "tidelog.rest.auth=USER:PASSWORD"),
         ("listeners=http://:8083\ntidelog.rest.auth=geheim", "must be none or USER:PASSWORD"),

@@ -82,7 +82,8 @@ impl ConsoleArgs {
         server.start_console(settings, reachable(server.address())).map_err(|error| {
             format!("could not start the console ({error}): check the limits on threads, or pass --console off")
         })?;
-        let url = format!("http://{}", reachable(address));
+        let scheme = if server.admin_tls().is_some() { "https" } else { "http" };
+        let url = format!("{scheme}://{}", reachable(address));
         info!("the console is at {url}");
         Ok(Some(url))
     }

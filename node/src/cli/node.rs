@@ -20,8 +20,9 @@ use crate::connect::{EmbeddedWorker, Plan};
 use crate::console::Worker;
 use crate::error::StartError;
 use crate::kafka_settings::{self, KafkaSettings, ParsedSettings};
+use crate::listeners::NetworkOptions;
 use crate::options::Options;
-use crate::server::{self, Server};
+use crate::server::{self, NetworkStartError, Server};
 
 /// How long a starting node waits before it logs why it is not ready.
 const NOT_READY_LOG_DELAY: Duration = Duration::from_secs(1);
@@ -32,7 +33,7 @@ const NOT_READY_LOG_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, Args)]
 pub struct NodeArgs {
     /// Set this broker's ID (Kafka: node.id) [default: 1]
-    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u32).range(1..=i64::from(i32::MAX)))]
+    #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u32).range(0..=i64::from(i32::MAX)))]
     pub node_id: Option<u32>,
     /// Listen for clients on this address; port 0 picks a free port [default: 127.0.0.1:9092]
     #[arg(long, value_name = "HOST:PORT")]
@@ -63,6 +64,10 @@ pub struct NodeArgs {
     /// Read broker settings from a Kafka `server.properties` file; flags override them [default: none]
     #[arg(long, value_name = "FILE")]
     pub config_file: Option<PathBuf>,
+    /// Read broker settings from KAFKA_* environment variables, as the apache/kafka image does; they override the file
+    /// [default: off]
+    #[arg(long)]
+    pub config_env: bool,
     /// Set one broker setting by its Kafka name, overriding the file; can be repeated [default: none]
     #[arg(long = "config", value_name = "KEY=VALUE", value_parser = key_value)]
     pub configs: Vec<(String, String)>,
@@ -80,45 +85,69 @@ pub struct NodeArgs {
     /// Record every input of this broker to a new file for `tidelog replay`; the file grows quickly [default: none]
     #[arg(long, value_name = "FILE")]
     pub record: Option<PathBuf>,
+    /// Allow the recording to contain SCRAM verifiers, from which passwords can be guessed [default: off]
+    #[arg(long, requires = "record")]
+    pub record_verifiers: bool,
 }
 
 impl TryFrom<NodeArgs> for Options {
     type Error = String;
 
-    /// Flags override `--config`, which overrides `--config-file`.
+    /// Flags override `--config`, which overrides `--config-env` and then `--config-file`. Like
+    /// [`KafkaSettings::options`], this rejects security settings.
     fn try_from(args: NodeArgs) -> Result<Self, String> {
-        let settings = args.settings()?;
-        args.into_options(&settings)
+        let ParsedSettings { options, unused } = args.settings()?.options()?;
+        kafka_settings::log_unused(&unused);
+        Ok(args.apply_flags(options))
     }
 }
 
 impl NodeArgs {
-    /// Returns the settings from `--config-file` and `--config`.
+    /// Returns the settings from `--config-file`, `--config-env` and `--config`.
     fn settings(&self) -> Result<KafkaSettings, String> {
         let mut settings = self.config_file.as_deref().map(KafkaSettings::read).transpose()?.unwrap_or_default();
+        if self.config_env {
+            settings.read_environment(std::env::vars_os())?;
+        }
         self.configs.iter().for_each(|(key, value)| settings.set(key, value));
+        settings.resolve_references()?;
+        if self.config_env {
+            settings.derive_listeners(self.listen.is_some())?;
+        }
+        settings.check_security_keys()?;
         Ok(settings)
     }
 
     /// Returns the broker's options. Their startup settings reflect the flags too.
     fn broker_options(&self, mut settings: KafkaSettings) -> Result<broker::Options, String> {
+        if let Some(auto_create) = self.auto_create {
+            settings.set("auto.create.topics.enable", &auto_create.to_string());
+        }
+        let mut broker = settings.broker_options()?;
         // The broker reports these from the values in effect, so it is enough to remove the overridden ones.
         let overridden = [
             ("listeners", self.listen.is_some() || self.peer_listen.is_some()),
             ("advertised.listeners", self.advertise.is_some()),
             ("controller.quorum.voters", self.cluster.is_some()),
         ];
-        overridden.into_iter().filter(|(_, is_overridden)| *is_overridden).for_each(|(key, _)| settings.remove(key));
-        if let Some(auto_create) = self.auto_create {
-            settings.set("auto.create.topics.enable", &auto_create.to_string());
-        }
-        settings.broker_options()
+        broker.startup_settings.retain(|key, _| !overridden.contains(&(key, true)));
+        Ok(broker)
     }
 
-    fn into_options(self, settings: &KafkaSettings) -> Result<Options, String> {
-        let ParsedSettings { options, unused } = settings.options()?;
+    fn into_options(self) -> Result<(Options, broker::Options, NetworkOptions), String> {
+        let (settings, record_verifiers) = (self.settings()?, self.record_verifiers);
+        let broker = self.broker_options(settings.clone())?;
+        let ParsedSettings { options, unused } = settings.node_options()?;
+        let mut options = self.apply_flags(options);
+        let mut network = settings.network_options(&mut options)?;
+        network.access.record_verifiers = record_verifiers;
+        // This comes last, because the lines of an inline private key that lack a final `\` look like unknown keys.
         kafka_settings::log_unused(&unused);
-        Ok(Options {
+        Ok((options, broker, network))
+    }
+
+    fn apply_flags(self, options: Options) -> Options {
+        Options {
             node: self.node_id.map_or(options.node, NodeId),
             listen: self.listen.unwrap_or(options.listen),
             advertise: self.advertise.or(options.advertise),
@@ -133,7 +162,7 @@ impl NodeArgs {
             retention_look_every: options.retention_look_every,
             groups: options.groups,
             record: self.record,
-        })
+        }
     }
 }
 
@@ -142,11 +171,9 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     let mut connectors =
         args.connect.split_first().map(|(worker, connectors)| Plan::read(worker, connectors)).transpose()?;
     let (console, accounts, mut hosts) = (args.console.clone(), args.console.accounts()?, args.http_hosts.clone());
-    let settings = args.settings()?;
-    let broker = args.broker_options(settings.clone())?;
-    let options = args.into_options(&settings)?;
+    let (options, broker, network) = args.into_options()?;
     let wants_admin_port = console.is_enabled() && connectors.as_ref().is_none_or(|it| it.rest_port() != DEFAULT_PORT);
-    let server = start(&options, broker, wants_admin_port).map_err(|error| error.to_string())?;
+    let server = start(&options, broker, network, wants_admin_port).map_err(|error| error.to_string())?;
     hosts.push(server.advertised().host.clone());
     if let Some(plan) = &mut connectors {
         plan.allow_http_hosts(hosts.clone());
@@ -180,22 +207,27 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
 }
 
 /// Starts the broker. With `wants_admin_port`, a single-node cluster gets the default admin port if that is free.
-fn start(options: &Options, broker: broker::Options, wants_admin_port: bool) -> Result<Server, StartError> {
+fn start(
+    options: &Options,
+    broker: broker::Options,
+    network: NetworkOptions,
+    wants_admin_port: bool,
+) -> Result<Server, NetworkStartError> {
     let is_client_port = options.listen.ends_with(&format!(":{DEFAULT_PORT}"));
     if wants_admin_port && options.cluster.is_none() && options.admin_listen.is_none() && !is_client_port {
         let with_default = Options { admin_listen: Some(format!("127.0.0.1:{DEFAULT_PORT}")), ..options.clone() };
-        match server::start_with_broker_options(&with_default, broker.clone()) {
-            Err(StartError::PortInUse { flag, address } | StartError::NoListen { flag, address, .. })
-                if flag == "--admin-listen" =>
-            {
-                let server = server::start_with_broker_options(options, broker)?;
+        match server::start_with_network(&with_default, broker.clone(), network.clone()) {
+            Err(NetworkStartError::Start(
+                StartError::PortInUse { flag, address } | StartError::NoListen { flag, address, .. },
+            )) if flag == "--admin-listen" => {
+                let server = server::start_with_network(options, broker, network)?;
                 info!("running without the console, because {address} is not free: choose another with --admin-listen");
                 return Ok(server);
             }
             result => return result,
         }
     }
-    server::start_with_broker_options(options, broker)
+    server::start_with_network(options, broker, network)
 }
 
 /// Starts a Connect worker in this process, as a client of `server`. Also returns the console's client for it.
@@ -233,8 +265,12 @@ fn wait_ready(server: &Server) -> bool {
 fn banner(server: &Server, options: &Options, console_url: Option<&str>) -> String {
     let program = quoted(&std::env::args().next().unwrap_or_else(|| "tidelog".to_owned()));
     let address = server.advertised();
-    let server_flag =
+    let mut server_flag =
         if address.to_string() == "127.0.0.1:9092" { String::new() } else { format!(" --bootstrap-server {address}") };
+    let default = &server.listeners()[0].options;
+    if default.tls.is_some() || default.sasl.is_some() {
+        server_flag.push_str(" --command-config client.properties");
+    }
     let summary = format!(
         "tidelog {} listens on {}, data in {}",
         env!("CARGO_PKG_VERSION"),
@@ -253,6 +289,11 @@ fn banner(server: &Server, options: &Options, console_url: Option<&str>) -> Stri
     ];
     for line in lines {
         writeln!(text, "  {line}").expect("writing to a String cannot fail");
+    }
+    if server.listeners().len() > 1 {
+        let all: Vec<_> =
+            server.listeners().iter().map(|it| format!("{}://{}", it.options.name, it.advertised)).collect();
+        writeln!(text, "\nAdvertised listeners: {}", all.join(", ")).expect("writing to a String cannot fail");
     }
     if let Some(url) = console_url {
         writeln!(text, "\nWeb console: {url}").expect("writing to a String cannot fail");

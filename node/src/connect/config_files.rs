@@ -32,7 +32,8 @@ pub(super) fn read_worker(file: &Path) -> Result<(WorkerConfig, Settings), Strin
     unused.retain(|key| !security::is_setting(key));
     unused.retain(|key| {
         let Some(suggestion) = WorkerConfig::nearest_key(key) else {
-            return ![super::ADVERTISED_HOST, super::ADVERTISED_PORT].contains(&key.as_str());
+            return ![super::ADVERTISED_HOST, super::ADVERTISED_PORT].contains(&key.as_str())
+                && !key.starts_with(super::https::PREFIX);
         };
         warn!("{}: {key} is unknown and will be ignored; did you mean {suggestion}?", file.display());
         false

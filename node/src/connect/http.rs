@@ -14,15 +14,16 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use tidelog_core::connect::{BODY_BYTES_MAX, RestRequest, RestResponse};
-use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info};
 
+use super::https::RestListener;
 use super::loggers;
 use super::plugin::Checker;
 use crate::http_guard::{Guard, RESPONSE_HEADERS, Refusal};
 use crate::metrics::connect;
 use crate::metrics::worker::WorkerScraper;
+use crate::tls::ServerTls;
 
 /// Marks a response that may be out of date.
 const STALE_HEADER: &str = "tidelog-stale";
@@ -48,11 +49,17 @@ pub(super) fn bind(host: &str, port: u16) -> io::Result<Bound> {
 }
 
 /// Serves the requests that `guard` admits, until the task is aborted.
-pub(super) async fn serve(bound: Bound, backend: Backend, scraper: WorkerScraper, guard: Guard) {
+pub(super) async fn serve(
+    bound: Bound,
+    tls: Option<ServerTls>,
+    backend: Backend,
+    scraper: WorkerScraper,
+    guard: Guard,
+) {
     let router = Router::new().route("/metrics", get(metrics).with_state(scraper));
     let router = router.fallback(handle).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
     let router = router.layer(from_fn_with_state(Arc::new(guard), apply_guard)).with_state(backend);
-    let served = match TcpListener::from_std(bound) {
+    let served = match RestListener::new(bound, tls) {
         Ok(listener) => axum::serve(listener, router).await,
         Err(error) => Err(error),
     };

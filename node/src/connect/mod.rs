@@ -5,6 +5,7 @@
 mod config_files;
 mod files;
 mod http;
+mod https;
 mod loggers;
 mod offsets_file;
 pub(crate) mod plugin;
@@ -37,6 +38,7 @@ use crate::config_providers;
 use crate::host::random;
 use crate::http_guard::Guard;
 use crate::metrics::worker::{Scrapes, WorkerScraper};
+use crate::tls::ServerTls;
 
 /// The worker setting that names the host under which clients reach the REST API.
 const ADVERTISED_HOST: &str = "rest.advertised.host.name";
@@ -55,6 +57,7 @@ pub struct Plan {
     http_accounts: Vec<String>,
     /// The host and the port in the worker's ID, if they differ from those of the listener.
     advertised: [Option<String>; 2],
+    rest_tls: Option<ServerTls>,
 }
 
 impl Plan {
@@ -88,6 +91,7 @@ impl Plan {
             connectors: known,
             http_hosts,
             http_accounts: Vec::new(),
+            rest_tls: https::load(&settings).map_err(|why| in_file(file, why))?,
             advertised,
         })
     }
@@ -140,7 +144,8 @@ impl Plan {
         match http::bind(host, *port) {
             Ok(bound) => {
                 let name = bound.local_addr().map_or_else(|_| format!("{host}:{port}"), |address| address.to_string());
-                info!("the REST API is listening on http://{name}");
+                let scheme = if self.rest_tls.is_some() { "https" } else { "http" };
+                info!("the REST API is listening on {scheme}://{name}");
                 let name = self.worker_id(&name);
                 Ok((Some(bound), name))
             }
@@ -201,7 +206,7 @@ impl Plan {
             let hosts = self.http_hosts.into_iter().chain([host]).collect();
             let accounts = account.map_or(self.http_accounts, |Secret(account)| vec![account]);
             let guard = Guard::new(bound.local_addr().ok(), accounts, hosts);
-            (bound, guard)
+            (bound, guard, self.rest_tls)
         });
         let (scraper, scrapes) = WorkerScraper::new();
         Ok(Prepared { worker, security: self.security, file, rest, scraper, scrapes, _lock: lock })
@@ -213,7 +218,7 @@ pub struct Prepared {
     worker: Worker,
     security: Arc<WorkerSecurity>,
     file: PathBuf,
-    rest: Option<(TcpListener, Guard)>,
+    rest: Option<(TcpListener, Guard, Option<ServerTls>)>,
     pub(crate) scraper: WorkerScraper,
     scrapes: Scrapes,
     /// Keeps other workers from using the offsets file.
@@ -224,6 +229,11 @@ impl Prepared {
     /// The address of the REST API, if the worker has one.
     pub(crate) fn rest_address(&self) -> Option<SocketAddr> {
         self.rest.as_ref()?.0.local_addr().ok()
+    }
+
+    /// The TLS configuration of the REST API, if it serves HTTPS.
+    pub(crate) fn rest_tls(&self) -> Option<&ServerTls> {
+        self.rest.as_ref()?.2.as_ref()
     }
 
     /// Runs the worker until `stop` completes and the worker has shut down. A distributed worker also shuts down, and
@@ -239,8 +249,9 @@ impl Prepared {
         let (outbox, inbox) = mpsc::unbounded_channel();
         let (request_sender, requests) = mpsc::unbounded_channel();
         let (checker, check_queries) = plugin::Checker::new();
-        let serve =
-            |(bound, guard)| tokio::spawn(http::serve(bound, (request_sender.clone(), checker), self.scraper, guard));
+        let serve = |(bound, guard, tls)| {
+            tokio::spawn(http::serve(bound, tls, (request_sender.clone(), checker), self.scraper, guard))
+        };
         let rest = self.rest.map(serve);
         let host = Host {
             worker: self.worker,

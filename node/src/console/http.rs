@@ -26,6 +26,7 @@ use super::problem::Problem;
 use super::routes;
 use crate::host::{TcpStream, sockopt};
 use crate::http_guard::{RESPONSE_HEADERS, Refusal};
+use crate::tls::Stream;
 
 /// Trusted Types make the browser refuse every way in which a script could turn a string into markup.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
@@ -38,7 +39,7 @@ const TRANSFER_MAX: Duration = Duration::from_secs(60);
 
 /// A connection that the admin port has passed on.
 pub(super) struct Connection {
-    pub(super) stream: std::net::TcpStream,
+    pub(super) stream: Stream<TcpStream>,
     /// The bytes that have already been read.
     pub(super) head: Vec<u8>,
     pub(super) _slot: OwnedSemaphorePermit,
@@ -47,9 +48,9 @@ pub(super) struct Connection {
 pub(super) async fn serve(console: Rc<Console>, connection: Connection) {
     let Connection { stream, head, _slot } = connection;
     let served = async {
-        stream.set_nodelay(true)?;
-        sockopt::set_tcp_user_timeout(&stream, TRANSFER_MAX.as_millis() as u32)?;
-        let (reader, writer) = TcpStream::from_std(stream)?.into_split();
+        stream.get_ref().set_nodelay(true)?;
+        sockopt::set_tcp_user_timeout(stream.get_ref(), TRANSFER_MAX.as_millis() as u32)?;
+        let (reader, writer) = tokio::io::split(stream);
         let stream = TokioIo::new(tokio::io::join(io::Cursor::new(head).chain(reader), writer));
         let service = service_fn(|request| respond(Rc::clone(&console), request));
         let mut server = http1::Builder::new();

@@ -55,8 +55,8 @@ pub(crate) fn start(settings: Settings, broker: LocalBroker, connections_max: us
     let slots = Arc::new(Semaphore::new(connections_max));
     Ok(Box::new(move |stream, head| {
         let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else { return Some(stream) };
-        // If the socket cannot move to the console's runtime, dropping it closes the connection.
-        let _ = sender.send(http::Connection { stream: stream.into_std().ok()?, head: head.to_vec(), _slot: slot });
+        // If the console has stopped, dropping the stream closes the connection.
+        let _ = sender.send(http::Connection { stream, head: head.to_vec(), _slot: slot });
         None
     }))
 }

@@ -1,37 +1,34 @@
-//! Broker settings under their Apache Kafka names, from a `server.properties` file or `--config KEY=VALUE`.
+//! Broker settings under their Apache Kafka names, from a `server.properties` file, the environment or `--config`.
 //!
-//! Unknown settings are ignored, but security settings (TLS, SASL, ACLs) are always rejected. An operator who
-//! configured a secured broker must never get an open one.
+//! Unknown settings are ignored, but a security setting is either honoured or rejected. An operator who configured a
+//! secured broker must never get an open one.
 
+mod environment;
+mod listeners;
+mod peer;
+mod sasl;
+mod security;
+mod security_keys;
+pub(crate) mod security_table;
 mod startup;
 pub(crate) mod table;
-
-use std::collections::BTreeMap;
-use std::path::Path;
+mod values;
 
 use tidelog_core::broker;
-use tidelog_core::connect::properties;
 use tidelog_core::controller::configs;
 use tidelog_core::level::FeatureLevel;
 use tidelog_spi::definition::nearest;
 use tracing::{info, warn};
 
+use self::listeners::Protocol;
+use self::security_keys::{is_documented, is_security_key};
 pub(crate) use self::startup::describe_node;
 use self::startup::startup_setting;
 use self::table::{Parser, REJECTIONS, SCALED_TOPIC_DEFAULTS, SETTINGS, Setting};
-use crate::advertise::Advertise;
+pub use self::values::KafkaSettings;
+use self::values::{integer, invalid};
 use crate::cluster::Cluster;
 use crate::options::Options;
-use crate::text_file;
-
-/// The only supported security protocol.
-const PLAINTEXT: &str = "PLAINTEXT";
-/// The host of a listener that names none.
-const WILDCARD_HOST: &str = "0.0.0.0";
-
-/// Broker settings as unvalidated keys and values.
-#[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub struct KafkaSettings(BTreeMap<String, String>);
 
 /// The result of validating [`KafkaSettings`].
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -46,35 +43,6 @@ pub struct ParsedSettings {
 pub use ParsedSettings as Told;
 
 impl KafkaSettings {
-    /// Reads a properties file.
-    ///
-    /// # Errors
-    ///
-    /// Returns a message for the user if the file is unreadable, is not text, or has a malformed escape.
-    pub fn read(file: &Path) -> Result<Self, String> {
-        let mut settings = Self::default();
-        let entries = text_file::read_properties(file).map_err(|error| error.to_string())?;
-        entries.into_iter().for_each(|(key, value)| settings.set(&key, &value));
-        Ok(settings)
-    }
-
-    /// Parses text in the format of Java's `Properties`.
-    pub fn parse(text: &str) -> Self {
-        let mut settings = Self::default();
-        properties::parse(text).into_iter().for_each(|(key, value)| settings.set(&key, &value));
-        settings
-    }
-
-    /// Sets a key, replacing any earlier value.
-    pub fn set(&mut self, key: &str, value: &str) {
-        self.0.insert(key.trim().to_owned(), value.trim().to_owned());
-    }
-
-    /// Removes a key.
-    pub(crate) fn remove(&mut self, key: &str) {
-        self.0.remove(key);
-    }
-
     /// Returns the broker options that the settings select. They include the settings themselves, for DescribeConfigs.
     ///
     /// # Errors
@@ -88,6 +56,7 @@ impl KafkaSettings {
             }
             options.startup_settings.insert(key.clone(), startup_setting(key, value));
         }
+        options.security = self.security()?;
         Ok(options)
     }
 
@@ -95,8 +64,27 @@ impl KafkaSettings {
     ///
     /// # Errors
     ///
-    /// Returns a message for the user about the first setting that is invalid or unsupported.
+    /// Returns a message for the user about the first setting that is invalid or unsupported. That includes security
+    /// settings and a second client listener, which [`Options`] cannot express. [`cli::run`](crate::cli::run) honours them.
     pub fn options(&self) -> Result<ParsedSettings, String> {
+        let (mut parsed, clients) = (self.node_options()?, self.client_listeners()?);
+        let key = self.0.keys().find(|key| is_security_key(key) && self.get(key).is_some());
+        let listeners = clients.iter().map(|it| (it.name.clone(), it.protocol)).chain(self.secured_broker_listeners()?);
+        let problem = match (key, listeners.into_iter().find(|(_, protocol)| *protocol != Protocol::PLAINTEXT)) {
+            (Some(key), _) => format!("cannot start with {key}"),
+            (_, Some((name, protocol))) => format!("listener {name} uses {}", protocol.name),
+            _ if clients.len() > 1 => format!("found {} client listeners", clients.len()),
+            _ => {
+                parsed.unused.extend(self.0.keys().filter(|key| is_documented(key)).cloned());
+                parsed.unused.sort();
+                return Ok(parsed);
+            }
+        };
+        Err(format!("{problem}: an embedded node has one listener, without TLS, SASL or ACLs; run `tidelog node`"))
+    }
+
+    /// Like [`Self::options`], for a caller that also checks the security keys and applies the network options.
+    pub(crate) fn node_options(&self) -> Result<ParsedSettings, String> {
         let mut options = Options::default();
         let mut unused = Vec::new();
         // Keys are applied in ascending order, which gives Kafka's precedence among synonyms: `node.id` overrides
@@ -112,15 +100,11 @@ impl KafkaSettings {
                 let scaled =
                     parse_topic_default(config, factor, value).map_err(|reason| invalid(key, value, &reason))?;
                 options.topics.insert(config.to_owned(), scaled);
-            } else {
+            } else if !is_security_key(key) && !is_documented(key) && !key.starts_with("config.providers") {
                 unused.push(key.clone());
             }
         }
-        if self.get("listeners").is_none() {
-            // The protocol map can make Kafka's default listener a secured one.
-            self.listeners("PLAINTEXT://:9092")
-                .map_err(|reason| format!("invalid listener.security.protocol.map: {reason}"))?;
-        }
+        self.apply_listeners(&mut options)?;
         if options.groups.session_min > options.groups.session_max {
             let problem = "group.min.session.timeout.ms is greater than group.max.session.timeout.ms";
             return Err(format!("{problem}, so no consumer could join a group: change one of them"));
@@ -158,29 +142,6 @@ impl KafkaSettings {
         Ok(())
     }
 
-    fn get(&self, key: &str) -> Option<&str> {
-        self.0.get(key).map(String::as_str).filter(|value| !value.is_empty())
-    }
-
-    fn apply_listeners(&self, value: &str, options: &mut Options) -> Result<(), String> {
-        let (client, controller): (Vec<_>, Vec<_>) =
-            self.listeners(value)?.into_iter().partition(|listener| !self.is_controller(&listener.0));
-        let [(_, address)] = &client[..] else {
-            return Err(format!("found {} client listeners, but exactly one is required", client.len()));
-        };
-        options.listen.clone_from(address);
-        if self.get("controller.quorum.voters").is_some_and(|voters| voters.contains(',')) {
-            options.peer_listen = controller.into_iter().next().map(|(_, address)| address);
-        }
-        Ok(())
-    }
-
-    fn apply_advertised_listeners(&self, value: &str, options: &mut Options) -> Result<(), String> {
-        let client = self.listeners(value)?.into_iter().find(|listener| !self.is_controller(&listener.0));
-        options.advertise = client.map(|(_, address)| Advertise::parse(&address)).transpose()?;
-        Ok(())
-    }
-
     fn apply_log_dir(&self, value: &str, options: &mut Options) -> Result<(), String> {
         if value.is_empty() {
             return Err("must not be empty".to_owned());
@@ -205,49 +166,21 @@ impl KafkaSettings {
         }
         Ok(())
     }
-
-    fn is_controller(&self, listener: &str) -> bool {
-        self.get("controller.listener.names")
-            .unwrap_or("CONTROLLER")
-            .split(',')
-            .any(|name| name.trim().eq_ignore_ascii_case(listener))
-    }
-
-    /// Parses `NAME://HOST:PORT,...` into names and addresses. Fails unless every listener uses PLAINTEXT.
-    fn listeners(&self, value: &str) -> Result<Vec<(String, String)>, String> {
-        let map = self.get("listener.security.protocol.map").unwrap_or_default();
-        let protocol = |name: &str| {
-            let mapped = map
-                .split(',')
-                .filter_map(|pair| pair.split_once(':'))
-                .find(|pair| pair.0.trim().eq_ignore_ascii_case(name));
-            match mapped {
-                Some((_, protocol)) => protocol.trim().to_owned(),
-                None if self.is_controller(name) => PLAINTEXT.to_owned(),
-                None => name.to_owned(),
-            }
-        };
-        let listener = |text: &str| {
-            let (name, address) = text.trim().split_once("://").ok_or("expected a form like PLAINTEXT://host:9092")?;
-            let protocol = protocol(name);
-            if !protocol.eq_ignore_ascii_case(PLAINTEXT) {
-                let hint = "use PLAINTEXT on a trusted network or behind a proxy";
-                return Err(format!("listener {name} uses {protocol}, which tidelog does not support; {hint}"));
-            }
-            let address =
-                if address.starts_with(':') { format!("{WILDCARD_HOST}{address}") } else { address.to_owned() };
-            Ok((name.to_owned(), address))
-        };
-        value.split(',').map(listener).collect()
-    }
 }
 
 /// Logs the keys that were ignored. One that Kafka does not know either gets a warning, because it is likely a mistake.
-#[cfg_attr(madsim, allow(dead_code, reason = "only the command line uses it"))]
 pub(crate) fn log_unused(unused: &[String]) {
     let known = startup::kafka_names();
-    let (of_kafka, unknown): (Vec<&str>, Vec<&str>) =
-        unused.iter().map(String::as_str).partition(|key| known.contains(key));
+    let (zookeeper, others): (Vec<&str>, Vec<&str>) =
+        unused.iter().map(String::as_str).partition(|key| key.starts_with("zookeeper."));
+    if !zookeeper.is_empty() {
+        warn!(
+            "ignoring {}: tidelog does not use ZooKeeper, and brokers form one cluster only if \
+             controller.quorum.voters lists them all",
+            zookeeper.join(", ")
+        );
+    }
+    let (of_kafka, unknown): (Vec<&str>, Vec<&str>) = others.into_iter().partition(|key| known.contains(key));
     if !of_kafka.is_empty() {
         info!("ignoring settings that tidelog does not use: {}", of_kafka.join(", "));
     }
@@ -263,15 +196,6 @@ pub(crate) fn log_unused(unused: &[String]) {
 
 fn setting(key: &str) -> Option<&'static Setting> {
     SETTINGS.iter().find(|setting| setting.name == key)
-}
-
-fn integer(value: &str, min: i64, max: i64) -> Result<i64, String> {
-    let number = value.parse().ok().filter(|number| (min..=max).contains(number));
-    number.ok_or_else(|| format!("must be an integer from {min} to {max}"))
-}
-
-fn invalid(key: &str, value: &str, reason: &str) -> String {
-    format!("invalid value `{value}` for {key}: {reason}")
 }
 
 fn has_role(roles: &str, role: &str) -> bool {
@@ -304,9 +228,12 @@ fn parse_topic_default(config: &str, factor: i64, value: &str) -> Result<String,
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use tidelog_core::id::NodeId;
 
     use super::*;
+    use crate::advertise::Advertise;
 
     fn parse(text: &str) -> Result<ParsedSettings, String> {
         KafkaSettings::parse(text).options()
@@ -376,7 +303,7 @@ log.retention.hours=168
 
     #[test]
     fn rejection_does_not_reveal_a_password() {
-        let error = parse("ssl.keystore.password=hunter2").expect_err("TLS is not supported");
+        let error = parse("ssl.keystore.password=hunter2").expect_err("`Options` has no TLS");
         assert!(!error.contains("hunter2"), "{error}");
     }
 
@@ -415,14 +342,13 @@ log.retention.hours=168
             ("authorizer.class.name=x", "TLS, SASL or ACLs"),
             ("log.dirs=/a,/b", "only one data directory"),
             ("process.roles=controller", "add `broker`"),
-            ("zookeeper.connect=a:2181", "does not use ZooKeeper"),
-            ("delete.topic.enable=false", "any client can delete topics"),
+            ("delete.topic.enable=false", "use ACLs"),
             ("log.retention.hours=0", "at least 1"),
             ("controller.quorum.bootstrap.servers=a:1,b:1", "needs the IDs of the voters"),
-            ("node.id=0", "integer from 1"),
+            ("node.id=-1", "integer from 0"),
             ("group.max.size=many", "integer from 1"),
             ("auto.create.topics.enable=yes", "true or false"),
-            ("security.inter.broker.protocol=SSL", "only PLAINTEXT"),
+            ("security.inter.broker.protocol=SSL", "uses SSL"),
             ("authorizer.class.name org.apache.kafka.Authorizer", "TLS, SASL or ACLs"),
             ("# a comment has no continuation line \\\nauthorizer.class.name=x", "TLS, SASL or ACLs"),
             ("listeners=plaintext://:1\nlistener.security.protocol.map=PLAINTEXT:SSL", "uses SSL"),

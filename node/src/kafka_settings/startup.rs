@@ -9,6 +9,8 @@ use tidelog_core::broker;
 use tidelog_core::controller::describe::StartupSetting;
 use tracing::level_filters::LevelFilter;
 
+use super::security_table::{PASSWORD, SECURITY_SETTINGS};
+use crate::access::BoundListener;
 use crate::options::Options;
 
 /// The names of Kafka's broker settings, in sections by type.
@@ -16,8 +18,10 @@ const TYPES: &str = include_str!("types.txt");
 
 /// Returns a setting as the broker reports it.
 pub(super) fn startup_setting(name: &str, value: &str) -> StartupSetting {
-    let code = type_code(name);
-    StartupSetting::new(code.map(|_| value.to_owned()), code.unwrap_or(0))
+    let is_override = |of: &str| name.starts_with("listener.name.") && name.ends_with(&format!(".{of}"));
+    let security = SECURITY_SETTINGS.iter().find(|setting| setting.name == name || is_override(setting.name));
+    let code = security.map(|setting| setting.type_code).or_else(|| type_code(name));
+    StartupSetting::new(code.filter(|code| *code != PASSWORD).map(|_| value.to_owned()), code.unwrap_or(0))
 }
 
 /// Adds what only the node knows to the broker's options, for DescribeConfigs: the log level, and the addresses
@@ -25,14 +29,21 @@ pub(super) fn startup_setting(name: &str, value: &str) -> StartupSetting {
 pub(crate) fn describe_node(
     node: &Options,
     options: &mut broker::Options,
-    clients: SocketAddr,
+    clients: &[BoundListener],
     peers: Option<SocketAddr>,
 ) {
-    let host = node.listen.rsplit_once(':').map_or("", |(host, _)| host);
+    let bound = |BoundListener { options, address, .. }: &BoundListener| {
+        let host = options.listen.rsplit_once(':').map_or("", |(host, _)| host);
+        format!("{}://{host}:{}", options.name, address.port())
+    };
+    let advertised = |listener: &BoundListener| format!("{}://{}", listener.options.name, listener.advertised);
+    let join = |item: fn(&BoundListener) -> String| clients.iter().map(item).collect::<Vec<_>>().join(",");
     let controller = peers.map(|address| format!(",CONTROLLER://{address}")).unwrap_or_default();
-    let listeners = ("listeners", format!("PLAINTEXT://{host}:{}{controller}", clients.port()));
+    let listeners = ("listeners", join(bound) + &controller);
+    // The broker itself describes a single plaintext listener.
+    let advertised = (!options.listeners.is_empty()).then(|| ("advertised.listeners", join(advertised)));
     let voters = node.cluster.as_ref().map(|cluster| ("controller.quorum.voters", cluster.to_string()));
-    for (name, value) in voters.into_iter().chain([listeners]) {
+    for (name, value) in voters.into_iter().chain([listeners]).chain(advertised) {
         options.startup_settings.entry(name.to_owned()).or_insert_with(|| startup_setting(name, &value));
     }
     options.log_level = Some(LevelFilter::current().to_string().to_uppercase());
@@ -61,7 +72,8 @@ mod tests {
     #[test]
     fn only_settings_known_to_hold_no_secret_keep_their_value() {
         assert_eq!(startup_setting("num.io.threads", "8"), StartupSetting::new(Some("8".to_owned()), 3));
-        for name in ["delegation.token.secret.key", "ssl.key.password", "my.plugin.pin", "#", "INT", ""] {
+        assert_eq!(startup_setting("listener.name.a.ssl.key.password", "1"), StartupSetting::new(None, PASSWORD));
+        for name in ["delegation.token.secret.key", "my.plugin.pin", "#", "INT", ""] {
             assert_eq!(startup_setting(name, "1234"), StartupSetting::new(None, 0), "{name}");
         }
     }

@@ -6,10 +6,10 @@ use tidelog_core::id::NodeId;
 use tidelog_core::time::Duration;
 
 use self::DefaultValue::{Described, Literal};
-use super::{KafkaSettings, PLAINTEXT, has_role};
+use super::has_role;
+use super::values::{INT_MAX, KafkaSettings, boolean};
 use crate::options::Options;
 
-const INT_MAX: i64 = i32::MAX as i64;
 const SHORT_MAX: i64 = i16::MAX as i64;
 
 /// A supported broker setting.
@@ -48,13 +48,13 @@ pub(crate) const SETTINGS: &[Setting] = &[
         name: "node.id",
         default: Literal("1"),
         doc: "The ID of this broker. Same as `--node-id`.",
-        parser: Parser::Integer { min: 1, max: INT_MAX, set: |options, n| options.node = NodeId(n as u32) },
+        parser: Parser::Integer { min: 0, max: INT_MAX, set: |options, n| options.node = NodeId(n as u32) },
     },
     Setting {
         name: "broker.id",
         default: Literal("1"),
         doc: "A synonym of `node.id`, which takes precedence.",
-        parser: Parser::Integer { min: 1, max: INT_MAX, set: |options, n| options.node = NodeId(n as u32) },
+        parser: Parser::Integer { min: 0, max: INT_MAX, set: |options, n| options.node = NodeId(n as u32) },
     },
     Setting {
         name: "broker.rack",
@@ -77,17 +77,16 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting {
         name: "listeners",
         default: Literal("PLAINTEXT://127.0.0.1:9092"),
-        doc: "Exactly one client listener (`--listen`), and optionally a controller listener. With more than one \
+        doc: "Up to 16 [client listeners](../listeners.md), and optionally a controller listener. With more than one \
               voter, the controller listener carries all inter-broker traffic (`--peer-listen`). An empty host \
-              means `0.0.0.0`. A listener that does not use PLAINTEXT is rejected.",
-        parser: Parser::Custom(KafkaSettings::apply_listeners),
+              means `0.0.0.0`.",
+        parser: Parser::None,
     },
     Setting {
         name: "advertised.listeners",
         default: Described("the listen address"),
-        doc: "The first listener that is not a controller listener is the address advertised to clients. Same as \
-              `--advertise`.",
-        parser: Parser::Custom(KafkaSettings::apply_advertised_listeners),
+        doc: "The address that the clients of each listener connect to. An empty host means this machine's name.",
+        parser: Parser::None,
     },
     Setting {
         name: "controller.listener.names",
@@ -98,20 +97,20 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting {
         name: "listener.security.protocol.map",
         default: Described("none"),
-        doc: "Maps listener names to security protocols. Every listener in use must map to PLAINTEXT. Without an \
-              entry, a controller listener uses PLAINTEXT, and the name of any other listener is its protocol.",
+        doc: "Maps listener names to security protocols. Without an entry, a listener's name is its \
+              protocol, and a controller listener with another name uses PLAINTEXT.",
         parser: Parser::None,
     },
     Setting {
         name: "security.inter.broker.protocol",
         default: Literal("PLAINTEXT"),
-        doc: "Must be PLAINTEXT.",
+        doc: "Decides only whether [the peer port needs TLS](../tls.md#between-brokers).",
         parser: Parser::None,
     },
     Setting {
         name: "inter.broker.listener.name",
         default: Described("none"),
-        doc: "Has no effect, because brokers connect to the addresses in `controller.quorum.voters`.",
+        doc: "Like `security.inter.broker.protocol`. Brokers connect to the addresses in `controller.quorum.voters`.",
         parser: Parser::None,
     },
     Setting {
@@ -360,30 +359,23 @@ pub(crate) struct Rejection {
 
 pub(crate) const REJECTIONS: &[Rejection] = &[
     Rejection {
-        doc: "A non-empty value for any key that starts with `ssl.` or `sasl.` or contains `.ssl.` or `.sasl.`, \
-              or for `authorizer.class.name`, `super.users` or `principal.builder.class`",
-        applies: |key, value| is_security_key(key) && !value.is_empty(),
+        doc: "A non-empty `delegation.token.secret.key` or `delegation.token.master.key`",
+        applies: |key, value| key.starts_with("delegation.token.") && key.ends_with(".key") && !value.is_empty(),
         may_be_secret: true,
-        reason: "tidelog does not support TLS, SASL or ACLs; remove the setting, and run the broker on a trusted \
-                 network or behind a proxy",
+        reason: "tidelog does not support delegation tokens; remove the setting",
     },
     Rejection {
-        doc: "`security.inter.broker.protocol` other than PLAINTEXT",
-        applies: |key, value| key == "security.inter.broker.protocol" && !value.eq_ignore_ascii_case(PLAINTEXT),
-        may_be_secret: false,
-        reason: "tidelog supports only PLAINTEXT between brokers",
-    },
-    Rejection {
-        doc: "A non-empty `zookeeper.connect`",
-        applies: |key, value| key == "zookeeper.connect" && !value.is_empty(),
-        may_be_secret: false,
-        reason: "tidelog does not use ZooKeeper; remove the setting",
+        doc: "The variables `KAFKA_CLIENT_USERS` and `KAFKA_TLS_CLIENT_AUTH` of Bitnami's image",
+        applies: |key, value| matches!(key, "client.users" | "tls.client.auth") && !matches!(value, "" | "none"),
+        may_be_secret: true,
+        reason: "only Bitnami's image has this setting; use sasl.jaas.config for users and ssl.client.auth for \
+                 certificates",
     },
     Rejection {
         doc: "`delete.topic.enable=false`",
         applies: |key, value| key == "delete.topic.enable" && value.eq_ignore_ascii_case("false"),
         may_be_secret: false,
-        reason: "any client can delete topics in tidelog; remove the setting",
+        reason: "tidelog cannot disable the deletion of topics; remove the setting, and use ACLs",
     },
     Rejection {
         doc: "`process.roles` without `broker`",
@@ -392,11 +384,6 @@ pub(crate) const REJECTIONS: &[Rejection] = &[
         reason: "every tidelog node is a broker; add `broker` to the roles",
     },
 ];
-
-fn is_security_key(key: &str) -> bool {
-    let prefixes = ["sasl.", "ssl.", "authorizer.class.name", "super.users", "principal.builder.class"];
-    prefixes.iter().any(|prefix| key.starts_with(prefix)) || key.contains(".ssl.") || key.contains(".sasl.")
-}
 
 fn millis(number: i64) -> Duration {
     Duration::from_millis(number.unsigned_abs())
@@ -408,6 +395,6 @@ fn apply_rack(_: &KafkaSettings, value: &str, options: &mut Options) -> Result<(
 }
 
 fn apply_auto_create(_: &KafkaSettings, value: &str, options: &mut Options) -> Result<(), String> {
-    options.auto_create = value.to_ascii_lowercase().parse().map_err(|_| "must be true or false")?;
+    options.auto_create = boolean(value)?;
     Ok(())
 }

@@ -9,8 +9,10 @@ use tidelog_core::id::RaftGroupId;
 use tidelog_core::kafka::{ApiKey, ErrorCode, Response, SUPPORTED};
 
 use super::histogram::Histogram;
+use super::peers::PeerConnections;
 use super::worker::WorkerScraper;
 use crate::disk::Counts;
+use crate::tls::ServerTls;
 
 /// Handles to all of the node's counters. They can be read even if the broker does not respond.
 #[derive(Clone, Debug, Default)]
@@ -21,6 +23,9 @@ pub(crate) struct Counters {
     pub(crate) elections: Arc<Elections>,
     /// Inter-broker connections closed after a failed handshake or an invalid message.
     pub(crate) peers_refused: Arc<AtomicU64>,
+    pub(crate) peers: Arc<PeerConnections>,
+    /// The ports that use TLS.
+    pub(crate) tls: Vec<ServerTls>,
     /// The Connect worker in this process, once it has started.
     pub(crate) worker: Arc<OnceLock<WorkerScraper>>,
 }

@@ -9,11 +9,13 @@ pub(crate) mod connect;
 mod counters;
 mod encode;
 pub(crate) mod histogram;
+mod peers;
 mod scrape;
 mod table;
 pub(crate) mod worker;
 
 pub(crate) use counters::{ClientCounters, Counters, Elections, SyncDurations};
+pub(crate) use peers::{Direction, PeerConnections};
 pub(crate) use scrape::Scraper;
 #[cfg(all(test, not(madsim)))]
 pub(crate) use table::{METRICS, Metric};

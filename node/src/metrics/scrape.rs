@@ -21,7 +21,7 @@ use crate::limits::METRICS_SCAN_MAX;
 #[derive(Debug)]
 pub(crate) struct Scraper {
     inbox: Inbox,
-    counters: Counters,
+    pub(crate) counters: Counters,
     connections_max: u64,
     /// When the latest scan started, and its result. Locked during a scan.
     latest: Mutex<Option<(Instant, Arc<str>)>>,

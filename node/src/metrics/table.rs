@@ -217,6 +217,19 @@ const CONNECTIONS: &[Metric] = &[
         "Connections to the inter-broker port that were closed after a failed handshake or an invalid message.",
         Source::Node(|it| load(&it.node.peers_refused)),
     ),
+    Metric::new(
+        "tidelog_peer_plaintext_connections",
+        Gauge,
+        "Open connections to and from other brokers that do not use TLS.",
+        Source::Node(|it| it.node.peers.plaintext_count()),
+    ),
+    Metric::new(
+        "tidelog_certificate_expiry_timestamp_seconds",
+        Gauge,
+        "The earliest expiry in a listener's certificate chain, in seconds since the Unix epoch.",
+        Source::NodeSeries(|it| it.tls.iter().map(|tls| number([tls.listener().into()], tls.expiry())).collect()),
+    )
+    .by(&["listener"]),
 ];
 
 const REPLICATION: &[Metric] = &[

@@ -9,7 +9,8 @@
 //! After the handshake, only the connecting broker sends. The challenge prevents a captured connection from being
 //! replayed. The directory id distinguishes a restarted broker from another process with the same node id.
 //!
-//! The handshake does not authenticate: any process that can reach the port can claim to be any broker.
+//! The connecting broker may send a TLS handshake in place of its message. Both sides then start again inside TLS.
+//! Without TLS, any process that can reach the port can claim to be any broker.
 
 use std::fmt;
 use std::io;
@@ -37,6 +38,10 @@ pub(super) enum Rejection {
     Replayed,
     /// A process with the same node id and a different data directory is already connected.
     DuplicateNodeId(NodeId),
+    /// This broker requires TLS.
+    Plaintext,
+    /// The peer's certificate is not that of a broker.
+    UnknownPrincipal,
 }
 
 impl fmt::Display for Rejection {
@@ -57,6 +62,10 @@ impl fmt::Display for Rejection {
             Self::UnknownNode(node) => {
                 write!(f, "the peer claims to be broker {node}, which is not one of the other brokers in --cluster")
             }
+            Self::Plaintext => {
+                write!(f, "the peer does not use TLS, which this broker requires; set its tidelog.peer.tls")
+            }
+            Self::UnknownPrincipal => write!(f, "the peer is not in tidelog.peer.principals"),
             Self::Replayed => write!(f, "the peer replayed the handshake of an earlier connection"),
             Self::DuplicateNodeId(node) => write!(
                 f,
@@ -109,6 +118,8 @@ impl fmt::Display for HandshakeError {
                 "the peer is already connected to a broker with this node id and a different data directory; \
                      give each broker its own --node-id"
             ),
+            Self::RejectedByPeer(6) => write!(f, "the peer requires TLS; set tidelog.peer.tls on this broker"),
+            Self::RejectedByPeer(7) => write!(f, "the peer does not have this broker in its tidelog.peer.principals"),
             Self::RejectedByPeer(code) => write!(f, "the peer rejected the handshake with code {code}"),
         }
     }
@@ -121,6 +132,8 @@ fn rejection_code(rejection: Rejection) -> u8 {
         Rejection::UnknownNode(_) => 3,
         Rejection::Magic | Rejection::Replayed => 4,
         Rejection::DuplicateNodeId(_) => 5,
+        Rejection::Plaintext => 6,
+        Rejection::UnknownPrincipal => 7,
     }
 }
 
@@ -152,38 +165,54 @@ pub(super) struct PeerIdentity {
     pub(super) directory: DirectoryId,
 }
 
+async fn send(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+    stream.write_all(bytes).await?;
+    stream.flush().await
+}
+
+/// Sends the first message of the accepting broker.
+pub(super) async fn send_opening(
+    stream: &mut (impl AsyncWrite + Unpin),
+    own: NodeId,
+    challenge: u64,
+) -> io::Result<()> {
+    send(stream, &[&encode_header(own)[..], &challenge.to_be_bytes()].concat()).await
+}
+
+/// Reads the first message of the accepting broker `to`, and returns its challenge.
+pub(super) async fn read_opening(stream: &mut (impl AsyncRead + Unpin), to: NodeId) -> Result<u64, HandshakeError> {
+    let remote = read_header(stream).await?;
+    if remote != to {
+        return Err(HandshakeError::WrongNode(remote));
+    }
+    Ok(stream.read_u64().await?)
+}
+
 /// Performs the handshake as the connecting broker.
 pub(super) async fn connect(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     own: PeerIdentity,
     to: NodeId,
 ) -> Result<(), HandshakeError> {
-    let remote = read_header(stream).await?;
-    if remote != to {
-        return Err(HandshakeError::WrongNode(remote));
-    }
-    let challenge = stream.read_u64().await?;
+    let challenge = read_opening(stream, to).await?;
     let mut bytes = encode_header(own.node);
     bytes.extend(to.0.to_be_bytes());
     bytes.extend(challenge.to_be_bytes());
     bytes.extend(own.directory.0);
-    stream.write_all(&bytes).await?;
+    send(stream, &bytes).await?;
     match stream.read_u8().await? {
         0 => Ok(()),
         code => Err(HandshakeError::RejectedByPeer(code)),
     }
 }
 
-/// Performs the handshake as the accepting broker, and returns the peer's identity. `authorize` can reject the peer.
+/// Completes the handshake after [`send_opening`], and returns the peer's identity. `authorize` can reject the peer.
 pub(super) async fn accept(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     own: NodeId,
     challenge: u64,
     authorize: impl Fn(PeerIdentity) -> Result<(), Rejection>,
 ) -> Result<PeerIdentity, HandshakeError> {
-    let mut bytes = encode_header(own);
-    bytes.extend(challenge.to_be_bytes());
-    stream.write_all(&bytes).await?;
     let result = match read_header(stream).await {
         Ok(node) => {
             let to = NodeId(stream.read_u32().await?);
@@ -206,12 +235,12 @@ pub(super) async fn accept(
     };
     match result {
         Ok(from) => {
-            stream.write_u8(0).await?;
+            send(stream, &[0]).await?;
             Ok(from)
         }
         Err(rejection) => {
             // The peer may already have disconnected.
-            let _ = stream.write_u8(rejection_code(rejection)).await;
+            let _ = send(stream, &[rejection_code(rejection)]).await;
             Err(HandshakeError::Rejected(rejection))
         }
     }

@@ -5,7 +5,6 @@
 //! next attempt is more informative.
 
 use std::io;
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -17,23 +16,22 @@ use tidelog_core::limits::ENVELOPE_BYTES_MAX;
 use tidelog_core::peer::Envelope;
 use tidelog_core::rng::Rng;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::lookup_host;
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 use tracing::{debug, info, warn};
 
-use super::hello::{self, PeerIdentity};
+use super::dialer::Dialer;
 use super::queue::{Receiver, Usage};
-use crate::host::{TcpStream, sockopt};
-use crate::limits::{PEER_HANDSHAKE_TIMEOUT, PEER_RETRY_MAX, PEER_RETRY_MIN, PEER_STALLED_MAX, WRITE_BYTES};
+use crate::host::TcpStream;
+use crate::limits::{PEER_RETRY_MAX, PEER_RETRY_MIN, PEER_STALLED_MAX, WRITE_BYTES};
+use crate::metrics::{Direction, PeerConnections};
 use crate::net::Pending;
+use crate::tls::Stream;
 
 /// The sending side of the connection to another broker.
 pub(super) struct Link {
-    pub(super) own: PeerIdentity,
-    pub(super) to: NodeId,
-    /// `HOST:PORT`, resolved again for each attempt.
-    pub(super) address: String,
+    pub(super) dialer: Dialer,
+    pub(super) connections: Arc<PeerConnections>,
     pub(super) queue: Receiver,
     /// Notified when the other broker connects to this one, which shows that it is up.
     pub(super) peer_connected: Arc<Notify>,
@@ -56,23 +54,27 @@ impl Link {
         let mut last_logged_error: Option<String> = None;
         let mut logged_connected = false;
         let mut shutdown = self.shutdown.clone();
+        let (to, address) = (self.dialer.to, self.dialer.address.to_string());
         loop {
             let attempt = tokio::select! {
                 biased;
                 // No value is ever sent on this channel, so this completes only when the driver drops the sender.
                 _ = shutdown.changed() => return,
-                attempt = self.connect() => attempt,
+                attempt = self.dialer.connect() => attempt,
             };
             let (reason, was_stable) = match attempt {
                 Err(reason) => (reason, false),
                 Ok(stream) => {
                     if !logged_connected {
                         let dropped = self.queue.dropped();
-                        info!(to = %self.to, address = self.address, dropped, "connected to broker");
+                        info!(%to, address, tls = stream.is_tls(), dropped, "connected to broker");
                         logged_connected = true;
                     }
                     let since = Instant::now();
-                    let reason = match self.send_queued(stream).await {
+                    self.connections.opened(to, Direction::Outbound, stream.is_tls());
+                    let end = self.send_queued(stream).await;
+                    self.connections.closed(to, Direction::Outbound);
+                    let reason = match end {
                         End::Done => return,
                         End::Broken(reason) => reason,
                     };
@@ -87,11 +89,11 @@ impl Link {
             };
             if was_stable {
                 // If reconnecting fails, that error is logged as the warning.
-                debug!(to = %self.to, address = self.address, reason, "lost the connection to broker");
+                debug!(%to, address, reason, "lost the connection to broker");
             } else if last_logged_error.as_ref() == Some(&reason) {
-                debug!(to = %self.to, address = self.address, reason, "still cannot connect to broker");
+                debug!(%to, address, reason, "still cannot connect to broker");
             } else {
-                warn!(to = %self.to, address = self.address, reason, "cannot connect to broker; retrying");
+                warn!(%to, address, reason, "cannot connect to broker; retrying");
                 last_logged_error = Some(reason);
                 logged_connected = false;
             }
@@ -105,33 +107,8 @@ impl Link {
         }
     }
 
-    async fn connect(&self) -> Result<TcpStream, String> {
-        let timed_out = |_| "the connection attempt timed out".to_owned();
-        let found = timeout(PEER_HANDSHAKE_TIMEOUT, lookup_host(&self.address)).await;
-        let found: Vec<SocketAddr> = match found.map_err(|_| "host name lookup timed out".to_owned())? {
-            Ok(found) => found.collect(),
-            Err(error) => return Err(format!("host name lookup failed: {error}")),
-        };
-        let mut reason = "the host name resolves to no address".to_owned();
-        for address in found {
-            match timeout(PEER_HANDSHAKE_TIMEOUT, TcpStream::connect(address)).await.map_err(timed_out) {
-                Ok(Ok(mut stream)) => {
-                    prepare(&stream).map_err(|error| error.to_string())?;
-                    let handshake = hello::connect(&mut stream, self.own, self.to);
-                    match timeout(PEER_HANDSHAKE_TIMEOUT, handshake).await.map_err(timed_out)? {
-                        Ok(()) => return Ok(stream),
-                        Err(failed) => reason = failed.to_string(),
-                    }
-                }
-                Ok(Err(error)) => reason = error.to_string(),
-                Err(timed_out) => reason = timed_out,
-            }
-        }
-        Err(reason)
-    }
-
-    async fn send_queued(&mut self, stream: TcpStream) -> End {
-        let (mut read, mut write) = stream.into_split();
+    async fn send_queued(&mut self, stream: Stream<TcpStream>) -> End {
+        let (mut read, mut write) = tokio::io::split(stream);
         let mut scratch = [0];
         // The peer sends nothing after the handshake, so any read result ends the connection.
         let mut hangup = pin!(async {
@@ -142,7 +119,7 @@ impl Link {
             }
         });
         let mut pending = Pending::default();
-        pending.extend(version_probe(self.own.node, self.to).encode());
+        pending.extend(version_probe(self.dialer.own.node, self.dialer.to).encode());
         loop {
             let first = tokio::select! {
                 biased;
@@ -160,7 +137,7 @@ impl Link {
                 let pieces = envelope.encode();
                 let bytes: usize = pieces.iter().map(bytes::Bytes::len).sum();
                 if bytes - 4 > ENVELOPE_BYTES_MAX as usize {
-                    warn!(to = %self.to, bytes, "dropped a message to broker: it exceeds the maximum envelope size");
+                    warn!(to = %self.dialer.to, bytes, "dropped a message to broker: it exceeds the maximum envelope size");
                     self.queue.lost(usage);
                 } else {
                     pending.extend(pieces);
@@ -192,29 +169,14 @@ fn version_probe(from: NodeId, to: NodeId) -> Envelope {
 }
 
 async fn write_all(write: &mut (impl AsyncWriteExt + Unpin), pending: &mut Pending) -> io::Result<()> {
+    let stalled = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for the peer to read");
     while pending.has_remaining() {
-        let stalled = |_| io::Error::new(io::ErrorKind::TimedOut, "timed out waiting for the peer to read");
         let written = timeout(PEER_STALLED_MAX, write.write_buf(pending)).await.map_err(stalled)??;
         if written == 0 {
             return Err(io::ErrorKind::WriteZero.into());
         }
     }
-    Ok(())
-}
-
-/// Disables Nagle's algorithm to send envelopes at once, and sets TCP timeouts to detect a dead host.
-pub(super) fn prepare(stream: &TcpStream) -> io::Result<()> {
-    stream.set_nodelay(true)?;
-    sockopt::set_socket_keepalive(stream, true)?;
-    sockopt::set_tcp_keepidle(stream, PEER_STALLED_MAX)?;
-    sockopt::set_tcp_keepintvl(stream, Duration::from_secs(1))?;
-    sockopt::set_tcp_keepcnt(stream, 3)?;
-    #[cfg(target_os = "linux")]
-    sockopt::set_tcp_user_timeout(
-        stream,
-        PEER_STALLED_MAX.as_millis().try_into().expect("the timeout in milliseconds fits in a u32"),
-    )?;
-    Ok(())
+    timeout(PEER_STALLED_MAX, write.flush()).await.map_err(stalled)?
 }
 
 /// Exponential backoff with jitter.

@@ -17,22 +17,32 @@ use tidelog_core::effect::Input;
 use tidelog_core::id::{DirectoryId, NodeId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::peer::{BadEnvelope, Envelope};
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::sync::oneshot::error::TryRecvError;
 use tokio::sync::{Notify, Semaphore, oneshot};
 use tokio::time::timeout;
 use tracing::{debug, warn};
 
+use super::dialer::prepare;
 use super::frames::{Frames, TooLong};
 use super::hello::{self, HandshakeError, PeerIdentity, Rejection};
-use super::link::prepare;
 use crate::host::{TcpListener, TcpStream, random};
 use crate::inbox::{Inbox, Message};
 use crate::limits::PEER_HANDSHAKE_TIMEOUT;
+use crate::metrics::{Direction, PeerConnections};
 use crate::net::{Acceptor, reserve_memory};
+use crate::tls::{self, PeerTls, Stream};
 
 /// The most distinct faults that get a counter of their own.
 const FAULTS_MAX: usize = 256;
+/// The first byte of a TLS handshake. It differs from the first byte of [`hello::MAGIC`].
+const TLS_HANDSHAKE: u8 = 0x16;
+/// Without a buffer, TLS would read from the socket once for each record of 16 KiB.
+const TLS_READ_BYTES: usize = 256 * 1024;
+
+type Inbound = Stream<BufReader<TcpStream>>;
+/// For a connection whose transport is not acceptable: the rejection to send, and the fault to log.
+type Refusal = (Rejection, Fault);
 
 /// Accepts connections from other brokers.
 #[derive(Clone)]
@@ -47,6 +57,8 @@ pub(super) struct PeerListener {
     pub(super) shared: Arc<Mutex<Shared>>,
     /// The total number of faults, for the metrics endpoint.
     pub(super) refused: Arc<AtomicU64>,
+    pub(super) connections: Arc<PeerConnections>,
+    pub(super) tls: Option<PeerTls>,
 }
 
 /// The state shared by all inbound connections.
@@ -85,6 +97,9 @@ enum Fault {
     Misaddressed,
     /// The peer predates feature levels. It skips controller commands that it cannot decode, and so can lose topics.
     Outdated,
+    Tls(tls::HandshakeError),
+    TlsOff,
+    Principal(String),
 }
 
 impl fmt::Display for Fault {
@@ -97,6 +112,9 @@ impl fmt::Display for Fault {
                  version: stop all brokers, then start all of them with this version",
             ),
             Self::Frame(TooLong(length)) => write!(f, "a frame of {length} bytes exceeds the maximum envelope size"),
+            Self::Tls(failed) => failed.fmt(f),
+            Self::TlsOff => f.write_str("the peer tried TLS, but tidelog.peer.tls is off on this broker"),
+            Self::Principal(reason) => f.write_str(reason),
             Self::Envelope(bad) => bad.fmt(f),
             Self::Misaddressed => f.write_str("an envelope's sender or receiver does not match the handshake"),
         }
@@ -118,6 +136,10 @@ impl Fault {
             Self::Envelope(_) => (7, 0),
             Self::Misaddressed => (8, 0),
             Self::Outdated => (10, 0),
+            Self::Rejected(Rejection::Plaintext) => (11, 0),
+            Self::Rejected(Rejection::UnknownPrincipal) | Self::Principal(_) => (12, 0),
+            Self::Tls(_) => (13, 0),
+            Self::TlsOff => (14, 0),
         }
     }
 }
@@ -139,30 +161,65 @@ impl PeerListener {
         }
     }
 
-    async fn serve(&self, mut stream: TcpStream, peer: &str) {
-        if let Err(error) = prepare(&stream) {
-            return debug!(peer, %error, "cannot set socket options; closing inbound broker connection");
-        }
+    /// Sends the opening message. If the peer responds with TLS, performs that handshake and sends the message again.
+    async fn negotiate(
+        &self,
+        stream: TcpStream,
+        challenge: u64,
+    ) -> Result<(Inbound, Option<Refusal>), tls::HandshakeError> {
+        // Reads bypass a buffer of one byte, which serves only to look ahead.
+        let mut stream = BufReader::with_capacity(if self.tls.is_some() { TLS_READ_BYTES } else { 1 }, stream);
+        hello::send_opening(&mut stream, self.own, challenge).await?;
+        let refusal = match (stream.fill_buf().await?.first() == Some(&TLS_HANDSHAKE), &self.tls) {
+            (true, Some(tls)) => {
+                let (mut stream, principal) = tls.server.accept(stream).await?;
+                hello::send_opening(&mut stream, self.own, challenge).await?;
+                let unknown = tls.authorize(principal.as_deref()).err();
+                return Ok((stream, unknown.map(|reason| (Rejection::UnknownPrincipal, Fault::Principal(reason)))));
+            }
+            (true, None) => Some((Rejection::Magic, Fault::TlsOff)),
+            (false, Some(tls)) if tls.is_required => {
+                Some((Rejection::Plaintext, Fault::Rejected(Rejection::Plaintext)))
+            }
+            (false, _) => None,
+        };
+        Ok((Stream::Plain(stream), refusal))
+    }
+
+    /// Performs the whole handshake. If that fails, logs the reason and returns `None`.
+    async fn handshake(&self, stream: TcpStream, peer: &str) -> Option<(Inbound, PeerIdentity)> {
         let challenge = u64::from_ne_bytes(random());
-        let handshake = hello::accept(&mut stream, self.own, challenge, |caller| self.authorize(caller));
-        let PeerIdentity { node: from, directory } = match timeout(PEER_HANDSHAKE_TIMEOUT, handshake).await {
-            Ok(Ok(caller)) => caller,
-            Ok(Err(HandshakeError::Rejected(rejection))) => {
-                self.fault(peer, None, &Fault::Rejected(rejection));
+        let handshake = async {
+            prepare(&stream)?;
+            let (mut stream, refusal) = self.negotiate(stream, challenge).await?;
+            let (rejection, fault) = refusal.unzip();
+            let authorize = |caller| rejection.map_or_else(|| self.authorize(caller), Err);
+            let result = hello::accept(&mut stream, self.own, challenge, authorize).await;
+            Ok::<_, tls::HandshakeError>((stream, result, fault))
+        };
+        match timeout(PEER_HANDSHAKE_TIMEOUT, handshake).await {
+            Ok(Ok((stream, Ok(caller), _))) => return Some((stream, caller)),
+            Ok(Ok((mut stream, Err(HandshakeError::Rejected(rejection)), fault))) => {
+                self.fault(peer, None, &fault.unwrap_or(Fault::Rejected(rejection)));
                 // A process that keeps sending is cut off.
                 let _ = timeout(PEER_HANDSHAKE_TIMEOUT, linger(&mut stream)).await;
-                return;
             }
-            Ok(Err(
-                failed @ (HandshakeError::Io(_) | HandshakeError::WrongNode(_) | HandshakeError::RejectedByPeer(_)),
-            )) => {
-                return debug!(peer, reason = %failed, "inbound broker handshake failed");
-            }
-            Err(_) => return self.fault(peer, None, &Fault::HandshakeTimeout),
+            Ok(Ok((_, Err(failed), _))) => debug!(peer, reason = %failed, "inbound broker handshake failed"),
+            Ok(Err(failed)) if failed.is_definite() => self.fault(peer, None, &Fault::Tls(failed)),
+            Ok(Err(failed)) => debug!(peer, reason = %failed, "inbound broker handshake failed"),
+            Err(_) => self.fault(peer, None, &Fault::HandshakeTimeout),
+        }
+        None
+    }
+
+    async fn serve(&self, stream: TcpStream, peer: &str) {
+        let Some((mut stream, PeerIdentity { node: from, directory })) = self.handshake(stream, peer).await else {
+            return;
         };
         debug!(%from, peer, "accepted a broker connection");
         let (current, mut replaced) = oneshot::channel();
         self.shared().current.insert(from, (directory, current));
+        self.connections.opened(from, Direction::Inbound, stream.is_tls());
         if let Some(seen) = self.known.get(&from) {
             seen.notify_one();
         }
@@ -178,6 +235,7 @@ impl PeerListener {
         // Send `Lost` while holding the lock, so that it precedes every envelope from a newer connection.
         if matches!(replaced.try_recv(), Err(TryRecvError::Empty)) {
             shared.current.remove(&from);
+            self.connections.closed(from, Direction::Inbound);
             // The driver may have stopped.
             let _ = self.inbox.send(Message::Input(Input::Lost { node: from }));
         }
@@ -195,7 +253,7 @@ impl PeerListener {
     }
 
     /// Reads envelopes until the connection closes. Returns the reason for a normal close, or the fault.
-    async fn read(&self, stream: &mut TcpStream, from: NodeId) -> Result<String, Fault> {
+    async fn read(&self, stream: &mut Inbound, from: NodeId) -> Result<String, Fault> {
         let mut frames = Frames::default();
         let mut is_first = true;
         loop {
@@ -262,7 +320,7 @@ fn should_warn(count: u64) -> bool {
 
 /// Discards incoming bytes until the peer closes the connection. Closing a socket with unread data resets it, and the
 /// peer could lose the rejection code.
-async fn linger(stream: &mut TcpStream) -> io::Result<()> {
+async fn linger(stream: &mut Inbound) -> io::Result<()> {
     let mut scratch = [0; 1024];
     while stream.read(&mut scratch).await? > 0 {}
     Ok(())

@@ -7,6 +7,7 @@
 //! Neither delivery nor order is guaranteed. A full queue or a broken connection loses envelopes, which the core
 //! tolerates.
 
+mod dialer;
 mod frames;
 pub mod hello;
 mod link;
@@ -14,7 +15,6 @@ mod listener;
 mod queue;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 
 use tidelog_core::id::{DirectoryId, NodeId};
@@ -23,10 +23,14 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinHandle;
 use tracing::debug;
 
+use crate::advertise::Advertise;
 use crate::cluster::Cluster;
 use crate::host::{TcpListener, random};
 use crate::inbox::Inbox;
+use crate::metrics::Counters;
 use crate::net::memory_budget;
+use crate::tls::PeerTls;
+use dialer::Dialer;
 use hello::PeerIdentity;
 use link::{Backoff, Link};
 use listener::{PeerListener, Shared};
@@ -44,7 +48,7 @@ pub(crate) struct Peers {
 /// The network side of [`Peers`], before its tasks are spawned.
 pub(crate) struct Links {
     own: PeerIdentity,
-    targets: Vec<(NodeId, String, Receiver)>,
+    targets: Vec<(NodeId, Advertise, Receiver)>,
     shutdown: watch::Receiver<()>,
 }
 
@@ -56,7 +60,7 @@ pub(crate) fn queues(node: NodeId, directory: DirectoryId, cluster: Option<&Clus
     for (other, address) in cluster.into_iter().flat_map(|cluster| cluster.others(node)) {
         let (sender, receiver) = queue::queue(other);
         peers.queues.insert(other, sender);
-        targets.push((other, address.to_string(), receiver));
+        targets.push((other, address.clone(), receiver));
     }
     (peers, Links { own: PeerIdentity { node, directory }, targets, shutdown })
 }
@@ -76,14 +80,15 @@ impl Links {
     /// links, which finish once [`Peers`] is dropped and their queues are drained.
     ///
     /// The listener accepts at most `connections_max` connections, and queues at most `inbox_bytes_max` bytes for the
-    /// driver. It counts the connections that it closes for protocol violations in `refused`.
+    /// driver.
     pub(crate) fn run(
         self,
         socket: Option<TcpListener>,
+        tls: Option<&PeerTls>,
         inbox: &Inbox,
         connections_max: usize,
         inbox_bytes_max: u32,
-        refused: &Arc<AtomicU64>,
+        counters: &Counters,
     ) -> Vec<JoinHandle<()>> {
         let peer_connected: BTreeMap<NodeId, Arc<Notify>> =
             self.targets.iter().map(|(node, ..)| (*node, Arc::new(Notify::new()))).collect();
@@ -94,7 +99,9 @@ impl Links {
                 budget: memory_budget(inbox_bytes_max),
                 known: Arc::new(peer_connected.clone()),
                 shared: Arc::new(Mutex::new(Shared::default())),
-                refused: Arc::clone(refused),
+                refused: Arc::clone(&counters.peers_refused),
+                connections: Arc::clone(&counters.peers),
+                tls: tls.cloned(),
             };
             tokio::spawn(listener.run(socket, connections_max));
         }
@@ -102,7 +109,8 @@ impl Links {
             let peer_connected = Arc::clone(&peer_connected[&to]);
             let (own, shutdown, backoff) =
                 (self.own, self.shutdown.clone(), Backoff::new(u64::from_ne_bytes(random())));
-            let (link, inbox) = (Link { own, to, address, queue, peer_connected, shutdown, backoff }, inbox.clone());
+            let (dialer, connections) = (Dialer { own, to, address, tls: tls.cloned() }, Arc::clone(&counters.peers));
+            let (link, inbox) = (Link { dialer, connections, queue, peer_connected, shutdown, backoff }, inbox.clone());
             tokio::spawn(async move {
                 let _panic_guard = inbox.report_panics("peer-link");
                 link.run().await;

@@ -3,6 +3,7 @@
 use tidelog_core::controller::configs::{DEFINITIONS, Standing};
 
 use super::{Page, code, escape};
+use crate::kafka_settings::security_table::SECURITY_SETTINGS;
 use crate::kafka_settings::table::{DefaultValue, Parser, REJECTIONS, SCALED_TOPIC_DEFAULTS, SETTINGS, Setting};
 
 #[test]
@@ -10,7 +11,8 @@ fn broker_settings_page_is_current() {
     let mut page = Page::new("Broker settings", "node/src/kafka_settings/table.rs");
     page.block(
         "`tidelog node` accepts broker settings under their Apache Kafka names, from a properties file or from the \
-         command line. A [flag](cli.md#tidelog-node) overrides `--config`, which overrides `--config-file`. Settings \
+         command line. A [flag](cli.md#tidelog-node) overrides `--config`, which overrides \
+         [the environment](../listeners.md#environment-variables), which overrides `--config-file`. Settings \
          are read once, at startup. DescribeConfigs reports all of them, but hides the values of secrets and of \
          settings that Kafka does not know.",
     );
@@ -18,6 +20,16 @@ fn broker_settings_page_is_current() {
 
     page.block("## Supported settings");
     page.table(["Setting", "Default", "Description"], SETTINGS.iter().map(setting_row));
+
+    page.block("## Security settings");
+    page.block(
+        "A listener can [override](../listeners.md#settings-for-one-listener) `ssl.*`, `sasl.*` and \
+         `connections.max.reauth.ms`. The broker does not start with an unknown or unsupported `ssl.*`, `sasl.*` or \
+         `tidelog.*` setting, which includes Kerberos and custom Java classes. It ignores the settings with which a \
+         Kafka broker logs in to other brokers.",
+    );
+    let rows = SECURITY_SETTINGS.iter().map(|it| [code(it.name), it.default.to_owned(), it.doc.to_owned()]);
+    page.table(["Setting", "Default", "Description"], rows);
 
     render_topic_defaults(&mut page);
 

@@ -54,7 +54,7 @@ pub async fn run<M: Machine>(
         Some(listen) => Some(bind("--peer-listen", &listen).await?),
         None => None,
     };
-    let sockets = Sockets { clients, client_limits: Default::default(), peers, admin };
+    let sockets = Sockets { clients, client_limits: Default::default(), peers, admin, peer_tls: None, admin_tls: None };
 
     let boot = Boot { counter: dir.boot(), seed: u64::from_le_bytes(random()) };
     let (inbox, messages) = Inbox::new(options.record.is_some());

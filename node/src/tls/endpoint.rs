@@ -51,6 +51,10 @@ impl ServerTls {
         &self.listener
     }
 
+    pub(crate) fn config(&self) -> Arc<ServerConfig> {
+        Arc::clone(&self.current.get().config)
+    }
+
     /// When the first certificate of the current chain expires, in seconds since the Unix epoch.
     pub(crate) fn expiry(&self) -> u64 {
         self.current.get().expiry
@@ -61,7 +65,7 @@ impl ServerTls {
         &self,
         stream: S,
     ) -> Result<(Stream<S>, Option<String>), HandshakeError> {
-        let acceptor = TlsAcceptor::from(Arc::clone(&self.current.get().config));
+        let acceptor = TlsAcceptor::from(self.config());
         // The box keeps the handshake's state out of the tasks of plaintext connections.
         let handshake = Box::pin(acceptor.accept_with(stream, |it| it.set_buffer_limit(Some(SEND_BUFFER_BYTES))));
         let stream = Stream::Tls(Box::new(handshake.await?.into()));
@@ -77,7 +81,7 @@ impl ServerTls {
     /// Performs a handshake in memory, as if `client` connected to `host`. Returns the same principal as `accept`.
     pub(crate) fn test_handshake(&self, client: &ClientTls, host: &str) -> Result<Option<String>, HandshakeError> {
         let client = ClientConnection::new(client.config(), server_name(host)?).map_err(io::Error::other)?;
-        let server = ServerConnection::new(Arc::clone(&self.current.get().config)).map_err(io::Error::other)?;
+        let server = ServerConnection::new(self.config()).map_err(io::Error::other)?;
         let (mut client, mut server) = (Connection::from(client), Connection::from(server));
         while client.wants_write() {
             transfer(&mut client, &mut server)?;

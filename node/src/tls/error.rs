@@ -48,7 +48,7 @@ pub(super) fn explain(error: &Error) -> String {
     match error {
         Error::InvalidCertificate(error) => format!("the peer's certificate {}", explain_certificate(error)),
         Error::InvalidMessage(InvalidMessage::InvalidContentType | InvalidMessage::UnknownProtocolVersion) => {
-            "the peer does not use TLS; check the port and the client's security.protocol".to_owned()
+            "the peer does not use TLS; check the port and the security protocol of both sides".to_owned()
         }
         Error::NoCertificatesPresented => {
             "the client sent no certificate, but one is required; give it one from a trusted authority".to_owned()

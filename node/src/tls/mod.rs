@@ -3,6 +3,8 @@
 //! [`TlsSettings`] holds the validated settings. [`ServerTls`] and [`ClientTls`] load the stores that they name, and
 //! reload them when the files change. Simulated machines have no TLS: there, both types have no values.
 
+mod https;
+mod peer;
 mod settings;
 mod watched;
 
@@ -30,6 +32,8 @@ mod suites;
 #[cfg(not(madsim))]
 mod verify;
 
+pub(crate) use self::https::HttpHandshaker;
+pub(crate) use self::peer::PeerTls;
 pub(crate) use self::settings::{ClientAuth, TlsSettings, is_setting};
 #[cfg(madsim)]
 pub(crate) use self::simulated::{ClientTls, HandshakeError, ServerTls, Stream};
@@ -47,3 +51,6 @@ pub(crate) use self::{
 pub(crate) fn looks_like_tls(first_bytes: &[u8]) -> bool {
     matches!(first_bytes, [0x15 | 0x16, 3, 0..=4, ..])
 }
+
+#[cfg(all(test, not(madsim)))]
+mod tests;

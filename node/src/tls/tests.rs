@@ -1,0 +1,161 @@
+//! Stores that keytool and OpenSSL wrote (see `certificates/generate`), and handshakes in memory.
+
+use base64::Engine as _;
+use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
+
+use super::certificate;
+use super::endpoint::{ClientTls, ServerTls};
+use super::mapping::MappingRules;
+use super::settings::TlsSettings;
+
+/// Parses `ssl.*` settings without that prefix, separated by `|`. An `@` stands for the directory of the stores.
+fn settings(text: &str) -> Result<TlsSettings, String> {
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/tls/certificates/");
+    let pairs = text.split('|').filter_map(|pair| pair.split_once('='));
+    TlsSettings::parse(
+        &pairs.map(|(key, value)| (format!("ssl.{key}"), value.replace('@', directory))).collect(),
+        &[""],
+    )
+}
+
+fn handshake(server: &str, client: &str) -> Result<Option<String>, String> {
+    let (server, client) = (ServerTls::load("TEST", &settings(server)?)?, ClientTls::load(&settings(client)?)?);
+    server.test_handshake(&client, "localhost").map_err(|error| error.to_string())
+}
+
+#[track_caller]
+fn assert_fails(server: &str, client: &str, expected: &str) {
+    let error = handshake(server, client).expect_err(expected);
+    assert!(error.contains(expected) && !error.contains("hunter2"), "expected {expected}: {error}");
+}
+
+struct Authority(CertifiedIssuer<'static, KeyPair>);
+
+impl Authority {
+    fn new() -> Self {
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
+    }
+
+    fn trust(&self) -> String {
+        format!("truststore.certificates={}", self.0.pem())
+    }
+
+    /// Returns the settings for a new key of localhost. Like a properties file, they have no line breaks.
+    fn issue(&self, change: fn(&mut CertificateParams)) -> String {
+        let (mut params, key) = (CertificateParams::new(["localhost".into()]).unwrap(), KeyPair::generate().unwrap());
+        params.distinguished_name.push(DnType::CommonName, "localhost");
+        change(&mut params);
+        let chain = params.signed_by(&key, &self.0).unwrap().pem();
+        format!("keystore.key={}|keystore.certificate.chain={chain}", key.serialize_pem()).replace('\n', " ")
+    }
+}
+
+#[test]
+fn stores_of_keytool_and_openssl_are_read() {
+    for (key, trust) in [
+        ("keystore.location=@keytool.p12|keystore.password=secret|keystore.type=JKS", "broker.crt"),
+        ("keystore.location=@openssl.p12|keystore.password=secret", "openssl-trust.p12"),
+        ("keystore.location=@legacy.p12|keystore.password=secret", "broker.crt"),
+        ("key.location=@pkcs1.key|certificate.location=@broker.crt", "keytool-trust.p12"),
+        ("key.location=@aes.key|certificate.location=@broker.crt|key.password=secret", "openssl.p12"),
+        ("key.location=@3des.key|certificate.location=@broker.crt|key.password=secret", "broker.crt"),
+    ] {
+        let both = format!("{key}|truststore.location=@{trust}|truststore.password=secret|client.auth=required");
+        assert_eq!(handshake(&both, &both), Ok(Some("User:CN=broker,O=Test".to_owned())), "{both}");
+    }
+}
+
+#[test]
+fn unusable_store_is_reported_with_the_fix() {
+    let ca = Authority::new();
+    for (server, expected) in [
+        ("", "set ssl.keystore.location"),
+        ("keystore.location=@missing", "check the path"),
+        ("keystore.location=@subjects.txt", "neither PEM nor PKCS12"),
+        ("keystore.location=@trust.jks", "keytool -importkeystore"),
+        ("keystore.location=@broker.crt", "no private key"),
+        ("keystore.location=@pkcs1.key", "no certificate"),
+        ("keystore.location=-----BEGIN hunter2", "holds PEM text"),
+        ("keystore.key=-----BEGIN PRIVATE KEY----- hunter2", "no END line"),
+        ("keystore.location=@openssl.p12|keystore.password=hunter2", "check ssl.keystore.password"),
+        ("key.location=@aes.key", "set ssl.key.password"),
+        ("key.location=@aes.key|key.password=hunter2", "check ssl.key.password"),
+        ("key.location=@3des.key|key.password=hunter2", "check ssl.key.password"),
+        ("key.location=@pkcs1.key|certificate.location=@v1.crt", "not X.509 version 3"),
+        ("keystore.type=PKCS11", "must be one of"),
+        ("crl.location=revoked", "does not support"),
+        (&format!("key.location=@pkcs1.key|certificate.pem={}", ca.0.pem()), "does not match the private key"),
+        (&ca.issue(|it| it.not_after = date_time_ymd(2001, 2, 3)), "expired at 2001-02-03"),
+        (&ca.issue(|it| it.not_before = date_time_ymd(3000, 1, 1)), "not valid before 3000"),
+        (&(ca.issue(|_| ()) + "|client.auth=required"), "set ssl.truststore.location"),
+    ] {
+        assert_fails(server, "", expected);
+    }
+}
+
+#[test]
+fn client_verifies_the_issuer_and_the_host_name() {
+    let (ca, other) = (Authority::new(), Authority::new());
+    let elsewhere = ca.issue(|it| it.subject_alt_names = vec![rcgen::SanType::IpAddress([127, 0, 0, 2].into())]);
+    assert_eq!(handshake(&ca.issue(|_| ()), &ca.trust()), Ok(None));
+    assert_fails(&ca.issue(|it| it.subject_alt_names.clear()), &ca.trust(), "has only a common name");
+    assert_fails(&elsewhere, &ca.trust(), "is not valid for localhost");
+    assert_eq!(handshake(&elsewhere, &(ca.trust() + "|endpoint.identification.algorithm=")), Ok(None));
+    assert_fails(&elsewhere, &(other.trust() + "|endpoint.identification.algorithm="), "is not trusted");
+}
+
+#[test]
+fn server_verifies_client_certificates() {
+    let ca = Authority::new();
+    let known = format!("{}|{}", ca.issue(|_| ()), ca.trust());
+    let stranger = format!("{}|{}", Authority::new().issue(|_| ()), ca.trust());
+    let server = |mode: &str| format!("{known}|client.auth={mode}");
+    assert_eq!(handshake(&server("none"), &known), Ok(None));
+    assert_eq!(handshake(&server("requested"), &ca.trust()), Ok(None));
+    assert_eq!(handshake(&server("requested"), &known), Ok(Some("User:CN=localhost".to_owned())));
+    assert_fails(&server("requested"), &stranger, "is not trusted");
+    assert_fails(&server("required"), &ca.trust(), "sent no certificate");
+    assert_fails(&server("required|principal.mapping.rules=RULE:O=.*/x/"), &known, "no rule");
+}
+
+#[test]
+fn only_listed_versions_and_suites_are_negotiated() {
+    let ca = Authority::new();
+    let with = |more: &str| format!("{}|{}|{more}", ca.issue(|_| ()), ca.trust());
+    let (old, suite) =
+        (with("enabled.protocols=TLSv1.2,TLSv1"), with("cipher.suites=TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"));
+    assert_eq!(handshake(&old, &suite), Ok(None));
+    assert_eq!(handshake(&suite, &with("cipher.suites=RC4-MD5:ECDHE-ECDSA-AES128-GCM-SHA256")), Ok(None));
+    assert_fails(&old, &with("enabled.protocols=TLSv1.3"), "overlap");
+    assert_fails(&suite, &with("cipher.suites=TLS_AES_256_GCM_SHA384"), "overlap");
+    assert_fails(&with("enabled.protocols=TLSv1.1"), "", "must include TLSv1.2");
+    assert_fails(&with("cipher.suites=RC4-MD5"), "", "must include one of");
+}
+
+#[test]
+fn subject_is_printed_as_in_java() {
+    for line in include_str!("certificates/subjects.txt").lines() {
+        let (encoded, expected) = line.split_once(' ').unwrap();
+        let subject = certificate::subject(&base64::engine::general_purpose::STANDARD.decode(encoded).unwrap());
+        assert_eq!(format!("[{}]", subject.unwrap()), expected);
+    }
+}
+
+#[test]
+fn first_matching_rule_gives_the_name() {
+    for (rules, expected) in [
+        ("DEFAULT", Some("CN=Äp/p,OU=Shop")),
+        ("RULE:^CN=(.*?),OU=Web$/web/, RULE:^CN=(.*?),OU=(.*)$/$1@$2/L ,DEFAULT", Some("äp/p@shop")),
+        (r"RULE:CN=(?<a>.*)\/.*/${a}\/\$/U", Some("ÄP/$")),
+        ("RULE:^.*OU=(.*)$/$10$2/", Some("Shop0$2")),
+        ("RULE:.*/x/", Some("xx")),
+        ("RULE:OU=Shop/x/", None),
+    ] {
+        assert_eq!(MappingRules::parse(rules).expect(rules).apply("CN=Äp/p,OU=Shop").as_deref(), expected, "{rules}");
+    }
+    for rules in ["default", "RULE:a/b", "RULE:(/b/", "RULE:a/$/", "RULE:a/b/X"] {
+        assert!(MappingRules::parse(rules).is_err(), "{rules}");
+    }
+}

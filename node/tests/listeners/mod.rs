@@ -1,0 +1,6 @@
+//! Listeners, TLS and their settings, in nodes that run as processes.
+
+mod certificates;
+mod fixture;
+mod peers;
+mod settings;

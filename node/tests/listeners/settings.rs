@@ -1,0 +1,120 @@
+//! Properties files and environment variables as they are written for Kafka.
+
+use tidelog_core::kafka::ResponseBody;
+use tidelog_core::kafka::messages::{DescribeConfigsRequest, DescribeConfigsResource, MetadataRequest};
+
+use super::fixture::{Fixture, STORES};
+use crate::common::Client;
+use crate::released::process::free_address;
+
+const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
+
+#[test]
+fn each_listener_advertises_its_own_address() {
+    let (fixture, inside, outside) = (Fixture::new(), free_address(), free_address());
+    let settings = format!(
+        "broker.id=0
+         zookeeper.connect=localhost:2181
+         listeners=inside://{inside}, OUTSIDE://{outside}
+         advertised.listeners=OUTSIDE://127.0.0.2:2,INSIDE://localhost:1
+         listener.security.protocol.map=INSIDE:PLAINTEXT, OUTSIDE:PLAINTEXT"
+    );
+    let node = fixture.spawn("node", "--console off", &settings).ready().unwrap();
+    node.expect_log("does not use ZooKeeper");
+    for (address, expected) in [(inside, (0, "localhost", 1)), (outside, (0, "127.0.0.2", 2))] {
+        let response = Client::connect(address).call(9, &MetadataRequest::default().into());
+        let ResponseBody::Metadata(response) = response else { panic!("{response:?}") };
+        let broker = &response.brokers[0];
+        assert_eq!((broker.node_id, broker.host.as_str(), broker.port), expected);
+    }
+}
+
+#[test]
+fn environment_and_providers_configure_a_node_without_revealing_secrets() {
+    let (fixture, address) = (Fixture::new(), free_address());
+    fixture.write("password", "secret\r\n");
+    fixture.write("values", "threads=7\nalice=hunter2");
+    let settings = format!(
+        "num.partitions=2
+         group.max.size=2
+         num.io.threads=${{file:values:threads}}
+         broker.rack=${{env:ZONE}}
+         ZONE=north
+         KAFKA_NUM_PARTITIONS=3
+         KAFKA_GROUP_MAX_SIZE=3
+         KAFKA_CFG_LISTENERS=SASL_SSL://127.0.0.1:0,PLAINTEXT://{address},CONTROLLER://127.0.0.1:0
+         KAFKA_LISTENER_SECURITY_PROTOCOL_MAP=CONTROLLER:SASL_PLAINTEXT
+         KAFKA_SASL_MECHANISM_CONTROLLER_PROTOCOL=PLAIN
+         KAFKA_LISTENER_NAME_SASL_SSL_SASL_ENABLED_MECHANISMS=PLAIN
+         KAFKA_LISTENER_NAME_SASL__SSL_PLAIN_SASL_JAAS_CONFIG={PLAIN} user_alice=\"${{file:values:alice}}\";
+         KAFKA_SSL_KEYSTORE_FILENAME={}/src/tls/certificates/openssl.p12
+         KAFKA_SSL_KEYSTORE_CREDENTIALS={}
+         KAFKA_HEAP_OPTS=-Xmx1g
+         KAFKA_PORT=tcp://127.0.0.1:9092
+         KAFKA_SSL_SERVICE_HOST=127.0.0.1",
+        env!("CARGO_MANIFEST_DIR"),
+        fixture.0.join("password").display(),
+    );
+    let flags = "--console off --log debug --config-env --config group.max.size=4";
+    let node = fixture.spawn("node", flags, &settings).ready().unwrap();
+    let resource = DescribeConfigsResource { resource_type: 4, resource_name: "1".into(), configuration_keys: None };
+    let request = DescribeConfigsRequest { resources: vec![resource], ..Default::default() };
+    let response = Client::connect(address).call(4, &request.into());
+    let ResponseBody::DescribeConfigs(response) = response else { panic!("{response:?}") };
+    for (name, value) in [
+        ("num.partitions", Some("3")),
+        ("group.max.size", Some("4")),
+        ("num.io.threads", Some("7")),
+        ("broker.rack", Some("north")),
+        ("listener.name.sasl_ssl.sasl.enabled.mechanisms", Some("PLAIN")),
+        ("listener.name.sasl_ssl.plain.sasl.jaas.config", None),
+        ("ssl.keystore.password", None),
+    ] {
+        let config = response.results[0].configs.iter().find(|config| config.name == name).expect(name);
+        assert_eq!((config.value.as_deref(), config.is_sensitive), (value, value.is_none()), "{name}");
+    }
+    let log = node.log();
+    assert!(!log.contains("hunter2") && !log.contains("is unknown"), "{log}");
+}
+
+#[test]
+fn setting_that_cannot_be_honoured_stops_the_start() {
+    let fixture = Fixture::new();
+    fixture.write("jaas.conf", "KafkaServer { com.example.Ldap required password=\"hunter2\"; };");
+    let sasl = "listeners=SASL_PLAINTEXT://127.0.0.1:0\nsasl.enabled.mechanisms=PLAIN";
+    let tls = &format!("{STORES}listeners=SSL://127.0.0.1:0");
+    let cluster = &format!("{tls}\ncontroller.quorum.voters=1@{},2@{}", free_address(), free_address());
+    for (base, setting, expected) in [
+        ("", "listeners=OUT://127.0.0.1:0", "has no security protocol"),
+        ("", "listeners=PLAINTEXT://127.0.0.1:0,plaintext://127.0.0.1:0", "two listeners are named"),
+        ("", "listeners=PLAINTEXT://127.0.0.1:1,SSL://127.0.0.1:1", "both use port 1"),
+        ("", "advertised.listeners=SSL://localhost:1", "but listeners does not"),
+        ("", "listener.security.protocol.map=PLAINTEXT:SSL", "set ssl.keystore.location"),
+        ("", "sasl.enabled.mechanisms=PLAIN", "would be open"),
+        ("", "authorizer.class.name=com.example.Authorizer", "cannot run Java"),
+        ("", "principal.builder.class=com.example.Builder", "cannot run the Java class"),
+        ("", "delegation.token.secret.key=hunter2", "delegation tokens"),
+        ("", "tidelog.peer.tsl=required", "did you mean tidelog.peer.tls"),
+        ("", "super.users=User:a,User:b", "semicolons"),
+        ("", "ssl.key.password=${env:MISSING}", "MISSING is not set"),
+        ("", "KAFKA_SSL_KEY_CREDENTIALS=hunter2", "/etc/kafka/secrets"),
+        (tls, "ssl.key.pasword=hunter2", "did you mean ssl.key.password"),
+        (tls, "listener.name.sll.ssl.client.auth=required", "no listener has this name"),
+        (tls, "listener.name.ssl.ssl.client.auth=true", "must be one of"),
+        (sasl, "sasl.enabled.mechanisms=", "Kerberos"),
+        (sasl, "sasl.enabled.mechanisms=PLAIN,GSSAPI", "does not support GSSAPI"),
+        (sasl, "sasl.enabled.mechanisms=OAUTHBEARER", "set sasl.oauthbearer.jwks.endpoint.url"),
+        (sasl, "listener.name.sasl_plaintext.plain.sasl.server.callback.handler.class=a.B", "Java class a.B"),
+        (sasl, &format!("sasl.jaas.config={PLAIN} user_a=\"hunter2\""), "`;` is missing"),
+        (sasl, "KAFKA_OPTS=-Xmx1g -Djava.security.auth.login.config=jaas.conf", "login module com.example.Ldap"),
+        (sasl, "tidelog.bootstrap.user=admin", "set both"),
+        (cluster, "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT", "requires SASL between brokers"),
+        (cluster, "inter.broker.listener.name=SSL", "add User:CN=broker to tidelog.peer.principals"),
+        (cluster, "security.inter.broker.protocol=SSL\nssl.truststore.location=alice.crt", "would reject"),
+    ] {
+        let settings = format!("listeners=PLAINTEXT://127.0.0.1:0\n{base}\n{setting}");
+        let error = fixture.spawn("node", "--console off --config-env", &settings).ready().err().expect(setting);
+        assert!(error.contains(expected) && !error.contains("hunter2"), "{setting}: {error}");
+        assert!(!fixture.0.join("node").exists(), "{setting} created the data directory");
+    }
+}
