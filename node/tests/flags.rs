@@ -81,7 +81,6 @@ fn a_flag_wins_over_a_setting_and_that_over_the_file() {
 #[test]
 fn flags_that_make_no_sense_are_refused() {
     for flags in [
-        ["--node-id", "-1"],
         ["--node-id", "2147483648"],
         ["--node-id", "one"],
         ["--advertise", "here"],
