@@ -119,3 +119,31 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: Group {{ $labels.group }} is {{ $value }} records behind in {{ $labels.topic }}.
+
+  - name: tidelog-security
+    rules:
+      - alert: TidelogCertificateExpiresSoon
+        expr: tidelog_certificate_expiry_timestamp_seconds - time() > 0 < 14 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The {{ $labels.listener }} certificate of {{ $labels.instance }} expires within 14 days.
+
+      - alert: TidelogCertificateExpired
+        expr: tidelog_certificate_expiry_timestamp_seconds <= time()
+        labels: { severity: critical }
+        annotations:
+          summary: The {{ $labels.listener }} certificate of {{ $labels.instance }} has expired.
+
+      - alert: TidelogFailedLogins
+        expr: sum by (job) (rate(tidelog_authentication_failures_total[5m])) > 0.05
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: More than 3 logins a minute fail in cluster {{ $labels.job }}.
+
+      - alert: TidelogAuditEntriesDropped
+        expr: increase(tidelog_audit_dropped_total[15m]) > 0
+        labels: { severity: warning }
+        annotations:
+          summary: The audit log of {{ $labels.instance }} is incomplete.

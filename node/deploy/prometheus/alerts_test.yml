@@ -209,3 +209,49 @@ tests:
         exp_alerts:
           - exp_labels: { severity: warning, job: tidelog, group: billing, topic: orders }
             exp_annotations: { summary: Group billing is 250000 records behind in orders. }
+
+  - name: two certificates expire after 30 minutes, and broker b renews its own in time
+    interval: 1m
+    input_series:
+      - series: tidelog_certificate_expiry_timestamp_seconds{job="tidelog",instance="a",listener="SSL"}
+        values: 1800x40
+      - series: tidelog_certificate_expiry_timestamp_seconds{job="tidelog",instance="b",listener="SSL"}
+        values: 1800x9 1296000x30
+    alert_rule_test:
+      - alertname: TidelogCertificateExpiresSoon
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog, instance: a, listener: SSL }
+            exp_annotations: { summary: The SSL certificate of a expires within 14 days. }
+      - { alertname: TidelogCertificateExpired, eval_time: 29m }
+      - { alertname: TidelogCertificateExpiresSoon, eval_time: 31m }
+      - alertname: TidelogCertificateExpired
+        eval_time: 31m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: tidelog, instance: a, listener: SSL }
+            exp_annotations: { summary: The SSL certificate of a has expired. }
+
+  - name: a burst of failed logins overflows the audit queue, and later a client keeps failing on two brokers
+    interval: 1m
+    input_series:
+      - series: tidelog_authentication_failures_total{job="tidelog",instance="a"}
+        values: 0x4 5000x14 5000+2x20
+      - series: tidelog_authentication_failures_total{job="tidelog",instance="b"}
+        values: 0x19 0+2x20
+      - series: tidelog_audit_dropped_total{job="tidelog",instance="a"}
+        values: 0x4 70x35
+    alert_rule_test:
+      - { alertname: TidelogFailedLogins, eval_time: 8m }
+      - { alertname: TidelogFailedLogins, eval_time: 16m }
+      - alertname: TidelogFailedLogins
+        eval_time: 38m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog }
+            exp_annotations: { summary: More than 3 logins a minute fail in cluster tidelog. }
+      - { alertname: TidelogAuditEntriesDropped, eval_time: 4m }
+      - alertname: TidelogAuditEntriesDropped
+        eval_time: 6m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog, instance: a }
+            exp_annotations: { summary: The audit log of a is incomplete. }
+      - { alertname: TidelogAuditEntriesDropped, eval_time: 25m }
