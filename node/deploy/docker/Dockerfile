@@ -1,0 +1,39 @@
+# From the repository root:
+#   docker build -t tidelog -f node/deploy/docker/Dockerfile .
+# Or from a directory with a binary that runs on the base image:
+#   docker build -t tidelog -f node/deploy/docker/Dockerfile --build-arg BINARY=prebuilt target/release
+ARG BASE_IMAGE=docker.io/library/debian:bookworm-slim
+ARG RUST_IMAGE=docker.io/library/rust:1-bookworm
+ARG BINARY=compiled
+
+FROM ${RUST_IMAGE} AS compiled
+# The commit that `tidelog --version` shows.
+ARG TIDELOG_COMMIT
+WORKDIR /src
+COPY . .
+RUN CARGO_PROFILE_RELEASE_DEBUG=0 cargo build --locked --release --package tidelog --bin tidelog \
+    && cp target/release/tidelog /tidelog
+
+FROM scratch AS prebuilt
+COPY tidelog /tidelog
+
+FROM ${BINARY} AS binary
+
+FROM ${BASE_IMAGE}
+LABEL org.opencontainers.image.title=tidelog org.opencontainers.image.licenses=Apache-2.0
+# curl is for health checks. Group 0 can write the data, for platforms that assign an arbitrary user id.
+RUN apt-get update \
+    && apt-get install --yes --no-install-recommends ca-certificates curl \
+    && rm -rf /var/lib/apt/lists/* \
+    && useradd --uid 1000 --user-group --no-create-home --home-dir /var/lib/kafka tidelog \
+    && install -d -o 1000 -g 0 -m 770 /var/lib/kafka /var/lib/kafka/data \
+    && install -d /etc/kafka/secrets
+COPY --from=binary /tidelog /usr/local/bin/tidelog
+USER 1000:1000
+WORKDIR /var/lib/kafka
+# KAFKA_LOG_DIRS takes precedence over this default.
+ENV KAFKA_LOG_DIR=/var/lib/kafka/data
+VOLUME /var/lib/kafka/data
+EXPOSE 9092 9080
+ENTRYPOINT ["tidelog"]
+CMD ["node", "--config-env", "--admin-listen", "0.0.0.0:9080"]
