@@ -112,6 +112,8 @@ mod disk_monitor;
 #[cfg(not(madsim))]
 mod host;
 #[cfg(not(madsim))]
+mod local_listener;
+#[cfg(not(madsim))]
 mod log_levels;
 #[cfg(not(madsim))]
 mod plugins;

@@ -245,8 +245,8 @@ impl Server {
     }
 
     /// Serves the web console on the admin port until the node stops. It reaches this broker at `address`.
-    pub(crate) fn start_console(&self, settings: console::Settings, address: SocketAddr) -> io::Result<()> {
-        let broker = LocalBroker { address, inbox: self.inbox.clone(), port: self.tasks().port() };
+    pub(crate) fn start_console(&self, settings: console::Settings) -> io::Result<()> {
+        let broker = LocalBroker { inbox: self.inbox.clone(), port: self.tasks().port() };
         let console = console::start(settings, broker, self.fd_budget.console / 2)?;
         self.tasks().console.get_or_init(|| console);
         Ok(())

@@ -26,4 +26,5 @@ mod processes;
 mod recording;
 mod released;
 mod rest_api;
+mod secure_clients;
 mod unread_output;

@@ -1,19 +1,23 @@
 //! The flags of `tidelog node` that configure the web console, and its startup.
 
-use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
 use tracing::info;
 
 use super::connector::rest;
-use crate::console::{Settings, Worker};
+use crate::client::ClientProperties;
+use crate::connect::RestApi;
+use crate::console::{Settings, Target, Worker};
 use crate::http_guard::Guard;
+use crate::local_listener::reachable;
 use crate::server::Server;
 use crate::text_file;
 
 /// The admin port of a single-node cluster. Connect workers and Kafka's other services usually take 8081 and up.
 pub(super) const DEFAULT_PORT: u16 = 9080;
+/// The value of `--http-auth` that accepts Kafka passwords even without HTTPS.
+const KAFKA_LOGIN: &str = "kafka";
 
 /// The arguments of `tidelog node` that configure the web console.
 #[derive(Clone, Debug, Default, Args)]
@@ -23,9 +27,14 @@ pub struct ConsoleArgs {
     #[arg(long = "console", value_name = "MODE", value_enum, default_value_t)]
     mode: Mode,
     /// Require a login from this file of USER:PASSWORD lines for the console and the Connect REST API, or pass `none`
-    /// to open the console to everyone who reaches the port [default: no login, and a console only on loopback]
+    /// for no such login; with a SASL listener the console requires a Kafka login instead, which `kafka` allows
+    /// without HTTPS [default: a console only on loopback, or with HTTPS and a Kafka login]
     #[arg(long, value_name = "FILE")]
     http_auth: Option<PathBuf>,
+    /// Read the console's listener, trust store or shared identity from this file of client properties [default: the
+    /// first listener with SCRAM or PLAIN, and its trust store]
+    #[arg(long, value_name = "FILE")]
+    console_config: Option<PathBuf>,
     /// Show the connectors of the Connect worker at this URL in the console [default: the worker of --connect]
     #[arg(long, value_name = "URL", value_parser = rest::url)]
     connect_url: Option<String>,
@@ -46,7 +55,8 @@ impl ConsoleArgs {
 
     /// Reads the accounts of `--http-auth`, each as `USER:PASSWORD`. An error never quotes the file.
     pub(super) fn accounts(&self) -> Result<Vec<String>, String> {
-        let Some(file) = self.http_auth.as_deref().filter(|file| *file != Path::new("none")) else {
+        let Some(file) = self.http_auth.as_deref().filter(|file| !["none", KAFKA_LOGIN].map(Path::new).contains(file))
+        else {
             return Ok(Vec::new());
         };
         let text = text_file::read(file).map_err(|error| format!("--http-auth: {error}"))?;
@@ -61,25 +71,53 @@ impl ConsoleArgs {
         }
     }
 
+    /// Fails if a console without Kafka logins would be more open than the operator expects.
+    fn check_shared_identity(&self, properties: &ClientProperties) -> Result<(), &'static str> {
+        match self.http_auth.as_deref() {
+            Some(value) if value == Path::new(KAFKA_LOGIN) => {
+                Err("--http-auth kafka needs a listener with SCRAM or PLAIN, and no credentials in --console-config")
+            }
+            None if properties.has_login() || properties.has_certificate() => {
+                Err("all users of the console would share the identity in --console-config: also pass --http-auth")
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Starts the console if the node should have one, and returns its URL.
     pub(super) fn start(
         &self,
         server: &Server,
         accounts: Vec<String>,
         hosts: Vec<String>,
-        local_worker: Option<Worker>,
+        local_worker: Option<RestApi>,
+        has_authorizer: bool,
     ) -> Result<Option<String>, String> {
         let Some(address) = server.admin_address().filter(|_| self.is_enabled()) else { return Ok(None) };
-        if !address.ip().to_canonical().is_loopback() && self.http_auth.is_none() {
-            info!("the console is off, because other machines can reach {address}: pass --http-auth to turn it on");
+        let properties = self.console_config.as_deref().map(ClientProperties::read).transpose()?.unwrap_or_default();
+        let in_config = |why| format!("--console-config: {why}");
+        let target = Target::choose(server.listeners(), &properties).map_err(in_config)?;
+        let has_kafka_login = target.has_kafka_login();
+        if !has_kafka_login {
+            self.check_shared_identity(&properties)?;
+        }
+        let is_protected = self.http_auth.is_some() || (has_kafka_login && server.admin_tls().is_some());
+        if !address.ip().to_canonical().is_loopback() && !is_protected {
+            let hint = match has_kafka_login {
+                true => "set tidelog.admin.tls=true, or pass `--http-auth kafka` behind a TLS proxy,",
+                false => "pass --http-auth",
+            };
+            info!("the console is off, because other machines can reach {address}: {hint} to turn it on");
             return Ok(None);
         }
-        let settings = Settings {
-            guard: Guard::new(Some(address), accounts, hosts),
-            is_read_only: self.mode == Mode::ReadOnly,
-            worker: self.connect_url.as_deref().map(Worker::remote).or(local_worker),
+        let tls = properties.load_rest_tls().map_err(in_config)?;
+        let worker = match &self.connect_url {
+            Some(url) => Some(Worker::remote(url, tls)),
+            None => local_worker.map(|api| Worker::local(api, tls, has_kafka_login && has_authorizer)).transpose()?,
         };
-        server.start_console(settings, reachable(server.address())).map_err(|error| {
+        let guard = Guard::new(Some(address), if has_kafka_login { Vec::new() } else { accounts }, hosts);
+        let settings = Settings { guard, is_read_only: self.mode == Mode::ReadOnly, worker, has_authorizer, target };
+        server.start_console(settings).map_err(|error| {
             format!("could not start the console ({error}): check the limits on threads, or pass --console off")
         })?;
         let scheme = if server.admin_tls().is_some() { "https" } else { "http" };
@@ -98,9 +136,4 @@ fn account(line: &str) -> Result<String, &'static str> {
         }
         Some((user, password)) => Ok(format!("{user}:{password}")),
     }
-}
-
-/// Returns the address under which this machine reaches a listener, which may be bound to a wildcard address.
-pub(super) fn reachable(address: SocketAddr) -> SocketAddr {
-    if address.ip().is_unspecified() { (Ipv4Addr::LOCALHOST, address.port()).into() } else { address }
 }

@@ -10,14 +10,14 @@ use tidelog_core::broker;
 use tidelog_core::id::NodeId;
 use tracing::{Level, info};
 
-use super::console::{ConsoleArgs, DEFAULT_PORT, reachable};
+use super::console::{ConsoleArgs, DEFAULT_PORT};
 use super::error::CommandError;
 use super::log;
 use super::topic::key_value;
+use crate::access::BoundListener;
 use crate::advertise::Advertise;
 use crate::cluster::Cluster;
-use crate::connect::{EmbeddedWorker, Plan};
-use crate::console::Worker;
+use crate::connect::{EmbeddedWorker, Plan, RestApi};
 use crate::error::StartError;
 use crate::kafka_settings::{self, KafkaSettings, ParsedSettings};
 use crate::listeners::NetworkOptions;
@@ -173,6 +173,7 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     let (console, accounts, mut hosts) = (args.console.clone(), args.console.accounts()?, args.http_hosts.clone());
     let (options, broker, network) = args.into_options()?;
     let wants_admin_port = console.is_enabled() && connectors.as_ref().is_none_or(|it| it.rest_port() != DEFAULT_PORT);
+    let has_authorizer = broker.security.authorizer;
     let server = start(&options, broker, network, wants_admin_port).map_err(|error| error.to_string())?;
     hosts.push(server.advertised().host.clone());
     if let Some(plan) = &mut connectors {
@@ -181,7 +182,7 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     }
     let (worker, rest_api) = connectors.map(|plan| start_worker(plan, &server)).transpose()?.unzip();
     hosts.extend(options.admin_listen.clone());
-    let console_url = console.start(&server, accounts, hosts, rest_api.flatten())?;
+    let console_url = console.start(&server, accounts, hosts, rest_api.flatten(), has_authorizer)?;
     let stop_worker = async {
         if let Some(worker) = worker {
             worker.end().await;
@@ -230,14 +231,14 @@ fn start(
     server::start_with_network(options, broker, network)
 }
 
-/// Starts a Connect worker in this process, as a client of `server`. Also returns the console's client for it.
-fn start_worker(mut plan: Plan, server: &Server) -> Result<(EmbeddedWorker, Option<Worker>), String> {
-    let address = reachable(server.address());
-    *plan.bootstrap() = vec![(address.ip().to_string(), address.port())];
+/// Starts a Connect worker in this process, as a client of `server`. Also returns its REST API.
+fn start_worker(mut plan: Plan, server: &Server) -> Result<(EmbeddedWorker, Option<RestApi>), String> {
+    let (protocol, mechanism) = (plan.security().protocol(), plan.security().mechanism());
+    let listener = BoundListener::find(server.listeners(), protocol, mechanism, plan.bootstrap());
+    *plan.bootstrap() = vec![listener.map_err(|why| format!("--connect: {why} in the worker's file"))?.local_address()];
     plan.set_default_offsets_file(&server.directory().path().join("connect.offsets"));
-    let is_distributed = plan.is_distributed();
-    let worker = plan.prepare()?;
-    let rest_api = worker.rest_address().map(|address| Worker::local(reachable(address), is_distributed));
+    let mut worker = plan.prepare()?;
+    let rest_api = worker.rest_api.take();
     server.add_worker_metrics(worker.scraper.clone());
     worker.start().map(|worker| (worker, rest_api)).map_err(|error| {
         format!("could not start the Connect worker's threads ({error}): check the limits on memory and threads")

@@ -34,7 +34,7 @@ pub(crate) use security::Security;
 #[cfg(not(madsim))]
 pub(crate) use {
     credentials::password_credentials,
-    properties::{ClientProperties, bootstrap_address},
+    properties::{ClientProperties, Protocol, bootstrap_address},
 };
 
 /// The result of a client operation.

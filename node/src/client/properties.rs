@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use tidelog_core::connect::{Providers, Settings};
 use tidelog_core::sasl::Mechanism;
 use tidelog_spi::definition::nearest;
 use tracing::{info, warn};
@@ -57,18 +56,22 @@ const OTHER_KEYS: &[&str] = &[
     "security.protocol",
 ];
 
-/// The config providers of a file that declares none. Its user can read the same files anyway.
-const DEFAULT_PROVIDERS: &str = "config.providers=file,dir,directory,env
-    config.providers.file.class=FileConfigProvider
-    config.providers.dir.class=DirectoryConfigProvider
-    config.providers.directory.class=DirectoryConfigProvider
-    config.providers.env.class=EnvVarConfigProvider";
-
 /// The parts of a `security.protocol`.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
 pub(crate) struct Protocol {
     pub(crate) has_tls: bool,
     pub(crate) has_sasl: bool,
+}
+
+impl Protocol {
+    pub(crate) fn name(self) -> &'static str {
+        match (self.has_sasl, self.has_tls) {
+            (false, false) => "PLAINTEXT",
+            (false, true) => "SSL",
+            (true, false) => "SASL_PLAINTEXT",
+            (true, true) => "SASL_SSL",
+        }
+    }
 }
 
 /// Resolved settings. They include passwords, so this type has no `Debug`.
@@ -78,18 +81,16 @@ pub(crate) struct ClientProperties(BTreeMap<String, String>);
 impl ClientProperties {
     /// Reads a file, resolves its references, and logs the settings that have no effect.
     pub(crate) fn read(file: &Path) -> Result<Self, String> {
-        let text = text_file::read(file).map_err(|error| error.to_string())?;
-        let resolve = || {
-            let (mut settings, defaults) = (Settings::read(&text)?, Settings::read(DEFAULT_PROVIDERS)?);
-            let mut providers = Providers::read(settings.get("config.providers").map_or(&defaults, |_| &settings))?;
-            providers.set_values(config_providers::look_up(settings.references(&providers)));
-            settings.resolve(&providers).map(|()| settings)
-        };
-        let settings = resolve().map_err(|why| format!("{}: {why}", file.display()))?;
+        let entries = text_file::read_properties(file).map_err(|error| error.to_string())?;
+        let mut all: BTreeMap<_, _> = entries.into_iter().map(|(key, value)| (key, value.trim().to_owned())).collect();
+        config_providers::resolve(&mut all).map_err(|why| format!("{}: {why}", file.display()))?;
+        let settings = all.iter().map(|(key, value)| (key.as_str(), value.as_str()));
         let known = [LOGIN, KEY_PAIR, TRUST, OTHER_KEYS].concat();
         let mut unused = Vec::new();
-        // A stray line with a password is parsed as a key, usually without a value, and must not be logged.
-        for (key, _) in settings.all().filter(|(key, value)| !value.is_empty() && !key.starts_with("config.prov")) {
+        // A stray line of a password or a private key is parsed as a key, usually without a value. Do not log it.
+        let is_setting =
+            |(key, value): &(&str, &str)| !matches!(*value, "" | "=") && !key.starts_with("config.providers");
+        for (key, _) in settings.clone().filter(is_setting) {
             match nearest(key, &known) {
                 _ if Self::is_known(key.strip_prefix(REST_PREFIX).unwrap_or(key)) => {}
                 Some(other) => warn!("{}: {key} is unknown and will be ignored; did you mean {other}?", file.display()),
@@ -99,7 +100,7 @@ impl ClientProperties {
         if !unused.is_empty() {
             info!("{}: ignoring settings that tidelog does not use: {}", file.display(), unused.join(", "));
         }
-        Ok(Self::default().overlay(settings.all()))
+        Ok(Self::default().overlay(settings))
     }
 
     pub(crate) fn is_known(key: &str) -> bool {
@@ -150,16 +151,11 @@ impl ClientProperties {
 
     pub(crate) fn protocol(&self) -> Result<Protocol, String> {
         let name = self.get("security.protocol").unwrap_or("PLAINTEXT");
-        let (has_tls, has_sasl) = match name.to_ascii_uppercase().as_str() {
-            "PLAINTEXT" => (false, false),
-            "SSL" => (true, false),
-            "SASL_PLAINTEXT" => (false, true),
-            "SASL_SSL" => (true, true),
-            _ => {
-                Err(format!("security.protocol={name} is invalid: must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL"))?
-            }
-        };
-        Ok(Protocol { has_tls, has_sasl })
+        let mut all =
+            [false, true].into_iter().flat_map(|has_tls| [false, true].map(|has_sasl| Protocol { has_tls, has_sasl }));
+        let invalid =
+            || format!("security.protocol={name} is invalid: must be PLAINTEXT, SSL, SASL_PLAINTEXT or SASL_SSL");
+        all.find(|protocol| protocol.name().eq_ignore_ascii_case(name)).ok_or_else(invalid)
     }
 
     pub(crate) fn mechanism(&self) -> Result<Mechanism, String> {

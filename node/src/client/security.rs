@@ -11,7 +11,7 @@ use super::connection::Connection;
 use super::credentials::CredentialSource;
 use super::oauth::TokenError;
 use super::probe;
-use super::properties::ClientProperties;
+use super::properties::{ClientProperties, Protocol};
 use crate::host::{random, run_blocking};
 use crate::tls::{ClientTls, HandshakeError, looks_like_tls};
 
@@ -68,8 +68,8 @@ impl Security {
         Ok(Self { tls, sasl: protocol.has_sasl.then(|| CredentialSource::parse(properties)).transpose()? })
     }
 
-    pub(crate) fn has_tls(&self) -> bool {
-        self.tls.is_some()
+    pub(crate) fn protocol(&self) -> Protocol {
+        Protocol { has_tls: self.tls.is_some(), has_sasl: self.sasl.is_some() }
     }
 
     pub(crate) fn mechanism(&self) -> Option<Mechanism> {
@@ -140,7 +140,7 @@ impl Security {
             None => result.map_err(|error| HandshakeError::from(error).into()),
             Some(false) if is_early && self.sasl.is_none() => {
                 let mechanisms = probe::sasl_mechanisms(connection, self.tls.as_ref()).await.ok_or(Closed::Lost)?;
-                let protocol = if self.has_tls() { "SASL_SSL" } else { "SASL_PLAINTEXT" };
+                let protocol = Protocol { has_sasl: true, ..self.protocol() }.name();
                 rejected(&format!(
                     "this listener requires a login: set security.protocol to {protocol}, and sasl.mechanism to {}",
                     mechanisms.join(" or ")

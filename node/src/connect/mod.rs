@@ -201,16 +201,26 @@ impl Plan {
         let client = self.config.client(u64::from_ne_bytes(random()));
         let worker = Worker::new(&self.config, &self.connectors, &known, &client, &name)
             .map_err(|why| format!("{}: {why}", file.display()))?;
+        let is_distributed = self.is_distributed();
         let Listener { host, account, .. } = self.config.listener;
-        let rest = rest.map(|bound| {
-            let hosts = self.http_hosts.into_iter().chain([host]).collect();
-            let accounts = account.map_or(self.http_accounts, |Secret(account)| vec![account]);
-            let guard = Guard::new(bound.local_addr().ok(), accounts, hosts);
-            (bound, guard, self.rest_tls)
-        });
+        let accounts = account.map_or(self.http_accounts, |Secret(account)| vec![account]);
+        let address = rest.as_ref().and_then(|bound| bound.local_addr().ok());
+        let (account, tls) = (accounts.first().cloned(), self.rest_tls.clone());
+        let rest_api = address.map(|address| RestApi { address, tls, account, is_distributed });
+        let hosts = self.http_hosts.into_iter().chain([host]).collect();
+        let rest = rest.map(|bound| (bound, Guard::new(address, accounts, hosts), self.rest_tls));
         let (scraper, scrapes) = WorkerScraper::new();
-        Ok(Prepared { worker, security: self.security, file, rest, scraper, scrapes, _lock: lock })
+        Ok(Prepared { worker, security: self.security, file, rest, rest_api, scraper, scrapes, _lock: lock })
     }
+}
+
+/// What a client in this process needs to call a worker's REST API.
+pub(crate) struct RestApi {
+    pub(crate) address: SocketAddr,
+    pub(crate) tls: Option<ServerTls>,
+    /// A `USER:PASSWORD` that it accepts, if it requires one.
+    pub(crate) account: Option<String>,
+    pub(crate) is_distributed: bool,
 }
 
 /// A worker that is ready to run.
@@ -219,6 +229,7 @@ pub struct Prepared {
     security: Arc<WorkerSecurity>,
     file: PathBuf,
     rest: Option<(TcpListener, Guard, Option<ServerTls>)>,
+    pub(crate) rest_api: Option<RestApi>,
     pub(crate) scraper: WorkerScraper,
     scrapes: Scrapes,
     /// Keeps other workers from using the offsets file.
@@ -226,16 +237,6 @@ pub struct Prepared {
 }
 
 impl Prepared {
-    /// The address of the REST API, if the worker has one.
-    pub(crate) fn rest_address(&self) -> Option<SocketAddr> {
-        self.rest.as_ref()?.0.local_addr().ok()
-    }
-
-    /// The TLS configuration of the REST API, if it serves HTTPS.
-    pub(crate) fn rest_tls(&self) -> Option<&ServerTls> {
-        self.rest.as_ref()?.2.as_ref()
-    }
-
     /// Runs the worker until `stop` completes and the worker has shut down. A distributed worker also shuts down, and
     /// logs an error, if it cannot use its group or its topics.
     pub async fn run(self, stop: impl Future<Output = ()>) {

@@ -37,10 +37,11 @@ pub(super) fn topic_sample(topic: &Topic, ends: &ByPartition<i64>) -> Option<Sam
 pub(super) async fn measure_groups(client: &mut Client<'_>, groups: &[&str]) -> Result<Vec<Option<Sample>>, Problem> {
     let mut committed: Vec<Option<ByPartition<i64>>> = Vec::new();
     for some in groups.chunks(GROUPS_PER_ROUND_TRIP) {
-        committed.extend(client.committed(some).await.into_iter().map(Result::ok));
+        let results = client.committed(some).await;
         // Each further round trip could wait for the same unreachable coordinator.
-        let count = committed.iter().map(|offsets| offsets.as_ref().map(ByPartition::len)).sum::<Option<usize>>();
-        if count.is_none_or(|count| count >= COMMITTED_OFFSETS_MAX) {
+        let has_failed = results.iter().any(|result| result.as_ref().is_err_and(|it| !it.is_unauthorized()));
+        committed.extend(results.into_iter().map(Result::ok));
+        if has_failed || committed.iter().flatten().map(ByPartition::len).sum::<usize>() >= COMMITTED_OFFSETS_MAX {
             break;
         }
     }
@@ -51,21 +52,18 @@ pub(super) async fn measure_groups(client: &mut Client<'_>, groups: &[&str]) -> 
     Ok(committed.iter().map(|offsets| group_sample(offsets.as_ref()?, &ends)).collect())
 }
 
-/// Samples the watched subjects. While there are none, it sends no request.
-pub(super) async fn sample_forever(clients: &Pool, history: &History) {
-    let mut offsets = 0;
-    loop {
-        tokio::time::sleep(INTERVAL.mul_f64((offsets as f64 / OFFSETS_PER_INTERVAL as f64).max(1.0))).await;
-        clients.close_unused();
-        // A failed round adds no samples. The pages show why the cluster cannot be read.
-        let samples = sample(clients, &history.watched(Instant::now())).await.unwrap_or_default();
-        offsets = samples.iter().filter_map(|(_, sample)| *sample).map(|sample| sample.partitions).sum::<usize>();
-        samples.into_iter().for_each(|(subject, sample)| history.add(&subject, sample));
-    }
+/// Samples the watched subjects, and returns the pause before the next round. If there are none, it sends no request.
+pub(super) async fn sample_watched(clients: &Pool, history: &History) -> Duration {
+    clients.close_unused();
+    // A failed round adds no samples. The pages show why the cluster cannot be read.
+    let samples = sample(clients, &history.watched(Instant::now())).await.unwrap_or_default();
+    let offsets = samples.iter().filter_map(|(_, sample)| *sample).map(|sample| sample.partitions).sum::<usize>();
+    samples.into_iter().for_each(|(subject, sample)| history.add(&subject, sample));
+    INTERVAL.mul_f64((offsets as f64 / OFFSETS_PER_INTERVAL as f64).max(1.0))
 }
 
 async fn sample(clients: &Pool, subjects: &[Subject]) -> Result<Vec<(Subject, Option<Sample>)>, Problem> {
-    if subjects.is_empty() {
+    if subjects.is_empty() || clients.was_rejected() {
         return Ok(Vec::new());
     }
     let (mut topics, mut groups) = (Vec::new(), Vec::new());

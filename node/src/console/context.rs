@@ -2,10 +2,13 @@
 
 use std::rc::Rc;
 
-use super::history::History;
-use super::kafka::{Client, Pool};
+use tidelog_core::client::{Operation, Outcome, SecurityOperation};
+use tidelog_core::security::AclOperation;
+
+use super::kafka::Client;
 use super::params::Params;
 use super::problem::Problem;
+use super::sessions::{Session, Sessions};
 use super::worker::Worker;
 use crate::http_guard::Guard;
 
@@ -13,18 +16,19 @@ pub(super) struct Console {
     pub(super) guard: Guard,
     pub(super) is_read_only: bool,
     pub(super) worker: Option<Worker>,
-    pub(super) clients: Pool,
-    pub(super) history: History,
+    pub(super) has_authorizer: bool,
+    pub(super) sessions: Sessions,
 }
 
 /// A request that the guard has admitted.
 pub(super) struct Cx {
     pub(super) console: Rc<Console>,
+    pub(super) session: Rc<Session>,
     /// The parameters in the URL. They name the page's subject, because a form would change line breaks in a name.
     pub(super) query: Params,
     /// The submitted form. Empty for a GET request.
     pub(super) form: Params,
-    /// The `Authorization` header.
+    /// The `Authorization` header, unless it holds a Kafka password.
     pub(super) authorization: Option<String>,
 }
 
@@ -39,7 +43,17 @@ impl Cx {
     }
 
     pub(super) async fn client(&self) -> Result<Client<'_>, Problem> {
-        self.console.clients.lease().await
+        self.session.clients.lease().await
+    }
+
+    /// Returns whether the ACLs allow the user an operation on the cluster. This guards what no broker checks.
+    pub(super) async fn may(&self, operation: AclOperation) -> Result<bool, Problem> {
+        if !self.console.has_authorizer {
+            return Ok(true);
+        }
+        let describe = Operation::Security(Box::new(SecurityOperation::DescribeClusterRights));
+        let outcome = self.client().await?.read(describe).await?;
+        Ok(matches!(outcome, Outcome::Rights { operations } if operations.contains(&operation)))
     }
 
     /// Fails unless the user has typed the subject's name, as pages show it.

@@ -106,7 +106,12 @@ fn refuse(refusal: &Refusal) -> Response {
 async fn dispatch(console: Rc<Console>, head: &Parts, body: Incoming) -> Response {
     let (path, query) = (head.uri.path(), Params::of_query(head.uri.query().unwrap_or_default()));
     let authorization = head.headers.get(AUTHORIZATION).and_then(|it| it.to_str().ok()).map(str::to_owned);
-    let cx = Cx { console, query, form: Params::default(), authorization };
+    let session = match console.sessions.find(authorization.as_deref()).await {
+        Ok(session) => session,
+        Err(problem) => return (problem.status, problem.message + "\n").into_response(),
+    };
+    let authorization = authorization.filter(|_| session.user.is_none());
+    let cx = Cx { console, session, query, form: Params::default(), authorization };
     match head.method {
         Method::GET | Method::HEAD => routes::get(&cx, path).await,
         Method::POST => match read_form(body).await {

@@ -1,8 +1,8 @@
 //! The console's pool of Kafka clients, and the lookups that several pages share.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use tidelog_core::client::{Config, Failure, IsolationLevel, OffsetSpec, Operation, Outcome, Partition, Topic};
@@ -11,11 +11,10 @@ use tidelog_core::time;
 use tokio::sync::{Semaphore, SemaphorePermit, watch};
 
 use super::problem::Problem;
-use crate::client::{Driver, OperationResult};
+use crate::client::{Driver, OperationResult, Security};
 use crate::inbox::{Inbox, Message};
 use crate::net::Port;
 
-const CLIENTS_MAX: usize = 4;
 /// An idle client does not read its connections, so it is replaced long before a broker would close them.
 const IDLE_MAX: Duration = Duration::from_secs(60);
 /// How long a page waits for a broker that it cannot reach.
@@ -26,20 +25,35 @@ pub(super) type ByPartition<T> = BTreeMap<(String, i32), T>;
 
 /// The broker in this process.
 pub(crate) struct LocalBroker {
-    pub(crate) address: SocketAddr,
     pub(crate) inbox: Inbox,
     pub(crate) port: watch::Receiver<Port>,
 }
 
+/// The clients of one identity.
 pub(super) struct Pool {
-    pub(super) broker: LocalBroker,
+    pub(super) broker: Rc<LocalBroker>,
+    bootstrap: Vec<(String, u16)>,
+    security: Security,
+    was_rejected: Cell<bool>,
     slots: Semaphore,
     idle: RefCell<Vec<(Instant, Box<Driver>)>>,
 }
 
 impl Pool {
-    pub(super) fn new(broker: LocalBroker) -> Self {
-        Self { broker, slots: Semaphore::new(CLIENTS_MAX), idle: RefCell::default() }
+    pub(super) fn new(broker: Rc<LocalBroker>, bootstrap: Vec<(String, u16)>, security: Security, size: usize) -> Self {
+        Self {
+            broker,
+            bootstrap,
+            security,
+            was_rejected: Cell::new(false),
+            slots: Semaphore::new(size),
+            idle: RefCell::default(),
+        }
+    }
+
+    /// Whether the brokers rejected the credentials in the latest read.
+    pub(super) fn was_rejected(&self) -> bool {
+        self.was_rejected.get()
     }
 
     /// Waits for a free client. A caller must not hold another one meanwhile.
@@ -59,16 +73,21 @@ impl Pool {
     }
 
     fn connect(&self) -> Box<Driver> {
-        Box::new(Driver::new(Config {
-            client_id: "tidelog-console".to_owned(),
-            request_timeout: time::Duration::from_secs(10),
-            delivery_timeout: time::Duration::from_secs(15),
-            retry_backoff: time::Duration::from_millis(25),
-            buffer_bytes: tidelog_core::limits::REQUEST_BYTES_MAX as usize,
-            seed: u64::from_ne_bytes(crate::host::random()),
-            ..Config::new(vec![(self.broker.address.ip().to_string(), self.broker.address.port())])
-        }))
+        connect(&self.bootstrap, &self.security)
     }
+}
+
+pub(super) fn connect(bootstrap: &[(String, u16)], security: &Security) -> Box<Driver> {
+    let config = Config {
+        client_id: "tidelog-console".to_owned(),
+        request_timeout: time::Duration::from_secs(10),
+        delivery_timeout: time::Duration::from_secs(15),
+        retry_backoff: time::Duration::from_millis(25),
+        buffer_bytes: tidelog_core::limits::REQUEST_BYTES_MAX as usize,
+        seed: u64::from_ne_bytes(crate::host::random()),
+        ..Config::new(bootstrap.to_vec())
+    };
+    Box::new(Driver::with_security(config, security.clone()))
 }
 
 /// A client of the pool. It returns there when it is dropped, unless an abandoned operation could still be retried.
@@ -95,6 +114,9 @@ impl Client<'_> {
     pub(super) async fn read_all(&mut self, operations: impl IntoIterator<Item = Operation>) -> Vec<OperationResult> {
         let driver = self.driver.get_or_insert_with(|| self.pool.connect());
         let results = driver.run_all(operations.into_iter().collect(), UNREACHABLE_MAX).await;
+        let is_rejection =
+            |it: &_| matches!(it, Some(Err(Failure::Definite { error: ErrorCode::SaslAuthenticationFailed, .. })));
+        self.pool.was_rejected.set(results.iter().any(is_rejection));
         let message = "No broker could serve the request";
         let unreachable = || Err(Failure::Definite { error: ErrorCode::RequestTimedOut, message: message.to_owned() });
         results.into_iter().map(|result| result.unwrap_or_else(unreachable)).collect()
@@ -104,18 +126,28 @@ impl Client<'_> {
         self.read_all([operation]).await.remove(0)
     }
 
-    /// Describes those of the named topics that exist, or all topics.
-    pub(super) async fn topics(&mut self, names: Option<Vec<String>>) -> Result<Vec<Topic>, Problem> {
-        let Outcome::Cluster { mut topics, .. } = self.read(Operation::Describe { topics: names }).await? else {
+    async fn describe(&mut self, names: Option<Vec<String>>) -> Result<Vec<Topic>, Problem> {
+        let Outcome::Cluster { topics, .. } = self.read(Operation::Describe { topics: names }).await? else {
             unreachable!("unexpected outcome of Describe")
         };
+        Ok(topics)
+    }
+
+    /// Describes those of the named topics that exist, or all topics. It omits those that the user may not describe.
+    pub(super) async fn topics(&mut self, names: Option<Vec<String>>) -> Result<Vec<Topic>, Problem> {
+        let mut topics = self.describe(names).await?;
         topics.retain(|topic| !topic.partitions.is_empty());
         Ok(topics)
     }
 
     /// Describes a topic. Unless `id` is empty, the topic must still have that id.
     pub(super) async fn topic(&mut self, name: &str, id: &str) -> Result<Topic, Problem> {
-        let topic = self.topics(Some(vec![name.to_owned()])).await?.pop().ok_or_else(|| Problem::no_topic(name))?;
+        let topic = match self.describe(Some(vec![name.to_owned()])).await?.pop() {
+            Some(Topic { error: ErrorCode::TopicAuthorizationFailed, .. }) => {
+                Err(Problem::denied(&format!("You may not describe topic {name}")))?
+            }
+            topic => topic.filter(|it| !it.partitions.is_empty()).ok_or_else(|| Problem::no_topic(name))?,
+        };
         if id.is_empty() || topic.id.to_string() == id { Ok(topic) } else { Err(Problem::recreated_topic(name)) }
     }
 

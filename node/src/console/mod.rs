@@ -13,6 +13,8 @@ mod params;
 mod problem;
 mod records;
 mod routes;
+mod sessions;
+mod target;
 mod view;
 mod worker;
 
@@ -27,6 +29,7 @@ use crate::admin::Fallback;
 use crate::http_guard::Guard;
 use context::Console;
 pub(crate) use kafka::LocalBroker;
+pub(crate) use target::Target;
 pub(crate) use worker::Worker;
 
 /// The operator's choices for a console.
@@ -34,6 +37,8 @@ pub(crate) struct Settings {
     pub(crate) guard: Guard,
     pub(crate) is_read_only: bool,
     pub(crate) worker: Option<Worker>,
+    pub(crate) has_authorizer: bool,
+    pub(crate) target: Target,
 }
 
 /// Starts the console's thread, and returns the function that passes it connections. Dropping that stops the thread.
@@ -41,12 +46,13 @@ pub(crate) fn start(settings: Settings, broker: LocalBroker, connections_max: us
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (sender, mut connections) = mpsc::unbounded_channel();
     std::thread::Builder::new().name("console".to_owned()).spawn(move || {
-        let Settings { guard, is_read_only, worker } = settings;
-        let (clients, history) = (kafka::Pool::new(broker), history::History::default());
-        let console = Rc::new(Console { guard, is_read_only, worker, clients, history });
+        let Settings { guard, is_read_only, worker, has_authorizer, target } = settings;
         LocalSet::new().block_on(&runtime, async {
-            let sampled = Rc::clone(&console);
-            spawn_local(async move { activity::sample_forever(&sampled.clients, &sampled.history).await });
+            // Each user's client has a connection to every broker, usually three, and one to the bootstrap address.
+            let sessions = sessions::Sessions::new(broker, target, (connections_max / 4).max(1));
+            let console = Rc::new(Console { guard, is_read_only, worker, has_authorizer, sessions });
+            let expiring = Rc::clone(&console);
+            spawn_local(async move { expiring.sessions.expire_forever().await });
             while let Some(connection) = connections.recv().await {
                 spawn_local(http::serve(Rc::clone(&console), connection));
             }

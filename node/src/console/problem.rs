@@ -32,6 +32,11 @@ impl Problem {
         Self::new(StatusCode::UNAUTHORIZED, "Password required", message)
     }
 
+    pub(super) fn denied(what: &str) -> Self {
+        let message = format!("{what}. An administrator can grant access with `tidelog acl add`.");
+        Self::new(StatusCode::FORBIDDEN, "Access denied", message)
+    }
+
     pub(super) fn unknown_outcome(why: &str) -> Self {
         let message = format!("The change may or may not have been made ({why}). Check the result before you retry.");
         Self::new(StatusCode::GATEWAY_TIMEOUT, "Outcome unknown", message)
@@ -55,6 +60,13 @@ impl From<Failure> for Problem {
             Failure::Unknown { why } => Self::unknown_outcome(why),
             Failure::Definite { error: UnknownTopicOrPartition | UnknownTopicId | GroupIdNotFound, .. } => {
                 Self::not_found(format!("{failure}. It may have been deleted."))
+            }
+            _ if failure.is_unauthorized() => Self::denied(&failure.to_string()),
+            Failure::Definite { error: ErrorCode::SaslAuthenticationFailed, .. } => {
+                Self::new(StatusCode::FORBIDDEN, "Login rejected", format!("{failure}. Reload the page."))
+            }
+            Failure::Definite { error: ErrorCode::IllegalSaslState | ErrorCode::UnsupportedSaslMechanism, .. } => {
+                Self::unavailable(format!("{failure}. The console takes its client settings from --console-config."))
             }
             Failure::Definite { error: NonEmptyGroup | UnknownMemberId, .. } => {
                 Self::invalid(format!("{failure}. Stop the group's consumers first."))

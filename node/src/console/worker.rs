@@ -1,6 +1,5 @@
 //! Calls the REST API of the Connect worker whose connectors the console shows.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use serde_json::Value as Json;
@@ -8,7 +7,10 @@ use tidelog_core::connect::builtin::{Request, Secret};
 use tidelog_core::time::Duration;
 
 use super::problem::Problem;
+use crate::connect::RestApi;
 use crate::host::run_blocking;
+use crate::local_listener::reachable;
+use crate::tls::ClientTls;
 use crate::web::{UreqClient, json_endpoint};
 
 pub(crate) struct Worker {
@@ -22,20 +24,24 @@ pub(crate) struct Worker {
 
 impl Worker {
     /// The worker at `--connect-url`.
-    pub(crate) fn remote(url: &str) -> Self {
+    pub(crate) fn remote(url: &str, tls: Option<ClientTls>) -> Self {
         let (url, headers) = json_endpoint(url);
-        let http = Arc::new(UreqClient::new(Duration::from_secs(5), Duration::from_secs(30)));
+        let http = Arc::new(UreqClient::with_optional_tls(tls, Duration::from_secs(5), Duration::from_secs(30)));
         Self { url, headers, http, is_local: false, is_distributed: None }
     }
 
-    /// The worker in this process.
-    pub(crate) fn local(address: SocketAddr, is_distributed: bool) -> Self {
-        Self { is_local: true, is_distributed: Some(is_distributed), ..Self::remote(&format!("http://{address}")) }
+    /// The worker in this process. The console uses its account only if it `checks_acls` of its own users.
+    pub(crate) fn local(api: RestApi, tls: Option<ClientTls>, checks_acls: bool) -> Result<Self, String> {
+        let tls = api.tls.map(|server| tls.map_or_else(|| server.local_client(None), Ok)).transpose()?;
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let account = api.account.filter(|_| checks_acls).map(|account| account + "@").unwrap_or_default();
+        let worker = Self::remote(&format!("{scheme}://{account}{}", reachable(api.address)), tls);
+        Ok(Self { is_local: true, is_distributed: Some(api.is_distributed), ..worker })
     }
 
     /// Sends a request, and returns the body of a successful response.
     ///
-    /// The console has no more rights than its user. It passes on their `authorization` if the worker requires one.
+    /// It passes on the user's `authorization` if the worker requires one.
     pub(super) async fn call(
         &self,
         method: &'static str,

@@ -14,7 +14,7 @@ use tracing::warn;
 use super::certificate::{self, ADD_NAMES};
 use super::error::HandshakeError;
 use super::mapping::MappingRules;
-use super::settings::{ClientAuth, TlsSettings};
+use super::settings::{ClientAuth, Source, TlsSettings, Verification};
 use super::stream::Stream;
 use super::verify::{ClientVerifier, ServerVerifier};
 use super::watched::Watched;
@@ -28,6 +28,7 @@ const SEND_BUFFER_BYTES: usize = 256 * 1024;
 pub(crate) struct ServerTls {
     listener: Arc<str>,
     rules: Arc<MappingRules>,
+    settings: Arc<TlsSettings>,
     current: Watched<LoadedServer>,
 }
 
@@ -40,11 +41,11 @@ impl ServerTls {
     /// Loads the stores. `listener` names the listener in messages and metrics.
     pub(crate) fn load(listener: &str, settings: &TlsSettings) -> Result<Self, String> {
         let rules = Arc::new(MappingRules::parse(settings.mapping_rules.as_deref().unwrap_or("DEFAULT"))?);
-        let (name, settings) = (listener.to_owned(), settings.clone());
+        let (name, own) = (listener.to_owned(), settings.clone());
         let current = Watched::load(settings.files(), move || {
-            load_server(&name, &settings).map_err(|reason| format!("listener {name}: {reason}"))
+            load_server(&name, &own).map_err(|reason| format!("listener {name}: {reason}"))
         })?;
-        Ok(Self { listener: listener.into(), rules, current })
+        Ok(Self { listener: listener.into(), rules, settings: Arc::new(settings.clone()), current })
     }
 
     pub(crate) fn listener(&self) -> &str {
@@ -88,6 +89,23 @@ impl ServerTls {
             transfer(&mut server, &mut client)?;
         }
         server.peer_certificates().and_then(<[_]>::first).map(|certificate| self.principal(certificate)).transpose()
+    }
+
+    /// Returns a client without a certificate that accepts this server as `host`. It trusts the listener's trust
+    /// store, the system's roots or the listener's own chain, whichever works first. A client that connects straight to
+    /// the socket of this process passes no `host`, and checks no name.
+    pub(crate) fn local_client(&self, host: Option<&str>) -> Result<ClientTls, String> {
+        let own = &*self.settings;
+        let verification = host.map_or(Verification::Chain, |_| own.verification);
+        let trusting = |trust: Option<&Source>, password: &Option<_>| {
+            let (trust, truststore_password) = (trust.cloned(), password.clone());
+            ClientTls::load(&TlsSettings { trust, truststore_password, verification, ..TlsSettings::default() })
+        };
+        let chain = own.chain.as_ref().or(own.key.as_ref());
+        let stores = [(own.trust.as_ref(), &own.truststore_password), (None, &None), (chain, &own.keystore_password)];
+        let mut clients = stores.into_iter().filter_map(|(trust, password)| trusting(trust, password).ok());
+        let working = clients.find(|client| self.test_handshake(client, host.unwrap_or("localhost")).is_ok());
+        working.map_or_else(|| trusting(stores[0].0, stores[0].1), Ok)
     }
 
     fn principal(&self, certificate: &[u8]) -> Result<String, HandshakeError> {

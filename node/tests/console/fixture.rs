@@ -12,10 +12,10 @@ pub(super) struct Console {
 }
 
 #[derive(Debug)]
-pub(super) struct Page {
+pub(crate) struct Page {
     pub(super) code: u16,
     /// The head and the body.
-    pub(super) text: String,
+    pub(crate) text: String,
 }
 
 impl Console {
@@ -47,7 +47,7 @@ impl Console {
 }
 
 /// Sends a request such as `GET /`. Each of `headers` ends with CRLF.
-pub(super) fn request(address: SocketAddr, line: &str, headers: &str, body: &str) -> Page {
+pub(crate) fn request(address: SocketAddr, line: &str, headers: &str, body: &str) -> Page {
     let length = if body.is_empty() { String::new() } else { format!("Content-Length: {}\r\n", body.len()) };
     let (mut stream, mut text) = (TcpStream::connect(address).expect("the console listens"), String::new());
     stream.write_all(format!("{line} HTTP/1.0\r\n{headers}{length}\r\n{body}").as_bytes()).expect("it reads");
@@ -56,13 +56,13 @@ pub(super) fn request(address: SocketAddr, line: &str, headers: &str, body: &str
 }
 
 impl Page {
-    pub(super) fn check(self, code: u16, text: &str) -> Result<Self, String> {
+    pub(crate) fn check(self, code: u16, text: &str) -> Result<Self, String> {
         let matches = self.code == code && self.text.contains(text);
         if matches { Ok(self) } else { Err(format!("expected {code} with {text:?}: {:.9000}", self.text)) }
     }
 
     #[track_caller]
-    pub(super) fn shows(self, code: u16, text: &str) -> Self {
+    pub(crate) fn shows(self, code: u16, text: &str) -> Self {
         self.check(code, text).expect("the page is as expected")
     }
 

@@ -3,5 +3,5 @@
 mod access;
 mod availability;
 mod connectors;
-mod fixture;
+pub(crate) mod fixture;
 mod messages;

@@ -2,8 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use axum::http::StatusCode;
 use maud::{Markup, html};
 use tidelog_core::client::{Operation, Outcome, Topic};
+use tidelog_core::security::AclOperation;
 use tidelog_html::escape;
 
 use crate::cluster_status::{ClusterState, awaits_admission, no_leader_hint, partition_counts, role};
@@ -25,12 +27,33 @@ pub(in crate::console) async fn show(cx: &Cx) -> Result<View, Problem> {
             (unhealthy_partitions(cx, &cluster.topics)?)
             div.columns { (quorum(&cluster)) (details(&cluster)) }
         },
+        Err(problem) if problem.status == StatusCode::FORBIDDEN => limited(cx).await?,
         Err(problem) => html! {
             p.notice.error { strong { "The cluster is not available. " } (escape(&problem.message)) }
-            (local_status(cx).await)
+            @if cx.may(AclOperation::Describe).await.unwrap_or(false) { (local_status(cx).await) }
         },
     };
     Ok(View::new("Cluster", live(body)))
+}
+
+/// The overview for a user who may not describe the cluster.
+async fn limited(cx: &Cx) -> Result<Markup, Problem> {
+    let outcome = cx.client().await?.read(Operation::Describe { topics: None }).await?;
+    let Outcome::Cluster { brokers, topics, .. } = outcome else { unreachable!("unexpected outcome of Describe") };
+    let (partitions, _, offline) = partition_counts(&topics);
+    let rows = html! {
+        @for it in &brokers { tr { td { strong { "Broker " (it.id) } } td.mono { (escape(&it.host)) ":" (it.port) } } }
+    };
+    Ok(html! {
+        p.notice { "The quorum and the state of the brokers require the operation Describe on the cluster." }
+        dl.stats {
+            (stat("Your topics", count(topics.len())))
+            (stat("Partitions", count(partitions)))
+            (stat("Without a leader", count(offline)))
+        }
+        (card("Brokers", table(&["Broker", "Address"], rows, "No broker has registered yet.")))
+        (unhealthy_partitions(cx, &topics)?)
+    })
 }
 
 /// Returns the state of the cluster, and the size of each broker that is up.
@@ -156,7 +179,7 @@ fn details(cluster: &ClusterState) -> Markup {
 
 /// Shows what the broker in this process knows, which needs no quorum.
 async fn local_status(cx: &Cx) -> Markup {
-    let Some(status) = cx.console.clients.broker.inbox.query(Message::Status).await else {
+    let Some(status) = cx.session.clients.broker.inbox.query(Message::Status).await else {
         return warning("The broker in this process is not responding.");
     };
     let facts = html! {

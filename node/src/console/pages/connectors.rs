@@ -1,8 +1,10 @@
 //! The connectors of a Connect worker: their list, the state of each, and the buttons that change it.
 
+use axum::http::StatusCode;
 use maud::{Markup, html};
 use serde_json::Value as Json;
 use tidelog_core::connect::encoded;
+use tidelog_core::security::AclOperation;
 use tidelog_html::{escape, escape_block};
 
 use crate::console::context::Cx;
@@ -18,7 +20,18 @@ const NO_WORKER: &str = "This node has no Connect worker with a REST API. Start 
 
 pub(super) async fn call(cx: &Cx, method: &'static str, path: &str, body: Option<&Json>) -> Result<Json, Problem> {
     let worker = cx.console.worker.as_ref().ok_or_else(|| Problem::not_found(NO_WORKER))?;
-    worker.call(method, path, body, cx.authorization.clone()).await
+    // A connector acts with the worker's rights. A user with this ACL could grant itself the same ones.
+    if !cx.may(AclOperation::Alter).await? {
+        return Err(Problem::denied("Connectors require the operation Alter on the cluster"));
+    }
+    worker.call(method, path, body, cx.authorization.clone()).await.map_err(|problem| match problem.status {
+        // The browser would discard the Kafka login and ask for another.
+        StatusCode::UNAUTHORIZED if cx.session.user.is_some() => {
+            let message = "The Connect worker requires a login of its own. Put it in --connect-url.";
+            Problem::new(StatusCode::FORBIDDEN, "Access denied", message)
+        }
+        _ => problem,
+    })
 }
 
 /// Returns the REST path of a resource of the page's connector.

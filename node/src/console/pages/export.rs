@@ -11,10 +11,11 @@ use tidelog_core::client::scan::PARTITIONS_MAX;
 use tidelog_core::connect::encoded;
 use tokio::sync::mpsc;
 
-use crate::console::context::{Console, Cx};
+use crate::console::context::Cx;
 use crate::console::params::Params;
 use crate::console::problem::Problem;
 use crate::console::records::search::{Search, partitions, read_one};
+use crate::console::sessions::Session;
 use crate::console::view::layout::Reply;
 use crate::record_json::to_json;
 
@@ -35,7 +36,7 @@ pub(in crate::console) async fn part(cx: &Cx) -> Result<Reply, Problem> {
 
 /// A search over any number of partitions, as a series of scans.
 struct Export {
-    console: Rc<Console>,
+    session: Rc<Session>,
     query: Params,
     /// The partitions of the current scan and of those that follow.
     partitions: Range<i32>,
@@ -52,7 +53,7 @@ impl Export {
             }
             self.search = Search::new(&self.query, self.partitions.clone())?;
         }
-        let records = self.search.next(&mut self.console.clients.lease().await?, CHUNK_RECORDS).await?;
+        let records = self.search.next(&mut self.session.clients.lease().await?, CHUNK_RECORDS).await?;
         self.search.require_all_partitions()?;
         Ok(Some(records.iter().map(|it| tidelog_text::escape(&to_json(it).to_string()).into_owned() + "\n").collect()))
     }
@@ -62,7 +63,7 @@ impl Export {
 pub(in crate::console) async fn messages(cx: &Cx) -> Result<Reply, Problem> {
     let partitions = partitions(&cx.query)?;
     let search = Search::new(&cx.query, partitions.clone())?;
-    let mut export = Export { console: Rc::clone(&cx.console), query: cx.query.clone(), partitions, search };
+    let mut export = Export { session: Rc::clone(&cx.session), query: cx.query.clone(), partitions, search };
     let mut next = export.next().await?.map(Ok);
     export.search.require_partition(&cx.query, export.partitions.start)?;
     let (sender, mut chunks) = mpsc::channel(1);

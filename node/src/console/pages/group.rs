@@ -21,7 +21,7 @@ use crate::console::view::listing::paginate;
 use crate::console::view::widgets::{self, card, link, live, stat, table};
 
 pub(in crate::console) async fn show(cx: &Cx) -> Result<View, Problem> {
-    let (name, history, mut client) = (cx.name()?, &cx.console.history, cx.client().await?);
+    let (name, history, mut client) = (cx.name()?, &cx.session.history, cx.client().await?);
     let outcome = client.read(Operation::DescribeGroup { group: name.to_owned() }).await?;
     let Outcome::Group { state, protocol, coordinator, members, .. } = outcome else {
         unreachable!("unexpected outcome of DescribeGroup")

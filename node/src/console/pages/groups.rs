@@ -15,7 +15,7 @@ use crate::console::view::listing::{filter, filter_form, paginate};
 use crate::console::view::widgets::{link, live, missing_brokers, state, table};
 
 pub(in crate::console) async fn list(cx: &Cx) -> Result<View, Problem> {
-    let (history, mut client) = (&cx.console.history, cx.client().await?);
+    let (history, mut client) = (&cx.session.history, cx.client().await?);
     let results = client.on_each_broker(|broker| Operation::ListGroups { broker }).await?;
     let mut all = Vec::new();
     for (broker, result) in &results {

@@ -25,8 +25,8 @@ pub(in crate::console) async fn show(cx: &Cx) -> Result<View, Problem> {
     let (starts, ends) = client.watermarks(from_ref(&topic)).await;
     let sizes = client.sizes(from_ref(&topic)).await;
     let subject = Subject::Topic(name.to_owned());
-    cx.console.history.view(&subject, topic_sample(&topic, &ends));
-    let rates = cx.console.history.rates(&subject);
+    cx.session.history.view(&subject, topic_sample(&topic, &ends));
+    let rates = cx.session.history.rates(&subject);
     let rows = html! {
         @for partition in shown {
             @let (key, index) = ((name.to_owned(), partition.partition), partition.partition.to_string());

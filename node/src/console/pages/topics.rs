@@ -32,8 +32,8 @@ pub(in crate::console) async fn list(cx: &Cx) -> Result<View, Problem> {
     let sizes = client.sizes(shown).await;
     let rows = shown.iter().map(|topic| {
         let subject = Subject::Topic(topic.name.clone());
-        cx.console.history.view(&subject, topic_sample(topic, &ends));
-        let rates = cx.console.history.rates(&subject);
+        cx.session.history.view(&subject, topic_sample(topic, &ends));
+        let rates = cx.session.history.rates(&subject);
         let offsets = total(&ends, topic).zip(total(&starts, topic)).map(|(end, start)| end - start);
         html! {
             tr {

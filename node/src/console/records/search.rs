@@ -115,6 +115,7 @@ impl Search {
         match failure {
             Failure::Definite { error: ErrorCode::UnknownTopicOrPartition, .. } => Problem::no_topic(&self.topic),
             Failure::Definite { error: ErrorCode::UnknownTopicId, .. } => Problem::recreated_topic(&self.topic),
+            _ if failure.is_unauthorized() => Problem::denied(&format!("You may not read topic {}", self.topic)),
             failure => failure.into(),
         }
     }
@@ -132,6 +133,9 @@ impl Search {
     pub(in crate::console) fn require_all_partitions(&self) -> Result<(), Problem> {
         let mut failures = self.scan.failures();
         let Some((partition, failure)) = failures.next() else { return Ok(()) };
+        if failure.is_unauthorized() {
+            return Err(self.explain(failure.clone()));
+        }
         let others = Some(failures.count()).filter(|count| *count > 0).map(|count| format!(" and {count} more"));
         Err(Problem::unavailable(format!(
             "Cannot read partition {partition}{}: {failure}.",

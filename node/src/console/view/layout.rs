@@ -132,6 +132,7 @@ fn sidebar(cx: &Cx, current: &str) -> Markup {
                 }
             }
             div.version {
+                @if let Some(user) = &cx.session.user { span #user .badge title="Kafka user" { (escape(user)) } " " }
                 @if !cx.can_write() { span.badge.warn { "Read-only" } " " }
                 "v" (env!("CARGO_PKG_VERSION"))
             }
