@@ -173,7 +173,10 @@ impl KafkaSettings {
         let mapped = self.protocol_map()?.into_iter().find(|(name, _)| name.eq_ignore_ascii_case(listener));
         let protocol = mapped.map(|(_, protocol)| protocol).or_else(|| Protocol::parse(listener).ok());
         protocol.or(self.is_controller(listener).then_some(Protocol::PLAINTEXT)).ok_or_else(|| {
-            format!("listener {listener} has no security protocol: add an item like {listener}:SSL or {listener}:PLAINTEXT to {PROTOCOL_MAP}")
+            format!(
+                "listener {listener} has no security protocol: add an item like {listener}:SSL or \
+                 {listener}:PLAINTEXT to {PROTOCOL_MAP}"
+            )
         })
     }
 

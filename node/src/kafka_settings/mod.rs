@@ -65,7 +65,8 @@ impl KafkaSettings {
     /// # Errors
     ///
     /// Returns a message for the user about the first setting that is invalid or unsupported. That includes security
-    /// settings and a second client listener, which [`Options`] cannot express. [`cli::run`](crate::cli::run) honours them.
+    /// settings and a second client listener, which [`Options`] cannot express. [`cli::run`](crate::cli::run)
+    /// honours them.
     pub fn options(&self) -> Result<ParsedSettings, String> {
         let (mut parsed, clients) = (self.node_options()?, self.client_listeners()?);
         let key = self.0.keys().find(|key| is_security_key(key) && self.get(key).is_some());
@@ -299,6 +300,19 @@ log.retention.hours=168
         let times = [options.broker_session_timeout, options.replica_lag_time_max].map(|time| time.as_millis());
         assert_eq!((times, options.offsets_segment_bytes), ([3_000, 4_000], 2_000_000));
         assert_eq!(parse(text).map(|parsed| parsed.unused), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn container_derives_its_listeners_from_the_advertised_ones() {
+        for (text, expected) in [
+            ("", "PLAINTEXT://0.0.0.0:9092"),
+            ("advertised.listeners=SSL://[::1]:1, plaintext://a:2", "SSL://0.0.0.0:1,PLAINTEXT://0.0.0.0:2"),
+            ("advertised.listeners=SSL://a:1\nlisteners=SSL://b:2", "SSL://b:2"),
+        ] {
+            let mut settings = KafkaSettings::parse(text);
+            settings.derive_listeners(false).expect(text);
+            assert_eq!(settings.get("listeners"), Some(expected));
+        }
     }
 
     #[test]

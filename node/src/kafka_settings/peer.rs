@@ -101,6 +101,9 @@ fn check_own_certificate(peer: &PeerTls, host: &str) -> Result<(), String> {
     })?;
     peer.authorize(own.as_deref()).map_err(|_| {
         let own = own.unwrap_or_default();
-        format!("TLS between brokers needs the principals of all brokers, and this one's is missing: add {own} to {PRINCIPALS}")
+        format!(
+            "TLS between brokers needs the principals of all brokers, and this one's is missing: \
+             add {own} to {PRINCIPALS}"
+        )
     })
 }

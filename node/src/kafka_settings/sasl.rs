@@ -26,7 +26,11 @@ impl KafkaSettings {
         let mut sasl = SaslSettings::default();
         let mechanisms = self.parsed(&self.key_for(listener, None, "sasl.enabled.mechanisms"), mechanisms)?;
         let mechanisms = mechanisms.filter(|mechanisms| !mechanisms.is_empty()).ok_or_else(|| {
-            format!("listener {listener} uses SASL, whose default in Kafka is Kerberos: set sasl.enabled.mechanisms to some of {}", supported())
+            format!(
+                "listener {listener} uses SASL, whose default in Kafka is Kerberos: \
+                 set sasl.enabled.mechanisms to some of {}",
+                supported()
+            )
         })?;
         let mut session_limits = Vec::new();
         for mechanism in mechanisms.iter().copied() {

@@ -5,13 +5,13 @@ use std::net::{IpAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
 use tidelog_core::security::SecuritySettings;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::listeners::{Listener, Protocol};
 use super::values::{INT_MAX, KafkaSettings, integer, items, listener_prefix};
 use crate::listeners::{ListenerOptions, NetworkOptions};
 use crate::options::Options;
-use crate::sasl::settings::{AccessSettings, BootstrapUser, ConnectionLimits};
+use crate::sasl::settings::{AccessSettings, BootstrapUser, ConnectionLimits, SaslSettings};
 use crate::tls::{ClientAuth, ServerTls, TlsSettings};
 
 /// The name of the admin port in `listener.name.*` settings and in metrics.
@@ -34,6 +34,12 @@ impl KafkaSettings {
         }
         let mut listeners = clients.iter().map(|it| self.listener_options(it)).collect::<Result<Vec<_>, _>>()?;
         (listeners[0].listen, listeners[0].advertise) = (options.listen.clone(), options.advertise.clone());
+        let needs_stored_user = |sasl: &SaslSettings| sasl.server.plain_users.is_empty() && sasl.oauth.is_none();
+        if self.bootstrap_user()?.is_none()
+            && listeners.iter().all(|it| it.sasl.as_ref().is_some_and(needs_stored_user))
+        {
+            info!("only users that the cluster stores can log in; if there are none yet, set tidelog.bootstrap.user");
+        }
         let admin_tls = || ServerTls::load(ADMIN_LISTENER, &self.tls(ADMIN_LISTENER)?);
         Ok(NetworkOptions {
             listeners,
@@ -92,7 +98,8 @@ impl KafkaSettings {
                 Some(key) if tls || sasl || authorizer => warn!("{key} does not apply to clients without {needed}"),
                 Some(key) => {
                     return Err(format!(
-                        "{key} has no effect without {needed}, so the broker would be open to everyone: add that, or remove the setting"
+                        "{key} has no effect without {needed}, so the broker would be open to everyone: \
+                         add that, or remove the setting"
                     ));
                 }
                 None => {}
@@ -125,7 +132,9 @@ impl KafkaSettings {
     fn bootstrap_user(&self) -> Result<Option<BootstrapUser>, String> {
         match (self.get("tidelog.bootstrap.user"), self.get("tidelog.bootstrap.password.file")) {
             (None, None) => Ok(None),
-            (Some("ANONYMOUS"), _) => Err("tidelog.bootstrap.user=ANONYMOUS would make every client without a login a super user: choose another name".to_owned()),
+            (Some("ANONYMOUS"), _) => {
+                Err("tidelog.bootstrap.user=ANONYMOUS would make everyone a super user: rename it".to_owned())
+            }
             (Some(name), Some(file)) => Ok(Some(BootstrapUser { name: name.to_owned(), password_file: file.into() })),
             _ => Err("tidelog.bootstrap.user and tidelog.bootstrap.password.file belong together: set both".to_owned()),
         }

@@ -66,6 +66,9 @@ impl KafkaSettings {
             let value = self.0[&key].clone();
             match split(&key, &listeners).and_then(|(prefix, name)| check(name, &value).map(|()| prefix + name)) {
                 Ok(respelt) if respelt == key => {}
+                Ok(respelt) if self.0.get(&respelt).is_some_and(|other| *other != value) => {
+                    return Err(format!("{key} and {respelt} are one setting with two values: remove one of them"));
+                }
                 Ok(respelt) => {
                     self.remove(&key);
                     self.set(&respelt, &value);

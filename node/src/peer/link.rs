@@ -137,7 +137,8 @@ impl Link {
                 let pieces = envelope.encode();
                 let bytes: usize = pieces.iter().map(bytes::Bytes::len).sum();
                 if bytes - 4 > ENVELOPE_BYTES_MAX as usize {
-                    warn!(to = %self.dialer.to, bytes, "dropped a message to broker: it exceeds the maximum envelope size");
+                    let to = self.dialer.to;
+                    warn!(%to, bytes, "dropped a message to broker: it exceeds the maximum envelope size");
                     self.queue.lost(usage);
                 } else {
                     pending.extend(pieces);

@@ -14,7 +14,8 @@ fn metrics_page_is_current() {
     let mut page = Page::new("Metrics and health checks", "node/src/admin.rs and node/src/metrics");
     page.block(
         "A broker serves health checks and metrics over HTTP on `--admin-listen HOST:PORT`, which is 127.0.0.1:9080 by \
-         default in a single-node cluster. These routes have no authentication or TLS. \
+         default in a single-node cluster. These routes have no authentication, unless the port requires \
+         [client certificates](../tls.md#http-ports). \
          [Operations](../operations.md#what-to-alert-on) lists what to alert on.",
     );
     page.block("```sh\ntidelog node --admin-listen 127.0.0.1:9644 &\ncurl http://127.0.0.1:9644/metrics\n```");

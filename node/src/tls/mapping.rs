@@ -88,7 +88,7 @@ fn parse_rule(text: &str) -> Result<(Rule, &str), String> {
     let (source, rest) = text.strip_prefix("RULE:").and_then(split_at_slash).ok_or(usage)?;
     let (replacement, rest) = split_at_slash(rest).ok_or(usage)?;
     let (flag, rest) = rest.split_once(',').unwrap_or((rest, ""));
-    let convert_case: fn(&str) -> String = match flag.trim_end() {
+    let convert_case: fn(&str) -> String = match flag.trim_end().trim_end_matches('/') {
         "" => str::to_owned,
         "L" => str::to_lowercase,
         "U" => str::to_uppercase,

@@ -31,7 +31,8 @@ fn http_ports_require_mutual_tls_and_reload_their_certificate() {
     let (fixture, admin, rest) = (Fixture::new(), free_address(), free_address());
     let stores = format!("{STORES}ssl.client.auth=required\n");
     let worker = format!(
-        "bootstrap.servers=127.0.0.1:1\nlisteners=https://{rest}\nkey.converter=StringConverter\nvalue.converter=StringConverter\n"
+        "bootstrap.servers=127.0.0.1:1\nlisteners=https://{rest}\n\
+         key.converter=StringConverter\nvalue.converter=StringConverter\n"
     );
     fixture.write("worker.properties", &(worker + &stores.replace("ssl.", "listeners.https.ssl.")));
     let flags = format!("--listen 127.0.0.1:0 --admin-listen {admin} --connect worker.properties");

@@ -107,6 +107,7 @@ fn setting_that_cannot_be_honoured_stops_the_start() {
         (sasl, "listener.name.sasl_plaintext.plain.sasl.server.callback.handler.class=a.B", "Java class a.B"),
         (sasl, &format!("sasl.jaas.config={PLAIN} user_a=\"hunter2\""), "`;` is missing"),
         (sasl, "KAFKA_OPTS=-Xmx1g -Djava.security.auth.login.config=jaas.conf", "login module com.example.Ldap"),
+        (sasl, "listener.name.sasl_plaintext.ssl.key.pem=a\nlistener.name.sasl.plaintext.ssl.key.pem=b", "two values"),
         (sasl, "tidelog.bootstrap.user=admin", "set both"),
         (cluster, "listener.security.protocol.map=CONTROLLER:SASL_PLAINTEXT", "requires SASL between brokers"),
         (cluster, "inter.broker.listener.name=SSL", "add User:CN=broker to tidelog.peer.principals"),
