@@ -1,5 +1,5 @@
-//! Broker connections. They are opened on demand, start with ApiVersions and an optional SASL login, and are closed when
-//! a response is late or invalid.
+//! Broker connections. They are opened on demand, start with ApiVersions and an optional SASL login, and are closed
+//! when a response is late or invalid.
 //!
 //! Every request that expects a response gets exactly one result, either the response or [`Lost`], in send order per
 //! connection. Invalid bytes from a broker affect only that connection. Reconnects use exponential backoff.
@@ -388,8 +388,8 @@ impl Connections {
         }
     }
 
-    /// Closes the connections on which a connect or a request has timed out, and ends the rejections, throttle times and
-    /// sessions whose time is up.
+    /// Closes the connections on which a connect or a request has timed out, and ends the rejections, throttle times
+    /// and sessions whose time is up.
     pub(super) fn expire(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let late: Vec<(Node, Channel)> = (self.connections.iter())
             .filter(|(_, connection)| connection.deadline().is_some_and(|deadline| deadline <= now))

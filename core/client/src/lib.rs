@@ -1,8 +1,8 @@
 //! A Kafka client as a state machine without I/O. The command line, Connect, the simulator and the tests all use it.
 //!
 //! [`Client::step`] takes the current time and an [`Input`], and appends [`Effect`]s for the host to perform. One
-//! [`Client`] is a producer, a consumer and an admin client. The host performs TLS, and supplies the SASL credentials of
-//! each connection with [`Input::Authenticate`].
+//! [`Client`] is a producer, a consumer and an admin client. The host performs TLS, and supplies the SASL credentials
+//! of each connection with [`Input::Authenticate`].
 //! [`Operation::InitTransactions`] makes the producer transactional.
 //!
 //! - Every call completes exactly once, when its outcome is known or it times out.

@@ -200,6 +200,7 @@ impl Driver {
         self.last_call += calls.len() as u64;
         self.step(Input::Calls(calls));
         let mut check = std::pin::pin!(tokio::time::sleep(wait));
+        let mut give_up_at = tokio::time::Instant::now();
         while !pending.is_empty() {
             tokio::select! {
                 biased;
@@ -209,8 +210,13 @@ impl Driver {
                     }
                 }
                 () = &mut check => {
+                    // A throttled connection may have to log in again before it can send.
+                    let now = tokio::time::Instant::now();
+                    if self.client.is_throttled() {
+                        give_up_at = now + wait;
+                    }
                     let in_flight = self.client.admin_calls_in_flight();
-                    pending.retain(|call, _| in_flight.contains(call) || self.client.is_throttled());
+                    pending.retain(|call, _| in_flight.contains(call) || now < give_up_at);
                     check.set(tokio::time::sleep(limits::CLIENT_TOPIC_PAUSE));
                 }
             }

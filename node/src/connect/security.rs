@@ -1,7 +1,7 @@
 //! The security settings of a worker's Kafka clients.
 //!
-//! Source tasks use `producer.*`, sink tasks `consumer.*`, and the client for the offsets of sinks `admin.*`. Each falls
-//! back on the settings without a prefix, which a distributed worker also uses for its group and its topics.
+//! Source tasks use `producer.*`, sink tasks `consumer.*`, and the client for the offsets of sinks `admin.*`. Each
+//! falls back on the settings without a prefix, which a distributed worker also uses for its group and its topics.
 
 use tidelog_core::connect::{Settings, TaskSpec, Worker};
 

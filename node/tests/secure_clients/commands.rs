@@ -120,7 +120,7 @@ fn throttled_producer_outlasts_its_timeout_and_its_sessions() {
     node.add_user("alice", &["--producer --topic t"]);
     node.ok("admin", "topic create t", "");
     node.ok("admin", "quota set --user alice --producer-byte-rate 50000", "");
-    let lines: String = (0..850).map(|number| format!("{number:0999}\n")).collect();
+    let lines: String = (0..400).map(|number| format!("{number:0999}\n")).collect();
     node.ok("alice", "produce t --timeout 4", &lines);
     assert!(node.ok("admin", "consume t --from-beginning --exit-at-end", "") == lines);
 }

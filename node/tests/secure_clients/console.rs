@@ -41,7 +41,7 @@ fn each_user_has_its_own_rights() {
     let post = |path: &str, form| send(&node, "alice:alice-secret", &format!("POST {path}"), form);
     post("/topic/produce?name=shared", "value=x").shows(403, "Access denied");
     get("alice", "/connectors").shows(403, "Alter on the cluster");
-    post("/connector?name=any", "=pause").shows(403, "Alter on the cluster");
+    post("/connector?name=any", "do=pause").shows(403, "Alter on the cluster");
 
     node.ok("admin", "user delete alice", "");
     eventually(|| get("alice", "/topics").check(401, "Kafka user"));

@@ -75,6 +75,7 @@ async fn describe_topic(driver: &mut Driver, name: &str) -> Result<(Topic, Offli
         let message = match (topic, error) {
             (Some(topic), ErrorCode::None) => return Ok((topic, offline)),
             (_, ErrorCode::UnknownTopicOrPartition) => "no such topic".to_owned(),
+            (_, ErrorCode::TopicAuthorizationFailed) => format!("not authorized ({})", error.name()),
             _ => format!("the broker returned {}", error.name()),
         };
         return Err(failed(Failure::Definite { error, message }));
