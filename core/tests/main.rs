@@ -16,6 +16,7 @@ mod raft_groups;
 mod released;
 mod replicas;
 mod responses;
+mod security;
 mod storage_faults;
 mod support;
 mod topics;

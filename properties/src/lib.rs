@@ -58,8 +58,10 @@
 //! | [`transactions`] | transactions, polls, descriptions | atomicity, isolation, fencing, and that transactions end |
 //! | [`rows`] | input and output files | connectors deliver every line at least once, or exactly once |
 //! | [`connect`] | REST requests, the actions of tasks | a cluster of workers agrees on configs, and fences old owners |
+//! | [`access`] | ACLs, requests and responses | a client is served exactly what its ACLs allow |
 //! | [`model`] | requests to a quiescent cluster | responses equal those of a reference model |
 
+pub mod access;
 pub mod client;
 pub mod connect;
 pub mod details;

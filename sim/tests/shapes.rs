@@ -15,6 +15,7 @@ fn optional_workloads(scenario: &Scenario) -> Vec<&'static str> {
         ("rare-requests", scenario.inquiries > 0),
         ("transactions", scenario.variations.transactions.is_some()),
         ("connect", scenario.connect.is_some()),
+        ("security", scenario.variations.security),
         ("connect-cluster", scenario.variations.connect_cluster.is_some()),
     ];
     all.into_iter().filter(|(_, present)| *present).map(|(name, _)| name).collect()
@@ -44,7 +45,8 @@ fn invalid_shapes_are_refused_with_the_valid_values() {
 sharded_test!(shaped_runs_pass, run_shard);
 
 fn run_shard(shard: usize, shards: usize) {
-    for ((name, _), brokers) in Shape::workloads().into_iter().zip((1..=9).rev()).skip(shard).step_by(shards) {
+    for ((name, _), brokers) in Shape::workloads().into_iter().zip((1..=9).rev().chain([1])).skip(shard).step_by(shards)
+    {
         let scenario = shape(brokers, &[name]).expect("the shape is valid").draw(brokers.into());
         let plan = Plan::draw(&scenario);
         let mut world = World::new(scenario, plan, Options::default());

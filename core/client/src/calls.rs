@@ -222,6 +222,12 @@ impl Calls {
             }
             Err(lost) => lost.into(),
         };
+        // Only voters know which brokers wait for admission. A broker that knew no controller may have named an observer.
+        if let AdminReply::Done(Outcome::Quorum { members, .. }) = &reply
+            && members.iter().any(|member| !member.voter && member.end.is_some() && Some(member.node) == metadata.controller())
+        {
+            metadata.mark_stale();
+        }
         let outcome = match reply {
             AdminReply::Done(Outcome::Group { state, kind, protocol, members, .. }) => {
                 let coordinator = call.coordinator.unwrap_or(-1);

@@ -74,6 +74,7 @@ fn happened(house: &TestCluster, event: &Event) -> Option<String> {
         Event::NoRoom { starting, .. } => {
             format!("says that it needs room{}", if *starting { " to start" } else { "" })
         }
+        Event::Audit(record) => format!("audits {record:?}"),
         Event::LevelRaised { level } => format!("is at feature level {level}"),
         Event::Note(text) | Event::Progress(text) => format!("says: {text}"),
         _ => return None,

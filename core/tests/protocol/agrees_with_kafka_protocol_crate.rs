@@ -77,6 +77,7 @@ fn any_request_through(api_key: ApiKey, bytes: Bytes, version: i16) -> Vec<u8> {
         }
         ApiKey::DescribeProducers => request_through::<theirs::DescribeProducersRequest>(bytes, version),
         ApiKey::UpdateFeatures => request_through::<theirs::UpdateFeaturesRequest>(bytes, version),
+        ApiKey::SaslAuthenticate => request_through::<theirs::SaslAuthenticateRequest>(bytes, version),
         ApiKey::SaslHandshake => request_through::<theirs::SaslHandshakeRequest>(bytes, version),
         ApiKey::CreateAcls => request_through::<theirs::CreateAclsRequest>(bytes, version),
         ApiKey::DeleteAcls => request_through::<theirs::DeleteAclsRequest>(bytes, version),
@@ -141,6 +142,7 @@ fn any_answer_through(api_key: ApiKey, bytes: Bytes, version: i16) -> Vec<u8> {
         }
         ApiKey::DescribeProducers => answer_through::<theirs::DescribeProducersResponse>(bytes, version),
         ApiKey::UpdateFeatures => answer_through::<theirs::UpdateFeaturesResponse>(bytes, version),
+        ApiKey::SaslAuthenticate => answer_through::<theirs::SaslAuthenticateResponse>(bytes, version),
         ApiKey::SaslHandshake => answer_through::<theirs::SaslHandshakeResponse>(bytes, version),
         ApiKey::CreateAcls => answer_through::<theirs::CreateAclsResponse>(bytes, version),
         ApiKey::DeleteAcls => answer_through::<theirs::DeleteAclsResponse>(bytes, version),

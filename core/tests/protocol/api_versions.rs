@@ -41,6 +41,7 @@ const GOLDEN: &str = "\
 32 DescribeConfigs 1-4
 33 AlterConfigs 0-2
 35 DescribeLogDirs 1-5
+36 SaslAuthenticate 0-2
 37 CreatePartitions 0-3
 42 DeleteGroups 0-2
 43 ElectLeaders 0-2

@@ -41,28 +41,15 @@ fn admin_clients_are_left_to_describe_groups_with_the_classic_api() {
 }
 
 #[test]
-fn changes_to_acls_quotas_and_credentials_fail_for_each_item() {
+fn changes_to_acls_fail_for_each_item_without_an_authorizer() {
     let mut client = Client::of_one();
     let request = with::<CreateAclsRequest>(|it| it.creations = vec![AclCreation::default(); 2]);
     let [_, it] = &told!(CreateAcls, client.ask(3, request)).results[..] else { panic!("one result per ACL") };
-    assert_error((it.error_code, &it.error_message), ErrorCode::SecurityDisabled, "ACLs");
+    assert_error((it.error_code, &it.error_message), ErrorCode::SecurityDisabled, "Authorizer");
 
     let request = with::<DeleteAclsRequest>(|it| it.filters.push(DeleteAclsFilter::default()));
     let it = &told!(DeleteAcls, client.ask(3, request)).filter_results[0];
-    assert_error((it.error_code, &it.error_message), ErrorCode::SecurityDisabled, "ACLs");
-
-    let entity = vec![EntityData { entity_type: "user".into(), entity_name: Some("ann".into()) }];
-    let entry = with::<ClientQuotaAlteration>(|it| it.entity = entity.clone());
-    let request = with::<AlterClientQuotasRequest>(|it| it.entries.push(entry));
-    let it = &told!(AlterClientQuotas, client.ask(1, request)).entries[0];
-    assert_error((it.error_code, &it.error_message), ErrorCode::UnsupportedVersion, "quotas");
-    assert_eq!(it.entity, entity);
-
-    let mut request = AlterUserScramCredentialsRequest::default();
-    request.deletions.push(with(|it: &mut ScramCredentialDeletion| it.name = "ann".into()));
-    request.upsertions.push(with(|it: &mut ScramCredentialUpsertion| it.name = "ann".into()));
-    let [it] = &told!(AlterUserScramCredentials, client.ask(0, request)).results[..] else { panic!("one per user") };
-    assert_error((it.error_code, &it.error_message), ErrorCode::UnsupportedVersion, "SCRAM");
+    assert_error((it.error_code, &it.error_message), ErrorCode::SecurityDisabled, "Authorizer");
 }
 
 #[test]

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use tidelog_core::id::TopicId;
 use tidelog_core::kafka::Records;
 use tidelog_core::rng::Rng;
+use tidelog_core::security::Secret;
 
 /// Where random values come from, and the version they are for.
 pub(crate) struct Drawer {
@@ -92,6 +93,12 @@ impl Draw for Bytes {
     fn draw(d: &mut Drawer) -> Self {
         let length = d.below(90);
         d.bytes(length).into()
+    }
+}
+
+impl Draw for Secret {
+    fn draw(d: &mut Drawer) -> Self {
+        Self::new(Bytes::draw(d))
     }
 }
 

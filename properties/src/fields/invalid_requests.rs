@@ -1,6 +1,6 @@
 //! Requests that a broker must reject in any cluster state, each with the error code that Kafka returns.
 //!
-//! For features that tidelog lacks (fetch sessions, ACLs) or limits (partitions per topic), the expected error
+//! For features that tidelog lacks (fetch sessions) or limits (partitions per topic), the expected error
 //! is one that clients treat as final. Clients branch on the code, so accepting such a request or returning another
 //! code misleads them.
 
@@ -317,7 +317,7 @@ fn cluster_requests() -> Vec<Case> {
         (cluster(2), ErrorCode::MismatchedEndpointType),
         (cluster(3), ErrorCode::UnsupportedEndpointType),
         (voter(Some("another"), 1), ErrorCode::InconsistentClusterId),
-        (voter(None, 0), ErrorCode::InvalidRequest),
+        (voter(None, -1), ErrorCode::InvalidRequest),
         (voter(None, 99), ErrorCode::InvalidRequest),
         (update(Vec::new()), ErrorCode::InvalidRequest),
         (update(vec![feature("no.such.feature", 1)]), ErrorCode::InvalidUpdateVersion),
@@ -387,8 +387,11 @@ fn missing_features() -> Vec<Case> {
         (ShareGroupHeartbeatRequest::default().into(), unsupported),
         (with::<CreateAclsRequest>(|it| it.creations.push(Default::default())).into(), disabled),
         (with::<DeleteAclsRequest>(|it| it.filters.push(Default::default())).into(), disabled),
-        (with::<AlterClientQuotasRequest>(|it| it.entries.push(Default::default())).into(), unsupported),
-        (with::<AlterUserScramCredentialsRequest>(|it| it.deletions.push(Default::default())).into(), unsupported),
+        (with::<AlterClientQuotasRequest>(|it| it.entries.push(Default::default())).into(), ErrorCode::InvalidRequest),
+        (
+            with::<AlterUserScramCredentialsRequest>(|it| it.deletions.push(Default::default())).into(),
+            ErrorCode::UnacceptableCredential,
+        ),
         (with::<AlterPartitionReassignmentsRequest>(|it| it.topics.push(moved)).into(), unknown),
         (with::<ElectLeadersRequest>(|it| it.topic_partitions = Some(vec![elected])).into(), unknown),
     ]

@@ -147,7 +147,7 @@ impl Cluster {
     pub(super) fn add_unknown_voter(&self, cx: &Context<'_>, request: &AddRaftVoterRequest) -> AddRaftVoterResponse {
         let error = match &request.cluster_id {
             Some(id) if *id != self.id => ErrorCode::InconsistentClusterId,
-            _ if request.voter_id > 0 && cx.node != self.controller.leader => ErrorCode::NotController,
+            _ if request.voter_id >= 0 && cx.node != self.controller.leader => ErrorCode::NotController,
             _ => ErrorCode::InvalidRequest,
         };
         AddRaftVoterResponse { throttle_time_ms: 0, error_code: error.code(), error_message: Some(ANY_TEXT.into()) }
@@ -212,7 +212,7 @@ fn no_topic(request: &MetadataRequestTopic, error: ErrorCode) -> MetadataRespons
     }
 }
 
-/// Models the APIs for features that tidelog lacks: ACLs, quotas, SCRAM credentials and partition reassignment.
+/// Models a cluster without an authorizer, quotas, SCRAM credentials or partition reassignments.
 pub(super) fn unsupported_feature(request: &RequestBody) -> ResponseBody {
     let error_message = Some(ANY_TEXT.to_owned());
     match request {

@@ -11,6 +11,8 @@ use tidelog_core::id::{ConnId, DirectoryId, FileId, NodeId, OpId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::mutants::Mutants;
 use tidelog_core::rng::Rng;
+use tidelog_core::sasl::Users;
+use tidelog_core::security::Secret;
 use tidelog_core::time::{Duration, Instant};
 
 use crate::machine::clock::{Alarm, Clock};
@@ -115,6 +117,10 @@ pub(crate) struct Process {
     /// files.
     pub(crate) fatal: Option<(OpId, Vec<FileId>)>,
     pub(crate) effects: Effects,
+    /// The credentials that logins are checked against.
+    pub(crate) users: Users,
+    /// The open and closed connections of the SASL listener.
+    pub(crate) sasl_connections: BTreeSet<ConnId>,
 }
 
 /// A gap this long between two steps means that the process was paused or its clock leapt.
@@ -179,7 +185,7 @@ impl Host {
                 newest_level: scenario.versions().0,
                 mutants,
             },
-            options: options(scenario),
+            options: scenario.secure(options(scenario), &format!("broker-{node}")),
             disk: Disk::default(),
             supported_level: FeatureLevel::FIRST,
             incarnation: 0,
@@ -245,6 +251,8 @@ impl Host {
             closing: BTreeSet::new(),
             fatal: None,
             effects: Effects::default(),
+            users: Users::new(Secret::new(self.config.directory.0)),
+            sasl_connections: BTreeSet::new(),
         })
     }
 

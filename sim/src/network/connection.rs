@@ -1,10 +1,12 @@
 //! A client connection: two ordered byte streams, delivered in chunks with arbitrary boundaries.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use tidelog_core::id::ConnId;
+use tidelog_core::id::{ConnId, RequestId};
+use tidelog_core::kafka::Response;
 use tidelog_core::rng::Rng;
+use tidelog_core::sasl::ServerSession;
 
 use crate::random::distribution;
 
@@ -87,6 +89,15 @@ pub(crate) struct ClientConnection {
     pub(crate) muted: bool,
     pub(crate) frames: tidelog_core::kafka::FrameReader,
     pub(crate) next_request: u64,
+    pub(crate) sasl: Option<Box<SaslState>>,
+}
+
+/// The state of a connection to the SASL listener.
+#[derive(Debug)]
+pub(crate) struct SaslState {
+    pub(crate) session: ServerSession,
+    /// The responses of a re-authentication, which wait for the broker's responses to their placeholders.
+    pub(crate) replies: BTreeMap<RequestId, Response>,
 }
 
 #[cfg(test)]

@@ -67,7 +67,12 @@ pub(super) fn allowed(request: &Request, request_timeout: u64) -> u64 {
         RequestBody::DeleteTopics(delete) => millis(delete.timeout_ms),
         RequestBody::DeleteRecords(delete) => millis(delete.timeout_ms),
         RequestBody::CreatePartitions(create) => millis(create.timeout_ms),
-        RequestBody::AlterConfigs(_) | RequestBody::IncrementalAlterConfigs(_) => ALTER_CONFIGS,
+        RequestBody::AlterConfigs(_)
+        | RequestBody::IncrementalAlterConfigs(_)
+        | RequestBody::CreateAcls(_)
+        | RequestBody::DeleteAcls(_)
+        | RequestBody::AlterClientQuotas(_)
+        | RequestBody::AlterUserScramCredentials(_) => ALTER_CONFIGS,
         RequestBody::AddRaftVoter(add) => millis(add.timeout_ms),
         RequestBody::UpdateFeatures(update) => millis(update.timeout_ms),
         RequestBody::ListOffsets(_) | RequestBody::OffsetForLeaderEpoch(_) => request_timeout,
@@ -106,12 +111,9 @@ pub(super) fn allowed(request: &Request, request_timeout: u64) -> u64 {
         | RequestBody::DescribeClientQuotas(_)
         | RequestBody::DescribeUserScramCredentials(_)
         | RequestBody::SaslHandshake(_)
-        | RequestBody::CreateAcls(_)
-        | RequestBody::DeleteAcls(_)
+        | RequestBody::SaslAuthenticate(_)
         | RequestBody::ElectLeaders(_)
         | RequestBody::AlterPartitionReassignments(_)
-        | RequestBody::AlterClientQuotas(_)
-        | RequestBody::AlterUserScramCredentials(_)
         | RequestBody::ConsumerGroupHeartbeat(_)
         | RequestBody::ShareGroupHeartbeat(_)
         | RequestBody::DescribeClusterV2(_)

@@ -5,6 +5,7 @@ use tidelog_core::event::Event;
 use tidelog_core::id::{ConnId, FileId, NodeId, OpId, RequestId};
 use tidelog_core::kafka::{Request, Response};
 use tidelog_core::peer::GroupMessage;
+use tidelog_core::security::Identity;
 use tidelog_core::time::{Now, Timestamp};
 use tidelog_properties::fields::Groups;
 use tidelog_properties::history::History;
@@ -12,7 +13,7 @@ use tidelog_properties::producers::Offer;
 use tidelog_properties::{DetailedViolation, Fact, Stamp};
 
 use super::findings::Findings;
-use crate::machine::host::Host;
+use crate::machine::host::{Host, Process};
 use crate::scenario::{Scenario, TopicSpec};
 use crate::workload::shared_state::MODEL_CHECK_CLIENT_ID;
 
@@ -49,6 +50,10 @@ pub(crate) trait Oracle {
 
     /// A broker sent a response to a client.
     fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {}
+
+    /// Something happened on a client connection in a run with security. The requests and responses of the SASL
+    /// listener reach only this hook.
+    fn on_access(&mut self, cx: &mut Context<'_>, process: &Process, conn: ConnId, access: Access<'_>) {}
 
     /// A client connection closed. Called twice if the broker closed it: then, and when the broker is notified.
     fn on_close(&mut self, cx: &mut Context<'_>, conn: ConnId) {}
@@ -132,6 +137,17 @@ pub(crate) struct Run<'a> {
     pub(crate) scenario: &'a Scenario,
     pub(crate) hosts: &'a [Host],
     pub(crate) history: &'a History,
+}
+
+/// The argument of [`Oracle::on_access`].
+#[derive(Clone, Copy)]
+pub(crate) enum Access<'a> {
+    /// The client authenticated, for the first time or again.
+    LoggedIn(&'a Identity),
+    /// The host read a request on the SASL listener and queued it for the broker.
+    Admitted,
+    Request(RequestId, &'a Request),
+    Response(RequestId, &'a Response),
 }
 
 /// An event of a broker.

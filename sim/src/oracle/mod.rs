@@ -14,6 +14,7 @@
 //! If no hook provides the input that you need, add a method to [`Oracle`] and call it with [`Oracles::notify`].
 
 pub(crate) mod ablation;
+mod access;
 mod cleanup;
 mod cluster_state;
 mod consensus;
@@ -37,7 +38,7 @@ mod transaction_requests;
 
 pub(crate) use dispatch::Oracles;
 pub(crate) use findings::Findings;
-pub(crate) use hooks::{Emitted, IdleAudit, Oracle, Received, Responded, Run};
+pub(crate) use hooks::{Access, Emitted, IdleAudit, Oracle, Received, Responded, Run};
 
 // Hooks are called in this order, and collected violations are listed in this order.
 dispatch::register! {
@@ -53,6 +54,7 @@ dispatch::register! {
     disks: disks::DisksOracle,
     isr: cluster_state::ClusterStateOracle,
     space: full_disks::FullDisksOracle,
+    access: access::AccessOracle,
 }
 
 /// The rules for Connect workers.

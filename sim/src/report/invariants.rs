@@ -54,6 +54,42 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
         "One disk failure could lose it.",
     ),
     (
+        "unauthenticated",
+        Some("A broker served a client without a valid login."),
+        "A stranger or a deleted user could use the cluster.",
+    ),
+    (
+        "wrong-authorization",
+        Some("A broker allowed or denied a request contrary to the ACLs."),
+        "A user could exceed its rights, or be locked out.",
+    ),
+    (
+        "unauthorized-read",
+        Some("A response showed something that the ACLs hide from its client."),
+        "One tenant could see the records or names of another.",
+    ),
+    (
+        "unauthorized-change",
+        Some("A request that the ACLs deny changed a topic."),
+        "One tenant could write to or damage the topics of another.",
+    ),
+    ("stale-acls", Some("A restarted broker served a client with outdated ACLs."), "A revoked right would work again."),
+    (
+        "over-quota",
+        Some("A broker kept reading from a client that was above its quota."),
+        "One tenant could slow down all others.",
+    ),
+    (
+        "secret-in-broker",
+        Some("A password or token was passed to the broker."),
+        "It could end up in a log, a recording or a data file.",
+    ),
+    (
+        "wrong-listener",
+        Some("A client received the addresses of another listener."),
+        "The client could not connect to the other brokers.",
+    ),
+    (
         "shown-otherwise",
         Some("A consumer received a record that the partition has not committed at that offset."),
         "Applications could process records that later disappear.",

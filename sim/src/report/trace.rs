@@ -51,6 +51,7 @@ pub(crate) fn input(digest: &mut Digest, input: &Input) {
             disk_result(digest, result);
         }
         Input::Computed { job, .. } => hash(&[7, job.0]),
+        Input::Identified { conn, .. } => hash(&[12, conn.0]),
         Input::Stop => hash(&[8]),
         Input::Lost { node } => hash(&[9, u64::from(node.0)]),
         Input::Flushed { conn } => hash(&[10, conn.0]),
@@ -179,6 +180,7 @@ pub(crate) fn show_halt(halt: &Halt) -> String {
 }
 
 /// Hashes an event.
+#[expect(clippy::too_many_lines, reason = "one arm for each event")]
 pub(crate) fn event(digest: &mut Digest, event: &Event) {
     let mut hash = |numbers: &[u64]| numbers.iter().for_each(|number| digest.word(*number));
     match event {
@@ -244,6 +246,7 @@ pub(crate) fn event(digest: &mut Digest, event: &Event) {
         }
         Event::MemberRemoved { .. } => digest.bytes(format!("{event:?}").as_bytes()),
         Event::NoRoom { needed, starting } => hash(&[18, *needed, u64::from(*starting)]),
+        Event::Audit(record) => hash(&[30, record.denied.into()]),
         Event::LevelRaised { level } => hash(&[19, u64::from(level.0)]),
         Event::Progress(text) => {
             hash(&[17]);

@@ -10,6 +10,7 @@ mod groups;
 mod liveness;
 pub(crate) mod plan;
 mod raw;
+pub(crate) mod security;
 pub(crate) mod shape;
 mod single_broker;
 mod tables;
@@ -406,6 +407,7 @@ impl Scenario {
         self.draw_variations();
         self.draw_transactions(shape);
         self.draw_connect_cluster(shape);
+        self.draw_security(shape);
     }
 
     /// Returns a three-broker scenario without faults or workloads. The shrinker moves a failing scenario towards it.

@@ -15,10 +15,11 @@ pub(super) enum Workload {
     RareRequests,
     Transactions,
     Connect,
+    Security,
     ConnectCluster,
 }
 
-const WORKLOADS: [(Workload, &str, &str); 9] = [
+const WORKLOADS: [(Workload, &str, &str); 10] = [
     (Workload::Basic, "basic", "Producers, and consumers without a group. Every run has them."),
     (Workload::Groups, "groups", "Consumer groups whose members join, leave, stall and commit offsets."),
     (Workload::Compaction, "compaction", "A compacted topic whose keys are overwritten, deleted and read back."),
@@ -27,6 +28,7 @@ const WORKLOADS: [(Workload, &str, &str); 9] = [
     (Workload::RareRequests, "rare-requests", "Requests that ordinary clients seldom send."),
     (Workload::Transactions, "transactions", "Transactional producers and read_committed consumers."),
     (Workload::Connect, "connect", "A standalone Connect worker with a source and a sink."),
+    (Workload::Security, "security", "Tenants and intruders on a SASL listener, while users, ACLs and quotas change."),
     (Workload::ConnectCluster, "connect-cluster", "Distributed Connect workers and their REST API."),
 ];
 

@@ -1,5 +1,5 @@
 //! Variations of the workloads: unusual records, recompression, the configs that decide when data is removed,
-//! subscriptions that change, failing writes of source offsets, transactions, and a cluster of Connect workers.
+//! subscriptions that change, failing writes of source offsets, transactions, Connect clusters and security.
 
 use std::num::NonZeroU8;
 
@@ -50,6 +50,9 @@ pub struct Variations {
     /// The cluster of Connect workers, if any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub connect_cluster: Option<ConnectClusterSpec>,
+    /// Whether the brokers have a SASL listener and enforce ACLs and quotas.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub security: bool,
 }
 
 impl Scenario {
@@ -77,6 +80,7 @@ impl Scenario {
             page_records: None,
             transactions: None,
             connect_cluster: None,
+            security: false,
         };
         // The deadlines of these checks leave no time for cleanup that the configs postpone.
         let is_timed = |check: &LivenessCheck| matches!(check, LivenessCheck::Compact | LivenessCheck::Silence { .. });

@@ -23,6 +23,7 @@ mod rare_requests;
 mod raw_connections;
 mod raw_member;
 mod raw_producer;
+mod security;
 pub(crate) mod sequence_gaps;
 pub(crate) mod shared_state;
 mod stalled_rebalance;
@@ -122,6 +123,7 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     let cluster = scenario.variations.connect_cluster.into_iter();
     programs.extend(cluster.flat_map(|spec| connect::cluster::programs(scenario, spec, mutants)));
     programs.extend(pager::program(scenario));
+    programs.extend(security::programs(scenario));
     programs
 }
 

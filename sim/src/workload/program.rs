@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 
 use tidelog_core::client::{CallId, Config, Effect, Failure, Input, Operation, Outcome};
 use tidelog_core::rng::Rng;
+use tidelog_core::sasl::Credentials;
 use tidelog_core::time::{Duration, Instant, Now};
 use tidelog_properties::Transactions;
 
@@ -52,6 +53,10 @@ impl WorkloadContext<'_> {
 pub(crate) trait Program: std::fmt::Debug {
     /// Returns the configuration of the program's Kafka client.
     fn config(&self) -> Config;
+    /// Returns the credentials with which the program's Kafka client logs in.
+    fn credentials(&self) -> Option<Credentials> {
+        None
+    }
     /// Names the client's role in reports, such as "producer".
     fn label(&self) -> String;
     /// Called when the program starts, and at the time that it set in [`WorkloadContext::wake`].

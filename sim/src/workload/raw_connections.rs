@@ -36,6 +36,7 @@ pub(super) struct RawConnections<A> {
     connections: BTreeMap<u64, Connection<A>>,
     last: u64,
     client_id: &'static str,
+    port: u16,
 }
 
 impl<A> RawConnections<A> {
@@ -45,7 +46,11 @@ impl<A> RawConnections<A> {
 
     /// Creates an empty set whose requests carry this client id.
     pub(super) fn named(client_id: &'static str) -> Self {
-        Self { connections: BTreeMap::new(), last: 0, client_id }
+        Self { connections: BTreeMap::new(), last: 0, client_id, port: 9092 }
+    }
+
+    pub(super) fn on_port(self, port: u16) -> Self {
+        Self { port, ..self }
     }
 
     /// Returns a connection to a broker, and opens one if there is none.
@@ -59,7 +64,7 @@ impl<A> RawConnections<A> {
         self.last += 1;
         let (reader, waiting, unsent) = (FrameReader::new(), VecDeque::new(), Vec::new());
         self.connections.insert(self.last, Connection { node, connected: false, reader, next: 0, waiting, unsent });
-        out.push(Effect::Connect { conn: self.last, host: format!("broker-{node}"), port: 9092 });
+        out.push(Effect::Connect { conn: self.last, host: format!("broker-{node}"), port: self.port });
         self.last
     }
 
@@ -68,6 +73,15 @@ impl<A> RawConnections<A> {
         if self.connections.remove(&conn).is_some() {
             out.push(Effect::Disconnect { conn });
         }
+    }
+
+    pub(super) fn close_all(&mut self, out: &mut Vec<Effect>) {
+        self.all().into_iter().for_each(|conn| self.close(conn, out));
+    }
+
+    /// Returns the number of requests on a connection that wait for their responses.
+    pub(super) fn pending_on(&self, conn: u64) -> usize {
+        self.connections.get(&conn).map_or(0, |connection| connection.waiting.len())
     }
 
     /// Returns the ids of all connections, oldest first.

@@ -79,6 +79,8 @@ pub(crate) struct SharedState {
     pub(crate) model_check: ModelCheck,
     pub(crate) transactions: SharedTransactions,
     pub(crate) workers: SharedWorkers,
+    /// The tenants that have written and read a record after the faults.
+    pub(super) finished_tenants: BTreeSet<usize>,
     topics: Vec<Topic>,
     few_replicas: bool,
     deletion_requested: bool,

@@ -36,9 +36,12 @@ impl From<&Input> for Cause {
             Input::Opened { conn, .. } | Input::Flushed { conn } | Input::Closed { conn } => Self::Connection(*conn),
             Input::Peer { from, .. } => Self::Peer(*from),
             Input::DiskDone { op, .. } => Self::Disk(*op),
-            Input::Lost { .. } | Input::Wake | Input::Computed { .. } | Input::DiskSpace(_) | Input::Stop => {
-                Self::Other
-            }
+            Input::Lost { .. }
+            | Input::Wake
+            | Input::Computed { .. }
+            | Input::DiskSpace(_)
+            | Input::Identified { .. }
+            | Input::Stop => Self::Other,
         }
     }
 }

@@ -202,6 +202,7 @@ impl World {
             | Input::Lost { .. }
             | Input::DiskDone { .. }
             | Input::DiskSpace(_)
+            | Input::Identified { .. }
             | Input::Computed { .. }
             | Input::Stop => {}
         }
@@ -258,7 +259,7 @@ impl World {
             Event::Note(text) | Event::Progress(text) => {
                 self.story.record(self.now, self.steps, Some(node), format!("broker {node}: {text}"))
             }
-            Event::Recovered { .. } | Event::Persisted { .. } | Event::Judged { .. } => {}
+            Event::Recovered { .. } | Event::Persisted { .. } | Event::Judged { .. } | Event::Audit(_) => {}
             Event::Appended { group, index, .. } => self.liveness_on_appended(broker_index, *group, *index),
             Event::Commanded { ruling, origin, .. } => self.on_command_decided(*origin, *ruling),
             Event::Serving { group, .. } => self.liveness_on_serving(broker_index, *group),
@@ -363,6 +364,7 @@ impl World {
             self.record_effect(broker_index, &effect);
             match effect {
                 Effect::Respond { conn, id, response } => {
+                    let response = self.take_sasl_reply(broker_index, conn, id).unwrap_or(response);
                     let bytes = joined(response.encode());
                     self.digest.word(conn.0);
                     self.digest.word(id.0);
@@ -382,6 +384,11 @@ impl World {
                     self.trace_line(Some(broker_index), || format!("  close {conn:?}: {reason}"));
                     self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_close(cx, conn));
                     self.broker_closes(broker_index, incarnation, at, conn);
+                }
+                Effect::Credentials(credentials) => {
+                    if let Some(process) = self.hosts[broker_index as usize].alive(incarnation) {
+                        process.users.set_stored(credentials);
+                    }
                 }
                 Effect::Flush { conn } => self.flush(broker_index, incarnation, at, conn),
                 Effect::Mute { conn } => self.set_muted(broker_index, incarnation, conn, true),

@@ -11,7 +11,7 @@ use tidelog_properties::fields::Topic;
 use tidelog_properties::producers::Offer;
 
 use super::{Phase, World};
-use crate::oracle::{Received, Responded};
+use crate::oracle::{Access, Received, Responded};
 use crate::scenario::{SECOND, TopicSpec};
 
 /// Time within which every broker of a fault-free cluster learns of a new leader, in microseconds.
@@ -33,6 +33,10 @@ impl World {
         id: RequestId,
         request: &Request,
     ) {
+        self.observe_access(broker_index, conn, Access::Request(id, request));
+        if self.uses_sasl(broker_index, conn) {
+            return;
+        }
         self.oracles.transactions.on_request(self.now, (NodeId(broker_index + 1), conn, id), request);
         self.observe_fencing(&request.body);
         self.observe_lease_request(broker_index, &request.body);
@@ -67,6 +71,10 @@ impl World {
 
     /// Records a response that a broker sends.
     pub(super) fn observe_response(&mut self, broker_index: u32, conn: ConnId, id: RequestId, response: &Response) {
+        self.observe_access(broker_index, conn, Access::Response(id, response));
+        if self.uses_sasl(broker_index, conn) {
+            return;
+        }
         let host = &self.hosts[broker_index as usize];
         if let ResponseBody::UpdateFeatures(update) = &response.body
             && ![ErrorCode::None, ErrorCode::RequestTimedOut].map(ErrorCode::code).contains(&update.error_code)

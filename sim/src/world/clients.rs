@@ -6,9 +6,11 @@ use tidelog_core::effect::Input;
 use tidelog_core::id::{ConnId, RequestId};
 use tidelog_core::kafka::{FrameReader, RequestBody, decode_request};
 use tidelog_core::rng::Rng;
+use tidelog_core::sasl::derive_verifiers;
 
 use super::attribution::Actor;
 use super::brokers::joined;
+use super::logins::new_session;
 use super::{Phase, SimEvent, World};
 use crate::machine::clock::{Alarm, Clock};
 use crate::network::CLIENTS;
@@ -17,6 +19,7 @@ use crate::random::distribution;
 use crate::random::streams;
 use crate::report::trace::clipped;
 use crate::scenario::ClientTurn;
+use crate::scenario::security::SASL_PORT;
 use crate::workload::history::ConnectEvent;
 use crate::workload::program::{Program, WorkloadContext};
 
@@ -96,10 +99,10 @@ impl World {
         }
         for effect in wires {
             match effect {
-                client::Effect::Connect { conn, host, .. } => self.connect(client, conn, &host),
+                client::Effect::Connect { conn, host, port } => self.connect(client, conn, &host, port),
                 client::Effect::Transmit { conn, bytes } => self.transmit(client, conn, joined(bytes)),
                 client::Effect::Disconnect { conn } => self.client_closes(client, conn),
-                client::Effect::RenewLogin { .. } => unreachable!("this host supplies no login"),
+                client::Effect::RenewLogin { .. } => unreachable!("a raw program logs in by itself"),
                 client::Effect::WakeAt(_) | client::Effect::Completed { .. } => {
                     unreachable!("a program sets timers through its context and does not complete calls")
                 }
@@ -126,13 +129,13 @@ impl World {
         self.running = Some(Actor::Client(client));
         self.clients[client as usize].client.step(now, input, &mut client_effects);
         self.running = None;
-        let mut ended = Vec::new();
+        let (mut ended, mut renewals) = (Vec::new(), Vec::new());
         for effect in client_effects.drain(..) {
             match effect {
-                client::Effect::Connect { conn, host, .. } => self.connect(client, conn, &host),
+                client::Effect::Connect { conn, host, port } => self.connect(client, conn, &host, port),
                 client::Effect::Transmit { conn, bytes } => self.transmit(client, conn, joined(bytes)),
                 client::Effect::Disconnect { conn } => self.client_closes(client, conn),
-                client::Effect::RenewLogin { .. } => unreachable!("this host supplies no login"),
+                client::Effect::RenewLogin { conn } => renewals.push(conn),
                 client::Effect::WakeAt(moment) => {
                     let state = &mut self.clients[client as usize];
                     let when = state.clock.when(moment).max(self.now + 1);
@@ -144,6 +147,10 @@ impl World {
             }
         }
         self.client_effects = client_effects;
+        for conn in renewals {
+            let login = self.login_input(client, conn);
+            self.client_step(client, login);
+        }
         for (call, result) in ended {
             if self.trace.is_some() {
                 let text = format!("client {client}   completed {call:?}: {}", short(&result));
@@ -178,7 +185,7 @@ impl World {
         self.schedule(id, Direction::Up);
     }
 
-    fn connect(&mut self, client: u32, name: u64, host: &str) {
+    fn connect(&mut self, client: u32, name: u64, host: &str, port: u16) {
         let broker_index = host.strip_prefix("broker-").and_then(|number| number.parse::<u32>().ok());
         let Some(broker_index) =
             broker_index.filter(|node| (1..=self.scenario.brokers).contains(node)).map(|node| node - 1)
@@ -214,6 +221,7 @@ impl World {
                 muted: false,
                 frames: FrameReader::new(),
                 next_request: 1,
+                sasl: (port == SASL_PORT).then(|| new_session(&mut self.clients[client as usize].rng)),
             },
         );
         self.clients[client as usize].wires.insert(name, wire);
@@ -274,6 +282,7 @@ impl World {
         let conn = ConnId(process.next_conn);
         process.next_conn += 1;
         process.connections.insert(conn, id);
+        process.sasl_connections.extend(wire.sasl.is_some().then_some(conn));
         wire.conn = Some(conn);
         wire.broker_open = true;
         self.if_recording(|scope| scope.accepted(broker_index + 1, conn, id, client));
@@ -287,7 +296,8 @@ impl World {
         };
         if wire.client_open {
             let (client, name) = (wire.client, wire.name);
-            self.client_step(client, client::Input::Connected { conn: name });
+            let input = self.login_input(client, name);
+            self.client_step(client, input);
         }
     }
 
@@ -372,9 +382,11 @@ impl World {
             let (broker_index, incarnation) = (wire.broker, wire.incarnation);
             let request = RequestId(wire.next_request);
             wire.next_request += 1;
+            let client = wire.client as usize;
+            let Some(frame) = self.authenticate(id, conn, request, frame) else { continue };
             match decode_request(frame) {
                 Ok(mut decoded) => {
-                    let client = wire.client as usize;
+                    derive_verifiers(&mut decoded);
                     match decoded.body {
                         RequestBody::DeleteTopics(_) => self.maybe_stall_during_deletion(),
                         RequestBody::UpdateFeatures(_) => {

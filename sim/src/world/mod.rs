@@ -17,6 +17,7 @@ mod connect_cluster;
 mod delayed_messages;
 mod full_disk;
 mod liveness;
+mod logins;
 mod model_check;
 mod nemesis;
 mod outcome;

@@ -55,7 +55,7 @@ fn input_kind(input: &Input) -> u64 {
     match input {
         Input::Request { request, .. } if !request.batches.is_empty() => 7,
         Input::Opened { .. } | Input::Request { .. } | Input::Flushed { .. } | Input::Closed { .. } => 0,
-        Input::Wake | Input::DiskSpace(_) => 1,
+        Input::Wake | Input::DiskSpace(_) | Input::Identified { .. } => 1,
         Input::Lost { .. } => 2,
         Input::DiskDone { result, .. } => 3 + u64::from(result.is_err()),
         Input::Computed { .. } => 5,

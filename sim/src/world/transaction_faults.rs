@@ -118,7 +118,9 @@ impl World {
         let Some(transactional_id) = transactional_id(&request.body).filter(|_| self.phase == Phase::Faults) else {
             return Some(request);
         };
-        let Some((broker_index, client)) = self.wires.get(&wire).map(|wire| (wire.broker, wire.client)) else {
+        let Some((broker_index, client)) =
+            self.wires.get(&wire).filter(|wire| wire.sasl.is_none()).map(|wire| (wire.broker, wire.client))
+        else {
             return Some(request);
         };
         let faults = &mut self.transaction_faults;

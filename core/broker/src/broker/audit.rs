@@ -9,6 +9,7 @@ use std::fmt::Write;
 use bytes::Bytes;
 
 use super::Broker;
+use crate::controller::command::Origin;
 use crate::controller::image::{Image, Tombstone};
 use crate::controller::responses;
 use crate::id::{FileId, FileKind, Index, NodeId, Offset, ProducerId, RaftGroupId, TopicId};
@@ -113,6 +114,12 @@ impl<'a> Inspection<'a> {
     /// Returns the metadata image, or `None` until the controller's state is available on this broker.
     pub fn image(self) -> Option<&'a Image> {
         self.broker.replicas.image()
+    }
+
+    /// Returns the origin that the broker's next controller command will have.
+    pub fn next_origin(self) -> Origin {
+        let last = self.broker.numbers.origin;
+        Origin { sequence: last.sequence + 1, ..last }
     }
 
     /// Returns the broker's response to a Metadata request for all topics.

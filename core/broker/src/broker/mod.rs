@@ -233,25 +233,7 @@ impl Broker {
         if matches!(self.phase, Phase::Halted) {
             return;
         }
-        assert!(now.mono >= self.now.mono, "the monotonic clock must not go backwards");
-        let gap = now.mono.since(self.now.mono);
-        self.now = now;
-        if let Some(ms) = self.clock.observe(now) {
-            let leap = format!(
-                "the wall clock jumped by {} minutes: time-based retention and expiry are paused for one hour",
-                ms / 60_000
-            );
-            out.event(Event::Note(leap));
-        }
-        if matches!(self.phase, Phase::Running) {
-            self.count_silence(gap);
-        }
-        let gap = if self.config.mutants.planted(Mutant::PauseExpiresAll) { Duration(0) } else { gap };
-        if gap >= PAUSE_THRESHOLD {
-            // Add one tick, because deadlines that had passed at the last step would only have been checked on the next
-            // tick.
-            self.requests.paused(Duration(gap.0 + self.config.settings.tick.0));
-        }
+        self.advance_time(now, out);
         match input {
             Input::Wake => {
                 self.wake_at = None;
@@ -304,6 +286,29 @@ impl Broker {
         }
         if !matches!(self.phase, Phase::Halted) {
             self.emit_effects(out);
+        }
+    }
+
+    /// Moves to the time of a step, and accounts for pauses and jumps of the clocks.
+    fn advance_time(&mut self, now: Now, out: &mut Effects) {
+        assert!(now.mono >= self.now.mono, "the monotonic clock must not go backwards");
+        let gap = now.mono.since(self.now.mono);
+        self.now = now;
+        if let Some(ms) = self.clock.observe(now) {
+            let leap = format!(
+                "the wall clock jumped by {} minutes: time-based retention and expiry are paused for one hour",
+                ms / 60_000
+            );
+            out.event(Event::Note(leap));
+        }
+        if matches!(self.phase, Phase::Running) {
+            self.count_silence(gap);
+        }
+        let gap = if self.config.mutants.planted(Mutant::PauseExpiresAll) { Duration(0) } else { gap };
+        if gap >= PAUSE_THRESHOLD {
+            // Add one tick, because deadlines that had passed at the last step would only have been checked on the next
+            // tick.
+            self.requests.paused(Duration(gap.0 + self.config.settings.tick.0));
         }
     }
 

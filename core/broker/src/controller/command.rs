@@ -401,6 +401,7 @@ impl Command {
     }
 
     /// Encodes the command. [`Command::decode`] is the inverse.
+    #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     pub fn encode(&self) -> Bytes {
         let kind = match self {
             Self::RegisterBroker(register) => wire::Kind::RegisterBroker(wire::Register {

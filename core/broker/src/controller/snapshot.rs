@@ -154,10 +154,9 @@ impl Image {
             }
             image.broker_configs.insert(broker, configs);
         }
-        if let Some(record) = snapshot.security {
-            let state = record.parse().filter(|_| image.level >= FeatureLevel::SECURITY);
-            image.security = state.ok_or(SnapshotError::Field("security state"))?;
-        }
+        let parse = |record: StateRecord| record.parse().filter(|_| image.level >= FeatureLevel::SECURITY);
+        let security = snapshot.security.map_or(Some(Default::default()), parse);
+        image.security = security.ok_or(SnapshotError::Field("security state"))?;
         for topic in snapshot.topics {
             let topic = topic.into_info(&image)?;
             ascending(image.topics.last_key_value().map(|(last, _)| *last), topic.id, "topic")?;

@@ -13,8 +13,7 @@ use bytes::Bytes;
 
 use crate::id::TopicId;
 
-#[doc(hidden)]
-pub use crate::security::Secret;
+pub(crate) use crate::security::Secret;
 pub use reader::Reader;
 pub use writer::Writer;
 
@@ -215,6 +214,16 @@ impl Wire for Bytes {
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
         let length = r.length::<i32>()?.ok_or(Flaw::Null)?;
         r.slice(length)
+    }
+}
+
+impl Wire for Secret {
+    fn write(&self, w: &mut Writer) {
+        w.put(&Bytes::copy_from_slice(self.expose()));
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        r.get::<Bytes>().map(|bytes| Self::new(&bytes[..]))
     }
 }
 

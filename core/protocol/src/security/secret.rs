@@ -2,11 +2,8 @@
 
 use std::fmt;
 
-use bytes::Bytes;
 use subtle::ConstantTimeEq;
 use zeroize::Zeroizing;
-
-use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
 /// A password, token or key. It prints as `[hidden]`, is compared in constant time, and is zeroed on drop.
 #[derive(Clone, Default)]
@@ -35,15 +32,5 @@ impl Eq for Secret {}
 impl fmt::Debug for Secret {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("[hidden]")
-    }
-}
-
-impl Wire for Secret {
-    fn write(&self, w: &mut Writer) {
-        w.put(&Bytes::copy_from_slice(self.expose()));
-    }
-
-    fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        r.get::<Bytes>().map(|bytes| Self::new(&bytes[..]))
     }
 }

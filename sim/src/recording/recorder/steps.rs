@@ -137,6 +137,9 @@ impl Scope<'_> {
             Input::Flushed { conn } => (format!("has sent its responses to {}", client(conn)), Weight::Routine),
             Input::Lost { node } => (format!("loses its connection to broker {node}"), Weight::Normal),
             Input::Computed { .. } => ("receives the result of a background job".to_owned(), Weight::Normal),
+            Input::Identified { identity, .. } => {
+                (format!("accepts a login of {}", identity.principal), Weight::Routine)
+            }
             Input::DiskSpace(_) => ("measures its free disk space".to_owned(), Weight::Routine),
             Input::Stop => ("begins a controlled shutdown".to_owned(), Weight::Major),
         };

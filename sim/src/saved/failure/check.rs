@@ -50,6 +50,10 @@ pub(super) fn check(scenario: &Scenario, plan: &Plan) -> Result<(), Invalid> {
     if let Some(spec) = &scenario.variations.transactions {
         check_transactions(scenario, spec).map_err(|reason| (Location::Field("variations"), reason))?;
     }
+    if scenario.variations.security && (scenario.older || !scenario.ending.iter().all(LivenessCheck::suits_security)) {
+        let reason = "security cannot be combined with older, or with the checks mistakes and exam; remove one";
+        return Err((Location::Field("variations"), reason.to_owned()));
+    }
     if let Some(spec) = &scenario.variations.connect_cluster {
         check_connect_cluster(scenario, spec).map_err(|reason| (Location::Field("variations"), reason))?;
     }

@@ -35,9 +35,10 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.changes = None,
     |it| it.variations.transactions = None,
     |it| it.variations.connect_cluster = None,
+    |it| it.variations.security = false,
     |it| {
-        let Variations { transactions, connect_cluster, .. } = it.variations;
-        it.variations = Variations { transactions, connect_cluster, ..Variations::default() };
+        let Variations { transactions, connect_cluster, security, .. } = it.variations;
+        it.variations = Variations { transactions, connect_cluster, security, ..Variations::default() };
     },
     |it| (it.variations.table_alterations, it.variations.alters_retention_bytes) = (0, false),
     |it| (it.variations.empty_keys, it.variations.timestamp_spread_ms) = (0, 0),

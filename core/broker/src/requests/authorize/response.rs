@@ -18,6 +18,7 @@ const OPERATIONS_OMITTED: i32 = i32::MIN;
 
 /// Removes what the client may not see, and computes the authorized operations.
 #[deny(clippy::wildcard_enum_match_arm)]
+#[expect(clippy::too_many_lines, reason = "one arm for each API")]
 pub(super) fn filter(cx: &Cx<'_>, authorizer: Authorizer<'_>, body: &mut ResponseBody) {
     use ResponseBody as Api;
     let sees =

@@ -23,6 +23,7 @@ pub(super) enum Sent {
     /// The SyncGroup request of the workers' leader.
     LeaderSync,
     Heartbeat,
+    LeaveGroup,
     /// The InitProducerId request that starts a write to the config topic.
     ConfigInit,
     ConfigRecords,
@@ -38,6 +39,7 @@ pub(super) enum Sent {
 
 /// Classifies the frame of one [`Transmit`](tidelog_core::client::Effect::Transmit), and reports what it says about
 /// the members of the workers' group, their assignments and their offsets. The sender is `task`, or else the worker.
+#[expect(clippy::too_many_lines, reason = "one arm for each API")]
 pub(super) fn observe(
     worker: usize,
     task: Option<&HostedTask>,
@@ -46,6 +48,7 @@ pub(super) fn observe(
 ) -> Option<Sent> {
     let mut bytes = frame.iter().flatten().skip(PREFIX_BYTES);
     match (ApiKey::from_code(i16::from_be_bytes([*bytes.next()?, *bytes.next()?]))?, task) {
+        (ApiKey::LeaveGroup, None) => return Some(Sent::LeaveGroup),
         (ApiKey::Heartbeat, None) => return Some(Sent::Heartbeat),
         (ApiKey::JoinGroup | ApiKey::SyncGroup, None)
         | (ApiKey::InitProducerId | ApiKey::Produce | ApiKey::EndTxn, _) => {}

@@ -128,6 +128,7 @@ impl Workers {
                 cx.recorder.workers().disturbances.worker_rejoined(cx.now);
             }
             Sent::LeaderSync => self.leader = worker,
+            Sent::LeaveGroup => self.slots[worker].is_member = false,
             Sent::Heartbeat => self.slots[worker].is_member = true,
             _ => {}
         }

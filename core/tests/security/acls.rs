@@ -1,0 +1,125 @@
+//! Every API is authorized, and a denied request changes and reveals nothing.
+
+use tidelog_core::event::Event;
+use tidelog_core::id::TopicId;
+use tidelog_core::kafka::{ApiKey, Response};
+use tidelog_core::time::Duration;
+
+use super::*;
+use crate::support::codec::every_version;
+use crate::support::draw::Drawer;
+use crate::support::draw_messages::draw_request;
+use crate::support::requests::{batch, fetch};
+use crate::support::test_cluster::Seen;
+
+/// A random request that gets a response, and in which every topic id is `id`.
+fn random_request(api: ApiKey, version: i16, seed: u64, id: TopicId) -> RequestBody {
+    let mut request = draw_request(api, &mut Drawer::new(seed, version));
+    match &mut request {
+        RequestBody::Produce(it) => {
+            it.acks = 1;
+            it.topic_data.iter_mut().for_each(|topic| topic.topic_id = id);
+        }
+        RequestBody::Fetch(it) => {
+            (it.session_epoch, it.max_wait_ms) = (-1, 0);
+            it.topics.iter_mut().for_each(|topic| topic.topic_id = id);
+        }
+        RequestBody::Metadata(it) => it.topics.iter_mut().flatten().for_each(|topic| topic.topic_id = id),
+        RequestBody::DeleteTopics(it) => it.topics.iter_mut().for_each(|topic| topic.topic_id = id),
+        RequestBody::ListGroups(it) => *it = Default::default(),
+        RequestBody::ListTransactions(it) => *it = Default::default(),
+        _ => {}
+    }
+    request
+}
+
+#[test]
+fn user_without_acls_is_denied_in_every_version_of_every_api() {
+    let mut cluster = secured(1, |_| {});
+    let state =
+        |cluster: &TestCluster| cluster.homes[&ONE].broker.status().groups.iter().map(|it| it.last).collect::<Vec<_>>();
+    let (before, id) = (state(&cluster), cluster.homes[&ONE].broker.inspect().topic("hidden").unwrap().0);
+    let open = [ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate, ApiKey::DescribeCluster];
+    for (api_key, api_version) in every_version().filter(|(api, _)| !open.contains(api)) {
+        let mut errors = Vec::new();
+        for seed in 0..16 {
+            let body = cluster.ask(ONE, TENANT, api_version, random_request(api_key, api_version, seed, id));
+            assert!(!format!("{body:?}").contains("\"hidden"), "{body:?}");
+            Response { api_key, api_version, correlation_id: 0, body }
+                .for_each_error(|code| errors.extend(ErrorCode::from_code(code)));
+        }
+        let is_listing = matches!(
+            (api_key, api_version),
+            (ApiKey::ListGroups | ApiKey::ListTransactions, _) | (ApiKey::DescribeLogDirs, ..3)
+        );
+        assert_eq!(errors.is_empty(), is_listing, "{api_key:?} {api_version}");
+        assert!(
+            errors.iter().all(|it| it.name().ends_with("AUTHORIZATION_FAILED")),
+            "{api_key:?} {api_version}: {errors:?}"
+        );
+        assert_eq!(state(&cluster), before, "{api_key:?} {api_version}");
+    }
+}
+
+#[test]
+fn partly_allowed_requests_of_every_api_get_a_response() {
+    let mut cluster = secured(1, |_| {});
+    for resource in [ResourceType::Topic, ResourceType::Group, ResourceType::TransactionalId] {
+        for prefix in ["é", "潮", "\0"] {
+            assert_eq!(administer(&mut cluster, allowing(AclOperation::All, resource, prefix)), []);
+        }
+    }
+    for (api, version) in every_version().filter(|(api, _)| *api != ApiKey::JoinGroup) {
+        for seed in 0..6 {
+            let body = cluster.ask(ONE, TENANT, version, random_request(api, version, seed, TopicId::ZERO));
+            assert!(!format!("{body:?}").contains("\"hidden"), "{body:?}");
+        }
+    }
+}
+
+#[test]
+fn waiting_fetch_returns_no_records_after_its_acl_is_deleted() {
+    let mut cluster = secured(1, |_| {});
+    assert_eq!(administer(&mut cluster, allowing(AclOperation::Read, ResourceType::Topic, "hid")), []);
+    assert_eq!(cluster.fetch(ONE, TENANT, "hidden", 0, 0).error_code, 0);
+    cluster.send(ONE, TENANT, 12, &fetch("hidden", 0, 5_000));
+    assert_eq!(administer(&mut cluster, deleting_all_acls()), []);
+    cluster.send(ONE, ADMIN, 11, &crate::support::requests::produce("hidden", batch(None, &["secret"], 1)));
+    cluster.pass(Duration::from_millis(100));
+    let (.., response) = cluster.answers.iter().find(|(_, conn, _)| *conn == TENANT).unwrap();
+    let partition = &expect!(Fetch, &response.body).responses[0].partitions[0];
+    assert_eq!(partition.error_code, ErrorCode::TopicAuthorizationFailed.code());
+    assert!(partition.records.as_ref().is_none_or(|records| records.is_empty()));
+}
+
+#[test]
+fn resource_without_acls_is_open_only_if_configured() {
+    let mut cluster = secured(1, |cluster| cluster.options.security.allow_if_no_acl = true);
+    assert_eq!(cluster.fetch(ONE, TENANT, "hidden", 0, 0).error_code, 0);
+    let mut request = allowing(AclOperation::Write, ResourceType::Topic, "h");
+    request.creations[0].principal = "User:other".into();
+    assert_eq!(administer(&mut cluster, request), []);
+    assert_eq!(cluster.fetch(ONE, TENANT, "hidden", 0, 0).error_code, ErrorCode::TopicAuthorizationFailed.code());
+}
+
+#[test]
+fn denials_and_changes_are_audited() {
+    let mut cluster = secured(1, |cluster| cluster.options.security.audit = true);
+    cluster.watch = Some(|_, _, seen| match seen {
+        Seen::Event(Event::Audit(it)) => {
+            Some(format!("{} {:?} {} {} {}", it.principal, it.api, it.resource, it.result, it.detail))
+        }
+        _ => None,
+    });
+    cluster.create(ONE, TENANT, ("own", 1, 1), &[]);
+    administer(&mut cluster, allowing(AclOperation::Create, ResourceType::Topic, "o"));
+    cluster.create(ONE, TENANT, ("own", 1, 1), &[]);
+    assert_eq!(
+        cluster.log,
+        [
+            "User:tenant CreateTopics own TOPIC_AUTHORIZATION_FAILED ",
+            "User:ANONYMOUS CreateAcls kafka-cluster NONE Allow User:tenant from host * to Create Topic o (Prefixed)",
+            "User:tenant CreateTopics own NONE ",
+        ]
+    );
+}

@@ -1,0 +1,100 @@
+//! Brokers with different listeners and security settings, restarts and upgrades.
+
+use tidelog_core::level::{FEATURE, FeatureLevel};
+use tidelog_core::security::Endpoint;
+use tidelog_core::time::Duration;
+
+use super::*;
+use crate::support::requests::batch;
+
+fn accepts_clients_after_restart(cluster: &mut TestCluster) -> bool {
+    cluster.restart(ONE);
+    cluster.pass(Duration::from_secs(3));
+    cluster.homes[&ONE].broker.accepts_clients()
+}
+
+#[test]
+fn restarted_broker_serves_no_client_until_it_has_the_current_acls() {
+    let mut cluster = secured(3, |_| {});
+    cluster.pass(Duration::from_secs(1));
+    cluster.cut_off.insert(ONE);
+    assert!(!accepts_clients_after_restart(&mut cluster));
+    cluster.cut_off.clear();
+    assert!(accepts_clients_after_restart(&mut cluster));
+}
+
+#[test]
+fn broker_without_the_authorizer_refuses_clients_unless_overridden() {
+    let mut cluster = secured(1, |_| {});
+    cluster.options.security.authorizer = false;
+    assert!(!accepts_clients_after_restart(&mut cluster));
+    assert!(cluster.notes.iter().any(|(_, note)| note.contains("authorizer.class.name")));
+    cluster.options.security.allow_without_authorizer = true;
+    assert!(accepts_clients_after_restart(&mut cluster));
+    cluster.options.security.allow_without_authorizer = false;
+    assert!(accepts_clients_after_restart(&mut cluster), "no broker enforces ACLs any more");
+}
+
+#[test]
+fn acls_need_an_upgrade_and_then_survive_a_restart() {
+    let mut cluster = secured(1, |cluster| _ = cluster.newest.insert(ONE, FeatureLevel(4)));
+    cluster.newest.clear();
+    cluster.restart(ONE);
+    connect(&mut cluster);
+    let request = allowing(AclOperation::Read, ResourceType::Topic, "hid");
+    assert_eq!(administer(&mut cluster, request.clone()), [ErrorCode::UnsupportedVersion]);
+    assert_eq!(cluster.fetch(ONE, TENANT, "hidden", 0, 0).error_code, ErrorCode::TopicAuthorizationFailed.code());
+    let update =
+        FeatureUpdateKey { feature: FEATURE.into(), max_version_level: 7, upgrade_type: 1, allow_downgrade: false };
+    assert_eq!(
+        administer(&mut cluster, UpdateFeaturesRequest { feature_updates: vec![update], ..Default::default() }),
+        []
+    );
+    assert_eq!(administer(&mut cluster, request), []);
+    cluster.restart(ONE);
+    connect(&mut cluster);
+    assert_eq!(cluster.fetch(ONE, TENANT, "hidden", 0, 0).error_code, 0);
+}
+
+#[test]
+fn clients_get_the_addresses_of_their_listener() {
+    let mut cluster = TestCluster::empty(3);
+    for node in [3, 2, 1] {
+        if node < 3 {
+            cluster.options.listeners = vec![
+                Endpoint::new("INSIDE", format!("host{node}"), 9092),
+                Endpoint::new("OUTSIDE", "public", node as u16),
+            ];
+        }
+        cluster.start(NodeId(node), MemoryDisk::default(), 1);
+    }
+    connect(&mut cluster);
+    assert_eq!(cluster.create(ONE, ADMIN, ("t", 3, 1), &[]), 0);
+    identify(&mut cluster, ConnId(3), Identity::new("OUTSIDE", ANONYMOUS, Login::None));
+    let all = MetadataRequest { topics: None, ..Default::default() };
+    let mut brokers = |conn| {
+        let response = expect!(Metadata, cluster.ask(ONE, conn, 12, all.clone()));
+        response.brokers.iter().map(|it| format!("{}:{}", it.host, it.port)).collect::<Vec<_>>()
+    };
+    assert_eq!(brokers(ADMIN), ["host1:9092", "host2:9092", "host3:9092"]);
+    assert_eq!(brokers(ConnId(3)), ["public:1", "public:2"]);
+    assert_eq!(errors(&mut cluster, ConnId(3), 12, all.clone().into()), [ErrorCode::ListenerNotFound]);
+    assert_eq!(errors(&mut cluster, ConnId(3), 5, all.into()), [ErrorCode::LeaderNotAvailable]);
+}
+
+#[test]
+fn broker_zero_forms_a_cluster_and_leads() {
+    let (mut cluster, nodes) = (TestCluster::empty(3), [0, 1, 2].map(NodeId));
+    cluster.directories.insert(nodes[0], tidelog_core::id::DirectoryId([9; 16]));
+    for node in nodes {
+        cluster.lists.insert(node, nodes.to_vec());
+        cluster.start(node, MemoryDisk::default(), 1);
+    }
+    connect(&mut cluster);
+    assert_eq!(cluster.create(ONE, ADMIN, ("t", 1, 3), &[]), 0);
+    cluster.restart(nodes[0]);
+    cluster.ready();
+    cluster.until_leads(nodes[0]);
+    let conn = cluster.open(nodes[0], 9);
+    assert_eq!(cluster.produce(nodes[0], conn, "t", batch(None, &["a"], 1)).error_code, 0);
+}

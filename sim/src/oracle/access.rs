@@ -1,0 +1,304 @@
+//! Checks logins, ACLs and quotas against [`AccessModel`], at the index that each broker has applied.
+//!
+//! The model learns only the order of the administrator's requests from the brokers, and never reads their ACLs.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidelog_core::broker::Broker;
+use tidelog_core::controller::command::Origin;
+use tidelog_core::event::{CommandOutcome, Event};
+use tidelog_core::id::{ConnId, Index, NodeId, RaftGroupId, RequestId};
+use tidelog_core::kafka::{ApiKey, ErrorCode, Request, RequestBody, Response, ResponseBody, encode_request};
+use tidelog_core::security::{AclOperation, Login, ResourceType, Secret};
+use tidelog_core::time::Instant;
+use tidelog_properties::access::{AccessModel, Topics, authorization_errors};
+use tidelog_properties::{Details, Fact};
+
+use super::hooks::{Access, Context, Emitted, Oracle};
+use crate::machine::host::Process;
+use crate::scenario::security::{
+    INTRUDER_CLIENT_ID, SALTED_PASSWORDS, SASL_PORT, SECRET_MARKER, SESSION_LIFETIME, TENANT_TOPICS,
+};
+use crate::scenario::{SECOND, Scenario};
+
+/// The documented burst and the longest mute, in microseconds.
+const BURST: u64 = SECOND;
+const MUTE_MAX: u64 = 25 * SECOND;
+
+struct Violation {
+    rule: &'static str,
+    expected: String,
+    /// Completes the sentence "Broker 1 ...".
+    action: String,
+}
+
+fn require(holds: bool, rule: &'static str, expected: &str, action: impl FnOnce() -> String) -> Result<(), Violation> {
+    if holds { Ok(()) } else { Err(Violation { rule, expected: expected.to_owned(), action: action() }) }
+}
+
+/// A connection whose client has logged in. Times are on the broker's clock.
+#[derive(Default)]
+struct Session {
+    user: String,
+    is_stored: bool,
+    expires: Instant,
+    muted_until: Instant,
+    pending: BTreeMap<RequestId, Pending>,
+}
+
+struct Pending {
+    errors: BTreeSet<ErrorCode>,
+    applied: Index,
+    /// No earlier request can hold up the response, so it is sent in the step that builds it.
+    is_first: bool,
+}
+
+/// What the oracle knows of a broker's current process.
+#[derive(Default)]
+struct BrokerState {
+    /// The last change that any broker had applied when this one started.
+    changed_before_start: Index,
+    /// The last step that applied controller entries, and the index before it.
+    last_applying_step: (u64, Index),
+    sessions: BTreeMap<ConnId, Session>,
+    /// For each user, quota and rate: when the bytes so far will have been earned.
+    earned_at: BTreeMap<(String, &'static str, u64), u64>,
+}
+
+pub(super) struct AccessOracle {
+    is_enabled: bool,
+    auto_create: bool,
+    proposed: BTreeMap<Origin, RequestBody>,
+    /// The state after each change.
+    models: BTreeMap<Index, AccessModel>,
+    last_change: Option<Fact>,
+    brokers: BTreeMap<NodeId, BrokerState>,
+    /// The number of records that authorized clients have sent to each topic.
+    permitted_records: BTreeMap<String, i64>,
+}
+
+fn applied(broker: &Broker) -> Index {
+    broker.inspect().image().map_or(Index(0), |image| image.applied())
+}
+
+/// The states that a broker has had from index `from` to index `to`.
+fn states(models: &BTreeMap<Index, AccessModel>, from: Index, to: Index) -> Vec<&AccessModel> {
+    let first = models.range(..=from.min(to)).next_back().map_or(Index(0), |(index, _)| *index);
+    models.range(first..=to).map(|(_, model)| model).collect()
+}
+
+fn contains_secret(request: &Request) -> bool {
+    if !matches!(request.header.api_key, ApiKey::SaslAuthenticate | ApiKey::AlterUserScramCredentials) {
+        return false;
+    }
+    let bytes = encode_request(&request.header, &request.body).concat();
+    let mut secrets = SALTED_PASSWORDS.iter().map(Secret::expose).chain([SECRET_MARKER.as_bytes()]);
+    secrets.any(|secret| bytes.windows(secret.len()).any(|window| window == secret))
+        || matches!(&request.body, RequestBody::SaslAuthenticate(it) if !it.auth_bytes.expose().is_empty())
+}
+
+impl BrokerState {
+    fn charge(&mut self, conn: ConnId, model: &AccessModel, quota: &'static str, bytes: u64, now: Instant) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        let Some(rate) = model.quota(&session.user, quota) else { return };
+        let earned_at = self.earned_at.entry((session.user.clone(), quota, rate)).or_default();
+        *earned_at = now.0.max(*earned_at) + bytes * SECOND / rate;
+        session.muted_until = session.muted_until.max(Instant(earned_at.saturating_sub(BURST).min(now.0 + MUTE_MAX)));
+    }
+
+    fn admitted(&self, conn: ConnId, now: Instant) -> Result<(), Violation> {
+        let session = self.sessions.get(&conn).filter(|session| now < session.expires);
+        require(session.is_some(), "unauthenticated", "a valid login", || {
+            "reads a request without a valid login".into()
+        })?;
+        require(session.is_some_and(|it| now >= it.muted_until), "over-quota", "a muted connection", || {
+            "reads a request from a client that is above its quota".into()
+        })
+    }
+}
+
+impl AccessOracle {
+    fn request(
+        &mut self,
+        node: NodeId,
+        broker: &Broker,
+        (conn, id): (ConnId, RequestId),
+        request: &Request,
+        now: Instant,
+    ) -> Result<(), Violation> {
+        let api = request.header.api_key;
+        require(!contains_secret(request), "secret-in-broker", "no secret", || {
+            format!("receives a secret in {api:?}")
+        })?;
+        let is_intruder = request.header.client_id.as_deref() == Some(INTRUDER_CLIENT_ID);
+        require(!is_intruder, "unauthenticated", "a failed login", || format!("receives {api:?} from the intruder"))?;
+        let Some(image) = broker.inspect().image().filter(|_| broker.accepts_clients()) else { return Ok(()) };
+        let state = self.brokers.entry(node).or_default();
+        let Some(session) = state.sessions.get_mut(&conn) else {
+            if matches!(
+                api,
+                ApiKey::CreateAcls | ApiKey::DeleteAcls | ApiKey::AlterUserScramCredentials | ApiKey::AlterClientQuotas
+            ) {
+                self.proposed.insert(broker.inspect().next_origin(), request.body.clone());
+            }
+            return Ok(());
+        };
+        let (user, applied) = (&session.user, image.applied());
+        let model = states(&self.models, applied, applied)[0];
+        require(applied >= state.changed_before_start, "stale-acls", "a closed connection", || {
+            format!("serves {user} with the ACLs of entry {applied}, which had changed before the broker started")
+        })?;
+        require(!session.is_stored || model.has_user(user), "unauthenticated", "a closed connection", || {
+            format!("serves {api:?} to the deleted user {user}")
+        })?;
+        let topics: Topics = image.topics().values().map(|topic| (topic.id, topic.name.clone())).collect();
+        let errors = model.expected_errors(user, request, &topics, self.auto_create);
+        session.pending.insert(id, Pending { errors, applied, is_first: session.pending.is_empty() });
+        if let RequestBody::Produce(produce) = &request.body {
+            let targets = produce.topic_data.iter().flat_map(|it| it.partition_data.iter().map(move |_| it));
+            for (topic, batch) in targets.zip(&request.batches) {
+                let name = topics.get(&topic.topic_id).unwrap_or(&topic.name);
+                if let (true, Ok(batch)) = (model.allows(user, AclOperation::Write, ResourceType::Topic, name), batch) {
+                    *self.permitted_records.entry(name.clone()).or_default() += i64::from(batch.record_count());
+                }
+            }
+            state.charge(conn, model, "producer_byte_rate", request.bytes.into(), now);
+        }
+        Ok(())
+    }
+
+    fn response(
+        &mut self,
+        cx: &mut Context<'_>,
+        broker: &Broker,
+        (conn, id): (ConnId, RequestId),
+        response: &Response,
+        now: Instant,
+    ) -> Result<(), Violation> {
+        let state = self.brokers.entry(cx.node).or_default();
+        let Some(session) = state.sessions.get_mut(&conn) else { return Ok(()) };
+        let Some(pending) = session.pending.remove(&id) else { return Ok(()) };
+        let (user, api, applied) = (&session.user, response.api_key, applied(broker));
+        let before_step = if state.last_applying_step.0 == cx.now { state.last_applying_step.1 } else { applied };
+        let models = states(&self.models, if pending.is_first { before_step } else { pending.applied }, applied);
+        let missing: Option<Vec<String>> = models.iter().map(|model| model.missing_right(user, response)).collect();
+        require(missing.is_none(), "unauthorized-read", "only what the ACLs allow", || {
+            format!("sends {user} a {api:?} response that needs {}", missing.unwrap_or_default()[0])
+        })?;
+        let errors = authorization_errors(response);
+        // A fetch is checked again after it has waited, and is left empty while its client is far above the quota.
+        let may_differ = matches!(&response.body, ResponseBody::Fetch(it)
+            if it.responses.is_empty() || states(&self.models, pending.applied, applied).len() > 1);
+        require(
+            errors == pending.errors || may_differ,
+            "wrong-authorization",
+            &format!("{:?}", pending.errors),
+            || format!("responds to {api:?} of {user} with the authorization errors {errors:?}"),
+        )?;
+        cx.findings.situations.insert(if errors.is_empty() { "request_allowed" } else { "request_denied" });
+        match (&response.body, &models[..]) {
+            (ResponseBody::Metadata(it), _) => {
+                let is_right = it.brokers.iter().all(|broker| broker.port == i32::from(SASL_PORT));
+                require(is_right, "wrong-listener", "the SASL port", || {
+                    format!("sends {user} the brokers {:?}", it.brokers)
+                })?;
+            }
+            (ResponseBody::Fetch(it), [model]) if pending.is_first => {
+                let records = it.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.records);
+                state.charge(conn, model, "consumer_byte_rate", records.map(|it| it.len() as u64).sum(), now);
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// No ACL ever allows a change to the tenants' topics, other than writing records.
+    fn check_topics(&self, broker: &Broker, group: RaftGroupId, start: i64, end: i64) -> Result<(), Violation> {
+        let Some(image) = broker.inspect().image() else { return Ok(()) };
+        for name in TENANT_TOPICS {
+            let is_intact = image.last_deletion(name).is_none()
+                && image.topic_named(name).is_none_or(|topic| {
+                    let is_permitted = start == 0 && end <= self.permitted_records.get(name).copied().unwrap_or(0);
+                    topic.partitions.len() == 1
+                        && !topic.configs.is_empty()
+                        && (topic.partitions[0].group != group || is_permitted)
+                });
+            require(is_intact, "unauthorized-change", "no change", || {
+                format!("applies a denied change to topic {name}")
+            })?;
+        }
+        Ok(())
+    }
+
+    fn report(&self, cx: &mut Context<'_>, result: Result<(), Violation>) {
+        if let Err(Violation { rule, expected, action }) = result {
+            let message = format!("Broker {} {action}.", cx.node);
+            let details = Details::new(expected, format!("the broker {action}")).facts(self.last_change.clone());
+            cx.findings.invariant(rule, cx.node, message, details.fact(cx.fact(action)));
+        }
+    }
+}
+
+impl Oracle for AccessOracle {
+    fn rules() -> &'static str {
+        "unauthenticated wrong-authorization unauthorized-read unauthorized-change stale-acls over-quota \
+         secret-in-broker wrong-listener"
+    }
+
+    fn new(scenario: &Scenario) -> Self {
+        Self {
+            is_enabled: scenario.variations.security,
+            auto_create: scenario.auto_create,
+            proposed: BTreeMap::new(),
+            models: BTreeMap::from([(Index(0), AccessModel::default())]),
+            last_change: None,
+            brokers: BTreeMap::new(),
+            permitted_records: BTreeMap::new(),
+        }
+    }
+
+    fn on_start(&mut self, cx: &mut Context<'_>) {
+        let changed_before_start = self.models.keys().next_back().copied().unwrap_or_default();
+        self.brokers.insert(cx.node, BrokerState { changed_before_start, ..BrokerState::default() });
+    }
+
+    fn on_event(&mut self, cx: &mut Context<'_>, emitted: &Emitted<'_>) {
+        if !self.is_enabled {
+            return;
+        }
+        match *emitted.event {
+            Event::Commanded { index, origin, ruling: CommandOutcome::Decided } => {
+                let Some(request) = self.proposed.remove(&origin) else { return };
+                let mut model = states(&self.models, index, index)[0].clone();
+                model.apply(&request);
+                self.models.insert(index, model);
+                self.last_change =
+                    Some(cx.fact(format!("applies the administrator's {:?} as entry {index}", request.api_key())));
+            }
+            Event::Applied { group, index, log_start, next_offset, .. } => {
+                let step = &mut self.brokers.entry(cx.node).or_default().last_applying_step;
+                if group == RaftGroupId::CONTROLLER && step.0 != cx.now {
+                    *step = (cx.now, Index(index.0 - 1));
+                }
+                self.report(cx, self.check_topics(emitted.broker, group, log_start.0, next_offset.0));
+            }
+            _ => {}
+        }
+    }
+
+    fn on_access(&mut self, cx: &mut Context<'_>, process: &Process, conn: ConnId, access: Access<'_>) {
+        let (state, now) = (self.brokers.entry(cx.node).or_default(), process.clock.read(cx.now).mono);
+        let result = match access {
+            Access::LoggedIn(identity) => {
+                let session = state.sessions.entry(conn).or_default();
+                session.user = identity.principal.trim_start_matches("User:").to_owned();
+                (session.is_stored, session.expires) = (identity.login == Login::Stored, now + SESSION_LIFETIME);
+                Ok(())
+            }
+            Access::Admitted => state.admitted(conn, now),
+            Access::Request(id, request) => self.request(cx.node, &process.broker, (conn, id), request, now),
+            Access::Response(id, response) => self.response(cx, &process.broker, (conn, id), response, now),
+        };
+        self.report(cx, result);
+    }
+}

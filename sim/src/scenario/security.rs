@@ -1,0 +1,71 @@
+//! Runs with SASL, ACLs and quotas: their users, topics and broker settings.
+//!
+//! Every broker gets a second listener that requires SASL. The other workloads stay on the plaintext listener, where
+//! they are super users.
+
+use std::sync::LazyLock;
+
+use tidelog_core::broker::Options;
+use tidelog_core::rng::Rng;
+use tidelog_core::sasl::salt_password;
+use tidelog_core::security::{ANONYMOUS, Endpoint, ScramMechanism, Secret};
+use tidelog_core::time::Duration;
+
+use super::shape::{Shape, Workload};
+use super::{LivenessCheck, Scenario};
+use crate::random::streams;
+
+pub(crate) const SASL_LISTENER: &str = "SASL";
+pub(crate) const SASL_PORT: u16 = 9093;
+/// How long a login lasts.
+pub(crate) const SESSION_LIFETIME: Duration = Duration::from_secs(6);
+
+/// The first two users are tenants, each with the topic at the same position. The last sends random requests.
+pub(crate) const USERS: [(&str, ScramMechanism); 3] =
+    [("tenant-a", ScramMechanism::Sha256), ("tenant-b", ScramMechanism::Sha512), ("guest", ScramMechanism::Sha256)];
+pub(crate) const TENANT_TOPICS: [&str; 2] = ["team-a", "team-b"];
+/// The client id of a client that never has valid credentials.
+pub(crate) const INTRUDER_CLIENT_ID: &str = "intruder";
+
+/// Every password and token is this prefix followed by the user's name.
+pub(crate) const SECRET_MARKER: &str = "marked-secret-";
+pub(crate) const SALT: &[u8] = b"simulated salt";
+pub(crate) const ITERATIONS: u32 = 4_096;
+pub(crate) static SALTED_PASSWORDS: LazyLock<[Secret; 3]> =
+    LazyLock::new(|| USERS.map(|(user, mechanism)| salt_password(mechanism, &password(user), SALT, ITERATIONS)));
+
+const SECURITY_PER_MILLE: u64 = 300;
+
+pub(crate) fn password(user: &str) -> Secret {
+    Secret::new(format!("{SECRET_MARKER}{user}"))
+}
+
+impl Scenario {
+    /// Adds security to some runs. Everything else must have been drawn before.
+    pub(super) fn draw_security(&mut self, shape: &Shape) {
+        let is_heavy = self.variations.transactions.is_some() || self.variations.connect_cluster.is_some();
+        let drawn = !is_heavy && Rng::stream(self.seed, &[streams::SECURITY]).per_mille(SECURITY_PER_MILLE);
+        self.variations.security = !self.older && shape.has(Workload::Security, drawn);
+        if self.variations.security {
+            self.ending.retain(LivenessCheck::suits_security);
+        }
+    }
+
+    /// Adds the listeners and the authorizer to the options of a broker, if the run has security.
+    pub(crate) fn secure(&self, mut options: Options, host: &str) -> Options {
+        if self.variations.security {
+            options.listeners =
+                vec![Endpoint::new("PLAINTEXT", host, 9092), Endpoint::new(SASL_LISTENER, host, SASL_PORT)];
+            options.security.super_users.insert(ANONYMOUS.to_owned());
+            (options.security.authorizer, options.security.sasl, options.security.audit) = (true, true, true);
+        }
+        options
+    }
+}
+
+impl LivenessCheck {
+    /// The other checks expect a cluster without ACLs and users.
+    pub(crate) fn suits_security(&self) -> bool {
+        !matches!(self, Self::Mistakes | Self::Exam { .. })
+    }
+}
