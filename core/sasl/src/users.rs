@@ -8,13 +8,15 @@ use tidelog_protocol::security::{SCRAM_ITERATIONS, ScramCredential, ScramCredent
 use crate::keys::{credential, sign};
 
 const SALT_BYTES: usize = 32;
+/// The characters of the salts that Kafka's Java tools generate.
+const BASE_36: &[u8] = b"0123456789abcdefghijklmnopqrstuvwxyz";
 
 type Verifiers = BTreeMap<ScramMechanism, ScramCredential>;
 
 /// The users that the cluster stores, and the host's bootstrap user.
 ///
 /// An unknown user gets a decoy verifier that no password matches, so a failed login does not show whether the user
-/// exists. A decoy has the mechanisms, iteration count and salt length of the first stored user.
+/// exists. A decoy has the mechanisms, iteration count and form of salt of the first stored user.
 #[derive(Clone, Debug)]
 pub struct Users {
     salt_key: Secret,
@@ -55,7 +57,10 @@ impl Users {
     /// Returns the user's verifier or a decoy.
     pub(crate) fn verifier(&self, user: &str, mechanism: ScramMechanism) -> ScramCredential {
         let model = self.model().and_then(|verifiers| verifiers.get(&mechanism));
-        let salt = self.salt(user, mechanism, model.map_or(SALT_BYTES, |model| model.salt.len()));
+        let mut salt = self.salt(user, mechanism, model.map_or(SALT_BYTES, |model| model.salt.len()));
+        if model.is_some_and(|model| model.salt.iter().all(|byte| BASE_36.contains(byte))) {
+            salt.iter_mut().for_each(|byte| *byte = BASE_36[usize::from(*byte) % BASE_36.len()]);
+        }
         let iterations = model.map_or(*SCRAM_ITERATIONS.start(), |model| model.iterations);
         let key = Secret::new(vec![0; mechanism.key_bytes()]);
         // Computed for known users too, so that both take the same time.
