@@ -32,9 +32,17 @@ impl LoginThreads {
         std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(4))
     }
 
-    /// Spawns a task. Its calls of [`run_blocking`](super::run_blocking) have the low priority too.
     pub(crate) fn spawn<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> JoinHandle<T> {
-        self.0.as_ref().expect("the runtime exists until it is dropped").spawn(task)
+        self.runtime().spawn(task)
+    }
+
+    /// Runs `work` on an additional thread with the same priority. The caller limits how many run at a time.
+    pub(crate) fn spawn_blocking<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
+        self.runtime().spawn_blocking(work)
+    }
+
+    fn runtime(&self) -> &Runtime {
+        self.0.as_ref().expect("the runtime exists until it is dropped")
     }
 }
 

@@ -10,9 +10,8 @@ use tokio::sync::Semaphore;
 use tokio::time::sleep;
 
 use super::security::ListenerSecurity;
-use super::task::OwnedTask;
 use crate::clock::Clock;
-use crate::host::{random, run_blocking};
+use crate::host::random;
 
 pub(super) struct Authenticator {
     session: ServerSession,
@@ -57,6 +56,8 @@ impl Authenticator {
 
     /// Like [`Self::reply`], after the first login. It also reports the outcome, and delays a failure.
     pub(super) async fn reauthenticate(&mut self, frame: Bytes) -> Box<Reply> {
+        // A client that has logged in does not queue behind strangers from its address.
+        self.password_checks = Arc::new(Semaphore::new(1));
         let reply = self.reply(frame).await;
         match &reply.outcome {
             Outcome::LoggedIn(login) => self.security.report_login(self.peer, &login.principal, Some(login.mechanism)),
@@ -78,12 +79,10 @@ impl Authenticator {
             let _permit = permit;
             check.run()
         };
-        OwnedTask(logins.threads.spawn(run_blocking(work))).join().await
+        logins.threads.spawn_blocking(work).await.ok()
     }
 
     async fn verify_token(&self, token: Secret) -> Option<Verdict> {
-        let security = Arc::clone(&self.security);
-        let verify = async move { Some(security.tokens.as_ref()?.verify(&token).await) };
-        OwnedTask(self.security.logins.threads.spawn(verify)).join().await?
+        Some(self.security.tokens.as_ref()?.verify(&token).await)
     }
 }

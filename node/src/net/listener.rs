@@ -103,7 +103,7 @@ impl Listener {
                     last_admitted: None,
                     log_limit: LogLimit::default(),
                 };
-                tasks.push(OwnedTask(tokio::spawn(admission.run(acceptor, stopped.clone()))));
+                tasks.push(OwnedTask::start(admission.run(acceptor, stopped.clone()), tokio::spawn));
             }
             port.send_replace(Port::Open);
             shutdown.notified().await;

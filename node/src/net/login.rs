@@ -51,13 +51,13 @@ pub(super) async fn log_in(
 ) -> Option<Established> {
     let Logins { threads, limits, .. } = &*security.logins;
     let authenticator = Authenticator::new(security, peer, &slot.password_checks);
-    let task = OwnedTask(threads.spawn(handshake(stream, Arc::clone(security), authenticator)));
+    let task = OwnedTask::start(handshake(stream, Arc::clone(security), authenticator), |task| threads.spawn(task));
     let result = tokio::select! {
         biased;
         result = task.join() => result?,
         evicted = &mut evicted => {
             evicted.ok()?;
-            Err(LoginError::Refused("too many connections are logging in, and this one was the oldest".to_owned()))
+            Err(LoginError::Refused("too many connections are logging in at the same time".to_owned()))
         }
         () = sleep(limits.login_timeout) => Err(LoginError::Refused(timed_out(security))),
     };
@@ -72,10 +72,11 @@ pub(super) async fn log_in(
         Err(LoginError::Sasl(failure, response, transport)) => {
             security.report_sasl_failure(peer, &failure);
             let delay = limits.failed_login_delay;
-            let task = OwnedTask(threads.spawn(async move {
+            let respond = async move {
                 sleep(delay).await;
                 timeout(DRAIN_TIMEOUT, send_last(transport, &response)).await
-            }));
+            };
+            let task = OwnedTask::start(respond, |task| threads.spawn(task));
             tokio::select! {
                 biased;
                 _ = task.join() => {}

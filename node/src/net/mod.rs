@@ -16,6 +16,7 @@ mod listener;
 mod log_limit;
 mod login;
 mod memory;
+mod pending_logins;
 mod reader;
 mod secrets;
 #[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes have only a plaintext listener"))]

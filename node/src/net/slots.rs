@@ -9,6 +9,7 @@ use tidelog_core::id::ConnId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::time::timeout;
 
+use super::pending_logins::PendingLogins;
 use crate::host::LoginThreads;
 use crate::sasl::settings::ConnectionLimits;
 
@@ -29,8 +30,7 @@ pub(crate) struct Slots {
 struct Table {
     last_id: u64,
     addresses: BTreeMap<IpAddr, Address>,
-    /// The connections that have not logged in, oldest first.
-    pending: BTreeMap<ConnId, oneshot::Sender<()>>,
+    pending: PendingLogins,
 }
 
 struct Address {
@@ -85,7 +85,7 @@ impl Slots {
 
     /// Closes the connections that have not logged in, and waits for the others to close, for at most `limit`.
     pub(crate) async fn drain(&self, limit: Duration) {
-        self.table().pending.clear();
+        self.table().pending = PendingLogins::default();
         // Shutting down the runtime closes any that remain.
         let _ = timeout(limit, self.permits.acquire_many(self.capacity)).await;
     }
@@ -99,27 +99,19 @@ impl Slot {
     /// Counts the connection as not logged in. Such connections share a quarter of the slots. The result fires when
     /// this one must make way for a newer one, and fails when the node stops.
     pub(super) fn start_login(&self) -> oneshot::Receiver<()> {
-        let (evict, evicted) = oneshot::channel();
-        let pending = &mut self.slots.table().pending;
-        if pending.len() >= PENDING_MIN.max(self.slots.capacity as usize / 4)
-            && let Some((_, oldest)) = pending.pop_first()
-        {
-            // Fails if that login has just ended.
-            let _ = oldest.send(());
-        }
-        pending.insert(self.conn, evict);
-        evicted
+        let limit = PENDING_MIN.max(self.slots.capacity as usize / 4);
+        self.slots.table().pending.insert(self.address, self.conn, limit)
     }
 
     pub(super) fn finish_login(&self) {
-        self.slots.table().pending.remove(&self.conn);
+        self.slots.table().pending.remove(self.address, self.conn);
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
         let table = &mut *self.slots.table();
-        table.pending.remove(&self.conn);
+        table.pending.remove(self.address, self.conn);
         let address = table.addresses.get_mut(&self.address).expect("every slot is counted");
         address.connections -= 1;
         if address.connections == 0 {

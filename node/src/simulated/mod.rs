@@ -63,4 +63,11 @@ impl LoginThreads {
     ) -> tokio::task::JoinHandle<T> {
         tokio::spawn(task)
     }
+
+    pub(crate) fn spawn_blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> tokio::task::JoinHandle<T> {
+        tokio::spawn(run_blocking(work))
+    }
 }
