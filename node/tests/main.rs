@@ -1,5 +1,6 @@
 //! All tests of the node that use it as others do, in one program: it is linked once, and they run side by side.
 
+mod authentication;
 mod broker_settings;
 mod cluster;
 mod commands;

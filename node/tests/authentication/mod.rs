@@ -1,0 +1,7 @@
+//! Logins, connection limits, the audit log and recording rules, on real nodes.
+
+mod fixture;
+mod limits;
+mod logins;
+mod secrets;
+mod tokens;
