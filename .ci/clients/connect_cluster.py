@@ -19,6 +19,7 @@ Settings = Mapping[str, object]
 Steps = Mapping[str, Callable[[], str | None]]
 
 JAVA = ("java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.slf4j.simpleLogger.showDateTime=true")
+PLAINTEXT_LISTENERS = ("PLAINTEXT:PLAINTEXT", "CONTROLLER:PLAINTEXT")
 CONFIG_TOPIC = "connect-configs"
 #: The settings of Kafka's config/connect-distributed.properties, except for `bootstrap.servers`.
 SAMPLE: Settings = {
@@ -50,8 +51,12 @@ def write_properties(path: pathlib.Path, settings: Settings) -> str:
 class KafkaBroker(Node):
     """A combined broker and controller of Apache Kafka."""
 
-    def __init__(self, classpath: str, directory: pathlib.Path) -> None:
+    def __init__(
+        self, classpath: str, directory: pathlib.Path, protocol: str = "PLAINTEXT", settings: Settings | None = None
+    ) -> None:
+        """Clients use `protocol`. The broker always connects to itself in plaintext."""
         super().__init__("java", directory)
+        internal = "" if protocol == "PLAINTEXT" else f",PLAINTEXT://127.0.0.1:{free_port()}"
         controller = f"127.0.0.1:{free_port()}"
         self.java = [*JAVA, "-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-Xmx1g", "-cp", classpath]
         self.properties = write_properties(directory / "server.properties", {
@@ -59,11 +64,13 @@ class KafkaBroker(Node):
             "node.id": 1,
             "controller.quorum.voters": f"1@{controller}",
             "controller.listener.names": "CONTROLLER",
-            "listeners": f"PLAINTEXT://{self.address},CONTROLLER://{controller}",
+            "listeners": f"{protocol}://{self.address},CONTROLLER://{controller}{internal}",
+            "listener.security.protocol.map": ",".join({f"{protocol}:{protocol}", *PLAINTEXT_LISTENERS}),
             "log.dirs": self.data,
             "offsets.topic.replication.factor": 1,
             "transaction.state.log.replication.factor": 1,
             "transaction.state.log.min.isr": 1,
+            **(settings or {}),
         })
         arguments = ["format", "--cluster-id", "dGlkZWxvZy1jb25uZWN0cw", "--config", self.properties]
         subprocess.run([*self.java, "kafka.tools.StorageTool", *arguments], check=True, capture_output=True)

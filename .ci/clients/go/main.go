@@ -1,5 +1,6 @@
 // Clients in Go, as further.py asks them: `clients NAME ADDRESS`; as groups.py has them follow a topic: `clients NAME ADDRESS follow
 // TOPIC GROUP`. `clients frames` is for frames.py, and `clients transactions` for transactions.py.
+// `clients secure` is for security.py.
 package main
 
 import (
@@ -156,6 +157,13 @@ func main() {
 	}
 	if os.Args[1] == "transactions" {
 		serveTransactional(os.Args[2], strings.Split(os.Args[3], ","))
+		return
+	}
+	if os.Args[1] == "secure" {
+		if err := runRoundTrip(os.Args[2:]); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
 		return
 	}
 	if len(os.Args) > 3 {
