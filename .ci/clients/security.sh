@@ -18,9 +18,10 @@ security_test() {
             security_client "$1" "$python" "$clients/python/secure.py" "${1%-extended}"
             ;;
         java | java-extended)
-            need_jars "$clients/java/pom.xml"
-            javac -J-XX:+UseSerialGC -J-XX:TieredStopAtLevel=1 -Xlint:all -Werror -cp "$jars/*" -d "$tmp/classes" \
-                "$clients/java/security/RoundTrip.java"
+            # OAUTHBEARER needs jose4j and Jackson, which kafka-clients alone does not bring.
+            need_jars "$clients/java/tools.xml"
+            javac -J-XX:+UseSerialGC -J-XX:TieredStopAtLevel=1 -proc:none -Xlint:all,-path -Werror -cp "$jars/*" \
+                -d "$tmp/classes" "$clients/java/security/RoundTrip.java"
             security_client "$1" java -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -cp "$tmp/classes:$jars/*" RoundTrip
             ;;
         franz-go | sarama | kafka-go)
