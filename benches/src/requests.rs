@@ -43,6 +43,7 @@ pub const fn version(body: &RequestBody) -> i16 {
         | RequestBody::DescribeClientQuotas(_)
         | RequestBody::DescribeUserScramCredentials(_)
         | RequestBody::SaslHandshake(_)
+        | RequestBody::SaslAuthenticate(_)
         | RequestBody::CreateAcls(_)
         | RequestBody::DeleteAcls(_)
         | RequestBody::ElectLeaders(_)

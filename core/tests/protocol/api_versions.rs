@@ -153,7 +153,7 @@ fn other_apis_at_versions_we_lack_and_unknown_apis_are_refused() {
 fn reason_for_closing_names_what_the_client_asked_for() {
     let reason = Malformed::UnknownKey { api_key: 38, api_version: 3 }.to_string();
     assert!(reason.contains("does not support delegation tokens"), "{reason}");
-    for (start, expected) in [(&[22, 3, 1, 2][..], "security.protocol=PLAINTEXT"), (b"GET /", "received HTTP")] {
+    for (start, expected) in [(&[22, 3, 1, 2][..], "security.protocol"), (b"GET /", "received HTTP")] {
         let mut reader = FrameReader::new();
         reader.feed(start);
         let reason = reader.next_frame().expect_err("it is not a Kafka frame").to_string();

@@ -68,3 +68,17 @@ fn client_above_its_quota_is_muted_for_the_reported_time() {
     cluster.pass(Duration::from_millis(200));
     assert!(cluster.muted.is_empty());
 }
+
+#[test]
+fn reconnecting_does_not_evade_a_quota() {
+    let mut cluster = secured(1, |_| {});
+    assert_eq!(administer(&mut cluster, default_user_quota("producer_byte_rate", 1_000.0)), []);
+    let write = |cluster: &mut TestCluster, conn| {
+        let conn = cluster.open(ONE, conn);
+        errors(cluster, conn, 11, produce("hidden", batch(None, &[&"x".repeat(27_000)], 1)))
+    };
+    assert_eq!(write(&mut cluster, 3), []);
+    assert_eq!(write(&mut cluster, 4), [ErrorCode::RequestTimedOut]);
+    cluster.pass(Duration::from_secs(2));
+    assert_eq!(write(&mut cluster, 5), []);
+}

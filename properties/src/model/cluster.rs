@@ -50,7 +50,10 @@ impl Cluster {
             }
             Err(_) if request.name.is_none() => return no_topic(request, ErrorCode::InvalidRequest),
             Err(_) if !is_legal(name) => return no_topic(request, ErrorCode::InvalidTopicException),
-            Err(error) => return no_topic(request, error),
+            Err(error) => {
+                let topic_authorized_operations = operations(with_operations, TOPIC_OPERATIONS);
+                return MetadataResponseTopic { topic_authorized_operations, ..no_topic(request, error) };
+            }
         };
         let (topic_id, partitions) = &self.topics[&name];
         let partitions = (0..).zip(partitions).map(|(partition_index, placed)| MetadataResponsePartition {

@@ -309,12 +309,13 @@ impl Model {
         cx: &Context<'_>,
         request: &DescribeGroupsRequest,
     ) -> DescribeGroupsResponse {
-        let authorized_operations = operations(request.include_authorized_operations, &[3, 6, 8, 10, 11]);
         let groups = request.groups.iter().map(|name| {
             let described = match self.coordinated(cx, name) {
                 Ok(group) => described(group, cx.version),
                 Err(error) => DescribedGroup { error_code: error.code(), ..Default::default() },
             };
+            let has_operations = request.include_authorized_operations && described.error_code == 0;
+            let authorized_operations = operations(has_operations, &[3, 6, 8, 10, 11]);
             DescribedGroup { group_id: name.clone(), authorized_operations, ..described }
         });
         DescribeGroupsResponse { throttle_time_ms: 0, groups: groups.collect() }

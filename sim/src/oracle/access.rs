@@ -102,8 +102,9 @@ impl BrokerState {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let Some(rate) = model.quota(&session.user, quota) else { return };
         let earned_at = self.earned_at.entry((session.user.clone(), quota, rate)).or_default();
-        *earned_at = now.0.max(*earned_at) + bytes * SECOND / rate;
-        session.muted_until = session.muted_until.max(Instant(earned_at.saturating_sub(BURST).min(now.0 + MUTE_MAX)));
+        // A broker rejects requests, and does not count them, once the debt exceeds the longest mute.
+        *earned_at = (now.0.max(*earned_at) + bytes * SECOND / rate).min(now.0 + MUTE_MAX);
+        session.muted_until = session.muted_until.max(Instant(earned_at.saturating_sub(BURST)));
     }
 
     fn admitted(&self, conn: ConnId, now: Instant) -> Result<(), Violation> {

@@ -27,8 +27,12 @@ impl Broker {
         let settings = &self.options.security;
         let mut brokers = self.replicas.image().into_iter().flat_map(|image| image.security().brokers.values());
         let is_secured = settings.authorizer || settings.sasl || brokers.any(|broker| broker.authorizer);
-        let is_stale = is_secured && !self.registered() && !self.config.mutants.planted(Mutant::StaleAclsServed);
-        is_stale.then_some("this broker's registration")
+        if self.config.mutants.planted(Mutant::StaleAclsServed)
+            && self.replicas.image().is_some_and(|image| image.brokers().contains_key(&self.config.node))
+        {
+            return None;
+        }
+        (is_secured && !self.registered()).then_some("this broker's registration")
     }
 
     fn lacks_authorizer(&self) -> bool {

@@ -60,7 +60,7 @@ pub struct Metadata {
 
 /// The first Metadata version that can request topics by id (KIP-516).
 const METADATA_BY_ID: i16 = 12;
-/// The bit set of all topic operations. Without ACLs, every operation is authorized (KIP-430).
+/// The bit set of all topic operations. The authorizer removes those that ACLs deny (KIP-430).
 const TOPIC_OPERATIONS: i32 = 0b1101_1111_1000;
 /// The bit set of all cluster operations.
 const CLUSTER_OPERATIONS: i32 = 0b1_1111_1010_0000;
@@ -103,7 +103,8 @@ pub fn metadata(
         }
     };
     if request.include_topic_authorized_operations {
-        for topic in topics.iter_mut().filter(|topic| topic.error_code == ErrorCode::None.code()) {
+        let named = [ErrorCode::None, ErrorCode::UnknownTopicOrPartition].map(ErrorCode::code);
+        for topic in topics.iter_mut().filter(|topic| named.contains(&topic.error_code)) {
             topic.topic_authorized_operations = TOPIC_OPERATIONS;
         }
     }

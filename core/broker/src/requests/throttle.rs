@@ -80,8 +80,13 @@ fn charge(cx: &mut Cx<'_>, caller: &Caller, kind: QuotaType, bytes: impl FnOnce(
 }
 
 /// Counts a Produce request when it arrives, so that no further requests are read while it is replicated.
-pub(super) fn charge_produce(cx: &mut Cx<'_>, caller: &Caller, bytes: u32) {
-    charge(cx, caller, QuotaType::Produce, || bytes.into());
+///
+/// While the debt is longer than a mute can be, the request is marked for rejection instead. Otherwise a producer could
+/// evade its quota by reconnecting.
+pub(super) fn charge_produce(cx: &mut Cx<'_>, caller: &mut Caller, bytes: u32) {
+    let Some(key) = bucket_of(cx, caller, QuotaType::Produce) else { return };
+    caller.is_over_quota = cx.buckets.take(key, 0, cx.now.mono) > THROTTLE_MAX;
+    charge(cx, caller, QuotaType::Produce, || if caller.is_over_quota { 0 } else { bytes.into() });
 }
 
 /// Limits a fetch to one second of its quota, and to nothing while the debt is longer than a mute can be.

@@ -26,4 +26,5 @@ pub use marker::Marker;
 pub use record::Record;
 pub use stored::{Check, Stored, StoredView, Views, views};
 pub use time::{find_max_timestamp, find_timestamp, find_timestamp_from};
+pub(crate) use validate::validate_within;
 pub use validate::{Batch, validate};

@@ -191,11 +191,14 @@ fn normalise(body: &mut RequestBody, api_version: i16) {
 
 /// The first version of Produce whose batches may be compressed with zstd (KIP-110).
 const ZSTD_FROM: i16 = 7;
+/// The limit for all batches of a request together. They are decompressed before the request is authorized.
+const REQUEST_DECOMPRESSED_BYTES_MAX: usize = 1024 * 1024 * 1024;
 
 fn validate_batches(produce: &ProduceRequest, api_version: i16) -> Vec<Result<Batch, ErrorCode>> {
     let partitions = produce.topic_data.iter().flat_map(|topic| &topic.partition_data);
+    let mut budget = REQUEST_DECOMPRESSED_BYTES_MAX;
     let batches = partitions.map(|partition| {
-        let batch = batch::validate(partition.records.as_ref().map(Records::to_bytes))?;
+        let batch = batch::validate_within(partition.records.as_ref().map(Records::to_bytes), &mut budget)?;
         if batch.compression() == Compression::Zstd && api_version < ZSTD_FROM {
             return Err(ErrorCode::UnsupportedCompressionType);
         }
@@ -304,7 +307,7 @@ impl fmt::Display for FrameTooLarge {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.length.to_be_bytes() {
             _ if self.is_tls() => {
-                f.write_str("received a TLS handshake, but tidelog supports only security.protocol=PLAINTEXT")
+                f.write_str("received a TLS handshake on a listener without TLS: check the port and security.protocol")
             }
             b"GET " | b"POST" | b"PUT " | b"HEAD" | b"HTTP" => {
                 f.write_str("received HTTP instead of the Kafka protocol: check the port")

@@ -125,6 +125,7 @@ pub(super) fn append(body: &mut ResponseBody, denied: ResponseBody) {
     macro_rules! append_lists {
         ($($api:ident.$list:ident),+) => {
             match (body, denied) {
+                (ResponseBody::OffsetDelete(response), _) if response.error_code != 0 => {}
                 $((ResponseBody::$api(response), ResponseBody::$api(denied)) => response.$list.extend(denied.$list),)+
                 (ResponseBody::OffsetFetch(response), ResponseBody::OffsetFetch(denied)) => {
                     append_offsets(response, denied)

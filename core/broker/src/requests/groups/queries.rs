@@ -154,13 +154,13 @@ impl GroupCoordinator {
                 OffsetFetchResponse { groups: std::mem::take(&mut partial.fetched), ..Default::default() }.into()
             }
             RequestBody::DescribeGroups(request) => {
-                let authorized_operations =
-                    if request.include_authorized_operations { OPERATIONS } else { OPERATIONS_OMITTED };
                 for name in &mut request.groups[partial.described.len()..] {
                     budget.remaining()?;
                     let group = self.describe(cx, leadership, version, name);
                     budget.spend(2 + group.members.len());
                     let group_id = std::mem::take(name);
+                    let has_operations = request.include_authorized_operations && group.error_code == 0;
+                    let authorized_operations = if has_operations { OPERATIONS } else { OPERATIONS_OMITTED };
                     partial.described.push(DescribedGroup { group_id, authorized_operations, ..group });
                 }
                 DescribeGroupsResponse { groups: std::mem::take(&mut partial.described), ..Default::default() }.into()

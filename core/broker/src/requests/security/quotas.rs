@@ -39,6 +39,9 @@ fn entity_data(entity: &QuotaEntity) -> Vec<EntityData> {
 fn validate_filter(components: &[ComponentData]) -> Result<(), Rejection> {
     let mut types = BTreeSet::new();
     for ComponentData { entity_type, match_type, match_name } in components {
+        if entity_type.is_empty() {
+            return Err(invalid("The entity type must not be empty."));
+        }
         if ![USER, CLIENT_ID, IP].contains(&entity_type.as_str()) {
             return Err(Rejection::new(
                 ErrorCode::UnsupportedVersion,
@@ -149,15 +152,17 @@ pub(in crate::requests) struct Changes {
 
 impl Changes {
     pub(in crate::requests) fn new(request: AlterClientQuotasRequest) -> Self {
-        let mut seen = BTreeSet::new();
-        let entry = |it: ClientQuotaAlteration| {
-            let changes = parse_entity(&it.entity).and_then(|entity| match seen.insert(entity.clone()) {
-                true => parse_changes(&entity, &it.ops),
-                false => Err(invalid("The request lists this entity more than once.")),
-            });
-            Entry { entity: it.entity, changes }
-        };
-        Self { entries: request.entries.into_iter().map(entry).collect(), validate_only: request.validate_only }
+        let (mut entries, mut positions) = (Vec::<Entry>::new(), BTreeMap::new());
+        for item in request.entries {
+            let entity = parse_entity(&item.entity);
+            let first = entity.clone().map(|entity| *positions.entry(entity).or_insert(entries.len()));
+            match first.ok().and_then(|first| entries.get_mut(first)) {
+                Some(earlier) => earlier.changes = Err(invalid("The request lists this entity more than once.")),
+                None => entries
+                    .push(Entry { changes: entity.and_then(|it| parse_changes(&it, &item.ops)), entity: item.entity }),
+            }
+        }
+        Self { entries, validate_only: request.validate_only }
     }
 }
 

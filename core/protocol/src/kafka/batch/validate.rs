@@ -56,6 +56,14 @@ struct RecordSummary {
 /// - `InvalidTimestamp` if the client set `LogAppendTime`.
 /// - `InvalidRecord` for everything else, including no batch or more than one.
 pub fn validate(records: Option<Bytes>) -> Result<Batch, ErrorCode> {
+    validate_within(records, &mut { DECOMPRESSED_BYTES_MAX })
+}
+
+/// The highest compression ratio of any codec: zstd can store 128 KiB in four bytes.
+const RATIO_MAX: usize = 32 * 1024;
+
+/// Like [`validate`], but takes the decompressed bytes from `budget`, and rejects a batch that exceeds it.
+pub(crate) fn validate_within(records: Option<Bytes>, budget: &mut usize) -> Result<Batch, ErrorCode> {
     let bytes = records.ok_or(ErrorCode::InvalidRecord)?;
     check_prefix(&bytes)?;
     let header = Header::read(&bytes).map_err(|damage| error_of(&damage))?;
@@ -69,8 +77,11 @@ pub fn validate(records: Option<Bytes>) -> Result<Batch, ErrorCode> {
     let summary = match header.compression {
         Compression::None => check_records(&header, batch.payload()),
         codec @ (Compression::Gzip | Compression::Snappy | Compression::Lz4 | Compression::Zstd) => {
-            let payload = decompress_strict(codec, batch.payload(), DECOMPRESSED_BYTES_MAX)
-                .map_err(|error| error_of(&Damage::Compressed(error)))?;
+            let limit = DECOMPRESSED_BYTES_MAX.min(*budget);
+            let payload = decompress_strict(codec, batch.payload(), limit);
+            // A failed attempt may have produced as much as its input can expand to.
+            *budget -= payload.as_ref().map_or(batch.payload().len().saturating_mul(RATIO_MAX), Vec::len).min(limit);
+            let payload = payload.map_err(|error| error_of(&Damage::Compressed(error)))?;
             check_records(&header, &payload)
         }
     };

@@ -11,6 +11,10 @@ use super::{Flaw, Wire};
 const EXPANSION_MAX: usize = 16;
 /// The array memory allowed for a frame of any size.
 const BUDGET_BYTES_MIN: usize = 64 * 1024;
+/// Handlers copy a topic's name for each of its partitions. So each element of an array is charged for the bytes by which
+/// the preceding string exceeds the longest valid name, up to this total.
+const NAME_COPIES_BYTES_MAX: usize = 64 * 1024 * 1024;
+const VALID_NAME_BYTES_MAX: usize = 249;
 
 /// Reads one message from a frame.
 pub struct Reader {
@@ -21,6 +25,8 @@ pub struct Reader {
     flexible: bool,
     /// How many bytes of array elements may still be allocated.
     budget: usize,
+    last_string_bytes: usize,
+    name_copies_bytes: usize,
 }
 
 impl Reader {
@@ -28,7 +34,7 @@ impl Reader {
     pub fn new(frame: Bytes, version: i16, flexible: bool) -> Self {
         let end = frame.len();
         let budget = end.saturating_mul(EXPANSION_MAX).saturating_add(BUDGET_BYTES_MIN);
-        Self { frame, at: 0, end, version, flexible, budget }
+        Self { frame, at: 0, end, version, flexible, budget, last_string_bytes: 0, name_copies_bytes: 0 }
     }
 
     /// The version being read.
@@ -154,6 +160,7 @@ impl Reader {
     /// The next bytes as a string.
     pub(super) fn string(&mut self, length: usize) -> Result<String, Flaw> {
         let range = self.take(length)?;
+        self.last_string_bytes = length;
         std::str::from_utf8(&self.frame[range]).map(str::to_owned).map_err(|_| Flaw::Utf8)
     }
 
@@ -167,6 +174,9 @@ impl Reader {
     /// count above the remaining bytes is rejected too.
     pub(super) fn allocate<T>(&mut self, count: usize) -> Result<Vec<T>, Flaw> {
         let cost = count.checked_mul(size_of::<T>()).filter(|cost| count <= self.left() && *cost <= self.budget);
+        let copies = count.saturating_mul(self.last_string_bytes.saturating_sub(VALID_NAME_BYTES_MAX));
+        self.name_copies_bytes = self.name_copies_bytes.saturating_add(copies);
+        let cost = cost.filter(|_| self.name_copies_bytes <= NAME_COPIES_BYTES_MAX);
         self.budget -= cost.ok_or(Flaw::Count(u32::try_from(count).unwrap_or(u32::MAX)))?;
         Ok(Vec::with_capacity(count))
     }
