@@ -130,13 +130,31 @@ const WORKER_KEYS: [&str; 19] = [
 ];
 
 impl WorkerConfig {
-    /// Parses worker settings. Also returns the keys that were not recognized, which include `ssl.*` and `sasl.*`: the
-    /// host must secure the connections as these and `security.protocol` require.
+    /// Parses worker settings for a host without TLS or SASL. Also returns the keys that were not recognized.
+    ///
+    /// # Errors
+    ///
+    /// Returns a one-line message if a setting is invalid or unsupported. That includes a `security.protocol` other
+    /// than `PLAINTEXT`, and an `https://` listener.
+    pub fn read(settings: &Settings) -> Result<(Self, Vec<String>), String> {
+        for key in ["security.protocol", "producer.security.protocol", "consumer.security.protocol"] {
+            if let Some(protocol) = settings.get(key).filter(|it| !it.eq_ignore_ascii_case("PLAINTEXT")) {
+                return Err(format!("{key}={protocol} is not supported: use brokers with a PLAINTEXT listener"));
+            }
+        }
+        if let Some(text) = settings.get("listeners").filter(|it| it.to_lowercase().starts_with("https://")) {
+            return Err(format!("listeners={text} is not supported: specify one listener as http://HOST:PORT"));
+        }
+        Self::read_with_security(settings)
+    }
+
+    /// Like [`Self::read`], for a host that secures its connections as `security.protocol`, `listeners`, `ssl.*` and
+    /// `sasl.*` require. The last two are among the keys that were not recognized.
     ///
     /// # Errors
     ///
     /// Returns a one-line message if a setting is invalid or unsupported.
-    pub fn read(settings: &Settings) -> Result<(Self, Vec<String>), String> {
+    pub fn read_with_security(settings: &Settings) -> Result<(Self, Vec<String>), String> {
         let is_secured = Protocols::read(settings)? != Protocols::default();
         let servers = settings.get("bootstrap.servers").unwrap_or("127.0.0.1:9092").split(',').map(str::trim);
         let server = |server: &str| {

@@ -73,6 +73,12 @@ pub(super) fn read(
     };
     let (side, protocol) = (SIDES[usize::from(is_sink)], worker.0[usize::from(is_sink)]);
     let own = of_side(side);
+    let identity = LOGIN.into_iter().chain(["ssl.keystore.certificate.chain", "ssl.keystore.key"]);
+    for key in identity.map(|name| format!("{side}override.{name}")) {
+        if settings.written().contains_key(&key) && settings.get(&key).is_none_or(|value| value.trim().is_empty()) {
+            return Err(format!("{key} is empty: set it, or remove it to use the worker's credentials"));
+        }
+    }
     for (name, Secret(value)) in &own {
         let fits = match name.split('.').next() {
             Some("sasl") => protocol.starts_with("SASL"),

@@ -129,11 +129,12 @@ fn new_topics_are_as_the_first_group_that_has_their_name() {
 fn a_worker_that_would_need_others_or_secrets_is_refused() {
     let cases = [
         ("group.id=connect-cluster", "distributed mode"),
-        ("security.protocol=TLS", "must be one of PLAINTEXT"),
+        ("security.protocol=SASL_SSL", "PLAINTEXT"),
+        ("consumer.security.protocol=SSL", "PLAINTEXT"),
         ("bootstrap.servers=localhost", "expected HOST:PORT"),
         ("bootstrap.servers=,", "bootstrap.servers is empty"),
         ("offset.flush.interval.ms=soon", "must be an integer"),
-        ("listeners=ftp://localhost:8443", "specify one listener as http://"),
+        ("listeners=https://localhost:8443", "specify one listener as http://"),
         ("listeners=http://:8083", "tidelog.rest.auth=none"),
         ("listeners=http://:8083", "tidelog.rest.auth=USER:PASSWORD"),
         ("listeners=http://:8083\ntidelog.rest.auth=geheim", "must be none or USER:PASSWORD"),

@@ -24,7 +24,7 @@ pub(super) fn read_worker(file: &Path) -> Result<(WorkerConfig, Settings), Strin
         let mut known = Providers::read(&settings)?;
         known.set_values(config_providers::look_up(settings.references(&known)));
         settings.resolve(&known)?;
-        let (mut config, unused) = WorkerConfig::read(&settings)?;
+        let (mut config, unused) = WorkerConfig::read_with_security(&settings)?;
         plugin::load(&settings, &mut config)?;
         Ok((config, unused, settings))
     };
