@@ -41,7 +41,7 @@ impl ClientAccess {
                         which allow password guessing: remove --record, or add --record-verifiers"
                 .to_owned());
         }
-        let users = Arc::new(UserTable::load(settings.bootstrap.as_ref())?);
+        let users = Arc::new(UserTable::load(settings)?);
         let counters = Arc::default();
         let audit =
             settings.audit_file.as_ref().map(|file| AuditFile::start(file, Arc::clone(&counters))).transpose()?;
@@ -64,7 +64,7 @@ impl ClientAccess {
         let mut listeners = self.listeners.clone();
         if listeners.is_empty() {
             let (name, listen, advertise) = ("PLAINTEXT".to_owned(), node.listen.clone(), node.advertise.clone());
-            listeners.push((ListenerOptions { name, listen, advertise, tls: None, sasl: None }, None));
+            listeners.push((ListenerOptions { name, listen, advertise, ..ListenerOptions::default() }, None));
         }
         let bound = listeners.into_iter().enumerate().map(|(index, (options, security))| {
             let flag = if index == 0 { "--listen" } else { "listeners" };
@@ -74,7 +74,9 @@ impl ClientAccess {
             let (listen, advertise) = (options.listen.clone(), options.advertise.clone());
             let advertised = Options { listen, advertise, ..Options::default() }.advertised(address)?;
             let name = (index > 0 || security.is_some()).then(|| options.name.clone());
-            Ok((BoundListener { options, address, advertised }, ClientSocket { socket, address, flag, name, security }))
+            let socket =
+                ClientSocket { socket, address, flag, name, security, max_connections: options.max_connections };
+            Ok((BoundListener { options, address, advertised }, socket))
         });
         bound.collect()
     }

@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::timeout;
 use tracing::debug;
 
@@ -17,7 +17,7 @@ use crate::http_guard::{Guard, RESPONSE_HEADERS};
 use crate::inbox::{Inbox, Message};
 use crate::limits::HEALTH_REQUEST_BYTES_MAX;
 use crate::metrics::Scraper;
-use crate::net::{Acceptor, Port};
+use crate::net::{Acceptor, Port, PortSlots};
 use crate::tls::{HttpHandshaker, ServerTls, Stream};
 
 /// The response body when the driver does not respond in time.
@@ -77,16 +77,23 @@ pub(crate) async fn serve(
 ) {
     let (scraper, handshaker) = (Arc::new(scraper), Arc::new(HttpHandshaker::new(tls)));
     let guard = Arc::new(Guard::new(socket.local_addr().ok(), Vec::new(), Vec::new()));
-    let slots = Arc::new(Semaphore::new(connections_max));
+    let mut slots = PortSlots::new(connections_max);
     let mut acceptor = Acceptor::new(socket, "health checks");
     loop {
-        let slot = Arc::clone(&slots).acquire_owned().await.expect("the semaphore is never closed");
         let (stream, peer) = acceptor.accept().await;
+        let slot = slots.take(peer.ip()).await;
         let (guard, inbox, port, scraper) = (Arc::clone(&guard), inbox.clone(), port.clone(), Arc::clone(&scraper));
         let (fallback, handshaker) = (Arc::clone(&fallback), Arc::clone(&handshaker));
         tokio::spawn(async move {
-            let Some(stream) = handshaker.accept(stream, peer).await else { return };
-            if let Err(error) = handle_request(stream, &guard, &inbox, &port, &scraper, &fallback).await {
+            let receive = async {
+                let mut stream = handshaker.accept(stream, peer).await?;
+                let request =
+                    timeout(TRANSFER_MAX, read_request(&mut stream)).await.unwrap_or_else(|late| Err(late.into()));
+                let request = request.inspect_err(|error| debug!(%peer, %error, "the admin port received no request"));
+                Some((stream, request.ok()?))
+            };
+            let Some((slot, (stream, request))) = slot.handshake(receive).await else { return };
+            if let Err(error) = handle_request(stream, &request, &guard, &inbox, &port, &scraper, &fallback).await {
                 debug!(%peer, %error, "a request to the admin port failed");
             }
             drop(slot);
@@ -141,16 +148,16 @@ fn header<'a>(request: &'a [u8], name: &str) -> Option<&'a [u8]> {
     })
 }
 
-/// Serves one request. Reading and writing have timeouts, and each handler limits its own wait for the driver.
+/// Serves one request. Writing has a timeout, and each handler limits its own wait for the driver.
 async fn handle_request(
     mut stream: Stream<TcpStream>,
+    request: &[u8],
     guard: &Guard,
     inbox: &Inbox,
     port: &watch::Receiver<Port>,
     scraper: &Scraper,
     fallback: &OnceLock<Fallback>,
 ) -> io::Result<()> {
-    let request = timeout(TRANSFER_MAX, read_request(&mut stream)).await??;
     let line = request.split(|byte| *byte == b'\r').next().unwrap_or_default();
     let line = String::from_utf8_lossy(line);
     let mut words = line.split(' ');
@@ -163,11 +170,11 @@ async fn handle_request(
         },
         (Some(_), _) => ("405 Method Not Allowed", "only GET is supported".to_owned()),
         (None, Some(fallback)) => {
-            let Some(refused) = fallback(stream, &request) else { return Ok(()) };
+            let Some(refused) = fallback(stream, request) else { return Ok(()) };
             stream = refused;
             ("503 Service Unavailable", "the console has too many open requests; try again".to_owned())
         }
-        (None, None) => match guard.admit(|name| header(&request, name)) {
+        (None, None) => match guard.admit(|name| header(request, name)) {
             Ok(()) => {
                 let paths: Vec<_> = ROUTES.iter().map(|route| route.path).collect();
                 ("404 Not Found", format!("unknown path; available paths: {}", paths.join(", ")))

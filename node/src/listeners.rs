@@ -24,7 +24,7 @@ impl NetworkOptions {
 }
 
 /// A client listener.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ListenerOptions {
     /// In upper case.
     pub(crate) name: String,
@@ -34,4 +34,8 @@ pub(crate) struct ListenerOptions {
     pub(crate) advertise: Option<Advertise>,
     pub(crate) tls: Option<ServerTls>,
     pub(crate) sasl: Option<SaslSettings>,
+    /// A principal that no client certificate may have.
+    pub(crate) reserved_principal: Option<String>,
+    /// This applies in addition to the limit for all listeners.
+    pub(crate) max_connections: Option<u32>,
 }

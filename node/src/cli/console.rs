@@ -53,12 +53,13 @@ impl ConsoleArgs {
         self.mode != Mode::Off
     }
 
+    fn accounts_file(&self) -> Option<&Path> {
+        self.http_auth.as_deref().filter(|file| !["none", KAFKA_LOGIN].map(Path::new).contains(file))
+    }
+
     /// Reads the accounts of `--http-auth`, each as `USER:PASSWORD`. An error never quotes the file.
     pub(super) fn accounts(&self) -> Result<Vec<String>, String> {
-        let Some(file) = self.http_auth.as_deref().filter(|file| !["none", KAFKA_LOGIN].map(Path::new).contains(file))
-        else {
-            return Ok(Vec::new());
-        };
+        let Some(file) = self.accounts_file() else { return Ok(Vec::new()) };
         let text = text_file::read(file).map_err(|error| format!("--http-auth: {error}"))?;
         let accounts = tidelog_text::content_lines(&text).map(|(line, number)| {
             account(line).map_err(|why| format!("--http-auth: {}, line {number}: {why}", file.display()))
@@ -69,6 +70,20 @@ impl ConsoleArgs {
             }
             accounts => Ok(accounts),
         }
+    }
+
+    /// Fails if a console with Kafka logins would be more open than the operator expects.
+    fn check_kafka_login(&self, has_authorizer: bool) -> Result<(), &'static str> {
+        if self.accounts_file().is_some() {
+            return Err("--http-auth FILE would not protect the console, which accepts every Kafka user: remove it \
+                        (tidelog.rest.auth protects the REST API), add a login to --console-config, or pass \
+                        --console off");
+        }
+        if !has_authorizer && self.connect_url.as_ref().is_some_and(|url| url.contains('@')) {
+            return Err("every Kafka user would act under the account in --connect-url: set authorizer.class.name, \
+                        or remove the account");
+        }
+        Ok(())
     }
 
     /// Fails if a console without Kafka logins would be more open than the operator expects.
@@ -98,10 +113,13 @@ impl ConsoleArgs {
         let in_config = |why| format!("--console-config: {why}");
         let target = Target::choose(server.listeners(), &properties).map_err(in_config)?;
         let has_kafka_login = target.has_kafka_login();
-        if !has_kafka_login {
+        let is_protected = if has_kafka_login {
+            self.check_kafka_login(has_authorizer)?;
+            server.admin_tls().is_some() || self.http_auth.as_deref() == Some(Path::new(KAFKA_LOGIN))
+        } else {
             self.check_shared_identity(&properties)?;
-        }
-        let is_protected = self.http_auth.is_some() || (has_kafka_login && server.admin_tls().is_some());
+            self.http_auth.is_some()
+        };
         if !address.ip().to_canonical().is_loopback() && !is_protected {
             let hint = match has_kafka_login {
                 true => "set tidelog.admin.tls=true, or pass `--http-auth kafka` behind a TLS proxy,",
@@ -115,7 +133,7 @@ impl ConsoleArgs {
             Some(url) => Some(Worker::remote(url, tls)),
             None => local_worker.map(|api| Worker::local(api, tls, has_kafka_login && has_authorizer)).transpose()?,
         };
-        let guard = Guard::new(Some(address), if has_kafka_login { Vec::new() } else { accounts }, hosts);
+        let guard = Guard::new(Some(address), accounts, hosts);
         let settings = Settings { guard, is_read_only: self.mode == Mode::ReadOnly, worker, has_authorizer, target };
         server.start_console(settings).map_err(|error| {
             format!("could not start the console ({error}): check the limits on threads, or pass --console off")
@@ -135,5 +153,18 @@ fn account(line: &str) -> Result<String, &'static str> {
             Err("hashed passwords are not supported: write the password itself")
         }
         Some((user, password)) => Ok(format!("{user}:{password}")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn kafka_login_neither_drops_nor_shares_an_account() {
+        let auth = |value: &str| ConsoleArgs { http_auth: Some(value.into()), ..ConsoleArgs::default() };
+        assert!(auth("users").check_kafka_login(true).is_err() && auth("kafka").check_kafka_login(false).is_ok());
+        let remote = ConsoleArgs { connect_url: Some("http://a:b@worker".to_owned()), ..auth("kafka") };
+        assert!(remote.check_kafka_login(false).is_err() && remote.check_kafka_login(true).is_ok());
     }
 }

@@ -137,10 +137,11 @@ impl NodeArgs {
     fn into_options(self) -> Result<(Options, broker::Options, NetworkOptions), String> {
         let (settings, record_verifiers) = (self.settings()?, self.record_verifiers);
         let broker = self.broker_options(settings.clone())?;
-        let ParsedSettings { options, unused } = settings.node_options()?;
+        let ParsedSettings { options, mut unused } = settings.node_options()?;
         let mut options = self.apply_flags(options);
         let mut network = settings.network_options(&mut options)?;
         network.access.record_verifiers = record_verifiers;
+        unused.retain(|key| network.listeners.iter().all(|it| settings.connection_limit_key(&it.name) != Some(key)));
         // This comes last, because the lines of an inline private key that lack a final `\` look like unknown keys.
         kafka_settings::log_unused(&unused);
         Ok((options, broker, network))

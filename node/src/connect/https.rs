@@ -9,12 +9,12 @@ use tidelog_core::connect::Settings;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-use crate::net::Acceptor;
+use crate::net::{Acceptor, PortSlots};
 use crate::tls::{self, HttpHandshaker, ServerTls, Stream, TlsSettings};
 
 /// The prefix of the REST API's own `ssl.*` settings.
 pub(super) const PREFIX: &str = "listeners.https.";
-/// Further connections wait in the kernel's backlog.
+/// A further connection evicts one of these.
 const HANDSHAKES_MAX: usize = 256;
 
 /// Loads the stores of an `https://` listener. As in Kafka, plain `ssl.*` applies only if no key has [`PREFIX`].
@@ -45,6 +45,7 @@ pub(super) fn load(settings: &Settings) -> Result<Option<ServerTls>, String> {
 /// Accepts connections for `axum`. Handshakes run concurrently, so a slow client delays no other.
 pub(super) struct RestListener {
     acceptor: Acceptor,
+    slots: PortSlots,
     address: SocketAddr,
     handshaker: Arc<HttpHandshaker>,
     handshakes: JoinSet<Option<(Stream<TcpStream>, SocketAddr)>>,
@@ -56,6 +57,7 @@ impl RestListener {
             address: bound.local_addr()?,
             acceptor: Acceptor::new(TcpListener::from_std(bound)?, "REST API"),
             handshaker: Arc::new(HttpHandshaker::new(tls)),
+            slots: PortSlots::new(HANDSHAKES_MAX),
             handshakes: JoinSet::new(),
         })
     }
@@ -71,9 +73,12 @@ impl axum::serve::Listener for RestListener {
                 Some(finished) = self.handshakes.join_next() => if let Ok(Some(accepted)) = finished {
                     return accepted;
                 },
-                (stream, peer) = self.acceptor.accept(), if self.handshakes.len() < HANDSHAKES_MAX => {
+                (stream, peer) = self.acceptor.accept() => {
+                    let slot = self.slots.take(peer.ip()).await;
                     let handshaker = Arc::clone(&self.handshaker);
-                    self.handshakes.spawn(async move { Some((handshaker.accept(stream, peer).await?, peer)) });
+                    self.handshakes.spawn(async move {
+                        slot.handshake(handshaker.accept(stream, peer)).await.map(|(_, stream)| (stream, peer))
+                    });
                 }
             }
         }

@@ -96,6 +96,7 @@ impl KafkaSettings {
             issuer: required("expected.issuer")?.to_owned(),
             audiences: items(required("expected.audience")?, ',').map(str::to_owned).collect(),
             subject_claim: self.get(&key("sub.claim.name")).map_or(default.subject_claim, str::to_owned),
+            reserved_user: self.reserved_user()?,
             clock_skew: clock_skew.map_or(default.clock_skew, |seconds| Duration::from_secs(seconds.into())),
             refresh: refresh.map_or(default.refresh, |millis| Duration::from_millis(millis.into())),
             ca_file: self.get("tidelog.oauthbearer.ca.file").map(Into::into),

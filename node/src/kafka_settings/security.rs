@@ -68,6 +68,8 @@ impl KafkaSettings {
             advertise: self.advertised(listener)?.or_else(|| self.advertised_by_default(listener)),
             sasl: protocol.sasl.then(|| self.sasl(name)).transpose()?,
             tls: protocol.tls.then(load_tls).transpose()?,
+            reserved_principal: self.reserved_user()?.map(|name| format!("User:{name}")),
+            max_connections: self.connection_limit_key(name).map_or(Ok(None), |key| self.count(key, 0))?,
         })
     }
 
@@ -129,6 +131,12 @@ impl KafkaSettings {
         Ok(security)
     }
 
+    /// Returns the bootstrap user, unless `super.users` grants its rights to every login with that name.
+    pub(super) fn reserved_user(&self) -> Result<Option<String>, String> {
+        let listed = self.parsed("super.users", principals)?.unwrap_or_default();
+        Ok(self.bootstrap_user()?.map(|user| user.name).filter(|name| !listed.contains(&format!("User:{name}"))))
+    }
+
     fn bootstrap_user(&self) -> Result<Option<BootstrapUser>, String> {
         match (self.get("tidelog.bootstrap.user"), self.get("tidelog.bootstrap.password.file")) {
             (None, None) => Ok(None),
@@ -159,7 +167,14 @@ impl KafkaSettings {
             );
         }
         let audit_file = self.get("tidelog.audit.file").map(Into::into);
-        Ok(AccessSettings { bootstrap: self.bootstrap_user()?, audit_file, limits, ..AccessSettings::default() })
+        let decoy_key_file = self.get("tidelog.scram.decoy.key.file").map(Into::into);
+        Ok(AccessSettings {
+            bootstrap: self.bootstrap_user()?,
+            decoy_key_file,
+            audit_file,
+            limits,
+            ..AccessSettings::default()
+        })
     }
 }
 

@@ -2,7 +2,9 @@
 
 use tidelog_core::sasl::Mechanism;
 use tidelog_spi::definition::nearest;
+use tracing::warn;
 
+use super::listeners::Protocol;
 use super::security::ADMIN_LISTENER;
 use super::security_table::SECURITY_SETTINGS;
 use super::values::KafkaSettings;
@@ -33,6 +35,10 @@ const CLASSES: &[(&str, &[&str])] = &[
     ("security.providers", &[]),
     ("ssl.engine.factory.class", &[]),
 ];
+
+/// The settings that name a Java class which restricts clients.
+const POLICIES: [&str; 3] =
+    ["alter.config.policy.class.name", "client.quota.callback.class", "create.topic.policy.class.name"];
 
 /// Returns whether ignoring this key could leave the broker less protected than the operator intends.
 pub(super) fn is_security_key(key: &str) -> bool {
@@ -77,7 +83,35 @@ impl KafkaSettings {
                 Err(reason) => return Err(format!("cannot start with {key}: {reason}")),
             }
         }
+        self.check_restrictions()
+    }
+
+    /// Reports the checks and limits that would not be in force.
+    fn check_restrictions(&self) -> Result<(), String> {
+        let set = || self.0.iter().filter(|(_, value)| !value.is_empty());
+        for (key, value) in set() {
+            if key.ends_with("enable.ssl.certificate.verification") && value.eq_ignore_ascii_case("false") {
+                return Err(format!("cannot start with {key}={value}: brokers must verify each other; remove it"));
+            } else if key.ends_with("max.connection.creation.rate") {
+                warn!("{key} is not enforced: use max.connections.per.ip, or limit the rate in a firewall");
+            } else if POLICIES.contains(&key.as_str()) {
+                let reason = format!("tidelog cannot run the Java class {value}");
+                if set().any(|(key, _)| is_security_key(key))
+                    || self.client_listeners()?.iter().any(|it| it.protocol != Protocol::PLAINTEXT)
+                {
+                    return Err(format!("cannot start with {key}: {reason}; remove it, and use ACLs or quotas"));
+                }
+                warn!("{key} is not enforced: {reason}");
+            }
+        }
         Ok(())
+    }
+
+    /// Returns the key that sets `max.connections` for one listener, in any spelling.
+    pub(crate) fn connection_limit_key(&self, listener: &str) -> Option<&str> {
+        self.0.keys().map(String::as_str).find(|key| {
+            key.strip_prefix(LISTENER_PREFIX).and_then(|rest| strip_name(rest, listener)) == Some("max.connections")
+        })
     }
 }
 
@@ -125,4 +159,28 @@ fn check(name: &str, value: &str) -> Result<(), String> {
     let names: Vec<&str> = SECURITY_SETTINGS.iter().map(|setting| setting.name).collect();
     let hint = nearest(name, &names).map_or("remove it".to_owned(), |other| format!("did you mean {other}?"));
     Err(format!("tidelog does not support this setting, and ignoring it could weaken security; {hint}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn is_refused(key: &str, rest: &str) -> bool {
+        KafkaSettings::parse(&format!("{key}={rest}")).check_security_keys().is_err_and(|error| error.contains(key))
+    }
+
+    #[test]
+    fn certificate_verification_cannot_be_turned_off() {
+        for prefix in ["", "listener.name.controller."] {
+            assert!(is_refused(&format!("{prefix}enable.ssl.certificate.verification"), "False"));
+        }
+    }
+
+    #[test]
+    fn policy_classes_stop_only_a_secured_broker() {
+        for key in POLICIES {
+            assert!(is_refused(key, "a.Policy\nsuper.users=User:a") && is_refused(key, "a.Policy\nlisteners=SSL://:1"));
+            assert!(!is_refused(key, "a.Policy") && !is_refused(key, "\nsuper.users=User:a"));
+        }
+    }
 }

@@ -144,6 +144,12 @@ pub(crate) const SECURITY_SETTINGS: &[SecuritySetting] = &[
         "The file with the password of `tidelog.bootstrap.user`.",
     ),
     setting(
+        "tidelog.scram.decoy.key.file",
+        STRING,
+        "the cluster id is the key",
+        "A file with a random secret, equal on all brokers, from which the salts of unknown users derive.",
+    ),
+    setting(
         "authorizer.class.name",
         STRING,
         "none",

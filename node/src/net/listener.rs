@@ -9,7 +9,7 @@ use std::time::Duration;
 use tidelog_core::effect::Input;
 use tidelog_core::kafka::FrameReader;
 use tidelog_core::security::{ANONYMOUS, Identity, Login};
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, Semaphore, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 use tracing::{info, warn};
 
@@ -51,6 +51,7 @@ pub(crate) struct ClientSocket {
     /// `None` for the default listener, if it is a plaintext one.
     pub(crate) name: Option<String>,
     pub(crate) security: Option<Arc<ListenerSecurity>>,
+    pub(crate) max_connections: Option<u32>,
 }
 
 /// Opens and closes all client ports together.
@@ -86,7 +87,7 @@ impl Listener {
             let shared = Arc::new(Shared { inbox: inbox.clone(), memory, counters, log_limit: LogLimit::default() });
             let (stop, stopped) = watch::channel(());
             let mut tasks = Vec::new();
-            for ClientSocket { socket, address, flag, name, security } in sockets {
+            for ClientSocket { socket, address, flag, name, security, max_connections } in sockets {
                 let acceptor = match socket.listen().await {
                     Ok(socket) => Acceptor::new(socket, "clients"),
                     Err(error) => {
@@ -98,6 +99,7 @@ impl Listener {
                 let admission = Admission {
                     name: name.unwrap_or_default(),
                     security,
+                    permits: max_connections.map(|max| Arc::new(Semaphore::new(max.min(slots.capacity) as usize))),
                     slots: Arc::clone(&slots),
                     shared: Arc::clone(&shared),
                     last_admitted: None,
@@ -121,6 +123,8 @@ impl Listener {
 struct Admission {
     name: String,
     security: Option<Arc<ListenerSecurity>>,
+    /// One permit per connection, if this listener has its own limit.
+    permits: Option<Arc<Semaphore>>,
     slots: Arc<Slots>,
     shared: Arc<Shared>,
     last_admitted: Option<Instant>,
@@ -152,8 +156,10 @@ impl Admission {
     fn admit(&mut self, stream: TcpStream, peer: SocketAddr) {
         // An IPv6 socket reports an IPv4 client as `::ffff:a.b.c.d`, which no limit or ACL would match.
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
-        let slot = match self.slots.take(peer.ip()) {
-            Ok(slot) => slot,
+        let permit = self.permits.clone().map(Semaphore::try_acquire_owned).transpose();
+        let permit = permit.map_err(|_| "the listener's own max.connections is reached".to_owned());
+        let (slot, permit) = match permit.and_then(|permit| Ok((self.slots.take(peer.ip())?, permit))) {
+            Ok(taken) => taken,
             Err(limit) => {
                 self.shared.counters.rejected.fetch_add(1, Ordering::Relaxed);
                 if let Some(count) = self.log_limit.due(&limit) {
@@ -185,7 +191,7 @@ impl Admission {
                 serve(established, peer.to_string(), slot.conn, &shared).await;
             }
             shared.counters.open.fetch_sub(1, Ordering::Relaxed);
-            drop(slot);
+            drop((slot, permit));
         });
     }
 }

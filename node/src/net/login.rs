@@ -22,6 +22,7 @@ use super::task::OwnedTask;
 use super::transport::{ReadHalf, Transport};
 use crate::host::TcpStream;
 use crate::limits::{DRAIN_TIMEOUT, FRAME_BYTES_FREE, READ_BYTES_MIN};
+use crate::sasl::settings::RESERVED_USER;
 
 /// A connection that may send requests to the broker.
 pub(super) struct Established {
@@ -115,6 +116,9 @@ async fn handshake(
     };
     let mut frames = FrameReader::new();
     let Some(mut authenticator) = authenticator else {
+        if certified.is_some() && certified == security.reserved_principal {
+            return Err(LoginError::Refused(RESERVED_USER.to_owned()));
+        }
         let identity = Identity::new(&security.name, certified.as_deref().unwrap_or(ANONYMOUS), Login::None);
         return Ok((Established { transport, frames, identity, authenticator: None }, None));
     };

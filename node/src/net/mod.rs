@@ -17,6 +17,7 @@ mod log_limit;
 mod login;
 mod memory;
 mod pending_logins;
+mod port_slots;
 mod reader;
 mod secrets;
 #[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes have only a plaintext listener"))]
@@ -31,6 +32,7 @@ mod writer;
 pub(crate) use acceptor::Acceptor;
 pub(crate) use listener::{ClientSocket, Listener, Port};
 pub(crate) use memory::{RequestMemory, memory_budget, reserve_memory};
+pub(crate) use port_slots::{PortSlot, PortSlots};
 #[cfg(not(madsim))]
 pub(crate) use security::{ListenerSecurity, Logins};
 pub(crate) use slots::Slots;

@@ -19,19 +19,24 @@ pub(super) struct PendingLogins {
 }
 
 impl PendingLogins {
-    /// Adds a connection, and returns the signal of its eviction. At `limit`, this first evicts the oldest connection
-    /// of the address that has the most, so a flood from one address displaces only itself.
+    /// Adds a connection, and returns the signal of its eviction. At `limit`, this first evicts another.
     pub(super) fn insert(&mut self, address: IpAddr, conn: ConnId, limit: usize) -> oneshot::Receiver<()> {
-        if self.count >= limit
-            && let Some((_, &busiest)) = self.ranking.last_key_value()
+        if self.count >= limit {
+            self.evict();
+        }
+        let (evict, evicted) = oneshot::channel();
+        self.update(address, |connections| connections.insert(conn, evict));
+        evicted
+    }
+
+    /// Evicts the oldest connection of the address that has the most, so a flood displaces only itself.
+    pub(super) fn evict(&mut self) {
+        if let Some((_, &busiest)) = self.ranking.last_key_value()
             && let Some((_, oldest)) = self.update(busiest, Connections::pop_first)
         {
             // Fails if that login has just ended.
             let _ = oldest.send(());
         }
-        let (evict, evicted) = oneshot::channel();
-        self.update(address, |connections| connections.insert(conn, evict));
-        evicted
     }
 
     pub(super) fn remove(&mut self, address: IpAddr, conn: ConnId) {

@@ -53,6 +53,7 @@ pub(crate) struct ListenerSecurity {
     pub(super) name: String,
     pub(super) tls: Option<ServerTls>,
     pub(super) sasl: Option<Arc<ServerConfig>>,
+    pub(super) reserved_principal: Option<String>,
     pub(super) tokens: Option<TokenVerifier>,
     pub(super) logins: Arc<Logins>,
     log_limit: LogLimit,
@@ -66,6 +67,7 @@ impl ListenerSecurity {
             tls: options.tls.clone(),
             sasl: sasl.map(|sasl| Arc::new(sasl.server.clone())),
             tokens: sasl.and_then(|sasl| sasl.oauth.as_ref()).map(TokenVerifier::start).transpose()?,
+            reserved_principal: options.reserved_principal.clone(),
             logins,
             log_limit: LogLimit::default(),
         })

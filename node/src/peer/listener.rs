@@ -30,7 +30,7 @@ use crate::host::{TcpListener, TcpStream, random};
 use crate::inbox::{Inbox, Message};
 use crate::limits::PEER_HANDSHAKE_TIMEOUT;
 use crate::metrics::{Direction, PeerConnections};
-use crate::net::{Acceptor, reserve_memory};
+use crate::net::{Acceptor, PortSlot, PortSlots, reserve_memory};
 use crate::tls::{self, PeerTls, Stream};
 
 /// The most distinct faults that get a counter of their own.
@@ -147,17 +147,14 @@ impl Fault {
 impl PeerListener {
     /// Accepts connections forever, at most `connections_max` at a time.
     pub(super) async fn run(self, socket: TcpListener, connections_max: usize) {
-        let slots = Arc::new(Semaphore::new(connections_max));
+        let mut slots = PortSlots::new(connections_max);
         let mut acceptor = Acceptor::new(socket, "brokers");
         let _panic_guard = self.inbox.report_panics("peer-listener");
         loop {
-            let slot = Arc::clone(&slots).acquire_owned().await.expect("the semaphore is never closed");
             let (stream, peer) = acceptor.accept().await;
+            let slot = slots.take(peer.ip()).await;
             let listener = self.clone();
-            tokio::spawn(async move {
-                listener.serve(stream, &peer.to_string()).await;
-                drop(slot);
-            });
+            tokio::spawn(async move { listener.serve(stream, &peer.to_string(), slot).await });
         }
     }
 
@@ -212,10 +209,9 @@ impl PeerListener {
         None
     }
 
-    async fn serve(&self, stream: TcpStream, peer: &str) {
-        let Some((mut stream, PeerIdentity { node: from, directory })) = self.handshake(stream, peer).await else {
-            return;
-        };
+    async fn serve(&self, stream: TcpStream, peer: &str, slot: PortSlot) {
+        let Some((_slot, (mut stream, caller))) = slot.handshake(self.handshake(stream, peer)).await else { return };
+        let PeerIdentity { node: from, directory } = caller;
         debug!(%from, peer, "accepted a broker connection");
         let (current, mut replaced) = oneshot::channel();
         self.shared().current.insert(from, (directory, current));

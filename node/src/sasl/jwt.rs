@@ -6,7 +6,7 @@ use serde_json::Value;
 use tidelog_core::sasl::Verdict;
 use tidelog_core::time::Timestamp;
 
-use super::settings::OAuthSettings;
+use super::settings::{OAuthSettings, RESERVED_USER};
 
 const TOKEN_BYTES_MAX: usize = 512 * 1024;
 
@@ -77,6 +77,9 @@ impl<'a> Token<'a> {
         let claim = &settings.subject_claim;
         let subject = claims[claim].as_str().filter(|subject| !subject.trim().is_empty());
         let subject = subject.ok_or_else(|| format!("the token has no {claim:?} claim with a user name"))?;
+        if settings.reserved_user.as_deref() == Some(subject) {
+            return Err(RESERVED_USER.to_owned());
+        }
         let expires = claims["exp"].as_f64().unwrap_or_default() as u64;
         // A token that is valid only because of the clock skew lasts for the rest of the skew.
         let expires = if expires > now { expires } else { expires + validation.leeway };

@@ -7,6 +7,10 @@ use std::time::Duration;
 
 use tidelog_core::sasl::ServerConfig;
 
+/// The reason for refusing a token or a certificate that has the name of the bootstrap user.
+pub(crate) const RESERVED_USER: &str =
+    "tidelog.bootstrap.user must log in with its password, unless super.users lists it";
+
 /// The SASL settings of one listener.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct SaslSettings {
@@ -25,6 +29,8 @@ pub(crate) struct OAuthSettings {
     pub(crate) audiences: Vec<String>,
     /// The claim that holds the user name.
     pub(crate) subject_claim: String,
+    /// A user name that no token may have.
+    pub(crate) reserved_user: Option<String>,
     pub(crate) clock_skew: Duration,
     /// How often the keys are fetched.
     pub(crate) refresh: Duration,
@@ -39,6 +45,7 @@ impl Default for OAuthSettings {
             issuer: String::new(),
             audiences: Vec::new(),
             subject_claim: "sub".to_owned(),
+            reserved_user: None,
             clock_skew: Duration::from_secs(30),
             refresh: Duration::from_secs(60 * 60),
             ca_file: None,
@@ -50,6 +57,8 @@ impl Default for OAuthSettings {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct AccessSettings {
     pub(crate) bootstrap: Option<BootstrapUser>,
+    /// The file with the secret from which the salts of unknown users derive.
+    pub(crate) decoy_key_file: Option<PathBuf>,
     pub(crate) audit_file: Option<PathBuf>,
     /// Whether a recording may contain SCRAM verifiers.
     pub(crate) record_verifiers: bool,

@@ -1,15 +1,19 @@
 //! The current users: those that the cluster stores, and the bootstrap user from its password file.
 
+use std::path::Path;
 use std::sync::{Arc, Mutex, OnceLock};
 
 use tidelog_core::id::ClusterId;
 use tidelog_core::sasl::Users;
 use tidelog_core::security::{ScramCredentials, Secret};
 
-use super::settings::BootstrapUser;
+use super::settings::{AccessSettings, BootstrapUser};
 use crate::host::random;
 use crate::text_file::read_password;
 use crate::tls::Watched;
+
+/// Clients see salts that derive from the key, so they could guess a short one offline.
+const DECOY_KEY_BYTES_MIN: usize = 32;
 
 /// The driver updates this table, and logins read it.
 #[derive(Default)]
@@ -22,16 +26,20 @@ pub(crate) struct UserTable {
 }
 
 impl UserTable {
-    /// Fails if the password file is unreadable or empty.
-    pub(crate) fn load(bootstrap: Option<&BootstrapUser>) -> Result<Self, String> {
-        let Some(BootstrapUser { name, password_file }) = bootstrap.cloned() else { return Ok(Self::default()) };
+    /// Fails if the password file or the key file is unusable.
+    pub(crate) fn load(settings: &AccessSettings) -> Result<Self, String> {
+        let key = settings.decoy_key_file.as_deref().map(read_decoy_key).transpose();
+        let key = key.map_err(|error| format!("invalid tidelog.scram.decoy.key.file: {error}"))?;
+        let table = Self { salt_key: key.map(OnceLock::from).unwrap_or_default(), ..Self::default() };
+        let Some(BootstrapUser { name, password_file }) = settings.bootstrap.clone() else { return Ok(table) };
         let password = Watched::load(vec![password_file.clone()], move || {
             read_password(&password_file).map_err(|error| format!("invalid tidelog.bootstrap.password.file: {error}"))
         })?;
-        Ok(Self { bootstrap: Some((name, password)), ..Self::default() })
+        Ok(Self { bootstrap: Some((name, password)), ..table })
     }
 
-    /// Derives the salts of unknown users from the cluster id, so that all brokers always show the same ones.
+    /// Without a key file, the salts of unknown users derive from the cluster id, which all brokers share. A key that
+    /// derives from a password or a verifier would let any client guess that password offline.
     pub(crate) fn set_cluster(&self, cluster: ClusterId) {
         self.salt_key.get_or_init(|| Secret::new(cluster.to_string()));
     }
@@ -57,4 +65,12 @@ impl UserTable {
         users.set_stored(Arc::clone(&self.stored.lock().expect("the lock is not poisoned")));
         users
     }
+}
+
+fn read_decoy_key(file: &Path) -> Result<Secret, String> {
+    let key = read_password(file).map_err(|error| error.to_string())?;
+    if key.expose().len() < DECOY_KEY_BYTES_MIN {
+        return Err(format!("it needs {DECOY_KEY_BYTES_MIN} random characters or more; use `openssl rand -hex 32`"));
+    }
+    Ok(key)
 }

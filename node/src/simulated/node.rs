@@ -43,8 +43,14 @@ pub async fn run<M: Machine>(
     machine: impl FnOnce(Config, Boot) -> M,
 ) -> Result<Ended, StartError> {
     let address = resolve("--listen", &options.listen)?;
-    let clients =
-        vec![ClientSocket { socket: Reserved::bind(address), address, flag: "--listen", name: None, security: None }];
+    let clients = vec![ClientSocket {
+        socket: Reserved::bind(address),
+        address,
+        flag: "--listen",
+        name: None,
+        security: None,
+        max_connections: None,
+    }];
     let advertised = options.advertised(address)?;
     let admin = match &options.admin_listen {
         Some(listen) => Some(bind("--admin-listen", listen).await?),

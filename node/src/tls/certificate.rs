@@ -55,6 +55,13 @@ pub(super) fn expiry(certificate: &[u8]) -> Option<u64> {
     parse(certificate).ok()?.validity().not_after.timestamp().try_into().ok()
 }
 
+/// Returns whether the certificate may issue others. A version 1 root has no extension that could state this.
+pub(super) fn is_authority(certificate: &[u8]) -> bool {
+    parse(certificate).is_ok_and(|it| {
+        it.is_ca() || (it.version() == X509Version::V1 && it.subject().as_raw() == it.issuer().as_raw())
+    })
+}
+
 pub(super) fn has_alternative_names(certificate: &[u8]) -> bool {
     parse(certificate).is_ok_and(|parsed| matches!(parsed.subject_alternative_name(), Ok(Some(_))))
 }

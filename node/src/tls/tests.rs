@@ -159,3 +159,21 @@ fn first_matching_rule_gives_the_name() {
         assert!(MappingRules::parse(rules).is_err(), "{rules}");
     }
 }
+
+#[test]
+fn listed_certificate_that_is_no_authority_is_trusted_only_as_itself() {
+    let ca = Authority::new();
+    for is_ca in [IsCa::ExplicitNoCa, IsCa::NoCa] {
+        let (mut params, key) = (CertificateParams::new(["localhost".into()]).unwrap(), KeyPair::generate().unwrap());
+        params.is_ca = is_ca;
+        params.distinguished_name.push(DnType::CommonName, "listed");
+        let key_text = key.serialize_pem();
+        let listed = Authority(CertifiedIssuer::self_signed(params, key).unwrap());
+        let own = format!("keystore.key={key_text}|keystore.certificate.chain={}", listed.0.pem());
+        for trust in [listed.trust(), listed.trust() + ca.0.pem().as_str()] {
+            let [own, issued] = [&own, &listed.issue(|_| {})].map(|key| format!("{key}|{trust}|client.auth=required"));
+            assert_eq!(handshake(&own, &own), Ok(Some("User:CN=listed".to_owned())));
+            assert!(handshake(&own, &issued).is_err() && handshake(&issued, &own).is_err());
+        }
+    }
+}

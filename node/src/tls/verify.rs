@@ -1,7 +1,8 @@
 //! Verifies the certificates of servers and clients.
 //!
 //! As with Java and OpenSSL, a peer may present a certificate that is itself in the trust store. `rustls` rejects such
-//! a certificate if it is marked as a certificate authority, which `openssl req -x509` does by default.
+//! a certificate if it is marked as a certificate authority, which `openssl req -x509` does by default. It also lets
+//! every root issue certificates, so a certificate that is not listed is verified against the authorities only.
 
 use std::sync::Arc;
 
@@ -13,7 +14,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
 
-use super::certificate::has_common_name;
+use super::certificate::{has_common_name, is_authority};
 use super::settings::{ClientAuth, Source, TlsSettings, Verification};
 use super::store::{self, Certificates};
 use super::suites::provider;
@@ -21,6 +22,8 @@ use super::suites::provider;
 #[derive(Debug)]
 struct TrustStore {
     roots: Arc<RootCertStore>,
+    /// The roots that may issue certificates.
+    authorities: Arc<RootCertStore>,
     listed: Certificates,
     algorithms: WebPkiSupportedAlgorithms,
 }
@@ -28,16 +31,22 @@ struct TrustStore {
 impl TrustStore {
     /// Without a source, the store has Mozilla's roots.
     fn load(source: Option<&Source>, settings: &TlsSettings) -> Result<Self, String> {
-        let (mut roots, mut listed) = (RootCertStore::empty(), Vec::new());
+        let (mut roots, mut authorities, mut listed) = (RootCertStore::empty(), RootCertStore::empty(), Vec::new());
         if let Some(source) = source {
             listed = store::certificates(source, settings.truststore_password.as_ref())?;
             if let (0, _) = roots.add_parsable_certificates(listed.iter().cloned()) {
                 return Err(store::unusable(source)("its certificates are damaged; copy it again".to_owned()));
             }
+            authorities.add_parsable_certificates(listed.iter().filter(|it| is_authority(it)).cloned());
         } else {
-            roots.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
+            authorities.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
         }
-        Ok(Self { roots: Arc::new(roots), listed, algorithms: provider().signature_verification_algorithms })
+        Ok(Self {
+            roots: Arc::new(roots),
+            authorities: Arc::new(authorities),
+            listed,
+            algorithms: provider().signature_verification_algorithms,
+        })
     }
 
     fn lists(&self, certificate: &[u8]) -> bool {
@@ -115,7 +124,7 @@ impl ServerCertVerifier for ServerVerifier {
         if self.verification != Verification::None {
             let chain = verify_server_cert_signed_by_trust_anchor(
                 &parsed,
-                &trust.roots,
+                if trust.lists(certificate) { &trust.roots } else { &trust.authorities },
                 intermediates,
                 now,
                 trust.algorithms.all,
@@ -141,7 +150,9 @@ impl ServerCertVerifier for ServerVerifier {
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
     trust: TrustStore,
-    chains: Arc<dyn ClientCertVerifier>,
+    listed: Arc<dyn ClientCertVerifier>,
+    /// `None` if the trust store has no authority.
+    issued: Option<Arc<dyn ClientCertVerifier>>,
     is_mandatory: bool,
 }
 
@@ -150,9 +161,10 @@ impl ClientVerifier {
         // With the system's roots, any customer of a public authority could log in.
         let missing = "client certificates cannot be verified without a trust store: set ssl.truststore.location";
         let trust = TrustStore::load(Some(settings.trust.as_ref().ok_or(missing)?), settings)?;
-        let chains = WebPkiClientVerifier::builder_with_provider(Arc::clone(&trust.roots), provider()).build();
-        let chains = chains.map_err(|error| error.to_string())?;
-        Ok(Self { trust, chains, is_mandatory: settings.client_auth == ClientAuth::Required })
+        let build = |roots| WebPkiClientVerifier::builder_with_provider(roots, provider()).build();
+        let listed = build(Arc::clone(&trust.roots)).map_err(|error| error.to_string())?;
+        let issued = build(Arc::clone(&trust.authorities)).ok();
+        Ok(Self { trust, listed, issued, is_mandatory: settings.client_auth == ClientAuth::Required })
     }
 }
 
@@ -162,7 +174,7 @@ impl ClientCertVerifier for ClientVerifier {
     }
 
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
-        self.chains.root_hint_subjects()
+        self.listed.root_hint_subjects()
     }
 
     fn verify_client_cert(
@@ -171,7 +183,11 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        let chain = self.chains.verify_client_cert(certificate, intermediates, now).map(drop);
+        let verifier = if self.trust.lists(certificate) { Some(&self.listed) } else { self.issued.as_ref() };
+        let chain = verifier
+            .ok_or(CertificateError::UnknownIssuer)?
+            .verify_client_cert(certificate, intermediates, now)
+            .map(drop);
         self.trust.allow_listed(certificate, chain).map(|()| ClientCertVerified::assertion())
     }
 

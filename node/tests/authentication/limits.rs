@@ -69,3 +69,14 @@ fn connection_limits_span_all_listeners() {
         node.expect_log("rejected a client connection: the limit of 2 connections");
     }
 }
+
+#[test]
+fn limit_of_one_listener_leaves_the_others_open() {
+    let scratch = Scratch::new();
+    let node = Node::start(&scratch, "listener.name.sasl.plaintext.max.connections=1");
+    let mut clients = ["SASL_PLAINTEXT", "SASL_PLAINTEXT", "PLAINTEXT"].map(|listener| node.connect(listener));
+    assert_eq!(clients.each_mut().map(|it| it.call(3, api_versions()).is_some()), [true, false, true]);
+    drop(clients);
+    eventually(|| node.connect("SASL_PLAINTEXT").call(3, api_versions()).is_some());
+    assert!(!node.stop().contains("will be ignored"));
+}

@@ -72,6 +72,7 @@ fn token_needs_an_asymmetric_signature_and_all_required_claims() {
         (token(1, "a", json!({"exp": null})), r#"no valid \"exp"#),
         (token(1, "a", json!({"iss": null})), r#"no valid \"iss"#),
         (token(1, "a", json!({"aud": null})), r#"no valid \"aud"#),
+        (token(1, "a", json!({"sub": "admin"})), "must log in with its password"),
         (token(1, "a", json!({"sub": ""})), "claim with a user name"),
     ] {
         assert_eq!(log_in(&node, &token), Err(AUTHENTICATION_FAILED), "{reason}");

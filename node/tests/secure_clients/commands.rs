@@ -20,7 +20,7 @@ fn administrator_manages_users_acls_and_quotas() {
     node.fails("admin", "user create alice --password-file -", "already exists");
     node.ok("alice", "produce a-1", "one\n");
     assert_eq!(node.ok("alice", "consume a-1 --group a-1 --from-beginning --exit-at-end", ""), "one\n");
-    node.fails("alice", "produce other", "topic other");
+    node.fails("alice", "produce other", "access topic other: not authorized (TOPIC_AUTHORIZATION_FAILED)");
     node.fails("alice", "consume a-1 --group other", "group other");
     node.fails("alice", "produce a-1 --transactional-id other", "transactional id other");
     node.fails("alice", "user list", "the cluster: not authorized");
@@ -123,4 +123,21 @@ fn throttled_producer_outlasts_its_timeout_and_its_sessions() {
     let lines: String = (0..400).map(|number| format!("{number:0999}\n")).collect();
     node.ok("alice", "produce t --timeout 4", &lines);
     assert!(node.ok("admin", "consume t --from-beginning --exit-at-end", "") == lines);
+}
+
+#[test]
+fn certificate_has_the_name_of_the_bootstrap_user_only_if_super_users_lists_it() {
+    for listed in ["other", "admin"] {
+        let settings = format!("ssl.principal.mapping.rules=RULE:^CN=app$/admin/,DEFAULT\nsuper.users=User:{listed}");
+        let mut node = Node::new().start(&settings, "");
+        let tls = "security.protocol=SSL\nssl.truststore.location=ca.crt\nssl.keystore.location=app.pem";
+        node.write("app", &format!("bootstrap.servers={}\n{tls}", node.ssl));
+        if listed == "admin" {
+            node.ok("app", "user list", "");
+        } else {
+            node.spawn("user list --command-config app");
+            let is_refused = || node.read("log").contains("must log in with its password");
+            crate::released::process::eventually(|| is_refused().then_some(()).ok_or_else(|| node.read("log")));
+        }
+    }
 }

@@ -37,6 +37,7 @@ fn embedded_worker_has_only_the_rights_of_its_logins_and_connectors_override_onl
         ("ssl.keystore.location=broker.pem", "is not allowed"),
         ("sasl.oauthbearer.token.endpoint.url=file:admin.password", "is not allowed"),
         ("security.protocol=SASL_PLAINTEXT", "does not fit"),
+        ("sasl.jaas.config=", "is empty"),
         ("sasl.mechanism=PLAIN", "needs the connector's own login"),
     ] {
         let refusal = apply(&format!("{SOURCE}producer.override.{setting}")).expect_err(setting);

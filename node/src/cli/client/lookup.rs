@@ -75,7 +75,10 @@ async fn describe_topic(driver: &mut Driver, name: &str) -> Result<(Topic, Offli
         let message = match (topic, error) {
             (Some(topic), ErrorCode::None) => return Ok((topic, offline)),
             (_, ErrorCode::UnknownTopicOrPartition) => "no such topic".to_owned(),
-            (_, ErrorCode::TopicAuthorizationFailed) => format!("not authorized ({})", error.name()),
+            (_, ErrorCode::TopicAuthorizationFailed) => {
+                let message = format!("not authorized ({})", error.name());
+                return Err(operation_error(&format!("access topic {name}"), &Failure::Definite { error, message }));
+            }
             _ => format!("the broker returned {}", error.name()),
         };
         return Err(failed(Failure::Definite { error, message }));

@@ -1,0 +1,24 @@
+//! The salts that unknown users get.
+
+use tidelog_core::kafka::ResponseBody;
+use tidelog_core::kafka::messages::SaslAuthenticateRequest;
+use tidelog_core::security::Secret;
+
+use super::fixture::{Node, handshake, scram};
+use crate::common::Scratch;
+
+#[test]
+fn salt_depends_on_the_key_file_and_not_on_the_cluster() {
+    let [first, same, other] = ["a", "a", "b"].map(|key| {
+        let scratch = Scratch::new();
+        std::fs::write(scratch.join("key"), key.repeat(32)).unwrap();
+        let node = Node::start(&scratch, "tidelog.scram.decoy.key.file=key");
+        let mut client = node.connect("SASL_PLAINTEXT");
+        client.call(1, handshake(&scram("unknown", "")));
+        let mut request = SaslAuthenticateRequest::default();
+        request.auth_bytes = Secret::new("n,,n=unknown,r=nonce");
+        let Some(ResponseBody::SaslAuthenticate(response)) = client.call(2, request) else { panic!("no response") };
+        response.auth_bytes.expose().split(|byte| *byte == b',').nth(1).unwrap().to_vec()
+    });
+    assert!(first == same && first != other);
+}
