@@ -75,7 +75,7 @@ fn lock(pending: &Mutex<PendingLogins>) -> MutexGuard<'_, PendingLogins> {
     pending.lock().expect("the lock is not poisoned")
 }
 
-#[cfg(test)]
+#[cfg(all(test, not(madsim)))]
 mod tests {
     use std::future::{pending, ready};
 
