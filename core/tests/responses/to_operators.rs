@@ -214,7 +214,7 @@ fn every_broker_reports_the_quorum_leader_and_the_log_end_of_each_voter() {
 
 /// Which is which does not depend on the broker that is asked.
 #[test]
-fn a_member_may_be_admitted_again_and_a_broker_without_a_number_not_at_all() {
+fn member_can_be_admitted_again_and_a_negative_id_is_rejected() {
     let mut client = Client::new(3, 1, |_| {});
     client.turn_to_controller();
     client.node = client.other();
@@ -225,7 +225,7 @@ fn a_member_may_be_admitted_again_and_a_broker_without_a_number_not_at_all() {
         ..Default::default()
     };
     assert_eq!(told!(AddRaftVoter, client.ask(0, member)).error_code, 0);
-    let response = told!(AddRaftVoter, client.ask(0, AddRaftVoterRequest { voter_id: 0, ..Default::default() }));
+    let response = told!(AddRaftVoter, client.ask(0, AddRaftVoterRequest { voter_id: -1, ..Default::default() }));
     assert_eq!(error(response.error_code), ErrorCode::InvalidRequest);
 }
 
