@@ -397,7 +397,7 @@ impl Ended {
                      cluster admit` to replicate the data from the others; in a smaller cluster, restore a backup"
             )),
             Self::Halted(Halt::Foreign(why)) => Some(format!(
-                "the data directory does not match this node's settings (check --data-dir and --cluster): {why}"
+                "the data directory does not match this node's settings (such as --data-dir or --cluster): {why}"
             )),
             Self::Halted(Halt::Newer(why)) => {
                 Some(format!("{why}: run that version or a newer one on this data directory; the data is intact"))

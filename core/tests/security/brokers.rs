@@ -24,11 +24,11 @@ fn restarted_broker_serves_no_client_until_it_has_the_current_acls() {
 }
 
 #[test]
-fn broker_without_the_authorizer_refuses_clients_unless_overridden() {
+fn broker_without_the_authorizer_halts_unless_overridden() {
     let mut cluster = secured(1, |_| {});
     cluster.options.security.authorizer = false;
     assert!(!accepts_clients_after_restart(&mut cluster));
-    assert!(cluster.notes.iter().any(|(_, note)| note.contains("authorizer.class.name")));
+    assert!(format!("{:?}", cluster.homes[&ONE].halted).contains("authorizer.class.name"));
     cluster.options.security.allow_without_authorizer = true;
     assert!(accepts_clients_after_restart(&mut cluster));
     cluster.options.security.allow_without_authorizer = false;

@@ -108,6 +108,11 @@ impl NodeArgs {
         let mut settings = self.config_file.as_deref().map(KafkaSettings::read).transpose()?.unwrap_or_default();
         if self.config_env {
             settings.read_environment(std::env::vars_os())?;
+        } else if let Some(name) = ["KAFKA_AUTHORIZER_CLASS_NAME", "KAFKA_LISTENERS", "KAFKA_NODE_ID"]
+            .into_iter()
+            .find(|name| std::env::var_os(name).is_some())
+        {
+            tracing::warn!("{name} is ignored: pass --config-env to read settings from the environment");
         }
         self.configs.iter().for_each(|(key, value)| settings.set(key, value));
         settings.resolve_references()?;

@@ -46,7 +46,7 @@ pub(super) fn is_security_key(key: &str) -> bool {
     let key = key.to_ascii_lowercase();
     match key.strip_prefix(LISTENER_PREFIX) {
         Some(rest) => parts.iter().chain(&["connections.max.reauth"]).any(|part| rest.contains(&format!(".{part}"))),
-        None => parts.iter().any(|part| key.starts_with(part)),
+        None => parts.iter().any(|part| key.starts_with(part)) || nearest(&key, &["authorizer.class.name"]).is_some(),
     }
 }
 
@@ -167,6 +167,11 @@ mod tests {
 
     fn is_refused(key: &str, rest: &str) -> bool {
         KafkaSettings::parse(&format!("{key}={rest}")).check_security_keys().is_err_and(|error| error.contains(key))
+    }
+
+    #[test]
+    fn misspelt_authorizer_is_refused() {
+        assert!(is_refused("authoriser.class.name", "a.Class") && is_refused("authorizer_class_name", "a.Class"));
     }
 
     #[test]

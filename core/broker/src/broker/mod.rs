@@ -154,7 +154,6 @@ pub struct Broker {
     buckets: Buckets,
     /// The credentials that the host has.
     credentials: Arc<ScramCredentials>,
-    warned_of_authorizer: bool,
     disk_space: Option<DiskSpace>,
     /// Segment reads in flight, each with the request that waits for it.
     reads: BTreeMap<(RaftGroupId, ReadId), Waiter>,
@@ -211,7 +210,6 @@ impl Broker {
             traffic: TrafficCounters::default(),
             buckets: Buckets::default(),
             credentials: Arc::default(),
-            warned_of_authorizer: false,
             disk_space: None,
             reads: BTreeMap::new(),
             jobs: BTreeMap::new(),
@@ -435,7 +433,7 @@ impl Broker {
         let named = |image: &Image| image.brokers().contains_key(&self.config.node);
         matches!(self.phase, Phase::Running)
             && self.replicas.image().is_some_and(named)
-            && self.security_waits_for().is_none()
+            && !self.awaits_security_state()
     }
 
     #[doc(hidden)]

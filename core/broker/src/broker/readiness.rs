@@ -20,9 +20,6 @@ impl Broker {
         if self.replicas.image().is_none() {
             return "the controller".into();
         }
-        if let Some(reason) = self.security_waits_for() {
-            return reason.into();
-        }
         if !self.registered() || self.unregistered_listeners().is_some() {
             return "this broker's registration".into();
         }

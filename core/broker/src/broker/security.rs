@@ -5,23 +5,19 @@ use std::sync::Arc;
 use super::Broker;
 use crate::controller::command::{Command, RegisterListeners};
 use crate::effect::{Effect, Effects};
-use crate::event::Event;
+use crate::halt::Halt;
 use crate::id::ConnId;
 use crate::level::FeatureLevel;
 use crate::mutants::Mutant;
 use crate::security::state::BrokerListeners;
 use crate::security::{Identity, Login};
 
-/// Follows "waiting for".
-const AUTHORIZER_MISSING: &str = "a restart with authorizer.class.name, because this cluster enforces ACLs. To serve \
-    clients without ACLs, set tidelog.allow.without.authorizer=true";
+const AUTHORIZER_MISSING: &str = "this cluster enforces ACLs, but authorizer.class.name is not set. Set it, or turn \
+    ACLs off with tidelog.allow.without.authorizer=true";
 
 impl Broker {
-    /// Returns what the broker must wait for before it can serve clients safely.
-    pub(super) fn security_waits_for(&self) -> Option<&'static str> {
-        if self.lacks_authorizer() {
-            return Some(AUTHORIZER_MISSING);
-        }
+    /// Whether the broker must not serve clients yet, because its security state may be outdated.
+    pub(super) fn awaits_security_state(&self) -> bool {
         // The image on disk may hold users and ACLs that were deleted long ago (KAFKA-13649). One that includes this
         // incarnation's registration has every change that was made before the start.
         let settings = &self.options.security;
@@ -30,9 +26,9 @@ impl Broker {
         if self.config.mutants.planted(Mutant::StaleAclsServed)
             && self.replicas.image().is_some_and(|image| image.brokers().contains_key(&self.config.node))
         {
-            return None;
+            return false;
         }
-        (is_secured && !self.registered()).then_some("this broker's registration")
+        is_secured && !self.registered()
     }
 
     fn lacks_authorizer(&self) -> bool {
@@ -68,10 +64,11 @@ impl Broker {
         self.close_if_user_is_deleted(conn, out);
     }
 
-    /// Passes changed credentials to the host, and disconnects the clients that may no longer be served.
+    /// Passes changed credentials to the host, and disconnects the clients that may no longer be served. May halt.
     pub(super) fn follow_security_state(&mut self, out: &mut Effects) {
-        if self.lacks_authorizer() && self.registered() && !std::mem::replace(&mut self.warned_of_authorizer, true) {
-            out.event(Event::Note(format!("this broker refuses clients and is waiting for {AUTHORIZER_MISSING}")));
+        // A broker that stayed up without serving clients would still lead partitions.
+        if self.lacks_authorizer() && self.registered() {
+            return self.halt(Halt::Foreign(AUTHORIZER_MISSING.to_owned()), out);
         }
         let Some(credentials) = self.replicas.image().map(|image| &image.security().credentials) else { return };
         if Arc::ptr_eq(credentials, &self.credentials) {

@@ -30,12 +30,9 @@ impl Broker {
         if !self.connections.enqueue(conn, id, u64::from(bytes), out) {
             return;
         }
-        if !matches!(self.phase, Phase::Running) {
+        if !matches!(self.phase, Phase::Running) || self.awaits_security_state() {
             self.connections.reply(conn, id, Reply::Close("the broker is starting".into()), out);
             return;
-        }
-        if let Some(reason) = self.security_waits_for() {
-            return self.connections.reply(conn, id, Reply::Close(format!("the broker is waiting for {reason}")), out);
         }
         // While the disk lags, stop reading from a connection that produces. The request already received is still
         // served.

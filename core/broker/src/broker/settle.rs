@@ -137,7 +137,7 @@ impl Broker {
                 self.with_requests(out, Requests::metadata_changed);
                 self.follow_security_state(out);
             }
-            if !self.replicas.is_dirty() && !self.cluster.commands.has_unsent {
+            if matches!(self.phase, Phase::Halted) || (!self.replicas.is_dirty() && !self.cluster.commands.has_unsent) {
                 return;
             }
         }

@@ -85,6 +85,10 @@ pub(super) async fn run(
             Some(Ok(_)) | None => unreachable!("unexpected outcome of DescribeTopicConfigs"),
             // Describe the topic without configs if the broker does not support DescribeConfigs.
             Some(Err(Failure::Definite { error: ErrorCode::UnsupportedVersion, .. })) => Default::default(),
+            Some(Err(Failure::Definite { error: ErrorCode::TopicAuthorizationFailed, .. })) => {
+                tracing::warn!(topic = topic.name, "not showing the configs, which need the operation DescribeConfigs");
+                Default::default()
+            }
             // The topic was deleted after it was listed.
             Some(Err(Failure::Definite { error: ErrorCode::UnknownTopicOrPartition, .. })) if name.is_none() => {
                 continue;
