@@ -1,26 +1,17 @@
 //! Prepares what the client listeners of a node need: users, login threads, the audit log and sockets.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use tidelog_core::security::Endpoint;
 
-use crate::advertise::Advertise;
 use crate::audit::AuditFile;
 use crate::error::StartError;
 use crate::host::Reserved;
-use crate::listeners::{ListenerOptions, NetworkOptions};
+use crate::listeners::{BoundListener, ListenerOptions, NetworkOptions};
 use crate::metrics::ClientCounters;
 use crate::net::{ClientSocket, ListenerSecurity, Logins};
 use crate::options::{Options, resolve};
 use crate::sasl::UserTable;
-
-/// A client listener of a running node.
-pub(crate) struct BoundListener {
-    pub(crate) options: ListenerOptions,
-    pub(crate) address: SocketAddr,
-    pub(crate) advertised: Advertise,
-}
 
 /// The default has no security settings.
 #[derive(Default)]

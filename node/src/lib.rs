@@ -48,8 +48,7 @@
 //! | [`cli`] | The command line. |
 //!
 //! With `--cfg madsim`, nodes run on simulated machines. The `simulated` module then replaces `server` and the
-//! operating system interface, and `cli`, `connect`, `kafka_settings`, TLS and the web console are left out. All other
-//! code is the same.
+//! operating system interface, and `cli`, `connect`, TLS and the web console are left out. All other code is the same.
 
 pub mod advertise;
 pub mod client;
@@ -58,7 +57,7 @@ pub mod data_dir;
 pub mod disk;
 pub mod driver;
 pub mod error;
-#[cfg(not(madsim))]
+#[cfg_attr(madsim, allow(dead_code, unused_imports, reason = "simulated nodes read no settings"))]
 pub mod kafka_settings;
 pub mod limits;
 pub mod options;
@@ -70,6 +69,8 @@ mod admin;
 mod audit;
 mod clock;
 mod compat;
+#[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes read no settings"))]
+mod config_providers;
 #[cfg(not(madsim))]
 mod fd_budget;
 mod http_guard;
@@ -97,8 +98,6 @@ pub mod cli;
 mod cluster_status;
 #[cfg(not(madsim))]
 mod compute;
-#[cfg(not(madsim))]
-mod config_providers;
 #[cfg(not(madsim))]
 pub mod connect;
 #[cfg(not(madsim))]

@@ -1,5 +1,7 @@
 //! The listeners of a node and their security settings.
 
+use std::net::SocketAddr;
+
 use crate::advertise::Advertise;
 use crate::sasl::settings::{AccessSettings, SaslSettings};
 use crate::tls::{PeerTls, ServerTls};
@@ -38,4 +40,11 @@ pub(crate) struct ListenerOptions {
     pub(crate) reserved_principal: Option<String>,
     /// This applies in addition to the limit for all listeners.
     pub(crate) max_connections: Option<u32>,
+}
+
+/// A client listener of a running node.
+pub(crate) struct BoundListener {
+    pub(crate) options: ListenerOptions,
+    pub(crate) address: SocketAddr,
+    pub(crate) advertised: Advertise,
 }

@@ -4,8 +4,8 @@ use std::net::{Ipv4Addr, SocketAddr};
 
 use tidelog_core::sasl::Mechanism;
 
-use crate::access::BoundListener;
 use crate::client::Protocol;
+use crate::listeners::BoundListener;
 
 /// Returns the address under which this machine reaches a listener, which may be bound to a wildcard address.
 pub(crate) fn reachable(address: SocketAddr) -> SocketAddr {

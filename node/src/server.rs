@@ -23,7 +23,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tracing::info;
 
-use crate::access::{BoundListener, ClientAccess, endpoints};
+use crate::access::{ClientAccess, endpoints};
 use crate::advertise::Advertise;
 use crate::audit::AuditFile;
 use crate::compute::Compute;
@@ -38,7 +38,7 @@ use crate::host::{Disk, TcpListener};
 use crate::inbox::{Inbox, Message};
 use crate::kafka_settings::describe_node;
 use crate::limits::{DRAIN_TIMEOUT, FRAMES_BYTES_MAX, INBOX_BYTES_MAX, PEER_INBOX_BYTES_MAX};
-use crate::listeners::NetworkOptions;
+use crate::listeners::{BoundListener, NetworkOptions};
 use crate::metrics::Counters;
 use crate::metrics::worker::WorkerScraper;
 use crate::net::Port;

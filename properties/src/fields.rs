@@ -279,7 +279,7 @@ impl Fields {
     }
 }
 
-/// What is wrong with a response.
+/// A field of a response that has an unexpected value.
 #[derive(PartialEq, Eq, Debug)]
 struct WrongField {
     expected: String,

@@ -30,6 +30,7 @@ mod planted_bugs;
 mod released;
 mod reports;
 mod saved_runs;
+mod security;
 mod shapes;
 mod unread_output;
 mod verdicts;

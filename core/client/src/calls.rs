@@ -224,7 +224,9 @@ impl Calls {
         };
         // Only voters know which brokers wait for admission. A broker that knew no controller may have named an observer.
         if let AdminReply::Done(Outcome::Quorum { members, .. }) = &reply
-            && members.iter().any(|member| !member.voter && member.end.is_some() && Some(member.node) == metadata.controller())
+            && members
+                .iter()
+                .any(|member| !member.voter && member.end.is_some() && Some(member.node) == metadata.controller())
         {
             metadata.mark_stale();
         }

@@ -14,13 +14,12 @@ use super::console::{ConsoleArgs, DEFAULT_PORT};
 use super::error::CommandError;
 use super::log;
 use super::topic::key_value;
-use crate::access::BoundListener;
 use crate::advertise::Advertise;
 use crate::cluster::Cluster;
 use crate::connect::{EmbeddedWorker, Plan, RestApi};
 use crate::error::StartError;
 use crate::kafka_settings::{self, KafkaSettings, ParsedSettings};
-use crate::listeners::NetworkOptions;
+use crate::listeners::{BoundListener, NetworkOptions};
 use crate::options::Options;
 use crate::server::{self, NetworkStartError, Server};
 

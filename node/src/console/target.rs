@@ -6,8 +6,8 @@
 use tidelog_core::sasl::Mechanism;
 use tidelog_core::security::ScramMechanism;
 
-use crate::access::BoundListener;
 use crate::client::{ClientProperties, Security};
+use crate::listeners::BoundListener;
 use crate::tls::{ClientTls, ServerTls};
 
 /// A user may have a credential for only one of these, so a login tries them in this order.

@@ -10,7 +10,7 @@ use tidelog_core::controller::describe::StartupSetting;
 use tracing::level_filters::LevelFilter;
 
 use super::security_table::{PASSWORD, SECURITY_SETTINGS};
-use crate::access::BoundListener;
+use crate::listeners::BoundListener;
 use crate::options::Options;
 
 /// The names of Kafka's broker settings, in sections by type.

@@ -14,7 +14,9 @@ mod scrape;
 mod table;
 pub(crate) mod worker;
 
-pub(crate) use counters::{ClientCounters, Counters, Elections, SyncDurations};
+#[cfg(not(madsim))]
+pub(crate) use counters::SyncDurations;
+pub(crate) use counters::{ClientCounters, Counters, Elections};
 pub(crate) use peers::{Direction, PeerConnections};
 pub(crate) use scrape::Scraper;
 #[cfg(all(test, not(madsim)))]

@@ -10,6 +10,14 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 pub(crate) enum ServerTls {}
 
 impl ServerTls {
+    pub(crate) fn load(_: &str, settings: &super::settings::TlsSettings) -> Result<Self, String> {
+        ClientTls::load(settings).map(|never| match never {})
+    }
+
+    pub(crate) fn test_handshake(&self, _: &ClientTls, _: &str) -> Result<Option<String>, HandshakeError> {
+        match *self {}
+    }
+
     pub(crate) fn listener(&self) -> &str {
         match *self {}
     }

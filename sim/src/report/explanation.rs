@@ -49,7 +49,7 @@ impl Explanation {
         points.dedup();
         samples.extend(points.into_iter().skip(1).map(&mut sample));
         let gain = |[before, after]: &[Sample; 2]| after.failures.saturating_sub(before.failures);
-        // A rise of less than a fifth cannot be told from sampling noise.
+        // A rise of less than a fifth may be sampling noise.
         let is_clear = |pair: &[Sample; 2]| 5 * gain(pair) >= runs;
         let largest = samples.windows(2).map(|pair| [pair[0], pair[1]]).max_by_key(gain);
         let mut rise = largest.filter(|pair| is_clear(pair) || (gain(pair) > 0 && 2 * samples[0].failures < runs));

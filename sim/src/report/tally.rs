@@ -15,7 +15,8 @@ const FAULTS: &str = "bad_piece bad_read bit_rot blackout broker_lost client_kil
 const SITUATIONS: &str = "command_of_former_disk disk_drilled exam_cut_short exam_passed formats_garbled lists_differ \
     messages_forged older_version_refused compacted_past_retention empty_value_kept offsets_expired records_expired \
     tombstone_removed unsubscribed_offsets_expired producer_fenced transaction_aborted transaction_committed \
-    unknown_commit_read rest_outcome_unknown rest_read_stale worker_failover_timed";
+    unknown_commit_read rest_outcome_unknown rest_read_stale worker_failover_timed logged_in login_failed \
+    reauthenticated request_allowed request_denied";
 
 /// The counters of one run.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]

@@ -172,7 +172,7 @@ fn authorized_operations_are_included_on_request() {
     assert_eq!(operations(&request), (i32::MIN, vec![i32::MIN, i32::MIN]));
     request.include_topic_authorized_operations = true;
     request.include_cluster_authorized_operations = true;
-    assert_eq!(operations(&request), (8096, vec![3576, i32::MIN]));
+    assert_eq!(operations(&request), (8096, vec![3576, 3576]));
 }
 
 #[test]

@@ -1,0 +1,28 @@
+//! Runs with SASL, ACLs and quotas.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use tidelog_sim::{Line, Options, Plan, SECOND, Shape, Verdict, World};
+
+#[test]
+fn traces_and_recordings_hold_no_password_or_token() {
+    let mut scenario = Shape::new(Some(1), &["security".to_owned()]).unwrap().draw(1);
+    scenario.chaos = 15 * SECOND;
+    let (plan, trace) = (Plan::draw(&scenario), Rc::new(RefCell::new(String::new())));
+    let lines = Rc::clone(&trace);
+    let sink = Box::new(move |line: Line| lines.borrow_mut().push_str(&line.text));
+    let mut world = World::new(scenario, plan, Options { trace: Some(sink), ..Options::default() });
+    world.start_recording(None);
+    world.run();
+    let outcome = world.outcome();
+    assert_eq!(outcome.verdict, Verdict::Pass, "{:?}", outcome.findings);
+    for situation in ["logged_in", "login_failed", "reauthenticated", "request_allowed", "request_denied"] {
+        assert!(world.tally().marks.contains_key(situation), "{situation}");
+    }
+    let as_numbers = format!("{:?}", b"marked-secret");
+    for text in [trace.take(), format!("{:?}", world.into_recording(outcome))] {
+        assert!(text.contains("User:guest"));
+        assert!(!text.contains("marked-secret") && !text.contains(as_numbers.trim_matches(['[', ']'])));
+    }
+}
