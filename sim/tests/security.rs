@@ -1,5 +1,7 @@
 //! Runs with SASL, ACLs and quotas.
 
+#![expect(clippy::disallowed_types, reason = "the test reads what the trace sink has collected")]
+
 use std::cell::RefCell;
 use std::rc::Rc;
 
