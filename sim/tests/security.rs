@@ -24,7 +24,7 @@ fn traces_and_recordings_hold_no_password_or_token() {
     }
     let as_numbers = format!("{:?}", b"marked-secret");
     for text in [trace.take(), format!("{:?}", world.into_recording(outcome))] {
-        assert!(text.contains("User:guest"));
+        assert!(text.contains("SaslAuthenticate"));
         assert!(!text.contains("marked-secret") && !text.contains(as_numbers.trim_matches(['[', ']'])));
     }
 }
