@@ -13,7 +13,7 @@ use crate::messages::{ServerFirst, escape, server_signature};
 /// The most bytes of a server's error text that a [`ClientError`] keeps.
 const REJECTION_BYTES_MAX: usize = 512;
 
-/// What a client logs in with.
+/// The credentials of a client.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Credentials {

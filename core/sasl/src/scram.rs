@@ -7,7 +7,7 @@ use crate::keys::{hash, sign, xor};
 use crate::messages::{ClientFinal, ClientFirst};
 use crate::step::WRONG_PASSWORD;
 
-/// What the server keeps between the client's two messages.
+/// The server's state between the client's two messages.
 #[derive(Clone, Debug)]
 pub(crate) struct Challenge {
     pub(crate) mechanism: ScramMechanism,

@@ -1,4 +1,4 @@
-//! What a [`ServerSession`](crate::ServerSession) and its host pass to each other.
+//! The values that a [`ServerSession`](crate::ServerSession) and its host pass to each other.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use crate::mechanism::Mechanism;
 
 pub(crate) const WRONG_PASSWORD: &str = "unknown user or wrong password";
 
-/// What the host must do with a frame.
+/// The host's next action for a frame.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Step {

@@ -214,7 +214,7 @@ impl Plan {
     }
 }
 
-/// What a client in this process needs to call a worker's REST API.
+/// The settings that a client in this process needs to call a worker's REST API.
 pub(crate) struct RestApi {
     pub(crate) address: SocketAddr,
     pub(crate) tls: Option<ServerTls>,

@@ -21,7 +21,7 @@ use crate::limits::DRAIN_TIMEOUT;
 use crate::link::{Link, Outgoing};
 use crate::metrics::ClientCounters;
 
-/// What the connections of all listeners share.
+/// The state shared by the connections of all listeners.
 pub(super) struct Shared {
     pub(super) inbox: Inbox,
     pub(super) memory: RequestMemory,

@@ -22,7 +22,7 @@ use crate::tls::ServerTls;
 /// The memory budget for large frames of clients that have not logged in. It always fits the largest frame twice.
 const LOGIN_BYTES_MAX: u32 = 32 * 1024 * 1024;
 
-/// What the logins on all listeners share.
+/// The state shared by the logins on all listeners.
 pub(crate) struct Logins {
     pub(super) users: Arc<UserTable>,
     pub(super) limits: ConnectionLimits,

@@ -67,7 +67,7 @@ pub(crate) enum ClientAuth {
     Required,
 }
 
-/// What a client checks about a server's certificate.
+/// The checks that a client applies to a server's certificate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) enum Verification {
     #[default]

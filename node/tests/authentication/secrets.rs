@@ -1,4 +1,4 @@
-//! What the audit log, the node's log and recordings contain.
+//! The contents of the audit log, the node's log and recordings.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -53,7 +53,7 @@ struct Pending {
     is_first: bool,
 }
 
-/// What the oracle knows of a broker's current process.
+/// The oracle's state for a broker's current process.
 #[derive(Default)]
 struct BrokerState {
     /// The last change that any broker had applied when this one started.

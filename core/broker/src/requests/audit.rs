@@ -16,7 +16,7 @@ pub(super) type Resource<'a> = (ResourceType, &'a str);
 
 pub(super) const CLUSTER: Resource<'static> = (ResourceType::Cluster, CLUSTER_RESOURCE);
 
-/// What a request is to change, by the name of the resource.
+/// A description of each requested change, by resource name.
 pub(super) type Details = BTreeMap<String, String>;
 
 /// The resource whose ACLs protect a resource of the config APIs.

@@ -96,7 +96,7 @@ pub struct AuditRecord {
     pub resource_type: ResourceType,
     /// The name of the resource. A client chooses it, so it can contain any character.
     pub resource: String,
-    /// What was to change, such as the text of an ACL. May be empty.
+    /// The requested change, such as the text of an ACL. May be empty.
     pub detail: String,
     /// Whether the authorizer denied the operation.
     pub denied: bool,

@@ -1,4 +1,4 @@
-//! What a server stores to verify SCRAM logins (RFC 5802, KIP-554).
+//! The credentials that a server stores to verify SCRAM logins (RFC 5802, KIP-554).
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
