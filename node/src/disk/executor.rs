@@ -17,7 +17,7 @@ use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRan
 use tidelog_core::id::{FileId, FileKind};
 
 use super::Cold;
-use super::direct::{CHUNK_BYTES, DirectBuffer, is_aligned};
+use super::direct::{DirectBuffer, is_aligned};
 use super::files::{Files, file_error, io_error, refuses_direct};
 use super::reads::{read, read_ranges};
 
@@ -206,10 +206,13 @@ impl Executor {
                 self.files.counts().bulk_written(length);
             }
             // A bulk file is written through the page cache if consumers may read it soon.
-            if (cold || !file.is_bulk()) && is_aligned(at, length) {
-                match self.write_direct(file, at, slices, length) {
-                    Ok(Some(pending)) => return Ok(pending),
-                    Ok(None) => {}
+            if (cold || !file.is_bulk())
+                && is_aligned(at, length)
+                && let Some(open) = self.files.get_direct(file)?
+            {
+                self.files.counts().sync();
+                match self.direct.write(&open, at, slices) {
+                    Ok(()) => return Ok(PendingSync::default()),
                     Err(error) if refuses_direct(&error) => self.files.refuse_direct(),
                     Err(error) => return Err(error),
                 }
@@ -219,18 +222,6 @@ impl Executor {
         write_gathered(&open, at, slices)?;
         let files = if durable { vec![file] } else { Vec::new() };
         Ok(PendingSync { files, directory: false })
-    }
-
-    /// Writes a journal block past the page cache. Returns `None` if the file system does not support that.
-    fn write_direct(&mut self, file: FileId, at: u64, slices: &[Bytes], len: u64) -> io::Result<Option<PendingSync>> {
-        if len >= 2 * CHUNK_BYTES as u64 {
-            let Some(open) = self.files.get_direct_unsynced(file)? else { return Ok(None) };
-            self.direct.write_overlapped(&open, at, slices)?;
-            return Ok(Some(PendingSync { files: vec![file], directory: false }));
-        }
-        let Some(open) = self.files.get_direct(file)? else { return Ok(None) };
-        self.files.counts().sync();
-        self.direct.write(&open, at, slices).map(|()| Some(PendingSync::default()))
     }
 
     fn allocate(&mut self, file: FileId, len: u64) -> io::Result<()> {
