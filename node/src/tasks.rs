@@ -15,7 +15,7 @@ use crate::host::TcpListener;
 use crate::inbox::Inbox;
 use crate::limits::{DRAIN_TIMEOUT, PEER_DRAIN_TIMEOUT};
 use crate::metrics::{Counters, Scraper};
-use crate::net::{ClientSocket, Listener, Port, RequestMemory, Slots};
+use crate::net::{ClientSocket, FramePool, Listener, Port, RequestMemory, Slots};
 use crate::peer::Links;
 use crate::sasl::settings::ConnectionLimits;
 use crate::tls::{PeerTls, ServerTls};
@@ -86,10 +86,12 @@ impl NetworkTasks {
         let slots = Slots::new(bounds.connections, &sockets.client_limits);
         let shutdown = Arc::new(Notify::new());
         let (sender, port) = watch::channel(Port::NotYetOpen);
+        let pool = FramePool::default();
+        tokio::spawn(pool.clone().release_unused());
         let listener = Listener {
             sockets: sockets.clients,
             inbox: inbox.clone(),
-            memory: RequestMemory::new(bounds.frames_bytes, bounds.inbox_bytes),
+            memory: RequestMemory::new(bounds.frames_bytes, bounds.inbox_bytes, pool.clone()),
             slots: Arc::clone(&slots),
             counters: Arc::clone(&counters.clients),
             open_port,
@@ -102,7 +104,7 @@ impl NetworkTasks {
             sockets.peer_tls.as_ref(),
             inbox,
             bounds.peers,
-            bounds.peer_inbox_bytes,
+            (bounds.peer_inbox_bytes, pool),
             &counters,
         );
         let console = Arc::default();

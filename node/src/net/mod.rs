@@ -13,6 +13,7 @@
 mod acceptor;
 mod authenticator;
 mod connection;
+mod frame_pool;
 mod listener;
 mod log_limit;
 mod login;
@@ -31,6 +32,7 @@ mod transport;
 mod writer;
 
 pub(crate) use acceptor::Acceptor;
+pub(crate) use frame_pool::{FramePool, LargeFrame};
 pub(crate) use listener::{ClientSocket, Listener, Port};
 pub(crate) use memory::{RequestMemory, memory_budget, reserve_memory};
 pub(crate) use port_slots::{PortSlot, PortSlots};

@@ -6,7 +6,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Instant;
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use tidelog_core::id::RequestId;
 use tidelog_core::kafka::{FrameReader, FrameTooLarge, Malformed};
 use tidelog_core::limits::REQUEST_BYTES_MAX;
@@ -16,6 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use tokio::time::timeout;
 
 use super::authenticator::Authenticator;
+use super::frame_pool::LargeFrame;
 use super::memory::{RequestMemory, reserve_memory};
 use super::secrets::decode_without_secrets;
 use super::session::Session;
@@ -94,8 +95,12 @@ impl Reader<'_> {
         let mut last = RequestId(0);
         // Memory reserved for the current frame, if it is a large one.
         let mut frame_permit: Option<OwnedSemaphorePermit> = None;
+        // The current frame, if it is in the pool instead of `frames`.
+        let mut large: Option<LargeFrame> = None;
         loop {
-            while let Some(frame) = frames.next_frame().map_err(CloseReason::Frame)? {
+            while let Some(frame) =
+                frames.next_frame().map_err(CloseReason::Frame)?.or_else(|| LargeFrame::take_complete(&mut large))
+            {
                 let arrived = Instant::now();
                 self.gate.open().await;
                 last = RequestId(last.0 + 1);
@@ -122,14 +127,16 @@ impl Reader<'_> {
             let missing = bytes_missing(frames.buffer());
             if missing > FRAME_BYTES_FREE && frame_permit.is_none() {
                 frame_permit = Some(reserve_memory(&self.memory.frames, missing).await);
+                large = self.memory.pool.start_frame(frames.buffer());
             }
-            let buffer = frames.buffer();
-            let spare = buffer.capacity() - buffer.len();
-            if spare < missing.max(READ_BYTES_MIN) {
-                buffer.reserve(missing + READ_BYTES);
-            }
+            let read = async {
+                match &mut large {
+                    Some(frame) => frame.read(self.socket).await,
+                    None => self.socket.read_buf(with_space(frames.buffer(), missing)).await,
+                }
+            };
             let read_timeout = if frame_permit.is_some() { FRAME_STALLED_MAX } else { CONNECTION_IDLE_MAX };
-            match timeout(read_timeout, self.socket.read_buf(buffer)).await {
+            match timeout(read_timeout, read).await {
                 Ok(Ok(0)) => return Err(CloseReason::ClientClosed),
                 Ok(Ok(_)) => {}
                 Ok(Err(error)) => return Err(CloseReason::Failed(error)),
@@ -152,6 +159,14 @@ fn queue_reply(
     let (response, placeholder) = reply.response.zip(reply.placeholder).ok_or(CloseReason::LoggedOut)?;
     let sent = queue.upgrade().and_then(|queue| queue.send(Outgoing::Replace { id, response, close }).ok());
     sent.map(|()| (placeholder, close)).ok_or(CloseReason::DriverStopped)
+}
+
+/// Returns `buffer` with spare capacity for the `missing` bytes of its frame.
+fn with_space(buffer: &mut BytesMut, missing: usize) -> &mut BytesMut {
+    if buffer.capacity() - buffer.len() < missing.max(READ_BYTES_MIN) {
+        buffer.reserve(missing + READ_BYTES);
+    }
+    buffer
 }
 
 /// Returns how many bytes of the first frame in `buffer` are missing, or zero if its length prefix is incomplete. The

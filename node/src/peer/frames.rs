@@ -1,9 +1,13 @@
 //! Splits the byte stream from another broker into frames, one per envelope.
 
+use std::io;
+
 use bytes::{Bytes, BytesMut};
 use tidelog_core::limits::ENVELOPE_BYTES_MAX;
+use tokio::io::{AsyncRead, AsyncReadExt};
 
 use crate::limits::{PEER_FRAME_BYTES_AHEAD, READ_BYTES, READ_BYTES_MIN};
+use crate::net::{FramePool, LargeFrame};
 
 /// The size of a frame's length prefix, in bytes.
 const PREFIX: usize = 4;
@@ -16,13 +20,29 @@ pub(super) struct TooLong(pub(super) u32);
 #[derive(Debug, Default)]
 pub(super) struct Frames {
     buffer: BytesMut,
+    /// The current frame, if it is in the pool instead of `buffer`.
+    large: Option<LargeFrame>,
+    pool: FramePool,
 }
 
 impl Frames {
+    pub(super) fn new(pool: FramePool) -> Self {
+        Self { buffer: BytesMut::new(), large: None, pool }
+    }
+
+    /// Reads more bytes after [`Self::next`] has returned `None`. Returns their number, or 0 if the stream ended.
+    pub(super) async fn read(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
+        self.large = self.large.take().or_else(|| self.pool.start_frame(&mut self.buffer));
+        match &mut self.large {
+            Some(frame) => frame.read(stream).await,
+            None => stream.read_buf(self.space()).await,
+        }
+    }
+
     /// Returns the next complete frame without its length prefix, or `None` if more bytes are needed. Does not copy.
     pub(super) fn next(&mut self) -> Result<Option<Bytes>, TooLong> {
         let Some(prefix) = self.buffer.first_chunk::<PREFIX>() else {
-            return Ok(None);
+            return Ok(LargeFrame::take_complete(&mut self.large));
         };
         let length = u32::from_be_bytes(*prefix);
         if length > ENVELOPE_BYTES_MAX {
@@ -40,7 +60,7 @@ impl Frames {
     ///
     /// The reservation is capped at the bytes already received or [`PEER_FRAME_BYTES_AHEAD`], whichever is larger, so a
     /// bogus length prefix cannot cause a large allocation.
-    pub(super) fn space(&mut self) -> &mut BytesMut {
+    fn space(&mut self) -> &mut BytesMut {
         let buffered = self.buffer.len();
         let frame_bytes =
             self.buffer.first_chunk::<PREFIX>().map_or(0, |prefix| PREFIX + u32::from_be_bytes(*prefix) as usize);

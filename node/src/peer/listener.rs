@@ -30,7 +30,7 @@ use crate::host::{TcpListener, TcpStream, random};
 use crate::inbox::{Inbox, Message};
 use crate::limits::PEER_HANDSHAKE_TIMEOUT;
 use crate::metrics::{Direction, PeerConnections};
-use crate::net::{Acceptor, PortSlot, PortSlots, reserve_memory};
+use crate::net::{Acceptor, FramePool, PortSlot, PortSlots, reserve_memory};
 use crate::tls::{self, PeerTls, Stream};
 
 /// The most distinct faults that get a counter of their own.
@@ -51,6 +51,7 @@ pub(super) struct PeerListener {
     pub(super) inbox: Inbox,
     /// The memory budget for envelopes that are queued for the driver.
     pub(super) budget: Arc<Semaphore>,
+    pub(super) pool: FramePool,
     /// The brokers that may connect. Each `Notify` wakes the outbound link to that broker, so that it reconnects at
     /// once.
     pub(super) known: Arc<BTreeMap<NodeId, Arc<Notify>>>,
@@ -250,7 +251,7 @@ impl PeerListener {
 
     /// Reads envelopes until the connection closes. Returns the reason for a normal close, or the fault.
     async fn read(&self, stream: &mut Inbound, from: NodeId) -> Result<String, Fault> {
-        let mut frames = Frames::default();
+        let mut frames = Frames::new(self.pool.clone());
         let mut is_first = true;
         loop {
             while let Some(frame) = frames.next().map_err(Fault::Frame)? {
@@ -266,7 +267,7 @@ impl PeerListener {
                     return Ok("the node is shutting down".to_owned());
                 }
             }
-            match stream.read_buf(frames.space()).await {
+            match frames.read(stream).await {
                 Ok(0) => return Ok("the peer closed the connection".to_owned()),
                 Ok(_) => {}
                 Err(error) => return Ok(error.to_string()),

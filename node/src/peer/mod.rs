@@ -28,7 +28,7 @@ use crate::cluster::Cluster;
 use crate::host::{TcpListener, random};
 use crate::inbox::Inbox;
 use crate::metrics::Counters;
-use crate::net::memory_budget;
+use crate::net::{FramePool, memory_budget};
 use crate::tls::PeerTls;
 use dialer::Dialer;
 use hello::PeerIdentity;
@@ -87,7 +87,7 @@ impl Links {
         tls: Option<&PeerTls>,
         inbox: &Inbox,
         connections_max: usize,
-        inbox_bytes_max: u32,
+        (inbox_bytes_max, pool): (u32, FramePool),
         counters: &Counters,
     ) -> Vec<JoinHandle<()>> {
         let peer_connected: BTreeMap<NodeId, Arc<Notify>> =
@@ -97,6 +97,7 @@ impl Links {
                 own: self.own.node,
                 inbox: inbox.clone(),
                 budget: memory_budget(inbox_bytes_max),
+                pool,
                 known: Arc::new(peer_connected.clone()),
                 shared: Arc::new(Mutex::new(Shared::default())),
                 refused: Arc::clone(&counters.peers_refused),

@@ -1,0 +1,193 @@
+//! Reusable memory for the large frames that clients and other brokers send.
+//!
+//! A produced batch stays in its frame for as long as the log caches it. glibc's allocator would grow the arena of every
+//! network thread to the size of that cache, and page faults would slow down each read. Large frames therefore get memory
+//! mappings, which all connections share and which return to the operating system when they are not used.
+
+use std::collections::VecDeque;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use memmap2::MmapMut;
+use tokio::io::{AsyncRead, AsyncReadExt};
+
+/// The size of a frame's length prefix.
+const PREFIX_BYTES: usize = 4;
+/// The lengths of the frames that the pool handles.
+const FRAME_BYTES: std::ops::RangeInclusive<usize> = 128 * 1024..=16 * 1024 * 1024;
+/// The number of mapping sizes between two powers of two. It limits the unused part of a mapping to an eighth.
+const SIZES_PER_DOUBLING: usize = 8;
+/// The most memory that the pool keeps in free mappings.
+const FREE_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// A mapping that is free for a whole interval is released.
+const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The free mappings, oldest first.
+#[derive(Debug, Default)]
+struct Free {
+    mappings: VecDeque<MmapMut>,
+    bytes: usize,
+    /// How many of the oldest mappings have been free since the interval started.
+    unused: usize,
+}
+
+impl Free {
+    fn remove(&mut self, index: usize) -> Option<MmapMut> {
+        let mapping = self.mappings.remove(index)?;
+        self.bytes -= mapping.len();
+        self.unused -= usize::from(index < self.unused);
+        Some(mapping)
+    }
+
+    fn add(&mut self, mapping: MmapMut) {
+        self.bytes += mapping.len();
+        self.mappings.push_back(mapping);
+        while self.bytes > FREE_BYTES_MAX {
+            self.remove(0);
+        }
+    }
+
+    /// Returns the mappings to release.
+    fn end_interval(&mut self) -> Vec<MmapMut> {
+        let released = (0..self.unused).filter_map(|_| self.remove(0)).collect();
+        self.unused = self.mappings.len();
+        released
+    }
+}
+
+/// A handle to the pool of a node.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct FramePool(Arc<Mutex<Free>>);
+
+impl FramePool {
+    fn free(&self) -> MutexGuard<'_, Free> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// If `received` is the start of a large frame, moves it into pooled memory. Otherwise, or if no memory can be
+    /// mapped, the caller keeps reading into `received`.
+    pub(crate) fn start_frame(&self, received: &mut BytesMut) -> Option<LargeFrame> {
+        let (prefix, start) = received.split_first_chunk::<PREFIX_BYTES>()?;
+        let (len, filled) = (u32::from_be_bytes(*prefix) as usize, start.len());
+        if !FRAME_BYTES.contains(&len) || filled >= len {
+            return None;
+        }
+        let size = len.next_multiple_of((1 << len.ilog2()) / SIZES_PER_DOUBLING);
+        let mut free = self.free();
+        let reused = free.mappings.iter().rposition(|it| it.len() == size).and_then(|index| free.remove(index));
+        drop(free);
+        // A new mapping takes up memory only as the frame arrives.
+        let mut mapping = reused.or_else(|| MmapMut::map_anon(size).ok())?;
+        mapping[..filled].copy_from_slice(start);
+        received.clear();
+        Some(LargeFrame { mapping: Some(mapping), len, filled, pool: self.clone() })
+    }
+
+    /// Releases unused memory periodically. Never returns.
+    pub(crate) async fn release_unused(self) {
+        loop {
+            tokio::time::sleep(RELEASE_INTERVAL).await;
+            let released = self.free().end_interval();
+            // Unmapping is slow, so it happens outside the lock.
+            drop(released);
+        }
+    }
+}
+
+/// A frame in pooled memory, without its length prefix. It exposes only the bytes that it has received, because the
+/// rest of the mapping holds earlier frames.
+#[derive(Debug)]
+pub(crate) struct LargeFrame {
+    /// `None` only while the frame is dropped.
+    mapping: Option<MmapMut>,
+    len: usize,
+    filled: usize,
+    pool: FramePool,
+}
+
+impl LargeFrame {
+    /// Reads more of an incomplete frame, but nothing after it. Returns the number of bytes, or 0 if the stream ended.
+    pub(crate) async fn read(&mut self, stream: &mut (impl AsyncRead + Unpin)) -> io::Result<usize> {
+        let count = stream.read(&mut self.mapping.as_deref_mut().unwrap_or_default()[self.filled..self.len]).await?;
+        self.filled += count;
+        Ok(count)
+    }
+
+    /// Takes the frame if it is complete. Its memory returns to the pool when the last slice of it is dropped.
+    pub(crate) fn take_complete(frame: &mut Option<Self>) -> Option<Bytes> {
+        frame.take_if(|frame| frame.filled == frame.len).map(Bytes::from_owner)
+    }
+}
+
+impl AsRef<[u8]> for LargeFrame {
+    fn as_ref(&self) -> &[u8] {
+        &self.mapping.as_deref().unwrap_or_default()[..self.filled]
+    }
+}
+
+impl Drop for LargeFrame {
+    fn drop(&mut self) {
+        if let Some(mapping) = self.mapping.take() {
+            self.pool.free().add(mapping);
+        }
+    }
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use super::*;
+
+    const MIB: usize = 1024 * 1024;
+
+    /// Returns the length prefix and the first 100 bytes of a frame.
+    fn start(len: usize, byte: u8) -> BytesMut {
+        (len as u32).to_be_bytes().into_iter().chain([byte; 100]).collect()
+    }
+
+    async fn receive(pool: &FramePool, len: usize, byte: u8) -> Bytes {
+        let mut received = start(len, byte);
+        let mut frame = pool.start_frame(&mut received);
+        assert!(received.is_empty());
+        let rest = [vec![byte; len - 100], b"next".to_vec()].concat();
+        let (mut first, mut second) = rest.split_at(len - 101);
+        frame.as_mut().unwrap().read(&mut first).await.unwrap();
+        assert_eq!(LargeFrame::take_complete(&mut frame), None);
+        frame.as_mut().unwrap().read(&mut second).await.unwrap();
+        assert_eq!(second, b"next");
+        LargeFrame::take_complete(&mut frame).unwrap()
+    }
+
+    #[tokio::test]
+    async fn memory_is_reused_only_after_the_last_slice_is_dropped() {
+        let pool = FramePool::default();
+        let slice = receive(&pool, MIB, 1).await.slice(..3);
+        let _other = receive(&pool, MIB, 2).await;
+        assert_eq!(slice, [1, 1, 1][..]);
+        drop(slice);
+        assert_eq!(pool.free().bytes, MIB);
+        let shorter = receive(&pool, MIB - 5_000, 3).await;
+        assert_eq!(pool.free().bytes, 0);
+        assert!(shorter == vec![3; MIB - 5_000]);
+    }
+
+    #[test]
+    fn small_complete_and_huge_frames_are_left_to_the_caller() {
+        let complete = start(MIB, 1).into_iter().chain(vec![1; MIB - 100]).collect();
+        for received in [BytesMut::zeroed(3), start(5_000, 1), start(u32::MAX as usize, 1), complete] {
+            let mut after = received.clone();
+            assert!(FramePool::default().start_frame(&mut after).is_none() && after == received);
+        }
+    }
+
+    #[test]
+    fn free_memory_is_limited_and_released_when_unused() {
+        let pool = FramePool::default();
+        for (frames, kept_bytes) in [(50, FREE_BYTES_MAX), (3, 3 * MIB), (0, 0)] {
+            drop((0..frames).map(|_| pool.start_frame(&mut start(MIB, 1))).collect::<Vec<_>>());
+            pool.free().end_interval();
+            assert_eq!(pool.free().bytes, kept_bytes);
+        }
+    }
+}
