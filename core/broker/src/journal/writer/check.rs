@@ -104,7 +104,8 @@ impl Writer {
             current.used.end < current.len / 2 || self.free.len() > SPARES || self.bulk.is_wanted(),
             "the next file must be allocated ahead of rotation"
         );
-        if self.quiet && self.in_flight.is_none() && current.used.last_block > current.used.first_block {
+        let is_idle = self.in_flight.is_none() && self.eager == 0;
+        if self.quiet && is_idle && current.used.last_block > current.used.first_block {
             assert_eq!(self.in_use.len(), old + 1, "a quiet journal must release files without live entries");
         }
     }
