@@ -14,6 +14,8 @@
 //!
 //! The disk has no notion of time. The caller decides when each operation completes.
 
+mod corruption;
+mod crashes;
 mod holes;
 
 use std::cell::OnceCell;
@@ -22,7 +24,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use bytes::Bytes;
 use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRange};
 use tidelog_core::id::{FileId, FileKind, OpId};
-use tidelog_core::kafka::batch::{Check, views};
 use tidelog_core::rng::Rng;
 
 use holes::accessed;
@@ -207,30 +208,6 @@ fn length(bytes: &[Bytes]) -> u64 {
     bytes.iter().map(|slice| slice.len() as u64).sum()
 }
 
-/// Returns `at` if a reader of the segment can detect a bit flip there, and otherwise the start of the enclosing batch.
-///
-/// A batch's checksum covers neither its leader epoch nor its base offset, and a slightly higher offset is plausible
-/// after compaction. Only a scrub detects such a flip, which is a documented limit.
-fn detectable_position(segment: &[u8], at: u64) -> u64 {
-    let mut start = 0;
-    for view in views(Bytes::copy_from_slice(segment), Check::Header).map_while(Result::ok) {
-        if matches!(at.checked_sub(start), Some(6 | 7 | 12..=15)) {
-            return start;
-        }
-        start += view.bytes().len() as u64;
-    }
-    at
-}
-
-/// Whether a journal block holds data of the controller's Raft group (id 0) only.
-///
-/// The 48-byte block header is followed by a frame that lists the block's Raft groups. That frame has a 56-byte header,
-/// with the payload length at byte 8.
-fn is_controller_only(file: &File, block: Extent) -> bool {
-    let bytes = |at: u64, len: usize| file.cache.get((block.from + at) as usize..).and_then(|rest| rest.get(..len));
-    bytes(56, 4) == Some(&[8, 0, 0, 0]) && bytes(104, 8) == Some(&[0; 8])
-}
-
 impl Disk {
     /// Starts an operation. Panics on misuse.
     pub fn issue(&mut self, op: OpId, command: DiskCommand) {
@@ -412,127 +389,6 @@ impl Disk {
         Some(Err(DiskError::Full))
     }
 
-    /// Flips a random bit in a file of the given kind, and returns the file and the byte position.
-    ///
-    /// In the journal, only a block that is followed by a later block is eligible: damage to the last block is
-    /// indistinguishable from a torn write.
-    pub fn flip_bit(&mut self, kind: FileKind, rng: &mut Rng) -> Option<(FileId, u64)> {
-        let (file, at) = match kind {
-            FileKind::Journal => {
-                // A zeroed file header is not a block, so it does not prove that the previous block was complete.
-                let mut written = self.journal.iter().rev().skip_while(|extent| self.is_blank(**extent));
-                let newest = written.next()?.file;
-                let sealed: Vec<Extent> = written.copied().collect();
-                // Prefer the newest file, which the next recovery reads in full.
-                let head: Vec<Extent> = sealed.iter().filter(|block| block.file == newest).copied().collect();
-                let any = head.is_empty() || rng.per_mille(250);
-                let mut blocks = if any { sealed } else { head };
-                // Blocks with only controller data are rare but valuable: losing the controller replica also loses the
-                // broker's metadata about all other Raft groups.
-                let controller_only =
-                    |block: &&Extent| self.files.get(&block.file).is_some_and(|file| is_controller_only(file, **block));
-                let controllers: Vec<Extent> = blocks.iter().filter(controller_only).copied().collect();
-                if !controllers.is_empty() && rng.per_mille(400) {
-                    blocks = controllers;
-                }
-                let block = rng.pick(&blocks)?;
-                // Much of a block is zero padding, where a flip is harmless.
-                let bytes = &self.files.get(&block.file)?.cache;
-                let at = |rng: &mut Rng| rng.between(block.from, block.to - 1);
-                let non_zero =
-                    (0..8).map(|_| at(rng)).find(|at| bytes.get(*at as usize).is_some_and(|byte| *byte != 0));
-                (block.file, non_zero.unwrap_or(block.from))
-            }
-            FileKind::Segment | FileKind::SegmentIndex | FileKind::State | FileKind::Formation => {
-                let of_kind = |(id, file): (&FileId, &File)| {
-                    (id.kind() == kind && !file.cache.is_empty()).then_some((*id, file.cache.len() as u64))
-                };
-                let files: Vec<(FileId, u64)> = self.files.iter().filter_map(of_kind).collect();
-                let (file, len) = rng.pick(&files)?;
-                let at = rng.below(*len);
-                (
-                    *file,
-                    if kind == FileKind::Segment { detectable_position(&self.files.get(file)?.cache, at) } else { at },
-                )
-            }
-        };
-        let bit = 1 << rng.below(8);
-        *self.files.get_mut(&file)?.cache.get_mut(at as usize)? ^= bit;
-        Some((file, at))
-    }
-
-    /// Flips a random bit in a byte range of a file, and returns the byte position. Returns `None` if the range is
-    /// outside the file.
-    pub fn flip_bit_within(&mut self, file: FileId, bytes: std::ops::Range<u64>, rng: &mut Rng) -> Option<u64> {
-        let cache = &mut self.files.get_mut(&file)?.cache;
-        let last = bytes.end.min(cache.len() as u64).checked_sub(1).filter(|last| bytes.start <= *last)?;
-        // Favour the first batch header, because a search for a batch reads only headers.
-        let last = if rng.per_mille(300) { last.min(bytes.start + 60) } else { last };
-        let at = detectable_position(cache, rng.between(bytes.start, last));
-        cache[at as usize] ^= 1 << rng.below(8);
-        Some(at)
-    }
-
-    /// Removes or truncates a random file of the given kind, as an operator's mistake would. Returns the file and its
-    /// new length, which is 0 if it was removed.
-    pub fn truncate_or_remove(&mut self, kind: FileKind, rng: &mut Rng) -> Option<(FileId, u64)> {
-        let files: Vec<(FileId, u64)> = self.files.iter().map(|(id, file)| (*id, file.cache.len() as u64)).collect();
-        let files: Vec<(FileId, u64)> = files.into_iter().filter(|(id, len)| id.kind() == kind && *len > 0).collect();
-        let (file, len) = *rng.pick(&files)?;
-        Some((file, self.shorten(file, len, rng)?))
-    }
-
-    /// Removes a file or truncates it to less than `len` bytes. Returns its new length.
-    pub(crate) fn shorten(&mut self, file: FileId, len: u64, rng: &mut Rng) -> Option<u64> {
-        let len = if rng.per_mille(500) { 0 } else { rng.below(len) };
-        if len == 0 {
-            self.remove(file);
-        } else {
-            self.truncate(file, len);
-            // A power loss must not undo this truncation.
-            self.files.get_mut(&file)?.cut.clear();
-        }
-        Some(len)
-    }
-
-    /// Removes every file of the given kind, and returns their number.
-    pub fn remove_all(&mut self, kind: FileKind) -> usize {
-        let files: Vec<FileId> = self.files.keys().copied().filter(|file| file.kind() == kind).collect();
-        files.iter().for_each(|file| self.remove(*file));
-        files.len()
-    }
-
-    /// Fails an operation in flight with an I/O error. Parts of the operation may have been applied, and none of it is
-    /// guaranteed to be durable.
-    pub fn fail(&mut self, op: OpId, rng: &mut Rng) -> Option<DiskResult> {
-        let operation = self.pending.remove(&op)?;
-        let affected: Vec<(FileId, u64, u64)> = match &operation.command {
-            DiskCommand::Write { file, at, bytes, .. } => vec![(*file, *at, at + length(bytes))],
-            DiskCommand::Sync { files } => files.iter().map(|file| (*file, 0, u64::MAX)).collect(),
-            DiskCommand::List
-            | DiskCommand::Read { .. }
-            | DiskCommand::Allocate { .. }
-            | DiskCommand::Truncate { .. }
-            | DiskCommand::ReadRanges { .. }
-            | DiskCommand::Discard { .. }
-            | DiskCommand::Remove { .. } => Vec::new(),
-        };
-        self.apply_partially(operation, rng);
-        let survival = Survival::draw(rng);
-        for (file, from, to) in affected {
-            let Some(existing) = self.files.get_mut(&file) else {
-                continue;
-            };
-            let sectors = (from / SECTOR as u64) as u32..=((to - 1) / SECTOR as u64).min(u64::from(u32::MAX)) as u32;
-            let total = existing.dirty.range(sectors.clone()).count() as u64;
-            for (rank, (_, dirty)) in existing.dirty.range_mut(sectors).enumerate() {
-                dirty.dropped |= !survival.keeps(rank as u64, total, rng);
-                dirty.versions.clear();
-            }
-        }
-        Some(Err(DiskError::Io("simulated medium error".to_owned())))
-    }
-
     fn allocate(&mut self, file: FileId, len: u64) {
         let existing = self.files.entry(file).or_default();
         if existing.cache.len() < len as usize {
@@ -560,134 +416,9 @@ impl Disk {
         self.removed.insert(file);
     }
 
-    /// Applies a random part of an operation that was interrupted.
-    fn apply_partially(&mut self, operation: PendingOp, rng: &mut Rng) {
-        match operation.command {
-            DiskCommand::List | DiskCommand::Read { .. } | DiskCommand::ReadRanges { .. } => {}
-            DiskCommand::Discard { file, mut ranges } => {
-                ranges.retain(|_| rng.per_mille(500));
-                // The result of an interrupted operation is never delivered.
-                let _ = self.discard(file, &ranges);
-            }
-            DiskCommand::Sync { files } => {
-                for file in files {
-                    if let Some(existing) = self.files.get_mut(&file) {
-                        existing.syncs = existing.syncs.saturating_sub(1);
-                    }
-                }
-            }
-            DiskCommand::Write { file, at, bytes, .. } => {
-                let all = joined(&bytes);
-                let survival = Survival::draw(rng);
-                self.writes += 1;
-                let write = self.writes;
-                let Some(existing) = self.files.get_mut(&file) else {
-                    return;
-                };
-                let (mut from, mut piece) = (0, 0);
-                let pieces = all.len().div_ceil(SECTOR) as u64 + 1;
-                while from < all.len() {
-                    let boundary = SECTOR - (at as usize + from) % SECTOR;
-                    let upto = all.len().min(from + boundary);
-                    if survival.keeps(piece, pieces, rng) {
-                        existing.write(at + from as u64, &all[from..upto], write);
-                    }
-                    from = upto;
-                    piece += 1;
-                }
-            }
-            DiskCommand::Allocate { file, len } => {
-                if rng.per_mille(500) {
-                    self.allocate(file, len);
-                }
-            }
-            DiskCommand::Truncate { file, len } => {
-                if rng.per_mille(500) {
-                    self.truncate(file, len);
-                }
-            }
-            DiskCommand::Remove { file } => {
-                if rng.per_mille(500) {
-                    self.remove(file);
-                }
-            }
-        }
-    }
-
-    /// Simulates a process kill. The page cache survives, and operations in flight may be applied in part.
-    pub fn kill(&mut self, rng: &mut Rng) -> Damage {
-        let mut damage = Damage::default();
-        for (_, operation) in std::mem::take(&mut self.pending) {
-            damage.in_flight += u64::from(matches!(operation.command, DiskCommand::Write { .. }));
-            self.apply_partially(operation, rng);
-        }
-        self.used_ops = UsedOpIds::default();
-        for file in self.files.values_mut() {
-            file.syncs = 0;
-            file.dirty.values_mut().for_each(|dirty| dirty.versions.clear());
-            damage.unsynced += file.dirty.len() as u64;
-        }
-        damage
-    }
-
-    /// Simulates a power loss. A random subset of the unsynced sectors survives.
-    pub fn power_loss(&mut self, rng: &mut Rng) -> Damage {
-        let mut damage = self.kill(rng);
-        for file in self.files.values_mut() {
-            if !file.cut.is_empty() && rng.per_mille(500) {
-                let tail = std::mem::take(&mut file.cut);
-                file.cache.extend_from_slice(&tail);
-            }
-            file.cut.clear();
-            let survival = Survival::draw(rng);
-            let total = file.dirty.len() as u64;
-            for (rank, (number, dirty)) in std::mem::take(&mut file.dirty).into_iter().enumerate() {
-                if dirty.dropped || !survival.keeps(rank as u64, total, rng) {
-                    damage.lost += 1;
-                    file.put_sector(number, &dirty.durable);
-                    file.holes.remove(&number);
-                }
-            }
-        }
-        damage
-    }
-
     /// Returns the number of sectors, in all files, that are not durable.
     pub fn unsynced(&self) -> u64 {
         self.files.values().map(|file| file.dirty.len() as u64).sum()
-    }
-}
-
-/// Selects the dirty sectors that survive a crash. Independent coin flips alone would almost never keep all or none of
-/// a large range.
-#[derive(Clone, Copy, Debug)]
-enum Survival {
-    All,
-    Nothing,
-    Some(u64),
-    First(u64),
-    Last(u64),
-}
-
-impl Survival {
-    fn draw(rng: &mut Rng) -> Self {
-        match rng.below(10) {
-            0 | 1 => Survival::All,
-            2..=4 => Survival::Nothing,
-            5 | 6 => Survival::Some(rng.between(100, 900)),
-            7 | 8 => Survival::First(rng.below(1_000)),
-            _ => Survival::Last(rng.below(1_000)),
-        }
-    }
-
-    fn keeps(self, rank: u64, total: u64, rng: &mut Rng) -> bool {
-        match self {
-            Survival::All => true,
-            Survival::Nothing => false,
-            Survival::Some(per_mille) => rng.per_mille(per_mille),
-            Survival::First(share) => rank < total * share / 1_000,
-            Survival::Last(share) => rank >= total * share / 1_000,
-        }
     }
 }
 
