@@ -83,14 +83,16 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
         }
     };
     let mut stuck = Vec::new();
-    let workloads = match prepare_workloads(options, &context, &mut cluster, &disks, interrupted)? {
+    let power_loss = kinds.contains(&Kind::Power);
+    let workloads = match prepare_workloads(options, &context, &mut cluster, power_loss, interrupted)? {
         Ok(workloads) => workloads,
         Err(message) => return Ok(Report { stuck: vec![message], ..Report::default() }),
     };
     log(format!("{} nodes are ready; created topic {}", options.nodes, context.topic));
-    if kinds.contains(&Kind::Power) && !disks.real() {
-        log("power: cannot mount FUSE disks, so this fault only kills all nodes at once; the page cache survives"
-            .to_owned());
+    if power_loss && !disks.real() {
+        out::print(
+            "power: cannot mount FUSE disks, so this fault only kills all nodes at once; the page cache survives",
+        );
     }
 
     let load = Load::start(&context, &workloads)?;
@@ -292,13 +294,13 @@ fn prepare_workloads(
     options: &Options,
     context: &Context,
     cluster: &mut Cluster,
-    disks: &Disks,
+    power_loss: bool,
     interrupted: &AtomicBool,
 ) -> Result<Result<Workloads, String>, Stopped> {
     let mut workloads = Workloads::new(options);
     let mut ready = await_ready(context, cluster, interrupted)?;
-    // Lying disks honour the explicit syncs that bulk files use, so bulk files would hide their fault.
-    if ready.is_ok() && disks.real() && !options.lying_disks {
+    // Lying disks honour the explicit syncs after cached writes to bulk files, which would hide their fault.
+    if ready.is_ok() && power_loss && !options.lying_disks {
         workloads.bulk = Bulk::detect(cluster, context.patience)?;
         if workloads.bulk.is_some() {
             // An older node would have refused to start with this setting.
