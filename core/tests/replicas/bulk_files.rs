@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use tidelog_core::coverage;
-use tidelog_core::disk::DiskCommand;
-use tidelog_core::effect::Effect;
+use tidelog_core::disk::{DiskCommand, DiskError};
+use tidelog_core::effect::{Effect, Input};
 use tidelog_core::id::{FileId, FileKind, NodeId};
 use tidelog_core::kafka::batch::{Builder, Check, views};
 use tidelog_core::kafka::messages::{FeatureUpdateKey, UpdateFeaturesRequest};
@@ -80,6 +80,10 @@ fn bulk_bytes_when_idle(cluster: &mut TestCluster) -> usize {
     bulk_files(cluster, ONE).iter().map(|file| cluster.homes[&ONE].disk.files[file].allocated()).sum()
 }
 
+fn fill_disk(cluster: &mut TestCluster) {
+    disk(cluster, ONE).size = Some(disk(cluster, ONE).taken());
+}
+
 fn lose_power(cluster: &mut TestCluster) {
     let mut node = cluster.stop(ONE);
     node.disk.lose_power(&mut || false);
@@ -153,7 +157,7 @@ fn deletion_frees_a_full_disk_and_keeps_the_other_topic() {
     for (deletion, restart) in deletions.into_iter().flat_map(|it| [(it, false), (it, true)]) {
         let mut cluster = start(1);
         let produced = produce(&mut cluster, &["t", "u"], 100);
-        disk(&mut cluster, ONE).size = Some(disk(&mut cluster, ONE).taken());
+        fill_disk(&mut cluster);
         if restart {
             lose_power(&mut cluster);
             cluster.ready();
@@ -170,25 +174,49 @@ fn deletion_frees_a_full_disk_and_keeps_the_other_topic() {
 
 #[test]
 fn deletion_frees_a_disk_on_which_a_producer_took_the_last_space() {
-    // All batches are in bulk files that the journal still uses. The disk fills up at various points of a file.
+    // All batches of `t` are in bulk files that the journal still uses. The disk fills up at various points of a file.
     for count in 6..14 {
         let mut cluster = start(1);
         (cluster.settings.checkpoint_bytes, cluster.settings.journal_files_target) = (1 << 20, 6);
         cluster.restart(ONE);
         cluster.pass(Duration::from_secs(2));
         produce(&mut cluster, &["u"], 2);
-        produce(&mut cluster, &["t", "t", "u"], count);
-        disk(&mut cluster, ONE).size = Some(disk(&mut cluster, ONE).taken());
+        for topic in ["t", "t", "u"].repeat(count) {
+            put(&mut cluster, ONE, topic, LARGE);
+        }
+        fill_disk(&mut cluster);
         for _ in 0..100 {
             put(&mut cluster, ONE, "u", 9_000);
             ticks(&mut cluster, 1);
         }
+        let released = cluster.homes[&ONE].broker.inspect().released_bulk_files();
+        assert_eq!(released, bulk_files(&cluster, ONE), "the reserve makes space for the checkpoints");
+        fill_disk(&mut cluster);
         let conn = open(&mut cluster, ONE);
-        assert_ne!(cluster.produce(ONE, conn, "u", batch_at("u", 0)).error_code, 0, "the disk is full");
+        assert!((0..50).any(|_| cluster.produce(ONE, conn, "u", batch_at("u", 0)).error_code != 0), "the disk is full");
         delete_records(&mut cluster, 2 * count as i64);
         bulk_bytes_when_idle(&mut cluster);
         assert_eq!(cluster.produce(ONE, conn, "u", batch_at("u", 0)).error_code, 0, "after {count} rounds");
     }
+}
+
+#[test]
+fn failed_hole_punching_is_logged_once_and_retried() {
+    let mut cluster = start(1);
+    let produced = produce(&mut cluster, &["t", "u"], 60);
+    bulk_bytes_when_idle(&mut cluster);
+    cluster.slow = |command| matches!(command, DiskCommand::Discard { .. });
+    delete(&mut cluster, "t");
+    for _ in 0..30 {
+        until(&mut cluster, |cluster| !cluster.kept.is_empty());
+        let (node, op, _) = cluster.kept.remove(0);
+        cluster.inputs.push_back((node, Input::DiskDone { op, result: Err(DiskError::Io("medium error".into())) }));
+        cluster.settle();
+    }
+    assert_eq!(noted(&cluster, ONE, "failed to free unused disk space").len(), 1);
+    cluster.release_disk_commands();
+    assert!(bulk_bytes_when_idle(&mut cluster) < produced * 6 / 10);
+    assert_reads(&mut cluster, "u", 60);
 }
 
 #[test]

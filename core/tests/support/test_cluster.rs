@@ -62,7 +62,7 @@ pub(crate) struct TestCluster {
     pub(crate) slow: fn(&DiskCommand) -> bool,
     /// Restricts `slow` to one broker.
     pub(crate) slow_on: Option<NodeId>,
-    kept: Vec<(NodeId, OpId, DiskCommand)>,
+    pub(crate) kept: Vec<(NodeId, OpId, DiskCommand)>,
     pub(crate) directories: BTreeMap<NodeId, DirectoryId>,
     /// Overrides a broker's configured voters. The default is all brokers.
     pub(crate) lists: BTreeMap<NodeId, Vec<NodeId>>,
