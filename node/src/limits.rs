@@ -97,7 +97,8 @@ pub const PEER_QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
 pub const PEER_QUEUE_ENVELOPES_MAX: usize = 4096;
 /// The maximum bytes of envelopes queued for the driver, across all brokers. Reading pauses above it.
 pub const PEER_INBOX_BYTES_MAX: u32 = 256 * 1024 * 1024;
-/// The most memory allocated for a frame based on its length prefix alone, before the data arrives.
+/// The most heap memory allocated for a frame based on its length prefix alone, before the data arrives. A frame of up
+/// to 16 MiB may get a memory mapping of its full size instead.
 pub const PEER_FRAME_BYTES_AHEAD: usize = 1024 * 1024;
 /// How long the node tries to send queued envelopes when it stops.
 pub const PEER_DRAIN_TIMEOUT: Duration = Duration::from_millis(900);

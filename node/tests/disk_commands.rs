@@ -349,11 +349,11 @@ fn bulk_file_is_read_in_ranges_and_frees_discarded_space() {
 fn large_journal_block_is_written_whole() {
     let scratch = Scratch::new();
     let mut disk = executor(&scratch);
-    for (sequence, len) in [(1, 2 << 20), (2, (3 << 20) + 4096)] {
+    for (sequence, len) in (1..).zip([128 << 10, 132 << 10, 8 << 20, (8 << 20) + 4096]) {
         let file = file(FileKind::Journal, sequence);
         let block: Bytes = (0..len / 4).flat_map(u32::to_le_bytes).collect();
         let slices = block.chunks(700_001).map(|slice| block.slice_ref(slice)).collect();
-        disk.run(DiskCommand::Allocate { file, len: 4 << 20 }).unwrap();
+        disk.run(DiskCommand::Allocate { file, len: 9 << 20 }).unwrap();
         disk.run(write(file, 4096, slices, true)).unwrap();
         assert!(read(&mut disk, file, 4095, u64::from(len) + 2) == [&[0], &block[..], &[0]].concat());
     }

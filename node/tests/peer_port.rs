@@ -344,8 +344,8 @@ fn large_envelopes_arrive_whole() {
     let (scratch, other) = (Scratch::new(), Other::new());
     let (node, hearing) = node(&scratch, &other);
     let mut stream = as_two(node.peer_address().expect("it listens"));
-    for size in [3 << 20, 20 << 20, 1] {
-        let commands = vec![Bytes::from(vec![7; size])];
+    for size in [3 << 20, (3 << 20) + 5, 20 << 20, 1] {
+        let commands = vec![(0..251_u8).cycle().skip(size % 251).take(size).collect::<Bytes>()];
         let envelope = Envelope { commands, ..to_one("") };
         stream.write_all(&envelope.encode().concat()).expect("it reads");
         hears(&hearing, &envelope);

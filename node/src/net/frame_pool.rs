@@ -24,7 +24,7 @@ const FREE_BYTES_MAX: usize = 32 * 1024 * 1024;
 /// A mapping that is free for a whole interval is released.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The free mappings, oldest first.
+/// The free mappings, oldest first. Unmapping is slow, so callers drop released mappings after unlocking.
 #[derive(Debug, Default)]
 struct Free {
     mappings: VecDeque<MmapMut>,
@@ -41,12 +41,11 @@ impl Free {
         Some(mapping)
     }
 
-    fn add(&mut self, mapping: MmapMut) {
+    /// Returns the mappings to release.
+    fn add(&mut self, mapping: MmapMut) -> Vec<MmapMut> {
         self.bytes += mapping.len();
         self.mappings.push_back(mapping);
-        while self.bytes > FREE_BYTES_MAX {
-            self.remove(0);
-        }
+        std::iter::from_fn(|| if self.bytes > FREE_BYTES_MAX { self.remove(0) } else { None }).collect()
     }
 
     /// Returns the mappings to release.
@@ -90,7 +89,6 @@ impl FramePool {
         loop {
             tokio::time::sleep(RELEASE_INTERVAL).await;
             let released = self.free().end_interval();
-            // Unmapping is slow, so it happens outside the lock.
             drop(released);
         }
     }
@@ -130,7 +128,8 @@ impl AsRef<[u8]> for LargeFrame {
 impl Drop for LargeFrame {
     fn drop(&mut self) {
         if let Some(mapping) = self.mapping.take() {
-            self.pool.free().add(mapping);
+            let released = self.pool.free().add(mapping);
+            drop(released);
         }
     }
 }

@@ -60,7 +60,7 @@ fn cluster_switches_to_required_tls_under_load_and_loses_nothing() {
 
     // Some records span several TLS records.
     let record =
-        |number: usize| format!("{number:0width$}\n", width = if number.is_multiple_of(64) { 40_000 } else { 1 });
+        |number: usize| format!("{}{number}\n", "0".repeat(if number.is_multiple_of(64) { 200_000 } else { 0 }));
     let mut command = cluster.fixture.command(&format!("produce load --verbose {servers}"));
     let mut producer = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let (mut input, output) = (producer.stdin.take().unwrap(), producer.stdout.take().unwrap());
