@@ -12,6 +12,7 @@ use crate::effect::{Effect, Effects};
 use crate::event::Event;
 use crate::id::{ConnId, Index, NodeId, RaftGroupId, RequestId};
 use crate::kafka::batch::Batch;
+use crate::kafka::batch::crc::append_batch;
 use crate::kafka::{ErrorCode, Request, RequestBody};
 use crate::level::FeatureLevel;
 use crate::log::{Lookup, Read};
@@ -197,7 +198,8 @@ impl Broker {
             let ends = replica.ends_segment(data.len() as u64, stamp, self.now.mono);
             let rolls = records_rolls.then_some(ends);
             let head = EntryHead { kind: transaction.map_or(EntryKind::Produce, EntryKind::TxnProduce), stamp, rolls };
-            replica.raft.propose(waiter.into(), head.encode(), data);
+            let data_crc = append_batch(0, &data, data.len());
+            replica.raft.propose_with_crc(waiter.into(), head.encode(), data, data_crc);
         }
     }
 

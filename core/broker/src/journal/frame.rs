@@ -14,7 +14,7 @@ use bytes::{BufMut, Bytes};
 use super::base::{Base, BaseGroup, get_hard, get_mark, put_hard, put_mark};
 use super::cursor::{Cursor, length};
 use super::gather::{Gather, round_up};
-use super::{Entry, HardState, Identity, Mark};
+use super::{DataCrcs, Entry, HardState, Identity, Mark};
 use crate::id::{Index, RaftGroupId, Term};
 use crate::kafka::batch::crc::combine;
 
@@ -124,11 +124,13 @@ fn put_entries(meta: &mut Vec<u8>, payload: &mut Vec<Bytes>, entries: &[Entry]) 
 }
 
 /// The CRC of the payload of a frame with these entries.
-pub(super) fn payload_crc(entries: &[Entry]) -> u32 {
-    entries
-        .iter()
-        .flat_map(|entry| [&entry.context, &entry.data])
-        .fold(0, |crc, bytes| crc32c::crc32c_append(crc, bytes))
+pub(super) fn payload_crc(entries: &[Entry], known: &DataCrcs) -> u32 {
+    entries.iter().fold(0, |crc, Entry { index, term, context, data, .. }| {
+        let crc = crc32c::crc32c_append(crc, context);
+        let Some(&data_crc) = known.get(&(*index, *term)) else { return crc32c::crc32c_append(crc, data) };
+        debug_assert_eq!(data_crc, crc32c::crc32c(data), "the known CRC of an entry is wrong");
+        combine(crc, data_crc, data.len())
+    })
 }
 
 fn get_entries(cursor: &mut Cursor<'_>) -> Option<Vec<Entry>> {

@@ -90,6 +90,9 @@ pub struct Entry {
 /// location of a truncated entry is never mistaken for that of its replacement.
 type Locations = BTreeMap<(RaftGroupId, Index), (Term, FileRange)>;
 
+/// The CRC-32C of the data of some entries of a group.
+pub(crate) type DataCrcs = BTreeMap<(Index, Term), u32>;
+
 /// The persistent Raft state of one replica. All fields are initially zero.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct HardState {
@@ -358,7 +361,20 @@ impl Journal {
         truncate_from: Option<Index>,
         hard: Option<HardState>,
     ) -> Ticket {
-        self.enqueue(|writer| writer.append(group, entries, truncate_from, hard))
+        self.append_with_crcs(group, entries, truncate_from, hard, &DataCrcs::new())
+    }
+
+    /// Like [`Self::append`], but does not read the data whose CRC is `known`. This broker must have verified those
+    /// CRCs, because recovery takes an invalid frame in the last block for a torn write.
+    pub(crate) fn append_with_crcs(
+        &mut self,
+        group: RaftGroupId,
+        entries: Vec<Entry>,
+        truncate_from: Option<Index>,
+        hard: Option<HardState>,
+        known: &DataCrcs,
+    ) -> Ticket {
+        self.enqueue(|writer| writer.append(group, entries, truncate_from, hard, known))
     }
 
     /// Stores a new hard state. Set `lazily` if only the commit index changed: the update then goes into the next

@@ -60,7 +60,10 @@ pub struct RaftGroup {
     durable_term: Term,
     hard_ticket: Option<Ticket>,
     held: Vec<Message>,
-    proposals: Vec<(Token, Entry)>,
+    /// The proposals of this step, each with the CRC of its data if that is known.
+    proposals: Vec<(Token, Option<u32>, Entry)>,
+    /// Those CRCs, until the entries are appended to the journal.
+    data_crcs: journal::DataCrcs,
     pending: BTreeMap<Index, (Term, Token)>,
     reads: Vec<Token>,
     rounds: BTreeMap<u64, Vec<Token>>,
@@ -182,6 +185,7 @@ impl RaftGroup {
             hard_ticket: None,
             held: Vec::new(),
             proposals: Vec::new(),
+            data_crcs: journal::DataCrcs::new(),
             pending: BTreeMap::new(),
             reads: Vec::new(),
             rounds: BTreeMap::new(),
@@ -540,7 +544,7 @@ impl RaftGroup {
         }
         let records = entries.iter().map(entry_to_journal).collect();
         self.raw.mut_store().append(entries);
-        journal.append(self.setup.group, records, truncate, hard)
+        journal.append_with_crcs(self.setup.group, records, truncate, hard, &std::mem::take(&mut self.data_crcs))
     }
 
     /// Adds committed entries to `output`, each with its token if it was proposed here. Returns the configuration
@@ -603,7 +607,7 @@ impl RaftGroup {
             output.unreadable.extend(std::mem::take(&mut self.rounds).into_values().flatten());
             output.unreadable.extend(std::mem::take(&mut self.confirmed).into_iter().flat_map(|(_, tokens)| tokens));
             output.unreadable.append(&mut self.reads);
-            output.lost.extend(std::mem::take(&mut self.proposals).into_iter().map(|(token, _)| token));
+            output.lost.extend(std::mem::take(&mut self.proposals).into_iter().map(|(token, ..)| token));
         }
         self.role_term = term;
         if leading {
@@ -623,7 +627,7 @@ impl RaftGroup {
         let rounds = self.rounds.into_values().flatten();
         let confirmed = self.confirmed.into_iter().flat_map(|(_, tokens)| tokens);
         Output {
-            lost: pending.chain(self.proposals.into_iter().map(|(token, _)| token)).collect(),
+            lost: pending.chain(self.proposals.into_iter().map(|(token, ..)| token)).collect(),
             unreadable: rounds.chain(confirmed).chain(self.reads).collect(),
             ..Output::default()
         }

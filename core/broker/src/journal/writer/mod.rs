@@ -15,7 +15,7 @@ use super::block::{BlockDraft, FileHeader, block_bytes_bound};
 use super::frame::{Body, Draft, ENTRY_HEADER_BYTES, FRAME_ALIGN, FRAME_HEADER_BYTES, Salt, Stamp, payload_crc};
 use super::gather::{Gather, round_up};
 use super::table::Table;
-use super::{Cut, Done, Entry, HardState, Identity, Locations, Mark, Settings, Ticket};
+use super::{Cut, DataCrcs, Done, Entry, HardState, Identity, Locations, Mark, Settings, Ticket};
 use crate::disk::{DiskCommand, DiskResult};
 use crate::id::{FileIds, Index, RaftGroupId};
 use crate::mutants::{Mutant, Mutants};
@@ -205,11 +205,7 @@ impl Writer {
             self.eager += 1;
         }
         let bytes = round_up(FRAME_HEADER_BYTES + payload, FRAME_ALIGN);
-        let payload_crc = match &body {
-            Body::Append { entries, .. } if payload >= EARLY_CRC_BYTES_MIN => Some(payload_crc(entries)),
-            _ => None,
-        };
-        self.queue.push_back(Item { ticket: self.last_ticket, group, body, lazy, bytes, payload_crc });
+        self.queue.push_back(Item { ticket: self.last_ticket, group, body, lazy, bytes, payload_crc: None });
         self.last_ticket
     }
 
@@ -219,11 +215,15 @@ impl Writer {
         entries: Vec<Entry>,
         truncate_from: Option<Index>,
         hard: Option<HardState>,
+        known: &DataCrcs,
     ) -> Ticket {
         let contiguous = entries.windows(2).all(|pair| pair[0].index.next() == pair[1].index);
         assert!(contiguous, "group {group}: appended entries must be contiguous");
         let payload = 8 + 24 + 4 + entries_bytes(&entries, ENTRY_HEADER_BYTES);
-        self.enqueue(group, Body::Append { truncate_from, hard, entries }, false, payload)
+        let crc = (payload >= EARLY_CRC_BYTES_MIN).then(|| payload_crc(&entries, known));
+        let ticket = self.enqueue(group, Body::Append { truncate_from, hard, entries }, false, payload);
+        self.queue.back_mut().expect("the append is queued").payload_crc = crc;
+        ticket
     }
 
     pub(super) fn hard_state(&mut self, group: RaftGroupId, hard: HardState, lazily: bool) -> Ticket {

@@ -16,11 +16,16 @@ impl RaftGroup {
     /// # Panics
     /// Panics unless this replica is [serving](Self::serving).
     pub fn propose(&mut self, token: Token, context: Bytes, data: Bytes) {
+        self.propose_with_crc(token, context, data, None);
+    }
+
+    /// Like [`Self::propose`]. If the CRC-32C of `data` is known, the journal does not compute it again.
+    pub(crate) fn propose_with_crc(&mut self, token: Token, context: Bytes, data: Bytes, data_crc: Option<u32>) {
         assert!(self.serving(), "only a serving leader may propose");
         let mut entry = Entry::default();
         entry.context = context;
         entry.data = data;
-        self.proposals.push((token, entry));
+        self.proposals.push((token, data_crc, entry));
     }
 
     /// Returns whether any entry proposed on this replica is still waiting to be applied.
@@ -37,7 +42,7 @@ impl RaftGroup {
 
     /// Returns the tokens of all pending proposals and reads.
     pub fn open_tokens(&self) -> impl Iterator<Item = Token> + '_ {
-        let proposed = self.proposals.iter().map(|(token, _)| *token);
+        let proposed = self.proposals.iter().map(|(token, ..)| *token);
         let pending = self.pending.values().map(|(_, token)| *token);
         let rounds = self.rounds.values().flatten().copied();
         let confirmed = self.confirmed.iter().flat_map(|(_, tokens)| tokens.iter().copied());
@@ -48,7 +53,8 @@ impl RaftGroup {
         if self.proposals.is_empty() {
             return;
         }
-        let (tokens, entries): (Vec<Token>, Vec<Entry>) = std::mem::take(&mut self.proposals).into_iter().unzip();
+        let (tokens, crcs, entries): (Vec<_>, Vec<_>, Vec<_>) =
+            std::mem::take(&mut self.proposals).into_iter().collect();
         let first = self.last().0 + 1;
         let mut message = Message::default();
         message.set_msg_type(MessageType::MsgPropose);
@@ -61,8 +67,9 @@ impl RaftGroup {
             return;
         }
         let term = self.term();
-        for (token, index) in tokens.into_iter().zip(first..) {
+        for ((token, crc), index) in tokens.into_iter().zip(crcs).zip(first..) {
             self.pending.insert(Index(index), (term, token));
+            self.data_crcs.extend(crc.map(|crc| ((Index(index), term), crc)));
         }
     }
 

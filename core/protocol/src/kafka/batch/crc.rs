@@ -4,6 +4,11 @@
 //! `crc32c::crc32c_combine` computes the same, but it builds its tables on each call, which is slower than reading most
 //! batches.
 
+use super::header::CRC_FROM;
+
+/// Reading a smaller batch is as fast as combining its CRC.
+const COMBINE_BYTES_MIN: usize = 2048;
+
 /// The generator without its highest term. As in a CRC, the top bit is the coefficient of `x^0`.
 const GENERATOR: u32 = 0x82f6_3b78;
 
@@ -36,4 +41,11 @@ pub fn combine(mut first: u32, second: u32, mut second_len: usize) -> u32 {
         second_len &= second_len - 1;
     }
     first ^ second
+}
+
+/// Extends `crc` with the validated batch of `len` bytes that starts with `head`, using the CRC in its header. Returns
+/// `None` for a small batch.
+pub fn append_batch(crc: u32, head: &[u8], len: usize) -> Option<u32> {
+    let uncovered @ &[.., a, b, c, d] = head.first_chunk::<CRC_FROM>().filter(|_| len >= COMBINE_BYTES_MIN)?;
+    Some(combine(crc32c::crc32c_append(crc, uncovered), u32::from_be_bytes([a, b, c, d]), len - CRC_FROM))
 }

@@ -3,16 +3,13 @@
 
 use bytes::Bytes;
 
-use super::crc::combine;
+use super::crc::append_batch;
 use super::header::{CRC_FROM, Damage, HEADER_BYTES, Header};
 use super::record::{RawRecord, Record, Records};
 use crate::id::{Offset, ProducerId};
 use crate::kafka::compress::{self, Compression};
 use crate::limits::DECOMPRESSED_BYTES_MAX;
 use crate::time::Timestamp;
-
-/// Reading a smaller payload is as fast as combining its CRC.
-const COMBINE_BYTES_MIN: usize = 2048;
 
 pub(super) fn check_crc(header: &Header, batch: &[u8]) -> Result<(), Damage> {
     let actual = crc32c::crc32c(&batch[CRC_FROM..]);
@@ -65,13 +62,8 @@ impl Stored {
     /// validation, the file therefore fails its check, as the batch does.
     #[doc(hidden)]
     pub fn append_to_crc(&self, crc: u32) -> u32 {
-        match self.head.first_chunk::<CRC_FROM>() {
-            Some(uncovered @ &[.., a, b, c, d]) if self.body.len() >= COMBINE_BYTES_MIN => {
-                let covered_len = self.head.len() - CRC_FROM + self.body.len();
-                combine(crc32c::crc32c_append(crc, uncovered), u32::from_be_bytes([a, b, c, d]), covered_len)
-            }
-            _ => crc32c::crc32c_append(crc32c::crc32c_append(crc, &self.head), &self.body),
-        }
+        append_batch(crc, &self.head, self.head.len() + self.body.len())
+            .unwrap_or_else(|| crc32c::crc32c_append(crc32c::crc32c_append(crc, &self.head), &self.body))
     }
 }
 
