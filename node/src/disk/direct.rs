@@ -16,6 +16,8 @@ pub(super) const ALIGNMENT: u64 = 4096;
 
 /// Zeros are also written in chunks of this size, so that a journal block does not queue behind them for long.
 const SMALL_BYTES: usize = 128 * 1024;
+/// A journal sync also waits for the zeros in the device's write cache, so they are synced in steps of this size.
+const UNSYNCED_ZEROS_BYTES: u64 = 1024 * 1024;
 const LARGE_BYTES: usize = JOURNAL_BLOCK_BYTES_MAX as usize;
 const HUGE_PAGE_BYTES: usize = 2 * 1024 * 1024;
 
@@ -65,8 +67,13 @@ impl DirectBuffer {
     pub(super) fn write_zeros(&mut self, file: &File, from: u64, to: u64) -> io::Result<()> {
         let buffer = self.small()?;
         buffer.fill(0);
-        let chunk = |at: u64| &buffer[..(to - at).min(SMALL_BYTES as u64) as usize];
-        (from..to).step_by(SMALL_BYTES).try_for_each(|at| file.write_all_at(chunk(at), at))
+        for at in (from..to).step_by(SMALL_BYTES) {
+            if at > from && (at - from).is_multiple_of(UNSYNCED_ZEROS_BYTES) {
+                file.sync_data()?;
+            }
+            file.write_all_at(&buffer[..(to - at).min(SMALL_BYTES as u64) as usize], at)?;
+        }
+        Ok(())
     }
 }
 
