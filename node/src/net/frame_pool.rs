@@ -19,8 +19,8 @@ const PREFIX_BYTES: usize = 4;
 const FRAME_BYTES: std::ops::RangeInclusive<usize> = 128 * 1024..=16 * 1024 * 1024;
 /// The number of mapping sizes between two powers of two. It limits the unused part of a mapping to an eighth.
 const SIZES_PER_DOUBLING: usize = 8;
-/// The most memory that the pool keeps in free mappings.
-const FREE_BYTES_MAX: usize = 32 * 1024 * 1024;
+/// The most memory that the pool keeps in free mappings. Replicas can release a whole window of entries at once.
+const FREE_BYTES_MAX: usize = 64 * 1024 * 1024;
 /// A mapping that is free for a whole interval is released.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -183,7 +183,7 @@ mod tests {
     #[test]
     fn free_memory_is_limited_and_released_when_unused() {
         let pool = FramePool::default();
-        for (frames, kept_bytes) in [(50, FREE_BYTES_MAX), (3, 3 * MIB), (0, 0)] {
+        for (frames, kept_bytes) in [(80, FREE_BYTES_MAX), (3, 3 * MIB), (0, 0)] {
             drop((0..frames).map(|_| pool.start_frame(&mut start(MIB, 1))).collect::<Vec<_>>());
             pool.free().end_interval();
             assert_eq!(pool.free().bytes, kept_bytes);
