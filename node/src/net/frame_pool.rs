@@ -1,8 +1,8 @@
 //! Reusable memory for the large frames that clients and other brokers send.
 //!
-//! A produced batch stays in its frame for as long as the log caches it. glibc's allocator would grow the arena of every
-//! network thread to the size of that cache, and page faults would slow down each read. Large frames therefore get memory
-//! mappings, which all connections share and which return to the operating system when they are not used.
+//! A produced batch stays in its frame while the log caches it. glibc's allocator can grow the arena of every network
+//! thread to the size of that cache, and page faults slow down each read. Large frames therefore get memory mappings,
+//! which all connections share and which return to the operating system when they are not used.
 
 use std::collections::VecDeque;
 use std::io;
@@ -12,6 +12,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use memmap2::MmapMut;
 use tokio::io::{AsyncRead, AsyncReadExt};
+use tokio::sync::Notify;
 
 /// The size of a frame's length prefix.
 const PREFIX_BYTES: usize = 4;
@@ -58,11 +59,15 @@ impl Free {
 
 /// A handle to the pool of a node.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct FramePool(Arc<Mutex<Free>>);
+pub(crate) struct FramePool {
+    free: Arc<Mutex<Free>>,
+    /// Signals that a mapping has become free. An empty pool needs no timer.
+    freed: Arc<Notify>,
+}
 
 impl FramePool {
     fn free(&self) -> MutexGuard<'_, Free> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.free.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// If `received` is the start of a large frame, moves it into pooled memory. Otherwise, or if no memory can be
@@ -87,6 +92,9 @@ impl FramePool {
     /// Releases unused memory periodically. Never returns.
     pub(crate) async fn release_unused(self) {
         loop {
+            while self.free().mappings.is_empty() {
+                self.freed.notified().await;
+            }
             tokio::time::sleep(RELEASE_INTERVAL).await;
             let released = self.free().end_interval();
             drop(released);
@@ -129,6 +137,7 @@ impl Drop for LargeFrame {
     fn drop(&mut self) {
         if let Some(mapping) = self.mapping.take() {
             let released = self.pool.free().add(mapping);
+            self.pool.freed.notify_one();
             drop(released);
         }
     }
