@@ -1,20 +1,38 @@
 //! Checks consumer groups: generations, assignments, committed offsets and their expiry, and the reasons for removing a
 //! member.
 
+use tidelog_core::broker::Inspection;
 use tidelog_core::event::{Event, Missed};
 use tidelog_core::id::{ConnId, RaftGroupId};
+use tidelog_core::kafka::RequestBody;
+use tidelog_properties::fields::Topic;
 use tidelog_properties::groups::ConsumerGroups;
 use tidelog_properties::{DetailedViolation, Details, Subject};
 
 use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Received, Responded, Run};
-use super::offset_expiry::OffsetsLog;
+use super::offset_expiry::{Incarnations, OffsetsLog};
 use crate::scenario::Scenario;
 
 pub(super) struct GroupsOracle {
     checker: ConsumerGroups,
     /// Set if offsets can expire during the run.
     offsets_log: Option<OffsetsLog>,
+    incarnations: Incarnations,
+}
+
+impl GroupsOracle {
+    /// Learns new partitions from a broker's metadata.
+    fn read_metadata(&mut self, broker: Inspection<'_>) {
+        for topic in broker.image().into_iter().flat_map(|image| image.topics().values()) {
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                self.incarnations.entry((topic.name.clone(), index)).or_default().insert(partition.group);
+            }
+        }
+        if let Some(log) = &mut self.offsets_log {
+            log.read_metadata(broker);
+        }
+    }
 }
 
 impl Oracle for GroupsOracle {
@@ -27,7 +45,8 @@ impl Oracle for GroupsOracle {
         let offsets_expire = scenario.groups.iter().any(|group| group.kept > 0);
         let checker = ConsumerGroups::new().dropping_empty_groups();
         let checker = if offsets_expire { checker.expiring_as_reported() } else { checker };
-        Self { checker, offsets_log: offsets_expire.then(|| OffsetsLog::new(scenario)) }
+        let offsets_log = offsets_expire.then(|| OffsetsLog::new(scenario));
+        Self { checker, offsets_log, incarnations: Incarnations::new() }
     }
 
     fn on_exit(&mut self, cx: &mut Context<'_>) {
@@ -35,13 +54,13 @@ impl Oracle for GroupsOracle {
     }
 
     fn on_event(&mut self, cx: &mut Context<'_>, emitted: &Emitted<'_>) {
-        if let (Some(log), Event::Applied { group, next_offset, .. }) = (&mut self.offsets_log, emitted.event) {
-            match *group {
-                RaftGroupId::CONTROLLER => log.read_metadata(emitted.broker.inspect()),
-                group => {
-                    log.checker.at(cx.stamp());
-                    log.on_applied((group, *next_offset), emitted.broker.inspect(), &mut self.checker, cx.findings)
-                }
+        if let Event::Applied { group, next_offset, .. } = *emitted.event {
+            let broker = emitted.broker.inspect();
+            if group == RaftGroupId::CONTROLLER {
+                self.read_metadata(broker);
+            } else if let Some(log) = &mut self.offsets_log {
+                log.checker.at(cx.stamp());
+                log.on_applied((group, next_offset), broker, &self.incarnations, &mut self.checker, cx.findings);
             }
         }
         let Event::MemberRemoved { group, member, named, missed } = emitted.event else { return };
@@ -66,8 +85,16 @@ impl Oracle for GroupsOracle {
         if let Some(log) = &mut self.offsets_log {
             log.on_request(&received.request.body);
         }
+        // `received.raft_groups` does not resolve the names of topics that the run deletes. A deletion by name removes
+        // the committed offsets of the newest incarnation.
+        let raft_groups = |topic: Topic<'_>, partition| match (&received.request.body, topic) {
+            (RequestBody::DeleteTopics(_), Topic::Name(name)) => {
+                self.incarnations.get(&(name.to_owned(), partition))?.last().copied()
+            }
+            _ => (received.raft_groups)(topic, partition),
+        };
         if !received.is_model_check() {
-            self.checker.asked((cx.node, received.conn), received.id, received.request, received.raft_groups);
+            self.checker.asked((cx.node, received.conn), received.id, received.request, &raft_groups);
         }
     }
 

@@ -14,12 +14,13 @@ use super::findings::Findings;
 use crate::report::verdict::Verdict;
 use crate::scenario::Scenario;
 
+/// The Raft groups of each partition: one for each incarnation of its topic, oldest first.
+pub(super) type Incarnations = BTreeMap<(String, i32), BTreeSet<RaftGroupId>>;
+
 pub(super) struct OffsetsLog {
     pub(super) checker: OffsetExpiry,
     /// The offset up to which each partition of `__consumer_offsets` has been checked.
     ends: BTreeMap<RaftGroupId, Offset>,
-    /// The Raft groups of each other partition: one for each incarnation of its topic.
-    raft_groups: BTreeMap<(String, i32), BTreeSet<RaftGroupId>>,
 }
 
 impl OffsetsLog {
@@ -27,7 +28,7 @@ impl OffsetsLog {
         let retention_ms = scenario.settings().groups.offsets_retention.as_millis().try_into().unwrap_or(i64::MAX);
         let lasting = scenario.topics.iter().filter(|topic| topic.deletions == 0).map(|topic| topic.name.clone());
         let checker = OffsetExpiry::new(retention_ms, lasting.collect());
-        Self { checker, ends: BTreeMap::new(), raft_groups: BTreeMap::new() }
+        Self { checker, ends: BTreeMap::new() }
     }
 
     /// Exempts the groups whose offsets a request removes, or gives another retention time.
@@ -40,16 +41,11 @@ impl OffsetsLog {
         }
     }
 
-    /// Learns new partitions from a broker's metadata.
+    /// Learns the partitions of `__consumer_offsets` from a broker's metadata.
     pub(super) fn read_metadata(&mut self, broker: Inspection<'_>) {
-        for topic in broker.image().into_iter().flat_map(|image| image.topics().values()) {
-            for (index, partition) in (0..).zip(&topic.partitions) {
-                if topic.kind == TopicKind::Offsets {
-                    self.ends.entry(partition.group).or_insert(Offset(0));
-                } else {
-                    self.raft_groups.entry((topic.name.clone(), index)).or_default().insert(partition.group);
-                }
-            }
+        let topics = broker.image().into_iter().flat_map(|image| image.topics().values());
+        for partition in topics.filter(|topic| topic.kind == TopicKind::Offsets).flat_map(|topic| &topic.partitions) {
+            self.ends.entry(partition.group).or_insert(Offset(0));
         }
     }
 
@@ -59,6 +55,7 @@ impl OffsetsLog {
         &mut self,
         (partition, end): (RaftGroupId, Offset),
         broker: Inspection<'_>,
+        incarnations: &Incarnations,
         groups: &mut ConsumerGroups,
         findings: &mut Findings,
     ) {
@@ -75,7 +72,7 @@ impl OffsetsLog {
                 match self.checker.appended(&record) {
                     Ok(None) => {}
                     Ok(Some(removed)) => {
-                        let targets = self.raft_groups.get(&(removed.topic, removed.partition));
+                        let targets = incarnations.get(&(removed.topic, removed.partition));
                         targets.into_iter().flatten().for_each(|target| groups.expired(&removed.group, *target));
                     }
                     Err(violation) => findings.push(Verdict::History, *violation),
