@@ -101,7 +101,11 @@ impl Program for Tenant {
     }
 
     fn restarted(&mut self, incarnation: u64) -> Config {
-        (self.stage, self.is_calling) = (Stage::Write, false);
+        // The admin stops restoring rights once the tenants have finished, so a finished tenant must not start again.
+        if self.stage != Stage::Done {
+            self.stage = Stage::Write;
+        }
+        self.is_calling = false;
         config_for_incarnation(&self.config, incarnation)
     }
 
@@ -115,5 +119,19 @@ impl Program for Tenant {
 
     fn waiting_for(&self) -> String {
         format!("a record of {} to be written and read ({})", TENANT_TOPICS[self.nth], self.last_failure)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_unfinished_tenant_starts_again_after_a_kill() {
+        for (stage, expected) in [(Stage::Read, Stage::Write), (Stage::Done, Stage::Done)] {
+            let mut tenant = Tenant { stage, ..Tenant::new(0, (Config::new(Vec::new()), Rng::stream(1, &[]))) };
+            tenant.restarted(1);
+            assert_eq!(tenant.stage, expected);
+        }
     }
 }
