@@ -247,8 +247,8 @@ pub(crate) fn disk_full_message(directory: Option<&Path>, needed: u64, free: Opt
         Some(free) if free / 2 > needed => {
             ("free inodes (`df -i`) or a larger quota are needed".to_owned(), format!("{free} bytes are free"))
         }
-        Some(free) => (format!("{needed} more bytes are needed"), format!("{free} are free")),
-        None => (format!("{needed} more bytes are needed"), "the free space is unknown".to_owned()),
+        Some(free) => (format!("{needed} free bytes are needed"), format!("{free} are free")),
+        None => (format!("{needed} free bytes are needed"), "the free space is unknown".to_owned()),
     };
     let (to, consequence) = if starting {
         (" to start", "free some space, and the node will start automatically")
@@ -277,7 +277,7 @@ mod tests {
     #[test]
     fn disk_full_message_names_the_exhausted_resource() {
         let bytes = disk_full_message(None, 4096, Some(100), true);
-        assert!(bytes.contains("4096 more bytes are needed to start, 100 are free"), "{bytes}");
+        assert!(bytes.contains("4096 free bytes are needed to start, 100 are free"), "{bytes}");
         let files = disk_full_message(None, 4096, Some(1 << 30), false);
         assert!(files.contains("free inodes (`df -i`)") && !files.contains("4096"), "{files}");
     }
