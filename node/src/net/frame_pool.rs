@@ -189,6 +189,21 @@ mod tests {
         }
     }
 
+    #[tokio::test]
+    async fn release_task_wakes_when_a_frame_is_dropped() {
+        let pool = FramePool::default();
+        tokio::spawn(pool.clone().release_unused());
+        tokio::task::yield_now().await;
+        drop(receive(&pool, MIB, 1).await);
+        assert_eq!(pool.free().bytes, MIB);
+        let emptied = async {
+            while pool.free().bytes > 0 {
+                tokio::time::sleep(RELEASE_INTERVAL / 10).await;
+            }
+        };
+        tokio::time::timeout(60 * RELEASE_INTERVAL, emptied).await.expect("the mapping is released");
+    }
+
     #[test]
     fn free_memory_is_limited_and_released_when_unused() {
         let pool = FramePool::default();

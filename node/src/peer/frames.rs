@@ -107,6 +107,25 @@ mod tests {
         }
     }
 
+    #[cfg(not(madsim))]
+    #[tokio::test]
+    async fn pooled_and_small_frames_keep_their_order() {
+        let sizes = [10, 200_000, 200_000, 0, 131_071, 131_072, 7, 1 << 20];
+        let frames: Vec<Vec<u8>> = (0..).zip(sizes).map(|(byte, size)| vec![byte; size]).collect();
+        let stream: Vec<u8> =
+            frames.iter().flat_map(|it| [&(it.len() as u32).to_be_bytes(), &it[..]].concat()).collect();
+        for chunk_bytes in [997, 200_020, stream.len()] {
+            let (mut reader, mut out) = (Frames::default(), Vec::new());
+            for mut chunk in stream.chunks(chunk_bytes) {
+                while !chunk.is_empty() {
+                    reader.read(&mut chunk).await.unwrap();
+                    out.extend(std::iter::from_fn(|| reader.next().unwrap()));
+                }
+            }
+            assert!(out == frames, "with chunks of {chunk_bytes} bytes");
+        }
+    }
+
     #[test]
     fn length_prefix_alone_does_not_allocate_the_frame() {
         let mut frames = Frames::default();
