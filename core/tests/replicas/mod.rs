@@ -1,5 +1,6 @@
 //! Replicas among themselves, in small clusters whose every step is checked: what they lend, copy, repair and let go of, and when.
 
+mod batch_cache;
 mod bulk_files;
 mod end_segments;
 mod follower_lag;

@@ -107,10 +107,8 @@ pub(crate) struct Replicas {
     pub(crate) unreconciled: bool,
     pub(super) retiring: BTreeMap<RaftGroupId, Retiring>,
     pub(crate) suspended: Suspended,
-    /// The replicas that need ticks. The others are idle and are visited only occasionally.
+    /// The replicas that need ticks. The others are idle.
     pub(super) ticking: BTreeSet<RaftGroupId>,
-    /// The idle replica that was visited last.
-    pub(super) idle_cursor: RaftGroupId,
     /// The replica that retention checked last.
     pub(super) retention_cursor: RaftGroupId,
     pub(super) compactions: Compactions,
@@ -133,6 +131,8 @@ pub(crate) struct Replicas {
     pub(crate) follower_lag: FollowerLag,
     /// The total size of all replicas' in-memory Raft entries.
     pub(super) window_bytes: u64,
+    /// The largest share of the batch cache that a log may still hold.
+    tail_share_max: u64,
     /// The value of `window_bytes` above which entries are trimmed next.
     pub(super) window_full_at: u64,
     /// The number of journal files in use when [`Self::release_journal`] last ran.
@@ -326,7 +326,18 @@ impl Replicas {
             self.loads.update(group, self.running.get(&group).map(Box::as_ref));
             commands.extend(wanted.drain(..).map(|(tag, command)| (group, Part::Log, tag, command)));
         }
+        self.trim_idle_tails(tail_bytes);
         commands
+    }
+
+    /// Makes idle logs release cached batches when new replicas have reduced each log's `share` of the cache. It waits
+    /// for a reduction by an eighth, so that adding replicas one by one takes linear time.
+    fn trim_idle_tails(&mut self, share: u64) {
+        self.tail_share_max = self.tail_share_max.max(share);
+        if self.tail_share_max - share > share / 8 {
+            self.running.values_mut().for_each(|replica| replica.machine.log.evict_tail(share));
+            self.tail_share_max = share;
+        }
     }
 
     /// Makes the replicas that pin the oldest journal files release them. Runs on each tick, and whenever the number of

@@ -1,8 +1,6 @@
 //! Drives replicas. After a tick, a message or a disk result, *settling* a replica runs Raft and the state machine
 //! until they have no more work, and returns the outcomes for the requests that wait on them.
 
-use std::ops::Bound;
-
 use super::{Cx, Replicas};
 use crate::config::Config;
 use crate::disk::DiskResult;
@@ -55,9 +53,6 @@ pub(crate) struct Settled {
     pub(crate) moved: bool,
 }
 
-/// Each idle replica is visited once in this many ticks.
-const IDLE_VISIT_TICKS: usize = 200;
-
 impl Replicas {
     /// Ticks every replica that is not idle. Returns the Raft groups that are campaigning, with their terms.
     pub(crate) fn tick(&mut self, cx: &mut Cx<'_>) -> Vec<(RaftGroupId, Term)> {
@@ -74,9 +69,6 @@ impl Replicas {
         };
         self.ticking.retain(|group| !is_idle(group));
         self.quiesce(cx);
-        for group in self.next_idle() {
-            self.disk_pending.insert(group);
-        }
         let silence_max = cx.config.settings.ticks_in(cx.options.broker_session_timeout);
         let lag_max = cx.config.settings.ticks_in(cx.options.replica_lag_time_max);
         for group in self.ticking.iter().copied().collect::<Vec<_>>() {
@@ -97,17 +89,6 @@ impl Replicas {
             self.disk_pending.insert(group);
         }
         campaigning
-    }
-
-    /// Returns the next few idle replicas, round-robin. They must be visited because their share of the cache may have
-    /// shrunk.
-    fn next_idle(&mut self) -> Vec<RaftGroupId> {
-        let idle_count = self.running.len() - self.ticking.len();
-        let after = (Bound::Excluded(self.idle_cursor), Bound::Unbounded);
-        let idle = self.running.range(after).map(|(group, _)| *group).filter(|group| !self.ticking.contains(group));
-        let idle: Vec<RaftGroupId> = idle.take(idle_count.div_ceil(IDLE_VISIT_TICKS)).collect();
-        self.idle_cursor = idle.last().copied().unwrap_or(RaftGroupId::CONTROLLER);
-        idle
     }
 
     /// Handles the hint that another broker is down.
