@@ -13,6 +13,7 @@ KIB, MIB = 1 << 10, 1 << 20
 #: How long any one step may take, in seconds.
 TIMEOUT = 90
 PRODUCE, FETCH, LIST_OFFSETS, METADATA, CREATE_TOPICS, DELETE_TOPICS, INIT_PRODUCER_ID = 0, 1, 2, 3, 19, 20, 22
+API_VERSIONS = 18
 VERSIONS = {PRODUCE: 3, FETCH: 4, LIST_OFFSETS: 1, METADATA: 7, CREATE_TOPICS: 2, DELETE_TOPICS: 1, INIT_PRODUCER_ID: 0}
 #: The error codes of a missing or changing leader or coordinator, a timeout, and too few replicas.
 RETRIABLE = {3, 5, 6, 7, 14, 15, 16, 19, 20, 78}

@@ -15,7 +15,7 @@ from cluster import Cluster, System
 from measure import Figures, Load
 from report import DISK, SINK
 
-RESTARTS, LATENCY_SLICES, REPLAYED_PARTITIONS, SEEKS, READ_RANGES = 3, 3, 7, 21, 10
+RESTARTS, LATENCY_SLICES, IDLE_PERIODS, REPLAYED_PARTITIONS, SEEKS, READ_RANGES = 3, 3, 3, 7, 21, 10
 
 
 @dataclasses.dataclass
@@ -51,7 +51,7 @@ class Section:
             if cluster.system.kind != "sink":
                 topics.append(Topic(cluster, load.partitions))
                 self.record(case, cluster.system.name, measure.produce(topics[-1], load, size))
-            elif load.batch_kib and not load.consumer:
+            elif not load.consumer:
                 self.record(case, SINK, measure.produce(Topic(cluster, load.partitions), load, size))
         self.clusters.reverse()
         return topics
@@ -86,7 +86,8 @@ def one(section: Section) -> None:
     section.delete(section.first_write(6, section.size))
     for load in Load(1), Load(6), Load(1, producers=4), Load(6, producers=4):
         section.repeat(load, section.size)
-    section.repeat(Load(6, None), section.size / 2)
+    for load in Load(1, None), Load(6, None), Load(1, 256), Load(6, 256):
+        section.repeat(load, section.size)
     for load in Load(6, 16), Load(6, 16, record_bytes=100):
         section.repeat(load, section.size / 4)
     # This load comes last, because recent reads make tidelog write through the page cache.
@@ -133,12 +134,14 @@ def latency(section: Section) -> None:
 
     clusters = [Topic(it.cluster, 100).cluster for it in topics]
     time.sleep(seconds)
-    before, started = [it.cpu_seconds() for it in clusters], time.monotonic()
-    time.sleep(5 * seconds)
-    for cluster, cpu in zip(clusters, before):
-        share = (cluster.cpu_seconds() - cpu) / (time.monotonic() - started)
-        figures = {"idle": share * 100, "memory": cluster.memory_mib()}
-        section.record("102 idle partitions", cluster.system.name, figures)
+    # The first period can include the checkpoints that follow the load.
+    for _ in range(IDLE_PERIODS):
+        before, started = [it.cpu_seconds() for it in clusters], time.monotonic()
+        time.sleep(5 * seconds)
+        for cluster, cpu in zip(clusters, before):
+            share = (cluster.cpu_seconds() - cpu) / (time.monotonic() - started)
+            figures = {"idle": share * 100, "memory": cluster.memory_mib()}
+            section.record("102 idle partitions", cluster.system.name, figures)
 
     for number, name, topic in alternate(filled, RESTARTS):
         # Kafka restarts only once, because it takes many seconds.

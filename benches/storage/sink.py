@@ -26,6 +26,10 @@ class Sink:
 
     def respond(self, api: int, request: Reader) -> bytes:
         match api:
+            case protocol.API_VERSIONS:
+                # Only librdkafka sends this request, in version 3.
+                versions = [struct.pack(">hhhx", key, it, it) for key, it in protocol.VERSIONS.items()]
+                return struct.pack(">hB", 0, len(versions) + 1) + b"".join(versions) + bytes(5)
             case protocol.PRODUCE:
                 request.take(8)
                 topic, partitions = request.topic(), []
