@@ -3,7 +3,7 @@
 use tidelog_core::coverage;
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::{Effect, Input};
-use tidelog_core::id::{FileKind, NodeId};
+use tidelog_core::id::{FileKind, Index, NodeId};
 use tidelog_core::limits::{COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LOST_WINDOWS_MAX};
 use tidelog_core::peer::{Envelope, MessageKind, SnapshotBody};
 
@@ -300,4 +300,19 @@ fn an_operator_is_told_of_which_groups_a_broker_without_its_journal_is_another_r
     assert!(!house.homes[&TWO].broker.status().ready, "its votes do not count yet");
     house.ready();
     assert!(["t", "u"].iter().all(|topic| status(&house, TWO, topic).votes));
+}
+
+#[test]
+fn quiescent_leader_repeats_a_lost_offer_for_a_repair() {
+    let mut cluster = laden();
+    damage(&mut cluster, TWO, FileKind::Segment, loses_copies);
+    let until_quiescent = 4 * cluster.settings.election_ticks_max;
+    ticks(&mut cluster, until_quiescent);
+    // The existing checkpoint covers this index, so the leader has no disk work that would wake it.
+    say(&mut cluster, (TWO, ONE), "t", Index(1), SnapshotBody::Want);
+    assert_eq!(said(&cluster, ONE, is_offer).len(), 1);
+    ticks(&mut cluster, 2 * COPY_RETRY_TICKS);
+    assert!(said(&cluster, ONE, is_offer).len() > 1);
+    cluster.spoils = |_| {};
+    until(&mut cluster, has_healed);
 }

@@ -200,6 +200,10 @@ impl Replicas {
                     replica.applied_bytes < config.settings.checkpoint_bytes,
                     "a replica that is not ticked needs no checkpoint"
                 );
+                assert!(
+                    replica.is_storage_idle(config.settings.checkpoint_bytes),
+                    "a replica that is not ticked has no lease, damage or disk work"
+                );
                 assert!(self.check_needs_no_heartbeat(replica), "a replica that is not ticked needs no heartbeats");
             }
         }

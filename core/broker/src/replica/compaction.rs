@@ -272,6 +272,10 @@ impl Replicas {
                     self.disk_pending.insert(group);
                     return;
                 }
+                // Retention has deleted the segments already, and a checkpoint must record that the goal is reached.
+                Err(CompactionNotStarted::Done) if replica.machine.log.wants_checkpoint() => {
+                    self.ticking.insert(group);
+                }
                 // The next retention pass queues the log again if necessary.
                 Err(CompactionNotStarted::Done | CompactionNotStarted::NotReady) => {}
             }

@@ -87,6 +87,8 @@ impl Replicas {
             (replica.checkpoint_index, replica.checkpoint_term, replica.checkpoint_conf.clone());
         let lease = Lease { node, index, index_term, conf, pinned, repairs_files, silent_ticks: 0 };
         replica.transfer.leases.insert(to, lease);
+        // Even a quiescent leader needs ticks to repeat the offer and to expire the lease.
+        self.ticking.insert(group);
         let text = format!(
             "offering broker {node} a snapshot of {} up to entry {}",
             self.name_of(group),
