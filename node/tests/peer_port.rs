@@ -276,6 +276,9 @@ fn another_directory_under_the_number_of_a_connected_broker_is_refused() {
     let (node, hearing) = node(&scratch, &other);
     let address = node.peer_address().expect("it listens");
     let mut first = as_two(address);
+    // The node registers a connection after the handshake, but before it delivers the first envelope.
+    first.write_all(&to_one("registered").encode().concat()).expect("it reads");
+    hears(&hearing, &to_one("registered"));
     let empty = |verdict| {
         let (mut stream, told) = greet_with(address, [9; 16], VERSION, 2, 1, |challenge| challenge);
         assert_eq!(told, verdict);
