@@ -4,8 +4,10 @@ use tidelog_core::coverage;
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::{Effect, Input};
 use tidelog_core::event::Event;
-use tidelog_core::id::RaftGroupId;
+use tidelog_core::id::{Index, Offset, RaftGroupId};
 use tidelog_core::level::FeatureLevel;
+use tidelog_core::peer::SnapshotBody;
+use tidelog_core::time::Duration;
 
 use super::support::*;
 use crate::support::requests::fetch;
@@ -141,6 +143,28 @@ fn compaction_waits_for_room_on_the_disk() {
     assert_eq!(status(&house, ONE, "t").last, before);
     disk(&mut house, ONE).full = false;
     until(&mut house, |house| met(house, ONE, coverage::COMPACTED) > 0);
+}
+
+#[test]
+fn idle_replica_records_a_compaction_target_whose_segments_were_deleted() {
+    // Retention checks one replica per tick, so the other topics let `t` become idle between two checks.
+    const OTHER_TOPICS: u32 = 60;
+    let configs = [("cleanup.policy", "compact,delete"), ("retention.ms", "-1"), ("min.cleanable.dirty.ratio", "0")];
+    let mut cluster = with_topic(2, &configs, |settings| settings.retention_look_every = Duration::from_millis(60_000));
+    (0..OTHER_TOPICS).for_each(|number| create(&mut cluster, &format!("other-{number}"), &[1], &[]));
+    write(&mut cluster, "t", 7);
+    let last_batch = status(&cluster, ONE, "t").last;
+    until(&mut cluster, |cluster| status(cluster, ONE, "t").applied > last_batch);
+    delete_records(&mut cluster, 7);
+    let recorded = |cluster: &mut TestCluster| {
+        say(cluster, (TWO, ONE), "t", Index(1), SnapshotBody::HowCompacted);
+        said(cluster, ONE, |body| matches!(body, SnapshotBody::Compacted(_))).pop().expect("a response").body
+    };
+    ticks(&mut cluster, OTHER_TOPICS / 2);
+    assert_eq!(recorded(&mut cluster), SnapshotBody::Compacted(Offset(0)));
+    ticks(&mut cluster, OTHER_TOPICS);
+    assert_eq!(recorded(&mut cluster), SnapshotBody::Compacted(Offset(6)));
+    assert_eq!(met(&cluster, ONE, coverage::COMPACTED), 0);
 }
 
 #[test]
