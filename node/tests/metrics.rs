@@ -155,7 +155,7 @@ fn every_metric_in_the_alert_rules_and_the_manual_exists() {
     let metrics = scrape(&node_with_records(&scratch).0);
     let declared = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
     let declared: BTreeSet<&str> = declared.collect();
-    for file in ["deploy/prometheus/alerts.yml", "../docs/operations.md"] {
+    for file in ["deploy/prometheus/alerts.yml", "../docs/operate/operations.md"] {
         let text = std::fs::read_to_string(format!("{}/{file}", env!("CARGO_MANIFEST_DIR"))).expect("the file exists");
         let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
         let used: BTreeSet<&str> = words.filter(|word| word.starts_with("tidelog_")).collect();

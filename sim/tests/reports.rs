@@ -63,7 +63,8 @@ fn invalid_shape_is_rejected() {
 
 #[test]
 fn check_gives_a_verdict_on_the_history_in_the_manual() {
-    let manual = fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/property-tests.md")).expect("text");
+    let manual =
+        fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/test/property-tests.md")).expect("text");
     let example = manual.lines().skip_while(|line| !line.starts_with(r#"{"tidelog_history""#));
     let lines: Vec<&str> = example.take_while(|line| line.starts_with('{')).collect();
     let check = |lines: &[&str]| {

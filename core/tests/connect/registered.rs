@@ -133,7 +133,8 @@ fn simple_name_of_two_classes_is_ambiguous() {
 #[test]
 fn unknown_class_gets_the_hint_for_its_kind() {
     let mut world = World::with_config(&worker_config());
-    for (class, hint) in [("io.debezium.connector.mysql.MySqlConnector", "docs/plugins.md"), ("Ftp", "plugin install")]
+    for (class, hint) in
+        [("io.debezium.connector.mysql.MySqlConnector", "docs/connect/plugins.md"), ("Ftp", "plugin install")]
     {
         let response = world.ask("PUT", "/connectors/a/config", &json!({ "connector.class": class }));
         let message = response.body.expect("a body")["message"].to_string();

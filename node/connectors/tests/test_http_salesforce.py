@@ -11,7 +11,7 @@ from servers.salesforce import Salesforce
 
 
 def recipe(url):
-    page = (ROOT / "docs/connectors/salesforce.md").read_text()
+    page = (ROOT / "docs/connect/connectors/salesforce.md").read_text()
     text = page.split("name=accounts\n")[1].split("\nEND")[0].replace("\\\n  ", "")
     config = dict(line.split("=", 1) for line in text.replace("http://127.0.0.1:8090", url).splitlines())
     config |= {"http.timer.interval.millis": 100, "retry.backoff.ms": 100, "topic.creation.default.partitions": 1}

@@ -77,9 +77,9 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting {
         name: "listeners",
         default: Literal("PLAINTEXT://127.0.0.1:9092"),
-        doc: "Up to 16 [client listeners](../listeners.md), and optionally a controller listener. With more than one \
-              voter, the controller listener carries all inter-broker traffic (`--peer-listen`). An empty host \
-              means `0.0.0.0`.",
+        doc: "Up to 16 [client listeners](../operate/listeners.md), and optionally a controller listener. With more \
+              than one voter, the controller listener carries all inter-broker traffic (`--peer-listen`). An empty \
+              host means `0.0.0.0`.",
         parser: Parser::None,
     },
     Setting {
@@ -104,7 +104,7 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting {
         name: "security.inter.broker.protocol",
         default: Literal("PLAINTEXT"),
-        doc: "Decides only whether [the peer port needs TLS](../tls.md#between-brokers).",
+        doc: "Decides only whether [the peer port needs TLS](../operate/tls.md#between-brokers).",
         parser: Parser::None,
     },
     Setting {
@@ -156,9 +156,9 @@ pub(crate) const SETTINGS: &[Setting] = &[
     Setting {
         name: "journal.bulk.min.batch.bytes",
         default: Described("`131072`"),
-        doc: "The minimum size of a batch that is [written only once](../operations.md#large-batches). A lower value \
-              saves more writes, but makes reading old data slower. 0 copies every batch to its segment. Kafka has no \
-              such setting.",
+        doc: "The minimum size of a batch that is [written only once](../operate/operations.md#large-batches). A lower \
+              value saves more writes, but makes reading old data slower. 0 copies every batch to its segment. Kafka \
+              has no such setting.",
         parser: Parser::BrokerInteger {
             min: 0,
             max: INT_MAX,

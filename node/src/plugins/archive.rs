@@ -37,7 +37,7 @@ pub(crate) enum ArchiveError {
     NotGzip,
     #[error(
         "it has Java jars or is a zip file: run a Java connector in Apache Kafka's worker (see \"Java connectors\" in \
-         docs/plugins.md), or pass an archive from `tidelog plugin pack`"
+         docs/connect/plugins.md), or pass an archive from `tidelog plugin pack`"
     )]
     Java,
     #[error("it is damaged or truncated ({0}): get another copy")]

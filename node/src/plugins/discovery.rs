@@ -151,7 +151,7 @@ fn has_jars(dir: &Path, levels: usize) -> bool {
 fn jar_warning(path: &Path) -> String {
     format!(
         "skipping the Java jars at {}: tidelog's worker cannot load them, but Apache Kafka's worker can run them \
-         against tidelog (see \"Java connectors\" in docs/plugins.md)",
+         against tidelog (see \"Java connectors\" in docs/connect/plugins.md)",
         path.display()
     )
 }

@@ -15,8 +15,8 @@ fn metrics_page_is_current() {
     page.block(
         "A broker serves health checks and metrics over HTTP on `--admin-listen HOST:PORT`, which is 127.0.0.1:9080 by \
          default in a single-node cluster. These routes have no authentication, unless the port requires \
-         [client certificates](../tls.md#http-ports). \
-         [Operations](../operations.md#what-to-alert-on) lists what to alert on.",
+         [client certificates](../operate/tls.md#http-ports). \
+         [Operations](../operate/operations.md#what-to-alert-on) lists what to alert on.",
     );
     page.block("```sh\ntidelog node --admin-listen 127.0.0.1:9644 &\ncurl http://127.0.0.1:9644/metrics\n```");
 
@@ -27,8 +27,8 @@ fn metrics_page_is_current() {
     );
     page.block(format!(
         "Each route waits up to {} seconds for the broker's event loop. Other methods return 405. Other paths belong \
-         to the [web console](../console.md), or return 404 without one. While a full disk keeps a node from starting, \
-         `/livez` returns 200 and every other request returns 503.",
+         to the [web console](../use/console.md), or return 404 without one. While a full disk keeps a node from \
+         starting, `/livez` returns 200 and every other request returns 503.",
         HEALTH_WAIT_MAX.as_secs()
     ));
 
@@ -45,9 +45,9 @@ fn metrics_page_is_current() {
     }
     page.block("### Connect");
     page.block(
-        "A [Connect worker](../connect.md#metrics) serves these metrics at `/metrics` on its REST listener. If it runs \
-         inside a broker process, the admin port has them too. The counters last until the connector is deleted or the \
-         process ends. Records that are processed again after a restart count again.",
+        "A [Connect worker](../connect/worker.md#metrics) serves these metrics at `/metrics` on its REST listener. If \
+         it runs inside a broker process, the admin port has them too. The counters last until the connector is \
+         deleted or the process ends. Records that are processed again after a restart count again.",
     );
     table(&mut page, connect::METRICS);
     limits(&mut page);

@@ -12,7 +12,7 @@ fn broker_settings_page_is_current() {
     page.block(
         "`tidelog node` accepts broker settings under their Apache Kafka names, from a properties file or from the \
          command line. A [flag](cli.md#tidelog-node) overrides `--config`, which overrides \
-         [the environment](../listeners.md#environment-variables), which overrides `--config-file`. Settings \
+         [the environment](../operate/listeners.md#environment-variables), which overrides `--config-file`. Settings \
          are read once, at startup. DescribeConfigs reports all of them, but hides the values of secrets and of \
          settings that Kafka does not know.",
     );
@@ -23,7 +23,7 @@ fn broker_settings_page_is_current() {
 
     page.block("## Security settings");
     page.block(
-        "A listener can [override](../listeners.md#settings-for-one-listener) `ssl.*`, `sasl.*` and \
+        "A listener can [override](../operate/listeners.md#settings-for-one-listener) `ssl.*`, `sasl.*` and \
          `connections.max.reauth.ms`. The broker does not start with an unknown or unsupported `ssl.*`, `sasl.*` or \
          `tidelog.*` setting, which includes Kerberos and custom Java classes. It ignores the settings with which a \
          Kafka broker logs in to other brokers.",
@@ -72,7 +72,7 @@ fn render_topic_defaults(page: &mut Page) {
         "Each of these settings applies to the topics that do not set the corresponding topic config. An \
          **effective** setting works as in Kafka. An **accepted** setting takes any valid value but has no effect. A \
          retention time of 0 is rejected. Except for the settings in hours and minutes, these defaults can also be \
-         [changed at runtime](../operations.md#change-topic-defaults-at-runtime).",
+         [changed at runtime](../operate/operations.md#change-topic-defaults-at-runtime).",
     );
     let mut rows: Vec<[String; 5]> = Vec::new();
     for config in DEFINITIONS {

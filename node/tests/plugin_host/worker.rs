@@ -218,5 +218,5 @@ fn worker_loads_installed_plugins_and_skips_jars() {
     worker.logged("loaded the connector class test.Raw");
     assert_eq!(worker.log().lines().filter(|line| line.contains("java/debezium")).count(), 1);
     let java = put(&worker, "a", &json!({ "connector.class": "io.debezium.connector.mysql.MySqlConnector" }));
-    assert!(java.code == 400 && java.body.to_string().contains("docs/plugins.md"), "{java:?}");
+    assert!(java.code == 400 && java.body.to_string().contains("docs/connect/plugins.md"), "{java:?}");
 }

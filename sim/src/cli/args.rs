@@ -181,7 +181,7 @@ pub(crate) struct Explain {
 
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct Check {
-    /// Check this file of JSON lines. docs/property-tests.md describes the format.
+    /// Check this file of JSON lines. docs/test/property-tests.md describes the format.
     #[arg(value_name = "HISTORY")]
     pub(crate) history: PathBuf,
     /// Print one JSON object instead of text.

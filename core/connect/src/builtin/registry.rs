@@ -99,7 +99,7 @@ pub(crate) enum UnknownClass {
     #[error(
         "connector.class={class} is not installed, and tidelog does not load Java connectors. To use one, run Apache \
          Kafka's Connect worker with tidelog as its bootstrap.servers, under its own group.id and internal topics \
-         (see docs/plugins.md#java-connectors). Available connectors: {available}"
+         (see docs/connect/plugins.md#java-connectors). Available connectors: {available}"
     )]
     Java { class: String, available: String },
     #[error(

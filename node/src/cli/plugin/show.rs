@@ -118,7 +118,7 @@ pub(super) fn search(args: &SearchArgs) -> Result<(), CommandError> {
     if found.is_empty() {
         return Err(CommandError::Failed(format!(
             "no plugin in the index {} matches {query:?}: try other words or another --index, or run a Java connector \
-             as \"Java connectors\" in docs/plugins.md shows",
+             as \"Java connectors\" in docs/connect/plugins.md shows",
             index.location
         )));
     }
