@@ -17,14 +17,3 @@ need_browser_packages() {
   npm ci --prefix "$directory" --ignore-scripts --no-audit --no-fund --silent
   installed_from "${lists[@]}" > "$directory/installed-from"
 }
-
-# Sets `python` to an interpreter with Playwright and the Python linters.
-need_playwright() {
-  local lists=(.ci/browser/requirements.txt .ci/linters.txt) directory=$cache/browser-venv
-  need_python
-  python=$directory/bin/python
-  installed "$directory" "${lists[@]}" && return
-  python3 -m venv --clear "$directory" || { apt_install python3-venv; python3 -m venv --clear "$directory"; }
-  "$python" -m pip install --quiet --disable-pip-version-check "${lists[@]/#/--requirement=}"
-  installed_from "${lists[@]}" > "$directory/installed-from"
-}

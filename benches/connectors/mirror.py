@@ -13,8 +13,7 @@ from dataclasses import dataclass
 
 from confluent_kafka import Consumer, TopicPartition
 from harness import TIMEOUT, Broker, Settings, Worker
-from servers.java_worker import JavaWorker
-from servers.kafka import MIRROR_MAKER
+from harness.kafka import MIRROR_MAKER, JavaWorker
 
 PARTITIONS = 4
 BYTE_ARRAYS = "org.apache.kafka.connect.converters.ByteArrayConverter"

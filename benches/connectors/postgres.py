@@ -11,8 +11,8 @@ from dataclasses import dataclass
 
 from confluent_kafka import Consumer, TopicPartition
 from harness import TIMEOUT, Broker, Settings, Worker, wait_until
+from harness.kafka import DEBEZIUM, JSON_CONVERTER, JavaWorker
 from postgres_capture import Capture
-from servers.java_worker import DEBEZIUM, JSON_CONVERTER, JavaWorker
 from servers.postgres import Postgres
 
 TRANSACTION_ROWS = 1000

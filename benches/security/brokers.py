@@ -2,37 +2,30 @@
 
 import contextlib
 import dataclasses
-import os
 import pathlib
-import socket
-import subprocess
-import time
 from collections.abc import Iterator
 from typing import Any
 
+import harness
 from confluent_kafka import admin
 from confluent_kafka.cimpl import NewTopic
+from harness import TIMEOUT
+from harness.kafka import BROKER_JVM
 
-#: How long any one step may take, in seconds.
-TIMEOUT = 120
 USER, PASSWORD = "bench", "bench-secret"
 #: The prefix of the topics and groups that the user may access.
 PREFIX = "bench-"
+LISTENERS = ("PLAINTEXT", "SASL_SSL", "SASL_PLAINTEXT")
 
 
 @dataclasses.dataclass
 class Broker:
     name: str
-    pid: int
-    ports: dict[str, int]
+    server: harness.Broker
     #: The settings of the measured clients.
     client: dict[str, Any]
     admin: admin.AdminClient
     topics: int = 0
-
-    def cpu_seconds(self) -> float:
-        fields = pathlib.Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
     @contextlib.contextmanager
     def topic(self, partitions: int) -> Iterator[str]:
@@ -41,11 +34,6 @@ class Broker:
         self.admin.create_topics([NewTopic(name, partitions, 1)])[name].result(TIMEOUT)
         yield name
         self.admin.delete_topics([name])[name].result(TIMEOUT)
-
-
-def free_ports(*names: str) -> dict[str, int]:
-    with contextlib.ExitStack() as stack:
-        return {name: stack.enter_context(socket.create_server(("127.0.0.1", 0))).getsockname()[1] for name in names}
 
 
 def create_user_and_acls(broker: Broker, count: int) -> None:
@@ -74,40 +62,19 @@ class Launcher:
     acls: int
 
     def plaintext(self, name: str, program: str) -> Broker:
-        ports = free_ports("PLAINTEXT")
-        flags = ["--data-dir", str(self.directory / name), "--listen", f"127.0.0.1:{ports['PLAINTEXT']}"]
-        return self.start(name, [program, "node", *flags], ports)
+        return self.start(name, harness.Broker(program=program, directory=self.directory / name))
 
     def secure(self, name: str, program: str) -> Broker:
-        ports = free_ports("PLAINTEXT", "SASL_SSL", "SASL_PLAINTEXT")
-        flags = [f"--config={key}={value}" for key, value in self.settings(ports).items()]
-        return self.start(name, [program, "node", "--data-dir", str(self.directory / name), *flags], ports)
+        return self.start(name, harness.Broker(program=program, **self.secure_options(name)))
 
     def kafka(self, name: str, jars: str) -> Broker:
-        ports = free_ports("PLAINTEXT", "SASL_SSL", "SASL_PLAINTEXT", "CONTROLLER")
+        kafka = harness.Kafka(pathlib.Path(jars), BROKER_JVM, **self.secure_options(name))
         login = "org.apache.kafka.common.security.scram.ScramLoginModule required;"
-        settings = self.settings(ports) | {
-            "process.roles": "broker,controller",
-            "node.id": 1,
-            "controller.quorum.voters": f"1@127.0.0.1:{ports['CONTROLLER']}",
-            "controller.listener.names": "CONTROLLER",
-            "listener.security.protocol.map": ",".join(f"{it}:{it.replace('CONTROLLER', 'PLAINTEXT')}" for it in ports),
-            "listener.name.sasl_ssl.scram-sha-256.sasl.jaas.config": login,
-            "listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config": login,
-            "log.dirs": self.directory / name,
-            "offsets.topic.replication.factor": 1,
-        }
-        file = self.directory / "server.properties"
-        file.write_text("".join(f"{key}={value}\n" for key, value in settings.items()))
-        # The heap size and the collector of Kafka's start script.
-        java = ["java", "-Xms1G", "-Xmx1G", "-XX:+UseG1GC", "-cp", f"{jars}/*"]
-        arguments = ["format", "--cluster-id", "dGlkZWxvZy1zZWN1cml0eQ", "--config", str(file)]
-        subprocess.run([*java, "kafka.tools.StorageTool", *arguments], check=True, stdout=subprocess.DEVNULL)
-        return self.start(name, [*java, "kafka.Kafka", str(file)], ports)
+        kafka.settings |= {f"listener.name.{it.lower()}.scram-sha-256.sasl.jaas.config": login for it in LISTENERS[1:]}
+        return self.start(name, kafka)
 
-    def settings(self, ports: dict[str, int]) -> dict[str, object]:
-        return {
-            "listeners": ",".join(f"{name}://127.0.0.1:{port}" for name, port in ports.items()),
+    def secure_options(self, name: str) -> dict[str, Any]:
+        settings = {
             "ssl.keystore.type": "PEM",
             "ssl.keystore.location": self.directory / "broker.pem",
             "sasl.enabled.mechanisms": "SCRAM-SHA-256",
@@ -115,26 +82,16 @@ class Launcher:
             # The benchmark creates the user, the ACLs and the topics through the plaintext listener.
             "super.users": "User:ANONYMOUS",
         }
+        return {"settings": settings, "listeners": LISTENERS, "directory": self.directory / name}
 
-    def start(self, name: str, command: list[str], ports: dict[str, int]) -> Broker:
-        log = self.directory / f"{name}.log"
-        with log.open("wb") as output:
-            process = self.stack.enter_context(subprocess.Popen(command, stdout=output, stderr=output))
-        self.stack.callback(process.kill)
-        deadline = time.monotonic() + TIMEOUT
-        while True:
-            with socket.socket() as probe:
-                if probe.connect_ex(("127.0.0.1", ports["PLAINTEXT"])) == 0:
-                    break
-            if process.poll() is not None or time.monotonic() > deadline:
-                raise SystemExit(f"The broker {name} did not start: {log.read_text()[-1000:]}")
-            time.sleep(0.1)
-        client: dict[str, Any] = {"bootstrap.servers": f"127.0.0.1:{ports['PLAINTEXT']}", "log_level": 0}
-        broker = Broker(name, process.pid, ports, client, admin.AdminClient(client))
-        if "SASL_SSL" in ports:
+    def start(self, name: str, server: harness.Broker) -> Broker:
+        self.stack.enter_context(server)
+        client: dict[str, Any] = {"bootstrap.servers": server.address, "log_level": 0}
+        broker = Broker(name, server, client, admin.AdminClient(client))
+        if "SASL_SSL" in server.addresses:
             create_user_and_acls(broker, self.acls)
             broker.client |= {
-                "bootstrap.servers": f"127.0.0.1:{ports['SASL_SSL']}",
+                "bootstrap.servers": server.addresses["SASL_SSL"],
                 "security.protocol": "SASL_SSL",
                 "ssl.ca.location": str(self.directory / "ca.crt"),
                 "sasl.mechanism": "SCRAM-SHA-256",

@@ -6,16 +6,14 @@ import contextlib
 import functools
 import os
 import pathlib
-import signal
 import statistics
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from brokers import PREFIX, TIMEOUT, USER, Broker, Launcher
+from brokers import PREFIX, USER, Broker, Launcher
 from confluent_kafka import (
     Consumer,
     KafkaError,
@@ -23,6 +21,7 @@ from confluent_kafka import (
     Producer,
     TopicPartition,
 )
+from harness import TIMEOUT, run
 
 PARTITIONS = 4
 #: The number of established clients, and the records that each sends per second.
@@ -81,7 +80,7 @@ def throughput_round(broker: Broker, options: argparse.Namespace) -> Figures:
     figures: Figures = {}
 
     def measure(phase: str, work: Callable[[], int]) -> int:
-        broker_cpu, client_cpu, start = broker.cpu_seconds(), time.process_time(), time.monotonic()
+        broker_cpu, client_cpu, start = broker.server.cpu_seconds(), time.process_time(), time.monotonic()
         count = work()
         gigabytes = count * options.record_bytes / 1e9
         figures[f"{phase}, MB/s"] = gigabytes * 1000 / (time.monotonic() - start)
@@ -89,7 +88,7 @@ def throughput_round(broker: Broker, options: argparse.Namespace) -> Figures:
         # Deferred work counts for this broker, and its dirty pages must not slow the next one down.
         time.sleep(0.5)
         os.sync()
-        figures[f"{phase}, broker CPU s/GB"] = (broker.cpu_seconds() - broker_cpu) / gigabytes
+        figures[f"{phase}, broker CPU s/GB"] = (broker.server.cpu_seconds() - broker_cpu) / gigabytes
         return count
 
     reading = {**broker.client, "group.id": PREFIX, "enable.auto.commit": False, "fetch.queue.backoff.ms": 1,
@@ -151,7 +150,8 @@ def logins(broker: Broker, generator: str, options: argparse.Namespace) -> None:
             clients = [threads.submit(latencies, it, topic, start + index / CLIENTS / CLIENT_RATE, options.seconds)
                        for index, it in enumerate(producers)]
             if listener != "none":
-                flags = [f"-port={broker.ports[listener]}", f"-tls={listener == 'SASL_SSL'}", f"-user={USER}",
+                port = broker.server.addresses[listener].rpartition(":")[2]
+                flags = [f"-port={port}", f"-tls={listener == 'SASL_SSL'}", f"-user={USER}",
                          f"-rate={options.login_rate}", f"-warm-up={WARM_UP}s", f"-duration={options.seconds}s"]
                 rejected[listener] += int(subprocess.check_output(["nice", "-n", "19", generator, *flags]))
             samples[listener] += [sample for client in clients for sample in client.result()]
@@ -191,13 +191,12 @@ def main() -> None:
     parser.add_argument("--acls", type=positive, default=10_000, help="create this many ACLs")
     parser.add_argument("--login-rate", type=positive, default=1000, help="start this many failed logins a second")
     options = parser.parse_args()
-    signal.signal(signal.SIGTERM, lambda *_: sys.exit(143))
     with tempfile.TemporaryDirectory(dir=options.dir) as directory, contextlib.ExitStack() as stack:
-        subprocess.run([options.tidelog, "cert", "--dir", directory, "broker"], check=True, stdout=subprocess.DEVNULL)
+        run(options.tidelog, "cert", "--dir", directory, "broker")
         generator, source = f"{directory}/failed_logins", pathlib.Path(__file__).with_name("failed_logins.go")
         if options.only != "throughput":
             subprocess.run(["go", "build", "-o", generator, source], check=True)
-        launcher = Launcher(stack, pathlib.Path(directory), options.acls)
+        launcher = Launcher(stack, pathlib.Path(directory).absolute(), options.acls)
         secure = [launcher.secure("secure", options.tidelog)]
         secure += [launcher.kafka("kafka", options.kafka)] if options.kafka else []
         if options.only != "logins":

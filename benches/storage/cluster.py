@@ -5,18 +5,18 @@ import dataclasses
 import os
 import re
 import shutil
-import socket
-import subprocess
 import sys
 import tempfile
 import threading
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Literal
 
 import disk
+import harness
+from harness.kafka import BROKER_JVM
 from protocol import MIB, TIMEOUT, BenchmarkError, Connection, RetriableError, retry
 
 #: The log line of a follower that starts a snapshot transfer, in current and in early versions.
@@ -35,70 +35,50 @@ class System:
     writeback_bytes: int = 0
 
 
+class Sink(harness.Broker):
+    def command(self) -> Sequence[object]:
+        return [sys.executable, self.program, self.port]
+
+
 class Cluster:
     """Brokers with empty data directories. They run from `start` to `kill` or `close`."""
 
     def __init__(self, system: System, parent: Path, size: int) -> None:
         self.system, self.directory = system, Path(tempfile.mkdtemp(dir=parent))
-        with contextlib.ExitStack() as stack:
-            listeners = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(2 * size)]
-            ports: list[int] = [it.getsockname()[1] for it in listeners]
-        self.ports, self.peer_ports = ports[:size], ports[size:]
-        self.log = self.directory / "brokers.log"
-        self.commands = [self.prepare(node) for node in range(1, size + 1)]
-        self.processes: list[subprocess.Popen[bytes]] = []
+        self.brokers = harness.Cluster(size, self.create_broker).brokers
+        self.ports = [broker.port for broker in self.brokers]
+        self.pids: list[int] = []
 
-    def prepare(self, node: int) -> list[str]:
-        """Returns the command of a broker. For Kafka, it also formats the data directory."""
-        path, port, data = str(self.system.path), self.ports[node - 1], self.directory / str(node)
-        voters = ",".join(f"{voter}@127.0.0.1:{it}" for voter, it in enumerate(self.peer_ports, 1))
-        if self.system.kind == "sink":
-            return [sys.executable, path, str(port)]
-        if self.system.kind == "tidelog":
-            flags = [f"--node-id={node}", f"--cluster={voters}"] if len(self.ports) > 1 else []
-            flags += [f"--config={it}" for it in self.system.settings]
-            return [path, "node", f"--data-dir={data}", f"--listen=127.0.0.1:{port}", "--admin-listen=127.0.0.1:0",
-                    "--auto-create=false", *flags]
-        file = data.with_suffix(".properties")
-        file.write_text("\n".join([
-            "process.roles=broker,controller",
-            f"node.id={node}",
-            f"controller.quorum.voters={voters}",
-            "controller.listener.names=CONTROLLER",
-            f"listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{self.peer_ports[node - 1]}",
-            f"log.dirs={data}",
-            f"min.insync.replicas={len(self.ports) // 2 + 1}",
-            "auto.create.topics.enable=false",
-            # A deleted topic must free its space before the next measurement.
-            "log.initial.task.delay.ms=0",
-            "log.segment.delete.delay.ms=500",
-            *self.system.settings,
-        ]))
-        java = ["java", "-cp", f"{path}/*"]
-        disk.run(*java, "kafka.tools.StorageTool", "format", "--cluster-id", "dGlkZWxvZy1zdG9yYWdlcw", "--config", file)
-        # The heap size and the collector of Kafka's start script. `cpu_seconds` needs lasting compiler threads.
-        flags = ["-Xms1G", "-Xmx1G", "-XX:+UseG1GC", "-XX:-UseDynamicNumberOfCompilerThreads"]
-        return [*java, *flags, "kafka.Kafka", str(file)]
+    def create_broker(self) -> harness.Broker:
+        path, directory = self.system.path, Path(tempfile.mkdtemp(dir=self.directory))
+        settings = dict(setting.split("=", 1) for setting in self.system.settings)
+        if self.system.kind != "kafka":
+            kind = Sink if self.system.kind == "sink" else harness.Broker
+            return kind("--auto-create=false", settings=settings, program=path, directory=directory)
+        # A deleted topic must free its space before the next measurement.
+        own = {"auto.create.topics.enable": False, "log.initial.task.delay.ms": 0, "log.segment.delete.delay.ms": 500}
+        # `cpu_seconds` needs lasting compiler threads.
+        jvm = [*BROKER_JVM, "-XX:-UseDynamicNumberOfCompilerThreads"]
+        return harness.Kafka(path, jvm, settings=own | settings, directory=directory)
 
     def start(self) -> None:
-        with self.log.open("ab") as log:
-            for command in self.commands:
-                self.processes.append(subprocess.Popen(command, stdout=log, stderr=log))
+        self.pids = [broker.spawn().pid for broker in self.brokers]
         retry(self.check_ready)
 
+    def log(self) -> str:
+        return "".join(broker.log() for broker in self.brokers)
+
     def check_ready(self) -> None:
-        if any(process.poll() is not None for process in self.processes):
-            raise BenchmarkError(f"{self.system.name} exited: {self.log.read_text()[-1000:]}")
+        if any(broker.process and broker.process.poll() is not None for broker in self.brokers):
+            raise BenchmarkError(f"{self.system.name} exited: {self.log()[-1000:]}")
         for port in self.ports:
             with Connection.to(port) as connection:
                 if connection.metadata(None)[0] < len(self.ports):
                     raise RetriableError(f"some brokers of {self.system.name} have not joined the cluster")
 
     def kill(self) -> None:
-        for process in self.processes:
-            process.kill()
-        while self.processes:
-            self.processes.pop().wait()
+        for broker in self.brokers:
+            broker.kill()
 
     def close(self) -> None:
         self.kill()
@@ -110,25 +90,25 @@ class Cluster:
     def cpu_seconds(self) -> float:
         """Leaves out the JIT compiler, which a broker that has run for a long time hardly uses."""
         compiler_ticks = 0
-        for process in self.processes:
-            for thread in Path(f"/proc/{process.pid}/task").iterdir():
+        for pid in self.pids:
+            for thread in Path(f"/proc/{pid}/task").iterdir():
                 with contextlib.suppress(FileNotFoundError, ProcessLookupError):
                     name, _, fields = (thread / "stat").read_text().rpartition(")")
                     if "CompilerThre" in name:
                         compiler_ticks += sum(map(int, fields.split()[11:13]))
         # The clock id is the one that clock_getcpuclockid(3) returns. /proc/PID/stat is too coarse for an idle broker.
-        total = sum(time.clock_gettime(~process.pid << 3 | 2) for process in self.processes)
+        total = sum(time.clock_gettime(~pid << 3 | 2) for pid in self.pids)
         return total - compiler_ticks / os.sysconf("SC_CLK_TCK")
 
     def counter(self, file: str, key: str) -> int:
-        texts = (Path(f"/proc/{process.pid}/{file}").read_text() for process in self.processes)
+        texts = (Path(f"/proc/{pid}/{file}").read_text() for pid in self.pids)
         return sum(int(number) for text in texts for number in re.findall(rf"(?m)^{key}:\s*(\d+)", text))
 
     def memory_mib(self) -> float:
         return self.counter("status", "VmRSS") / 1024
 
     def snapshots(self) -> int:
-        return len(SNAPSHOT_STARTED.findall(self.log.read_text()))
+        return len(SNAPSHOT_STARTED.findall(self.log()))
 
     @contextlib.contextmanager
     def background_writeback(self) -> Iterator[None]:

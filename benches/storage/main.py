@@ -6,7 +6,6 @@ import functools
 import json
 import os
 import platform
-import signal
 import sys
 import tempfile
 import time
@@ -109,9 +108,9 @@ def run(options: argparse.Namespace, sections: dict[str, list[System]], director
             section = Section(options, systems, directory, stack, functools.partial(record, name))
             try:
                 SECTIONS[name](section)
-            except (BenchmarkError, OSError) as error:
+            except (AssertionError, BenchmarkError, OSError) as error:
                 results["failures"].append(f"The section `{name}` failed: {error}")
-                logs = [f"Log of {it.system.name}:\n{it.log.read_text()[-1500:]}" for it in section.clusters]
+                logs = [f"Log of {it.system.name}:\n{it.log()[-1500:]}" for it in section.clusters]
                 save("\n".join([results["failures"][-1], *logs]))
     return results
 
@@ -119,8 +118,6 @@ def run(options: argparse.Namespace, sections: dict[str, list[System]], director
 def main() -> int:
     options = argument_parser().parse_args()
     sections = plan(options)
-    # Stop the brokers and remove the loop device after SIGTERM too.
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
     with contextlib.ExitStack() as stack:
         directory = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="tidelog-storage-", dir=options.dir)))
         if options.loop:

@@ -177,7 +177,7 @@ def custom(section: Section) -> None:
     options = section.options
     section.start(options.brokers)
     for cluster in section.clusters:
-        print(f"Process ids of {cluster.system.name}:", *(it.pid for it in cluster.processes), flush=True)
+        print(f"Process ids of {cluster.system.name}:", *cluster.pids, flush=True)
     load = Load(options.partitions, options.batch_kib, options.record_bytes, options.producers, options.consumer)
     section.repeat(Load(options.partitions, None) if options.librdkafka else load, section.size)
 

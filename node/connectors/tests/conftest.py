@@ -1,4 +1,4 @@
-"""Gives each test its own broker and worker, and shows the worker's log when the test fails."""
+"""Gives each test its own broker and worker, and shares the other servers."""
 
 import pytest
 from harness import Broker, Certificates, Worker
@@ -21,7 +21,6 @@ def broker():
 def worker(broker):
     with Worker(broker.address) as worker:
         yield worker
-        print(worker.log()[-4000:])
 
 
 @pytest.fixture(scope="session")
@@ -70,7 +69,6 @@ def db(request):
 def mosquitto():
     with Mosquitto() as server:
         yield server
-        print(server.log()[-1000:])
 
 
 @pytest.fixture(params=["5", "3.1.1"])

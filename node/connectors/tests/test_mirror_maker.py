@@ -4,9 +4,8 @@ import struct
 
 import pytest
 from harness import Broker, Worker, wait_until
+from harness.kafka import MIRROR_MAKER, JavaWorker
 from mirroring import commit, committed, config, unique
-from servers.java_worker import JavaWorker
-from servers.kafka import MIRROR_MAKER
 
 
 @pytest.fixture(scope="module")

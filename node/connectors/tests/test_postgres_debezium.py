@@ -6,9 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness import Broker, Worker, wait_until
+from harness.kafka import DEBEZIUM, JavaWorker
 from postgres_capture import ITEMS, Capture, insert, source_config
 from postgres_workload import PHASES, SETUP, VARIANTS
-from servers.java_worker import DEBEZIUM, JavaWorker
 
 # Debezium omits these columns, or writes null for some of their values.
 LOST_ARRAYS = [

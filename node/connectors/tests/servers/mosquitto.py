@@ -45,10 +45,6 @@ class Mosquitto(Server):
         self.lines.remove("password_file passwords")
         self.configure("allow_anonymous true", f"plugin {plugin}", "plugin_opt_config_file rules.json")
 
-    def send_signal(self, number: int) -> None:
-        assert self.process is not None
-        self.process.send_signal(number)
-
     def save(self) -> None:
         """Writes the sessions to disk, which Mosquitto does only periodically."""
         database = self.directory / "mosquitto.db"

@@ -64,8 +64,8 @@ class RabbitMQ(Server):
         wait_until(lambda: not self.is_ready(), "the port to close")
         super().start()
 
-    def __exit__(self, *_: object) -> None:
-        super().__exit__()
+    def __exit__(self, error: type[BaseException] | None, *_: object) -> None:
+        super().__exit__(error)
         self.port_mapper.kill()
 
     def login(self) -> Settings:

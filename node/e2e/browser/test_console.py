@@ -1,0 +1,343 @@
+"""Tests every page, form and key of the web console against a real node."""
+
+import json
+import threading
+import time
+from collections.abc import Iterator
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import pytest
+from confluent_kafka import Producer
+from playwright.sync_api import Browser, Locator, Page, expect
+
+from .console_node import Node, fill_shop
+from .pages import IMAGES, check_accessibility, check_fits_phone, checked_page
+
+MARKUP = "</textarea>\"'><b id=injected>&amp;"
+
+
+@pytest.fixture(scope="module")
+def node() -> Iterator[Node]:
+    with Node() as node:
+        fill_shop(node)
+        yield node
+        assert "panicked" not in node.log()
+
+
+@pytest.fixture
+def page(browser: Browser, node: Node) -> Iterator[Page]:
+    with checked_page(browser, node.url + "/", base_url=node.url) as page:
+        page.clock.install()
+        yield page
+
+
+def press(page: Page, label: str) -> None:
+    """Clicks the last button or link with this label, and waits for the page that it leads to."""
+    with page.expect_navigation():
+        page.locator("main :is(a, button)").and_(page.get_by_text(label, exact=True)).last.click()
+
+
+def submit(page: Page, button: str, fields: dict[str, str]) -> None:
+    for label, value in fields.items():
+        field = page.get_by_label(label, exact=True).and_(page.locator("input, select, textarea"))
+        if field.evaluate("it => it.tagName") == "SELECT":
+            field.select_option(label=value)
+        else:
+            field.fill(value)
+    press(page, button)
+
+
+def shows(page: Page, text: str, selector: str = "main") -> None:
+    expect(page.locator(selector)).to_contain_text(text)
+    assert page.locator("#injected").count() == 0, page.url
+
+
+def appears(page: Page, locator: Locator) -> None:
+    """Waits for the page to update itself, and skips the pauses between its requests."""
+    deadline = time.monotonic() + 60
+    while locator.count() == 0:
+        assert time.monotonic() < deadline, f"{locator} did not appear in: {page.inner_text('main')[:1000]}"
+        page.clock.fast_forward(30_000)
+
+
+def audit(page: Page) -> None:
+    check_accessibility(page)
+    check_fits_phone(page)
+
+
+def download(page: Page, label: str) -> bytes:
+    with page.expect_download() as started:
+        page.get_by_role("link", name=label).click()
+    return started.value.path().read_bytes()
+
+
+@pytest.mark.quick
+def test_cluster_and_topics(page: Page, node: Node) -> None:
+    page.goto("/groups")  # This starts the sampling that the test of the charts needs.
+    page.goto("/")
+    shows(page, node.address)
+    audit(page)
+    page.goto("/topics")
+    node.cli("topic", "create", "late")
+    appears(page, page.get_by_role("link", name="late"))
+    page.keyboard.press("/")
+    page.keyboard.type("LAT")
+    press(page, "Filter")
+    expect(page.locator("tbody tr")).to_have_count(1)
+    audit(page)
+
+    press(page, "Create topic")
+    submit(
+        page, "Create topic", {"Name": MARKUP, "Partitions": "2", "Other settings, one per line": "retention.ms=60000"}
+    )
+    shows(page, MARKUP, "#problem")
+    audit(page)
+    submit(page, "Create topic", {"Name": "made", "Cleanup policy": "Compact and delete"})
+    press(page, "Partitions")
+    submit(page, "Add partitions", {"New total": "3"})
+    expect(page.locator("tbody tr")).to_have_count(3)
+    audit(page)
+    press(page, "Settings")
+    expect(page.get_by_label("retention.ms", exact=True)).to_have_value("60000")
+    submit(page, "Save changes", {"retention.ms": MARKUP, "retention.bytes": "4096"})
+    shows(page, "retention.ms", "#problem")
+    submit(page, "Save changes", {"retention.ms": ""})
+    configs = node.cli("topic", "describe", "made")
+    assert "4096" in configs and "compact,delete" in configs and "60000" not in configs, configs
+    audit(page)
+    submit(page, "Delete topic", {"Name to confirm": "other"})
+    shows(page, "Nothing was deleted")
+    submit(page, "Delete topic", {"Name to confirm": "made"})
+    page.goto("/topic?name=made")
+    shows(page, "Topic made does not exist")
+
+
+@pytest.mark.quick
+def test_produce_and_resend(page: Page, node: Node) -> None:
+    node.cli("topic", "create", "notes")
+    page.goto("/topic/produce?name=notes")
+    audit(page)
+    value = f"\n{MARKUP}\n\u202e"
+    submit(page, "Produce", {"Key": MARKUP, "Value": value, "Headers, one per line": f"<i>={MARKUP}", "Partition": "7"})
+    shows(page, "no partition 7")
+    submit(page, "Produce", {"Partition": "0"})
+    shows(page, f"{MARKUP}\n\\u202e", "pre.value")
+    audit(page)
+    press(page, "Resend")
+    press(page, "Produce")
+    page.get_by_label("Tombstone").check()
+    page.get_by_label("Key as").select_option("base64")
+    page.get_by_label("Key", exact=True).fill("/wA=")
+    page.keyboard.press("Enter")
+    shows(page, "ff 00", "pre.key")
+    stored = [(record["key"], record["value"], record["headers"]) for record in node.records("notes")]
+    assert stored == [(MARKUP, value, [["<i>", MARKUP]])] * 2 + [({"hex": "ff00"}, None, [])], stored
+    press(page, "Messages")
+    page.locator(".message a").last.press("Enter")
+    shows(page, MARKUP, ".details")
+    audit(page)
+    page.locator(".message").last.click()
+    expect(page.locator(".details")).to_have_count(0)
+
+
+def test_search_and_export(page: Page, node: Node) -> None:
+    page.goto("/topic?name=orders")
+    keys = page.locator(".message .key")
+    expect(keys.first).to_have_text("order-49199")
+    moment = page.locator(".time").nth(1).inner_text()
+    submit(page, "Apply", {"Start from": "Time", "Time (UTC)": moment})
+    expect(keys).to_have_text(["order-49198", "order-49199"])
+    submit(page, "Apply", {"Start from": "Offset", "Offset": "7", "Partitions": "1", "Decode as": "Hex"})
+    shows(page, "6f 72 64 65 72")
+    press(page, "Next page")
+    expect(page.locator(".message a").first).to_have_text("57")
+    submit(page, "Apply", {"Start from": "Oldest", "Partitions": "", "Match": "Regex", "Search": "(" + MARKUP})
+    shows(page, MARKUP, "#problem")
+    submit(page, "Apply", {"Match": "Field =", "Search": "port = Brest"})
+    exported = [json.loads(line) for line in download(page, "Export").splitlines()]
+    expected = [record for record in node.records("orders") if "Brest" in record["value"]]
+    assert len(expected) > 50 and sorted(exported, key=str) == sorted(expected, key=str)
+
+
+def test_large_values(page: Page, node: Node) -> None:
+    large = bytes(range(256)) * 40_960
+    node.cli("topic", "create", "large")
+    node.produce_records("large", [{"value": large}] * 3 + [{"value": '{"id":9007199254740993}'}])
+    page.goto("/topic/message?name=large&partition=0&offset=1")
+    shows(page, "only the first 64 KiB")
+    assert download(page, "Download value") == large
+
+    # One request cannot reach the match. The search is stopped while its second request is held back.
+    page.route("**/*cursor=*", lambda route: None)
+    page.goto("/topic?name=large&from=oldest&match=field&q=id%3D9007199254740993")
+    expect(page.get_by_role("button", name="Stop search")).to_be_visible()
+    page.keyboard.press("Escape")
+    expect(page.locator("#stop")).to_be_hidden()
+    shows(page, "offsets left")
+    page.unroute_all(behavior="ignoreErrors")
+    page.reload()
+    shows(page, "4 messages searched, none left")
+    page.locator(".message").click()
+    shows(page, '"id": 9007199254740993')
+
+
+@pytest.mark.quick
+def test_tail(page: Page, node: Node) -> None:
+    node.cli("topic", "create", "stream")
+    page.goto("/topic?name=stream")
+    with page.expect_navigation():
+        page.keyboard.press("t")
+    node.produce_records("stream", [{"value": MARKUP}])
+    appears(page, page.locator(".message"))
+    shows(page, MARKUP, ".message")
+    page.keyboard.press("Escape")
+    shows(page, "Paused")
+    node.produce_records("stream", ({"value": str(number)} for number in range(700)))
+    expect(page.locator(".message")).to_have_count(1)
+    page.get_by_role("button", name="Resume").click()
+    appears(page, page.locator("#progress", has_text="offsets skipped"))
+    skipped = int(page.inner_text("#progress").split()[0])
+    expect(page.locator(".message")).to_have_count(min(500, 701 - skipped))
+    expect(page.locator(".message .value").first).to_have_text("699")
+    node.cli("topic", "delete", "stream")
+    appears(page, page.locator("#stale", has_text="Topic stream does not exist"))
+
+
+def test_transactions(page: Page, node: Node) -> None:
+    node.cli("topic", "create", "ledger")
+    producer = Producer(node.client_settings() | {"transactional.id": MARKUP, "transaction.timeout.ms": 600_000})
+    producer.init_transactions(60)
+    producer.begin_transaction()
+    producer.produce("ledger", b"pending")
+    producer.flush(60)
+    page.goto("/transactions")
+    shows(page, f"{MARKUP}Ongoing")
+    shows(page, "ledger-0")
+    audit(page)
+    producer.abort_transaction(60)
+    appears(page, page.get_by_text("No open transactions"))
+    page.goto("/topic?name=ledger")
+    shows(page, "pending")
+    page.get_by_label("Committed only").check()
+    press(page, "Apply")
+    expect(page.locator(".message")).to_have_count(0)
+
+
+def test_connectors(page: Page, node: Node) -> None:
+    page.goto("/connectors")
+    press(page, "Create connector")
+    audit(page)
+    page.get_by_role("link", name="DatagenConnector").click()
+    shows(page, "forgets changes")
+    submit(page, "Validate", {"name": MARKUP, "kafka.topic": "views", "quickstart": "pageviews", "tasks.max": "x"})
+    shows(page, "tasks.max=x is invalid", ".invalid")
+    audit(page)
+    submit(page, "Edit as JSON", {"tasks.max": ""})
+    config = {**json.loads(page.get_by_label("Configuration").input_value()), "my.secret": "sesame", "kept": "a\r\nb"}
+    assert config["quickstart"] == "pageviews" and "tasks.max" not in config, config
+    submit(page, "Validate", {"Configuration": MARKUP})
+    shows(page, "Invalid JSON")
+    submit(page, "Edit as form", {"Configuration": json.dumps(config)})
+    press(page, "Create connector")
+    press(page, "Edit")
+    assert "sesame" not in page.content()
+    submit(page, "Save changes", {"quickstart": "users"})
+    for text in ["quickstartusers", "my.secret[hidden]", "kepta\\r\\nb", MARKUP]:
+        shows(page, text, ".facts")
+    for button, state in [("Pause", "PAUSED"), ("Stop", "STOPPED"), ("Resume", "1 of 1"), ("Restart", "1 of 1")]:
+        press(page, button)
+        shows(page, "accepted", "#done")
+        appears(page, page.locator(".stats", has_text=state))
+
+    page.goto("/connector/edit?class=FileStreamSink")
+    node.produce_records("broken", [{"value": MARKUP}])
+    submit(page, "Create connector", {"name": "writer", "topics": "broken", "file": str(node.directory / "out")})
+    appears(page, page.locator(".task pre"))
+    audit(page)
+    press(page, "Restart task 0")
+    shows(page, "accepted", "#done")
+    press(page, "Connectors")
+    appears(page, page.locator("tbody tr:first-child", has_text="1 failed"))
+    audit(page)
+    press(page, MARKUP)
+    submit(page, "Delete connector", {"Name to confirm": MARKUP})
+    expect(page.locator("tbody tr")).to_have_count(1)
+
+
+def test_groups(page: Page, node: Node) -> None:
+    member = node.member(MARKUP, MARKUP, "orders")
+    page.goto("/groups")
+    appears(page, page.get_by_role("img", name="Lag: from 300 to 300"))
+    audit(page)
+    press(page, MARKUP)
+    shows(page, "orders-0, orders-1, orders-2")
+    press(page, "Reset offsets")
+    press(page, "Preview")
+    shows(page, f"Stop these consumers first: {MARKUP}")
+    member.close()
+    press(page, "Preview")
+    press(page, "Cancel")
+    submit(page, "Delete group", {"Name to confirm": MARKUP})
+    shows(page, "Deleted", "#done")
+
+    def committed() -> list[int]:
+        return [row["position"] for row in json.loads(node.cli("group", "describe", "billing", "--json"))["positions"]]
+
+    press(page, "billing")
+    expect(page.get_by_role("img", name="Lag: from 300 to 300")).to_be_visible()
+    audit(page)
+    press(page, "Reset offsets")
+    submit(page, "Preview", {"Partitions": "0-1", "Reset to": "Shift by", "Messages": "-100"})
+    shows(page, "reads 100 again")
+    audit(page)
+    submit(page, "Commit offsets", {"New offset of orders-1": "99999"})
+    shows(page, "outside the log")
+    assert committed() == [300, 300, 300]
+    submit(page, "Commit offsets", {"New offset of orders-1": "5"})
+    assert committed() == [200, 5, 300]
+
+
+@pytest.mark.quick
+def test_pages_work_without_scripts(browser: Browser, node: Node) -> None:
+    with checked_page(browser, node.url + "/", java_script_enabled=False) as page:
+        page.goto(f"{node.url}/topic?name=orders&from=oldest")
+        page.locator(".message a").first.click()
+        shows(page, "order-48000", "pre.key")
+        node.cli("topic", "create", "copies")
+        submit(page, "Resend", {"To topic": "copies"})
+        assert [record["key"] for record in node.records("copies")] == ["order-48000"]
+
+
+@pytest.mark.quick
+def test_other_origin_cannot_post(browser: Browser, node: Node) -> None:
+    """A page on another port of this machine may link to the console, but may not post to it."""
+
+    class OtherSite(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            form = (
+                f'<form method=post action="{node.url}/topics/new"><button name=name value=forged>Post</button></form>'
+            )
+            link = f'<a href="{node.url}/topics">Link</a>'
+            self.wfile.write(f"HTTP/1.0 200 OK\r\nContent-Type: text/html\r\n\r\n<main>{form}{link}</main>".encode())
+
+    with ThreadingHTTPServer(("127.0.0.1", 0), OtherSite) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        other = f"http://127.0.0.1:{server.server_port}/"
+        with checked_page(browser, node.url + "/", other) as page:
+            for label, text in [("Post", "403 Forbidden"), ("Link", "orders")]:
+                page.goto(other)
+                press(page, label)
+                shows(page, text, "body")
+            expect(page.locator("main")).not_to_contain_text("forged")
+        server.shutdown()
+
+
+@pytest.mark.screenshot
+def test_screenshot(browser: Browser, node: Node) -> None:
+    with checked_page(
+        browser, node.url + "/", viewport={"width": 1280, "height": 800}, device_scale_factor=2
+    ) as page:
+        page.goto(f"{node.url}/topic?name=orders")
+        page.locator(".message").nth(2).click()
+        shows(page, "Download value")
+        page.screenshot(path=IMAGES / "console.png")

@@ -1,0 +1,152 @@
+"""Installs the chart on a real API server, and runs the pods that Kubernetes creates as local processes."""
+
+import base64
+import json
+import re
+from pathlib import Path
+from typing import Any
+
+from harness import run, wait_while_running
+
+from .containers import Container, read_records, resolve_names, started, volume, write_records
+from .control_plane import NAMESPACE, control_plane
+from .processes import DEPLOY, expect_failure
+
+CHART = [str(DEPLOY / "helm"), "--set=image.repository=localhost/tidelog"]
+DOMAIN = f"{NAMESPACE}.svc.cluster.local"
+Object = dict[str, Any]
+
+
+def get(*arguments: str) -> Any:
+    return json.loads(run("kubectl", "get", "--output=json", *arguments))
+
+
+def directory_of(pod: Object, source: Object) -> Path:
+    name, group = f"{source['name']}-{pod['metadata']['name']}", pod["spec"]["securityContext"]["fsGroup"]
+    if "secret" not in source:
+        return volume(name, group)
+    data = get("secret", source["secret"]["secretName"])["data"]
+    return volume(name, group, {key: base64.b64decode(data[key]) for key in data}, source["secret"]["defaultMode"])
+
+
+def container_of(pod: Object, address: str) -> Container:
+    spec = pod["spec"]
+    [broker] = spec["containers"]
+    assert get("service", spec["subdomain"])["spec"]["publishNotReadyAddresses"]
+    host = f"{spec['hostname']}.{spec['subdomain']}.{DOMAIN}"
+    fields = {f"metadata.labels['{key}']": value for key, value in pod["metadata"]["labels"].items()}
+    environment = {
+        item["name"]: item.get("value") or fields[item["valueFrom"]["fieldRef"]["fieldPath"]] for item in broker["env"]
+    }
+    arguments = [
+        re.sub(r"\$\$|\$\((\w+)\)", lambda variable: environment[variable[1]] if variable[1] else "$", argument)
+        for argument in broker["args"]
+    ]
+    directories = {source["name"]: directory_of(pod, source) for source in spec["volumes"]}
+    mounts = {mount["mountPath"]: directories[mount["name"]] for mount in broker["volumeMounts"]}
+    ports = {port["name"]: port["containerPort"] for port in broker["ports"]}
+    requests = [broker[probe]["httpGet"] for probe in ("startupProbe", "livenessProbe", "readinessProbe")]
+    urls = [f"{request['scheme']}://{host}:{ports[request['port']]}{request['path']}" for request in requests]
+    probes = [["curl", "--fail", "--cacert", "certs/ca.crt", url] for url in urls]
+    user = "{runAsUser}:{runAsGroup}".format(**spec["securityContext"])
+    return Container(host, address, environment, mounts, probes, arguments, user)
+
+
+def install(release: str, brokers: int, **values: object) -> list[Container]:
+    Path("values.json").write_text(json.dumps({"brokers": brokers, **values}))
+    chart = [*CHART, "--values=values.json"]
+    run("helm", "lint", "--strict", *chart)
+    manifests = run("helm", "template", release, *chart)
+    run("kubectl", "apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-f-", stdin=manifests)
+    run("helm", "install", release, *chart)
+    selector = ",".join(map("=".join, get("service", release)["spec"]["selector"].items()))
+    wait_while_running(lambda: len(get("pods", "-l", selector)["items"]) == brokers, f"the pods of {release}")
+    pods = get("pods", "-l", selector)["items"]
+    containers = [container_of(pod, f"127.0.1.{number}") for number, pod in enumerate(pods, 1)]
+    resolve_names({f"{release}.{DOMAIN}": containers[0].address} | {each.name: each.address for each in containers})
+    return containers
+
+
+def client(release: str, name: str, *settings: str) -> list[str]:
+    Path(f"{name}.properties").write_text("\n".join(["ssl.ca.location=certs/ca.crt", *settings]))
+    return [f"--bootstrap-server={release}.{DOMAIN}:9092", f"--command-config={name}.properties"]
+
+
+def create_tls_secret(release: str) -> None:
+    hosts = [f"--host={release}.{DOMAIN}", f"--host=*.{release}-brokers.{DOMAIN}"]
+    run("tidelog", "cert", "--dir=certs", *hosts, release)
+    files = f"tls.crt=certs/{release}.crt,tls.key=certs/{release}.key,certs/ca.crt"
+    run("kubectl", "create", "secret", "generic", release, f"--from-file={files}")
+
+
+def check_invalid_values() -> None:
+    for value, message in [
+        ("image.repository=", "Set image.repository"),
+        ("brokers=2", "brokers"),
+        ("tls.enabled=true", "enabled"),
+        ("sasl.secretName=admin", "Set tls.secretName"),
+        ("tls.clientAuth=required", "Set tls.secretName"),
+        ("acls.enabled=true", "needs a super user"),
+        ("config.listeners=SSL://:1", "manages the setting listeners"),
+    ]:
+        expect_failure(message, "helm", "template", "invalid", *CHART, f"--set={value}")
+
+
+def check_plaintext() -> None:
+    config = {"log.retention.ms": 86400000, "broker.rack": 'a: "$(NODE_ID)"'}
+    flag = f"--bootstrap-server=plain.{DOMAIN}:9092"
+    containers = install("plain", 3, config=config)
+    assert {f"--config={key}={value}" for key, value in config.items()} <= set(containers[0].arguments)
+    with started(containers):
+        write_records(3, flag)
+        read_records(3, flag)
+    version = run("tidelog", "--version").split()[1]
+    image = get("pod", "plain-1")["spec"]["containers"][0]["image"]
+    assert image.endswith(f":{version}"), f"Set appVersion in Chart.yaml to {version}"
+
+
+def check_size_is_fixed() -> None:
+    run("helm", "install", "sized", *CHART)
+    wait_while_running(lambda: "data-sized-3" in run("kubectl", "get", "pvc"), "the volume claims")
+    run("helm", "upgrade", "sized", *CHART, "--set=image.tag=next")
+    expect_failure("from 3 to 5", "helm", "upgrade", "sized", *CHART, "--set=brokers=5")
+    manifests = run("helm", "template", "sized", *CHART, "--set=brokers=1")
+    expect_failure("Forbidden", "kubectl", "apply", "--dry-run=server", "-f-", stdin=manifests)
+    run("helm", "uninstall", "sized")
+    expect_failure("from 3 to 1", "helm", "install", "sized", *CHART, "--set=brokers=1")
+
+
+def check_sasl() -> None:
+    create_tls_secret("tidelog")
+    run("kubectl", "create", "secret", "generic", "admin", "--from-literal=password=test-password")
+    scram = ["security.protocol=SASL_SSL", "sasl.mechanism=SCRAM-SHA-512", "sasl.password=test-password"]
+    admin, tenant = (client("tidelog", name, *scram, f"sasl.username={name}") for name in ("admin", "tenant"))
+    values = {"tls": {"secretName": "tidelog"}, "sasl": {"secretName": "admin"}, "acls": {"enabled": True}}
+    with started(install("tidelog", 3, **values)):
+        run("tidelog", "user", "create", "tenant", "--password-file=-", *admin, stdin="test-password")
+        write_records(3, *admin)
+        read_records(3, *admin)
+        expect_failure("AUTHORIZATION_FAILED", "tidelog", "produce", "tides", *tenant, stdin="denied\n")
+
+
+def check_client_certificates() -> None:
+    create_tls_secret("mutual")
+    run("tidelog", "cert", "--dir=certs", "operator", "tenant")
+    operator, tenant = (
+        client("mutual", name, "security.protocol=SSL", f"ssl.keystore.location=certs/{name}.pem")
+        for name in ("operator", "tenant")
+    )
+    tls = {"secretName": "mutual", "principal": "User:CN=mutual", "clientAuth": "required"}
+    with started(install("mutual", 1, tls=tls, acls={"enabled": True, "superUsers": ["User:CN=operator"]})):
+        write_records(1, *operator)
+        read_records(1, *operator)
+        expect_failure("AUTHORIZATION_FAILED", "tidelog", "produce", "tides", *tenant, stdin="denied\n")
+
+
+if __name__ == "__main__":
+    with control_plane():
+        check_invalid_values()
+        check_size_is_fixed()
+        check_plaintext()
+        check_sasl()
+        check_client_certificates()

@@ -1,0 +1,1 @@
+"""The Elasticsearch sink against real servers. `.ci/search` starts these tests."""

@@ -1,0 +1,251 @@
+"""The requests that the comparison of authorization sends under each set of ACLs.
+
+A case is a generator of labelled requests. Each request is sent before the generator continues, so a case can prepare
+and restore the broker's state around it.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+
+from .acl_fixture import ANY_ACL, TIMEOUT_MS, Fixture, acl, errors, version_3_fields
+from .wire import Message, batch
+
+Requests = Iterator[tuple[str, Message]]
+Case = Callable[[Fixture, int], Requests]
+
+TOPICS = ("a-topic", "b-topic", "a-missing", "b-missing")
+GROUPS = ("a-group", "b-group", "a-missing", "b-missing")
+TRANSACTIONS = ("a-txn", "b-txn", "a-missing", "b-missing")
+#: By API: the case, and the versions to send in addition to the oldest and the newest.
+CASES: dict[str, tuple[Case, Sequence[int]]] = {}
+
+
+def case(api: str, *versions: int) -> Callable[[Case], Case]:
+    def register(function: Case) -> Case:
+        CASES[api] = (function, versions)
+        return function
+
+    return register
+
+
+def fixed(api: str, *versions: int, **requests: Message) -> None:
+    """Registers requests that need no preparation."""
+    case(api, *versions)(lambda _fixture, _version: iter(requests.items()))
+
+
+def topics(key: str = "Name", names: Sequence[str] = TOPICS, **fields: object) -> list[Message]:
+    return [{key: name, **fields} for name in names]
+
+
+def with_ids(fixture: Fixture, items: list[Message], key: str = "Name") -> list[Message]:
+    return [{**item, "TopicId": fixture.topic_ids[item[key]]} for item in items]
+
+
+def each_group(**fields: object) -> dict[str, Message]:
+    return {group: {"GroupId": group, **fields} for group in GROUPS}
+
+
+@case("Produce", 11, 12)
+def produce(fixture: Fixture, _version: int) -> Requests:
+    def request(records: bytes, transactional_id: str | None = None) -> Message:
+        data = with_ids(fixture, topics(PartitionData=[{"Records": records}]))
+        return {"TransactionalId": transactional_id, "Acks": -1, "TimeoutMs": TIMEOUT_MS, "TopicData": data}
+
+    yield "plain", request(batch())
+    yield "idempotent", request(batch(fixture.producer(None)["ProducerId"], 0))
+    producer = fixture.transaction("a-txn")
+    records = batch(producer["ProducerId"], producer["ProducerEpoch"], transactional=True)
+    yield "transactional batch without id", request(records)
+    yield "transactional", request(records, "a-txn")
+
+
+@case("Fetch", 12, 13)
+def fetch(fixture: Fixture, version: int) -> Requests:
+    partitions = [{"Partition": index, "PartitionMaxBytes": 100} for index in (0, 7)]
+    request = {"Topics": with_ids(fixture, topics("Topic", Partitions=partitions), "Topic")}
+    yield "consumer", request
+    if version == 12:
+        yield "replica", {**request, "ReplicaId": 5, "Topics": request["Topics"][:2]}
+
+
+@case("Metadata", 1, 8, 10, 12)
+def metadata(fixture: Fixture, version: int) -> Requests:
+    flags = {"AllowAutoTopicCreation": False, "IncludeClusterAuthorizedOperations": True,
+             "IncludeTopicAuthorizedOperations": True}
+    if version not in (10, 12):
+        yield "all", {**flags, "Topics": None if version else []}
+    yield "by name", {**flags, "Topics": topics(names=TOPICS if version >= 4 else TOPICS[:2])}
+    if version >= 12:
+        yield "by id", {**flags, "Topics": [{"Name": None, "TopicId": fixture.topic_ids[it]} for it in TOPICS]}
+    if version == 12:
+        yield "invalid name", {"Topics": topics(names=["a-!", "b-!"])}
+        yield "auto-creation", {"Topics": topics(names=[fixture.unused("a-new"), fixture.unused("b-new")])}
+
+
+@case("CreateTopics")
+def create_topics(fixture: Fixture, version: int) -> Requests:
+    for validate in (True, False) if version >= 5 else (True,):
+        names = ["a-topic", "b-topic", "a-!", "b-!", fixture.unused("a-new"), fixture.unused("b-new")]
+        items = topics(names=names, NumPartitions=1, ReplicationFactor=1)
+        yield "validate" if validate else "create", {"Topics": items, "validateOnly": validate}
+
+
+@case("DeleteTopics")
+def delete_topics(fixture: Fixture, version: int) -> Requests:
+    for label in ("by name", "by id") if version >= 6 else ("by name",):
+        names = [fixture.spare_topic("a"), fixture.spare_topic("b"), *TOPICS[2:]]
+        items = [{"TopicId": fixture.topic_ids[name]} for name in names] if label == "by id" else topics(names=names)
+        yield label, {"Topics": items, "TopicNames": names, "TimeoutMs": TIMEOUT_MS}
+        for result in fixture.response["Responses"]:
+            if result["ErrorCode"] == 0:
+                del fixture.spare_topics[result["Name"][0]]
+
+
+fixed("ListOffsets", latest={"ReplicaId": -1, "Topics": topics(Partitions=[{"Timestamp": -1}])})
+fixed("OffsetForLeaderEpoch", mixed={"ReplicaId": -1, "Topics": topics("Topic", Partitions=[{}])})
+fixed("DeleteRecords", mixed={"Topics": topics(Partitions=[{"Offset": 0}]), "TimeoutMs": TIMEOUT_MS})
+fixed("DescribeProducers", mixed={"Topics": topics(PartitionIndexes=[0])})
+fixed("CreatePartitions",
+      mixed={"Topics": topics(Count=2, Assignments=None), "ValidateOnly": True, "TimeoutMs": TIMEOUT_MS})
+
+
+def config_requests(**fields: object) -> dict[str, Message]:
+    resources = {"topics": (2, TOPICS), "broker": (4, ["1"]), "logger": (8, ["1"]), "groups": (32, GROUPS[:2])}
+    return {label: {"Resources": topics("ResourceName", names, ResourceType=kind, **fields)}
+            for label, (kind, names) in resources.items()}
+
+
+fixed("DescribeConfigs", **config_requests(ConfigurationKeys=["retention.ms", "num.partitions"]))
+for alter in ("AlterConfigs", "IncrementalAlterConfigs"):
+    fixed(alter, **{label: {**request, "ValidateOnly": True} for label, request in config_requests().items()})
+
+
+@case("FindCoordinator", 3, 4)
+def find_coordinator(_fixture: Fixture, version: int) -> Requests:
+    for kind, names in enumerate([GROUPS[:2], TRANSACTIONS[:2]][:version + 1]):
+        if version >= 4:
+            yield " ".join(names), {"KeyType": kind, "CoordinatorKeys": names}
+        else:
+            yield from ((name, {"KeyType": kind, "Key": name}) for name in names)
+
+
+@case("OffsetCommit", 9)
+def offset_commit(fixture: Fixture, _version: int) -> Requests:
+    for group in GROUPS[:2]:
+        yield group, {"GroupId": group, "Topics": with_ids(fixture, topics(Partitions=[{"CommittedOffset": 1}]))}
+
+
+@case("OffsetFetch", 2, 7, 8)
+def offset_fetch(fixture: Fixture, version: int) -> Requests:
+    named = topics(PartitionIndexes=[0])
+    if version >= 8:
+        yield "named", {"Groups": list(each_group(Topics=with_ids(fixture, named)).values())}
+        yield "all", {"Groups": list(each_group(Topics=None).values())}
+        return
+    yield from each_group(Topics=named).items()
+    if version >= 2:
+        yield "all of a-group", {"GroupId": "a-group", "Topics": None}
+
+
+@case("OffsetDelete")
+def offset_delete(fixture: Fixture, _version: int) -> Requests:
+    for group, request in each_group(Topics=topics(Partitions=[{}])).items():
+        yield group, request
+        if fixture.response["ErrorCode"] == 0:
+            fixture.commit(group)
+
+
+@case("DeleteGroups")
+def delete_groups(fixture: Fixture, _version: int) -> Requests:
+    yield "mixed", {"GroupsNames": GROUPS}
+    for result in fixture.response["Results"]:
+        if result["ErrorCode"] == 0:
+            fixture.commit(result["GroupId"])
+
+
+# The member is unknown, so an authorized request fails with another error and changes nothing.
+fixed("JoinGroup", **each_group(MemberId="m", SessionTimeoutMs=30_000, RebalanceTimeoutMs=30_000,
+                                ProtocolType="consumer", Protocols=[{"Name": "range"}]))
+fixed("SyncGroup", **each_group(MemberId="m", ProtocolType="consumer", ProtocolName="range"))
+fixed("Heartbeat", **each_group(MemberId="m"))
+fixed("LeaveGroup", **each_group(MemberId="m", Members=[{"MemberId": "m"}]))
+fixed("ConsumerGroupHeartbeat", unknown={"GroupId": "a-missing", "MemberId": "m", "MemberEpoch": 1})
+fixed("ShareGroupHeartbeat", unknown={"GroupId": "a-missing", "MemberId": "m", "MemberEpoch": 1})
+fixed("DescribeGroups", 3, mixed={"Groups": GROUPS, "IncludeAuthorizedOperations": True})
+fixed("ListGroups", all={})
+
+
+@case("InitProducerId")
+def init_producer_id(_fixture: Fixture, _version: int) -> Requests:
+    for name in (None, *TRANSACTIONS[:2]):
+        yield name or "idempotent", {"TransactionalId": name, "TransactionTimeoutMs": 600_000}
+
+
+@case("AddPartitionsToTxn", 3)
+def add_partitions(fixture: Fixture, _version: int) -> Requests:
+    for name in ("a-txn", "b-missing"):
+        producer = fixture.producer(name)
+        for label, names in (("mixed", TOPICS), ("a-topic", TOPICS[:1])):
+            transaction = {**producer, "Topics": topics(names=names, Partitions=[0])}
+            yield f"{name} {label}", {"Transactions": [transaction], **version_3_fields(transaction)}
+
+
+@case("AddOffsetsToTxn")
+def add_offsets(fixture: Fixture, _version: int) -> Requests:
+    for name in ("a-txn", "b-missing"):
+        producer = fixture.producer(name)
+        yield from ((f"{name} {group}", {**producer, "GroupId": group}) for group in GROUPS[:2])
+
+
+@case("TxnOffsetCommit")
+def txn_offset_commit(fixture: Fixture, _version: int) -> Requests:
+    producer = fixture.producer("a-txn")
+    for group in GROUPS[:2]:
+        fixture.admin("AddOffsetsToTxn", 3, **producer, GroupId=group)
+        yield group, {**producer, "GroupId": group, "Topics": topics(Partitions=[{"CommittedOffset": 1}])}
+
+
+@case("EndTxn")
+def end_txn(fixture: Fixture, _version: int) -> Requests:
+    for name in ("a-txn", "a-missing", "b-missing"):
+        yield name, {**fixture.transaction(name), "Committed": True}
+
+
+@case("DescribeTransactions")
+def describe_transactions(fixture: Fixture, _version: int) -> Requests:
+    fixture.transaction("a-txn")
+    yield "mixed", {"TransactionalIds": TRANSACTIONS}
+
+
+fixed("ListTransactions", all={})
+fixed("WriteTxnMarkers", abort={"Markers": [{"ProducerId": 999_999, "Topics": topics(PartitionIndexes=[0])}]})
+
+
+@case("CreateAcls")
+def create_acls(fixture: Fixture, _version: int) -> Requests:
+    yield "one", {"Creations": [acl("Read Group other", "User:other")]}
+    if not any(errors(fixture.response)):
+        fixture.await_metadata()
+    yield "invalid", {"Creations": [acl("Read Cluster other", "User:other")]}
+
+
+fixed("DescribeAcls", other={**ANY_ACL, "PrincipalFilter": "User:other"})
+fixed("DeleteAcls", other={"Filters": [{**ANY_ACL, "PrincipalFilter": "User:other"}]})
+fixed("DescribeClientQuotas", all={})
+fixed("AlterClientQuotas", validate={"ValidateOnly": True, "Entries": [
+    {"Entity": [{"EntityType": "user", "EntityName": "alice"}], "Ops": [{"Key": "producer_byte_rate", "Value": 1e6}]}]})
+# Kafka never responds to a denied request whose list of users is null.
+fixed("DescribeUserScramCredentials", all={"Users": []}, own={"Users": [{"Name": "alice"}]})
+fixed("AlterUserScramCredentials", own={"Deletions": [{"Name": "alice", "Mechanism": 1}]})
+
+fixed("ApiVersions", all={"ClientSoftwareName": "wire", "ClientSoftwareVersion": "1"})
+fixed("DescribeCluster", brokers={"IncludeClusterAuthorizedOperations": True})
+fixed("DescribeLogDirs", mixed={"Topics": topics("Topic", Partitions=[0])})
+fixed("DescribeQuorum", metadata={"Topics": [{"TopicName": "__cluster_metadata", "Partitions": [{}]}]})
+fixed("ElectLeaders", mixed={"TopicPartitions": topics("Topic", Partitions=[0])})
+fixed("AlterPartitionReassignments", cancel={"Topics": topics(Partitions=[{"Replicas": None}])})
+fixed("ListPartitionReassignments", all={"Topics": None})
+fixed("UpdateFeatures", unknown={"FeatureUpdates": [{"Feature": "unknown", "MaxVersionLevel": 1}]})
+fixed("AddRaftVoter", invalid={"ClusterId": "another", "VoterId": -1, "TimeoutMs": TIMEOUT_MS})
+# The connection has logged in already.
+fixed("SaslAuthenticate", again={"AuthBytes": b"x"})
+fixed("SaslHandshake", again={"Mechanism": "PLAIN"})

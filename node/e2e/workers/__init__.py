@@ -1,0 +1,1 @@
+"""Clusters of distributed Connect workers."""
