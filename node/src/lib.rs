@@ -50,87 +50,26 @@
 //! With `--cfg madsim`, nodes run on simulated machines. The `simulated` module then replaces `server` and the
 //! operating system interface, and `cli`, `connect`, TLS and the web console are left out. All other code is the same.
 
-pub mod advertise;
-pub mod client;
-pub mod cluster;
-pub mod data_dir;
-pub mod disk;
-pub mod driver;
-pub mod error;
-#[cfg_attr(madsim, allow(dead_code, unused_imports, reason = "simulated nodes read no settings"))]
-pub mod kafka_settings;
-pub mod limits;
-pub mod options;
-pub mod peer;
-pub mod record;
-
-mod admin;
-#[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes have no audit log"))]
-mod audit;
-mod clock;
-mod compat;
-#[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes read no settings"))]
-mod config_providers;
-#[cfg(not(madsim))]
-mod fd_budget;
-mod http_guard;
-mod inbox;
-#[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes read no settings"))]
-mod jaas;
-mod link;
-#[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes have only a plaintext listener"))]
-mod listeners;
-mod metrics;
-mod net;
-#[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes have no SASL listener"))]
-mod sasl;
-mod tasks;
-#[cfg_attr(madsim, allow(dead_code, reason = "simulated nodes read no settings"))]
-mod text_file;
-#[cfg_attr(madsim, allow(dead_code, unused_imports, reason = "simulated nodes have no TLS"))]
-mod tls;
-
-#[cfg(not(madsim))]
-mod access;
 #[cfg(not(madsim))]
 pub mod cli;
-#[cfg(not(madsim))]
-mod cluster_status;
-#[cfg(not(madsim))]
-mod compute;
-#[cfg(not(madsim))]
-pub mod connect;
-#[cfg(not(madsim))]
-mod console;
-#[cfg(not(madsim))]
-mod datetime;
-#[cfg(not(madsim))]
-mod disk_full;
-#[cfg(not(madsim))]
-mod disk_monitor;
-#[cfg(not(madsim))]
-mod host;
-#[cfg(not(madsim))]
-mod local_listener;
-#[cfg(not(madsim))]
-mod log_levels;
-#[cfg(not(madsim))]
-mod plugins;
-#[cfg(not(madsim))]
-mod record_json;
 #[cfg(all(test, not(madsim)))]
 mod reference;
-#[cfg(not(madsim))]
-pub mod server;
-#[cfg(not(madsim))]
-mod thread;
-#[cfg(not(madsim))]
-mod web;
 
 #[cfg(madsim)]
-#[path = "simulated/compute.rs"]
-mod compute;
-#[cfg(madsim)]
-pub mod simulated;
-#[cfg(madsim)]
-use simulated as host;
+#[doc(inline)]
+pub use tidelog_server::simulated;
+#[doc(inline)]
+pub use tidelog_server::{cluster, data_dir, disk, driver, error, kafka_settings, options, peer, record};
+#[doc(inline)]
+pub use tidelog_service::{advertise, client, limits};
+#[cfg(not(madsim))]
+#[doc(inline)]
+pub use {tidelog_server::server, tidelog_worker::connect};
+
+#[cfg(not(madsim))]
+use {
+    tidelog_console as console,
+    tidelog_server::listeners,
+    tidelog_service::{cluster_status, datetime, host, http_guard, log_levels, record_json, text_file, tls, web},
+    tidelog_worker::plugins,
+};

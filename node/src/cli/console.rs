@@ -8,11 +8,11 @@ use tracing::info;
 use super::connector::rest;
 use crate::client::ClientProperties;
 use crate::connect::RestApi;
-use crate::console::{Settings, Target, Worker};
+use crate::console::{self, Settings, Target, Worker};
 use crate::http_guard::Guard;
-use crate::local_listener::reachable;
 use crate::server::Server;
 use crate::text_file;
+use tidelog_service::net::reachable;
 
 /// The admin port of a single-node cluster. Connect workers and Kafka's other services usually take 8081 and up.
 pub(super) const DEFAULT_PORT: u16 = 9080;
@@ -135,7 +135,7 @@ impl ConsoleArgs {
         };
         let guard = Guard::new(Some(address), accounts, hosts);
         let settings = Settings { guard, is_read_only: self.mode == Mode::ReadOnly, worker, has_authorizer, target };
-        server.start_console(settings).map_err(|error| {
+        console::start(settings, server).map_err(|error| {
             format!("could not start the console ({error}): check the limits on threads, or pass --console off")
         })?;
         let scheme = if server.admin_tls().is_some() { "https" } else { "http" };

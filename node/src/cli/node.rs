@@ -244,7 +244,7 @@ fn start_worker(mut plan: Plan, server: &Server) -> Result<(EmbeddedWorker, Opti
     plan.set_default_offsets_file(&server.directory().path().join("connect.offsets"));
     let mut worker = plan.prepare()?;
     let rest_api = worker.rest_api.take();
-    server.add_worker_metrics(worker.scraper.clone());
+    server.add_worker_metrics(Box::new(worker.scraper.clone()));
     worker.start().map(|worker| (worker, rest_api)).map_err(|error| {
         format!("could not start the Connect worker's threads ({error}): check the limits on memory and threads")
     })

@@ -1,17 +1,19 @@
 //! Renders `metrics.md` from the tables of routes and metrics.
 
 use tidelog_core::broker::Metrics;
+use tidelog_server::metrics::METRICS;
+use tidelog_service::metrics::Metric;
+use tidelog_worker::metrics as connect;
 
 use super::{Page, code, escape};
-use crate::admin::ROUTES;
-use crate::disk_monitor::DISK_SPACE_INTERVAL;
 use crate::limits::{HEALTH_WAIT_MAX, METRICS_SCAN_MAX};
-use crate::metrics::histogram::{BOUNDS_MICROS, seconds};
-use crate::metrics::{METRICS, Metric, connect};
+use tidelog_server::admin::ROUTES;
+use tidelog_server::disk_monitor::DISK_SPACE_INTERVAL;
+use tidelog_service::metrics::histogram::{BOUNDS_MICROS, seconds};
 
 #[test]
 fn metrics_page_is_current() {
-    let mut page = Page::new("Metrics and health checks", "node/src/admin.rs and node/src/metrics");
+    let mut page = Page::new("Metrics and health checks", "node/server/src/admin.rs and node/server/src/metrics");
     page.block(
         "A broker serves health checks and metrics over HTTP on `--admin-listen HOST:PORT`, which is 127.0.0.1:9080 by \
          default in a single-node cluster. These routes have no authentication, unless the port requires \

@@ -8,7 +8,7 @@ use crate::kafka_settings::table::{DefaultValue, Parser, REJECTIONS, SCALED_TOPI
 
 #[test]
 fn broker_settings_page_is_current() {
-    let mut page = Page::new("Broker settings", "node/src/kafka_settings/table.rs");
+    let mut page = Page::new("Broker settings", "node/server/src/kafka_settings/table.rs");
     page.block(
         "`tidelog node` accepts broker settings under their Apache Kafka names, from a properties file or from the \
          command line. A [flag](cli.md#tidelog-node) overrides `--config`, which overrides \

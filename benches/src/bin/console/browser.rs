@@ -1,4 +1,4 @@
-//! Sends the requests of a browser, with the pauses of `node/src/console/assets/console.js`.
+//! Sends the requests of a browser, with the pauses of `node/console/src/assets/console.js`.
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};

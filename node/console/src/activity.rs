@@ -1,0 +1,82 @@
+//! Measures the lag of groups and the growth of topics, for pages and periodically for their charts.
+
+use std::time::{Duration, Instant};
+
+use tidelog_client::Topic;
+
+use super::history::{History, Sample, Subject};
+use super::kafka::{ByPartition, Client, Pool, total};
+use super::problem::Problem;
+
+const INTERVAL: Duration = Duration::from_secs(5);
+/// The interval grows in proportion once a round reads more offsets than this, which bounds the load on the brokers.
+const OFFSETS_PER_INTERVAL: usize = 2_500;
+/// One measurement reads no further group after this many committed offsets.
+const COMMITTED_OFFSETS_MAX: usize = 20_000;
+const GROUPS_PER_ROUND_TRIP: usize = 5;
+
+pub(super) fn lag(committed: i64, end: i64) -> i64 {
+    (end - committed).max(0)
+}
+
+/// Returns `None` if the end of any partition is unknown.
+pub(super) fn group_sample(committed: &ByPartition<i64>, ends: &ByPartition<i64>) -> Option<Sample> {
+    let mut sample = Sample { at: Instant::now(), offsets: 0, partitions: committed.len(), lag: 0 };
+    for (partition, offset) in committed {
+        sample.offsets = sample.offsets.saturating_add(*offset);
+        sample.lag = sample.lag.saturating_add(lag(*offset, *ends.get(partition)?));
+    }
+    Some(sample)
+}
+
+pub(super) fn topic_sample(topic: &Topic, ends: &ByPartition<i64>) -> Option<Sample> {
+    Some(Sample { at: Instant::now(), offsets: total(ends, topic)?, partitions: topic.partitions.len(), lag: 0 })
+}
+
+/// Returns a sample for each group, or `None` if it cannot be read or the groups before it have used up the limit.
+pub(super) async fn measure_groups(client: &mut Client<'_>, groups: &[&str]) -> Result<Vec<Option<Sample>>, Problem> {
+    let mut committed: Vec<Option<ByPartition<i64>>> = Vec::new();
+    for some in groups.chunks(GROUPS_PER_ROUND_TRIP) {
+        let results = client.committed(some).await;
+        // Each further round trip could wait for the same unreachable coordinator.
+        let has_failed = results.iter().any(|result| result.as_ref().is_err_and(|it| !it.is_unauthorized()));
+        committed.extend(results.into_iter().map(Result::ok));
+        if has_failed || committed.iter().flatten().map(ByPartition::len).sum::<usize>() >= COMMITTED_OFFSETS_MAX {
+            break;
+        }
+    }
+    committed.resize(groups.len(), None);
+    let partitions = committed.iter().flatten().flat_map(ByPartition::keys).map(|key| (key.clone(), ())).collect();
+    let topics = client.locate(&partitions).await?;
+    let (_, ends) = client.watermarks(&topics).await;
+    Ok(committed.iter().map(|offsets| group_sample(offsets.as_ref()?, &ends)).collect())
+}
+
+/// Samples the watched subjects, and returns the pause before the next round. If there are none, it sends no request.
+pub(super) async fn sample_watched(clients: &Pool, history: &History) -> Duration {
+    clients.close_unused();
+    // A failed round adds no samples. The pages show why the cluster cannot be read.
+    let samples = sample(clients, &history.watched(Instant::now())).await.unwrap_or_default();
+    let offsets = samples.iter().filter_map(|(_, sample)| *sample).map(|sample| sample.partitions).sum::<usize>();
+    samples.into_iter().for_each(|(subject, sample)| history.add(&subject, sample));
+    INTERVAL.mul_f64((offsets as f64 / OFFSETS_PER_INTERVAL as f64).max(1.0))
+}
+
+async fn sample(clients: &Pool, subjects: &[Subject]) -> Result<Vec<(Subject, Option<Sample>)>, Problem> {
+    if subjects.is_empty() || clients.was_rejected() {
+        return Ok(Vec::new());
+    }
+    let (mut topics, mut groups) = (Vec::new(), Vec::new());
+    for subject in subjects {
+        match subject {
+            Subject::Topic(name) => topics.push(name.clone()),
+            Subject::Group(name) => groups.push(name.as_str()),
+        }
+    }
+    let mut client = clients.lease().await?;
+    let of_groups = measure_groups(&mut client, &groups).await?;
+    let of_groups = groups.iter().map(|name| Subject::Group((*name).to_owned())).zip(of_groups);
+    let topics = client.topics(Some(topics)).await?;
+    let (_, ends) = client.watermarks(&topics).await;
+    Ok(of_groups.chain(topics.iter().map(|it| (Subject::Topic(it.name.clone()), topic_sample(it, &ends)))).collect())
+}

@@ -1,0 +1,67 @@
+//! The state of the console, and the input of a page.
+
+use std::rc::Rc;
+
+use tidelog_client::{Operation, Outcome, SecurityOperation};
+use tidelog_protocol::security::AclOperation;
+
+use super::kafka::Client;
+use super::params::Params;
+use super::problem::Problem;
+use super::sessions::{Session, Sessions};
+use super::worker::Worker;
+use crate::http_guard::Guard;
+
+pub(super) struct Console {
+    pub(super) guard: Guard,
+    pub(super) is_read_only: bool,
+    pub(super) worker: Option<Worker>,
+    pub(super) has_authorizer: bool,
+    pub(super) sessions: Sessions,
+}
+
+/// A request that the guard has admitted.
+pub(super) struct Cx {
+    pub(super) console: Rc<Console>,
+    pub(super) session: Rc<Session>,
+    /// The parameters in the URL. They name the page's subject, because a form would change line breaks in a name.
+    pub(super) query: Params,
+    /// The submitted form. Empty for a GET request.
+    pub(super) form: Params,
+    /// The `Authorization` header, unless it holds a Kafka password.
+    pub(super) authorization: Option<String>,
+}
+
+impl Cx {
+    /// The name of the topic, group or connector that the page is about.
+    pub(super) fn name(&self) -> Result<&str, Problem> {
+        self.query.required("name")
+    }
+
+    pub(super) fn can_write(&self) -> bool {
+        !self.console.is_read_only
+    }
+
+    pub(super) async fn client(&self) -> Result<Client<'_>, Problem> {
+        self.session.clients.lease().await
+    }
+
+    /// Returns whether the ACLs allow the user an operation on the cluster. This guards what no broker checks.
+    pub(super) async fn may(&self, operation: AclOperation) -> Result<bool, Problem> {
+        if !self.console.has_authorizer {
+            return Ok(true);
+        }
+        let describe = Operation::Security(Box::new(SecurityOperation::DescribeClusterRights));
+        let outcome = self.client().await?.read(describe).await?;
+        Ok(matches!(outcome, Outcome::Rights { operations } if operations.contains(&operation)))
+    }
+
+    /// Fails unless the user has typed the subject's name, as pages show it.
+    pub(super) fn require_confirmation(&self) -> Result<(), Problem> {
+        let name = tidelog_html::escape(self.name()?);
+        match self.form.text("confirm").trim() == name.trim() {
+            true => Ok(()),
+            false => Err(Problem::invalid(format!("Nothing was deleted. Type the name {name} to confirm."))),
+        }
+    }
+}

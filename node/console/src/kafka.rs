@@ -1,0 +1,250 @@
+//! The console's pool of Kafka clients, and the lookups that several pages share.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::{Duration, Instant};
+
+use tidelog_client::{Config, Failure, IsolationLevel, OffsetSpec, Operation, Outcome, Partition, Topic};
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::time;
+use tidelog_server::local_broker::LocalBroker;
+use tokio::sync::{Semaphore, SemaphorePermit};
+
+use super::problem::Problem;
+use crate::client::{Driver, OperationResult, Security};
+
+/// An idle client does not read its connections, so it is replaced long before a broker would close them.
+const IDLE_MAX: Duration = Duration::from_secs(60);
+/// How long a page waits for a broker that it cannot reach.
+const UNREACHABLE_MAX: Duration = Duration::from_secs(2);
+
+/// Values by topic name and partition index.
+pub(super) type ByPartition<T> = BTreeMap<(String, i32), T>;
+
+/// The clients of one identity.
+pub(super) struct Pool {
+    pub(super) broker: Rc<LocalBroker>,
+    bootstrap: Vec<(String, u16)>,
+    security: Security,
+    was_rejected: Cell<bool>,
+    slots: Semaphore,
+    idle: RefCell<Vec<(Instant, Box<Driver>)>>,
+}
+
+impl Pool {
+    pub(super) fn new(broker: Rc<LocalBroker>, bootstrap: Vec<(String, u16)>, security: Security, size: usize) -> Self {
+        Self {
+            broker,
+            bootstrap,
+            security,
+            was_rejected: Cell::new(false),
+            slots: Semaphore::new(size),
+            idle: RefCell::default(),
+        }
+    }
+
+    /// Whether the brokers rejected the credentials in the latest read.
+    pub(super) fn was_rejected(&self) -> bool {
+        self.was_rejected.get()
+    }
+
+    /// Waits for a free client. A caller must not hold another one meanwhile.
+    pub(super) async fn lease(&self) -> Result<Client<'_>, Problem> {
+        if !self.broker.is_open() {
+            let reason = self.broker.waiting_for().await;
+            let reason = reason.map(|reason| format!(" It is waiting for {reason}.")).unwrap_or_default();
+            return Err(Problem::unavailable(format!("This broker does not accept clients.{reason}")));
+        }
+        let slot = self.slots.acquire().await.expect("the semaphore is never closed");
+        self.close_unused();
+        Ok(Client { pool: self, driver: self.idle.borrow_mut().pop().map(|(_, driver)| driver), _slot: slot })
+    }
+
+    pub(super) fn close_unused(&self) {
+        self.idle.borrow_mut().retain(|(since, _)| since.elapsed() < IDLE_MAX);
+    }
+
+    fn connect(&self) -> Box<Driver> {
+        connect(&self.bootstrap, &self.security)
+    }
+}
+
+pub(super) fn connect(bootstrap: &[(String, u16)], security: &Security) -> Box<Driver> {
+    let config = Config {
+        client_id: "tidelog-console".to_owned(),
+        request_timeout: time::Duration::from_secs(10),
+        delivery_timeout: time::Duration::from_secs(15),
+        retry_backoff: time::Duration::from_millis(25),
+        buffer_bytes: tidelog_protocol::limits::REQUEST_BYTES_MAX as usize,
+        seed: u64::from_ne_bytes(crate::host::random()),
+        ..Config::new(bootstrap.to_vec())
+    };
+    Box::new(Driver::with_security(config, security.clone()))
+}
+
+/// A client of the pool. It returns there when it is dropped, unless an abandoned operation could still be retried.
+pub(super) struct Client<'a> {
+    pool: &'a Pool,
+    driver: Option<Box<Driver>>,
+    _slot: SemaphorePermit<'a>,
+}
+
+impl Drop for Client<'_> {
+    fn drop(&mut self) {
+        let driver = self.driver.take().filter(|driver| driver.is_idle());
+        self.pool.idle.borrow_mut().extend(driver.map(|driver| (Instant::now(), driver)));
+    }
+}
+
+impl Client<'_> {
+    /// Runs an operation that changes the cluster. A new client has no producer state of a topic that was recreated.
+    pub(super) async fn write(&mut self, operation: Operation) -> Result<Outcome, Problem> {
+        Ok(self.driver.insert(self.pool.connect()).run(operation).await?)
+    }
+
+    /// Runs operations that change nothing, concurrently.
+    pub(super) async fn read_all(&mut self, operations: impl IntoIterator<Item = Operation>) -> Vec<OperationResult> {
+        let driver = self.driver.get_or_insert_with(|| self.pool.connect());
+        let results = driver.run_all(operations.into_iter().collect(), UNREACHABLE_MAX).await;
+        let is_rejection =
+            |it: &_| matches!(it, Some(Err(Failure::Definite { error: ErrorCode::SaslAuthenticationFailed, .. })));
+        self.pool.was_rejected.set(results.iter().any(is_rejection));
+        let message = "No broker could serve the request";
+        let unreachable = || Err(Failure::Definite { error: ErrorCode::RequestTimedOut, message: message.to_owned() });
+        results.into_iter().map(|result| result.unwrap_or_else(unreachable)).collect()
+    }
+
+    pub(super) async fn read(&mut self, operation: Operation) -> OperationResult {
+        self.read_all([operation]).await.remove(0)
+    }
+
+    async fn describe(&mut self, names: Option<Vec<String>>) -> Result<Vec<Topic>, Problem> {
+        let Outcome::Cluster { topics, .. } = self.read(Operation::Describe { topics: names }).await? else {
+            unreachable!("unexpected outcome of Describe")
+        };
+        Ok(topics)
+    }
+
+    /// Describes those of the named topics that exist, or all topics. It omits those that the user may not describe.
+    pub(super) async fn topics(&mut self, names: Option<Vec<String>>) -> Result<Vec<Topic>, Problem> {
+        let mut topics = self.describe(names).await?;
+        topics.retain(|topic| !topic.partitions.is_empty());
+        Ok(topics)
+    }
+
+    /// Describes a topic. Unless `id` is empty, the topic must still have that id.
+    pub(super) async fn topic(&mut self, name: &str, id: &str) -> Result<Topic, Problem> {
+        let topic = match self.describe(Some(vec![name.to_owned()])).await?.pop() {
+            Some(Topic { error: ErrorCode::TopicAuthorizationFailed, .. }) => {
+                Err(Problem::denied(&format!("You may not describe topic {name}")))?
+            }
+            topic => topic.filter(|it| !it.partitions.is_empty()).ok_or_else(|| Problem::no_topic(name))?,
+        };
+        if id.is_empty() || topic.id.to_string() == id { Ok(topic) } else { Err(Problem::recreated_topic(name)) }
+    }
+
+    /// Waits briefly until a topic has at least `count` partitions, all with a leader, for the next page to show.
+    pub(super) async fn await_leaders(&mut self, name: &str, count: usize) {
+        let is_ready = |it: Topic| it.partitions.len() >= count && it.partitions.iter().all(|it| it.leader.is_some());
+        let started = Instant::now();
+        while !self.topic(name, "").await.is_ok_and(is_ready) && started.elapsed() < crate::limits::CLIENT_TOPIC_MAX {
+            tokio::time::sleep(crate::limits::CLIENT_REACH_PAUSE).await;
+        }
+    }
+
+    /// Runs an operation on every broker that is not fenced. Returns each broker's id and result.
+    pub(super) async fn on_each_broker(
+        &mut self,
+        operation: impl Fn(i32) -> Operation,
+    ) -> Result<Vec<(i32, OperationResult)>, Problem> {
+        let Outcome::Cluster { brokers, .. } = self.read(Operation::Describe { topics: Some(Vec::new()) }).await?
+        else {
+            unreachable!("unexpected outcome of Describe")
+        };
+        let ids = brokers.iter().map(|broker| broker.id);
+        Ok(ids.clone().zip(self.read_all(ids.map(operation)).await).collect())
+    }
+
+    /// Returns the size of each partition's largest replica, among the brokers that lead a partition of `topics`.
+    pub(super) async fn sizes(&mut self, topics: &[Topic]) -> ByPartition<i64> {
+        let operations = by_leader(topics, |_, _| ()).into_keys().map(|broker| Operation::DescribeSizes { broker });
+        let mut sizes = ByPartition::new();
+        for result in self.read_all(operations).await {
+            let Ok(Outcome::Sizes { partitions }) = result else { continue };
+            for replica in partitions.into_iter().filter(|it| topics.iter().any(|topic| topic.name == it.topic)) {
+                let size = sizes.entry((replica.topic, replica.partition)).or_default();
+                *size = replica.bytes.max(*size);
+            }
+        }
+        sizes
+    }
+
+    /// Returns the log start offsets and the end offsets of the partitions that can be read, with one request per
+    /// leader. It does not wake quiescent Raft groups.
+    pub(super) async fn watermarks(&mut self, topics: &[Topic]) -> (ByPartition<i64>, ByPartition<i64>) {
+        let led = by_leader(topics, |name, it| (name.to_owned(), it.partition, it.leader_epoch));
+        let operations = led.into_iter().map(|(broker, partitions)| Operation::ReadWatermarks { broker, partitions });
+        let mut all = Vec::new();
+        for result in self.read_all(operations).await {
+            let Ok(Outcome::Watermarks { partitions }) = result else { continue };
+            all.extend(partitions);
+        }
+        let starts = all.iter().map(|(topic, index, range)| ((topic.clone(), *index), range.start.0)).collect();
+        (starts, all.into_iter().map(|(topic, index, range)| ((topic, index), range.end.0)).collect())
+    }
+
+    /// Returns the first offset at or after a time in the partitions that can be read, or `i64::MAX` if there is none.
+    pub(super) async fn offsets_at(&mut self, topics: &[Topic], time: time::Timestamp) -> ByPartition<i64> {
+        let (at, level) = (OffsetSpec::Timestamp(time), IsolationLevel::ReadUncommitted);
+        let lookup = |(broker, partitions)| Operation::ListPartitionOffsets { broker, partitions, at, level };
+        let led = by_leader(topics, |name, it| (name.to_owned(), it.partition));
+        let results = self.read_all(led.into_iter().map(lookup)).await;
+        let offsets = results.into_iter().flat_map(|result| match result {
+            Ok(Outcome::PartitionOffsets { offsets }) => offsets,
+            _ => Vec::new(),
+        });
+        offsets.filter_map(|it| Some(((it.topic, it.partition), it.offset.ok()?.map_or(i64::MAX, |it| it.0)))).collect()
+    }
+
+    /// Describes the topics of these partitions, without their other partitions.
+    pub(super) async fn locate<T>(&mut self, partitions: &ByPartition<T>) -> Result<Vec<Topic>, Problem> {
+        let mut names: Vec<&String> = partitions.keys().map(|(topic, _)| topic).collect();
+        names.dedup();
+        let mut topics = self.topics(Some(names.into_iter().cloned().collect())).await?;
+        for topic in &mut topics {
+            topic.partitions.retain(|it| partitions.contains_key(&(topic.name.clone(), it.partition)));
+        }
+        Ok(topics)
+    }
+
+    /// Reads the committed offsets of each group.
+    pub(super) async fn committed(&mut self, groups: &[&str]) -> Vec<Result<ByPartition<i64>, Failure>> {
+        let operations = groups.iter().map(|group| Operation::GroupPositions { group: (*group).to_owned() });
+        let by_partition = |outcome| {
+            let Outcome::Positions { positions } = outcome else {
+                unreachable!("unexpected outcome of GroupPositions")
+            };
+            positions.into_iter().map(|(topic, partition, offset)| ((topic, partition), offset.0)).collect()
+        };
+        self.read_all(operations).await.into_iter().map(|result| result.map(by_partition)).collect()
+    }
+}
+
+fn by_leader<T>(topics: &[Topic], item: impl Fn(&str, &Partition) -> T) -> BTreeMap<i32, Vec<T>> {
+    let mut led: BTreeMap<i32, Vec<_>> = BTreeMap::new();
+    for topic in topics {
+        for partition in &topic.partitions {
+            let Some(leader) = partition.leader else { continue };
+            led.entry(leader).or_default().push(item(&topic.name, partition));
+        }
+    }
+    led
+}
+
+/// Adds up the values of a topic's partitions. Returns `None` if any is missing.
+pub(super) fn total(values: &ByPartition<i64>, topic: &Topic) -> Option<i64> {
+    let own = values.range((topic.name.clone(), 0)..(topic.name.clone(), topic.partitions.len() as i32));
+    let (count, sum) = own.fold((0, 0_i64), |(count, sum), (_, value)| (count + 1, sum.saturating_add(*value)));
+    (count == topic.partitions.len()).then_some(sum)
+}

@@ -1,0 +1,78 @@
+//! The web console: HTML pages on the admin port that show and change the cluster.
+//!
+//! The console is an ordinary Kafka client on a thread of its own, so a slow page cannot hold up the broker or its
+//! health checks. Pages are rendered on the server and work without scripts. A GET request changes nothing.
+//!
+//! This crate is a part of the `tidelog` crate. Only the items that `tidelog` re-exports are stable.
+
+#![allow(missing_docs, reason = "most public items are for the other parts of `tidelog`")]
+
+mod activity;
+mod context;
+mod history;
+mod http;
+mod kafka;
+mod pages;
+mod params;
+mod problem;
+mod records;
+mod routes;
+mod sessions;
+mod target;
+mod view;
+mod worker;
+
+use std::io;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use tidelog_server::listeners;
+use tidelog_server::server::Server;
+use tidelog_service::http_guard::Guard;
+use tidelog_service::{client, cluster_status, datetime, host, http_guard, limits, record_json, tls, web};
+use tidelog_worker::connect;
+use tokio::sync::{Semaphore, mpsc};
+use tokio::task::{LocalSet, spawn_local};
+
+use context::Console;
+pub use target::Target;
+pub use worker::Worker;
+
+/// The operator's choices for a console.
+pub struct Settings {
+    pub guard: Guard,
+    pub is_read_only: bool,
+    pub worker: Option<Worker>,
+    pub has_authorizer: bool,
+    pub target: Target,
+}
+
+/// Serves the console on the admin port of `server`, on a thread of its own, until the node stops.
+pub fn start(settings: Settings, server: &Server) -> io::Result<()> {
+    let broker = server.local_broker();
+    // The other half is for connections to brokers and to the Connect worker.
+    let connections_max = server.console_fd_budget() / 2;
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let (sender, mut connections) = mpsc::unbounded_channel();
+    std::thread::Builder::new().name("console".to_owned()).spawn(move || {
+        let Settings { guard, is_read_only, worker, has_authorizer, target } = settings;
+        LocalSet::new().block_on(&runtime, async {
+            // Each user's client has a connection to every broker, usually three, and one to the bootstrap address.
+            let sessions = sessions::Sessions::new(broker, target, (connections_max / 4).max(1));
+            let console = Rc::new(Console { guard, is_read_only, worker, has_authorizer, sessions });
+            let expiring = Rc::clone(&console);
+            spawn_local(async move { expiring.sessions.expire_forever().await });
+            while let Some(connection) = connections.recv().await {
+                spawn_local(http::serve(Rc::clone(&console), connection));
+            }
+        });
+    })?;
+    let slots = Arc::new(Semaphore::new(connections_max));
+    server.set_console(Box::new(move |stream, head| {
+        let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else { return Some(stream) };
+        // If the console has stopped, dropping the stream closes the connection.
+        let _ = sender.send(http::Connection { stream, head: head.to_vec(), _slot: slot });
+        None
+    }));
+    Ok(())
+}

@@ -1,0 +1,195 @@
+//! The overview: brokers, the controller quorum, and the partitions that need attention.
+
+use std::collections::BTreeMap;
+
+use axum::http::StatusCode;
+use maud::{Markup, html};
+use tidelog_client::{Operation, Outcome, Topic};
+use tidelog_html::escape;
+use tidelog_protocol::security::AclOperation;
+
+use crate::cluster_status::{ClusterState, awaits_admission, no_leader_hint, partition_counts, role};
+use crate::context::Cx;
+use crate::problem::Problem;
+use crate::view::format::{bytes, count, duration, list, or_dash};
+use crate::view::layout::View;
+use crate::view::listing::paginate;
+use crate::view::widgets::{card, health, link, live, stat, state, table, warning};
+
+pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
+    let body = match read(cx).await {
+        Ok((cluster, sizes)) => html! {
+            (notices(&cluster))
+            (summary(&cluster, &sizes))
+            @if cluster.leader.is_none() { (local_status(cx).await) }
+            (brokers(&cluster, &sizes))
+            (unhealthy_partitions(cx, &cluster.topics)?)
+            div.columns { (quorum(&cluster)) (details(&cluster)) }
+        },
+        Err(problem) if problem.status == StatusCode::FORBIDDEN => limited(cx).await?,
+        Err(problem) => html! {
+            p.notice.error { strong { "The cluster is not available. " } (escape(&problem.message)) }
+            @if cx.may(AclOperation::Describe).await.unwrap_or(false) { (local_status(cx).await) }
+        },
+    };
+    Ok(View::new("Cluster", live(body)))
+}
+
+/// The overview for a user who may not describe the cluster.
+async fn limited(cx: &Cx) -> Result<Markup, Problem> {
+    let outcome = cx.client().await?.read(Operation::Describe { topics: None }).await?;
+    let Outcome::Cluster { brokers, topics, .. } = outcome else { unreachable!("unexpected outcome of Describe") };
+    let (partitions, _, offline) = partition_counts(&topics);
+    let rows = html! {
+        @for it in &brokers { tr { td { strong { "Broker " (it.id) } } td.mono { (escape(&it.host)) ":" (it.port) } } }
+    };
+    Ok(html! {
+        p.notice { "The quorum and the state of the brokers require the operation Describe on the cluster." }
+        dl.stats {
+            (stat("Your topics", count(topics.len())))
+            (stat("Partitions", count(partitions)))
+            (stat("Without a leader", count(offline)))
+        }
+        (card("Brokers", table(&["Broker", "Address"], rows, "No broker has registered yet.")))
+        (unhealthy_partitions(cx, &topics)?)
+    })
+}
+
+/// Returns the state of the cluster, and the size of each broker that is up.
+async fn read(cx: &Cx) -> Result<(ClusterState, BTreeMap<i32, i64>), Problem> {
+    let mut client = cx.client().await?;
+    let cluster = ClusterState::fetch(async |operation, _| client.read(operation).await).await?;
+    let up = cluster.brokers.iter().filter(|broker| broker.state == "up").map(|broker| broker.node);
+    let results = client.read_all(up.clone().map(|broker| Operation::DescribeSizes { broker })).await;
+    let sizes = up.zip(results).filter_map(|(broker, result)| match result {
+        Ok(Outcome::Sizes { partitions }) => Some((broker, partitions.iter().map(|it| it.bytes).sum())),
+        _ => None,
+    });
+    let sizes = sizes.collect();
+    Ok((cluster, sizes))
+}
+
+fn notices(cluster: &ClusterState) -> Markup {
+    let ClusterState { leader, members, level, newest, .. } = cluster;
+    html! {
+        @if leader.is_none() {
+            p.notice.error { strong { "No quorum: " } (no_leader_hint(members).unwrap_or_else(|lost| lost)) "." }
+        }
+        @for node in members.iter().filter(|member| awaits_admission(member)).map(|member| member.node) {
+            (warning(&format!("Broker {node} has an empty disk. To admit it, run `tidelog cluster admit {node}`.")))
+        }
+        @if level < newest {
+            (warning(&format!("Run `tidelog cluster upgrade` once every broker supports feature level {newest}.")))
+        }
+    }
+}
+
+fn summary(cluster: &ClusterState, sizes: &BTreeMap<i32, i64>) -> Markup {
+    let (partitions, under_replicated, offline) = partition_counts(&cluster.topics);
+    let up = cluster.brokers.iter().filter(|broker| broker.state == "up").count();
+    let (tone, health) = match cluster.leader {
+        None => ("error", "No quorum"),
+        Some(_) if offline > 0 => ("error", "Partly offline"),
+        Some(_) if under_replicated > 0 || up < cluster.brokers.len() => ("warn", "Degraded"),
+        Some(_) => ("ok", "Healthy"),
+    };
+    html! {
+        dl.stats {
+            (stat("Status", html! { span.state.(tone) { (health) } }))
+            (stat("Brokers up", format!("{up} of {}", cluster.brokers.len())))
+            (stat("Topics", count(cluster.topics.len())))
+            (stat("Partitions", count(partitions)))
+            (stat("Without a leader", count(offline)))
+            (stat("Size of all replicas", bytes(sizes.values().sum())))
+        }
+    }
+}
+
+fn brokers(cluster: &ClusterState, sizes: &BTreeMap<i32, i64>) -> Markup {
+    let partitions = || cluster.topics.iter().flat_map(|topic| &topic.partitions);
+    let rows = html! {
+        @for broker in &cluster.brokers {
+            tr {
+                td.nowrap {
+                    strong { "Broker " (broker.node) }
+                    @if cluster.leader == Some(broker.node) { " " span.badge.info { "controller" } }
+                }
+                td.nowrap {
+                    (state(broker.state))
+                    @if let Some(silent) = broker.silent.filter(|_| broker.state != "up") {
+                        span.muted { " silent for " (duration(silent.as_millis() as i64)) }
+                    }
+                }
+                td.mono { (escape(&broker.address)) }
+                td.number { (count(partitions().filter(|it| it.leader == Some(broker.node)).count())) }
+                td.number { (count(partitions().filter(|it| it.replicas.contains(&broker.node)).count())) }
+                td.number { (or_dash(sizes.get(&broker.node).copied().map(bytes))) }
+            }
+        }
+    };
+    let columns = ["Broker", "State", "Address", "#Leaders", "#Replicas", "#Size"];
+    card("Brokers", table(&columns, rows, "No broker has registered yet."))
+}
+
+fn unhealthy_partitions(cx: &Cx, topics: &[Topic]) -> Result<Markup, Problem> {
+    let all = topics.iter().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)));
+    let mut found: Vec<_> = all.filter(|(_, it)| it.leader.is_none() || it.in_sync.len() < it.replicas.len()).collect();
+    found.sort_by_key(|(_, partition)| partition.leader.is_some());
+    let (shown, pager) = paginate(&cx.query, &found)?;
+    let rows = html! {
+        @for (topic, partition) in shown {
+            tr {
+                td { (link("/topic/partitions", &topic.name)) }
+                td.number { (partition.partition) }
+                td { (health(std::slice::from_ref(partition))) }
+                td { (list(&partition.replicas)) }
+                td { (list(&partition.in_sync)) }
+            }
+        }
+    };
+    let table = table(&["Topic", "#Partition", "State", "Replicas", "In sync"], rows, "");
+    Ok(html! { @if !found.is_empty() { (card("Partitions that need attention", html! { (table) (pager) })) } })
+}
+
+fn quorum(cluster: &ClusterState) -> Markup {
+    let rows = html! {
+        @for member in &cluster.members {
+            tr {
+                td { "Broker " (member.node) }
+                td { @if member.voter && cluster.leader == Some(member.node) { "leader" } @else { (role(member)) } }
+                td.number { (or_dash(member.end.map(|end| count((cluster.committed - end).max(0))))) }
+            }
+        }
+    };
+    card("Controller quorum", table(&["Member", "Role", "#Entries behind"], rows, "The members are not known."))
+}
+
+fn details(cluster: &ClusterState) -> Markup {
+    let facts = html! {
+        dl.facts {
+            (stat("Cluster id", html! { code { (or_dash(cluster.id.as_deref().map(escape))) } }))
+            (stat("Feature level", cluster.level.0))
+            (stat("Controller epoch", cluster.epoch))
+            (stat("Under-replicated partitions", count(partition_counts(&cluster.topics).1)))
+        }
+    };
+    card("Details", facts)
+}
+
+/// Shows what the broker in this process knows, which needs no quorum.
+async fn local_status(cx: &Cx) -> Markup {
+    let Some(status) = cx.session.clients.broker.status().await else {
+        return warning("The broker in this process is not responding.");
+    };
+    let facts = html! {
+        dl.facts {
+            (stat("Broker id", status.node.0))
+            (stat("Membership", format!("{:?}", status.membership)))
+            (stat("Waiting for", escape(if status.ready { "nothing" } else { &status.waiting_for })))
+            (stat("Replicas", count(status.groups.len())))
+            (stat("Replicas without a leader", count(status.groups.iter().filter(|it| it.leader.0 == 0).count())))
+            (stat("Client connections", count(status.connections)))
+        }
+    };
+    card("This broker", facts)
+}

@@ -1,0 +1,53 @@
+//! The list of consumer groups.
+
+use maud::html;
+use tidelog_client::{Operation, Outcome};
+use tidelog_html::escape;
+
+use crate::activity::measure_groups;
+use crate::context::Cx;
+use crate::history::Subject;
+use crate::problem::Problem;
+use crate::view::chart::{latest, sparkline};
+use crate::view::format::{count, or_dash};
+use crate::view::layout::View;
+use crate::view::listing::{filter, filter_form, paginate};
+use crate::view::widgets::{link, live, missing_brokers, state, table};
+
+pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
+    let (history, mut client) = (&cx.session.history, cx.client().await?);
+    let results = client.on_each_broker(|broker| Operation::ListGroups { broker }).await?;
+    let mut all = Vec::new();
+    for (broker, result) in &results {
+        let Ok(Outcome::Groups { groups }) = result else { continue };
+        all.extend(groups.iter().map(|(name, kind, state)| (name.as_str(), kind, state, broker)));
+    }
+    filter(&cx.query, &mut all, |group| group.0);
+    all.sort();
+    // Two brokers can list a group while its coordinator moves.
+    all.dedup_by_key(|group| group.0);
+    let (shown, pager) = paginate(&cx.query, &all)?;
+    let samples = measure_groups(&mut client, &shown.iter().map(|group| group.0).collect::<Vec<_>>()).await?;
+    let rows = shown.iter().zip(samples).map(|(&(name, kind, group_state, coordinator), sample)| {
+        let subject = Subject::Group(name.to_owned());
+        history.view(&subject, sample);
+        let rates = history.rates(&subject);
+        html! {
+            tr {
+                td {
+                    (link("/group", name))
+                    @if !matches!(kind.as_str(), "" | "consumer") { " " span.badge { (escape(kind)) } }
+                }
+                td { (state(group_state)) }
+                (sparkline("Lag", &history.lags(&subject), &or_dash(sample.map(|it| count(it.lag)))))
+                (sparkline("Messages per second", &rates, &latest(&rates)))
+                td.number { (or_dash(sample.map(|it| count(it.partitions)))) }
+                td.number { (coordinator) }
+            }
+        }
+    });
+    let columns = ["Group", "State", "#Lag", "#Messages/s", "#Partitions", "#Coordinator"];
+    let table = table(&columns, html! { @for row in rows { (row) } }, "No consumer groups found.");
+    let list = live(html! { (missing_brokers(&results)) div.card { (table) (pager) } });
+    Ok(View::new("Consumer groups", html! { (filter_form(&cx.query, "Group id")) (list) }))
+}

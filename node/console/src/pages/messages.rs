@@ -1,0 +1,153 @@
+//! The messages of a topic: paging, search and live tail.
+//!
+//! The link `#next` leads to the following page, or for a tail to the messages that arrive after this one. The script
+//! follows it and merges the rows.
+
+use std::ops::Range;
+
+use axum::http::StatusCode;
+use maud::{Markup, html};
+use tidelog_client::Consumed;
+use tidelog_client::scan::PARTITIONS_MAX;
+
+use super::message::{preview, record_url};
+use crate::context::Cx;
+use crate::params::Params;
+use crate::problem::Problem;
+use crate::records::decode::FORMATS;
+use crate::records::filter::MODES;
+use crate::records::search::{STARTS, Search, partitions};
+use crate::view::form::{checkbox, hidden, input, select};
+use crate::view::format::{bytes, count, or_dash, time};
+use crate::view::layout::View;
+use crate::view::listing::PAGE_ROWS;
+use crate::view::widgets::{table_head, warning};
+
+/// The most rows that one poll of a tail returns, and that the page keeps.
+const TAIL_ROWS: usize = 500;
+const PREVIEW_BYTES: usize = 200;
+
+pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
+    let (name, toolbar) = (cx.name()?, toolbar(&cx.query));
+    match results(cx).await {
+        Ok(results) => Ok(View::of_topic(name, html! { (toolbar) (results) })),
+        Err(problem) if problem.status == StatusCode::NOT_FOUND => Err(problem),
+        Err(problem) => Ok(View::of_topic(name, toolbar).with_problem(problem)),
+    }
+}
+
+fn toolbar(query: &Params) -> Markup {
+    html! {
+        form.toolbar role="search" {
+            (hidden("name", query.text("name")))
+            @if query.has("live") {
+                (hidden("live", "1"))
+            } @else {
+                (select(query, "Start from", "from", &STARTS))
+                (input(query, "Offset", "offset", ""))
+                (input(query, "Time (UTC)", "time", "2026-03-01 12:00"))
+            }
+            (input(query, "Partitions", "partition", "All"))
+            (select(query, "Decode as", "format", &FORMATS))
+            (select(query, "Match", "match", &MODES))
+            (input(query, "Search", "q", "Text, regex or path = value"))
+            (checkbox(query, "Committed only", "committed"))
+            button.primary { "Apply" }
+        }
+    }
+}
+
+/// Returns the URL of the same search from its start, with one parameter changed.
+fn restart(query: &Params, path: &str, change: (&str, &str)) -> String {
+    query.url(path, &[("cursor", ""), ("after", ""), ("scanned", ""), ("skipped", ""), change])
+}
+
+async fn results(cx: &Cx) -> Result<Markup, Problem> {
+    let (query, is_live, selected) = (&cx.query, cx.query.has("live"), partitions(&cx.query)?);
+    let mut search = Search::new(query, selected.clone())?;
+    let records = search.next(&mut cx.client().await?, if query.has("after") { TAIL_ROWS } else { PAGE_ROWS }).await?;
+    let total = search.require_partition(query, selected.start)?;
+    let (progress, next) = if is_live { tail_progress(query, &search)? } else { page_progress(query, &search)? };
+    let empty = match (is_live, search.is_complete) {
+        (true, _) => "Waiting for messages.",
+        (false, true) => "No messages found.",
+        (false, false) => "No match so far.",
+    };
+    Ok(html! {
+        (partition_limit(query, selected.start..selected.end.min(total), total))
+        div #unreadable { @if let Err(problem) = search.require_all_partitions() { (warning(&problem.message)) } }
+        div #messages .card data-tail[is_live] data-rows=(if is_live { TAIL_ROWS } else { PAGE_ROWS }) {
+            div.bar {
+                @if is_live { span #tailing .badge.state.ok hidden { "Live" } }
+                span #progress .muted { (progress) }
+                button #stop type="button" hidden { @if is_live { "Pause" } @else { "Stop search" } }
+                a #tail .button href=(restart(query, "/topic", ("live", if is_live { "" } else { "1" }))) {
+                    @if is_live { "End tail" } @else { "Live tail" }
+                }
+                a.button href=(restart(query, "/topic/export", ("live", ""))) { "Export" }
+            }
+            table.messages {
+                (table_head(&["#Offset", "#Partition", "Time (UTC)", "Key", "Value", "#Size"]))
+                tbody #rows { @for record in &records { (row(record, query.text("format"))) } }
+            }
+            p #empty .empty { (empty) }
+            div #more .footer {
+                @if let Some(url) = next {
+                    a #next .button href=(url) { @if is_live { "Newer messages" } @else { "Next page" } }
+                }
+            }
+        }
+    })
+}
+
+/// Returns how far the scan has come, and the URL at which it continues.
+fn page_progress(query: &Params, search: &Search) -> Result<(String, Option<String>), Problem> {
+    let scanned = search.scanned.saturating_add(query.number("scanned")?.unwrap_or(0));
+    let verb = if query.has("q") { "searched" } else { "read" };
+    let done = format!("{} message{} {verb}", count(scanned), if scanned == 1 { "" } else { "s" });
+    if search.is_complete {
+        let limit = if query.has("committed") { " before the last stable offset" } else { "" };
+        return Ok((format!("{done}, none left{limit}"), None));
+    }
+    let next = query.url("/topic", &[("cursor", &search.scan.cursor().to_string()), ("scanned", &scanned.to_string())]);
+    Ok((format!("{done}, {} offsets left", count(search.scan.remaining())), Some(next)))
+}
+
+fn tail_progress(query: &Params, search: &Search) -> Result<(String, Option<String>), Problem> {
+    let skipped = if query.has("after") { search.scan.remaining() } else { 0 };
+    let skipped = skipped.saturating_add(query.number("skipped")?.unwrap_or(0));
+    let next = query.url("/topic", &[("after", &search.scan.ends().to_string()), ("skipped", &skipped.to_string())]);
+    let text = match skipped {
+        0 => "New messages appear at the top".to_owned(),
+        _ => format!("{} offsets skipped to keep up", count(skipped)),
+    };
+    Ok((text, Some(next)))
+}
+
+/// Says so if the page covers only the first of the selected partitions.
+fn partition_limit(query: &Params, selected: Range<i32>, total: i32) -> Markup {
+    let rest = selected.start + PARTITIONS_MAX..selected.end;
+    html! {
+        @if !rest.is_empty() {
+            p.notice.warn {
+                "This page reads partitions " (selected.start) " to " (rest.start - 1) " of " (count(total)) ". "
+                a href=(restart(query, "/topic", ("partition", &format!("{}-{}", rest.start, rest.end - 1)))) {
+                    "Read the next partitions"
+                }
+            }
+        }
+    }
+}
+
+fn row(record: &Consumed, format: &str) -> Markup {
+    html! {
+        tr.message {
+            td.number { a href=(record_url(record, format)) { (record.offset.0) } }
+            td.number.partition { (record.partition) }
+            td.time { (time(record.timestamp)) }
+            td.mono.key { (preview(record.key.as_deref(), format, PREVIEW_BYTES)) }
+            td.mono.value { (preview(record.value.as_deref(), format, PREVIEW_BYTES)) }
+            td.number.muted.size { (or_dash(record.value.as_ref().map(|value| bytes(value.len() as i64)))) }
+        }
+    }
+}

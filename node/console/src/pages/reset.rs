@@ -1,0 +1,167 @@
+//! Resets the offsets of a group in two steps. The preview has a field for each partition, and the second step commits
+//! exactly the offsets in those fields.
+
+use std::ops::RangeInclusive;
+
+use maud::{Markup, html};
+use tidelog_client::{Operation, Outcome, Topic};
+use tidelog_protocol::id::Offset;
+
+use crate::context::Cx;
+use crate::kafka::{ByPartition, Client};
+use crate::params::named;
+use crate::problem::Problem;
+use crate::records::search::partitions;
+use crate::view::form::{input, select};
+use crate::view::format::{count, list, or_dash};
+use crate::view::layout::{Reply, View};
+use crate::view::widgets::table;
+
+const TARGETS: [(&str, &str); 5] =
+    [("earliest", "Earliest"), ("latest", "Latest"), ("offset", "Offset"), ("time", "Time"), ("shift", "Shift by")];
+
+/// The offsets that a group may commit in each partition.
+type Ranges = ByPartition<RangeInclusive<i64>>;
+
+pub(crate) fn form(cx: &Cx) -> Result<View, Problem> {
+    page(cx, html! { p.muted { "The preview changes nothing. You can edit each offset in it before you commit." } })
+}
+
+fn page(cx: &Cx, preview: Markup) -> Result<View, Problem> {
+    let body = html! {
+        form.toolbar method="post" {
+            (input(&cx.form, "Topic", "topic", "All"))
+            (input(&cx.form, "Partitions", "partition", "All"))
+            (select(&cx.form, "Reset to", "to", &TARGETS))
+            (input(&cx.form, "Offset", "offset", ""))
+            (input(&cx.form, "Time (UTC)", "time", "2026-03-01 12:00"))
+            (input(&cx.form, "Messages", "shift", "-100"))
+            button { "Preview" }
+        }
+        (preview)
+    };
+    Ok(View::new(&format!("Reset offsets of {}", cx.name()?), body))
+}
+
+pub(crate) async fn submit(cx: &Cx) -> Result<Reply, Problem> {
+    let (name, mut client) = (cx.name()?, cx.client().await?);
+    if let Outcome::Group { members, .. } = client.read(Operation::DescribeGroup { group: name.to_owned() }).await?
+        && !members.is_empty()
+    {
+        let members = list(members.iter().map(|it| format!("{} ({})", it.client_id, it.host.trim_start_matches('/'))));
+        let message =
+            format!("Cannot reset offsets while the group has members. Stop these consumers first: {members}.");
+        return Err(Problem::invalid(message));
+    }
+    let committed = client.committed(&[name]).await.remove(0)?;
+    if cx.form.text("do") != "commit" {
+        let (planned, ranges) = plan(cx, &mut client, &committed).await?;
+        return Ok(page(cx, preview(name, &planned, &committed, &ranges))?.into());
+    }
+    let planned = submitted(cx)?;
+    let topics = client.locate(&planned).await?;
+    let ranges = ranges(&mut client, &topics, &planned).await?;
+    let outside = planned.iter().find(|(key, offset)| !ranges[*key].contains(offset));
+    let problem = if let Some(((topic, partition), offset)) = outside {
+        Problem::invalid(format!("Offset {offset} is outside the log of {topic}-{partition}. Nothing was changed."))
+    } else {
+        let positions = planned.iter().map(|((topic, index), to)| (topic.clone(), *index, Offset(*to))).collect();
+        match client.write(Operation::SetGroupPositions { group: name.to_owned(), positions }).await {
+            Ok(_) => return Ok(Reply::done("saved", "/group", name)),
+            Err(problem) => problem,
+        }
+    };
+    Ok(page(cx, preview(name, &planned, &committed, &ranges))?.with_problem(problem).into())
+}
+
+/// Reads the fields of the preview, whose names are `new.PARTITION.TOPIC`.
+fn submitted(cx: &Cx) -> Result<ByPartition<i64>, Problem> {
+    let offsets = cx.form.with_prefix("new.").map(|(field, _)| {
+        let key = field.split_once('.').and_then(|(index, topic)| Some((topic.to_owned(), index.parse().ok()?)));
+        let key = key.ok_or_else(|| Problem::invalid("The form is damaged. Preview the reset again."))?;
+        Ok((key, cx.form.required_number(&format!("new.{field}"))?))
+    });
+    offsets.collect()
+}
+
+/// Returns the range of every partition in `wanted`. A reset must not skip any.
+async fn ranges<T>(client: &mut Client<'_>, topics: &[Topic], wanted: &ByPartition<T>) -> Result<Ranges, Problem> {
+    if wanted.is_empty() {
+        return Err(Problem::invalid("No partition is selected. Check the topic and the partitions."));
+    }
+    let (starts, ends) = client.watermarks(topics).await;
+    wanted.keys().map(|key| Ok((key.clone(), found(&starts, key)?..=found(&ends, key)?))).collect()
+}
+
+fn found(offsets: &ByPartition<i64>, key @ (topic, partition): &(String, i32)) -> Result<i64, Problem> {
+    let message = || format!("Partition {topic}-{partition} has no leader or does not exist. Nothing was changed.");
+    offsets.get(key).copied().ok_or_else(|| Problem::unavailable(message()))
+}
+
+async fn plan(
+    cx: &Cx,
+    client: &mut Client<'_>,
+    committed: &ByPartition<i64>,
+) -> Result<(ByPartition<i64>, Ranges), Problem> {
+    let (form, selected) = (&cx.form, partitions(&cx.form)?);
+    let mut planned = match form.text("topic").trim() {
+        "" => committed.clone(),
+        name => {
+            client.topic(name, "").await?.partitions.iter().map(|it| ((name.to_owned(), it.partition), 0)).collect()
+        }
+    };
+    planned.retain(|(_, partition), _| selected.contains(partition));
+    let topics = client.locate(&planned).await?;
+    let ranges = ranges(client, &topics, &planned).await?;
+    let by_time = match form.text("to") {
+        "time" => client.offsets_at(&topics, form.time("time")?).await,
+        _ => ByPartition::new(),
+    };
+    for (offset, (key, range)) in planned.values_mut().zip(&ranges) {
+        let wanted = match form.text("to") {
+            "earliest" => *range.start(),
+            "latest" => *range.end(),
+            "offset" => form.required_number("offset")?,
+            "time" => found(&by_time, key)?,
+            "shift" => committed.get(key).unwrap_or(range.end()).saturating_add(form.required_number("shift")?),
+            _ => return Err(form.invalid("to", "expected earliest, latest, offset, time or shift")),
+        };
+        *offset = wanted.min(*range.end()).max(*range.start());
+    }
+    Ok((planned, ranges))
+}
+
+fn preview(group: &str, planned: &ByPartition<i64>, committed: &ByPartition<i64>, ranges: &Ranges) -> Markup {
+    let rows = html! {
+        @for ((key, offset), range) in planned.iter().zip(ranges.values()) {
+            @let (topic, partition) = key;
+            tr {
+                td { (topic) "-" (partition) }
+                td.number { (or_dash(committed.get(key))) }
+                td.number {
+                    input.number name={ "new." (partition) "." (topic) } value=(offset) required pattern="[0-9]+"
+                        size="12" aria-label={ "New offset of " (topic) "-" (partition) };
+                }
+                td.nowrap.effect {
+                    @match committed.get(key).map(|old| offset.saturating_sub(*old)) {
+                        None => "first commit",
+                        Some(0) => "no change",
+                        Some(ahead) if ahead > 0 => span.badge.warn { "skips " (count(ahead)) },
+                        Some(back) => span.badge.info { "reads " (count(back.unsigned_abs())) " again" },
+                    }
+                }
+                td.number { (range.start()) " to " (range.end()) }
+            }
+        }
+    };
+    html! {
+        form.card method="post" {
+            (table(&["Partition", "#Committed", "#New offset", "Effect", "#Log"], rows, ""))
+            div.footer.sticky {
+                span.muted { "This is a preview." }
+                a.button href=(named("/group", group)) { "Cancel" }
+                button.primary name="do" value="commit" { "Commit offsets" }
+            }
+        }
+    }
+}

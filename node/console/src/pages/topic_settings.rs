@@ -1,0 +1,91 @@
+//! The configs of a topic, and the forms that change them or delete the topic.
+
+use maud::{Markup, html};
+use tidelog_client::{ConfigEntry, Operation, Outcome};
+use tidelog_core::controller::configs::{Support, definition};
+use tidelog_html::escape;
+
+use crate::context::Cx;
+use crate::problem::Problem;
+use crate::view::form::{deletion, hidden};
+use crate::view::format::{bytes, duration};
+use crate::view::layout::{Reply, View};
+
+/// The configs that are changed most often. They come right after those that the topic sets.
+const COMMON: [&str; 5] =
+    ["cleanup.policy", "max.message.bytes", "min.insync.replicas", "retention.bytes", "retention.ms"];
+
+pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
+    let (name, mut client) = (cx.name()?, cx.client().await?);
+    let id = client.topic(name, cx.form.text("id")).await?.id.to_string();
+    let outcome = client.read(Operation::DescribeTopicConfigs { name: name.to_owned() }).await?;
+    let Outcome::TopicConfigs { mut entries, overrides } = outcome else {
+        unreachable!("unexpected outcome of DescribeTopicConfigs")
+    };
+    entries.sort_by_key(|it| (!overrides.contains(&it.name), !COMMON.contains(&it.name.as_str()), it.name.clone()));
+    let (main, others): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| {
+        overrides.contains(&entry.name) || definition(&entry.name).is_none_or(|it| it.standing == Support::Effective)
+    });
+    let body = html! {
+        form.card method="post" {
+            (hidden("id", &id))
+            @for entry in main { (setting(cx, entry, overrides.contains(&entry.name))) }
+            details {
+                summary { "Settings that exist only for compatibility" }
+                @for entry in others { (setting(cx, entry, false)) }
+            }
+            @if cx.can_write() {
+                div.footer.sticky { span.muted { "Empty fields use the default." } button.primary { "Save changes" } }
+            }
+        }
+        @if cx.can_write() { (deletion("topic", name, &id, "This deletes all of its messages and cannot be undone.")) }
+    };
+    Ok(View::of_topic(name, body))
+}
+
+fn setting(cx: &Cx, ConfigEntry { name, value, .. }: &ConfigEntry, is_overridden: bool) -> Markup {
+    let (value, new, old) = (value.as_deref().unwrap_or_default(), format!("new.{name}"), format!("old.{name}"));
+    let (own, default) = if is_overridden { (value, "") } else { ("", value) };
+    html! {
+        div.setting {
+            div {
+                label.mono for=(new) { (escape(name)) }
+                @if is_overridden { " " span.badge.info { "set on this topic" } }
+                p.muted { (definition(name).map_or("", |it| it.doc)) }
+            }
+            div.control {
+                (hidden(&old, cx.form.get(&old).unwrap_or(own)))
+                input #(new) name=(new) value=(cx.form.get(&new).unwrap_or(own)) placeholder=(default)
+                    readonly[!cx.can_write()];
+                span.muted.unit { (with_unit(name, value).unwrap_or_default()) }
+            }
+        }
+    }
+}
+
+fn with_unit(name: &str, value: &str) -> Option<String> {
+    match (name.rsplit('.').next()?, value.parse().ok()?) {
+        ("ms" | "bytes", -1 | i64::MAX) => Some("no limit".to_owned()),
+        ("ms", millis @ 0..) => Some(duration(millis)),
+        ("bytes", size @ 0..) => Some(bytes(size)),
+        _ => None,
+    }
+}
+
+pub(crate) async fn submit(cx: &Cx) -> Result<Reply, Problem> {
+    let (name, mut client) = (cx.name()?, cx.client().await?);
+    let topic = client.topic(name, cx.form.required("id")?).await?;
+    if cx.form.text("do") == "delete" {
+        cx.require_confirmation()?;
+        client.write(Operation::DeleteTopicById { id: topic.id }).await?;
+        return Ok(Reply::done("deleted", "/topics", ""));
+    }
+    // Only the edited fields are sent, so that the form does not undo a change that was made since it was loaded.
+    let edited = cx.form.with_prefix("new.").filter(|(config, value)| *value != cx.form.text(&format!("old.{config}")));
+    let own = |value: &str| Some(value.trim().to_owned()).filter(|value| !value.is_empty());
+    let configs: Vec<_> = edited.map(|(config, value)| (config.to_owned(), own(value))).collect();
+    if !configs.is_empty() {
+        client.write(Operation::AlterTopic { name: name.to_owned(), configs }).await?;
+    }
+    Ok(Reply::done("saved", "/topic/settings", name))
+}

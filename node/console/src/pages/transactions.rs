@@ -1,0 +1,61 @@
+//! The open transactions, which hold back `read_committed` consumers.
+
+use maud::{Markup, html};
+use tidelog_client::{Operation, Outcome, TransactionDescription, TransactionFilter, TransactionListing};
+use tidelog_html::escape;
+
+use crate::context::Cx;
+use crate::problem::Problem;
+use crate::view::format::{duration, or_dash, partitions};
+use crate::view::layout::View;
+use crate::view::listing::{filter, filter_form, paginate};
+use crate::view::widgets::{live, missing_brokers, state, table};
+
+pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
+    let (mut open, mut client) = (TransactionFilter::default(), cx.client().await?);
+    open.states = ["Ongoing", "PrepareCommit", "PrepareAbort"].map(str::to_owned).into();
+    let results = client.on_each_broker(|broker| Operation::ListTransactions { broker, filter: open.clone() }).await?;
+    let mut all = Vec::new();
+    for (_, result) in &results {
+        let Ok(Outcome::Transactions { transactions }) = result else { continue };
+        all.extend(transactions);
+    }
+    filter(&cx.query, &mut all, |listing| &listing.transactional_id);
+    all.sort_by_key(|listing| &listing.transactional_id);
+    all.dedup_by_key(|listing| &listing.transactional_id);
+    let (shown, pager) = paginate(&cx.query, &all)?;
+    let ids = shown.iter().map(|listing| listing.transactional_id.clone());
+    let details =
+        client.read_all(ids.map(|transactional_id| Operation::DescribeTransaction { transactional_id })).await;
+    let rows = shown.iter().zip(&details).map(|(listing, result)| match result {
+        Ok(Outcome::Transaction { description }) => row(listing, Some(description)),
+        _ => row(listing, None),
+    });
+    let columns = ["Transactional id", "State", "#Open for", "#Timeout", "Partitions", "#Producer id", "#Coordinator"];
+    let table = table(&columns, html! { @for row in rows { (row) } }, "No open transactions found.");
+    let body = html! {
+        (filter_form(&cx.query, "Transactional id"))
+        (live(html! { (missing_brokers(&results)) div.card { (table) (pager) } }))
+        p.muted {
+            "Consumers with " code { "read_committed" } " cannot read past an open transaction. To end one before its "
+            "timeout, run " code { "tidelog txn abort ID" } "."
+        }
+    };
+    Ok(View::new("Open transactions", body))
+}
+
+fn row(listing: &TransactionListing, details: Option<&TransactionDescription>) -> Markup {
+    let now = jiff::Timestamp::now().as_millisecond();
+    let age = details.and_then(|it| it.started).map(|started| now.saturating_sub(started.0).max(0));
+    html! {
+        tr {
+            td.name { strong { (escape(&listing.transactional_id)) } }
+            td { (state(details.map_or(&listing.state, |it| &it.state))) }
+            td.number { (or_dash(age.map(duration))) }
+            td.number { (or_dash(details.map(|it| duration(it.timeout.as_millis() as i64)))) }
+            td.name { (or_dash(details.map(|it| partitions(&it.partitions)))) }
+            td.number { (listing.producer_id.0) }
+            td.number { (or_dash(details.map(|it| it.coordinator))) }
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! The errors that pages show.
+
+use axum::http::StatusCode;
+use tidelog_client::Failure;
+use tidelog_protocol::kafka::ErrorCode;
+
+#[derive(Clone, Debug)]
+pub(super) struct Problem {
+    pub(super) status: StatusCode,
+    pub(super) title: &'static str,
+    pub(super) message: String,
+}
+
+impl Problem {
+    pub(super) fn new(status: StatusCode, title: &'static str, message: impl Into<String>) -> Self {
+        Self { status, title, message: message.into() }
+    }
+
+    pub(super) fn invalid(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::BAD_REQUEST, "Request rejected", message)
+    }
+
+    pub(super) fn not_found(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::NOT_FOUND, "Not found", message)
+    }
+
+    pub(super) fn unavailable(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::SERVICE_UNAVAILABLE, "Unavailable", message)
+    }
+
+    pub(super) fn unauthorized(message: impl Into<String>) -> Self {
+        Self::new(StatusCode::UNAUTHORIZED, "Password required", message)
+    }
+
+    pub(super) fn denied(what: &str) -> Self {
+        let message = format!("{what}. An administrator can grant access with `tidelog acl add`.");
+        Self::new(StatusCode::FORBIDDEN, "Access denied", message)
+    }
+
+    pub(super) fn unknown_outcome(why: &str) -> Self {
+        let message = format!("The change may or may not have been made ({why}). Check the result before you retry.");
+        Self::new(StatusCode::GATEWAY_TIMEOUT, "Outcome unknown", message)
+    }
+
+    pub(super) fn no_topic(name: &str) -> Self {
+        Self::not_found(format!("Topic {name} does not exist. It may have been deleted."))
+    }
+
+    pub(super) fn recreated_topic(name: &str) -> Self {
+        Self::not_found(format!(
+            "Topic {name} was deleted and created again. Open the new one from the list of topics."
+        ))
+    }
+}
+
+impl From<Failure> for Problem {
+    fn from(failure: Failure) -> Self {
+        use ErrorCode::{GroupIdNotFound, NonEmptyGroup, UnknownMemberId, UnknownTopicId, UnknownTopicOrPartition};
+        match &failure {
+            Failure::Unknown { why } => Self::unknown_outcome(why),
+            Failure::Definite { error: UnknownTopicOrPartition | UnknownTopicId | GroupIdNotFound, .. } => {
+                Self::not_found(format!("{failure}. It may have been deleted."))
+            }
+            _ if failure.is_unauthorized() => Self::denied(&failure.to_string()),
+            Failure::Definite { error: ErrorCode::SaslAuthenticationFailed, .. } => {
+                Self::new(StatusCode::FORBIDDEN, "Login rejected", format!("{failure}. Reload the page."))
+            }
+            Failure::Definite { error: ErrorCode::IllegalSaslState | ErrorCode::UnsupportedSaslMechanism, .. } => {
+                Self::unavailable(format!("{failure}. The console takes its client settings from --console-config."))
+            }
+            Failure::Definite { error: NonEmptyGroup | UnknownMemberId, .. } => {
+                Self::invalid(format!("{failure}. Stop the group's consumers first."))
+            }
+            Failure::Definite { error, .. } if error.is_retriable() => {
+                Self::unavailable(format!("{failure}. Check that the brokers are running."))
+            }
+            Failure::Definite { .. } => Self::invalid(failure.to_string()),
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! Turns the bytes of a key, value or header into text.
+
+use serde::de::IgnoredAny;
+
+/// The `format` parameter's values and their labels.
+pub(crate) const FORMATS: [(&str, &str); 5] =
+    [("", "Auto"), ("json", "JSON"), ("text", "Text"), ("hex", "Hex"), ("registry", "Schema registry")];
+/// Deeper levels are not indented further, so that the output stays proportional to the input.
+const INDENT_MAX: usize = 16;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Kind {
+    Json,
+    Text,
+    Hex,
+}
+
+/// The start of some bytes, and how to show it.
+pub(crate) struct Decoded<'a> {
+    pub(crate) kind: Kind,
+    schema_id: Option<u32>,
+    shown: &'a [u8],
+    pub(crate) is_cut: bool,
+}
+
+/// Splits the wire format of a schema registry: a zero byte, a schema id, and the payload.
+pub(super) fn split_schema_id(bytes: &[u8]) -> Option<(u32, &[u8])> {
+    let (id, payload) = bytes.strip_prefix(&[0])?.split_first_chunk()?;
+    Some((u32::from_be_bytes(*id), payload))
+}
+
+impl<'a> Decoded<'a> {
+    /// Decodes up to `limit` bytes in one of the [`FORMATS`].
+    pub(crate) fn new(bytes: &'a [u8], format: &str, limit: usize) -> Self {
+        // Eight bytes that start with zero are more often a 64-bit number.
+        let is_likely = |id| id > 0 && bytes.len() > 5 && bytes.len() != 8;
+        let framed = split_schema_id(bytes).filter(|it| format == "registry" || (format.is_empty() && is_likely(it.0)));
+        let payload = framed.map_or(bytes, |(_, payload)| payload);
+        let text = std::str::from_utf8(payload).ok();
+        let kind = match (format, text) {
+            ("hex", _) => Kind::Hex,
+            ("text", _) => Kind::Text,
+            (_, Some(text)) if serde_json::from_str::<IgnoredAny>(text).is_ok() => Kind::Json,
+            (_, Some(text)) if !text.contains('\0') => Kind::Text,
+            _ => Kind::Hex,
+        };
+        let end = (0..=limit.min(payload.len())).rfind(|end| text.is_none_or(|text| text.is_char_boundary(*end)));
+        let shown = &payload[..end.unwrap_or(0)];
+        Self { kind, schema_id: framed.map(|(id, _)| id), shown, is_cut: shown.len() < payload.len() }
+    }
+
+    pub(crate) fn label(&self) -> String {
+        let kind = match self.kind {
+            Kind::Json => "JSON",
+            Kind::Text => "text",
+            Kind::Hex => "hex",
+        };
+        self.schema_id.map_or_else(|| kind.to_owned(), |id| format!("schema {id}, {kind}"))
+    }
+
+    /// Whether [`Self::line`] is the bytes as they are, so that it needs no label.
+    pub(crate) fn is_verbatim(&self) -> bool {
+        self.kind != Kind::Hex && self.schema_id.is_none()
+    }
+
+    pub(crate) fn line(&self) -> String {
+        if self.kind == Kind::Hex { hex(self.shown) } else { String::from_utf8_lossy(self.shown).into_owned() }
+    }
+
+    /// Returns indented JSON, text or a hex dump.
+    pub(crate) fn block(&self) -> String {
+        let row = |(number, row): (usize, &[u8])| {
+            let text: String = row.iter().map(|it| if it.is_ascii_graphic() { char::from(*it) } else { '.' }).collect();
+            format!("{:06x}  {:48} {text}", number * 16, hex(row))
+        };
+        match self.kind {
+            Kind::Json => indent(&self.line()),
+            Kind::Text => self.line(),
+            Kind::Hex => self.shown.chunks(16).enumerate().map(row).collect::<Vec<_>>().join("\n"),
+        }
+    }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value)]);
+    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15), ' ']).collect()
+}
+
+/// Changes only the whitespace of valid JSON or of its start. Parsing would round numbers and drop repeated keys.
+fn indent(json: &str) -> String {
+    let (mut out, mut depth, mut characters) = (String::new(), 0_usize, json.chars());
+    while let Some(character) = characters.find(|it| !it.is_ascii_whitespace()) {
+        let (closes, follows_opening) = (matches!(character, '}' | ']'), out.ends_with(['{', '[']));
+        depth = depth.saturating_sub(closes.into());
+        if closes != follows_opening || out.ends_with(',') {
+            out.push('\n');
+            out.extend(std::iter::repeat_n("  ", depth.min(INDENT_MAX)));
+        }
+        out.push(character);
+        match character {
+            '{' | '[' => depth += 1,
+            ':' => out.push(' '),
+            '"' => {
+                while let Some(inner) = characters.next() {
+                    out.push(inner);
+                    match inner {
+                        '\\' => out.extend(characters.next()),
+                        '"' => break,
+                        _ => {}
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_keeps_its_numbers_strings_and_repeated_keys() {
+        let json = br#"{"a":18446744073709551617.10, "a":[ ],"b":["\", {"]}"#;
+        let expected = "{\n  \"a\": 18446744073709551617.10,\n  \"a\": [],\n  \"b\": [\n    \"\\\", {\"\n  ]\n}";
+        assert_eq!(Decoded::new(json, "", 100).block(), expected);
+    }
+
+    #[test]
+    fn format_is_detected_unless_it_is_given() {
+        for (bytes, format, label) in [
+            (&b"\0\0\0\0\x07{}"[..], "", "schema 7, JSON"),
+            (&1_800_000_000_000_u64.to_be_bytes(), "", "hex"),
+            (b"{", "", "text"),
+            (b"\xff", "", "hex"),
+            (b"\xff", "text", "text"),
+            (b"{}", "hex", "hex"),
+        ] {
+            assert_eq!(Decoded::new(bytes, format, 100).label(), label, "{bytes:?}");
+        }
+    }
+
+    #[test]
+    fn text_is_cut_between_characters() {
+        let decoded = Decoded::new("aéb".as_bytes(), "", 2);
+        assert_eq!((decoded.line().as_str(), decoded.is_cut), ("a", true));
+    }
+}

@@ -1,0 +1,158 @@
+//! Runs the scan that the parameters of a messages page describe, a bounded part at a time.
+
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use tidelog_client::scan::{Cursor, Scan, Selection};
+use tidelog_client::{Consumed, Failure, IsolationLevel, OffsetSpec};
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::ErrorCode;
+
+use super::filter::Filter;
+use crate::kafka::Client;
+use crate::params::Params;
+use crate::problem::Problem;
+
+/// The `from` parameter's values and their labels.
+pub(crate) const STARTS: [(&str, &str); 4] =
+    [("", "Newest"), ("oldest", "Oldest"), ("offset", "Offset"), ("time", "Time")];
+/// One request sends no further fetch after this many bytes, or after its time limit.
+const BYTES_MAX: usize = 16 * 1024 * 1024;
+const TIME_MAX: Duration = Duration::from_secs(1);
+/// A search often uses all of its time, and the page continues it by itself.
+const SEARCH_TIME_MAX: Duration = Duration::from_millis(100);
+
+pub(crate) struct Search {
+    topic: String,
+    filter: Filter,
+    time_max: Duration,
+    pub(crate) scan: Scan,
+    /// The number of records that the filter has seen.
+    pub(crate) scanned: u64,
+    /// Whether all readable partitions have been read to their end.
+    pub(crate) is_complete: bool,
+}
+
+/// Reads the `partition` parameter: nothing, one partition, or a range such as `0-9`.
+pub(crate) fn partitions(query: &Params) -> Result<Range<i32>, Problem> {
+    let text = query.text("partition").trim();
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    match [first, last].map(|number| number.trim().parse::<i32>()) {
+        _ if text.is_empty() => Ok(0..i32::MAX),
+        [Ok(first), Ok(last)] if first <= last => Ok(first..last.saturating_add(1)),
+        _ => Err(query.invalid("partition", "expected a number, or a range such as 0-9")),
+    }
+}
+
+impl Search {
+    pub(crate) fn new(query: &Params, partitions: Range<i32>) -> Result<Self, Problem> {
+        let from = match query.text("from") {
+            _ if query.has("live") => OffsetSpec::Latest,
+            "" | "newest" => OffsetSpec::Latest,
+            "oldest" => OffsetSpec::Earliest,
+            "offset" => OffsetSpec::Offset(Offset(query.required_number("offset")?)),
+            "time" => OffsetSpec::Timestamp(query.time("time")?),
+            _ => return Err(query.invalid("from", "expected newest, oldest, offset or time")),
+        };
+        let cursor = |name| {
+            let parse = |text| Cursor::parse(text).ok_or_else(|| query.invalid(name, "start the search again"));
+            query.get(name).map(parse).transpose()
+        };
+        let mut selection = Selection::new(query.required("name")?, from);
+        (selection.partitions, selection.resume, selection.after) = (partitions, cursor("cursor")?, cursor("after")?);
+        if query.has("committed") {
+            selection.level = IsolationLevel::ReadCommitted;
+        }
+        Ok(Self::of(selection, Filter::parse(query.text("match"), query.text("q"))?))
+    }
+
+    fn of(selection: Selection, filter: Filter) -> Self {
+        // A tail skips what it has no time for, so it gets the longer limit too.
+        let time_max =
+            if matches!(filter, Filter::All) || selection.after.is_some() { TIME_MAX } else { SEARCH_TIME_MAX };
+        Self {
+            topic: selection.topic.clone(),
+            filter,
+            time_max,
+            scan: Scan::new(selection),
+            scanned: 0,
+            is_complete: false,
+        }
+    }
+
+    /// Returns up to `count` further matches. It exceeds its limits only until the cursor has moved.
+    pub(crate) async fn next(&mut self, client: &mut Client<'_>, count: usize) -> Result<Vec<Consumed>, Problem> {
+        let deadline = Instant::now() + self.time_max;
+        let bytes_max = self.scan.bytes_read() + BYTES_MAX;
+        let (mut found, mut remaining_max, mut is_exhausted) = (Vec::new(), self.scan.remaining(), false);
+        while found.len() < count {
+            let operation = if is_exhausted { None } else { self.scan.next_operation() };
+            if operation.is_none()
+                && let Some(record) = self.scan.next_record()
+            {
+                self.scanned += 1;
+                found.extend(Some(record).filter(|record| self.filter.matches(record)));
+                continue;
+            }
+            if is_exhausted && self.scan.remaining() < remaining_max {
+                break;
+            }
+            let Some(operation) = operation.or_else(|| self.scan.next_operation()) else { break };
+            self.scan.on_result(client.read(operation).await).map_err(|failure| self.explain(failure))?;
+            remaining_max = remaining_max.max(self.scan.remaining());
+            is_exhausted = Instant::now() >= deadline || self.scan.bytes_read() >= bytes_max;
+        }
+        let is_drained = found.len() < count || self.scan.remaining() == 0;
+        self.is_complete = is_drained && self.scan.next_operation().is_none();
+        Ok(found)
+    }
+
+    fn explain(&self, failure: Failure) -> Problem {
+        match failure {
+            Failure::Definite { error: ErrorCode::UnknownTopicOrPartition, .. } => Problem::no_topic(&self.topic),
+            Failure::Definite { error: ErrorCode::UnknownTopicId, .. } => Problem::recreated_topic(&self.topic),
+            _ if failure.is_unauthorized() => Problem::denied(&format!("You may not read topic {}", self.topic)),
+            failure => failure.into(),
+        }
+    }
+
+    /// Returns the topic's number of partitions. Fails if `first`, which `query` selects, is not one of them.
+    pub(crate) fn require_partition(&self, query: &Params, first: i32) -> Result<i32, Problem> {
+        let total = self.scan.partition_count() as i32;
+        if first >= total {
+            return Err(query.invalid("partition", &format!("the topic's last partition is {}", total - 1)));
+        }
+        Ok(total)
+    }
+
+    /// Fails if the scan has left out a partition.
+    pub(crate) fn require_all_partitions(&self) -> Result<(), Problem> {
+        let mut failures = self.scan.failures();
+        let Some((partition, failure)) = failures.next() else { return Ok(()) };
+        if failure.is_unauthorized() {
+            return Err(self.explain(failure.clone()));
+        }
+        let others = Some(failures.count()).filter(|count| *count > 0).map(|count| format!(" and {count} more"));
+        Err(Problem::unavailable(format!(
+            "Cannot read partition {partition}{}: {failure}.",
+            others.unwrap_or_default()
+        )))
+    }
+}
+
+/// Reads the record that the parameters `name`, `partition`, `offset` and optionally `id` identify.
+pub(crate) async fn read_one(client: &mut Client<'_>, query: &Params) -> Result<Consumed, Problem> {
+    let (partition, offset) = (query.required_number::<i32>("partition")?, query.required_number("offset")?);
+    let mut selection = Selection::new(query.required("name")?, OffsetSpec::Offset(Offset(offset)));
+    // A topic id alone is a cursor without positions.
+    (selection.partitions, selection.resume) =
+        (partition..partition.saturating_add(1), Cursor::parse(query.text("id")));
+    let mut search = Search::of(selection, Filter::All);
+    let record = search.next(client, 1).await?.pop().filter(|record| record.offset.0 == offset);
+    search.require_all_partitions()?;
+    record.ok_or_else(|| {
+        Problem::not_found(format!(
+            "Partition {partition} has no message at offset {offset}. Retention or compaction may have removed it."
+        ))
+    })
+}

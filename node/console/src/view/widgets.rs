@@ -1,0 +1,79 @@
+//! Cards, tables, badges and notices.
+
+use maud::{Markup, Render, html};
+use tidelog_client::Partition;
+use tidelog_html::escape;
+
+use super::format::{count, list};
+use crate::client::OperationResult;
+use crate::params::named;
+
+/// Marks the part of a page that the script reloads periodically.
+pub(crate) fn live(content: Markup) -> Markup {
+    html! { div #live .stack { (content) } }
+}
+
+pub(crate) fn card(title: &str, content: Markup) -> Markup {
+    html! { section.card { h2 { (escape(title)) } (content) } }
+}
+
+/// One figure in a `dl.stats`.
+pub(crate) fn stat(label: &str, value: impl Render) -> Markup {
+    html! { div { dt { (label) } dd { (value) } } }
+}
+
+/// A table that scrolls sideways by itself, or the text `empty` if there are no rows. A column whose heading starts
+/// with `#` holds numbers.
+pub(crate) fn table(columns: &[&str], rows: Markup, empty: &str) -> Markup {
+    html! {
+        @if rows.0.is_empty() {
+            p.empty { (empty) }
+        } @else {
+            div.scroll tabindex="0" { table { (table_head(columns)) tbody { (rows) } } }
+        }
+    }
+}
+
+pub(crate) fn table_head(columns: &[&str]) -> Markup {
+    html! { thead { tr { @for it in columns { th.number[it.starts_with('#')] { (it.trim_start_matches('#')) } } } } }
+}
+
+/// A link to the page of a topic, group or connector.
+pub(crate) fn link(path: &str, name: &str) -> Markup {
+    html! { a.name href=(named(path, name)) { @if name.trim().is_empty() { em { "blank name" } } (escape(name)) } }
+}
+
+/// The state of a broker, group, transaction, connector or task.
+pub(crate) fn state(state: &str) -> Markup {
+    let tone = match state {
+        "up" | "Stable" | "RUNNING" => "ok",
+        "Ongoing" => "info",
+        "fenced" | "Dead" | "FAILED" => "error",
+        "Empty" | "STOPPED" => "neutral",
+        _ => "warn",
+    };
+    html! { span.badge.state.(tone) { (escape(state)) } }
+}
+
+/// The state of the worst of these partitions.
+pub(crate) fn health(partitions: &[Partition]) -> Markup {
+    let offline = partitions.iter().filter(|it| it.leader.is_none()).count();
+    let behind = partitions.iter().filter(|it| it.in_sync.len() < it.replicas.len()).count();
+    let (tone, affected, text) = match (offline, behind) {
+        (0, 0) => ("ok", 0, "healthy"),
+        (0, _) => ("warn", behind, "under-replicated"),
+        _ => ("error", offline, "without a leader"),
+    };
+    html! { span.badge.state.(tone) { @if affected > 0 && partitions.len() > 1 { (count(affected)) " " } (text) } }
+}
+
+pub(crate) fn warning(text: &str) -> Markup {
+    html! { p.notice.warn { (escape(text)) } }
+}
+
+/// Warns if some brokers have not contributed to a listing.
+pub(crate) fn missing_brokers(results: &[(i32, OperationResult)]) -> Markup {
+    let ids = list(results.iter().filter(|(_, result)| result.is_err()).map(|(id, _)| id));
+    let text = format!("The list may be incomplete, because these brokers did not respond: {ids}.");
+    html! { @if !ids.is_empty() { (warning(&text)) } }
+}

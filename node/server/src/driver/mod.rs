@@ -1,0 +1,416 @@
+//! The driver owns the broker state machine. It feeds the broker one input at a time and executes the resulting
+//! effects.
+//!
+//! It upholds the contract of [`Broker::step`]: the first input is `Wake`, a new alarm replaces the previous one, no
+//! step follows `Halt`, and nothing is sent to a connection after its `Closed`. It makes no protocol decisions.
+//!
+//! The driver does not wait for input itself. Its host calls `Driver::start`, then `Driver::handle` for each message
+//! and whenever the alarm is due, and finally `Driver::finish`.
+
+mod event_log;
+mod leader_changes;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tidelog_core::broker::{Broker, MetricsScan, Status};
+use tidelog_core::effect::{Effect, Effects, Input};
+use tidelog_core::event::Event;
+use tidelog_core::halt::Halt;
+use tidelog_core::id::{ConnId, NodeId, RaftGroupId, RequestId};
+use tidelog_core::kafka::{Response, ResponseBody};
+use tidelog_core::time::{self, Instant, Now};
+use tidelog_service::debug;
+use tokio::sync::oneshot;
+
+use crate::audit::AuditQueue;
+use crate::clock::Clock;
+use crate::compute::Compute;
+use crate::host::Disk;
+use crate::inbox::Message;
+use crate::limits::METRICS_SLICE_MAX;
+use crate::link::Link;
+use crate::metrics::Elections;
+use crate::peer::Peers;
+use crate::record::Recorder;
+use crate::sasl::UserTable;
+use event_log::EventLog;
+
+/// Readiness checks are spaced by this multiple of their duration, which limits them to 5% of the driver's time.
+const READY_CHECK_BACKOFF: u64 = 20;
+
+/// The state machine that a driver runs: a [`Broker`], or a stub in tests of the node.
+pub trait Machine: Send + 'static {
+    /// See [`Broker::step`].
+    fn step(&mut self, now: Now, input: Input, out: &mut Effects);
+    /// See [`Broker::status`].
+    fn status(&self) -> Status;
+    /// See [`Broker::accepts_clients`].
+    fn answers(&self) -> bool;
+    /// Returns the name of the partition that `group` replicates, such as `orders-0`, if it is known. Used for logging.
+    fn partition_name(&self, _group: RaftGroupId) -> Option<String> {
+        None
+    }
+    /// See [`Broker::waiting_for`].
+    fn waiting_for(&self) -> Option<String> {
+        let status = self.status();
+        (!status.ready).then_some(status.waiting_for)
+    }
+    /// See [`Broker::scan_metrics`]. By default, only the consumer groups of [`Self::status`] are reported.
+    fn scan_metrics(&self, scan: &mut MetricsScan) {
+        *scan = self.status().consumer_groups.into();
+    }
+}
+
+impl Machine for Broker {
+    fn step(&mut self, now: Now, input: Input, out: &mut Effects) {
+        Broker::step(self, now, input, out);
+    }
+
+    fn status(&self) -> Status {
+        Broker::status(self)
+    }
+
+    fn answers(&self) -> bool {
+        Broker::accepts_clients(self)
+    }
+
+    fn partition_name(&self, group: RaftGroupId) -> Option<String> {
+        self.inspect().partition_name(group)
+    }
+
+    fn waiting_for(&self) -> Option<String> {
+        Broker::waiting_for(self)
+    }
+
+    fn scan_metrics(&self, scan: &mut MetricsScan) {
+        Broker::scan_metrics(self, scan);
+    }
+}
+
+/// The reason why a driver stopped.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Ended {
+    /// The broker halted, on request or because of a fatal error.
+    Halted(Halt),
+    /// The driver was stopped abruptly, as by `kill -9`.
+    Killed,
+    /// The named thread panicked. The panic message has been printed to stderr.
+    Panicked(String),
+    /// The node could not listen on its reserved client port, or its peers run a release that it cannot join. Holds an
+    /// error message for the operator.
+    PortLost(String),
+}
+
+impl Ended {
+    /// Whether this is a graceful shutdown, in which queued disk operations are still completed.
+    pub(crate) fn is_orderly(&self) -> bool {
+        match self {
+            Self::Halted(Halt::Stopped) => true,
+            Self::Halted(Halt::DiskFailed(_) | Halt::Corrupt(_) | Halt::Foreign(_) | Halt::Newer(_))
+            | Self::Killed
+            | Self::Panicked(_)
+            | Self::PortLost(_) => false,
+        }
+    }
+}
+
+/// A state machine, and the resources that execute its effects.
+pub(crate) struct Driver<M> {
+    machine: M,
+    clock: Clock,
+    alarm: Option<Instant>,
+    last_step: Option<time::Now>,
+    /// Signals the listener, once, that the broker can serve clients.
+    open_port: Option<oneshot::Sender<()>>,
+    ready_waiters: Vec<oneshot::Sender<()>>,
+    /// The earliest time for the next readiness check.
+    next_ready_check: Instant,
+    links: BTreeMap<ConnId, Link>,
+    peers: Peers,
+    disk: Disk,
+    compute: Compute,
+    recorder: Option<Recorder>,
+    users: Arc<UserTable>,
+    event_log: EventLog,
+    elections: Arc<Elections>,
+    out: Effects,
+}
+
+/// How far the time of a step may be behind the clock while the alarm is overdue.
+const CLOCK_LAG_MAX: time::Duration = time::Duration::from_millis(500);
+
+/// Returns the time to pass to a step. While the alarm is overdue, that is the time of the previous step.
+///
+/// The broker ticks in any step at which a tick is due. With thousands of busy partitions a tick can take longer than
+/// the tick interval, and each queued message would then cost a whole tick. This leaves the tick to the alarm.
+fn step_time(now: time::Now, last: Option<time::Now>, alarm: Option<Instant>) -> time::Now {
+    let is_overdue = alarm.is_some_and(|alarm| alarm <= now.mono);
+    last.filter(|last| is_overdue && now.mono.since(last.mono) < CLOCK_LAG_MAX).unwrap_or(now)
+}
+
+impl<M: Machine> Driver<M> {
+    /// Creates a driver. It signals `open_port` as soon as the broker can serve clients.
+    pub(crate) fn new(
+        node: NodeId,
+        machine: M,
+        peers: Peers,
+        disk: Disk,
+        compute: Compute,
+        elections: Arc<Elections>,
+        open_port: oneshot::Sender<()>,
+    ) -> Self {
+        Self {
+            machine,
+            clock: Clock::start(),
+            alarm: None,
+            last_step: None,
+            open_port: Some(open_port),
+            ready_waiters: Vec::new(),
+            next_ready_check: Instant::default(),
+            links: BTreeMap::new(),
+            peers,
+            disk,
+            compute,
+            recorder: None,
+            users: Arc::default(),
+            event_log: EventLog::new(node),
+            elections,
+            out: Effects::default(),
+        }
+    }
+
+    /// Sets the directory that disk-full warnings refer to.
+    pub(crate) fn set_data_dir(&mut self, directory: &Path) {
+        self.event_log.directory = Some(directory.to_owned());
+    }
+
+    /// Sets where the broker's credentials and audit events go. Must be called before [`Self::start`].
+    pub(crate) fn set_security(&mut self, users: Arc<UserTable>, audit: Option<Arc<AuditQueue>>) {
+        self.users = users;
+        self.event_log.audit = audit;
+    }
+
+    /// Records every step. Must be called before [`Self::start`].
+    pub(crate) fn record(&mut self, recorder: Recorder) {
+        self.recorder = Some(recorder);
+    }
+
+    /// Returns the time until the alarm: zero if it is due, `None` if no alarm is set.
+    pub(crate) fn time_until_alarm(&self) -> Option<Duration> {
+        self.alarm.map(|alarm| self.clock.until(alarm))
+    }
+
+    /// Runs the broker's first step. Returns `Some` if the broker has stopped.
+    pub(crate) fn start(&mut self) -> Option<Ended> {
+        self.step(Input::Wake).map(Ended::Halted)
+    }
+
+    /// Handles a message, or the alarm if `message` is `None`. Returns `Some` if the broker has stopped, after which
+    /// this must not be called again.
+    pub(crate) fn handle(&mut self, message: Option<Message>) -> Option<Ended> {
+        let halt = match message {
+            None => {
+                self.alarm = None;
+                self.step(Input::Wake)
+            }
+            Some(Message::Input(input)) => self.step(input),
+            Some(Message::Opened { conn, peer, link }) => {
+                self.links.insert(conn, link);
+                self.step(Input::Opened { conn, peer })
+            }
+            Some(Message::Request { conn, id, request, frame, permit }) => {
+                let request = *request;
+                let halt = self.step_framed(Input::Request { conn, id, request }, frame.as_ref());
+                drop(permit);
+                halt
+            }
+            Some(Message::Peer { from, envelope, permit }) => {
+                let halt = self.step(Input::Peer { from, envelope });
+                drop(permit);
+                halt
+            }
+            Some(Message::Closed { conn }) => {
+                self.links.remove(&conn);
+                self.step(Input::Closed { conn })
+            }
+            Some(Message::Status(reply)) => respond(reply, || self.machine.status()),
+            Some(Message::Ping(reply)) => respond(reply, || ()),
+            Some(Message::WaitingFor(reply)) => respond(reply, || self.machine.waiting_for()),
+            Some(Message::Metrics(scan, reply)) => respond(reply, || self.scan_metrics(scan)),
+            Some(Message::WhenReady(reply)) => {
+                self.ready_waiters.push(reply);
+                None
+            }
+            Some(Message::Kill) => return Some(Ended::Killed),
+            Some(Message::Panicked(thread)) => return Some(Ended::Panicked(thread.to_owned())),
+            Some(Message::PortLost(error)) => return Some(Ended::PortLost(error)),
+        };
+        if let Some(halt) = halt {
+            return Some(Ended::Halted(halt));
+        }
+        self.notify_ready_waiters();
+        None
+    }
+
+    /// Continues a scan until it is complete or its time slice has ended.
+    fn scan_metrics(&self, mut scan: Box<MetricsScan>) -> Box<MetricsScan> {
+        let until = self.clock.now().mono + METRICS_SLICE_MAX;
+        loop {
+            self.machine.scan_metrics(&mut scan);
+            if scan.is_complete() || self.clock.now().mono >= until {
+                return scan;
+            }
+        }
+    }
+
+    /// Notifies the waiters if the broker is ready. The check is rate-limited because its cost grows with the number of
+    /// partitions.
+    fn notify_ready_waiters(&mut self) {
+        let started = self.clock.now().mono;
+        self.ready_waiters.retain(|reply| !reply.is_closed());
+        if self.ready_waiters.is_empty() || started < self.next_ready_check {
+            return;
+        }
+        if self.machine.waiting_for().is_none() {
+            for reply in self.ready_waiters.drain(..) {
+                // The caller may have stopped waiting.
+                let _ = reply.send(());
+            }
+        }
+        let elapsed = self.clock.now().mono.since(started);
+        self.next_ready_check = started + time::Duration::from_micros(elapsed.as_micros() * READY_CHECK_BACKOFF);
+    }
+
+    /// Releases all connections, which close after sending their queued responses and envelopes. The caller must shut
+    /// down the returned disk and compute threads.
+    pub(crate) fn finish(mut self) -> (Disk, Compute) {
+        self.event_log.flush();
+        (self.disk, self.compute)
+    }
+
+    /// Steps the broker and executes the effects. Returns `Some` if the broker has halted.
+    fn step(&mut self, input: Input) -> Option<Halt> {
+        self.step_framed(input, None)
+    }
+
+    /// Like [`Self::step`], with the raw frame of a request for the recorder.
+    fn step_framed(&mut self, input: Input, frame: Option<&Bytes>) -> Option<Halt> {
+        let now = step_time(self.clock.now(), self.last_step, self.alarm);
+        self.last_step = Some(now);
+        if let Some(recorder) = &mut self.recorder {
+            recorder.input(now, &input, frame);
+        }
+        self.machine.step(now, input, &mut self.out);
+        if let Some(recorder) = &mut self.recorder {
+            recorder.outcome(&self.out);
+        }
+        for event in &self.out.events {
+            if let Event::Chartered { cluster, .. } = event {
+                self.users.set_cluster(*cluster);
+            }
+        }
+        self.elections.count(&self.out.events);
+        self.event_log.log_step(self.out.events.drain(..), now.mono, &self.machine);
+        let direct = take_direct_responses(&mut self.out.effects);
+        let mut halt = None;
+        // The disk is idle until it gets the next journal block, so that goes ahead of the responses to the last one.
+        self.out.effects.sort_by_key(|effect| !matches!(effect, Effect::Disk { .. }));
+        for effect in self.out.effects.drain(..) {
+            match effect {
+                Effect::Respond { conn, id, response } => {
+                    if let Some(link) = self.links.get(&conn) {
+                        link.respond(id, response);
+                    }
+                }
+                Effect::Flush { conn } => {
+                    if let Some(link) = self.links.get(&conn) {
+                        link.flush();
+                    }
+                }
+                Effect::Close { conn, reason } => {
+                    debug!(%conn, reason, "closing client connection");
+                    if let Some(link) = self.links.get(&conn) {
+                        link.close();
+                    }
+                }
+                Effect::Mute { conn } => {
+                    if let Some(link) = self.links.get(&conn) {
+                        link.mute(true);
+                    }
+                }
+                Effect::Unmute { conn } => {
+                    if let Some(link) = self.links.get(&conn) {
+                        link.mute(false);
+                    }
+                }
+                Effect::Send { to, envelope } => self.peers.send(to, envelope),
+                Effect::Disk { op, command } => self.disk.submit(op, command),
+                Effect::Compute { job, job_input } => self.compute.submit(job, job_input),
+                Effect::Credentials(stored) => self.users.set_stored(stored),
+                Effect::WakeAt(deadline) => self.alarm = Some(deadline),
+                Effect::Halt(reason) => halt = Some(reason),
+            }
+        }
+        if let Some((conn, responses)) = direct
+            && let Some(link) = self.links.get(&conn)
+        {
+            link.respond_directly(responses);
+        }
+        if self.open_port.is_some()
+            && self.machine.answers()
+            && let Some(open_port) = self.open_port.take()
+        {
+            // The listener may already have shut down.
+            let _ = open_port.send(());
+        }
+        halt
+    }
+}
+
+/// Takes the responses of a step if they are all Produce responses for one connection. Writing those costs the driver
+/// little more than waking the connection's writer. Larger work is left to the network threads.
+fn take_direct_responses(effects: &mut Vec<Effect>) -> Option<(ConnId, Vec<(RequestId, Response)>)> {
+    let mut only = None;
+    for effect in effects.iter() {
+        match effect {
+            Effect::Respond { conn, response, .. }
+                if matches!(response.body, ResponseBody::Produce(_)) && only.is_none_or(|only| only == *conn) =>
+            {
+                only = Some(*conn)
+            }
+            Effect::Respond { .. } | Effect::Flush { .. } | Effect::Close { .. } => return None,
+            _ => {}
+        }
+    }
+    let responses = effects.extract_if(.., |effect| matches!(effect, Effect::Respond { .. }));
+    let responses = responses.filter_map(|effect| match effect {
+        Effect::Respond { id, response, .. } => Some((id, response)),
+        _ => None,
+    });
+    Some((only?, responses.collect()))
+}
+
+/// Responds to a query, unless its sender has stopped waiting. Returns `None`, because a query never halts the broker.
+fn respond<T>(reply: oneshot::Sender<T>, response: impl FnOnce() -> T) -> Option<Halt> {
+    if !reply.is_closed() {
+        // The sender may stop waiting in the meantime.
+        let _ = reply.send(response());
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn messages_do_not_advance_the_time_past_an_overdue_alarm() {
+        let at = |ms: u64| time::Now { mono: Instant(ms * 1_000), wall: time::Timestamp(ms.cast_signed()) };
+        let time = |now, alarm: Option<u64>| step_time(at(now), Some(at(0)), alarm.map(|ms| at(ms).mono)).wall.0;
+        assert_eq!([time(5, Some(10)), time(30, Some(10)), time(30, None), time(900, Some(10))], [5, 0, 30, 900]);
+    }
+}

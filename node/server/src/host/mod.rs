@@ -1,0 +1,26 @@
+//! The node's interface to the operating system: sockets, randomness and the disk.
+//!
+//! With `--cfg madsim`, the `simulated` module replaces this one and provides the same items. The code that uses them
+//! is identical in both builds.
+
+mod login_threads;
+
+use std::path::Path;
+pub(crate) use std::sync::mpsc::{Receiver, Sender, channel};
+
+use tidelog_core::disk::DiskSpace;
+pub(crate) use tidelog_service::host::*;
+
+pub(crate) use crate::disk::Disk;
+pub(crate) use login_threads::LoginThreads;
+
+/// Returns the bytes available on the file system that holds `path`, or `None` if the query fails.
+pub(crate) fn free_bytes(path: &Path) -> Option<u64> {
+    disk_space(path).map(|space| space.usable_bytes)
+}
+
+/// Returns the size and the free space of the file system that holds `path`, or `None` if the query fails.
+pub(crate) fn disk_space(path: &Path) -> Option<DiskSpace> {
+    let found = rustix::fs::statvfs(path).ok()?;
+    Some(DiskSpace::new(found.f_blocks.checked_mul(found.f_frsize)?, found.f_bavail.checked_mul(found.f_frsize)?))
+}

@@ -1,0 +1,105 @@
+//! The driver's message queue.
+
+use bytes::Bytes;
+use tidelog_core::broker::{MetricsScan, Status};
+use tidelog_core::disk::DiskResult;
+use tidelog_core::effect::Input;
+use tidelog_core::id::{ConnId, NodeId, OpId, RequestId};
+use tidelog_core::kafka::Request;
+use tidelog_core::peer::Envelope;
+use tokio::sync::{OwnedSemaphorePermit, oneshot};
+use tokio::time::timeout;
+
+use crate::disk::Report;
+use crate::host::{Receiver, Sender, channel};
+use crate::limits::HEALTH_WAIT_MAX;
+use crate::link::Link;
+
+/// A message to the driver.
+#[derive(Debug)]
+pub(crate) enum Message {
+    /// An input that is passed to the broker as it is.
+    Input(Input),
+    /// A client connected. Its responses go to `link`.
+    Opened { conn: ConnId, peer: String, link: Link },
+    /// A client request. `permit` accounts for its memory until the broker has taken it. `frame` is set only while
+    /// recording.
+    Request { conn: ConnId, id: RequestId, request: Box<Request>, frame: Option<Bytes>, permit: OwnedSemaphorePermit },
+    /// An envelope from another broker. `permit` accounts for its memory until the broker has taken it.
+    Peer { from: NodeId, envelope: Envelope, permit: OwnedSemaphorePermit },
+    /// A client connection closed. This is the last message about it.
+    Closed { conn: ConnId },
+    /// A query for the broker's status. Its cost grows with the numbers of partitions and consumer groups.
+    Status(oneshot::Sender<Status>),
+    /// A query whether the driver responds at all.
+    Ping(oneshot::Sender<()>),
+    /// A query for the reason why the broker is not ready, if there is one.
+    WaitingFor(oneshot::Sender<Option<String>>),
+    /// A request to continue a scan of the broker's metrics for a short time, and to return it.
+    Metrics(Box<MetricsScan>, oneshot::Sender<Box<MetricsScan>>),
+    /// A request for a notification when the broker is ready.
+    WhenReady(oneshot::Sender<()>),
+    /// Stops the driver immediately, as `kill -9` would.
+    Kill,
+    /// The named thread panicked. The driver must stop, or the broker would wait for that thread forever.
+    Panicked(&'static str),
+    /// The node cannot listen on the client port, or cannot join its peers. Holds the error message.
+    PortLost(String),
+}
+
+/// The sending side of the driver's message queue.
+#[derive(Clone, Debug)]
+pub(crate) struct Inbox {
+    sender: Sender<Message>,
+    keeps_frames: bool,
+}
+
+impl Inbox {
+    /// Creates the queue and returns both sides.
+    pub(crate) fn new(keeps_frames: bool) -> (Self, Receiver<Message>) {
+        let (sender, receiver) = channel();
+        (Self { sender, keeps_frames }, receiver)
+    }
+
+    /// Whether requests must include their raw frames, for recording.
+    pub(crate) fn keeps_frames(&self) -> bool {
+        self.keeps_frames
+    }
+
+    /// Sends a message to the driver. Returns false if the driver has stopped.
+    pub(crate) fn send(&self, message: Message) -> bool {
+        self.sender.send(message).is_ok()
+    }
+
+    /// Sends a query and waits for its reply. Returns `None` if the driver has stopped or does not respond in time.
+    pub(crate) async fn query<T>(&self, message: impl FnOnce(oneshot::Sender<T>) -> Message) -> Option<T> {
+        let (sender, receiver) = oneshot::channel();
+        self.send(message(sender));
+        timeout(HEALTH_WAIT_MAX, receiver).await.ok()?.ok()
+    }
+
+    /// Returns a guard that notifies the driver if the thread or task that holds it panics.
+    pub(crate) fn report_panics(&self, thread: &'static str) -> impl Drop + use<> {
+        PanicGuard(self.clone(), thread)
+    }
+}
+
+struct PanicGuard(Inbox, &'static str);
+
+impl Drop for PanicGuard {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.0.send(Message::Panicked(self.1));
+        }
+    }
+}
+
+impl Report for Inbox {
+    fn done(&self, op: OpId, result: DiskResult) {
+        self.send(Message::Input(Input::DiskDone { op, result }));
+    }
+
+    fn panicked(&self, thread: &'static str) {
+        self.send(Message::Panicked(thread));
+    }
+}

@@ -1,0 +1,389 @@
+//! Broker settings under their Apache Kafka names, from a `server.properties` file, the environment or `--config`.
+//!
+//! Unknown settings are ignored, but a security setting is either honoured or rejected. An operator who configured a
+//! secured broker must never get an open one.
+
+mod environment;
+mod listeners;
+mod peer;
+mod sasl;
+mod security;
+mod security_keys;
+#[doc(hidden)]
+pub mod security_table;
+mod startup;
+#[doc(hidden)]
+pub mod table;
+mod values;
+
+use tidelog_core::broker;
+use tidelog_core::controller::configs;
+use tidelog_core::level::FeatureLevel;
+use tidelog_service::{info, warn};
+use tidelog_spi::definition::nearest;
+
+use self::listeners::Protocol;
+use self::security_keys::{is_documented, is_security_key};
+pub(crate) use self::startup::describe_node;
+use self::startup::startup_setting;
+use self::table::{Parser, REJECTIONS, SCALED_TOPIC_DEFAULTS, SETTINGS, Setting};
+pub use self::values::KafkaSettings;
+use self::values::{integer, invalid};
+use crate::cluster::Cluster;
+use crate::options::Options;
+
+/// The result of validating [`KafkaSettings`].
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ParsedSettings {
+    /// The default options with the settings applied.
+    pub options: Options,
+    /// The keys that were ignored, in ascending order.
+    pub unused: Vec<String>,
+}
+
+#[doc(hidden)]
+pub use ParsedSettings as Told;
+
+impl KafkaSettings {
+    /// Returns the broker options that the settings select. They include the settings themselves, for DescribeConfigs.
+    ///
+    /// # Errors
+    ///
+    /// Returns a message for the user about the first of these options that is invalid.
+    pub fn broker_options(&self) -> Result<broker::Options, String> {
+        let mut options = broker::Options::default();
+        for (key, value) in &self.0 {
+            if let Some(Parser::BrokerInteger { min, max, set }) = setting(key).map(|setting| &setting.parser) {
+                set(&mut options, integer(value, *min, *max).map_err(|reason| invalid(key, value, &reason))?);
+            }
+            options.startup_settings.insert(key.clone(), startup_setting(key, value));
+        }
+        options.security = self.security()?;
+        Ok(options)
+    }
+
+    /// Validates the settings and applies them to the default options.
+    ///
+    /// # Errors
+    ///
+    /// Returns a message for the user about the first setting that is invalid or unsupported. That includes security
+    /// settings and a second client listener, which [`Options`] cannot express. [`cli::run`](crate::cli::run)
+    /// honours them.
+    pub fn options(&self) -> Result<ParsedSettings, String> {
+        let (mut parsed, clients) = (self.node_options()?, self.client_listeners()?);
+        let key = self.0.keys().find(|key| is_security_key(key) && self.get(key).is_some());
+        let listeners = clients.iter().map(|it| (it.name.clone(), it.protocol)).chain(self.secured_broker_listeners()?);
+        let problem = match (key, listeners.into_iter().find(|(_, protocol)| *protocol != Protocol::PLAINTEXT)) {
+            (Some(key), _) => format!("cannot start with {key}"),
+            (_, Some((name, protocol))) => format!("listener {name} uses {}", protocol.name),
+            _ if clients.len() > 1 => format!("found {} client listeners", clients.len()),
+            _ => {
+                parsed.unused.extend(self.0.keys().filter(|key| is_documented(key)).cloned());
+                parsed.unused.sort();
+                return Ok(parsed);
+            }
+        };
+        Err(format!("{problem}: an embedded node has one listener, without TLS, SASL or ACLs; run `tidelog node`"))
+    }
+
+    /// Like [`Self::options`], for a caller that also checks the security keys and applies the network options.
+    #[doc(hidden)]
+    pub fn node_options(&self) -> Result<ParsedSettings, String> {
+        let mut options = Options::default();
+        let mut unused = Vec::new();
+        // Keys are applied in ascending order, which gives Kafka's precedence among synonyms: `node.id` overrides
+        // `broker.id`, `log.dirs` overrides `log.dir`, and `.ms` overrides `.minutes` and `.hours`.
+        for (key, value) in &self.0 {
+            if let Some(rejection) = REJECTIONS.iter().find(|rejection| (rejection.applies)(key, value)) {
+                let setting = if rejection.may_be_secret { key.clone() } else { format!("{key}={value}") };
+                return Err(format!("cannot start with {setting}: {}", rejection.reason));
+            }
+            if let Some(setting) = setting(key) {
+                self.apply(setting, value, &mut options).map_err(|reason| invalid(key, value, &reason))?;
+            } else if let Some((config, factor)) = topic_config(key) {
+                let scaled =
+                    parse_topic_default(config, factor, value).map_err(|reason| invalid(key, value, &reason))?;
+                options.topics.insert(config.to_owned(), scaled);
+            } else if !is_security_key(key) && !is_documented(key) && !key.starts_with("config.providers") {
+                unused.push(key.clone());
+            }
+        }
+        self.apply_listeners(&mut options)?;
+        if options.groups.session_min > options.groups.session_max {
+            let problem = "group.min.session.timeout.ms is greater than group.max.session.timeout.ms";
+            return Err(format!("{problem}, so no consumer could join a group: change one of them"));
+        }
+        self.check_is_voter()?;
+        Ok(ParsedSettings { options, unused })
+    }
+
+    fn apply(&self, setting: &Setting, value: &str, options: &mut Options) -> Result<(), String> {
+        match setting.parser {
+            Parser::Integer { min, max, set } => {
+                set(options, integer(value, min, max)?);
+                Ok(())
+            }
+            Parser::BrokerInteger { min, max, .. } => integer(value, min, max).map(drop),
+            Parser::Custom(parse) => parse(self, value, options),
+            Parser::None => Ok(()),
+        }
+    }
+
+    /// Rejects a broker that expects separate controllers. It would silently form a cluster of its own.
+    fn check_is_voter(&self) -> Result<(), String> {
+        let (roles, id) = (self.get("process.roles"), self.get("node.id").or_else(|| self.get("broker.id")));
+        let voters = self.get("controller.quorum.voters");
+        let hint = "every tidelog broker is also a controller, so list all brokers in controller.quorum.voters, with \
+                    the ports of their controller listeners";
+        if let Some((voters, id)) = voters.zip(id)
+            && !voters.split(',').any(|voter| voter.trim().split('@').next() == Some(id))
+        {
+            return Err(format!("controller.quorum.voters={voters} does not include this broker ({id}): {hint}"));
+        }
+        if voters.is_none() && roles.is_some_and(|roles| !has_role(roles, "controller")) {
+            return Err(format!("process.roles does not include `controller`: {hint}"));
+        }
+        Ok(())
+    }
+
+    fn apply_log_dir(&self, value: &str, options: &mut Options) -> Result<(), String> {
+        if value.is_empty() {
+            return Err("must not be empty".to_owned());
+        }
+        if value.contains(',') {
+            return Err("tidelog supports only one data directory".to_owned());
+        }
+        options.data_dir = value.into();
+        Ok(())
+    }
+
+    fn apply_voters(&self, value: &str, options: &mut Options) -> Result<(), String> {
+        // A list with one voter is the same as no list: a single-node cluster.
+        options.cluster = Some(Cluster::parse(value)?).filter(|cluster| cluster.voters().count() > 1);
+        Ok(())
+    }
+
+    fn check_bootstrap_servers(&self, value: &str) -> Result<(), String> {
+        if value.contains(',') && self.get("controller.quorum.voters").is_none() {
+            let example = "controller.quorum.voters=1@host1:9093,2@host2:9093,3@host3:9093";
+            return Err(format!("tidelog needs the IDs of the voters, so add a list such as {example}"));
+        }
+        Ok(())
+    }
+}
+
+/// Logs the keys that were ignored. One that Kafka does not know either gets a warning, because it is likely a mistake.
+#[doc(hidden)]
+pub fn log_unused(unused: &[String]) {
+    let known = startup::kafka_names();
+    let (zookeeper, others): (Vec<&str>, Vec<&str>) =
+        unused.iter().map(String::as_str).partition(|key| key.starts_with("zookeeper."));
+    if !zookeeper.is_empty() {
+        warn!(
+            "ignoring {}: tidelog does not use ZooKeeper, and brokers form one cluster only if \
+             controller.quorum.voters lists them all",
+            zookeeper.join(", ")
+        );
+    }
+    let (of_kafka, unknown): (Vec<&str>, Vec<&str>) = others.into_iter().partition(|key| known.contains(key));
+    if !of_kafka.is_empty() {
+        info!("ignoring settings that tidelog does not use: {}", of_kafka.join(", "));
+    }
+    for key in unknown {
+        // A topic config has another name as a broker setting.
+        let broker_name = configs::DEFINITIONS.iter().find(|config| config.name == key).and_then(|it| it.broker_name);
+        match broker_name.or_else(|| nearest(key, &known)) {
+            Some(suggestion) => warn!("{key} is unknown and will be ignored; did you mean {suggestion}?"),
+            None => warn!("{key} is unknown and will be ignored"),
+        }
+    }
+}
+
+fn setting(key: &str) -> Option<&'static Setting> {
+    SETTINGS.iter().find(|setting| setting.name == key)
+}
+
+fn has_role(roles: &str, role: &str) -> bool {
+    roles.split(',').any(|it| it.trim() == role)
+}
+
+/// Returns the topic config whose default `key` sets, and the factor that converts to that config's unit.
+fn topic_config(key: &str) -> Option<(&'static str, i64)> {
+    let scaled = SCALED_TOPIC_DEFAULTS.iter().find(|scaled| scaled.name == key);
+    scaled.map(|scaled| (scaled.config, scaled.unit.millis)).or_else(|| {
+        configs::DEFINITIONS.iter().find(|config| config.broker_name == Some(key)).map(|config| (config.name, 1))
+    })
+}
+
+/// Converts `value` to the unit of the topic config `config`, and validates it.
+fn parse_topic_default(config: &str, factor: i64, value: &str) -> Result<String, String> {
+    let value = match value.parse::<i64>() {
+        // For a broker, Kafka takes every negative retention time to mean no limit.
+        Ok(..0) if config == "retention.ms" => "-1".to_owned(),
+        _ if factor == 1 => value.to_owned(),
+        Ok(number) => number.saturating_mul(factor).to_string(),
+        Err(_) => return Err("must be an integer".to_owned()),
+    };
+    if config == "retention.ms" && value == "0" {
+        return Err("this would delete every record immediately; use -1 (no limit) or at least 1".to_owned());
+    }
+    configs::validate(config, &value, FeatureLevel::NEWEST).map_err(|error| error.to_string())?;
+    Ok(value)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use tidelog_core::id::NodeId;
+
+    use super::*;
+    use crate::advertise::Advertise;
+
+    fn parse(text: &str) -> Result<ParsedSettings, String> {
+        KafkaSettings::parse(text).options()
+    }
+
+    /// An excerpt of the `server.properties` that ships with Apache Kafka 4.
+    const SAMPLE: &str = "\
+process.roles=broker,controller
+node.id=1
+controller.quorum.bootstrap.servers=localhost:9093
+listeners=PLAINTEXT://:9092,CONTROLLER://:9093
+inter.broker.listener.name=PLAINTEXT
+advertised.listeners=PLAINTEXT://localhost:9092,CONTROLLER://localhost:9093
+controller.listener.names=CONTROLLER
+listener.security.protocol.map=CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT
+num.network.threads=3
+log.dirs=/tmp/kraft-combined-logs
+num.partitions=1
+offsets.topic.replication.factor=1
+log.retention.hours=168
+";
+
+    #[test]
+    fn kafkas_sample_configuration_is_accepted() {
+        let ParsedSettings { options, unused } = parse(SAMPLE).expect("the settings are valid");
+        assert_eq!(options.listen, "0.0.0.0:9092");
+        assert_eq!(options.advertise, Some(Advertise { host: "localhost".to_owned(), port: 9092 }));
+        assert_eq!((options.cluster, options.peer_listen), (None, None));
+        assert_eq!(options.data_dir, Path::new("/tmp/kraft-combined-logs"));
+        assert_eq!((options.defaults.partitions, options.groups.offsets_replicas), (1, 1));
+        assert_eq!(options.topics.get("retention.ms").map(String::as_str), Some("604800000"));
+        assert_eq!(unused, ["num.network.threads"]);
+    }
+
+    #[test]
+    fn broker_settings_set_the_defaults_of_topic_configs() {
+        let topics = |text: &str| parse(text).map(|parsed| parsed.options.topics.into_iter().collect::<Vec<_>>());
+        let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+        let exact = "log.retention.hours=1\nlog.retention.ms=5\nlog.retention.minutes=2";
+        assert_eq!(topics(exact), Ok(vec![pair("retention.ms", "5")]));
+        assert_eq!(topics("log.retention.hours=1\nlog.retention.minutes=2"), Ok(vec![pair("retention.ms", "120000")]));
+        assert_eq!(topics("log.retention.hours=-1"), Ok(vec![pair("retention.ms", "-1")]));
+        let all = [pair("max.message.bytes", "7"), pair("min.insync.replicas", "2"), pair("segment.bytes", "2000000")];
+        assert_eq!(topics("message.max.bytes=7\nlog.segment.bytes=2000000\nmin.insync.replicas=2"), Ok(all.into()));
+    }
+
+    #[test]
+    fn documented_defaults_match_the_default_options() {
+        for Setting { name, default, .. } in SETTINGS {
+            if let table::DefaultValue::Literal(value) = default {
+                assert_eq!(parse(&format!("{name}={value}")).expect(name).options, Options::default(), "{name}");
+                let mut broker = KafkaSettings::parse(&format!("{name}={value}")).broker_options().expect(name);
+                broker.startup_settings.clear();
+                assert_eq!(broker, broker::Options::default(), "{name}");
+            }
+        }
+    }
+
+    #[test]
+    fn broker_options_are_taken_from_their_settings() {
+        let text = "broker.session.timeout.ms=3000\nreplica.lag.time.max.ms=4000\noffsets.topic.segment.bytes=2000000";
+        let options = KafkaSettings::parse(text).broker_options().expect("the settings are valid");
+        let times = [options.broker_session_timeout, options.replica_lag_time_max].map(|time| time.as_millis());
+        assert_eq!((times, options.offsets_segment_bytes), ([3_000, 4_000], 2_000_000));
+        assert_eq!(parse(text).map(|parsed| parsed.unused), Ok(Vec::new()));
+    }
+
+    #[test]
+    fn container_derives_its_listeners_from_the_advertised_ones() {
+        for (text, expected) in [
+            ("", "PLAINTEXT://0.0.0.0:9092"),
+            ("advertised.listeners=SSL://[::1]:1, plaintext://a:2", "SSL://0.0.0.0:1,PLAINTEXT://0.0.0.0:2"),
+            ("advertised.listeners=SSL://a:1\nlisteners=SSL://b:2", "SSL://b:2"),
+        ] {
+            let mut settings = KafkaSettings::parse(text);
+            settings.derive_listeners(false).expect(text);
+            assert_eq!(settings.get("listeners"), Some(expected));
+        }
+    }
+
+    #[test]
+    fn rejection_does_not_reveal_a_password() {
+        let error = parse("ssl.keystore.password=hunter2").expect_err("`Options` has no TLS");
+        assert!(!error.contains("hunter2"), "{error}");
+    }
+
+    #[test]
+    fn files_are_parsed_like_java_properties() {
+        let text = "a b\n  c : d = e\r\nf=g\\\n   h\ni\\:j=\\u006b\\\\\n!no\nl\nm = n \\t o\n";
+        let read: Vec<_> = KafkaSettings::parse(text).0.into_iter().collect();
+        let plain = [("a", "b"), ("c", "d = e"), ("f", "gh"), ("i:j", "k\\"), ("l", ""), ("m", "n \t o")];
+        assert_eq!(read, plain.map(|(key, value)| (key.to_owned(), value.to_owned())));
+    }
+
+    #[test]
+    fn voters_and_controller_listener_configure_the_cluster() {
+        let text = "node.id=2\nlisteners = PLAINTEXT://a:1,\\\n   CONTROLLER://a:2\n# no\ncontroller.quorum.voters:1@b:2,2@a:2";
+        let options = parse(text).expect("the settings are valid").options;
+        assert_eq!(
+            (options.node, options.listen.as_str(), options.peer_listen.as_deref()),
+            (NodeId(2), "a:1", Some("a:2"))
+        );
+        assert_eq!(options.cluster.map(|cluster| cluster.to_string()), Some("1@b:2,2@a:2".to_owned()));
+    }
+
+    #[test]
+    fn invalid_and_unsupported_settings_are_rejected() {
+        for (text, why) in [
+            ("listeners=SSL://:9092", "uses SSL"),
+            ("listeners=OUT://:9092\nlistener.security.protocol.map=OUT:SASL_SSL", "uses SASL_SSL"),
+            (
+                "listeners=PLAINTEXT://:1,EXTRA://:2\nlistener.security.protocol.map=EXTRA:PLAINTEXT",
+                "found 2 client listeners",
+            ),
+            ("listeners=9092", "PLAINTEXT://host:9092"),
+            ("sasl.enabled.mechanisms=PLAIN", "TLS, SASL or ACLs"),
+            ("ssl.keystore.location=/k", "TLS, SASL or ACLs"),
+            ("listener.name.out.ssl.keystore.location=/k", "TLS, SASL or ACLs"),
+            ("authorizer.class.name=x", "TLS, SASL or ACLs"),
+            ("log.dirs=/a,/b", "only one data directory"),
+            ("process.roles=controller", "add `broker`"),
+            ("delete.topic.enable=false", "use ACLs"),
+            ("log.retention.hours=0", "at least 1"),
+            ("controller.quorum.bootstrap.servers=a:1,b:1", "needs the IDs of the voters"),
+            ("node.id=-1", "integer from 0"),
+            ("group.max.size=many", "integer from 1"),
+            ("auto.create.topics.enable=yes", "true or false"),
+            ("security.inter.broker.protocol=SSL", "uses SSL"),
+            ("authorizer.class.name org.apache.kafka.Authorizer", "TLS, SASL or ACLs"),
+            ("# a comment has no continuation line \\\nauthorizer.class.name=x", "TLS, SASL or ACLs"),
+            ("listeners=plaintext://:1\nlistener.security.protocol.map=PLAINTEXT:SSL", "uses SSL"),
+            ("listeners=PLAINTEXT://:1\nlistener.security.protocol.map=plaintext:SASL_SSL", "uses SASL_SSL"),
+            ("listener.security.protocol.map=PLAINTEXT:SSL", "uses SSL"),
+            ("group.min.session.timeout.ms=9\ngroup.max.session.timeout.ms=8", "no consumer could join"),
+            ("node.id=2\ncontroller.quorum.voters=1@a:1", "does not include this broker"),
+            ("process.roles=broker\ncontroller.quorum.bootstrap.servers=a:1", "does not include `controller`"),
+            ("log.dirs=", "must not be empty"),
+            ("log.retention.hours=long", "must be an integer"),
+            ("log.segment.bytes=1", "must be at least 1048576"),
+            ("compression.type=none", "must be one of"),
+            ("broker.session.timeout.ms=0", "integer from 1"),
+        ] {
+            let error = parse(text).expect_err(text);
+            assert!(error.contains(why), "{text}: {error}");
+            assert!(error.contains(": "), "{error} gives no reason");
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! The broker's host: runs the state machine of [`tidelog_core`] on sockets, disks and clocks.
+//!
+//! This crate is a part of the `tidelog` crate. Only the items that `tidelog` re-exports are stable.
+//!
+//! With `--cfg madsim`, the `simulated` module replaces `server` and the operating system interface.
+
+#![allow(missing_docs, reason = "most public items are for the other parts of `tidelog`")]
+#![cfg_attr(madsim, allow(dead_code, unused_imports, reason = "simulated nodes have no settings and no security"))]
+
+pub mod admin;
+pub mod cluster;
+pub mod data_dir;
+pub mod disk;
+pub mod driver;
+pub mod error;
+pub mod kafka_settings;
+pub mod listeners;
+pub mod local_broker;
+pub mod metrics;
+pub mod options;
+pub mod peer;
+pub mod record;
+
+mod audit;
+mod compat;
+mod inbox;
+mod link;
+mod net;
+mod sasl;
+mod tasks;
+
+#[cfg(not(madsim))]
+mod access;
+#[cfg_attr(madsim, path = "simulated/compute.rs")]
+mod compute;
+#[cfg(not(madsim))]
+mod disk_full;
+#[cfg(not(madsim))]
+pub mod disk_monitor;
+#[cfg(not(madsim))]
+mod fd_budget;
+#[cfg(not(madsim))]
+mod host;
+#[cfg(not(madsim))]
+mod local_listener;
+#[cfg(not(madsim))]
+pub mod server;
+#[cfg(madsim)]
+pub mod simulated;
+#[cfg(not(madsim))]
+mod thread;
+
+#[cfg(madsim)]
+use simulated as host;
+#[cfg(not(madsim))]
+use tidelog_service::web;
+use tidelog_service::{advertise, client, clock, config_providers, http_guard, jaas, limits, text_file, tls};

@@ -1,0 +1,50 @@
+//! The listeners of a node and their security settings.
+
+use std::net::SocketAddr;
+
+use crate::advertise::Advertise;
+use crate::sasl::settings::{AccessSettings, SaslSettings};
+use crate::tls::{PeerTls, ServerTls};
+
+/// The default is one plaintext listener.
+#[derive(Clone, Debug, Default)]
+pub struct NetworkOptions {
+    /// The client listeners. The first is the default listener, and has the addresses in
+    /// [`Options`](crate::options::Options). If there are none, those addresses describe a plaintext listener.
+    pub listeners: Vec<ListenerOptions>,
+    pub access: AccessSettings,
+    pub(crate) peer_tls: Option<PeerTls>,
+    pub(crate) admin_tls: Option<ServerTls>,
+}
+
+impl NetworkOptions {
+    /// The TLS configuration of every port that has one.
+    pub(crate) fn certificates(&self) -> Vec<ServerTls> {
+        let clients = self.listeners.iter().filter_map(|listener| listener.tls.as_ref());
+        clients.chain(self.peer_tls.as_ref().map(|tls| &tls.server)).chain(&self.admin_tls).cloned().collect()
+    }
+}
+
+/// A client listener.
+#[derive(Clone, Debug, Default)]
+pub struct ListenerOptions {
+    /// In upper case.
+    pub name: String,
+    /// The address to bind, as `HOST:PORT`.
+    pub(crate) listen: String,
+    /// Defaults to the bound address.
+    pub(crate) advertise: Option<Advertise>,
+    pub tls: Option<ServerTls>,
+    pub sasl: Option<SaslSettings>,
+    /// A principal that no client certificate may have.
+    pub(crate) reserved_principal: Option<String>,
+    /// This applies in addition to the limit for all listeners.
+    pub(crate) max_connections: Option<u32>,
+}
+
+/// A client listener of a running node.
+pub struct BoundListener {
+    pub options: ListenerOptions,
+    pub(crate) address: SocketAddr,
+    pub advertised: Advertise,
+}

@@ -1,0 +1,205 @@
+//! Accepts a bounded number of client connections, from when the broker can serve them until shutdown.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use tidelog_core::effect::Input;
+use tidelog_core::kafka::FrameReader;
+use tidelog_core::security::{ANONYMOUS, Identity, Login};
+use tidelog_service::{info, warn};
+use tokio::sync::{Notify, Semaphore, oneshot, watch};
+use tokio::time::{Instant, sleep_until};
+
+use super::Acceptor;
+use super::connection::{Shared, serve};
+use super::log_limit::LogLimit;
+use super::login::{Established, log_in};
+use super::memory::RequestMemory;
+use super::security::ListenerSecurity;
+use super::slots::Slots;
+use super::task::OwnedTask;
+use super::transport::Transport;
+use crate::error::StartError;
+use crate::host::{Reserved, TcpStream, sockopt};
+use crate::inbox::{Inbox, Message};
+use crate::limits::KEEPALIVE_AFTER;
+use crate::metrics::ClientCounters;
+
+/// At shutdown, the time that a newly accepted client gets to send its first request.
+const FIRST_REQUEST_GRACE: Duration = Duration::from_millis(200);
+
+/// The state of the client port.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Port {
+    /// Not listening yet, because the broker cannot serve clients.
+    NotYetOpen,
+    /// Accepting connections.
+    Open,
+    /// No longer listening, because the node is shutting down.
+    Closed,
+}
+
+/// The socket of a client listener. It is bound, but does not listen until the broker can serve clients.
+pub(crate) struct ClientSocket {
+    pub(crate) socket: Reserved,
+    pub(crate) address: SocketAddr,
+    /// The flag or setting that gave the address.
+    pub(crate) flag: &'static str,
+    /// `None` for the default listener, if it is a plaintext one.
+    pub(crate) name: Option<String>,
+    pub(crate) security: Option<Arc<ListenerSecurity>>,
+    pub(crate) max_connections: Option<u32>,
+}
+
+/// Opens and closes all client ports together.
+pub(crate) struct Listener {
+    pub(crate) sockets: Vec<ClientSocket>,
+    pub(crate) inbox: Inbox,
+    pub(crate) memory: RequestMemory,
+    pub(crate) slots: Arc<Slots>,
+    pub(crate) counters: Arc<ClientCounters>,
+    /// Fires when the broker can serve clients.
+    pub(crate) open_port: oneshot::Receiver<()>,
+    /// Starts a graceful shutdown: the listener closes the port, then stops the broker.
+    pub(crate) shutdown: Arc<Notify>,
+    /// Publishes the state of the port.
+    pub(crate) port: watch::Sender<Port>,
+}
+
+impl Listener {
+    /// Runs the listener until shutdown. If listening fails, sends the driver an error.
+    pub(crate) async fn run(self) {
+        let Self { sockets, inbox, memory, slots, counters, open_port, shutdown, port } = self;
+        let _panic_guard = inbox.report_panics("listener");
+        let opened = tokio::select! {
+            biased;
+            () = shutdown.notified() => false,
+            opened = open_port => match opened {
+                Ok(()) => true,
+                // The driver has already stopped.
+                Err(_) => return,
+            },
+        };
+        if opened {
+            let shared = Arc::new(Shared { inbox: inbox.clone(), memory, counters, log_limit: LogLimit::default() });
+            let (stop, stopped) = watch::channel(());
+            let mut tasks = Vec::new();
+            for ClientSocket { socket, address, flag, name, security, max_connections } in sockets {
+                let acceptor = match socket.listen().await {
+                    Ok(socket) => Acceptor::new(socket, "clients"),
+                    Err(error) => {
+                        inbox.send(Message::PortLost(StartError::listen(flag, address, error).to_string()));
+                        return;
+                    }
+                };
+                info!(%address, listener = name, "accepting client connections");
+                let admission = Admission {
+                    name: name.unwrap_or_default(),
+                    security,
+                    permits: max_connections.map(|max| Arc::new(Semaphore::new(max.min(slots.capacity) as usize))),
+                    slots: Arc::clone(&slots),
+                    shared: Arc::clone(&shared),
+                    last_admitted: None,
+                    log_limit: LogLimit::default(),
+                };
+                tasks.push(OwnedTask::start(admission.run(acceptor, stopped.clone()), tokio::spawn));
+            }
+            port.send_replace(Port::Open);
+            shutdown.notified().await;
+            stop.send_replace(());
+            for task in tasks {
+                task.join().await;
+            }
+        }
+        port.send_replace(Port::Closed);
+        inbox.send(Message::Input(Input::Stop));
+    }
+}
+
+/// Enforces the connection limits on one listener, and spawns a task for each connection within them.
+struct Admission {
+    name: String,
+    security: Option<Arc<ListenerSecurity>>,
+    /// One permit per connection, if this listener has its own limit.
+    permits: Option<Arc<Semaphore>>,
+    slots: Arc<Slots>,
+    shared: Arc<Shared>,
+    last_admitted: Option<Instant>,
+    log_limit: LogLimit,
+}
+
+impl Admission {
+    async fn run(mut self, mut acceptor: Acceptor, mut stopped: watch::Receiver<()>) {
+        let _panic_guard = self.shared.inbox.report_panics("listener");
+        loop {
+            let (stream, peer) = tokio::select! {
+                biased;
+                _ = stopped.changed() => break,
+                accepted = acceptor.accept() => accepted,
+            };
+            self.admit(stream, peer);
+        }
+        // Serve the connections that are already in the backlog.
+        for (stream, peer) in acceptor.close() {
+            self.admit(stream, peer);
+        }
+        // A client that has just connected is about to send a request, and should get a response.
+        if let Some(last_admitted) = self.last_admitted {
+            sleep_until(last_admitted + FIRST_REQUEST_GRACE).await;
+        }
+    }
+
+    /// Serves a connection, or closes it if a connection limit is reached.
+    fn admit(&mut self, stream: TcpStream, peer: SocketAddr) {
+        // An IPv6 socket reports an IPv4 client as `::ffff:a.b.c.d`, which no limit or ACL would match.
+        let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
+        let permit = self.permits.clone().map(Semaphore::try_acquire_owned).transpose();
+        let permit = permit.map_err(|_| "the listener's own max.connections is reached".to_owned());
+        let (slot, permit) = match permit.and_then(|permit| Ok((self.slots.take(peer.ip())?, permit))) {
+            Ok(taken) => taken,
+            Err(limit) => {
+                self.shared.counters.rejected.fetch_add(1, Ordering::Relaxed);
+                if let Some(count) = self.log_limit.due(&limit) {
+                    warn!(%peer, count, "rejected a client connection: {limit}");
+                }
+                return;
+            }
+        };
+        self.last_admitted = Some(Instant::now());
+        let (name, shared) = (self.name.clone(), Arc::clone(&self.shared));
+        let login = self.security.clone().map(|security| (security, slot.start_login()));
+        shared.counters.accepted.fetch_add(1, Ordering::Relaxed);
+        shared.counters.open.fetch_add(1, Ordering::Relaxed);
+        tokio::spawn(async move {
+            let established = match (prepare(&stream), login) {
+                (Ok(()), Some((security, evicted))) => Box::pin(log_in(stream, peer, &security, &slot, evicted)).await,
+                (Ok(()), None) => Some(Established {
+                    transport: Transport::plain(stream),
+                    frames: FrameReader::new(),
+                    identity: Identity::new(name, ANONYMOUS, Login::None),
+                    authenticator: None,
+                }),
+                (Err(error), _) => {
+                    warn!(%peer, %error, "cannot set socket options; closing client connection");
+                    None
+                }
+            };
+            if let Some(established) = established {
+                serve(established, peer.to_string(), slot.conn, &shared).await;
+            }
+            shared.counters.open.fetch_sub(1, Ordering::Relaxed);
+            drop((slot, permit));
+        });
+    }
+}
+
+/// Disables Nagle's algorithm to send small responses at once, and enables keepalives to detect dead clients.
+fn prepare(stream: &TcpStream) -> io::Result<()> {
+    stream.set_nodelay(true)?;
+    sockopt::set_socket_keepalive(stream, true)?;
+    sockopt::set_tcp_keepidle(stream, KEEPALIVE_AFTER)?;
+    Ok(())
+}

@@ -1,0 +1,36 @@
+//! Client connections: passes requests to the driver and responses back to the clients.
+//!
+//! Each connection has two tasks. The reader splits the stream into frames and decodes them, which keeps checksums and
+//! validation off the driver's thread. The writer encodes responses and sends them in order. While the writer is idle,
+//! the driver may send Produce responses itself.
+//!
+//! - On a listener with TLS or SASL, both tasks start only after the handshake and the login.
+//! - Partly read requests, and requests queued for the driver, count against a shared budget ([`RequestMemory`]).
+//! - Reading pauses while the broker has muted the connection or the client is not reading its responses
+//!   ([`Gate`](crate::link::Gate)).
+//! - For each connection, the driver receives `Opened` first and exactly one `Closed` last, even if a task panics.
+
+mod authenticator;
+mod connection;
+mod frame_pool;
+mod listener;
+mod log_limit;
+mod login;
+mod memory;
+mod reader;
+mod secrets;
+mod security;
+mod session;
+mod slots;
+mod task;
+mod timing;
+mod transport;
+mod writer;
+
+pub(crate) use frame_pool::{FramePool, LargeFrame};
+pub(crate) use listener::{ClientSocket, Listener, Port};
+pub(crate) use memory::{RequestMemory, memory_budget, reserve_memory};
+#[cfg(not(madsim))]
+pub(crate) use security::{ListenerSecurity, Logins};
+pub(crate) use slots::Slots;
+pub(crate) use tidelog_service::net::*;

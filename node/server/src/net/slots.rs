@@ -1,0 +1,121 @@
+//! Counts the client connections of all listeners: in total, by address, and those that have not logged in.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use tidelog_core::id::ConnId;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::time::timeout;
+
+use super::PendingLogins;
+use crate::host::LoginThreads;
+use crate::sasl::settings::ConnectionLimits;
+
+/// However low the connection limit is, this many clients can log in at the same time.
+const PENDING_MIN: usize = 8;
+
+pub(crate) struct Slots {
+    /// The most connections.
+    pub(crate) capacity: u32,
+    /// One permit per open connection.
+    permits: Arc<Semaphore>,
+    limits: ConnectionLimits,
+    password_checks_per_address: usize,
+    table: Mutex<Table>,
+}
+
+#[derive(Default)]
+struct Table {
+    last_id: u64,
+    addresses: BTreeMap<IpAddr, Address>,
+    pending: PendingLogins,
+}
+
+struct Address {
+    connections: u32,
+    password_checks: Arc<Semaphore>,
+}
+
+/// The place of one connection, until this value is dropped.
+pub(super) struct Slot {
+    pub(super) conn: ConnId,
+    /// Limits the password checks that this address has queued, so that it cannot keep other addresses waiting.
+    pub(super) password_checks: Arc<Semaphore>,
+    address: IpAddr,
+    slots: Arc<Slots>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Slots {
+    /// `possible` is the number of connections that the limit on open files allows.
+    pub(crate) fn new(possible: u32, limits: &ConnectionLimits) -> Arc<Self> {
+        let capacity = limits.max.map_or(possible, |max| max.min(possible));
+        Arc::new(Self {
+            capacity,
+            permits: Arc::new(Semaphore::new(capacity as usize)),
+            limits: limits.clone(),
+            password_checks_per_address: LoginThreads::count(),
+            table: Mutex::default(),
+        })
+    }
+
+    /// Returns a slot for a new connection, or describes the limit that is reached.
+    pub(super) fn take(self: &Arc<Self>, address: IpAddr) -> Result<Slot, String> {
+        let permit = Arc::clone(&self.permits).try_acquire_owned();
+        let permit = permit.map_err(|_| format!("the limit of {} connections is reached", self.capacity))?;
+        let table = &mut *self.table();
+        if let Some(limit) = self.limits.per_ip_overrides.get(&address).copied().or(self.limits.per_ip)
+            && table.addresses.get(&address).map_or(0, |it| it.connections) >= limit
+        {
+            return Err(format!(
+                "the limit of {limit} connections from its address is reached (max.connections.per.ip)"
+            ));
+        }
+        let entry = table.addresses.entry(address).or_insert_with(|| Address {
+            connections: 0,
+            password_checks: Arc::new(Semaphore::new(self.password_checks_per_address)),
+        });
+        entry.connections += 1;
+        table.last_id += 1;
+        let password_checks = Arc::clone(&entry.password_checks);
+        Ok(Slot { conn: ConnId(table.last_id), password_checks, address, slots: Arc::clone(self), _permit: permit })
+    }
+
+    /// Closes the connections that have not logged in, and waits for the others to close, for at most `limit`.
+    pub(crate) async fn drain(&self, limit: Duration) {
+        self.table().pending = PendingLogins::default();
+        // Shutting down the runtime closes any that remain.
+        let _ = timeout(limit, self.permits.acquire_many(self.capacity)).await;
+    }
+
+    fn table(&self) -> MutexGuard<'_, Table> {
+        self.table.lock().expect("the lock is not poisoned")
+    }
+}
+
+impl Slot {
+    /// Counts the connection as not logged in. Such connections share a quarter of the slots. The result fires when
+    /// this one must make way for a newer one, and fails when the node stops.
+    pub(super) fn start_login(&self) -> oneshot::Receiver<()> {
+        let limit = PENDING_MIN.max(self.slots.capacity as usize / 4);
+        self.slots.table().pending.insert(self.address, self.conn, limit)
+    }
+
+    pub(super) fn finish_login(&self) {
+        self.slots.table().pending.remove(self.address, self.conn);
+    }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let table = &mut *self.slots.table();
+        table.pending.remove(self.address, self.conn);
+        let address = table.addresses.get_mut(&self.address).expect("every slot is counted");
+        address.connections -= 1;
+        if address.connections == 0 {
+            table.addresses.remove(&self.address);
+        }
+    }
+}

@@ -1,0 +1,135 @@
+//! The writing half of a client connection: encodes responses and sends them with vectored writes.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
+
+use bytes::Buf;
+use tidelog_core::id::RequestId;
+use tidelog_core::kafka::Response;
+use tokio::io::AsyncWriteExt;
+use tokio::sync::{Mutex, mpsc};
+use tokio::time::timeout;
+
+use super::Pending;
+use super::timing::Completions;
+use super::transport::WriteHalf;
+use crate::limits::{CONNECTION_STALLED_MAX, WRITE_BYTES};
+use crate::link::{DirectWrite, Gate, Outgoing};
+
+/// The sending side of a socket. The writer task holds its lock while it works, and the driver may use it in between.
+pub(super) struct Output {
+    socket: WriteHalf,
+    pending: Pending,
+    completions: Completions,
+}
+
+impl Output {
+    pub(super) fn new(socket: WriteHalf, completions: Completions) -> Arc<Mutex<Self>> {
+        Arc::new(Mutex::new(Self { socket, pending: Pending::default(), completions }))
+    }
+
+    fn push(&mut self, id: RequestId, response: &Response) {
+        self.pending.extend(response.encode());
+        self.completions.responded(id, response);
+    }
+
+    async fn write_pending(&mut self) -> io::Result<()> {
+        while self.pending.has_remaining() {
+            if timeout(CONNECTION_STALLED_MAX, self.socket.write_buf(&mut self.pending)).await?? == 0 {
+                return Err(io::ErrorKind::WriteZero.into());
+            }
+        }
+        timeout(CONNECTION_STALLED_MAX, self.socket.flush()).await?
+    }
+}
+
+impl DirectWrite for Output {
+    fn try_send(&mut self, responses: &[(RequestId, Response)]) -> bool {
+        responses.iter().for_each(|(id, response)| self.push(*id, response));
+        let write = pin!(async {
+            self.socket.write_all_buf(&mut self.pending).await?;
+            self.socket.flush().await
+        });
+        matches!(write.poll(&mut Context::from_waker(Waker::noop())), Poll::Ready(Ok(())))
+    }
+}
+
+/// Sends queued responses until [`Outgoing::Close`] arrives or the driver drops the link, then shuts down the socket.
+/// Returns true in the first case. Calls `flushed` once the responses before an [`Outgoing::Flush`] have been sent.
+pub(super) async fn run(
+    output: Arc<Mutex<Output>>,
+    mut queue: mpsc::UnboundedReceiver<Outgoing>,
+    gate: Arc<Gate>,
+    flushed: impl Fn(),
+) -> io::Result<bool> {
+    let mut replacements = BTreeMap::new();
+    let mut closing = false;
+    while !closing && let Some(first) = queue.recv().await {
+        let mut output = output.lock().await;
+        let mut next = Some(first);
+        let mut sent = None;
+        let mut flush = false;
+        while let Some(outgoing) = next {
+            match outgoing {
+                Outgoing::Response { id, mut response } => {
+                    if let Some(replacement) = replacements.remove(&id) {
+                        (response, closing) = replacement;
+                    }
+                    output.push(id, &response);
+                    sent = Some((id, sent.map_or(1, |(_, count)| count + 1)));
+                }
+                Outgoing::Resume { last, count } => sent = Some((last, count)),
+                Outgoing::Flush => flush = true,
+                Outgoing::Replace { id, response, close } => {
+                    replacements.insert(id, (response, close));
+                }
+                Outgoing::Close => closing = true,
+            }
+            next = if !closing && output.pending.remaining() < WRITE_BYTES { queue.try_recv().ok() } else { None };
+        }
+        output.write_pending().await?;
+        if let Some((last, count)) = sent {
+            gate.sent(last, count);
+        }
+        if flush {
+            flushed();
+        }
+    }
+    timeout(CONNECTION_STALLED_MAX, output.lock().await.socket.shutdown()).await??;
+    Ok(closing)
+}
+
+#[cfg(all(test, not(madsim)))]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn writer_completes_a_partial_direct_write_in_order() {
+        use tidelog_core::kafka::messages::ProduceResponse;
+        use tidelog_core::kafka::{ApiKey, RequestHeader};
+        use tokio::io::AsyncReadExt;
+
+        let response = |correlation_id| {
+            let header = RequestHeader { api_key: ApiKey::Produce, api_version: 3, correlation_id, client_id: None };
+            Response::to(&header, ProduceResponse::default())
+        };
+        let expected: Vec<u8> = (1..=4).flat_map(|id| response(id).encode().concat()).collect();
+        // The socket accepts the first response and a part of the second.
+        let (socket, mut client) = tokio::io::duplex(expected.len() / 3);
+        let output = Output::new(Box::new(socket), crate::net::timing::request_timer(&Arc::default()).1);
+        let (link, gate, queue) = crate::link::Link::new();
+        let link = link.with_socket(&output);
+        for id in 1..=4 {
+            link.respond_directly(vec![(RequestId(id as u64), response(id))]);
+            assert_eq!(gate.is_idle(RequestId(id as u64)), id == 1);
+        }
+        link.close();
+        let mut received = Vec::new();
+        let (closed, read) = tokio::join!(run(output, queue, gate.clone(), || {}), client.read_to_end(&mut received));
+        assert!(closed.is_ok() && read.is_ok() && gate.is_idle(RequestId(4)));
+        assert_eq!(received, expected);
+    }
+}

@@ -1,0 +1,349 @@
+//! Accepts connections from other brokers, performs the handshake and passes their envelopes to the driver.
+//!
+//! Each broker has at most one inbound connection. A new connection replaces the old one, which may be left over from
+//! before that broker restarted. While a broker is connected, a process with the same node id but a different data
+//! directory is rejected.
+//!
+//! A protocol violation closes the connection. Violations are counted, and logged as warnings on the 1st, 10th, 100th
+//! occurrence and so on.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use tidelog_core::effect::Input;
+use tidelog_core::id::{DirectoryId, NodeId};
+use tidelog_core::level::FeatureLevel;
+use tidelog_core::peer::{BadEnvelope, Envelope};
+use tidelog_service::{debug, warn};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
+use tokio::sync::oneshot::error::TryRecvError;
+use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::time::timeout;
+
+use super::dialer::prepare;
+use super::frames::{Frames, TooLong};
+use super::hello::{self, HandshakeError, PeerIdentity, Rejection};
+use crate::host::{TcpListener, TcpStream, random};
+use crate::inbox::{Inbox, Message};
+use crate::limits::PEER_HANDSHAKE_TIMEOUT;
+use crate::metrics::{Direction, PeerConnections};
+use crate::net::{Acceptor, FramePool, PortSlot, PortSlots, reserve_memory};
+use crate::tls::{self, PeerTls, Stream};
+
+/// The most distinct faults that get a counter of their own.
+const FAULTS_MAX: usize = 256;
+/// The first byte of a TLS handshake. It differs from the first byte of [`hello::MAGIC`].
+const TLS_HANDSHAKE: u8 = 0x16;
+/// Without a buffer, TLS would read from the socket once for each record of 16 KiB.
+const TLS_READ_BYTES: usize = 256 * 1024;
+
+type Inbound = Stream<BufReader<TcpStream>>;
+/// For a connection whose transport is not acceptable: the rejection to send, and the fault to log.
+type Refusal = (Rejection, Fault);
+
+/// Accepts connections from other brokers.
+#[derive(Clone)]
+pub(super) struct PeerListener {
+    pub(super) own: NodeId,
+    pub(super) inbox: Inbox,
+    /// The memory budget for envelopes that are queued for the driver.
+    pub(super) budget: Arc<Semaphore>,
+    pub(super) pool: FramePool,
+    /// The brokers that may connect. Each `Notify` wakes the outbound link to that broker, so that it reconnects at
+    /// once.
+    pub(super) known: Arc<BTreeMap<NodeId, Arc<Notify>>>,
+    pub(super) shared: Arc<Mutex<Shared>>,
+    /// The total number of faults, for the metrics endpoint.
+    pub(super) refused: Arc<AtomicU64>,
+    pub(super) connections: Arc<PeerConnections>,
+    pub(super) tls: Option<PeerTls>,
+}
+
+/// The state shared by all inbound connections.
+#[derive(Debug, Default)]
+pub(super) struct Shared {
+    /// The directory id of each connected broker. Dropping the sender closes that broker's connection.
+    current: BTreeMap<NodeId, (DirectoryId, oneshot::Sender<()>)>,
+    faults: Faults,
+    /// Whether a peer of a supported version has sent an envelope since this broker started.
+    has_supported_peer: bool,
+}
+
+/// Fault counters, keyed by the sending broker and [`Fault::kind`].
+#[derive(Debug, Default)]
+struct Faults(BTreeMap<(Option<NodeId>, u8, u32), u64>);
+
+impl Faults {
+    /// Counts a fault and returns its total. Beyond [`FAULTS_MAX`] counters, new faults share one counter per kind.
+    fn count(&mut self, from: Option<NodeId>, fault: &Fault) -> u64 {
+        let (kind, detail) = fault.kind();
+        let known = (from, kind, detail);
+        let key = if self.0.len() < FAULTS_MAX || self.0.contains_key(&known) { known } else { (None, kind, 0) };
+        let count = self.0.entry(key).or_default();
+        *count += 1;
+        *count
+    }
+}
+
+/// A protocol violation that closes an inbound connection.
+#[derive(Debug)]
+enum Fault {
+    Rejected(Rejection),
+    HandshakeTimeout,
+    Frame(TooLong),
+    Envelope(BadEnvelope),
+    Misaddressed,
+    /// The peer predates feature levels. It skips controller commands that it cannot decode, and so can lose topics.
+    Outdated,
+    Tls(tls::HandshakeError),
+    TlsOff,
+    Principal(String),
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Rejected(rejection) => rejection.fmt(f),
+            Self::HandshakeTimeout => f.write_str("the handshake timed out"),
+            Self::Outdated => f.write_str(
+                "the peer runs a tidelog release without feature levels, which cannot share a cluster with this \
+                 version: stop all brokers, then start all of them with this version",
+            ),
+            Self::Frame(TooLong(length)) => write!(f, "a frame of {length} bytes exceeds the maximum envelope size"),
+            Self::Tls(failed) => failed.fmt(f),
+            Self::TlsOff => f.write_str("the peer tried TLS, but tidelog.peer.tls is off on this broker"),
+            Self::Principal(reason) => f.write_str(reason),
+            Self::Envelope(bad) => bad.fmt(f),
+            Self::Misaddressed => f.write_str("an envelope's sender or receiver does not match the handshake"),
+        }
+    }
+}
+
+impl Fault {
+    /// Returns the kind of fault, and the node id or version that it concerns. Equal pairs are counted together.
+    fn kind(&self) -> (u8, u32) {
+        match self {
+            Self::Rejected(Rejection::Magic) => (0, 0),
+            Self::Rejected(Rejection::Version(version)) => (1, (*version).into()),
+            Self::Rejected(Rejection::WrongReceiver(node)) => (2, node.0),
+            Self::Rejected(Rejection::UnknownNode(node)) => (3, node.0),
+            Self::Rejected(Rejection::Replayed) => (4, 0),
+            Self::Rejected(Rejection::DuplicateNodeId(node)) => (9, node.0),
+            Self::HandshakeTimeout => (5, 0),
+            Self::Frame(_) => (6, 0),
+            Self::Envelope(_) => (7, 0),
+            Self::Misaddressed => (8, 0),
+            Self::Outdated => (10, 0),
+            Self::Rejected(Rejection::Plaintext) => (11, 0),
+            Self::Rejected(Rejection::UnknownPrincipal) | Self::Principal(_) => (12, 0),
+            Self::Tls(_) => (13, 0),
+            Self::TlsOff => (14, 0),
+        }
+    }
+}
+
+impl PeerListener {
+    /// Accepts connections forever, at most `connections_max` at a time.
+    pub(super) async fn run(self, socket: TcpListener, connections_max: usize) {
+        let mut slots = PortSlots::new(connections_max);
+        let mut acceptor = Acceptor::new(socket, "brokers");
+        let _panic_guard = self.inbox.report_panics("peer-listener");
+        loop {
+            let (stream, peer) = acceptor.accept().await;
+            let slot = slots.take(peer.ip()).await;
+            let listener = self.clone();
+            tokio::spawn(async move { listener.serve(stream, &peer.to_string(), slot).await });
+        }
+    }
+
+    /// Sends the opening message. If the peer responds with TLS, performs that handshake and sends the message again.
+    async fn negotiate(
+        &self,
+        stream: TcpStream,
+        challenge: u64,
+    ) -> Result<(Inbound, Option<Refusal>), tls::HandshakeError> {
+        // Reads bypass a buffer of one byte, which serves only to look ahead.
+        let mut stream = BufReader::with_capacity(if self.tls.is_some() { TLS_READ_BYTES } else { 1 }, stream);
+        hello::send_opening(&mut stream, self.own, challenge).await?;
+        let refusal = match (stream.fill_buf().await?.first() == Some(&TLS_HANDSHAKE), &self.tls) {
+            (true, Some(tls)) => {
+                let (mut stream, principal) = tls.server.accept(stream).await?;
+                hello::send_opening(&mut stream, self.own, challenge).await?;
+                let unknown = tls.authorize(principal.as_deref()).err();
+                return Ok((stream, unknown.map(|reason| (Rejection::UnknownPrincipal, Fault::Principal(reason)))));
+            }
+            (true, None) => Some((Rejection::Magic, Fault::TlsOff)),
+            (false, Some(tls)) if tls.is_required => {
+                Some((Rejection::Plaintext, Fault::Rejected(Rejection::Plaintext)))
+            }
+            (false, _) => None,
+        };
+        Ok((Stream::Plain(stream), refusal))
+    }
+
+    /// Performs the whole handshake. If that fails, logs the reason and returns `None`.
+    async fn handshake(&self, stream: TcpStream, peer: &str) -> Option<(Inbound, PeerIdentity)> {
+        let challenge = u64::from_ne_bytes(random());
+        let handshake = async {
+            prepare(&stream)?;
+            let (mut stream, refusal) = self.negotiate(stream, challenge).await?;
+            let (rejection, fault) = refusal.unzip();
+            let authorize = |caller| rejection.map_or_else(|| self.authorize(caller), Err);
+            let result = hello::accept(&mut stream, self.own, challenge, authorize).await;
+            Ok::<_, tls::HandshakeError>((stream, result, fault))
+        };
+        match timeout(PEER_HANDSHAKE_TIMEOUT, handshake).await {
+            Ok(Ok((stream, Ok(caller), _))) => return Some((stream, caller)),
+            Ok(Ok((mut stream, Err(HandshakeError::Rejected(rejection)), fault))) => {
+                self.fault(peer, None, &fault.unwrap_or(Fault::Rejected(rejection)));
+                // A process that keeps sending is cut off.
+                let _ = timeout(PEER_HANDSHAKE_TIMEOUT, linger(&mut stream)).await;
+            }
+            Ok(Ok((_, Err(failed), _))) => debug!(peer, reason = %failed, "inbound broker handshake failed"),
+            Ok(Err(failed)) if failed.is_definite() => self.fault(peer, None, &Fault::Tls(failed)),
+            Ok(Err(failed)) => debug!(peer, reason = %failed, "inbound broker handshake failed"),
+            Err(_) => self.fault(peer, None, &Fault::HandshakeTimeout),
+        }
+        None
+    }
+
+    async fn serve(&self, stream: TcpStream, peer: &str, slot: PortSlot) {
+        let Some((_slot, (mut stream, caller))) = slot.handshake(self.handshake(stream, peer)).await else { return };
+        let PeerIdentity { node: from, directory } = caller;
+        debug!(%from, peer, "accepted a broker connection");
+        let (current, mut replaced) = oneshot::channel();
+        self.shared().current.insert(from, (directory, current));
+        self.connections.opened(from, Direction::Inbound, stream.is_tls());
+        if let Some(seen) = self.known.get(&from) {
+            seen.notify_one();
+        }
+        tokio::select! {
+            biased;
+            _ = &mut replaced => debug!(%from, peer, "inbound broker connection replaced by a newer one"),
+            end = self.read(&mut stream, from) => match end {
+                Ok(reason) => debug!(%from, peer, reason, "inbound broker connection closed"),
+                Err(fault) => self.fault(peer, Some(from), &fault),
+            },
+        }
+        let mut shared = self.shared();
+        // Send `Lost` while holding the lock, so that it precedes every envelope from a newer connection.
+        if matches!(replaced.try_recv(), Err(TryRecvError::Empty)) {
+            shared.current.remove(&from);
+            self.connections.closed(from, Direction::Inbound);
+            // The driver may have stopped.
+            let _ = self.inbox.send(Message::Input(Input::Lost { node: from }));
+        }
+    }
+
+    fn authorize(&self, caller: PeerIdentity) -> Result<(), Rejection> {
+        let PeerIdentity { node, directory } = caller;
+        if !self.known.contains_key(&node) {
+            return Err(Rejection::UnknownNode(node));
+        }
+        match self.shared().current.get(&node) {
+            Some((other, _)) if *other != directory => Err(Rejection::DuplicateNodeId(node)),
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Reads envelopes until the connection closes. Returns the reason for a normal close, or the fault.
+    async fn read(&self, stream: &mut Inbound, from: NodeId) -> Result<String, Fault> {
+        let mut frames = Frames::new(self.pool.clone());
+        let mut is_first = true;
+        loop {
+            while let Some(frame) = frames.next().map_err(Fault::Frame)? {
+                let permit = reserve_memory(&self.budget, frame.len()).await;
+                let envelope = Envelope::decode(frame, FeatureLevel::NEWEST).map_err(Fault::Envelope)?;
+                if envelope.from != from || envelope.to != self.own {
+                    return Err(Fault::Misaddressed);
+                }
+                if std::mem::take(&mut is_first) {
+                    self.check_version(&envelope)?;
+                }
+                if !self.inbox.send(Message::Peer { from, envelope, permit }) {
+                    return Ok("the node is shutting down".to_owned());
+                }
+            }
+            match frames.read(stream).await {
+                Ok(0) => return Ok("the peer closed the connection".to_owned()),
+                Ok(_) => {}
+                Err(error) => return Ok(error.to_string()),
+            }
+        }
+    }
+
+    /// Refuses a peer that predates feature levels.
+    ///
+    /// If no supported peer has been seen yet, this broker is probably the first of a rolling upgrade that cannot work,
+    /// so it exits. Otherwise it keeps running: one outdated broker must not take down an upgraded cluster.
+    fn check_version(&self, envelope: &Envelope) -> Result<(), Fault> {
+        let mut shared = self.shared();
+        if envelope.newest > FeatureLevel::FIRST {
+            shared.has_supported_peer = true;
+            return Ok(());
+        }
+        if !shared.has_supported_peer {
+            // `Ended` is public and exhaustive, so this reuses the variant that carries a complete message.
+            let message = format!("cannot join broker {}: {}", envelope.from, Fault::Outdated);
+            let _ = self.inbox.send(Message::PortLost(message));
+        }
+        Err(Fault::Outdated)
+    }
+
+    fn fault(&self, peer: &str, from: Option<NodeId>, fault: &Fault) {
+        self.refused.fetch_add(1, Ordering::Relaxed);
+        let count = self.shared().faults.count(from, fault);
+        if should_warn(count) {
+            let from = from.map(|node| node.0);
+            warn!(peer, from, reason = %fault, count, "rejected a connection on the inter-broker port");
+        } else {
+            debug!(peer, ?from, reason = %fault, count, "rejected a connection on the inter-broker port");
+        }
+    }
+
+    fn shared(&self) -> std::sync::MutexGuard<'_, Shared> {
+        // No code panics while holding the lock.
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Whether the `count`th occurrence of a fault is logged as a warning, which happens at each power of ten.
+fn should_warn(count: u64) -> bool {
+    count > 0 && 10_u64.pow(count.ilog10()) == count
+}
+
+/// Discards incoming bytes until the peer closes the connection. Closing a socket with unread data resets it, and the
+/// peer could lose the rejection code.
+async fn linger(stream: &mut Inbound) -> io::Result<()> {
+    let mut scratch = [0; 1024];
+    while stream.read(&mut scratch).await? > 0 {}
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn number_of_fault_counters_is_bounded() {
+        let mut faults = Faults::default();
+        let unknown_node = |node| Fault::Rejected(Rejection::UnknownNode(NodeId(node)));
+        for node in 0..FAULTS_MAX as u32 {
+            assert_eq!(faults.count(None, &unknown_node(node)), 1);
+        }
+        assert_eq!(faults.count(None, &unknown_node(7)), 2);
+        assert_eq!(faults.count(None, &unknown_node(5_000)), 2, "shares the overflow counter with node 0");
+        assert_eq!(faults.count(Some(NodeId(2)), &Fault::Misaddressed), 1);
+        assert_eq!(faults.count(Some(NodeId(3)), &Fault::Misaddressed), 2);
+        assert_eq!(faults.0.len(), FAULTS_MAX + 1);
+    }
+
+    #[test]
+    fn faults_are_logged_at_powers_of_ten() {
+        let warned: Vec<u64> = (0..2_000).filter(|count| should_warn(*count)).collect();
+        assert_eq!(warned, [1, 10, 100, 1_000]);
+    }
+}

@@ -1,0 +1,489 @@
+//! Runs a node in this process: the broker, its disk threads and its connections.
+//!
+//! [`start`] binds the ports and opens the data directory. The client port is reserved from then on, but refuses
+//! connections until the broker can serve them. The [`Server`] runs until the broker halts, either after
+//! [`Server::stop`] or because of a fatal error. Dropping a `Server` stops it abruptly, which is the closest in-process
+//! equivalent of `kill -9`.
+//!
+//! These functions block and own a tokio runtime. Do not call them from async code.
+
+use std::fmt;
+use std::io;
+use std::net::{self, SocketAddr};
+use std::sync::{Arc, OnceLock};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use rustix::process::Resource;
+use tidelog_core::broker::{self, Broker, Config, Status};
+use tidelog_core::halt::Halt;
+use tidelog_service::info;
+use tidelog_service::metrics::Exporter;
+use tokio::runtime::{self, Runtime};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use crate::access::{ClientAccess, endpoints};
+use crate::admin::Fallback;
+use crate::advertise::Advertise;
+use crate::audit::AuditFile;
+use crate::compute::Compute;
+use crate::data_dir::DataDir;
+use crate::disk_full::DiskFullWaiter;
+use crate::disk_monitor::{TimedReport, report_disk_space};
+use crate::driver::{Driver, Machine};
+use crate::error::StartError;
+use crate::fd_budget::FdBudget;
+use crate::host::{Disk, TcpListener};
+use crate::inbox::{Inbox, Message};
+use crate::kafka_settings::describe_node;
+use crate::limits::{DRAIN_TIMEOUT, FRAMES_BYTES_MAX, INBOX_BYTES_MAX, PEER_INBOX_BYTES_MAX};
+use crate::listeners::{BoundListener, NetworkOptions};
+use crate::local_broker::LocalBroker;
+use crate::metrics::Counters;
+use crate::net::Port;
+use crate::options::{Options, resolve};
+use crate::peer;
+use crate::tasks::{Bounds, NetworkTasks, Sockets};
+use crate::thread::drive;
+use crate::tls::ServerTls;
+
+pub use crate::driver::Ended;
+
+/// A running node. Dropping it kills it.
+pub struct Server {
+    /// The first is the default listener.
+    listeners: Vec<BoundListener>,
+    admin: Option<SocketAddr>,
+    admin_tls: Option<ServerTls>,
+    peer: Option<SocketAddr>,
+    inbox: Inbox,
+    fd_budget: FdBudget,
+    /// `None` once the node has stopped.
+    running: Option<Running>,
+    /// Declared last, so that the directory stays locked until everything else has been dropped.
+    directory: DataDir,
+    worker: Arc<OnceLock<Box<dyn Exporter>>>,
+}
+
+struct Running {
+    driver: JoinHandle<Ended>,
+    tasks: NetworkTasks,
+    runtime: Runtime,
+    audit: Option<AuditFile>,
+}
+
+/// Starts a node. Without [`Options::cluster`], it forms a single-node cluster.
+///
+/// # Errors
+///
+/// Returns a [`StartError`] that describes the problem and how to fix it. The data directory is not touched until the
+/// ports are bound.
+pub fn start(options: &Options) -> Result<Server, StartError> {
+    start_with_broker_options(options, broker::Options::default())
+}
+
+/// Like [`start`], with other than the default options for the broker.
+///
+/// # Errors
+///
+/// The same as [`start`].
+pub fn start_with_broker_options(options: &Options, broker: broker::Options) -> Result<Server, StartError> {
+    start_machine(options, broker, NetworkOptions::default(), ClientAccess::default(), new_broker)
+}
+
+/// The reason why [`start_with_network`] failed.
+#[derive(Debug, thiserror::Error)]
+#[doc(hidden)]
+pub enum NetworkStartError {
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// A security setting cannot be honoured.
+    #[error("{0}")]
+    Security(String),
+}
+
+/// Like [`start_with_broker_options`], with several listeners, TLS and SASL.
+#[doc(hidden)]
+pub fn start_with_network(
+    options: &Options,
+    broker: broker::Options,
+    network: NetworkOptions,
+) -> Result<Server, NetworkStartError> {
+    let access = ClientAccess::start(options, &network).map_err(NetworkStartError::Security)?;
+    Ok(start_machine(options, broker, network, access, new_broker)?)
+}
+
+/// Applies the default of `journal.bulk.min.batch.bytes`. Turns bulk files off if their space could not be freed.
+fn bulk_batch_bytes_min(configured: Option<u64>, directory: &DataDir) -> Option<u64> {
+    /// With reads of this size, a cloud volume with 3,000 IOPS still delivers about 400 MB/s.
+    const DEFAULT_BYTES: u64 = 128 * 1024;
+    let bytes = Some(configured.unwrap_or(DEFAULT_BYTES)).filter(|bytes| *bytes > 0)?;
+    if let Err(error) = directory.probe_hole_punching() {
+        info!("large batches are written twice, because the file system cannot punch holes into files: {error}");
+        return None;
+    }
+    Some(bytes)
+}
+
+fn new_broker(config: Config, options: broker::Options, directory: &DataDir) -> Broker {
+    Broker::with_options(config, options, directory.boot())
+}
+
+/// Like [`start`], but runs the state machine that `machine` returns instead of a [`Broker`].
+///
+/// # Errors
+///
+/// The same as [`start`].
+pub fn start_with<M: Machine>(
+    options: &Options,
+    machine: impl FnOnce(Config, &DataDir) -> M,
+) -> Result<Server, StartError> {
+    let (broker, network, access) = Default::default();
+    start_machine(options, broker, network, access, |config, _, directory| machine(config, directory))
+}
+
+fn start_machine<M: Machine>(
+    options: &Options,
+    mut broker: broker::Options,
+    network: NetworkOptions,
+    access: ClientAccess,
+    machine: impl FnOnce(Config, broker::Options, &DataDir) -> M,
+) -> Result<Server, StartError> {
+    let fd_budget = FdBudget::of(raise_fd_limit())?;
+    let (listeners, clients) = access.bind(options)?;
+    broker.listeners = endpoints(&listeners);
+    let admin = options.admin_listen.as_deref().map(|listen| bind("--admin-listen", listen)).transpose()?;
+    let admin_address = admin.as_ref().map(local_address);
+    let peer_socket = options.listen_for_peers()?.map(|listen| bind("--peer-listen", &listen)).transpose()?;
+    let peer_address = peer_socket.as_ref().map(local_address);
+    let mut waiter = DiskFullWaiter::new(network.admin_tls.clone());
+    let directory =
+        DataDir::open_waiting_for_space(&options.data_dir, options.node, |why| waiter.wait(admin.as_ref(), why))?;
+
+    let thread_error = |error| StartError::file("start threads for", directory.path(), error);
+    let (inbox, messages) = Inbox::new(options.record.is_some());
+    let syncs = Arc::default();
+    let report = TimedReport { inbox: inbox.clone(), durations: Arc::clone(&syncs) };
+    let disk = Disk::start(directory.path(), fd_budget.data, report).map_err(thread_error)?;
+    let disk_space_task = report_disk_space(directory.path(), inbox.clone());
+    let tls = network.certificates();
+    let counters =
+        Counters { disk: Arc::clone(disk.counts()), syncs, clients: access.counters, tls, ..Counters::default() };
+    let compute = Compute::start(&inbox).map_err(thread_error)?;
+    let config = options.config(directory.directory(), &listeners[0].advertised);
+    broker.bulk_batch_bytes_min = bulk_batch_bytes_min(broker.bulk_batch_bytes_min, &directory);
+    describe_node(options, &mut broker, &listeners, peer_address);
+    let recorder = options.recorder(&config, &broker, &directory.boot())?;
+    let machine = machine(config, broker, &directory);
+    let (peers, links) = peer::queues(options.node, directory.directory(), options.cluster.as_ref());
+    let (port_signal, open_port) = oneshot::channel();
+    let (elections, worker) = (Arc::clone(&counters.elections), Arc::clone(&counters.worker));
+    let mut driver = Driver::new(options.node, machine, peers, disk, compute, elections, port_signal);
+    driver.set_data_dir(directory.path());
+    driver.set_security(access.users, access.audit.as_ref().map(|file| Arc::clone(&file.queue)));
+    if let Some(mut recorder) = recorder {
+        recorder.forbids_verifiers = !network.access.record_verifiers;
+        driver.record(recorder);
+    }
+    let driver = std::thread::Builder::new().name("driver".to_owned()).spawn(move || drive(driver, &messages));
+    let driver = driver.map_err(thread_error)?;
+    let runtime = runtime::Builder::new_multi_thread().enable_all().build().map_err(thread_error)?;
+
+    let entered = runtime.enter();
+    let register = |socket| TcpListener::from_std(socket).map_err(thread_error);
+    let sockets = Sockets {
+        clients,
+        client_limits: network.access.limits,
+        peers: peer_socket.map(register).transpose()?,
+        admin: admin.map(register).transpose()?,
+        peer_tls: network.peer_tls,
+        admin_tls: network.admin_tls.clone(),
+    };
+    let tasks = NetworkTasks::open(sockets, open_port, links, &inbox, counters, bounds(&fd_budget));
+    drop(entered);
+    runtime.spawn(disk_space_task);
+    info!("{fd_budget}");
+    Ok(Server {
+        listeners,
+        admin: admin_address,
+        admin_tls: network.admin_tls,
+        peer: peer_address,
+        inbox,
+        fd_budget,
+        running: Some(Running { driver, tasks, runtime, audit: access.audit }),
+        directory,
+        worker,
+    })
+}
+
+impl Server {
+    /// The address of the client port.
+    pub fn address(&self) -> SocketAddr {
+        self.listeners[0].address
+    }
+
+    /// The client listeners. The first is the default listener.
+    #[doc(hidden)]
+    pub fn listeners(&self) -> &[BoundListener] {
+        &self.listeners
+    }
+
+    /// The address of the port for health checks and metrics, if one is configured.
+    pub fn admin_address(&self) -> Option<SocketAddr> {
+        self.admin
+    }
+
+    /// The TLS configuration of the admin port, if it serves HTTPS.
+    #[doc(hidden)]
+    pub fn admin_tls(&self) -> Option<&ServerTls> {
+        self.admin_tls.as_ref()
+    }
+
+    /// The address of the inter-broker port, if the node has one.
+    pub fn peer_address(&self) -> Option<SocketAddr> {
+        self.peer
+    }
+
+    /// The address that the broker advertises to clients.
+    pub fn advertised(&self) -> &Advertise {
+        &self.listeners[0].advertised
+    }
+
+    /// The node's data directory.
+    pub fn directory(&self) -> &DataDir {
+        &self.directory
+    }
+
+    /// Adds the metrics of the Connect worker in this process to those of the admin port.
+    #[doc(hidden)]
+    pub fn add_worker_metrics(&self, worker: Box<dyn Exporter>) {
+        self.worker.get_or_init(|| worker);
+    }
+
+    /// Returns a handle through which services in this process read the broker's state.
+    #[doc(hidden)]
+    pub fn local_broker(&self) -> LocalBroker {
+        LocalBroker { inbox: self.inbox.clone(), port: self.tasks().port() }
+    }
+
+    /// The number of file descriptors that the web console may use.
+    #[doc(hidden)]
+    pub fn console_fd_budget(&self) -> usize {
+        self.fd_budget.console
+    }
+
+    /// Serves the web console on the admin port until the node stops.
+    #[doc(hidden)]
+    pub fn set_console(&self, console: Fallback) {
+        self.tasks().console.get_or_init(|| console);
+    }
+
+    /// Returns the broker's status, or `None` if the broker has stopped or does not respond in time.
+    pub fn status(&self) -> Option<Status> {
+        self.runtime().block_on(self.inbox.query(Message::Status))
+    }
+
+    /// Waits until the broker is ready and the client port is open. Returns false if the broker stops first.
+    pub fn wait_ready(&self) -> bool {
+        self.runtime().block_on(self.ready())
+    }
+
+    /// Like [`Self::wait_ready`], but returns `None` if the broker is neither ready nor stopped after `limit`.
+    pub fn wait_ready_for(&self, limit: Duration) -> Option<bool> {
+        self.runtime().block_on(async { timeout(limit, self.ready()).await.ok() })
+    }
+
+    /// Waits until the client port accepts connections. Returns false if the broker stops first.
+    pub fn wait_open(&self) -> bool {
+        self.runtime().block_on(self.opened())
+    }
+
+    /// Whether the client port accepts connections.
+    pub fn is_open(&self) -> bool {
+        *self.tasks().port().borrow() == Port::Open
+    }
+
+    async fn ready(&self) -> bool {
+        let (reply, ready) = oneshot::channel();
+        self.inbox.send(Message::WhenReady(reply));
+        ready.await.is_ok() && self.opened().await
+    }
+
+    async fn opened(&self) -> bool {
+        let mut port = self.tasks().port();
+        port.wait_for(|port| *port != Port::NotYetOpen).await.is_ok_and(|port| *port == Port::Open)
+    }
+
+    /// Starts a graceful shutdown, which closes the client port first. Call [`Server::wait`] to wait for it to finish.
+    pub fn stop(&self) {
+        self.tasks().stop().trigger();
+    }
+
+    /// Installs handlers for SIGINT, SIGTERM and SIGHUP.
+    ///
+    /// The first signal runs `before_stop` and then starts a graceful shutdown. A second signal exits the process
+    /// immediately. SIGHUP stays ignored if it was ignored at startup, as under `nohup`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if a signal handler cannot be installed.
+    pub fn stop_on_signals(&self, before_stop: impl Future<Output = ()> + Send + 'static) -> io::Result<()> {
+        let _entered = self.runtime().enter();
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let mut terminate = signal(SignalKind::terminate())?;
+        let mut hangup = if is_hangup_ignored() { None } else { Some(signal(SignalKind::hangup())?) };
+        let stop = self.tasks().stop();
+        self.runtime().spawn(async move {
+            let mut before_stop = Some(before_stop);
+            loop {
+                let hung_up = async {
+                    match &mut hangup {
+                        Some(hangup) => hangup.recv().await,
+                        None => std::future::pending().await,
+                    }
+                };
+                tokio::select! {
+                    biased;
+                    _ = interrupt.recv() => {}
+                    _ = terminate.recv() => {}
+                    _ = hung_up => {}
+                }
+                let Some(before_stop) = before_stop.take() else { std::process::exit(130) };
+                let stop = stop.clone();
+                tokio::spawn(async move {
+                    before_stop.await;
+                    stop.trigger();
+                });
+            }
+        });
+        Ok(())
+    }
+
+    /// Waits for the broker to stop and for queued responses to be sent. Returns the reason why it stopped.
+    pub fn wait(mut self) -> Ended {
+        self.end().expect("the server has not been stopped yet")
+    }
+
+    /// Stops the node abruptly. Queued disk operations are discarded and connections are dropped.
+    pub fn kill(self) {
+        drop(self);
+    }
+
+    fn running(&self) -> &Running {
+        self.running.as_ref().expect("the server runs until it is consumed")
+    }
+
+    fn runtime(&self) -> &Runtime {
+        &self.running().runtime
+    }
+
+    fn tasks(&self) -> &NetworkTasks {
+        &self.running().tasks
+    }
+
+    fn end(&mut self) -> Option<Ended> {
+        let Running { driver, tasks, runtime, audit } = self.running.take()?;
+        let ended = driver.join().unwrap_or_else(|_| Ended::Panicked("driver".to_owned()));
+        if matches!(ended, Ended::Halted(_)) {
+            runtime.block_on(tasks.close());
+        }
+        runtime.shutdown_timeout(DRAIN_TIMEOUT);
+        drop(audit);
+        Some(ended)
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        if self.running.is_some() {
+            self.inbox.send(Message::Kill);
+            self.end();
+        }
+    }
+}
+
+impl fmt::Debug for Server {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Server").field("address", &self.address()).finish_non_exhaustive()
+    }
+}
+
+impl Ended {
+    /// Returns an error message for the operator, or `None` if the node was stopped or killed on request.
+    pub fn failure(&self) -> Option<String> {
+        match self {
+            Self::Halted(Halt::Stopped) | Self::Killed => None,
+            Self::Halted(Halt::DiskFailed(why)) => Some(format!(
+                "the disk failed ({why}), so the last writes may be incomplete: repair or replace the disk, \
+                     then restart the node"
+            )),
+            Self::Halted(Halt::Corrupt(why)) => Some(format!(
+                "the data is damaged ({why}), so this broker may have lost acknowledged writes or votes: in a \
+                     cluster of three or more brokers, empty its data directory, restart it and run `tidelog \
+                     cluster admit` to replicate the data from the others; in a smaller cluster, restore a backup"
+            )),
+            Self::Halted(Halt::Foreign(why)) => Some(format!(
+                "the data directory does not match this node's settings (such as --data-dir or --cluster): {why}"
+            )),
+            Self::Halted(Halt::Newer(why)) => {
+                Some(format!("{why}: run that version or a newer one on this data directory; the data is intact"))
+            }
+            Self::PortLost(message) => Some(message.clone()),
+            Self::Panicked(thread) => Some(format!(
+                "the {thread} thread panicked (see above), which is a bug in tidelog: please report it and \
+                     restart the node; acknowledged writes are safe"
+            )),
+        }
+    }
+}
+
+/// Creates a non-blocking listener that can be registered with the runtime.
+fn bind(flag: &'static str, listen: &str) -> Result<net::TcpListener, StartError> {
+    let address = resolve(flag, listen)?;
+    let bound = net::TcpListener::bind(address).and_then(|socket| {
+        socket.set_nonblocking(true)?;
+        Ok(socket)
+    });
+    bound.map_err(|error| StartError::listen(flag, address, error))
+}
+
+fn local_address(socket: &net::TcpListener) -> SocketAddr {
+    socket.local_addr().expect("a bound socket has an address")
+}
+
+/// Returns the connection and memory limits of this node.
+fn bounds(fd_budget: &FdBudget) -> Bounds {
+    Bounds {
+        connections: u32::try_from(fd_budget.clients).expect("the client budget is at most CONNECTIONS_MAX"),
+        peers: fd_budget.peers,
+        health: fd_budget.health,
+        frames_bytes: FRAMES_BYTES_MAX,
+        inbox_bytes: INBOX_BYTES_MAX,
+        peer_inbox_bytes: PEER_INBOX_BYTES_MAX,
+    }
+}
+
+/// Raises the soft limit on open files as far as the node needs and the hard limit allows. Returns the resulting limit.
+fn raise_fd_limit() -> u64 {
+    let wanted = FdBudget::WANTED as u64;
+    let mut limit = rustix::process::getrlimit(Resource::Nofile);
+    let reachable = limit.maximum.map_or(wanted, |maximum| maximum.min(wanted));
+    if limit.current.is_some_and(|current| current < reachable) {
+        limit.current = Some(reachable);
+        // The limit is read back below, so a failure needs no handling.
+        let _ = rustix::process::setrlimit(Resource::Nofile, limit);
+    }
+    rustix::process::getrlimit(Resource::Nofile).current.unwrap_or(wanted)
+}
+
+/// Whether this process ignores SIGHUP. Returns false if `/proc` is unavailable.
+#[doc(hidden)]
+pub fn is_hangup_ignored() -> bool {
+    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+    let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());
+    // Bit 0 is signal 1, which is SIGHUP.
+    ignored.is_some_and(|mask| mask & 1 == 1)
+}

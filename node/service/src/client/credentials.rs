@@ -1,0 +1,165 @@
+//! Reads a client's SASL credentials from its settings. No error quotes a secret.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tidelog_protocol::security::Secret;
+use tidelog_sasl::{Credentials, Mechanism};
+
+use super::oauth::{ClientCredentials, TokenError, TokenSource};
+use super::properties::ClientProperties;
+use crate::jaas;
+
+const JAAS: &str = "sasl.jaas.config";
+const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
+
+/// Settings that select how a client logs in, with the values that mean what tidelog does. Packages do not matter.
+const FIXED: [(&str, &[&str]); 7] = [
+    ("enable.sasl.oauthbearer.unsecure.jwt", &["false"]),
+    ("sasl.client.callback.handler.class", &[]),
+    ("sasl.login.callback.handler.class", &["OAuthBearerLoginCallbackHandler"]),
+    ("sasl.login.class", &[]),
+    ("sasl.oauthbearer.grant.type", &["client_credentials"]),
+    ("sasl.oauthbearer.method", &["oidc"]),
+    (
+        "sasl.oauthbearer.jwt.retriever.class",
+        &["DefaultJwtRetriever", "ClientCredentialsJwtRetriever", "FileJwtRetriever"],
+    ),
+];
+
+#[derive(Clone)]
+pub(super) enum CredentialSource {
+    Fixed(Credentials),
+    OAuth { tokens: Arc<TokenSource>, extensions: BTreeMap<String, String> },
+}
+
+/// Returns the credentials for a mechanism that uses a password.
+pub fn password_credentials(mechanism: Mechanism, user: String, password: Secret) -> Credentials {
+    match mechanism {
+        Mechanism::Scram(mechanism) => Credentials::Scram { mechanism, user, password },
+        _ => Credentials::Plain { user, password },
+    }
+}
+
+impl CredentialSource {
+    pub(super) fn parse(properties: &ClientProperties) -> Result<Self, String> {
+        let mechanism = properties.mechanism()?;
+        for (key, supported) in FIXED {
+            if properties.get(key).is_some_and(|value| !is_one_of(value, supported)) {
+                return Err(format!("tidelog does not support this value of {key}: remove the setting"));
+            }
+        }
+        let mut values = Values::new(properties)?;
+        let source = if mechanism == Mechanism::OAuthBearer {
+            Self::OAuth { tokens: Arc::new(values.token_source()?), extensions: values.extensions()? }
+        } else {
+            let user = values.require("sasl.username", "username")?;
+            Self::Fixed(password_credentials(
+                mechanism,
+                user,
+                Secret::new(values.require("sasl.password", "password")?),
+            ))
+        };
+        // Only Kerberos uses `serviceName`, but many configurations have it.
+        match values.options.keys().find(|option| *option != "serviceName") {
+            Some(option) => {
+                Err(format!("{JAAS}: option {option} is not supported with {}: remove it", mechanism.name()))
+            }
+            None => Ok(source),
+        }
+    }
+
+    pub(super) fn mechanism(&self) -> Mechanism {
+        match self {
+            Self::Fixed(credentials) => credentials.mechanism(),
+            Self::OAuth { .. } => Mechanism::OAuthBearer,
+        }
+    }
+
+    /// Returns the current credentials. It may block on a file or a token endpoint.
+    pub(super) fn get(&self) -> Result<Credentials, TokenError> {
+        match self {
+            Self::Fixed(credentials) => Ok(credentials.clone()),
+            Self::OAuth { tokens, extensions } => {
+                Ok(Credentials::OAuthBearer { token: tokens.get()?, extensions: extensions.clone() })
+            }
+        }
+    }
+}
+
+fn is_one_of(class: &str, names: &[&str]) -> bool {
+    names.iter().any(|name| class.rsplit('.').next().is_some_and(|short| short.eq_ignore_ascii_case(name)))
+}
+
+/// The values that may be given as a setting or as a JAAS option.
+struct Values<'a> {
+    properties: &'a ClientProperties,
+    /// The JAAS options that have not been used yet.
+    options: BTreeMap<String, Secret>,
+}
+
+impl<'a> Values<'a> {
+    fn new(properties: &'a ClientProperties) -> Result<Self, String> {
+        const MODULES: [&str; 3] = ["PlainLoginModule", "ScramLoginModule", "OAuthBearerLoginModule"];
+        let module = properties.get(JAAS).map(jaas::parse).transpose().map_err(|why| format!("{JAAS}: {why}"))?;
+        if module.as_ref().is_some_and(|module| !is_one_of(&module.class, &MODULES)) {
+            return Err(format!("{JAAS}: the login module must be one of {}", MODULES.join(", ")));
+        }
+        Ok(Self { properties, options: module.map(|module| module.options).unwrap_or_default() })
+    }
+
+    fn take(&mut self, key: &str, option: &str) -> Result<Option<String>, String> {
+        let of_option = self.options.remove(option).map(|it| String::from_utf8_lossy(it.expose()).into_owned());
+        match (self.properties.get(key), of_option.filter(|it| !it.is_empty())) {
+            (Some(one), Some(other)) if one != other => {
+                Err(format!("{key} differs from {option} in {JAAS}: remove one"))
+            }
+            (one, other) => Ok(one.map(str::to_owned).or(other)),
+        }
+    }
+
+    fn require(&mut self, key: &str, option: &str) -> Result<String, String> {
+        self.take(key, option)?.ok_or_else(|| format!("{key} is missing: add it, or add {option} to {JAAS}"))
+    }
+
+    fn token_source(&mut self) -> Result<TokenSource, String> {
+        let hint = "set it to an https:// URL, or to file:PATH for a file with a token";
+        let url = self.properties.get(TOKEN_URL).ok_or_else(|| format!("{TOKEN_URL} is missing: {hint}"))?;
+        if let Some(path) = url.strip_prefix("file:") {
+            if self.take("sasl.oauthbearer.client.id", "clientId")?.is_some() {
+                return Err(format!("{TOKEN_URL} names a token file, which takes no client id: remove one of them"));
+            }
+            return Ok(TokenSource::file(path));
+        }
+        if !url.starts_with("https://") && !url.starts_with("http://") {
+            return Err(format!("{TOKEN_URL} is invalid: {hint}"));
+        }
+        let client = ClientCredentials {
+            id: self.require("sasl.oauthbearer.client.id", "clientId")?,
+            secret: self.require("sasl.oauthbearer.client.secret", "clientSecret")?,
+            scope: self.take("sasl.oauthbearer.scope", "scope")?,
+            is_url_encoded: self
+                .properties
+                .get("sasl.oauthbearer.header.urlencode")
+                .is_some_and(|it| is_one_of(it, &["true"])),
+        };
+        TokenSource::endpoint(url, &client, self.properties.get("https.ca.location"))
+    }
+
+    /// Returns the SASL extensions (KIP-342).
+    fn extensions(&mut self) -> Result<BTreeMap<String, String>, String> {
+        let listed = self.properties.get("sasl.oauthbearer.extensions").into_iter().flat_map(|it| it.split(','));
+        let pairs = listed.map(|pair| pair.split_once('=').unwrap_or_default());
+        let mut all: BTreeMap<_, _> = pairs.map(|(key, it)| (key.trim().to_owned(), it.trim().to_owned())).collect();
+        self.options.retain(|option, value| {
+            let key = option.strip_prefix("extension_");
+            all.extend(key.map(|key| (key.to_owned(), String::from_utf8_lossy(value.expose()).into_owned())));
+            key.is_none()
+        });
+        let is_key = |key: &str| !matches!(key, "" | "auth") && key.bytes().all(|it| it.is_ascii_alphabetic());
+        match all.iter().all(|(key, value)| is_key(key) && !value.contains(char::is_control)) {
+            true => Ok(all),
+            false => Err("a SASL extension is invalid: expected NAME=VALUE, with only letters in the name".to_owned()),
+        }
+    }
+}

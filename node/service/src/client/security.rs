@@ -1,0 +1,152 @@
+//! Opens a client's connections with its security protocol, and supplies the credentials of each login.
+
+use std::io;
+
+use crate::warn;
+use tidelog_client::{Input, Login};
+use tidelog_sasl::{Credentials, Mechanism};
+use tokio::sync::Notify;
+
+use super::connection::Connection;
+use super::credentials::CredentialSource;
+use super::oauth::TokenError;
+use super::probe;
+use super::properties::{ClientProperties, Protocol};
+use crate::host::{random, run_blocking};
+use crate::tls::{ClientTls, HandshakeError, looks_like_tls};
+
+/// A SASL listener closes a connection at its first request after ApiVersions. A client sends a few of these at once.
+const REQUESTS_BEFORE_CLOSE_MAX: u64 = 8;
+
+/// The TLS configuration and the SASL credentials of a client. The default is plaintext without a login.
+#[derive(Clone, Default)]
+pub struct Security {
+    tls: Option<ClientTls>,
+    sasl: Option<CredentialSource>,
+}
+
+/// The reason that a connection has ended.
+enum Closed {
+    Lost,
+    /// A retry would fail in the same way.
+    Rejected(String),
+}
+
+impl From<io::Error> for Closed {
+    fn from(_: io::Error) -> Self {
+        Self::Lost
+    }
+}
+
+impl From<HandshakeError> for Closed {
+    fn from(error: HandshakeError) -> Self {
+        if error.is_definite() { Self::Rejected(format!("TLS failed: {error}")) } else { Self::Lost }
+    }
+}
+
+impl Security {
+    pub fn new(tls: Option<ClientTls>, credentials: Option<Credentials>) -> Self {
+        Self { tls, sasl: credentials.map(CredentialSource::Fixed) }
+    }
+
+    /// Validates the settings and loads the key and trust stores.
+    pub fn load(properties: &ClientProperties) -> Result<Self, String> {
+        Self::default().derive(&ClientProperties::default(), properties)
+    }
+
+    /// Like [`Self::load`], but shares the stores and tokens of `self`, which was loaded from `own`, where it can.
+    pub fn derive(&self, own: &ClientProperties, properties: &ClientProperties) -> Result<Self, String> {
+        if own == properties {
+            return Ok(self.clone());
+        }
+        let protocol = properties.protocol()?;
+        let tls = match &self.tls {
+            _ if !protocol.has_tls => None,
+            Some(tls) if own.tls() == properties.tls() => Some(tls.clone()),
+            _ => Some(ClientTls::load(&properties.tls()?)?),
+        };
+        Ok(Self { tls, sasl: protocol.has_sasl.then(|| CredentialSource::parse(properties)).transpose()? })
+    }
+
+    pub fn protocol(&self) -> Protocol {
+        Protocol { has_tls: self.tls.is_some(), has_sasl: self.sasl.is_some() }
+    }
+
+    pub fn mechanism(&self) -> Option<Mechanism> {
+        self.sasl.as_ref().map(CredentialSource::mechanism)
+    }
+
+    pub fn is_plaintext(&self) -> bool {
+        self.tls.is_none() && self.sasl.is_none()
+    }
+
+    /// Obtains the first token, if one is needed, so that a command reports an unreachable token endpoint at once.
+    pub fn prefetch(&self) -> Result<(), String> {
+        self.sasl.iter().try_for_each(|source| source.get().map(drop)).map_err(|error| error.to_string())
+    }
+
+    /// Runs a connection until it ends. Returns the reason if a retry cannot help.
+    pub(super) async fn run(&self, connection: &mut Connection, renew: &Notify) -> Option<String> {
+        let (conn, inbox) = (connection.conn, connection.inbox.clone());
+        let renewing = async {
+            loop {
+                renew.notified().await;
+                let _ = inbox.send(self.login(conn).await?).await;
+            }
+        };
+        let result: Result<(), Closed> = tokio::select! {
+            result = self.serve(connection) => result,
+            result = renewing => result,
+        };
+        if let Err(Closed::Rejected(message)) = result { Some(message) } else { None }
+    }
+
+    async fn login(&self, conn: u64) -> Result<Input, Closed> {
+        let Some(source) = self.sasl.clone() else { return Ok(Input::Connected { conn }) };
+        match run_blocking(move || source.get()).await {
+            Ok(credentials) => Ok(Input::Authenticate { conn, login: Box::new(Login::new(credentials, random())) }),
+            Err(error @ TokenError::Rejected(_)) => Err(Closed::Rejected(error.to_string())),
+            Err(error @ TokenError::Unavailable(_)) => {
+                warn!("{error}; will retry");
+                Err(Closed::Lost)
+            }
+        }
+    }
+
+    async fn serve(&self, connection: &mut Connection) -> Result<(), Closed> {
+        let rejected = |message: &str| Err(Closed::Rejected(message.to_owned()));
+        let opened = self.login(connection.conn).await?;
+        let socket = connection.dial().await?;
+        // Whether the broker's first bytes are a TLS record instead of a response, once it has sent any.
+        let mut is_tls_record = None;
+        let accepts = |bytes: &[u8]| !*is_tls_record.get_or_insert_with(|| looks_like_tls(bytes));
+        let result = match &self.tls {
+            None => connection.relay(opened, socket.into_split(), accepts).await,
+            Some(tls) => match tls.connect(&connection.host, socket).await {
+                Ok(stream) => connection.relay(opened, tokio::io::split(stream), accepts).await,
+                Err(error) if !error.is_definite() && probe::is_plaintext(connection).await => {
+                    return rejected(
+                        "this listener does not use TLS: set security.protocol to PLAINTEXT or SASL_PLAINTEXT, or use \
+                         another port",
+                    );
+                }
+                Err(error) => return Err(error.into()),
+            },
+        };
+        let is_early = *connection.written.borrow() <= REQUESTS_BEFORE_CLOSE_MAX && !connection.inbox.is_closed();
+        match is_tls_record {
+            Some(true) => rejected("this listener requires TLS: set security.protocol to SSL or SASL_SSL"),
+            // TLS 1.3 reports a rejected client certificate only after the handshake.
+            None => result.map_err(|error| HandshakeError::from(error).into()),
+            Some(false) if is_early && self.sasl.is_none() => {
+                let mechanisms = probe::sasl_mechanisms(connection, self.tls.as_ref()).await.ok_or(Closed::Lost)?;
+                let protocol = Protocol { has_sasl: true, ..self.protocol() }.name();
+                rejected(&format!(
+                    "this listener requires a login: set security.protocol to {protocol}, and sasl.mechanism to {}",
+                    mechanisms.join(" or ")
+                ))
+            }
+            Some(false) => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,152 @@
+//! The health of the brokers and of the controller quorum, for `tidelog cluster` and the console.
+
+use tidelog_client::{Broker, Operation, Outcome, Partition, QuorumMember, Topic};
+use tidelog_protocol::level::FeatureLevel;
+use tidelog_protocol::time::Duration;
+
+/// A broker that has been silent for this long is shown as unreachable. A healthy one sends several messages a second.
+const UNREACHABLE_AFTER: Duration = Duration::from_secs(2);
+
+/// A registered broker.
+pub struct BrokerState {
+    pub node: i32,
+    pub address: String,
+    /// `up`, `unreachable` or `fenced`.
+    pub state: &'static str,
+    /// The time since the controller leader last received a message from it, if known.
+    pub silent: Option<Duration>,
+}
+
+/// Combines the registered brokers with those that Metadata lists, which omits the fenced ones.
+fn broker_states(registered: Vec<(Broker, Option<Duration>)>, listed: &[Broker]) -> Vec<BrokerState> {
+    // Brokers of release 0.1.0 do not report contact times.
+    let reports_contact = registered.iter().any(|(_, silent)| silent.is_some());
+    let describe = |(broker, silent): (Broker, Option<Duration>)| {
+        let state = if listed.iter().all(|other| other.id != broker.id) {
+            "fenced"
+        } else if reports_contact && silent.is_none_or(|silent| silent >= UNREACHABLE_AFTER) {
+            "unreachable"
+        } else {
+            "up"
+        };
+        BrokerState { node: broker.id, address: format!("{}:{}", broker.host, broker.port), state, silent }
+    };
+    registered.into_iter().map(describe).collect()
+}
+
+/// Returns the number of partitions, of under-replicated ones, and of those without a leader.
+pub fn partition_counts(topics: &[Topic]) -> (usize, usize, usize) {
+    let count = |counts: fn(&&Partition) -> bool| topics.iter().flat_map(|it| &it.partitions).filter(counts).count();
+    (count(|_| true), count(|it| it.in_sync.len() < it.replicas.len()), count(|it| it.leader.is_none()))
+}
+
+/// The combined results of Metadata, DescribeQuorum and the feature query.
+pub struct ClusterState {
+    pub id: Option<String>,
+    pub brokers: Vec<BrokerState>,
+    pub topics: Vec<Topic>,
+    pub leader: Option<i32>,
+    pub epoch: i32,
+    pub committed: i64,
+    pub members: Vec<QuorumMember>,
+    /// The active feature level. `newest` is the highest that the responding broker supports.
+    pub level: FeatureLevel,
+    pub newest: FeatureLevel,
+}
+
+impl ClusterState {
+    /// Reads the state. `run` runs an operation, and gets a phrase for its error that completes "could not ...".
+    pub async fn fetch<E>(mut run: impl AsyncFnMut(Operation, &str) -> Result<Outcome, E>) -> Result<Self, E> {
+        let outcome = run(Operation::Describe { topics: None }, "describe the cluster").await?;
+        let Outcome::Cluster { cluster_id, brokers: listed, topics, .. } = outcome else {
+            unreachable!("unexpected outcome of Describe")
+        };
+        let outcome = run(Operation::DescribeQuorum, "describe the controller quorum").await?;
+        let Outcome::Quorum { leader, epoch, committed, members } = outcome else {
+            unreachable!("unexpected outcome of DescribeQuorum")
+        };
+        let outcome = run(Operation::DescribeFeatures, "describe the feature level").await?;
+        let Outcome::Features { level, newest } = outcome else {
+            unreachable!("unexpected outcome of DescribeFeatures")
+        };
+        let outcome = run(Operation::DescribeRegisteredBrokers, "list the registered brokers").await?;
+        let Outcome::RegisteredBrokers { brokers } = outcome else {
+            unreachable!("unexpected outcome of DescribeRegisteredBrokers")
+        };
+        let brokers = broker_states(brokers, &listed);
+        Ok(Self { id: cluster_id, brokers, topics, leader, epoch, committed, members, level, newest })
+    }
+}
+
+pub fn role(member: &QuorumMember) -> &'static str {
+    match (member.voter, awaits_admission(member)) {
+        (true, _) => "voter",
+        (false, false) => "observer",
+        (false, true) => "waiting for admission",
+    }
+}
+
+/// A broker that waits for admission is reported as an observer without a log end offset.
+pub fn awaits_admission(member: &QuorumMember) -> bool {
+    !member.voter && member.end.is_none()
+}
+
+/// Returns the number of voters, how many of them restarted with an empty disk, and the size of a majority.
+fn voter_counts(members: &[QuorumMember]) -> (usize, usize, usize) {
+    let voters = members.iter().filter(|member| member.voter);
+    let replaced =
+        voters.clone().filter(|voter| members.iter().any(|it| it.node == voter.node && awaits_admission(it)));
+    (voters.clone().count(), replaced.count(), voters.count() / 2 + 1)
+}
+
+/// Explains why the controller has no leader. Returns `Ok` if a quorum can still form, and `Err` if that requires
+/// restoring an old data directory.
+pub fn no_leader_hint(members: &[QuorumMember]) -> Result<String, String> {
+    let (voters, replaced, majority) = voter_counts(members);
+    if voters - replaced >= majority {
+        Ok(format!(
+            "the controller is unavailable until {majority} of the {voters} voters are running and elect a leader"
+        ))
+    } else {
+        Err(format!(
+            "the controller has lost its quorum: it needs {majority} of the {voters} voters with their \
+             original data directories, but {replaced} restarted with an empty one; restore an original data \
+             directory (no broker can be admitted until then, and no data was discarded)"
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidelog_protocol::id::DirectoryId;
+
+    use super::*;
+
+    fn member(node: i32, voter: bool) -> QuorumMember {
+        QuorumMember { node, directory: DirectoryId([node as u8; 16]), voter, end: voter.then_some(7) }
+    }
+
+    #[test]
+    fn broker_is_fenced_if_metadata_omits_it_and_unreachable_if_it_is_silent() {
+        let broker = |id| Broker { id, host: "host".into(), port: 9092 };
+        let states = |silences: [Option<u64>; 4]| {
+            let registered = (1..).map(broker).zip(silences.map(|silent| silent.map(Duration::from_millis)));
+            broker_states(registered.collect(), &[1, 2, 3].map(broker)).iter().map(|it| it.state).collect::<Vec<_>>()
+        };
+        assert_eq!(states([Some(0), Some(2_000), None, Some(9_000)]), ["up", "unreachable", "unreachable", "fenced"]);
+        assert_eq!(states([None; 4]), ["up", "up", "up", "fenced"]);
+    }
+
+    #[test]
+    fn quorum_recovers_only_if_a_majority_kept_its_disks() {
+        let voters = || (1..=3).map(|node| member(node, true));
+        let with = |lost: &[i32]| voters().chain(lost.iter().map(|node| member(*node, false))).collect::<Vec<_>>();
+        for (lost, expected) in
+            [(&[][..], "2 of the 3 voters are running"), (&[3], "2 of the 3 voters are running"), (&[9], "2 of the 3")]
+        {
+            assert!(no_leader_hint(&with(lost)).is_ok_and(|text| text.contains(expected)), "{lost:?}");
+        }
+        let error = no_leader_hint(&with(&[2, 3])).expect_err("one of three is not a majority");
+        assert!(error.contains("2 restarted with an empty one"), "{error}");
+    }
+}

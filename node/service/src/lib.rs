@@ -1,0 +1,33 @@
+//! The base of tidelog's services: sockets, TLS, HTTP, logging, metrics, and the driver of the Kafka client.
+//!
+//! This crate is a part of the `tidelog` crate. Only the items that `tidelog` re-exports are stable.
+//!
+//! With `--cfg madsim`, sockets are simulated and there is no TLS.
+
+#![allow(missing_docs, reason = "most public items are for the other parts of `tidelog`")]
+
+pub mod advertise;
+pub mod client;
+pub mod clock;
+pub mod config_providers;
+#[cfg_attr(madsim, path = "simulated/mod.rs")]
+pub mod host;
+pub mod http_guard;
+pub mod jaas;
+pub mod limits;
+pub mod log;
+pub mod metrics;
+pub mod net;
+pub mod text_file;
+pub mod tls;
+
+#[cfg(not(madsim))]
+pub mod cluster_status;
+#[cfg(not(madsim))]
+pub mod datetime;
+#[cfg(not(madsim))]
+pub mod log_levels;
+#[cfg(not(madsim))]
+pub mod record_json;
+#[cfg(not(madsim))]
+pub mod web;

@@ -1,0 +1,17 @@
+//! Prometheus metrics. Each service defines a table of [`Metric`]s, and reads their values during a scrape.
+
+mod encode;
+pub mod histogram;
+mod metric;
+
+use std::fmt;
+use std::pin::Pin;
+
+pub use encode::{encode, encode_metric};
+pub use metric::{Metric, Sample, Value, number};
+
+/// A service whose metrics the admin port of a broker in the same process includes.
+pub trait Exporter: fmt::Debug + Send + Sync {
+    /// Returns the metrics in the Prometheus text format, or `None` if the service does not respond.
+    fn scrape(&self) -> Pin<Box<dyn Future<Output = Option<String>> + Send + '_>>;
+}

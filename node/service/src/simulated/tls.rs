@@ -1,0 +1,120 @@
+//! The TLS types on simulated machines, where every connection is plaintext.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+#[derive(Clone, Debug)]
+pub enum ServerTls {}
+
+impl ServerTls {
+    pub(crate) fn load(_: &str, settings: &tidelog_tls::TlsSettings) -> Result<Self, String> {
+        ClientTls::load(settings).map(|never| match never {})
+    }
+
+    pub(crate) fn test_handshake(&self, _: &ClientTls, _: &str) -> Result<Option<String>, HandshakeError> {
+        match *self {}
+    }
+
+    pub(crate) fn listener(&self) -> &str {
+        match *self {}
+    }
+
+    pub(crate) fn expiry(&self) -> u64 {
+        match *self {}
+    }
+
+    pub(crate) async fn accept<S>(&self, _: S) -> Result<(Stream<S>, Option<String>), HandshakeError> {
+        match *self {}
+    }
+
+    pub(crate) fn peer_principal<S>(&self, _: &Stream<S>) -> Result<Option<String>, HandshakeError> {
+        match *self {}
+    }
+}
+
+#[derive(Clone, Debug)]
+pub enum ClientTls {}
+
+impl ClientTls {
+    pub(crate) fn load(_: &tidelog_tls::TlsSettings) -> Result<Self, String> {
+        Err("simulated machines have no TLS".to_owned())
+    }
+
+    pub(crate) async fn connect<S>(&self, _: &str, _: S) -> Result<Stream<S>, HandshakeError> {
+        match *self {}
+    }
+}
+
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct HandshakeError(String);
+
+impl HandshakeError {
+    pub(crate) fn is_definite(&self) -> bool {
+        false
+    }
+}
+
+impl From<io::Error> for HandshakeError {
+    fn from(error: io::Error) -> Self {
+        Self(error.to_string())
+    }
+}
+
+#[derive(Debug)]
+pub enum Stream<S> {
+    Plain(S),
+}
+
+impl<S> Stream<S> {
+    pub(crate) fn get_ref(&self) -> &S {
+        let Self::Plain(stream) = self;
+        stream
+    }
+
+    pub(crate) fn is_tls(&self) -> bool {
+        false
+    }
+}
+
+impl<S: Unpin> Stream<S> {
+    fn inner(self: Pin<&mut Self>) -> Pin<&mut S> {
+        let Self::Plain(stream) = self.get_mut();
+        Pin::new(stream)
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for Stream<S> {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        self.inner().poll_read(cx, buffer)
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Stream<S> {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        self.inner().poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        self.inner().poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.get_ref().is_write_vectored()
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.inner().poll_flush(cx)
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.inner().poll_shutdown(cx)
+    }
+}
