@@ -14,15 +14,15 @@ const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
 const THREE: NodeId = NodeId(3);
 
-fn answers(house: &TestCluster, node: NodeId) -> bool {
-    house.homes[&node].broker.accepts_clients()
+fn answers(cluster: &TestCluster, node: NodeId) -> bool {
+    cluster.nodes[&node].broker.accepts_clients()
 }
 
 /// The brokers that a broker tells of, to a client that connects now.
-fn told(house: &mut TestCluster, node: NodeId) -> Vec<i32> {
-    let conn = house.open(node, 77);
-    assert!(matches!(house.ask(node, conn, 3, ApiVersionsRequest::default()), ResponseBody::ApiVersions(_)));
-    let ResponseBody::Metadata(answer) = house.ask(node, conn, 9, MetadataRequest::default()) else {
+fn told(cluster: &mut TestCluster, node: NodeId) -> Vec<i32> {
+    let conn = cluster.open(node, 77);
+    assert!(matches!(cluster.ask(node, conn, 3, ApiVersionsRequest::default()), ResponseBody::ApiVersions(_)));
+    let ResponseBody::Metadata(answer) = cluster.ask(node, conn, 9, MetadataRequest::default()) else {
         panic!("another answer")
     };
     answer.brokers.iter().map(|broker| broker.node_id).collect()
@@ -31,89 +31,89 @@ fn told(house: &mut TestCluster, node: NodeId) -> Vec<i32> {
 /// The first step after which it may be asked is early enough, and it is asked for good.
 #[test]
 fn a_broker_answers_from_when_it_says_so_on() {
-    let mut house = TestCluster::empty(1);
-    house.start(ONE, MemoryDisk::default(), 1);
+    let mut cluster = TestCluster::empty(1);
+    cluster.start(ONE, MemoryDisk::default(), 1);
     let mut steps = 0;
-    while !answers(&house, ONE) {
-        if !house.step() {
-            house.pass(Duration::from_millis(1));
+    while !answers(&cluster, ONE) {
+        if !cluster.step() {
+            cluster.pass(Duration::from_millis(1));
         }
         steps += 1;
         assert!(steps < 10_000, "it never answers");
     }
-    assert_eq!(told(&mut house, ONE), [1]);
+    assert_eq!(told(&mut cluster, ONE), [1]);
     for _ in 0..100 {
-        house.pass(Duration::from_millis(20));
-        assert!(answers(&house, ONE), "it takes that back");
+        cluster.pass(Duration::from_millis(20));
+        assert!(answers(&cluster, ONE), "it takes that back");
     }
-    house.restart(ONE);
-    house.ready();
-    assert!(answers(&house, ONE));
+    cluster.restart(ONE);
+    cluster.ready();
+    assert!(answers(&cluster, ONE));
 }
 
 /// A broker that waits for the others to form a cluster has nothing to tell.
 #[test]
 fn one_of_three_does_not_answer_before_the_cluster_is_formed() {
-    let mut house = TestCluster::empty(3);
-    house.start(ONE, MemoryDisk::default(), 1);
-    house.settle();
+    let mut cluster = TestCluster::empty(3);
+    cluster.start(ONE, MemoryDisk::default(), 1);
+    cluster.settle();
     for _ in 0..100 {
-        house.pass(Duration::from_millis(50));
-        assert!(!answers(&house, ONE));
+        cluster.pass(Duration::from_millis(50));
+        assert!(!answers(&cluster, ONE));
     }
-    house.start(TWO, MemoryDisk::default(), 1);
-    house.start(THREE, MemoryDisk::default(), 1);
-    house.settle();
-    house.ready();
+    cluster.start(TWO, MemoryDisk::default(), 1);
+    cluster.start(THREE, MemoryDisk::default(), 1);
+    cluster.settle();
+    cluster.ready();
     for node in [ONE, TWO, THREE] {
-        assert!(answers(&house, node));
-        assert_eq!(told(&mut house, node), [1, 2, 3]);
+        assert!(answers(&cluster, node));
+        assert_eq!(told(&mut cluster, node), [1, 2, 3]);
     }
 }
 
 /// Operators ask the last running broker what has become of the cluster, also after a restart of it.
 #[test]
 fn who_is_left_of_a_cluster_answers_without_a_leader() {
-    let mut house = TestCluster::new(3);
-    house.ready();
-    house.stop(TWO);
-    house.stop(THREE);
-    house.pass(Duration::from_secs(5));
-    assert!(answers(&house, ONE) && !house.homes[&ONE].broker.status().ready);
-    assert_eq!(told(&mut house, ONE), [1, 2, 3]);
-    house.restart(ONE);
-    house.pass(Duration::from_secs(5));
-    assert!(answers(&house, ONE) && !house.homes[&ONE].broker.status().ready);
-    assert_eq!(told(&mut house, ONE), [1, 2, 3]);
+    let mut cluster = TestCluster::new(3);
+    cluster.ready();
+    cluster.stop(TWO);
+    cluster.stop(THREE);
+    cluster.pass(Duration::from_secs(5));
+    assert!(answers(&cluster, ONE) && !cluster.nodes[&ONE].broker.status().ready);
+    assert_eq!(told(&mut cluster, ONE), [1, 2, 3]);
+    cluster.restart(ONE);
+    cluster.pass(Duration::from_secs(5));
+    assert!(answers(&cluster, ONE) && !cluster.nodes[&ONE].broker.status().ready);
+    assert_eq!(told(&mut cluster, ONE), [1, 2, 3]);
 }
 
 /// Nothing is known on an empty disk, so clients are better served elsewhere until it is admitted.
 #[test]
 fn who_observes_does_not_answer() {
-    let mut house = TestCluster::new(3);
-    house.ready();
-    house.stop(THREE);
-    house.directories.insert(THREE, DirectoryId([103; 16]));
-    house.start(THREE, MemoryDisk::default(), 1);
-    house.settle();
+    let mut cluster = TestCluster::new(3);
+    cluster.ready();
+    cluster.stop(THREE);
+    cluster.directories.insert(THREE, DirectoryId([103; 16]));
+    cluster.start(THREE, MemoryDisk::default(), 1);
+    cluster.settle();
     for _ in 0..100 {
-        house.pass(Duration::from_millis(50));
-        assert!(!answers(&house, THREE));
+        cluster.pass(Duration::from_millis(50));
+        assert!(!answers(&cluster, THREE));
     }
-    assert_eq!(house.homes[&THREE].broker.status().membership, Membership::Observer);
-    assert_eq!(told(&mut house, ONE), [1, 2, 3]);
+    assert_eq!(cluster.nodes[&THREE].broker.status().membership, Membership::Observer);
+    assert_eq!(told(&mut cluster, ONE), [1, 2, 3]);
 }
 
 /// So a client that is newer than the broker learns which version to ask in (KIP-511).
 #[test]
 fn an_unknown_version_of_api_versions_is_answered_in_version_0() {
-    let mut house = TestCluster::new(1);
-    house.ready();
-    let conn = house.open(ONE, 1);
+    let mut cluster = TestCluster::new(1);
+    cluster.ready();
+    let conn = cluster.open(ONE, 1);
     // Key 18, version 99, correlation id 5, no client id, no tagged fields.
     let request = decode_request(vec![0, 18, 0, 99, 0, 0, 0, 5, 0xff, 0xff, 0].into()).expect("its header can be read");
-    let (home, mut out) = (house.homes.get_mut(&ONE).expect("it lives"), Effects::default());
-    home.broker.step(house.now, Input::Request { conn, id: RequestId(1), request }, &mut out);
+    let (node, mut out) = (cluster.nodes.get_mut(&ONE).expect("it lives"), Effects::default());
+    node.broker.step(cluster.now, Input::Request { conn, id: RequestId(1), request }, &mut out);
     let Some(Effect::Respond { response, .. }) = out.effects.into_iter().next() else { panic!("no answer") };
     let frame = joined(response.encode()).split_off(4).freeze();
     let ResponseBody::ApiVersions(answer) = decode_response(frame, ApiKey::ApiVersions, 0).expect("version 0").body

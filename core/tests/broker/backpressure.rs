@@ -14,24 +14,24 @@ use crate::support::test_cluster::TestCluster;
 
 const ONE: NodeId = NodeId(1);
 
-fn house() -> (TestCluster, ConnId) {
+fn new_cluster() -> (TestCluster, ConnId) {
     with(Settings::simulation())
 }
 
 fn with(settings: Settings) -> (TestCluster, ConnId) {
-    let mut house = TestCluster::empty(1);
-    house.settings = settings;
-    house.strict = true;
-    house.start(ONE, MemoryDisk::default(), 1);
-    house.settle();
-    house.ready();
-    let conn = house.open(ONE, 1);
-    assert_eq!(house.create(ONE, conn, ("t", 1, 1), &[]), 0);
-    house.answers.clear();
-    (house, conn)
+    let mut cluster = TestCluster::empty(1);
+    cluster.settings = settings;
+    cluster.strict = true;
+    cluster.start(ONE, MemoryDisk::default(), 1);
+    cluster.settle();
+    cluster.ready();
+    let conn = cluster.open(ONE, 1);
+    assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), &[]), 0);
+    cluster.answers.clear();
+    (cluster, conn)
 }
 
-fn produce(house: &mut TestCluster, conn: ConnId, bytes: usize) {
+fn produce(cluster: &mut TestCluster, conn: ConnId, bytes: usize) {
     let mut builder = Builder::new();
     builder.push(Timestamp(1), None, Some(&vec![7; bytes]), &[]);
     let records = Some(Records(vec![builder.build()]));
@@ -45,24 +45,24 @@ fn produce(house: &mut TestCluster, conn: ConnId, bytes: usize) {
         }],
         ..ProduceRequest::default()
     };
-    house.send(ONE, conn, 11, &RequestBody::from(request));
+    cluster.send(ONE, conn, 11, &RequestBody::from(request));
 }
 
 /// Produces, a moment apart, until the connection is muted. Gives how many it took.
-fn produce_until_muted(house: &mut TestCluster, conn: ConnId, bytes: usize) -> usize {
+fn produce_until_muted(cluster: &mut TestCluster, conn: ConnId, bytes: usize) -> usize {
     for sent in 1..=1_000 {
-        produce(house, conn, bytes);
-        if house.muted.contains(&(ONE, conn)) {
+        produce(cluster, conn, bytes);
+        if cluster.muted.contains(&(ONE, conn)) {
             return sent;
         }
-        house.pass(Duration::from_millis(30));
+        cluster.pass(Duration::from_millis(30));
     }
     panic!("never muted");
 }
 
 /// Every produce was answered, and none with an error.
-fn all_produced(house: &TestCluster, sent: usize) {
-    let errors: Vec<i16> = house
+fn all_produced(cluster: &TestCluster, sent: usize) {
+    let errors: Vec<i16> = cluster
         .answers
         .iter()
         .map(|(.., response)| match &response.body {
@@ -75,54 +75,54 @@ fn all_produced(house: &TestCluster, sent: usize) {
 
 #[test]
 fn while_segments_are_not_written() {
-    let (mut house, conn) = house();
-    let reader = house.open(ONE, 2);
-    house.slow = |command| matches!(command, DiskCommand::Write { file, .. } if file.kind() == FileKind::Segment);
-    let sent = produce_until_muted(&mut house, conn, 1_000);
+    let (mut cluster, conn) = new_cluster();
+    let reader = cluster.open(ONE, 2);
+    cluster.slow = |command| matches!(command, DiskCommand::Write { file, .. } if file.kind() == FileKind::Segment);
+    let sent = produce_until_muted(&mut cluster, conn, 1_000);
     assert!((8..12).contains(&sent), "8 KiB may be unwritten, and {sent} KB were sent");
-    house.pass(Duration::from_secs(10));
-    assert!(house.muted.contains(&(ONE, conn)), "nothing was written");
-    assert!(!house.muted.contains(&(ONE, reader)), "who does not produce is heard");
-    house.release_disk_commands();
-    house.pass(Duration::from_millis(100));
-    assert!(house.muted.is_empty(), "all is written");
-    produce(&mut house, conn, 1_000);
-    all_produced(&house, sent + 1);
-    assert!(house.muted.is_empty());
+    cluster.pass(Duration::from_secs(10));
+    assert!(cluster.muted.contains(&(ONE, conn)), "nothing was written");
+    assert!(!cluster.muted.contains(&(ONE, reader)), "who does not produce is heard");
+    cluster.release_disk_commands();
+    cluster.pass(Duration::from_millis(100));
+    assert!(cluster.muted.is_empty(), "all is written");
+    produce(&mut cluster, conn, 1_000);
+    all_produced(&cluster, sent + 1);
+    assert!(cluster.muted.is_empty());
 }
 
 #[test]
 fn while_checkpoints_keep_journal_files() {
-    let (mut house, conn) = house();
-    house.slow = |command| matches!(command, DiskCommand::Sync { .. });
-    let sent = produce_until_muted(&mut house, conn, 20_000);
+    let (mut cluster, conn) = new_cluster();
+    cluster.slow = |command| matches!(command, DiskCommand::Sync { .. });
+    let sent = produce_until_muted(&mut cluster, conn, 20_000);
     assert!(sent > 20, "eight files of up to 128 KiB may be in use, and {sent} times 20 KB were sent");
-    house.release_disk_commands();
-    house.pass(Duration::from_secs(1));
-    assert!(house.muted.is_empty(), "the checkpoint released the files");
-    produce(&mut house, conn, 1_000);
-    all_produced(&house, sent + 1);
+    cluster.release_disk_commands();
+    cluster.pass(Duration::from_secs(1));
+    assert!(cluster.muted.is_empty(), "the checkpoint released the files");
+    produce(&mut cluster, conn, 1_000);
+    all_produced(&cluster, sent + 1);
 }
 
 /// No file may be in use at all while a checkpoint is under way: producers wait for each, and it comes to an end.
 #[test]
 fn a_limit_of_nothing_is_a_limit() {
-    let (mut house, conn) = with(Settings { journal_files_busy: 0, ..Settings::simulation() });
-    house.slow = |command| matches!(command, DiskCommand::Sync { .. });
-    let sent = produce_until_muted(&mut house, conn, 20_000);
-    house.pass(Duration::from_secs(1));
-    house.release_disk_commands();
-    house.pass(Duration::from_secs(1));
-    assert!(house.muted.is_empty(), "the checkpoint is done");
-    all_produced(&house, sent);
+    let (mut cluster, conn) = with(Settings { journal_files_busy: 0, ..Settings::simulation() });
+    cluster.slow = |command| matches!(command, DiskCommand::Sync { .. });
+    let sent = produce_until_muted(&mut cluster, conn, 20_000);
+    cluster.pass(Duration::from_secs(1));
+    cluster.release_disk_commands();
+    cluster.pass(Duration::from_secs(1));
+    assert!(cluster.muted.is_empty(), "the checkpoint is done");
+    all_produced(&cluster, sent);
 }
 
 /// So many bytes may be unwritten, not one fewer: with a limit of none, a broker that has written all is not behind.
 #[test]
 fn at_the_limit_of_unwritten_bytes_nobody_is_held_back() {
-    let (mut house, conn) = with(Settings { unwritten_bytes_max: 0, ..Settings::simulation() });
-    house.pass(Duration::from_secs(1));
-    produce(&mut house, conn, 3_000);
-    assert!(house.muted.is_empty());
-    all_produced(&house, 1);
+    let (mut cluster, conn) = with(Settings { unwritten_bytes_max: 0, ..Settings::simulation() });
+    cluster.pass(Duration::from_secs(1));
+    produce(&mut cluster, conn, 3_000);
+    assert!(cluster.muted.is_empty());
+    all_produced(&cluster, 1);
 }

@@ -41,7 +41,7 @@ fn delete(cluster: &mut TestCluster, topic: &str) {
 fn scan(cluster: &TestCluster, node: NodeId) -> (Metrics, usize) {
     let (mut scan, mut calls) = (MetricsScan::default(), 0);
     while !scan.is_complete() {
-        cluster.homes[&node].broker.scan_metrics(&mut scan);
+        cluster.nodes[&node].broker.scan_metrics(&mut scan);
         calls += 1;
     }
     (scan.finish(), calls)
@@ -52,7 +52,7 @@ fn metrics(cluster: &TestCluster, node: NodeId) -> Metrics {
 }
 
 fn of_each_broker<T>(cluster: &TestCluster, read: impl Fn(Metrics) -> T) -> Vec<T> {
-    cluster.homes.keys().map(|node| read(metrics(cluster, *node))).collect()
+    cluster.nodes.keys().map(|node| read(metrics(cluster, *node))).collect()
 }
 
 fn sum(cluster: &TestCluster, read: impl Fn(Metrics) -> u64) -> u64 {
@@ -86,7 +86,7 @@ fn commit(cluster: &mut TestCluster, coordinator: NodeId, group: &str, topic: &s
 }
 
 fn preferred_leader(cluster: &TestCluster, topic: &str) -> NodeId {
-    let broker = cluster.homes[&ONE].broker.inspect();
+    let broker = cluster.nodes[&ONE].broker.inspect();
     broker.topic(topic).and_then(|(_, groups)| broker.preferred_leader(groups[0])).expect("the topic exists")
 }
 
@@ -222,7 +222,7 @@ fn scan_of_many_offsets_takes_several_calls_and_counts_each_group_once() {
     assert_eq!(calls, calls_without_groups + 2);
     assert_eq!(found.lags.iter().map(|it| it.lag).collect::<Vec<_>>(), [1; 50]);
     assert_eq!(found.consumer_groups.states, [("Empty", 50)].into());
-    assert_eq!(found.consumer_groups, cluster.homes[&ONE].broker.status().consumer_groups);
+    assert_eq!(found.consumer_groups, cluster.nodes[&ONE].broker.status().consumer_groups);
 }
 
 #[test]
@@ -267,11 +267,11 @@ fn full_disk_is_reported_until_space_returns() {
     let mut cluster = start(1);
     create(&mut cluster, ("tides", 1, 1), &[]);
     assert!(!metrics(&cluster, ONE).is_disk_full);
-    cluster.homes.get_mut(&ONE).expect("the broker runs").disk.full = true;
+    cluster.nodes.get_mut(&ONE).expect("the broker runs").disk.full = true;
     let records = batch(None, &[&"flood".repeat(2_000)], 1);
     assert!((0..200).any(|_| cluster.produce(ONE, CONN, "tides", records.clone()).error_code != 0));
     assert!(metrics(&cluster, ONE).is_disk_full);
-    cluster.homes.get_mut(&ONE).expect("the broker runs").disk.full = false;
+    cluster.nodes.get_mut(&ONE).expect("the broker runs").disk.full = false;
     cluster.pass(Duration::from_secs(3));
     assert!(!metrics(&cluster, ONE).is_disk_full);
 }

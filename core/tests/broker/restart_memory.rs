@@ -36,7 +36,7 @@ fn restart_and_measure(cluster: &mut TestCluster, node: NodeId) -> u64 {
     cluster.start(node, stopped.disk, stopped.boots + 1);
     let mut peak = 0;
     while cluster.step() {
-        peak = peak.max(cluster.homes[&node].broker.inspect().buffered_bytes());
+        peak = peak.max(cluster.nodes[&node].broker.inspect().buffered_bytes());
     }
     peak
 }
@@ -68,7 +68,7 @@ fn replica_that_dropped_replayed_entries_brings_a_follower_up_to_date() {
         assert_eq!(cluster.produce(leader, conn, "t", batch(None, &[&"x".repeat(1_000)], 1)).error_code, 0);
     }
     cluster.pass(Duration::from_secs(2));
-    cluster.homes.keys().copied().collect::<Vec<_>>().into_iter().for_each(|node| cluster.restart(node));
+    cluster.nodes.keys().copied().collect::<Vec<_>>().into_iter().for_each(|node| cluster.restart(node));
     cluster.start_again(behind, stopped);
     cluster.pass(Duration::from_secs(10));
     let state = |node| {

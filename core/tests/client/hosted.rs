@@ -18,7 +18,7 @@ pub(crate) struct HostedClient {
 impl HostedClient {
     /// Creates a client. `number` must be positive and differ from that of the cluster's other clients.
     pub(crate) fn new(cluster: &mut TestCluster, number: u64) -> Self {
-        let bootstrap = cluster.homes.keys().map(|node| (format!("host{}", node.0), 9092)).collect();
+        let bootstrap = cluster.nodes.keys().map(|node| (format!("host{}", node.0), 9092)).collect();
         Self { client: Client::new(Config { bootstrap, ..config() }), wire: Wire::new(cluster, number), result: None }
     }
 

@@ -17,22 +17,22 @@ use crate::support::test_cluster::TestCluster;
 const NODES: [NodeId; 3] = [NodeId(1), NodeId(2), NodeId(3)];
 const MADE_UP: DirectoryId = DirectoryId([77; 16]);
 
-fn controller(house: &TestCluster) -> NodeId {
+fn controller(cluster: &TestCluster) -> NodeId {
     let leads = |node: &NodeId| {
-        house.homes[node].broker.status().groups.iter().any(|group| group.group.0 == 0 && group.serving)
+        cluster.nodes[node].broker.status().groups.iter().any(|group| group.group.0 == 0 && group.serving)
     };
-    NODES.into_iter().filter(|node| house.homes.contains_key(node)).find(leads).expect("there is a controller")
+    NODES.into_iter().filter(|node| cluster.nodes.contains_key(node)).find(leads).expect("there is a controller")
 }
 
 /// Asks a broker to take in another; what it answers, once it does.
-fn admit(house: &mut TestCluster, at: NodeId, conn: ConnId, node: NodeId, directory: DirectoryId) -> ErrorCode {
+fn admit(cluster: &mut TestCluster, at: NodeId, conn: ConnId, node: NodeId, directory: DirectoryId) -> ErrorCode {
     let request = AddRaftVoterRequest {
         timeout_ms: 5_000,
         voter_id: node.0.cast_signed(),
         voter_directory_id: TopicId(directory.0),
         ..AddRaftVoterRequest::default()
     };
-    let ResponseBody::AddRaftVoter(response) = house.ask(at, conn, 0, request) else { panic!("another answer") };
+    let ResponseBody::AddRaftVoter(response) = cluster.ask(at, conn, 0, request) else { panic!("another answer") };
     ErrorCode::from_code(response.error_code).expect("a known code")
 }
 
@@ -40,112 +40,112 @@ fn admit(house: &mut TestCluster, at: NodeId, conn: ConnId, node: NodeId, direct
 type Seat = (i32, DirectoryId);
 
 /// The voters of the controller's group, and the brokers that ask for a vote, as one broker describes them.
-fn quorum(house: &mut TestCluster, at: NodeId, conn: ConnId) -> (Vec<Seat>, Vec<Seat>) {
-    let partition = partition(house, at, conn);
+fn quorum(cluster: &mut TestCluster, at: NodeId, conn: ConnId) -> (Vec<Seat>, Vec<Seat>) {
+    let partition = partition(cluster, at, conn);
     let named = |states: &[DescribeQuorumReplica]| {
         states.iter().map(|state| (state.replica_id, DirectoryId(state.replica_directory_id.0))).collect()
     };
     (named(&partition.current_voters), named(&partition.observers))
 }
 
-fn partition(house: &mut TestCluster, at: NodeId, conn: ConnId) -> DescribeQuorumPartitionState {
+fn partition(cluster: &mut TestCluster, at: NodeId, conn: ConnId) -> DescribeQuorumPartitionState {
     let partitions = vec![DescribeQuorumPartition { partition_index: 0 }];
     let topics = vec![DescribeQuorumTopic { topic_name: "__cluster_metadata".into(), partitions }];
     let request = DescribeQuorumRequest { topics };
-    let ResponseBody::DescribeQuorum(response) = house.ask(at, conn, 2, request) else { panic!("another answer") };
+    let ResponseBody::DescribeQuorum(response) = cluster.ask(at, conn, 2, request) else { panic!("another answer") };
     response.topics[0].partitions[0].clone()
 }
 
 /// Three brokers, of which the third, which does not lead, came back with an empty disk.
 fn with_one_wiped() -> (TestCluster, NodeId, DirectoryId) {
-    let mut house = TestCluster::new(3);
-    house.ready();
-    let controller = controller(&house);
+    let mut cluster = TestCluster::new(3);
+    cluster.ready();
+    let controller = controller(&cluster);
     let wiped = NODES.into_iter().rfind(|node| *node != controller).expect("there are three");
-    house.homes.remove(&wiped);
+    cluster.nodes.remove(&wiped);
     let directory = DirectoryId([100 + wiped.0 as u8; 16]);
-    house.directories.insert(wiped, directory);
-    house.start(wiped, MemoryDisk::default(), 1);
-    house.settle();
-    house.pass(Duration::from_secs(2));
-    (house, wiped, directory)
+    cluster.directories.insert(wiped, directory);
+    cluster.start(wiped, MemoryDisk::default(), 1);
+    cluster.settle();
+    cluster.pass(Duration::from_secs(2));
+    (cluster, wiped, directory)
 }
 
 #[test]
 fn nobody_is_admitted_who_has_not_asked() {
-    let (mut house, wiped, _) = with_one_wiped();
-    let controller = controller(&house);
-    let conn = house.open(controller, 1);
-    let before = quorum(&mut house, controller, conn);
+    let (mut cluster, wiped, _) = with_one_wiped();
+    let controller = controller(&cluster);
+    let conn = cluster.open(controller, 1);
+    let before = quorum(&mut cluster, controller, conn);
     // A directory that no broker has: for the broker that waits, and for those that are members.
     for node in NODES {
-        assert_eq!(admit(&mut house, controller, conn, node, MADE_UP), ErrorCode::InvalidRequest);
+        assert_eq!(admit(&mut cluster, controller, conn, node, MADE_UP), ErrorCode::InvalidRequest);
     }
     // Other brokers do not know which brokers asked the controller; they send the client there.
     let other = NODES.into_iter().find(|node| *node != controller && *node != wiped).expect("there are three");
-    let elsewhere = house.open(other, 2);
-    assert_eq!(admit(&mut house, other, elsewhere, controller, MADE_UP), ErrorCode::NotController);
-    house.pass(Duration::from_secs(2));
-    assert_eq!(quorum(&mut house, controller, conn), before);
-    assert_eq!(house.homes[&wiped].broker.status().membership, Membership::Observer);
+    let elsewhere = cluster.open(other, 2);
+    assert_eq!(admit(&mut cluster, other, elsewhere, controller, MADE_UP), ErrorCode::NotController);
+    cluster.pass(Duration::from_secs(2));
+    assert_eq!(quorum(&mut cluster, controller, conn), before);
+    assert_eq!(cluster.nodes[&wiped].broker.status().membership, Membership::Observer);
 }
 
 #[test]
 fn a_wiped_broker_that_was_admitted_counts() {
-    let (mut house, wiped, directory) = with_one_wiped();
-    let first = controller(&house);
-    let conn = house.open(first, 1);
-    assert!(!house.homes[&wiped].broker.status().ready);
-    let (voters, observers) = quorum(&mut house, first, conn);
+    let (mut cluster, wiped, directory) = with_one_wiped();
+    let first = controller(&cluster);
+    let conn = cluster.open(first, 1);
+    assert!(!cluster.nodes[&wiped].broker.status().ready);
+    let (voters, observers) = quorum(&mut cluster, first, conn);
     let asks = (wiped.0.cast_signed(), directory);
     assert!(!voters.contains(&asks) && observers.contains(&asks), "{voters:?} {observers:?}");
 
-    assert_eq!(admit(&mut house, first, conn, wiped, directory), ErrorCode::None);
-    house.pass(Duration::from_secs(5));
-    assert!(house.homes[&wiped].broker.status().ready);
-    let (voters, observers) = quorum(&mut house, first, conn);
+    assert_eq!(admit(&mut cluster, first, conn, wiped, directory), ErrorCode::None);
+    cluster.pass(Duration::from_secs(5));
+    assert!(cluster.nodes[&wiped].broker.status().ready);
+    let (voters, observers) = quorum(&mut cluster, first, conn);
     assert!(voters.contains(&asks) && voters.len() == 3 && observers.is_empty(), "{voters:?} {observers:?}");
     // Twice is once.
-    assert_eq!(admit(&mut house, first, conn, wiped, directory), ErrorCode::None);
+    assert_eq!(admit(&mut cluster, first, conn, wiped, directory), ErrorCode::None);
 
     // One of the others dies: the two that are left decide, so the newcomer's vote is one.
-    house.homes.remove(&first);
-    house.pass(Duration::from_secs(5));
-    let second = controller(&house);
-    let conn = house.open(second, 1);
-    assert_eq!(admit(&mut house, second, conn, wiped, directory), ErrorCode::None);
+    cluster.nodes.remove(&first);
+    cluster.pass(Duration::from_secs(5));
+    let second = controller(&cluster);
+    let conn = cluster.open(second, 1);
+    assert_eq!(admit(&mut cluster, second, conn, wiped, directory), ErrorCode::None);
 }
 
 #[test]
 fn who_was_admitted_and_only_listens_does_not_seem_to_ask() {
-    let mut house = TestCluster::empty(4);
+    let mut cluster = TestCluster::empty(4);
     let newcomer = NodeId(4);
     for node in NODES.into_iter().chain([newcomer]) {
-        house.lists.insert(node, NODES.to_vec());
+        cluster.lists.insert(node, NODES.to_vec());
     }
-    NODES.into_iter().for_each(|node| house.start(node, MemoryDisk::default(), 1));
-    house.settle();
-    house.ready();
-    house.start(newcomer, MemoryDisk::default(), 1);
-    house.settle();
-    house.pass(Duration::from_secs(2));
-    let first = controller(&house);
-    let conn = house.open(first, 1);
-    assert_eq!(admit(&mut house, first, conn, newcomer, DirectoryId([4; 16])), ErrorCode::None);
-    house.ready();
+    NODES.into_iter().for_each(|node| cluster.start(node, MemoryDisk::default(), 1));
+    cluster.settle();
+    cluster.ready();
+    cluster.start(newcomer, MemoryDisk::default(), 1);
+    cluster.settle();
+    cluster.pass(Duration::from_secs(2));
+    let first = controller(&cluster);
+    let conn = cluster.open(first, 1);
+    assert_eq!(admit(&mut cluster, first, conn, newcomer, DirectoryId([4; 16])), ErrorCode::None);
+    cluster.ready();
     for node in NODES {
-        let conn = house.open(node, 2);
-        let partition = partition(&mut house, node, conn);
+        let conn = cluster.open(node, 2);
+        let partition = partition(&mut cluster, node, conn);
         let seat = partition.observers.iter().find(|seat| seat.replica_id == 4).expect("it listens");
         assert!(seat.log_end_offset >= 0, "asked at broker {node}: {seat:?}");
     }
 }
 
 /// The id of a new producer.
-fn producer_id(house: &mut TestCluster, node: NodeId) -> i64 {
-    let conn = house.open(node, 500 + house.homes[&node].next_request);
+fn producer_id(cluster: &mut TestCluster, node: NodeId) -> i64 {
+    let conn = cluster.open(node, 500 + cluster.nodes[&node].next_request);
     let request = InitProducerIdRequest { transaction_timeout_ms: 1_000, ..InitProducerIdRequest::default() };
-    let ResponseBody::InitProducerId(response) = house.ask(node, conn, 2, request) else { panic!("another answer") };
+    let ResponseBody::InitProducerId(response) = cluster.ask(node, conn, 2, request) else { panic!("another answer") };
     assert_eq!(response.error_code, 0);
     response.producer_id
 }
@@ -153,59 +153,59 @@ fn producer_id(house: &mut TestCluster, node: NodeId) -> i64 {
 /// It hears the whole history, one message at a time, and in it what its predecessor of the same boot number was given.
 #[test]
 fn what_a_predecessor_was_given_is_not_given_again() {
-    let mut house = TestCluster::empty(3);
-    house.settings.append_bytes = 1;
-    house.settings.window_bytes = 64 << 20;
-    house.settings.checkpoint_bytes = 128 << 20;
-    NODES.into_iter().for_each(|node| house.start(node, MemoryDisk::default(), 1));
-    house.settle();
-    house.ready();
-    let mut given: Vec<i64> = NODES.into_iter().map(|node| producer_id(&mut house, node)).collect();
+    let mut cluster = TestCluster::empty(3);
+    cluster.settings.append_bytes = 1;
+    cluster.settings.window_bytes = 64 << 20;
+    cluster.settings.checkpoint_bytes = 128 << 20;
+    NODES.into_iter().for_each(|node| cluster.start(node, MemoryDisk::default(), 1));
+    cluster.settle();
+    cluster.ready();
+    let mut given: Vec<i64> = NODES.into_iter().map(|node| producer_id(&mut cluster, node)).collect();
     // The others begin a life without it: they keep all that they have, for it.
     let wiped = NodeId(3);
-    house.homes.remove(&wiped);
-    let [one, two] = [NodeId(1), NodeId(2)].map(|node| house.homes.remove(&node).expect("it lives"));
-    for (node, home) in [(NodeId(1), one), (NodeId(2), two)] {
-        house.start(node, home.disk, 2);
+    cluster.nodes.remove(&wiped);
+    let [one, two] = [NodeId(1), NodeId(2)].map(|node| cluster.nodes.remove(&node).expect("it lives"));
+    for (node, test_node) in [(NodeId(1), one), (NodeId(2), two)] {
+        cluster.start(node, test_node.disk, 2);
     }
-    house.settle();
-    house.pass(Duration::from_secs(2));
+    cluster.settle();
+    cluster.pass(Duration::from_secs(2));
     let directory = DirectoryId([103; 16]);
-    house.directories.insert(wiped, directory);
-    house.start(wiped, MemoryDisk::default(), 1);
-    house.settle();
-    house.pass(Duration::from_secs(2));
-    house.spoils = |envelope| {
+    cluster.directories.insert(wiped, directory);
+    cluster.start(wiped, MemoryDisk::default(), 1);
+    cluster.settle();
+    cluster.pass(Duration::from_secs(2));
+    cluster.spoils = |envelope| {
         let mut laden = 0;
         envelope.messages.retain(|message| {
             laden += usize::from(!message.raft.entries.is_empty());
             message.raft.entries.is_empty() || laden == 1
         });
     };
-    let first = controller(&house);
-    let conn = house.open(first, 1);
+    let first = controller(&cluster);
+    let conn = cluster.open(first, 1);
     let request = AddRaftVoterRequest {
         timeout_ms: 5_000,
         voter_id: wiped.0.cast_signed(),
         voter_directory_id: TopicId(directory.0),
         ..AddRaftVoterRequest::default()
     };
-    house.send(first, conn, 0, &request.into());
+    cluster.send(first, conn, 0, &request.into());
     // It is asked as soon as it listens at all.
-    while house.homes[&wiped].broker.status().groups.is_empty() {
-        house.pass(Duration::from_millis(1));
+    while cluster.nodes[&wiped].broker.status().groups.is_empty() {
+        cluster.pass(Duration::from_millis(1));
     }
-    let conn = house.open(wiped, 7);
+    let conn = cluster.open(wiped, 7);
     let request = InitProducerIdRequest { transaction_timeout_ms: 1_000, ..InitProducerIdRequest::default() };
-    house.answers.clear();
+    cluster.answers.clear();
     let mut asked = Vec::new();
     for _ in 0..2_000 {
         if asked.len() < 50 {
-            asked.push(house.send(wiped, conn, 2, &request.clone().into()));
+            asked.push(cluster.send(wiped, conn, 2, &request.clone().into()));
         }
-        house.pass(Duration::from_millis(5));
+        cluster.pass(Duration::from_millis(5));
     }
-    for (.., response) in &house.answers {
+    for (.., response) in &cluster.answers {
         if let ResponseBody::InitProducerId(response) = &response.body
             && response.error_code == 0
         {
@@ -213,7 +213,7 @@ fn what_a_predecessor_was_given_is_not_given_again() {
         }
     }
     let many = given.len();
-    assert!(many > 3, "{:?}", house.answers);
+    assert!(many > 3, "{:?}", cluster.answers);
     given.sort_unstable();
     given.dedup();
     assert_eq!(given.len(), many, "an id is given once");
@@ -221,9 +221,9 @@ fn what_a_predecessor_was_given_is_not_given_again() {
 
 #[test]
 fn what_is_asked_about_another_quorum_is_refused() {
-    let (mut house, one) = (TestCluster::new(1), NodeId(1));
-    house.ready();
-    let conn = house.open(one, 1);
+    let (mut cluster, one) = (TestCluster::new(1), NodeId(1));
+    cluster.ready();
+    let conn = cluster.open(one, 1);
     let topic = |name: &str, partitions: &[i32]| DescribeQuorumTopic {
         topic_name: name.into(),
         partitions: partitions.iter().map(|index| DescribeQuorumPartition { partition_index: *index }).collect(),
@@ -239,39 +239,43 @@ fn what_is_asked_about_another_quorum_is_refused() {
     ];
     for topics in bad {
         let request = DescribeQuorumRequest { topics };
-        let ResponseBody::DescribeQuorum(told) = house.ask(one, conn, 2, request) else { panic!("another answer") };
+        let ResponseBody::DescribeQuorum(told) = cluster.ask(one, conn, 2, request) else { panic!("another answer") };
         assert_eq!(told.error_code, ErrorCode::UnknownTopicOrPartition.code());
     }
-    let voter = partition(&mut house, one, conn).current_voters.remove(0);
+    let voter = partition(&mut cluster, one, conn).current_voters.remove(0);
     assert_eq!(
         (voter.last_fetch_timestamp, voter.last_caught_up_timestamp),
-        (house.now.wall.0, house.now.wall.0),
+        (cluster.now.wall.0, cluster.now.wall.0),
         "the only voter is in contact with itself"
     );
     let request = AddRaftVoterRequest { cluster_id: Some("other".into()), voter_id: 2, ..Default::default() };
-    let ResponseBody::AddRaftVoter(told) = house.ask(one, conn, 0, request) else { panic!("another answer") };
+    let ResponseBody::AddRaftVoter(told) = cluster.ask(one, conn, 0, request) else { panic!("another answer") };
     assert_eq!(told.error_code, ErrorCode::InconsistentClusterId.code());
 }
 
 /// An operator puts the old disk back before the new one has caught up: its replicas are still members, and hear that they are to go.
 #[test]
 fn a_disk_that_was_replaced_ends_its_broker() {
-    let mut house = TestCluster::new(3);
-    house.ready();
-    let controller = controller(&house);
+    let mut cluster = TestCluster::new(3);
+    cluster.ready();
+    let controller = controller(&cluster);
     let node = NODES.into_iter().rfind(|node| *node != controller).expect("there are three");
-    let old = house.stop(node);
-    house.directories.insert(node, MADE_UP);
-    house.start(node, MemoryDisk::default(), 1);
-    house.settle();
-    house.pass(Duration::from_secs(2));
-    house.stop(node);
-    let conn = house.open(controller, 1);
-    assert_eq!(admit(&mut house, controller, conn, node, MADE_UP), ErrorCode::RequestTimedOut, "it does not vote yet");
-    house.directories.remove(&node);
-    house.start_again(node, old);
-    house.pass(Duration::from_secs(3));
-    let halted = &house.homes[&node].halted;
+    let old = cluster.stop(node);
+    cluster.directories.insert(node, MADE_UP);
+    cluster.start(node, MemoryDisk::default(), 1);
+    cluster.settle();
+    cluster.pass(Duration::from_secs(2));
+    cluster.stop(node);
+    let conn = cluster.open(controller, 1);
+    assert_eq!(
+        admit(&mut cluster, controller, conn, node, MADE_UP),
+        ErrorCode::RequestTimedOut,
+        "it does not vote yet"
+    );
+    cluster.directories.remove(&node);
+    cluster.start_again(node, old);
+    cluster.pass(Duration::from_secs(3));
+    let halted = &cluster.nodes[&node].halted;
     assert!(
         matches!(halted, Some(Halt::Foreign(why)) if why.contains("admitted on another data directory")),
         "{halted:?}"
@@ -281,29 +285,29 @@ fn a_disk_that_was_replaced_ends_its_broker() {
 /// It hears the history one entry at a time, and until its admission that names the former disk, and the replicas which that one had.
 #[test]
 fn a_new_disk_neither_begins_the_replicas_of_the_former_nor_takes_itself_for_replaced() {
-    let mut house = strict(3, |house| house.settings.append_bytes = 1);
-    let group = topic(&mut house, "t", 3);
-    house.ready();
-    let [wiped, _] = others(controller(&house));
-    let former = house.partition(wiped).replica;
+    let mut cluster = strict(3, |cluster| cluster.settings.append_bytes = 1);
+    let group = topic(&mut cluster, "t", 3);
+    cluster.ready();
+    let [wiped, _] = others(controller(&cluster));
+    let former = cluster.partition(wiped).replica;
     // The others begin a life without it: they keep all that they have, for it.
-    house.stop(wiped);
-    others(wiped).into_iter().for_each(|node| house.restart(node));
-    house.directories.insert(wiped, MADE_UP);
-    house.start(wiped, MemoryDisk::default(), 1);
-    house.pass(Duration::from_secs(1));
-    house.recovered.clear();
-    house.spoils = |envelope| {
+    cluster.stop(wiped);
+    others(wiped).into_iter().for_each(|node| cluster.restart(node));
+    cluster.directories.insert(wiped, MADE_UP);
+    cluster.start(wiped, MemoryDisk::default(), 1);
+    cluster.pass(Duration::from_secs(1));
+    cluster.recovered.clear();
+    cluster.spoils = |envelope| {
         let mut laden = 0;
         envelope.messages.retain(|message| {
             laden += usize::from(!message.raft.entries.is_empty());
             message.raft.entries.is_empty() || laden == 1
         });
     };
-    let at = controller(&house);
-    let conn = house.open(at, 1);
-    assert_eq!(admit(&mut house, at, conn, wiped, MADE_UP), ErrorCode::None);
-    house.ready();
-    assert!(!house.recovered.contains(&(wiped, group, former)), "{:?}", house.recovered);
-    assert!(house.partition(wiped).votes);
+    let at = controller(&cluster);
+    let conn = cluster.open(at, 1);
+    assert_eq!(admit(&mut cluster, at, conn, wiped, MADE_UP), ErrorCode::None);
+    cluster.ready();
+    assert!(!cluster.recovered.contains(&(wiped, group, former)), "{:?}", cluster.recovered);
+    assert!(cluster.partition(wiped).votes);
 }

@@ -30,7 +30,7 @@ fn cluster(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> TestCluster {
 }
 
 fn connect(cluster: &mut TestCluster, node: NodeId) -> ConnId {
-    cluster.open(node, 1_000 + cluster.homes[&node].next_request)
+    cluster.open(node, 1_000 + cluster.nodes[&node].next_request)
 }
 
 fn metadata(cluster: &mut TestCluster, node: NodeId) -> MetadataResponse {
@@ -43,7 +43,7 @@ fn metadata(cluster: &mut TestCluster, node: NodeId) -> MetadataResponse {
 /// Returns the one value that all running brokers report.
 #[track_caller]
 fn agreed<T: PartialEq + std::fmt::Debug>(cluster: &mut TestCluster, read: impl Fn(MetadataResponse) -> T) -> T {
-    let nodes: Vec<NodeId> = cluster.homes.keys().copied().collect();
+    let nodes: Vec<NodeId> = cluster.nodes.keys().copied().collect();
     let mut reports: Vec<T> = nodes.into_iter().map(|node| read(metadata(cluster, node))).collect();
     assert!(reports.iter().all(|report| *report == reports[0]), "{reports:?}");
     reports.remove(0)
@@ -93,7 +93,7 @@ fn produce_until_refused(cluster: &mut TestCluster, node: u32, topic: &str) -> E
 }
 
 fn set_full(cluster: &mut TestCluster, node: u32, full: bool) {
-    cluster.homes.get_mut(&NodeId(node)).expect("it runs").disk.full = full;
+    cluster.nodes.get_mut(&NodeId(node)).expect("it runs").disk.full = full;
 }
 
 /// Restarts a broker on an empty disk and admits it.
@@ -171,7 +171,7 @@ fn isolated_broker_keeps_listing_the_others_and_is_unfenced_on_contact() {
     assert_eq!(brokers(metadata(&mut cluster, controller)).len(), 2);
     cluster.cut_off.clear();
     cluster.pass(NEWS);
-    assert!(!cluster.homes[&controller].broker.inspect().image().expect("it runs").is_fenced(isolated));
+    assert!(!cluster.nodes[&controller].broker.inspect().image().expect("it runs").is_fenced(isolated));
 }
 
 #[test]
@@ -359,7 +359,7 @@ fn replaced_leader_reports_its_successor_in_the_isr_before_it_steps_down() {
     assert_eq!(assign(&mut cluster, "t", &[1, 2, 3]), 0);
     cluster.pass(NEWS);
     let (leader, successor) = (NodeId(1), NodeId(2));
-    let group = cluster.homes[&leader].broker.inspect().topic("t").expect("the topic exists").1[0];
+    let group = cluster.nodes[&leader].broker.inspect().topic("t").expect("the topic exists").1[0];
     let announcement = Envelope { leading: vec![(group, Term(99))], ..blank(&cluster, successor, leader) };
     cluster.stop(successor);
     cluster.pass(FENCING);

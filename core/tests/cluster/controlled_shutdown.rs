@@ -14,83 +14,83 @@ use crate::support::test_cluster;
 use crate::support::test_cluster::TestCluster;
 
 /// Brokers that serve as leaders, one entry per group.
-fn leaders(house: &TestCluster) -> Vec<NodeId> {
-    let of = |node: &NodeId, home: &test_cluster::TestNode| {
-        let groups = home.broker.status().groups.into_iter().filter(|group| group.serving && !home.stopped);
+fn leaders(cluster: &TestCluster) -> Vec<NodeId> {
+    let of = |node: &NodeId, test_node: &test_cluster::TestNode| {
+        let groups = test_node.broker.status().groups.into_iter().filter(|group| group.serving && !test_node.stopped);
         groups.map(|_| *node).collect::<Vec<_>>()
     };
-    house.homes.iter().flat_map(|(node, home)| of(node, home)).collect()
+    cluster.nodes.iter().flat_map(|(node, test_node)| of(node, test_node)).collect()
 }
 
 #[test]
 fn a_stopping_broker_leaves_no_group_without_a_leader() {
-    let mut house = TestCluster::new(3);
-    house.ready();
-    let conn = house.open(NodeId(1), 1);
-    assert_eq!(house.create(NodeId(1), conn, ("orders", 6, 3), &[]), 0);
-    house.ready();
-    assert_eq!(leaders(&house).len(), 7);
-    let stopping = leaders(&house)[0];
-    house.inputs.push_back((stopping, Input::Stop));
-    house.settle();
+    let mut cluster = TestCluster::new(3);
+    cluster.ready();
+    let conn = cluster.open(NodeId(1), 1);
+    assert_eq!(cluster.create(NodeId(1), conn, ("orders", 6, 3), &[]), 0);
+    cluster.ready();
+    assert_eq!(leaders(&cluster).len(), 7);
+    let stopping = leaders(&cluster)[0];
+    cluster.inputs.push_back((stopping, Input::Stop));
+    cluster.settle();
     // Far below an election timeout: no follower had to notice that the leader is gone.
-    house.pass(Duration::from_millis(60));
-    assert!(house.homes[&stopping].stopped, "it ends as soon as everything is handed over");
-    let left = leaders(&house);
+    cluster.pass(Duration::from_millis(60));
+    assert!(cluster.nodes[&stopping].stopped, "it ends as soon as everything is handed over");
+    let left = leaders(&cluster);
     assert_eq!(left.len(), 7, "every group has a leader");
     assert!(!left.contains(&stopping));
 }
 
 #[test]
 fn a_broker_with_nobody_to_hand_over_to_ends_in_time() {
-    let mut house = TestCluster::new(3);
-    house.ready();
-    let leader = leaders(&house)[0];
+    let mut cluster = TestCluster::new(3);
+    cluster.ready();
+    let leader = leaders(&cluster)[0];
     for node in 1..=3 {
         if NodeId(node) != leader {
-            house.homes.remove(&NodeId(node));
+            cluster.nodes.remove(&NodeId(node));
         }
     }
-    house.inputs.push_back((leader, Input::Stop));
-    house.settle();
-    house.pass(Duration::from_millis(1_100));
-    assert!(house.homes[&leader].stopped);
+    cluster.inputs.push_back((leader, Input::Stop));
+    cluster.settle();
+    cluster.pass(Duration::from_millis(1_100));
+    assert!(cluster.nodes[&leader].stopped);
 }
 
 #[test]
 fn a_lonely_broker_ends_at_once() {
-    let mut house = TestCluster::new(1);
-    house.ready();
-    house.inputs.push_back((NodeId(1), Input::Stop));
-    house.settle();
-    assert!(house.homes[&NodeId(1)].stopped);
+    let mut cluster = TestCluster::new(1);
+    cluster.ready();
+    cluster.inputs.push_back((NodeId(1), Input::Stop));
+    cluster.settle();
+    assert!(cluster.nodes[&NodeId(1)].stopped);
 }
 
 /// The offer is lost, so there is always a follower that could take over, and none does.
 #[test]
 fn a_broker_whose_offer_nobody_takes_ends_a_second_after_it_was_first_asked_to() {
-    let mut house = strict(3, |_| {});
-    let leader = serves(&house, RaftGroupId::CONTROLLER);
-    house.spoils = |envelope| envelope.messages.retain(|message| message.raft.kind != MessageKind::TimeoutNow);
+    let mut cluster = strict(3, |_| {});
+    let leader = serves(&cluster, RaftGroupId::CONTROLLER);
+    cluster.spoils = |envelope| envelope.messages.retain(|message| message.raft.kind != MessageKind::TimeoutNow);
     for (ms, halted) in [(500, None), (499, None), (1, Some(Halt::Stopped))] {
-        house.inputs.push_back((leader, Input::Stop));
-        house.settle();
-        house.pass(Duration::from_millis(ms));
-        house.inputs.push_back((leader, Input::Wake));
-        house.settle();
-        assert_eq!(house.homes[&leader].halted, halted);
+        cluster.inputs.push_back((leader, Input::Stop));
+        cluster.settle();
+        cluster.pass(Duration::from_millis(ms));
+        cluster.inputs.push_back((leader, Input::Wake));
+        cluster.settle();
+        assert_eq!(cluster.nodes[&leader].halted, halted);
     }
 }
 
 #[test]
 fn a_leader_makes_its_offer_in_the_step_in_which_it_is_asked_to_end() {
-    let mut house = strict(3, |_| {});
-    let leader = serves(&house, RaftGroupId::CONTROLLER);
+    let mut cluster = strict(3, |_| {});
+    let leader = serves(&cluster, RaftGroupId::CONTROLLER);
     let offers = |effect: &Effect| match effect {
         Effect::Send { envelope, .. } => envelope.messages.iter().any(|it| it.raft.kind == MessageKind::TimeoutNow),
         _ => false,
     };
-    assert!(step(&mut house, leader, Input::Stop).effects.iter().any(offers));
+    assert!(step(&mut cluster, leader, Input::Stop).effects.iter().any(offers));
 }
 
 #[test]
@@ -100,14 +100,14 @@ fn the_end_is_the_last_thing_that_a_broker_asks_for_whether_it_had_started_or_no
     let mut forming = TestCluster::empty(3);
     forming.start(follower, MemoryDisk::default(), 1);
     forming.settle();
-    for house in [&mut running, &mut forming] {
+    for cluster in [&mut running, &mut forming] {
         // All its timers are due.
-        house.now.mono = house.now.mono + Duration::from_millis(100);
-        let out = step(house, follower, Input::Stop);
+        cluster.now.mono = cluster.now.mono + Duration::from_millis(100);
+        let out = step(cluster, follower, Input::Stop);
         assert!(matches!(out.effects.last(), Some(Effect::Halt(Halt::Stopped))), "{out:?}");
-        house.now.wall.0 += 3 * 3_600_000;
+        cluster.now.wall.0 += 3 * 3_600_000;
         for input in [Input::Wake, Input::Stop] {
-            let out = step(house, follower, input);
+            let out = step(cluster, follower, input);
             assert!(out.effects.is_empty() && out.events.is_empty(), "{out:?}");
         }
     }
@@ -116,22 +116,22 @@ fn the_end_is_the_last_thing_that_a_broker_asks_for_whether_it_had_started_or_no
 /// Whoever restarts it must not take it for an orderly end.
 #[test]
 fn a_broker_that_cannot_go_on_while_it_hands_over_ends_for_that_reason() {
-    let mut house = strict(3, |_| {});
-    let stopping = serves(&house, RaftGroupId::CONTROLLER);
-    let groups = ["t", "u"].map(|name| (name, topic(&mut house, name, 3)));
-    house.ready();
-    let mut leaders = groups.into_iter().map(|(name, group)| (name, serves(&house, group)));
+    let mut cluster = strict(3, |_| {});
+    let stopping = serves(&cluster, RaftGroupId::CONTROLLER);
+    let groups = ["t", "u"].map(|name| (name, topic(&mut cluster, name, 3)));
+    cluster.ready();
+    let mut leaders = groups.into_iter().map(|(name, group)| (name, serves(&cluster, group)));
     let (name, leader) = leaders.find(|(_, leader)| *leader != stopping).expect("they are spread");
-    house.spoils = |envelope| {
+    cluster.spoils = |envelope| {
         envelope.messages.retain(|message| message.raft.kind != MessageKind::TimeoutNow);
         let entries = envelope.messages.iter_mut().flat_map(|message| &mut message.raft.entries);
         // A kind of entry that only a newer version knows.
         entries.filter(|entry| !entry.data.is_empty()).for_each(|entry| entry.context = Bytes::from_static(&[8, 9]));
     };
-    house.inputs.push_back((stopping, Input::Stop));
-    let conn = house.open(leader, 1);
-    house.send(leader, conn, 11, &produce(name, batch(None, &["x"], 1)));
-    house.pass(Duration::from_millis(100));
-    let halted = &house.homes[&stopping].halted;
+    cluster.inputs.push_back((stopping, Input::Stop));
+    let conn = cluster.open(leader, 1);
+    cluster.send(leader, conn, 11, &produce(name, batch(None, &["x"], 1)));
+    cluster.pass(Duration::from_millis(100));
+    let halted = &cluster.nodes[&stopping].halted;
     assert!(matches!(halted, Some(Halt::Newer(_))), "{halted:?}");
 }

@@ -17,8 +17,8 @@ use crate::support::test_cluster::TestCluster;
 const ONE: NodeId = NodeId(1);
 const TWO: NodeId = NodeId(2);
 
-fn strays(house: &TestCluster, node: NodeId) -> u64 {
-    house.homes[&node].broker.status().strays
+fn strays(cluster: &TestCluster, node: NodeId) -> u64 {
+    cluster.nodes[&node].broker.status().strays
 }
 
 fn join(cluster: ClusterId, directory: DirectoryId, renews: u64) -> Option<Message> {
@@ -36,60 +36,60 @@ fn a_stray_envelope_is_counted_and_not_heeded_and_its_reason_is_told_once() {
         (2, |envelope| envelope.cluster = ClusterId([7; 16]), "another cluster's data directory"),
         (4, |envelope| envelope.from = NodeId(4), "it is not a member of this cluster"),
     ];
-    let mut house = strict(3, |_| {});
-    let controller = |house: &TestCluster, node| house.homes[&node].broker.status().groups.remove(0);
+    let mut cluster = strict(3, |_| {});
+    let controller = |cluster: &TestCluster, node| cluster.nodes[&node].broker.status().groups.remove(0);
     let raft = RaftMessage { kind: MessageKind::Heartbeat, term: Term(50), ..RaftMessage::default() };
-    let (from, to) = (controller(&house, TWO).replica, controller(&house, ONE).replica);
+    let (from, to) = (controller(&cluster, TWO).replica, controller(&cluster, ONE).replica);
     let messages = vec![GroupMessage { group: RaftGroupId::CONTROLLER, from, to, raft }];
-    let whole = Envelope { messages, ..blank(&house, TWO, ONE) };
+    let whole = Envelope { messages, ..blank(&cluster, TWO, ONE) };
     for (from, spoil, why) in cases {
-        house.restart(ONE);
-        house.notes.clear();
+        cluster.restart(ONE);
+        cluster.notes.clear();
         let mut envelope = whole.clone();
         spoil(&mut envelope);
         for count in 1..=2 {
-            hear(&mut house, ONE, NodeId(from), envelope.clone());
-            assert_eq!((strays(&house, ONE), said(&house, ONE, why)), (count, 1), "{why}: {:?}", house.notes);
+            hear(&mut cluster, ONE, NodeId(from), envelope.clone());
+            assert_eq!((strays(&cluster, ONE), said(&cluster, ONE, why)), (count, 1), "{why}: {:?}", cluster.notes);
         }
-        assert_eq!(said(&house, ONE, &format!("broker 1 is dropping messages from broker {from}:")), 1);
-        assert!(controller(&house, ONE).term < Term(50), "{why}");
+        assert_eq!(said(&cluster, ONE, &format!("broker 1 is dropping messages from broker {from}:")), 1);
+        assert!(controller(&cluster, ONE).term < Term(50), "{why}");
     }
-    hear(&mut house, ONE, TWO, whole);
-    assert_eq!(controller(&house, ONE).term, Term(50), "nothing else was wrong with them");
+    hear(&mut cluster, ONE, TWO, whole);
+    assert_eq!(controller(&cluster, ONE).term, Term(50), "nothing else was wrong with them");
 }
 
 #[test]
 fn strangers_without_end_fill_neither_the_log_nor_the_memory() {
-    let mut house = strict(1, |_| {});
+    let mut cluster = strict(1, |_| {});
     for from in (2..102).map(NodeId) {
-        let envelope = blank(&house, from, ONE);
-        hear(&mut house, ONE, from, envelope);
+        let envelope = blank(&cluster, from, ONE);
+        hear(&mut cluster, ONE, from, envelope);
     }
-    assert_eq!((strays(&house, ONE), said(&house, ONE, "is dropping messages")), (100, UNCONFIRMED_BROKERS_MAX));
+    assert_eq!((strays(&cluster, ONE), said(&cluster, ONE, "is dropping messages")), (100, UNCONFIRMED_BROKERS_MAX));
 }
 
 #[test]
 fn a_wish_to_join_that_is_meant_for_another_broker_makes_no_applicant() {
-    let mut house = strict(1, |_| {});
+    let mut cluster = strict(1, |_| {});
     let directory = DirectoryId([9; 16]);
     for (to, applicants) in [(NodeId(3), vec![]), (ONE, vec![(TWO, directory)])] {
-        let formation = join(house.cluster(ONE), directory, 0);
-        let envelope = Envelope { cluster: ClusterId::ZERO, to, formation, ..blank(&house, TWO, ONE) };
-        hear(&mut house, ONE, TWO, envelope);
-        assert_eq!((house.homes[&ONE].broker.status().applicants, strays(&house, ONE)), (applicants, 1));
+        let formation = join(cluster.cluster_id(ONE), directory, 0);
+        let envelope = Envelope { cluster: ClusterId::ZERO, to, formation, ..blank(&cluster, TWO, ONE) };
+        hear(&mut cluster, ONE, TWO, envelope);
+        assert_eq!((cluster.nodes[&ONE].broker.status().applicants, strays(&cluster, ONE)), (applicants, 1));
     }
 }
 
 /// The others may have the charter first.
 #[test]
 fn before_it_knows_its_cluster_a_broker_complains_only_of_what_is_not_meant_for_it() {
-    let mut house = TestCluster::empty(3);
-    house.start(ONE, MemoryDisk::default(), 1);
-    house.settle();
+    let mut cluster = TestCluster::empty(3);
+    cluster.start(ONE, MemoryDisk::default(), 1);
+    cluster.settle();
     for (to, count) in [(ONE, 0), (NodeId(3), 1)] {
-        let envelope = Envelope { cluster: ClusterId([7; 16]), to, ..blank(&house, TWO, ONE) };
-        hear(&mut house, ONE, TWO, envelope);
-        assert_eq!(strays(&house, ONE), count);
+        let envelope = Envelope { cluster: ClusterId([7; 16]), to, ..blank(&cluster, TWO, ONE) };
+        hear(&mut cluster, ONE, TWO, envelope);
+        assert_eq!(strays(&cluster, ONE), count);
     }
 }
 
@@ -100,38 +100,38 @@ fn command(node: NodeId, sequence: u64) -> Bytes {
 /// An entry that cannot be read would end every broker that applies it.
 #[test]
 fn only_the_controllers_leader_takes_commands_and_only_such_as_it_can_read() {
-    let mut house = strict(3, |_| {});
-    let leader = serves(&house, RaftGroupId::CONTROLLER);
+    let mut cluster = strict(3, |_| {});
+    let leader = serves(&cluster, RaftGroupId::CONTROLLER);
     let [from, follower] = others(leader);
-    let last = |house: &TestCluster| house.homes[&leader].broker.status().groups[0].last.0;
+    let last = |cluster: &TestCluster| cluster.nodes[&leader].broker.status().groups[0].last.0;
     let cases = [
         (follower, vec![command(from, 1)], 0),
         (leader, vec![Bytes::from_static(&[8, 99]), Bytes::from_static(&[0xff])], 0),
         (leader, vec![command(from, 1)], 1),
     ];
     for (to, commands, entries) in cases {
-        let (before, envelope) = (last(&house), Envelope { commands, ..blank(&house, from, to) });
-        hear(&mut house, to, from, envelope);
-        assert_eq!(last(&house), before + entries);
+        let (before, envelope) = (last(&cluster), Envelope { commands, ..blank(&cluster, from, to) });
+        hear(&mut cluster, to, from, envelope);
+        assert_eq!(last(&cluster), before + entries);
     }
 }
 
 /// The id that was minted for one wish may have been used and forgotten by the life that asked for it.
 #[test]
 fn a_member_that_asks_again_is_told_its_replica_unless_a_later_life_has_asked_since() {
-    let mut house = strict(3, |_| {});
-    let leader = serves(&house, RaftGroupId::CONTROLLER);
+    let mut cluster = strict(3, |_| {});
+    let leader = serves(&cluster, RaftGroupId::CONTROLLER);
     let [node, _] = others(leader);
-    house.stop(node);
-    let asks = |house: &TestCluster, renews| {
-        let formation = join(house.cluster(leader), DirectoryId([node.0 as u8; 16]), renews);
-        Envelope { cluster: ClusterId::ZERO, formation, ..blank(house, node, leader) }
+    cluster.stop(node);
+    let asks = |cluster: &TestCluster, renews| {
+        let formation = join(cluster.cluster_id(leader), DirectoryId([node.0 as u8; 16]), renews);
+        Envelope { cluster: ClusterId::ZERO, formation, ..blank(cluster, node, leader) }
     };
-    let envelope = asks(&house, 5);
-    hear(&mut house, leader, node, envelope);
+    let envelope = asks(&cluster, 5);
+    hear(&mut cluster, leader, node, envelope);
     for (renews, welcome) in [(5, true), (0, true), (1, false), (4, false)] {
-        let envelope = asks(&house, renews);
-        let out = step(&mut house, leader, Input::Peer { from: node, envelope });
+        let envelope = asks(&cluster, renews);
+        let out = step(&mut cluster, leader, Input::Peer { from: node, envelope });
         let admits = |effect: &Effect| {
             matches!(effect, Effect::Send { envelope: Envelope { formation: Some(Message::Admitted { .. }), .. }, .. })
         };

@@ -20,59 +20,59 @@ const TWO: NodeId = NodeId(2);
 const THREE: NodeId = NodeId(3);
 const NODES: [NodeId; 3] = [ONE, TWO, THREE];
 
-fn membership(house: &TestCluster, node: NodeId) -> Membership {
-    house.homes[&node].broker.status().membership
+fn membership(cluster: &TestCluster, node: NodeId) -> Membership {
+    cluster.nodes[&node].broker.status().membership
 }
 
-fn waiting_for(house: &TestCluster, node: NodeId) -> String {
-    house.homes[&node].broker.status().waiting_for
+fn waiting_for(cluster: &TestCluster, node: NodeId) -> String {
+    cluster.nodes[&node].broker.status().waiting_for
 }
 
 /// Starts a broker with an empty disk.
-fn start(house: &mut TestCluster, node: NodeId) {
-    house.start(node, MemoryDisk::default(), 1);
-    house.settle();
+fn start(cluster: &mut TestCluster, node: NodeId) {
+    cluster.start(node, MemoryDisk::default(), 1);
+    cluster.settle();
 }
 
 /// Ends a broker and gives its disk.
-fn stop(house: &mut TestCluster, node: NodeId) -> (MemoryDisk, u64) {
-    let home = house.homes.remove(&node).expect("it lives");
-    (home.disk, home.boots)
+fn stop(cluster: &mut TestCluster, node: NodeId) -> (MemoryDisk, u64) {
+    let test_node = cluster.nodes.remove(&node).expect("it lives");
+    (test_node.disk, test_node.boots)
 }
 
 /// Starts a broker on another disk, which is empty.
-fn wipe(house: &mut TestCluster, node: NodeId) {
-    house.homes.remove(&node);
-    house.directories.insert(node, DirectoryId([100 + node.0 as u8; 16]));
-    start(house, node);
+fn wipe(cluster: &mut TestCluster, node: NodeId) {
+    cluster.nodes.remove(&node);
+    cluster.directories.insert(node, DirectoryId([100 + node.0 as u8; 16]));
+    start(cluster, node);
 }
 
 fn formation_files(disk: &MemoryDisk) -> Vec<FileId> {
     disk.files.keys().copied().filter(|file| file.kind() == FileKind::Formation).collect()
 }
 
-fn halted(house: &TestCluster, node: NodeId) -> Option<&Halt> {
-    house.homes[&node].halted.as_ref()
+fn halted(cluster: &TestCluster, node: NodeId) -> Option<&Halt> {
+    cluster.nodes[&node].halted.as_ref()
 }
 
 #[test]
 fn three_empty_disks_form_a_cluster_in_any_order() {
     for order in [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]] {
-        let mut house = TestCluster::empty(3);
+        let mut cluster = TestCluster::empty(3);
         for (at, node) in order.into_iter().enumerate() {
             for before in &order[..at] {
-                assert_eq!(membership(&house, NodeId(*before)), Membership::Forming, "{order:?}");
-                assert!(!house.homes[&NodeId(*before)].broker.status().ready);
+                assert_eq!(membership(&cluster, NodeId(*before)), Membership::Forming, "{order:?}");
+                assert!(!cluster.nodes[&NodeId(*before)].broker.status().ready);
             }
-            start(&mut house, NodeId(node));
-            house.pass(Duration::from_secs(2));
+            start(&mut cluster, NodeId(node));
+            cluster.pass(Duration::from_secs(2));
         }
-        house.ready();
-        let clusters = NODES.map(|node| house.cluster(node));
+        cluster.ready();
+        let clusters = NODES.map(|node| cluster.cluster_id(node));
         assert_ne!(clusters[0], ClusterId::ZERO);
         assert_eq!(clusters, [clusters[0]; 3], "{order:?}");
         for node in NODES {
-            let status = house.homes[&node].broker.status();
+            let status = cluster.nodes[&node].broker.status();
             assert_eq!((status.membership, status.groups[0].replica.0), (Membership::Member, u64::from(node.0)));
         }
     }
@@ -80,157 +80,157 @@ fn three_empty_disks_form_a_cluster_in_any_order() {
 
 #[test]
 fn who_waits_says_for_whom() {
-    let mut house = TestCluster::empty(3);
-    start(&mut house, ONE);
-    start(&mut house, TWO);
-    house.pass(Duration::from_secs(1));
-    assert_eq!(waiting_for(&house, ONE), "broker 3 to form the cluster");
-    assert_eq!(waiting_for(&house, TWO), "broker 1 to form the cluster");
+    let mut cluster = TestCluster::empty(3);
+    start(&mut cluster, ONE);
+    start(&mut cluster, TWO);
+    cluster.pass(Duration::from_secs(1));
+    assert_eq!(waiting_for(&cluster, ONE), "broker 3 to form the cluster");
+    assert_eq!(waiting_for(&cluster, TWO), "broker 1 to form the cluster");
 }
 
 #[test]
 fn a_single_node_is_unanimous_with_itself() {
-    let mut house = TestCluster::empty(1);
-    start(&mut house, ONE);
-    assert!(house.homes[&ONE].broker.status().ready, "no time has to pass");
-    let cluster = house.cluster(ONE);
-    house.restart(ONE);
-    assert_eq!(house.cluster(ONE), cluster);
+    let mut cluster = TestCluster::empty(1);
+    start(&mut cluster, ONE);
+    assert!(cluster.nodes[&ONE].broker.status().ready, "no time has to pass");
+    let cluster_id = cluster.cluster_id(ONE);
+    cluster.restart(ONE);
+    assert_eq!(cluster.cluster_id(ONE), cluster_id);
 }
 
 #[test]
 fn a_cluster_stays_what_it_is_over_restarts() {
-    let mut house = TestCluster::new(3);
-    house.ready();
-    let cluster = house.cluster(ONE);
+    let mut cluster = TestCluster::new(3);
+    cluster.ready();
+    let cluster_id = cluster.cluster_id(ONE);
     for node in NODES {
-        house.restart(node);
-        assert_eq!((house.cluster(node), membership(&house, node)), (cluster, Membership::Member));
-        assert_eq!(formation_files(&house.homes[&node].disk).len(), 2, "they are written by turns");
+        cluster.restart(node);
+        assert_eq!((cluster.cluster_id(node), membership(&cluster, node)), (cluster_id, Membership::Member));
+        assert_eq!(formation_files(&cluster.nodes[&node].disk).len(), 2, "they are written by turns");
     }
-    house.ready();
+    cluster.ready();
 }
 
 /// A charter whose write never came to its end was never said: the founder begins again.
 #[test]
 fn a_torn_charter_is_no_charter() {
-    let mut house = TestCluster::empty(3);
+    let mut cluster = TestCluster::empty(3);
     for node in NODES {
-        start(&mut house, node);
+        start(&mut cluster, node);
     }
-    let formed = house.cluster(ONE);
-    let (founder, boots) = stop(&mut house, ONE);
+    let formed = cluster.cluster_id(ONE);
+    let (founder, boots) = stop(&mut cluster, ONE);
     let charter = formation_files(&founder)[0];
     for keep in [0, 1, 8, 12, 40, 511] {
-        let mut house = TestCluster::empty(3);
+        let mut cluster = TestCluster::empty(3);
         let mut disk = MemoryDisk::default();
         let mut bytes = founder.files[&charter].clone();
         let whole = bytes.iter().rposition(|byte| *byte != 0).expect("something") + 1;
         bytes[keep.min(whole - 1)..].fill(0);
         disk.files.insert(charter, bytes);
-        house.start(ONE, disk, boots + 1);
-        house.settle();
-        assert_eq!(membership(&house, ONE), Membership::Forming, "{keep} bytes of it");
-        start(&mut house, TWO);
-        start(&mut house, THREE);
-        house.ready();
-        assert_ne!(house.cluster(ONE), formed);
-        assert_eq!(formation_files(&house.homes[&ONE].disk).len(), 2, "what is torn is written over");
+        cluster.start(ONE, disk, boots + 1);
+        cluster.settle();
+        assert_eq!(membership(&cluster, ONE), Membership::Forming, "{keep} bytes of it");
+        start(&mut cluster, TWO);
+        start(&mut cluster, THREE);
+        cluster.ready();
+        assert_ne!(cluster.cluster_id(ONE), formed);
+        assert_eq!(formation_files(&cluster.nodes[&ONE].disk).len(), 2, "what is torn is written over");
     }
 }
 
 /// What is torn does not hide the record before it.
 #[test]
 fn a_torn_charter_leaves_the_pledge() {
-    let mut house = TestCluster::empty(3);
-    start(&mut house, ONE);
-    start(&mut house, TWO);
-    let (mut disk, boots) = stop(&mut house, TWO);
+    let mut cluster = TestCluster::empty(3);
+    start(&mut cluster, ONE);
+    start(&mut cluster, TWO);
+    let (mut disk, boots) = stop(&mut cluster, TWO);
     let pledge = formation_files(&disk);
     assert_eq!(pledge.len(), 2, "one, and room for the next");
     let torn = FileId::new(FileKind::Formation, boots, 900);
     disk.files.insert(torn, vec![0; 512].into());
-    house.start(TWO, disk, boots + 1);
-    house.settle();
-    assert_eq!(formation_files(&house.homes[&TWO].disk), pledge);
-    start(&mut house, THREE);
-    house.ready();
+    cluster.start(TWO, disk, boots + 1);
+    cluster.settle();
+    assert_eq!(formation_files(&cluster.nodes[&TWO].disk), pledge);
+    start(&mut cluster, THREE);
+    cluster.ready();
 }
 
 #[test]
 fn a_founder_wiped_before_the_charter_founds_another_cluster() {
-    let mut house = TestCluster::empty(3);
-    start(&mut house, ONE);
-    start(&mut house, TWO);
-    wipe(&mut house, ONE);
-    start(&mut house, THREE);
-    house.pass(Duration::from_secs(1));
-    house.ready();
-    assert_eq!(house.cluster(ONE), house.cluster(THREE));
-    assert_eq!(NODES.map(|node| membership(&house, node)), [Membership::Member; 3]);
+    let mut cluster = TestCluster::empty(3);
+    start(&mut cluster, ONE);
+    start(&mut cluster, TWO);
+    wipe(&mut cluster, ONE);
+    start(&mut cluster, THREE);
+    cluster.pass(Duration::from_secs(1));
+    cluster.ready();
+    assert_eq!(cluster.cluster_id(ONE), cluster.cluster_id(THREE));
+    assert_eq!(NODES.map(|node| membership(&cluster, node)), [Membership::Member; 3]);
 }
 
 #[test]
 fn a_founder_wiped_after_the_charter_observes() {
-    let mut house = TestCluster::new(3);
-    house.ready();
-    let cluster = house.cluster(TWO);
-    wipe(&mut house, ONE);
-    house.pass(Duration::from_secs(5));
-    let status = house.homes[&ONE].broker.status();
-    assert_eq!((status.membership, status.cluster, status.ready), (Membership::Observer, cluster, false));
+    let mut cluster = TestCluster::new(3);
+    cluster.ready();
+    let cluster_id = cluster.cluster_id(TWO);
+    wipe(&mut cluster, ONE);
+    cluster.pass(Duration::from_secs(5));
+    let status = cluster.nodes[&ONE].broker.status();
+    assert_eq!((status.membership, status.cluster, status.ready), (Membership::Observer, cluster_id, false));
     assert!(status.groups.is_empty(), "it has no replica of anything");
     assert!(status.waiting_for.contains("formed without this broker"), "{}", status.waiting_for);
     for node in [TWO, THREE] {
-        let status = house.homes[&node].broker.status();
-        assert_eq!((status.membership, status.cluster), (Membership::Member, cluster));
+        let status = cluster.nodes[&node].broker.status();
+        assert_eq!((status.membership, status.cluster), (Membership::Member, cluster_id));
         assert_eq!(status.applicants, [(ONE, DirectoryId([101; 16]))]);
     }
-    house.restart(ONE);
-    assert_eq!(membership(&house, ONE), Membership::Observer);
+    cluster.restart(ONE);
+    assert_eq!(membership(&cluster, ONE), Membership::Observer);
 }
 
 /// The founder is wiped when one other voter has taken its charter: the third hears of it from that one.
 #[test]
 fn a_charter_outlives_its_founder() {
-    let mut house = TestCluster::empty(3);
-    start(&mut house, ONE);
-    start(&mut house, THREE);
-    let (third, boots) = stop(&mut house, THREE);
+    let mut cluster = TestCluster::empty(3);
+    start(&mut cluster, ONE);
+    start(&mut cluster, THREE);
+    let (third, boots) = stop(&mut cluster, THREE);
     // The third has pledged, is away when the second says its word, and misses the charter.
-    start(&mut house, TWO);
-    house.pass(Duration::from_secs(1));
-    assert_eq!(membership(&house, TWO), Membership::Member, "the third's word was heard before it went");
-    let cluster = house.cluster(TWO);
-    wipe(&mut house, ONE);
-    house.start(THREE, third, boots + 1);
-    house.settle();
-    house.pass(Duration::from_secs(5));
-    assert_eq!((house.cluster(THREE), membership(&house, THREE)), (cluster, Membership::Member));
-    assert_eq!((house.cluster(ONE), membership(&house, ONE)), (cluster, Membership::Observer));
+    start(&mut cluster, TWO);
+    cluster.pass(Duration::from_secs(1));
+    assert_eq!(membership(&cluster, TWO), Membership::Member, "the third's word was heard before it went");
+    let cluster_id = cluster.cluster_id(TWO);
+    wipe(&mut cluster, ONE);
+    cluster.start(THREE, third, boots + 1);
+    cluster.settle();
+    cluster.pass(Duration::from_secs(5));
+    assert_eq!((cluster.cluster_id(THREE), membership(&cluster, THREE)), (cluster_id, Membership::Member));
+    assert_eq!((cluster.cluster_id(ONE), membership(&cluster, ONE)), (cluster_id, Membership::Observer));
 }
 
 #[test]
 fn differing_lists_are_named_once_and_waited_over() {
-    let mut house = TestCluster::empty(3);
-    house.lists.insert(TWO, vec![ONE, TWO, NodeId(4)]);
+    let mut cluster = TestCluster::empty(3);
+    cluster.lists.insert(TWO, vec![ONE, TWO, NodeId(4)]);
     for node in NODES {
-        start(&mut house, node);
+        start(&mut cluster, node);
     }
-    house.pass(Duration::from_secs(10));
-    assert_eq!(NODES.map(|node| membership(&house, node)), [Membership::Forming; 3]);
+    cluster.pass(Duration::from_secs(10));
+    assert_eq!(NODES.map(|node| membership(&cluster, node)), [Membership::Forming; 3]);
     for (node, other) in [(ONE, TWO), (TWO, ONE)] {
-        let of_node = house.notes.iter().filter(|(whose, _)| *whose == node).map(|(_, note)| note);
+        let of_node = cluster.notes.iter().filter(|(whose, _)| *whose == node).map(|(_, note)| note);
         let about: Vec<_> = of_node.filter(|note| note.contains(&format!("broker {other} is configured"))).collect();
-        assert_eq!(about.len(), 1, "{:?}", house.notes);
+        assert_eq!(about.len(), 1, "{:?}", cluster.notes);
         assert!(about[0].contains("brokers 1, 2, 3") && about[0].contains("brokers 1, 2, 4"), "{about:?}");
-        assert!(waiting_for(&house, node).contains("the same list"), "{}", waiting_for(&house, node));
+        assert!(waiting_for(&cluster, node).contains("the same list"), "{}", waiting_for(&cluster, node));
     }
     // Told right, the second joins in.
-    house.lists.remove(&TWO);
-    house.restart(TWO);
-    house.pass(Duration::from_secs(1));
-    house.ready();
+    cluster.lists.remove(&TWO);
+    cluster.restart(TWO);
+    cluster.pass(Duration::from_secs(1));
+    cluster.ready();
 }
 
 #[test]
@@ -238,18 +238,18 @@ fn a_disk_is_not_started_for_another_list() {
     let lists = [vec![], vec![ONE], vec![ONE, TWO], vec![ONE, TWO, THREE]];
     for (at, formed) in lists.iter().enumerate() {
         for (other, list) in lists.iter().enumerate() {
-            let mut house = TestCluster::empty(3);
+            let mut cluster = TestCluster::empty(3);
             for node in formed.iter().copied().chain([ONE]) {
-                house.lists.insert(node, formed.clone());
-                house.start(node, MemoryDisk::default(), 1);
+                cluster.lists.insert(node, formed.clone());
+                cluster.start(node, MemoryDisk::default(), 1);
             }
-            house.settle();
-            house.ready();
-            house.lists.insert(ONE, list.clone());
-            house.restart(ONE);
+            cluster.settle();
+            cluster.ready();
+            cluster.lists.insert(ONE, list.clone());
+            cluster.restart(ONE);
             // A list of itself is a single node.
             let same = at == other || (at < 2 && other < 2);
-            match halted(&house, ONE) {
+            match halted(&cluster, ONE) {
                 None => assert!(same, "{formed:?} then {list:?}"),
                 Some(Halt::Foreign(why)) => assert!(!same && why.contains("formed with"), "{why}"),
                 Some(other) => panic!("{other:?}"),
@@ -260,41 +260,41 @@ fn a_disk_is_not_started_for_another_list() {
 
 #[test]
 fn a_broker_that_is_not_listed_observes() {
-    let mut house = TestCluster::empty(3);
-    start(&mut house, NodeId(4));
-    house.pass(Duration::from_secs(1));
-    assert_eq!(waiting_for(&house, NodeId(4)), "brokers 1, 2, 3 to form the cluster");
+    let mut cluster = TestCluster::empty(3);
+    start(&mut cluster, NodeId(4));
+    cluster.pass(Duration::from_secs(1));
+    assert_eq!(waiting_for(&cluster, NodeId(4)), "brokers 1, 2, 3 to form the cluster");
     for node in NODES {
-        start(&mut house, node);
+        start(&mut cluster, node);
     }
-    house.pass(Duration::from_secs(2));
-    assert_eq!(membership(&house, NodeId(4)), Membership::Observer);
-    assert_eq!(house.cluster(NodeId(4)), house.cluster(ONE));
-    assert_eq!(NODES.map(|node| membership(&house, node)), [Membership::Member; 3]);
+    cluster.pass(Duration::from_secs(2));
+    assert_eq!(membership(&cluster, NodeId(4)), Membership::Observer);
+    assert_eq!(cluster.cluster_id(NodeId(4)), cluster.cluster_id(ONE));
+    assert_eq!(NODES.map(|node| membership(&cluster, node)), [Membership::Member; 3]);
 }
 
 #[test]
 fn data_without_a_charter_is_refused() {
-    let mut house = TestCluster::new(1);
-    house.ready();
-    let (mut disk, boots) = stop(&mut house, ONE);
+    let mut cluster = TestCluster::new(1);
+    cluster.ready();
+    let (mut disk, boots) = stop(&mut cluster, ONE);
     for file in formation_files(&disk) {
         disk.files.remove(&file);
     }
-    house.start(ONE, disk, boots + 1);
-    house.settle();
-    assert!(matches!(halted(&house, ONE), Some(Halt::Corrupt(why)) if why.contains("no bootstrap record")));
+    cluster.start(ONE, disk, boots + 1);
+    cluster.settle();
+    assert!(matches!(halted(&cluster, ONE), Some(Halt::Corrupt(why)) if why.contains("no bootstrap record")));
 }
 
 #[test]
 fn a_charter_copied_to_another_directory_is_refused() {
-    let mut house = TestCluster::new(1);
-    house.ready();
-    let (disk, boots) = stop(&mut house, ONE);
-    house.directories.insert(ONE, DirectoryId([55; 16]));
-    house.start(ONE, disk, boots + 1);
-    house.settle();
-    assert!(matches!(halted(&house, ONE), Some(Halt::Foreign(why)) if why.contains("copied")));
+    let mut cluster = TestCluster::new(1);
+    cluster.ready();
+    let (disk, boots) = stop(&mut cluster, ONE);
+    cluster.directories.insert(ONE, DirectoryId([55; 16]));
+    cluster.start(ONE, disk, boots + 1);
+    cluster.settle();
+    assert!(matches!(halted(&cluster, ONE), Some(Halt::Foreign(why)) if why.contains("copied")));
 }
 
 pub(crate) fn charter() -> BootstrapRecord {

@@ -15,154 +15,154 @@ use crate::support::requests::batch;
 use crate::support::test_cluster::TestCluster;
 
 /// Leader and first replica of each partition, as clients are told.
-fn partitions(house: &mut TestCluster, node: NodeId) -> Vec<(i32, i32)> {
-    let conn = house.open(node, 999);
+fn partitions(cluster: &mut TestCluster, node: NodeId) -> Vec<(i32, i32)> {
+    let conn = cluster.open(node, 999);
     let topic = MetadataRequestTopic { name: Some("t".into()), ..MetadataRequestTopic::default() };
     let request = MetadataRequest { topics: Some(vec![topic]), ..MetadataRequest::default() };
-    let ResponseBody::Metadata(response) = house.ask(node, conn, 9, request) else { panic!("another answer") };
-    house.inputs.push_back((node, Input::Closed { conn: ConnId(999) }));
+    let ResponseBody::Metadata(response) = cluster.ask(node, conn, 9, request) else { panic!("another answer") };
+    cluster.inputs.push_back((node, Input::Closed { conn: ConnId(999) }));
     let partitions = response.topics[0].partitions.iter();
     partitions.map(|partition| (partition.leader_id, partition.replica_nodes[0])).collect()
 }
 
-fn strayed(house: &mut TestCluster, node: NodeId) -> usize {
-    partitions(house, node).into_iter().filter(|(leader, first)| leader != first).count()
+fn strayed(cluster: &mut TestCluster, node: NodeId) -> usize {
+    partitions(cluster, node).into_iter().filter(|(leader, first)| leader != first).count()
 }
 
-fn asked(house: &TestCluster) -> u32 {
+fn asked(cluster: &TestCluster) -> u32 {
     let of = |((_, mark), count): (&(NodeId, &'static str), &u32)| {
         if *mark == coverage::PREFERRED_ASKED { *count } else { 0 }
     };
-    house.marks.iter().map(of).sum()
+    cluster.marks.iter().map(of).sum()
 }
 
 /// A broker ends as its operator wants, and begins again.
-fn restart(house: &mut TestCluster, node: NodeId) {
-    house.inputs.push_back((node, Input::Stop));
-    house.settle();
-    house.pass(Duration::from_millis(200));
-    assert!(house.homes[&node].stopped, "it hands over and ends");
-    house.restart(node);
-    house.ready();
+fn restart(cluster: &mut TestCluster, node: NodeId) {
+    cluster.inputs.push_back((node, Input::Stop));
+    cluster.settle();
+    cluster.pass(Duration::from_millis(200));
+    assert!(cluster.nodes[&node].stopped, "it hands over and ends");
+    cluster.restart(node);
+    cluster.ready();
 }
 
 fn three() -> TestCluster {
-    let mut house = TestCluster::new(3);
-    house.ready();
-    let conn = house.open(NodeId(1), 1);
-    assert_eq!(house.create(NodeId(1), conn, ("t", 6, 3), &[]), 0);
-    house.ready();
-    house
+    let mut cluster = TestCluster::new(3);
+    cluster.ready();
+    let conn = cluster.open(NodeId(1), 1);
+    assert_eq!(cluster.create(NodeId(1), conn, ("t", 6, 3), &[]), 0);
+    cluster.ready();
+    cluster
 }
 
 #[test]
 fn after_a_rolling_restart_every_broker_leads_its_share_again() {
-    let mut house = three();
+    let mut cluster = three();
     for node in 1..=3 {
-        restart(&mut house, NodeId(node));
+        restart(&mut cluster, NodeId(node));
     }
-    assert!(strayed(&mut house, NodeId(1)) >= 2, "the last one leads nothing");
-    let mut before = asked(&house);
+    assert!(strayed(&mut cluster, NodeId(1)) >= 2, "the last one leads nothing");
+    let mut before = asked(&cluster);
     for _ in 0..400 {
-        house.pass(Duration::from_millis(20));
-        let now = asked(&house);
-        assert!(now <= before + house.homes.len() as u32, "each broker asks for one group at a time");
+        cluster.pass(Duration::from_millis(20));
+        let now = asked(&cluster);
+        assert!(now <= before + cluster.nodes.len() as u32, "each broker asks for one group at a time");
         before = now;
     }
-    assert_eq!(strayed(&mut house, NodeId(1)), 0);
-    let leaders: BTreeSet<i32> = partitions(&mut house, NodeId(2)).into_iter().map(|(leader, _)| leader).collect();
+    assert_eq!(strayed(&mut cluster, NodeId(1)), 0);
+    let leaders: BTreeSet<i32> = partitions(&mut cluster, NodeId(2)).into_iter().map(|(leader, _)| leader).collect();
     assert_eq!(leaders, BTreeSet::from([1, 2, 3]));
     // Nothing moves any more, and what is written is there.
-    let asked_before = asked(&house);
-    let leader = NodeId(partitions(&mut house, NodeId(1))[0].0 as u32);
-    let conn = house.open(leader, 5);
-    assert_eq!(house.produce(leader, conn, "t", batch(None, &["x"], 1)).error_code, 0);
-    house.pass(Duration::from_secs(10));
-    assert_eq!(asked(&house), asked_before);
+    let asked_before = asked(&cluster);
+    let leader = NodeId(partitions(&mut cluster, NodeId(1))[0].0 as u32);
+    let conn = cluster.open(leader, 5);
+    assert_eq!(cluster.produce(leader, conn, "t", batch(None, &["x"], 1)).error_code, 0);
+    cluster.pass(Duration::from_secs(10));
+    assert_eq!(asked(&cluster), asked_before);
 }
 
 #[test]
 fn who_has_just_come_back_leads_nothing_yet() {
-    let mut house = three();
-    house.pass(Duration::from_secs(8));
-    assert_eq!(strayed(&mut house, NodeId(1)), 0);
-    let before = asked(&house);
-    restart(&mut house, NodeId(2));
-    assert_eq!(strayed(&mut house, NodeId(1)), 2, "others took over");
+    let mut cluster = three();
+    cluster.pass(Duration::from_secs(8));
+    assert_eq!(strayed(&mut cluster, NodeId(1)), 0);
+    let before = asked(&cluster);
+    restart(&mut cluster, NodeId(2));
+    assert_eq!(strayed(&mut cluster, NodeId(1)), 2, "others took over");
     // Ten longest election times are 3.2 seconds here.
-    house.pass(Duration::from_secs(2));
-    assert_eq!((strayed(&mut house, NodeId(1)), asked(&house)), (2, before));
+    cluster.pass(Duration::from_secs(2));
+    assert_eq!((strayed(&mut cluster, NodeId(1)), asked(&cluster)), (2, before));
     // It is away again, and is not asked while it is.
-    let home = house.homes.remove(&NodeId(2)).expect("it lives");
-    house.pass(Duration::from_secs(8));
-    assert_eq!(asked(&house), before);
-    house.start(NodeId(2), home.disk, home.boots + 1);
-    house.settle();
-    house.pass(Duration::from_secs(2));
-    assert_eq!(asked(&house), before);
-    house.pass(Duration::from_secs(3));
-    assert_eq!((strayed(&mut house, NodeId(1)), asked(&house)), (0, before + 2));
+    let node = cluster.nodes.remove(&NodeId(2)).expect("it lives");
+    cluster.pass(Duration::from_secs(8));
+    assert_eq!(asked(&cluster), before);
+    cluster.start(NodeId(2), node.disk, node.boots + 1);
+    cluster.settle();
+    cluster.pass(Duration::from_secs(2));
+    assert_eq!(asked(&cluster), before);
+    cluster.pass(Duration::from_secs(3));
+    assert_eq!((strayed(&mut cluster, NodeId(1)), asked(&cluster)), (0, before + 2));
 }
 
 /// The first replica of the one partition has just come back, and no offer to lead will reach it. Gives who leads in its stead.
 fn deaf_to_offers() -> (TestCluster, NodeId) {
     // Ten longest election times are a second.
-    let mut house = strict(3, |house| {
-        let settings = &mut house.settings;
+    let mut cluster = strict(3, |cluster| {
+        let settings = &mut cluster.settings;
         (settings.heartbeat_ticks, settings.election_ticks_min, settings.election_ticks_max) = (1, 3, 5);
     });
-    let group = topic(&mut house, "t", 3);
-    house.ready();
-    let first = serves(&house, group);
-    restart(&mut house, first);
-    house.spoils = |envelope| envelope.messages.retain(|message| message.raft.kind != MessageKind::TimeoutNow);
-    let leader = serves(&house, group);
+    let group = topic(&mut cluster, "t", 3);
+    cluster.ready();
+    let first = serves(&cluster, group);
+    restart(&mut cluster, first);
+    cluster.spoils = |envelope| envelope.messages.retain(|message| message.raft.kind != MessageKind::TimeoutNow);
+    let leader = serves(&cluster, group);
     assert_ne!(leader, first);
-    (house, leader)
+    (cluster, leader)
 }
 
 /// Lets time pass until a first replica is asked to lead, and gives how many milliseconds that took.
-fn until_asked(house: &mut TestCluster) -> u64 {
-    let (before, since) = (asked(house), house.now.mono);
-    while asked(house) == before && house.now.mono.since(since) < Duration::from_secs(4) {
-        house.pass(house.settings.tick);
+fn until_asked(cluster: &mut TestCluster) -> u64 {
+    let (before, since) = (asked(cluster), cluster.now.mono);
+    while asked(cluster) == before && cluster.now.mono.since(since) < Duration::from_secs(4) {
+        cluster.pass(cluster.settings.tick);
     }
-    house.now.mono.since(since).as_millis()
+    cluster.now.mono.since(since).as_millis()
 }
 
 /// A partition takes no records while it is offered.
 #[test]
 fn who_did_not_take_over_waits_as_long_again() {
-    let (mut house, _) = deaf_to_offers();
-    until_asked(&mut house);
-    let waited = until_asked(&mut house);
+    let (mut cluster, _) = deaf_to_offers();
+    until_asked(&mut cluster);
+    let waited = until_asked(&mut cluster);
     assert!((1_000..1_300).contains(&waited), "{waited} ms");
 }
 
 #[test]
 fn who_was_silent_meanwhile_waits_from_when_it_is_heard_again() {
-    let (mut house, leader) = deaf_to_offers();
-    let first = NodeId(partitions(&mut house, leader)[0].1 as u32);
-    house.pass(Duration::from_millis(600));
-    house.cut_off.insert(first);
-    house.pass(Duration::from_millis(400));
-    house.cut_off.clear();
-    let waited = until_asked(&mut house);
+    let (mut cluster, leader) = deaf_to_offers();
+    let first = NodeId(partitions(&mut cluster, leader)[0].1 as u32);
+    cluster.pass(Duration::from_millis(600));
+    cluster.cut_off.insert(first);
+    cluster.pass(Duration::from_millis(400));
+    cluster.cut_off.clear();
+    let waited = until_asked(&mut cluster);
     assert!((1_000..1_300).contains(&waited), "{waited} ms");
 }
 
 #[test]
 fn a_broker_offers_one_partition_at_a_time_and_each_in_the_end() {
-    let mut house = strict(2, |_| {});
-    let conn = house.open(NodeId(1), 1);
-    assert_eq!(house.create(NodeId(1), conn, ("t", 4, 2), &[]), 0);
-    house.ready();
-    restart(&mut house, NodeId(2));
-    house.spoils = |envelope| envelope.messages.retain(|message| message.raft.kind != MessageKind::TimeoutNow);
-    until_asked(&mut house);
-    let waited = until_asked(&mut house);
+    let mut cluster = strict(2, |_| {});
+    let conn = cluster.open(NodeId(1), 1);
+    assert_eq!(cluster.create(NodeId(1), conn, ("t", 4, 2), &[]), 0);
+    cluster.ready();
+    restart(&mut cluster, NodeId(2));
+    cluster.spoils = |envelope| envelope.messages.retain(|message| message.raft.kind != MessageKind::TimeoutNow);
+    until_asked(&mut cluster);
+    let waited = until_asked(&mut cluster);
     assert!((100..500).contains(&waited), "the first offer stood for {waited} ms");
-    house.spoils = |_| {};
-    house.pass(Duration::from_secs(4));
-    assert_eq!(strayed(&mut house, NodeId(1)), 0);
+    cluster.spoils = |_| {};
+    cluster.pass(Duration::from_secs(4));
+    assert_eq!(strayed(&mut cluster, NodeId(1)), 0);
 }

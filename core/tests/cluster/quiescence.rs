@@ -12,55 +12,55 @@ use crate::support::test_cluster::TestCluster;
 
 /// Three brokers with twelve idle partitions of three replicas.
 fn idle() -> TestCluster {
-    let mut house = TestCluster::new(3);
-    house.ready();
-    let conn = house.open(NodeId(1), 1);
+    let mut cluster = TestCluster::new(3);
+    cluster.ready();
+    let conn = cluster.open(NodeId(1), 1);
     let topic =
         CreatableTopic { name: "idle".into(), num_partitions: 12, replication_factor: 3, ..CreatableTopic::default() };
-    house.ask(
+    cluster.ask(
         NodeId(1),
         conn,
         7,
         CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, ..CreateTopicsRequest::default() },
     );
-    house.pass(Duration::from_secs(5));
-    house
+    cluster.pass(Duration::from_secs(5));
+    cluster
 }
 
 /// The leader of each group, as the brokers that run say it of themselves.
-fn leaders(house: &TestCluster) -> BTreeMap<RaftGroupId, NodeId> {
-    let led = |(node, home): (&NodeId, &test_cluster::TestNode)| {
-        let serving = home.broker.status().groups.into_iter().filter(|group| group.serving);
+fn leaders(cluster: &TestCluster) -> BTreeMap<RaftGroupId, NodeId> {
+    let led = |(node, test_node): (&NodeId, &test_cluster::TestNode)| {
+        let serving = test_node.broker.status().groups.into_iter().filter(|group| group.serving);
         serving.map(|group| (group.group, *node)).collect::<Vec<_>>()
     };
-    house.homes.iter().flat_map(led).collect()
+    cluster.nodes.iter().flat_map(led).collect()
 }
 
 #[test]
 fn idle_groups_share_a_heartbeat() {
-    let mut house = idle();
-    house.watch = Some(|_, _, seen| match seen {
+    let mut cluster = idle();
+    cluster.watch = Some(|_, _, seen| match seen {
         test_cluster::Seen::Effect(Effect::Send { envelope, .. }) if !envelope.messages.is_empty() => {
             Some(format!("{:?}", envelope.messages))
         }
         _ => None,
     });
-    house.pass(Duration::from_secs(2));
-    assert_eq!(house.log, Vec::<String>::new(), "no group says anything of its own");
+    cluster.pass(Duration::from_secs(2));
+    assert_eq!(cluster.log, Vec::<String>::new(), "no group says anything of its own");
 }
 
 /// No closed connection tells of it: the common heartbeat is missing.
 #[test]
 fn the_leader_of_an_idle_group_is_missed() {
-    let mut house = idle();
-    let before = leaders(&house);
+    let mut cluster = idle();
+    let before = leaders(&cluster);
     assert_eq!(before.len(), 13);
     let gone = before[&RaftGroupId::CONTROLLER];
-    house.stop(gone);
-    let settings = &house.settings;
+    cluster.stop(gone);
+    let settings = &cluster.settings;
     let longest = Duration(settings.tick.0 * u64::from(settings.election_ticks_max));
-    house.pass(Duration(2 * longest.0));
-    let after = leaders(&house);
+    cluster.pass(Duration(2 * longest.0));
+    let after = leaders(&cluster);
     assert_eq!(after.len(), before.len(), "each has a leader within two election timeouts");
     assert!(after.values().all(|node| *node != gone));
 }
@@ -68,36 +68,36 @@ fn the_leader_of_an_idle_group_is_missed() {
 /// A broker that speaks may have forgotten what it led: only what it lists is led.
 #[test]
 fn a_leader_that_speaks_but_lists_nothing_is_missed() {
-    let mut house = idle();
-    let terms = |house: &TestCluster| -> BTreeMap<RaftGroupId, Term> {
-        let groups = house.homes.values().flat_map(|home| home.broker.status().groups);
+    let mut cluster = idle();
+    let terms = |cluster: &TestCluster| -> BTreeMap<RaftGroupId, Term> {
+        let groups = cluster.nodes.values().flat_map(|node| node.broker.status().groups);
         groups.filter(|group| group.serving).map(|group| (group.group, group.term)).collect()
     };
-    let before = terms(&house);
-    house.spoils = |envelope| envelope.quiescent = None;
-    let longest = Duration(house.settings.tick.0 * u64::from(house.settings.election_ticks_max));
-    house.pass(Duration(4 * longest.0));
-    house.spoils = |_| {};
-    house.pass(Duration(4 * longest.0));
-    let after = terms(&house);
+    let before = terms(&cluster);
+    cluster.spoils = |envelope| envelope.quiescent = None;
+    let longest = Duration(cluster.settings.tick.0 * u64::from(cluster.settings.election_ticks_max));
+    cluster.pass(Duration(4 * longest.0));
+    cluster.spoils = |_| {};
+    cluster.pass(Duration(4 * longest.0));
+    let after = terms(&cluster);
     let later = |(group, term): (&RaftGroupId, &Term)| after.get(group).is_some_and(|now| now > term);
     assert!(before.len() == 13 && before.iter().all(later), "{before:?} {after:?}");
 }
 
 #[test]
 fn brokers_without_a_common_quiescent_group_exchange_only_their_status() {
-    let mut house = TestCluster::new(3);
-    house.ready();
-    house.pass(Duration::from_secs(5));
-    let leader = leaders(&house)[&RaftGroupId::CONTROLLER];
-    house.watch = Some(|_, node, seen| match seen {
+    let mut cluster = TestCluster::new(3);
+    cluster.ready();
+    cluster.pass(Duration::from_secs(5));
+    let leader = leaders(&cluster)[&RaftGroupId::CONTROLLER];
+    cluster.watch = Some(|_, node, seen| match seen {
         test_cluster::Seen::Effect(Effect::Send { to, envelope }) if envelope.status.is_none() => {
             Some(format!("{node} {to}"))
         }
         _ => None,
     });
-    house.pass(Duration::from_secs(2));
-    let said: BTreeSet<String> = std::mem::take(&mut house.log).into_iter().collect();
+    cluster.pass(Duration::from_secs(2));
+    let said: BTreeSet<String> = std::mem::take(&mut cluster.log).into_iter().collect();
     let others = (1..=3).map(NodeId).filter(|node| *node != leader);
     let expected = others.flat_map(|node| [format!("{leader} {node}"), format!("{node} {leader}")]).collect();
     assert_eq!(said, expected, "only the leader of the one group, {leader}, is told anything, and tells anything");

@@ -30,7 +30,7 @@ fn world(connector: &Json, more: &Json, topics: &[(&str, &str, &str)]) -> World 
     let mut world = World::of(&config);
     world.states = Some(Vec::new());
     for (topic, name, value) in topics {
-        assert_eq!(world.house.create(NODE, CONN, (topic, 1, 1), &[(name, value)]), 0);
+        assert_eq!(world.cluster.create(NODE, CONN, (topic, 1, 1), &[(name, value)]), 0);
     }
     world
 }
@@ -45,14 +45,14 @@ fn source() -> Json {
 
 /// Writes compressed records to the topic `t`. Each has a key, a value and a number of headers.
 fn fill(world: &mut World, records: &[(Option<&str>, &str, usize)]) {
-    world.house.pass(Duration::from_secs(1));
+    world.cluster.pass(Duration::from_secs(1));
     let mut builder = Builder::new();
     for (key, value, headers) in records {
         let headers = vec![(String::new(), None); *headers];
         builder.push(Timestamp(1), key.map(str::as_bytes), Some(value.as_bytes()), &headers);
     }
     assert_eq!(
-        world.house.produce(NODE, CONN, "t", builder.build_with(Compressor::new(Compression::Zstd))).error_code,
+        world.cluster.produce(NODE, CONN, "t", builder.build_with(Compressor::new(Compression::Zstd))).error_code,
         0
     );
 }
@@ -72,7 +72,7 @@ fn run_source(world: &mut World, values: Vec<Value>) {
 }
 
 fn read(world: &mut World, topic: &str) -> Vec<Record> {
-    let batches = world.house.fetch(NODE, CONN, topic, 0, 0).records.map(|it| it.to_bytes()).unwrap_or_default();
+    let batches = world.cluster.fetch(NODE, CONN, topic, 0, 0).records.map(|it| it.to_bytes()).unwrap_or_default();
     views(batches, Check::Crc).flat_map(|view| view.expect("a batch").records().expect("records")).collect()
 }
 
@@ -244,7 +244,7 @@ fn source_routes_by_the_current_time_and_reports_the_topic_that_it_used() {
         FromTask::Activity { topics, .. } => Some(topics.iter().map(ToString::to_string)),
         _ => None,
     });
-    let year = &tidelog_spi::header::iso(world.house.now.wall.0)[..4];
+    let year = &tidelog_spi::header::iso(world.cluster.now.wall.0)[..4];
     assert_eq!(used.flatten().collect::<BTreeSet<_>>(), [format!("out-{year}")].into());
 }
 

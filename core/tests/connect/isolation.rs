@@ -12,16 +12,16 @@ use crate::client::hosted::HostedClient;
 /// delivered, and the offset that it committed.
 fn run_sink(settings: &Value) -> (Vec<i64>, i64) {
     let mut world = World::of(settings);
-    let mut producer = HostedClient::producer(&mut world.house, 1, "id", None);
+    let mut producer = HostedClient::producer(&mut world.cluster, 1, "id", None);
     for end in [Operation::CommitTransaction, Operation::AbortTransaction] {
-        producer.write(&mut world.house, &["x"]);
-        producer.ok(&mut world.house, end);
+        producer.write(&mut world.cluster, &["x"]);
+        producer.ok(&mut world.cluster, end);
     }
-    producer.write(&mut world.house, &["x"]);
+    producer.write(&mut world.cluster, &["x"]);
     world.start(0);
     world.step(0, TaskInput::Worker(ToTask::Stop { leaves: true }));
     world.pass(Duration::from_secs(1));
-    let committed = producer.ok(&mut world.house, Operation::GroupPositions { group: "connect-s".to_owned() });
+    let committed = producer.ok(&mut world.cluster, Operation::GroupPositions { group: "connect-s".to_owned() });
     let Outcome::Positions { positions } = committed else { panic!("{committed:?}") };
     (world.tasks[0].put.iter().map(|(_, offset)| *offset).collect(), positions[0].2.0)
 }

@@ -68,7 +68,7 @@ fn flushed_to(world: &mut World, offsets: [i64; 2]) {
 fn committed(world: &mut World) -> Vec<i64> {
     let topic = OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0, 1] };
     let request = OffsetFetchRequest { group_id: "connect-s".into(), topics: Some(vec![topic]), ..Default::default() };
-    let ResponseBody::OffsetFetch(response) = world.house.ask(NODE, ConnId(1), 5, request) else { unreachable!() };
+    let ResponseBody::OffsetFetch(response) = world.cluster.ask(NODE, ConnId(1), 5, request) else { unreachable!() };
     response.topics[0].partitions.iter().map(|partition| partition.committed_offset).collect()
 }
 
@@ -158,10 +158,10 @@ fn rebalance_proceeds_without_a_reply_and_late_offsets_do_not_count() {
 fn recreated_topic_is_revoked_before_its_new_records_arrive() {
     let mut world = buffering(json!({ "topics": "t" }));
     let delete = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 5_000, ..Default::default() };
-    world.house.send(NODE, ConnId(1), 5, &delete.into());
+    world.cluster.send(NODE, ConnId(1), 5, &delete.into());
     let create = CreatableTopic { name: "t".into(), num_partitions: 2, replication_factor: 1, ..Default::default() };
     let create = CreateTopicsRequest { topics: vec![create], timeout_ms: 5_000, ..Default::default() };
-    world.house.send(NODE, ConnId(1), 7, &create.into());
+    world.cluster.send(NODE, ConnId(1), 7, &create.into());
     world.pass(Duration::from_secs(1));
     world.write();
     world.pass(Duration::from_secs(30));
@@ -201,7 +201,7 @@ fn flush_is_requested_when_the_sink_buffers_too_much() {
     });
     let mut world = buffering(settings);
     assert!(!world.tasks[0].requests.contains(&ToConnector::Flush));
-    world.house.send(NODE, ConnId(1), 11, &produce("t", batch(None, &["x"; 260], 1_700_000_000_000)));
+    world.cluster.send(NODE, ConnId(1), 11, &produce("t", batch(None, &["x"; 260], 1_700_000_000_000)));
     world.pass(Duration::from_secs(2));
     assert!(world.tasks[0].requests.contains(&ToConnector::Flush));
     assert_eq!(committed(&mut world)[1], END);

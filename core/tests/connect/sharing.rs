@@ -41,15 +41,15 @@ fn what_was_done_of_a_topic_does_not_count_for_the_next_of_its_name() {
     (0..3).for_each(|_| world.write());
     assert_eq!(world.tasks[0].put.len(), 6 * RECORDS, "and most of it is to be made durable later");
     let delete = DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 5_000, ..Default::default() };
-    world.house.send(NODE, ConnId(1), 5, &delete.into());
+    world.cluster.send(NODE, ConnId(1), 5, &delete.into());
     let create = CreatableTopic { name: "t".into(), num_partitions: 2, replication_factor: 1, ..Default::default() };
     let create = CreateTopicsRequest { topics: vec![create], timeout_ms: 5_000, ..Default::default() };
-    world.house.send(NODE, ConnId(1), 7, &create.into());
+    world.cluster.send(NODE, ConnId(1), 7, &create.into());
     // Longer than it takes until all is durable and the group is told.
     world.pass(Duration::from_secs(70));
     let of = OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0, 1] };
     let question = OffsetFetchRequest { group_id: "connect-s".into(), topics: Some(vec![of]), ..Default::default() };
-    let ResponseBody::OffsetFetch(told) = world.house.ask(NODE, ConnId(1), 5, question) else { unreachable!() };
+    let ResponseBody::OffsetFetch(told) = world.cluster.ask(NODE, ConnId(1), 5, question) else { unreachable!() };
     let stands: Vec<i64> = told.topics[0].partitions.iter().map(|one| one.committed_offset).collect();
     assert_eq!(stands, [-1, -1]);
 }
@@ -59,11 +59,11 @@ fn a_pattern_is_held_against_topics_that_come_later_too() {
     let mut world = World::of(&json!({ "topics.regex": "t[0-9]?" }));
     world.start(0);
     (0..2).for_each(|_| world.write());
-    let conn = world.house.open(NODE, 0);
+    let conn = world.cluster.open(NODE, 0);
     for topic in ["t2", "other"] {
-        assert_eq!(world.house.create(NODE, conn, (topic, 1, 1), &[]), 0);
+        assert_eq!(world.cluster.create(NODE, conn, (topic, 1, 1), &[]), 0);
         world.pass(Duration::from_secs(1));
-        world.house.send(NODE, ConnId(1), 11, &produce(topic, batch(None, &["x"; RECORDS], 1_700_000_000_000)));
+        world.cluster.send(NODE, ConnId(1), 11, &produce(topic, batch(None, &["x"; RECORDS], 1_700_000_000_000)));
     }
     world.pass(Duration::from_secs(30));
     assert_eq!(world.tasks[0].put.len(), 5 * RECORDS, "each once");
@@ -74,13 +74,13 @@ fn who_comes_back_to_read_another_topic_does() {
     let mut world = World::new();
     world.start(0);
     world.write();
-    let conn = world.house.open(NODE, 0);
-    assert_eq!(world.house.create(NODE, conn, ("t2", 1, 1), &[]), 0);
+    let conn = world.cluster.open(NODE, 0);
+    assert_eq!(world.cluster.create(NODE, conn, ("t2", 1, 1), &[]), 0);
     // Its process ends, and its file is changed: its group still waits for it.
     world.tasks = tasks(&json!({ "topics": "t2" }));
     world.start(0);
     world.write();
-    world.house.send(NODE, ConnId(1), 11, &produce("t2", batch(None, &["x"; RECORDS], 1_700_000_000_000)));
+    world.cluster.send(NODE, ConnId(1), 11, &produce("t2", batch(None, &["x"; RECORDS], 1_700_000_000_000)));
     world.pass(Duration::from_secs(20));
     assert_eq!(world.tasks[0].put.len(), RECORDS, "and nothing of the old one");
 }
@@ -98,8 +98,8 @@ fn a_sink_begins_at_the_end_if_somebody_wants_that() {
 #[test]
 fn who_comes_back_without_a_topic_reads_it_no_more() {
     let mut world = World::new();
-    let conn = world.house.open(NODE, 0);
-    assert_eq!(world.house.create(NODE, conn, ("t2", 1, 1), &[]), 0);
+    let conn = world.cluster.open(NODE, 0);
+    assert_eq!(world.cluster.create(NODE, conn, ("t2", 1, 1), &[]), 0);
     world.tasks = tasks(&json!({ "topics": "t,t2" }));
     world.start(0);
     world.write();
@@ -114,11 +114,11 @@ fn who_comes_back_without_a_topic_reads_it_no_more() {
 fn nothing_is_missed_when_another_topic_matches() {
     let mut world = World::of(&json!({ "topics.regex": "t[0-9]?", "consumer.override.auto.offset.reset": "latest" }));
     world.start(0);
-    let conn = world.house.open(NODE, 0);
+    let conn = world.cluster.open(NODE, 0);
     // It waits for records from now on, and looks for topics meanwhile.
     world.pass(Duration::from_secs(5));
     world.write_to(0);
-    assert_eq!(world.house.create(NODE, conn, ("t2", 1, 1), &[]), 0);
+    assert_eq!(world.cluster.create(NODE, conn, ("t2", 1, 1), &[]), 0);
     world.pass(Duration::from_secs(5));
     // Of this partition the group knows nothing yet.
     world.write_to(1);

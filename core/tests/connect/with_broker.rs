@@ -41,7 +41,7 @@ pub(super) struct Running {
 
 /// Sinks, and the broker that they read from.
 pub(super) struct World {
-    pub(super) house: TestCluster,
+    pub(super) cluster: TestCluster,
     pub(super) tasks: Vec<Running>,
     conns: u64,
     /// What clients call their requests.
@@ -95,19 +95,19 @@ impl World {
 
     /// The same, with these settings.
     pub(super) fn of(more: &Json) -> Self {
-        let mut house = TestCluster::new(1);
-        house.ready();
-        let conn = house.open(NODE, 1);
-        assert_eq!(house.create(NODE, conn, ("t", 2, 1), &[]), 0);
+        let mut cluster = TestCluster::new(1);
+        cluster.ready();
+        let conn = cluster.open(NODE, 1);
+        assert_eq!(cluster.create(NODE, conn, ("t", 2, 1), &[]), 0);
         let tasks = tasks(more);
-        Self { house, tasks, conns: 1, asked: BTreeMap::new(), away: false, states: None }
+        Self { cluster, tasks, conns: 1, asked: BTreeMap::new(), away: false, states: None }
     }
 
     pub(super) fn step(&mut self, nth: usize, input: TaskInput) {
         let mut inputs = vec![input];
         while let Some(input) = inputs.pop() {
             let mut effects = Vec::new();
-            self.tasks[nth].task.step(self.house.now, input, &mut effects);
+            self.tasks[nth].task.step(self.cluster.now, input, &mut effects);
             let more: Vec<TaskInput> = effects.into_iter().filter_map(|effect| self.carry_out(nth, effect)).collect();
             inputs.extend(more.into_iter().rev());
         }
@@ -157,7 +157,7 @@ impl World {
             TaskEffect::Net(client::Effect::Connect { conn, .. }) => {
                 self.conns += 1;
                 running.streams.insert(ConnId(self.conns), (conn, FrameReader::new()));
-                self.house.open(NODE, self.conns);
+                self.cluster.open(NODE, self.conns);
                 return Some(TaskInput::Net(client::Input::Connected { conn }));
             }
             TaskEffect::Net(client::Effect::Transmit { conn, bytes }) => {
@@ -167,7 +167,7 @@ impl World {
                 while let Some(frame) = reader.next_frame().expect("a frame") {
                     let request = decode_request(frame).expect("a request");
                     let (header, body) = (request.header, request.body);
-                    let RequestId(id) = self.house.send(NODE, *name, header.api_version, &body);
+                    let RequestId(id) = self.cluster.send(NODE, *name, header.api_version, &body);
                     self.asked.insert((*name, id as i32), header.correlation_id);
                 }
             }
@@ -179,10 +179,10 @@ impl World {
     }
 
     pub(super) fn pass(&mut self, span: Duration) {
-        let end = self.house.now.mono + span;
-        while self.house.now.mono < end {
-            self.house.pass(Duration::from_millis(10));
-            let answers = std::mem::take(&mut self.house.answers);
+        let end = self.cluster.now.mono + span;
+        while self.cluster.now.mono < end {
+            self.cluster.pass(Duration::from_millis(10));
+            let answers = std::mem::take(&mut self.cluster.answers);
             for (_, name, mut response) in answers.into_iter().filter(|(_, name, _)| *name != ConnId(1)) {
                 response.correlation_id = self.asked.remove(&(name, response.correlation_id)).expect("it was asked");
                 let bytes = joined(response.encode()).freeze();
@@ -193,7 +193,7 @@ impl World {
                 self.step(nth, TaskInput::Net(client::Input::Received { conn, bytes }));
             }
             for nth in 0..self.tasks.len() {
-                if self.tasks[nth].wake_at.take_if(|at| *at <= self.house.now.mono).is_some() {
+                if self.tasks[nth].wake_at.take_if(|at| *at <= self.cluster.now.mono).is_some() {
                     self.step(nth, TaskInput::Wake);
                 }
             }
@@ -232,6 +232,6 @@ impl World {
         let mut request = produce("t", batch(None, &["x"; RECORDS], 1_700_000_000_000));
         let RequestBody::Produce(body) = &mut request else { unreachable!() };
         body.topic_data[0].partition_data[0].index = index;
-        self.house.send(NODE, ConnId(1), 11, &request);
+        self.cluster.send(NODE, ConnId(1), 11, &request);
     }
 }

@@ -11,21 +11,22 @@ use super::support::*;
 
 /// Groups that are called after their states, and `simple`, which only has positions. Of `forming` nothing is written yet.
 fn one_of_each() -> GroupFixture {
-    let mut desk = GroupFixture::new(1, |house| house.settings.groups.initial_delay = Some(Duration::from_millis(100)));
-    desk.member(join("stable"));
-    let member = desk.member(join("empty"));
-    desk.ask(2, leave("empty", &member));
-    desk.ask(3, join("completing"));
-    desk.member(join("preparing"));
-    desk.send(3, join("preparing"));
-    desk.ask(8, commit("simple", &[("t", 0, 1), ("t", 1, 1), ("t", 2, 1)]));
-    desk.send(3, join("forming"));
-    desk
+    let mut fixture =
+        GroupFixture::new(1, |cluster| cluster.settings.groups.initial_delay = Some(Duration::from_millis(100)));
+    fixture.member(join("stable"));
+    let member = fixture.member(join("empty"));
+    fixture.ask(2, leave("empty", &member));
+    fixture.ask(3, join("completing"));
+    fixture.member(join("preparing"));
+    fixture.send(3, join("preparing"));
+    fixture.ask(8, commit("simple", &[("t", 0, 1), ("t", 1, 1), ("t", 2, 1)]));
+    fixture.send(3, join("forming"));
+    fixture
 }
 
 #[test]
 fn a_group_is_described_in_each_state_and_its_assignments_only_while_they_hold() {
-    let mut desk = one_of_each();
+    let mut fixture = one_of_each();
     for (name, state, kind, members) in [
         ("stable", "Stable", "consumer", 1),
         ("completing", "CompletingRebalance", "consumer", 1),
@@ -35,7 +36,7 @@ fn a_group_is_described_in_each_state_and_its_assignments_only_while_they_hold()
         ("simple", "Empty", "", 0),
         ("none", "Dead", "", 0),
     ] {
-        let group = desk.described(name);
+        let group = fixture.described(name);
         let told = (group.error_code, &*group.group_state, &*group.protocol_type, group.members.len());
         assert_eq!(told, (0, state, kind, members), "{name}");
         let holds =
@@ -44,24 +45,24 @@ fn a_group_is_described_in_each_state_and_its_assignments_only_while_they_hold()
             assert_eq!((&*group.protocol_data, member.member_metadata, member.member_assignment), holds, "{name}");
         }
     }
-    let none = the!(DescribeGroups, desk.ask(6, describe("none"))).groups.remove(0);
+    let none = the!(DescribeGroups, fixture.ask(6, describe("none"))).groups.remove(0);
     assert_eq!((none.error_code, none.error_message.is_some()), (ErrorCode::GroupIdNotFound.code(), true));
 }
 
 #[test]
 fn who_asks_what_he_may_do_with_a_group_is_told_all() {
-    let mut desk = GroupFixture::alone();
+    let mut fixture = GroupFixture::alone();
     // Kafka's `AclOperation`: read, delete, describe, describe configs and alter configs.
     let all = [3, 6, 8, 10, 11].iter().map(|operation| 1 << operation).sum();
     for (include_authorized_operations, expected) in [(true, all), (false, i32::MIN)] {
         let request = DescribeGroupsRequest { include_authorized_operations, ..describe("g") };
-        assert_eq!(the!(DescribeGroups, desk.ask(5, request)).groups[0].authorized_operations, expected);
+        assert_eq!(the!(DescribeGroups, fixture.ask(5, request)).groups[0].authorized_operations, expected);
     }
 }
 
 #[test]
 fn groups_are_listed_once_each_by_state_and_type_in_any_case() {
-    let mut desk = one_of_each();
+    let mut fixture = one_of_each();
     for (states, types, expected) in [
         ("", "", "completing empty forming preparing simple stable"),
         ("Empty", "", "empty simple"),
@@ -69,7 +70,7 @@ fn groups_are_listed_once_each_by_state_and_type_in_any_case() {
         ("", "consumer", ""),
     ] {
         let [states_filter, types_filter] = [states, types].map(|it| it.split_whitespace().map(Into::into).collect());
-        let answer = the!(ListGroups, desk.ask(5, ListGroupsRequest { states_filter, types_filter }));
+        let answer = the!(ListGroups, fixture.ask(5, ListGroupsRequest { states_filter, types_filter }));
         let names: Vec<_> = answer.groups.into_iter().map(|group| group.group_id).collect();
         assert_eq!(names.join(" "), expected);
     }
@@ -83,15 +84,15 @@ fn the_status_counts_groups_by_state_and_their_members_generations_and_commits()
 
 #[test]
 fn positions_are_committed_and_fetched_by_the_id_of_their_topic() {
-    let mut desk = GroupFixture::alone();
-    let (known, _) = desk.house.homes[&desk.node].broker.inspect().topic("t").expect("it was made");
+    let mut fixture = GroupFixture::alone();
+    let (known, _) = fixture.cluster.nodes[&fixture.node].broker.inspect().topic("t").expect("it was made");
     let unknown = TopicId([9; 16]);
     for (topic_id, error, offset) in [(known, ErrorCode::None, 7), (unknown, ErrorCode::UnknownTopicId, -1)] {
         let mut request = commit("g", &[("", 0, 7)]);
         request.topics[0].topic_id = topic_id;
-        assert_eq!(desk.told(10, request), error);
+        assert_eq!(fixture.told(10, request), error);
         let topics = vec![OffsetFetchRequestTopics { topic_id, partition_indexes: vec![0, 1], ..Default::default() }];
-        let answer = the!(OffsetFetch, desk.ask(10, fetch_of("g", Some(topics))));
+        let answer = the!(OffsetFetch, fixture.ask(10, fetch_of("g", Some(topics))));
         let partitions = answer.groups[0].topics[0].partitions.iter();
         let told: Vec<_> =
             partitions.map(|it| (it.error_code, it.committed_offset, it.committed_leader_epoch)).collect();
@@ -101,18 +102,19 @@ fn positions_are_committed_and_fetched_by_the_id_of_their_topic() {
 
 #[test]
 fn a_broker_that_does_not_coordinate_says_so_at_once_where_each_version_has_a_place_for_it() {
-    let mut desk = GroupFixture::new(2, |_| {});
-    let member = desk.member(join("g"));
-    desk.node = *desk.house.homes.keys().find(|node| **node != desk.node).expect("there are two");
+    let mut fixture = GroupFixture::new(2, |_| {});
+    let member = fixture.member(join("g"));
+    fixture.node = *fixture.cluster.nodes.keys().find(|node| **node != fixture.node).expect("there are two");
     for (version, request) in every_request(&member) {
-        assert_eq!(desk.told(version, request.clone()), ErrorCode::NotCoordinator, "{request:?}");
+        assert_eq!(fixture.told(version, request.clone()), ErrorCode::NotCoordinator, "{request:?}");
     }
-    let list = desk.send(4, ListGroupsRequest::default());
-    assert_eq!(the!(ListGroups, desk.heard(list).expect("it is answered at once")).groups, []);
+    let list = fixture.send(4, ListGroupsRequest::default());
+    assert_eq!(the!(ListGroups, fixture.heard(list).expect("it is answered at once")).groups, []);
     let topics = Some(vec![OffsetFetchRequestTopic { name: "t".into(), partition_indexes: vec![0] }]);
     let elsewhere = ErrorCode::NotCoordinator.code();
     for (version, on_top, beside) in [(1, 0, vec![(elsewhere, -1)]), (2, elsewhere, vec![])] {
-        let answer = the!(OffsetFetch, desk.ask(version, OffsetFetchRequest { topics: topics.clone(), ..fetch("g") }));
+        let answer =
+            the!(OffsetFetch, fixture.ask(version, OffsetFetchRequest { topics: topics.clone(), ..fetch("g") }));
         let partitions = answer.topics.iter().flat_map(|topic| &topic.partitions);
         let told: Vec<_> = partitions.map(|one| (one.error_code, one.committed_offset)).collect();
         assert_eq!((answer.error_code, told), (on_top, beside));
@@ -121,25 +123,25 @@ fn a_broker_that_does_not_coordinate_says_so_at_once_where_each_version_has_a_pl
 
 #[test]
 fn each_broker_tells_of_the_groups_of_the_partitions_that_it_leads() {
-    let mut desk = GroupFixture::new(2, |house| house.settings.groups.offsets_partitions = 4);
+    let mut fixture = GroupFixture::new(2, |cluster| cluster.settings.groups.offsets_partitions = 4);
     // Their hashes are neighbours: each is of another partition.
     let names = ["a", "b", "c", "d"];
     let request = FindCoordinatorRequest { coordinator_keys: names.map(Into::into).into(), ..Default::default() };
-    let coordinators = the!(FindCoordinator, desk.ask(4, request)).coordinators;
+    let coordinators = the!(FindCoordinator, fixture.ask(4, request)).coordinators;
     for one in &coordinators {
-        desk.node = NodeId(one.node_id as u32);
-        assert_eq!(desk.told(8, commit(&one.key, &[("t", 0, 1)])), ErrorCode::None);
+        fixture.node = NodeId(one.node_id as u32);
+        assert_eq!(fixture.told(8, commit(&one.key, &[("t", 0, 1)])), ErrorCode::None);
     }
     for node in [1, 2] {
-        desk.node = NodeId(node as u32);
+        fixture.node = NodeId(node as u32);
         let own: Vec<_> = coordinators.iter().filter(|it| it.node_id == node).map(|it| it.key.clone()).collect();
         assert_eq!(own.len(), 2, "brokers share the work");
-        let listed = the!(ListGroups, desk.ask(4, ListGroupsRequest::default())).groups;
+        let listed = the!(ListGroups, fixture.ask(4, ListGroupsRequest::default())).groups;
         let mut listed: Vec<_> = listed.into_iter().map(|group| group.group_id).collect();
         listed.sort();
         assert_eq!(listed, own);
         let groups = names.iter().flat_map(|name| fetch_of(name, None).groups).collect();
-        let fetched = the!(OffsetFetch, desk.ask(8, OffsetFetchRequest { groups, ..Default::default() })).groups;
+        let fetched = the!(OffsetFetch, fixture.ask(8, OffsetFetchRequest { groups, ..Default::default() })).groups;
         for (group, coordinator) in fetched.iter().zip(&coordinators) {
             let expected = if coordinator.node_id == node { (0, 1) } else { (ErrorCode::NotCoordinator.code(), 0) };
             assert_eq!((group.error_code, group.topics.len()), expected, "{}", group.group_id);
@@ -149,15 +151,15 @@ fn each_broker_tells_of_the_groups_of_the_partitions_that_it_leads() {
 
 #[test]
 fn all_positions_are_told_by_topic_with_the_epoch_and_metadata_that_were_committed() {
-    let mut desk = GroupFixture::alone();
+    let mut fixture = GroupFixture::alone();
     let mut request = commit("g", &[("t", 0, 5), ("t", 1, 6), ("u", 0, 7)]);
     for (topic, epoch) in request.topics.iter_mut().zip([3, -1, -7]) {
         topic.partitions[0].committed_leader_epoch = epoch;
     }
     request.topics[0].partitions[0].committed_metadata = Some("note".into());
-    desk.ask(8, request);
+    fixture.ask(8, request);
     let mut told = |topics| {
-        let answer = the!(OffsetFetch, desk.ask(7, OffsetFetchRequest { topics, ..fetch("g") }));
+        let answer = the!(OffsetFetch, fixture.ask(7, OffsetFetchRequest { topics, ..fetch("g") }));
         let one = |it: OffsetFetchResponsePartition| {
             assert_eq!(it.error_code, 0);
             (it.committed_offset, it.committed_leader_epoch, it.metadata.expect("it is never null"))

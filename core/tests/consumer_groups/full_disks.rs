@@ -6,7 +6,7 @@ use tidelog_core::kafka::messages::*;
 use super::support::*;
 
 fn set_full(fixture: &mut GroupFixture, full: bool) {
-    fixture.house.homes.get_mut(&fixture.node).expect("the broker is running").disk.full = full;
+    fixture.cluster.nodes.get_mut(&fixture.node).expect("the broker is running").disk.full = full;
 }
 
 /// Fills the disk, and then the journal until it rejects even the smallest commit.
@@ -46,7 +46,7 @@ fn rebalance_on_a_full_disk_times_out_and_completes_once_there_is_space() {
     let member = fixture.member(request.clone());
     let rejoin = JoinGroupRequest { member_id: member.clone(), ..request };
     exhaust_space(&mut fixture);
-    let timeout = fixture.house.settings.request_timeout.as_millis();
+    let timeout = fixture.cluster.settings.request_timeout.as_millis();
     for _ in 0..3 {
         let conns =
             [fixture.send(3, rejoin.clone()), fixture.send(3, join("new")), fixture.send(2, leave("g", "other"))];
@@ -66,7 +66,7 @@ fn other_requests_do_not_wait_for_the_clients_timeout_on_a_full_disk() {
     let mut fixture = GroupFixture::alone();
     fixture.member(join("g"));
     exhaust_space(&mut fixture);
-    fixture.house.slow = |_| true;
+    fixture.cluster.slow = |_| true;
     let timeout_ms = 60_000;
     let topic = CreatableTopic { name: "new".into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
     let partitions = vec![DeleteRecordsPartition { partition_index: 0, offset: 0 }];
@@ -79,7 +79,7 @@ fn other_requests_do_not_wait_for_the_clients_timeout_on_a_full_disk() {
         fixture.send(3, FindCoordinatorRequest { key: "g".into(), ..Default::default() }),
         fixture.send(4, ListGroupsRequest::default()),
     ];
-    fixture.pass(fixture.house.settings.request_timeout.as_millis());
+    fixture.pass(fixture.cluster.settings.request_timeout.as_millis());
     assert_eq!(conns.map(|conn| fixture.heard(conn).is_some()), [true; 6]);
 }
 
@@ -87,12 +87,12 @@ fn other_requests_do_not_wait_for_the_clients_timeout_on_a_full_disk() {
 fn requests_behind_a_stuck_write_time_out_and_are_not_applied_later() {
     let mut fixture = GroupFixture::alone();
     fixture.ask(8, commit("old", &[("t", 0, 1)]));
-    fixture.house.slow = |_| true;
+    fixture.cluster.slow = |_| true;
     let conns = [("g", 1), ("g", 2)].map(|(group, offset)| fixture.send(8, commit(group, &[("t", 0, offset)])));
     for conn in conns.into_iter().chain([fixture.send(2, delete(&["old"]))]) {
         assert_eq!(error(&fixture.awaits(conn).0), ErrorCode::CoordinatorNotAvailable);
     }
-    fixture.house.release_disk_commands();
+    fixture.cluster.release_disk_commands();
     assert_eq!(
         [fixture.stands("g"), fixture.stands("old")],
         [["t/0@1"], ["t/0@1"]],

@@ -10,56 +10,56 @@ const GROUPS: usize = 2_500;
 
 /// A coordinator of [`GROUPS`] groups with one offset each, in two partitions. Also returns their sorted names.
 fn crowded() -> (GroupFixture, Vec<String>) {
-    let mut desk = GroupFixture::new(1, |house| house.settings.groups.offsets_partitions = 2);
+    let mut fixture = GroupFixture::new(1, |cluster| cluster.settings.groups.offsets_partitions = 2);
     let names: Vec<String> = (0..GROUPS).map(|number| format!("group-{number:04}")).collect();
-    let conn = desk.house.open(desk.node, u64::MAX);
+    let conn = fixture.cluster.open(fixture.node, u64::MAX);
     for some in names.chunks(100) {
-        desk.house.slow = |_| true;
-        some.iter().for_each(|name| desk.send_on(conn, 8, commit(name, &[("t", 0, 1)])));
-        desk.house.release_disk_commands();
+        fixture.cluster.slow = |_| true;
+        some.iter().for_each(|name| fixture.send_on(conn, 8, commit(name, &[("t", 0, 1)])));
+        fixture.cluster.release_disk_commands();
     }
-    assert!(desk.house.answers.drain(..).all(|(.., response)| error(&response.body) == ErrorCode::None));
-    (desk, names)
+    assert!(fixture.cluster.answers.drain(..).all(|(.., response)| error(&response.body) == ErrorCode::None));
+    (fixture, names)
 }
 
 /// Returns the response to a request that must not be finished before another client has been served.
-fn in_several_steps(desk: &mut GroupFixture, version: i16, body: impl Into<RequestBody>) -> ResponseBody {
-    let conn = desk.send(version, body);
-    assert_eq!(desk.told(3, heartbeat("other", "member")), ErrorCode::UnknownMemberId);
-    assert!(desk.heard(conn).is_none(), "the request was finished in one step");
-    desk.awaits(conn).0
+fn in_several_steps(fixture: &mut GroupFixture, version: i16, body: impl Into<RequestBody>) -> ResponseBody {
+    let conn = fixture.send(version, body);
+    assert_eq!(fixture.told(3, heartbeat("other", "member")), ErrorCode::UnknownMemberId);
+    assert!(fixture.heard(conn).is_none(), "the request was finished in one step");
+    fixture.awaits(conn).0
 }
 
 #[test]
 fn large_requests_let_other_clients_through_and_cover_every_group() {
-    let (mut desk, names) = crowded();
-    let listed = the!(ListGroups, in_several_steps(&mut desk, 4, ListGroupsRequest::default())).groups;
+    let (mut fixture, names) = crowded();
+    let listed = the!(ListGroups, in_several_steps(&mut fixture, 4, ListGroupsRequest::default())).groups;
     let mut listed: Vec<String> = listed.into_iter().map(|group| group.group_id).collect();
     listed.sort();
     assert_eq!(listed, names);
 
     let request = DescribeGroupsRequest { groups: names.clone(), ..Default::default() };
-    let described = the!(DescribeGroups, in_several_steps(&mut desk, 5, request)).groups;
+    let described = the!(DescribeGroups, in_several_steps(&mut fixture, 5, request)).groups;
     assert!(described.iter().map(|it| (&it.group_id, &*it.group_state)).eq(names.iter().map(|name| (name, "Empty"))));
 
     let groups = names.iter().flat_map(|name| fetch_of(name, None).groups).collect();
     let request = OffsetFetchRequest { groups, ..Default::default() };
-    let fetched = the!(OffsetFetch, in_several_steps(&mut desk, 8, request)).groups;
+    let fetched = the!(OffsetFetch, in_several_steps(&mut fixture, 8, request)).groups;
     assert!(fetched.iter().map(|it| (&it.group_id, it.topics.len())).eq(names.iter().map(|name| (name, 1))));
 
     let request = DeleteGroupsRequest { groups_names: names.clone() };
-    let deleted = the!(DeleteGroups, in_several_steps(&mut desk, 2, request)).results;
+    let deleted = the!(DeleteGroups, in_several_steps(&mut fixture, 2, request)).results;
     assert!(deleted.iter().map(|it| (&it.group_id, it.error_code)).eq(names.iter().map(|name| (name, 0))));
-    assert!(desk.counted().states.is_empty());
+    assert!(fixture.counted().states.is_empty());
 }
 
 #[test]
 fn offsets_of_a_deleted_topic_are_removed_in_several_steps() {
-    let (mut desk, _) = crowded();
-    desk.ask(5, DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 5_000, ..Default::default() });
-    assert!(desk.counted().expired < GROUPS as u64);
-    desk.pass(200);
-    assert_eq!(desk.counted().expired, GROUPS as u64);
+    let (mut fixture, _) = crowded();
+    fixture.ask(5, DeleteTopicsRequest { topic_names: vec!["t".into()], timeout_ms: 5_000, ..Default::default() });
+    assert!(fixture.counted().expired < GROUPS as u64);
+    fixture.pass(200);
+    assert_eq!(fixture.counted().expired, GROUPS as u64);
 }
 
 #[test]

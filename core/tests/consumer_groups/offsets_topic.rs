@@ -9,8 +9,8 @@ use super::support::{GroupFixture, OFFSETS, commit, error};
 use crate::topics::broker_configs::set_config;
 
 fn set(fixture: &mut GroupFixture, conn: u64, change: (&str, Option<&str>)) -> Result<(), (ErrorCode, String)> {
-    let conn = fixture.house.open(fixture.node, 1_000 + conn);
-    set_config(&mut fixture.house, (fixture.node, conn), (2, OFFSETS), change)
+    let conn = fixture.cluster.open(fixture.node, 1_000 + conn);
+    set_config(&mut fixture.cluster, (fixture.node, conn), (2, OFFSETS), change)
 }
 
 #[test]
@@ -22,7 +22,7 @@ fn configs_can_be_altered_but_the_topic_stays_compacted() {
         let refused = set(&mut fixture, conn, ("cleanup.policy", Some(policy)));
         assert!(matches!(&refused, Err((ErrorCode::InvalidConfig, why)) if why.contains("compact")), "{refused:?}");
     }
-    let image = fixture.house.homes[&fixture.node].broker.inspect().image().expect("the broker is running");
+    let image = fixture.cluster.nodes[&fixture.node].broker.inspect().image().expect("the broker is running");
     let configs = &image.topic_named(OFFSETS).expect("the topic exists").configs;
     assert_eq!([&configs["cleanup.policy"], &configs["segment.bytes"]], ["compact", "2000000"]);
 }
@@ -51,7 +51,7 @@ fn replaced_offsets_free_their_space_without_a_full_segment_or_the_periodic_chec
         fixture.pass(20);
     }
     fixture.pass(1_000);
-    let files = &fixture.house.homes[&fixture.node].disk.files;
+    let files = &fixture.cluster.nodes[&fixture.node].disk.files;
     let used: usize = files.iter().filter(|(file, _)| file.kind() == FileKind::Segment).map(|(_, it)| it.len()).sum();
     assert!(used < 700_000, "the segments take {used} bytes");
     assert_eq!(fixture.stands("g").len(), 4);

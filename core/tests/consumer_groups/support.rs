@@ -31,7 +31,7 @@ pub(super) use the;
 
 /// A cluster, and the broker that receives the test's requests.
 pub(super) struct GroupFixture {
-    pub(super) house: TestCluster,
+    pub(super) cluster: TestCluster,
     pub(super) node: NodeId,
     conns: u64,
 }
@@ -40,24 +40,24 @@ impl GroupFixture {
     /// Starts `nodes` brokers without sending any request. One partition coordinates all groups, unless `prepare`
     /// changes that.
     pub(super) fn bare(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> Self {
-        let mut house = TestCluster::empty(nodes);
-        house.settings.groups.offsets_partitions = 1;
-        prepare(&mut house);
-        (1..=nodes).for_each(|node| house.start(NodeId(node), MemoryDisk::default(), 1));
-        house.settle();
-        house.ready();
-        Self { house, node: NodeId(1), conns: 0 }
+        let mut cluster = TestCluster::empty(nodes);
+        cluster.settings.groups.offsets_partitions = 1;
+        prepare(&mut cluster);
+        (1..=nodes).for_each(|node| cluster.start(NodeId(node), MemoryDisk::default(), 1));
+        cluster.settle();
+        cluster.ready();
+        Self { cluster, node: NodeId(1), conns: 0 }
     }
 
     /// Starts `nodes` brokers, finds the coordinator, and creates the topics `t` and `u` with two partitions each.
     pub(super) fn new(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> Self {
-        let mut desk = Self::bare(nodes, prepare);
-        desk.create("t");
-        desk.create("u");
-        let found = the!(FindCoordinator, desk.ask(3, find("g")));
-        desk.node = NodeId(found.node_id.try_into().expect("there is a coordinator"));
-        desk.pass(100);
-        desk
+        let mut fixture = Self::bare(nodes, prepare);
+        fixture.create("t");
+        fixture.create("u");
+        let found = the!(FindCoordinator, fixture.ask(3, find("g")));
+        fixture.node = NodeId(found.node_id.try_into().expect("there is a coordinator"));
+        fixture.pass(100);
+        fixture
     }
 
     pub(super) fn alone() -> Self {
@@ -65,25 +65,25 @@ impl GroupFixture {
     }
 
     pub(super) fn pass(&mut self, millis: u64) {
-        self.house.pass(Duration::from_millis(millis));
+        self.cluster.pass(Duration::from_millis(millis));
     }
 
     /// Sends a request on a new connection.
     pub(super) fn send(&mut self, version: i16, body: impl Into<RequestBody>) -> ConnId {
         self.conns += 1;
-        let conn = self.house.open(self.node, self.conns);
+        let conn = self.cluster.open(self.node, self.conns);
         self.send_on(conn, version, body);
         conn
     }
 
     pub(super) fn send_on(&mut self, conn: ConnId, version: i16, body: impl Into<RequestBody>) {
-        self.house.send(self.node, conn, version, &body.into());
+        self.cluster.send(self.node, conn, version, &body.into());
     }
 
     /// Returns the next response on a connection, if it has arrived.
     pub(super) fn heard(&mut self, conn: ConnId) -> Option<ResponseBody> {
-        let at = self.house.answers.iter().position(|(_, to, _)| *to == conn)?;
-        Some(self.house.answers.remove(at).2.body)
+        let at = self.cluster.answers.iter().position(|(_, to, _)| *to == conn)?;
+        Some(self.cluster.answers.remove(at).2.body)
     }
 
     /// Waits for the next response on a connection. Also returns the wait in milliseconds.
@@ -134,12 +134,12 @@ impl GroupFixture {
     }
 
     pub(super) fn counted(&self) -> ConsumerGroups {
-        self.house.homes[&self.node].broker.status().consumer_groups
+        self.cluster.nodes[&self.node].broker.status().consumer_groups
     }
 
     /// Returns the status of a broker's replica of the last offsets partition.
     pub(super) fn replica(&self, node: NodeId) -> GroupStatus {
-        let broker = &self.house.homes[&node].broker;
+        let broker = &self.cluster.nodes[&node].broker;
         let (_, partitions) = broker.inspect().topic(OFFSETS).expect("there is the topic");
         broker.status().groups.into_iter().find(|it| Some(&it.group) == partitions.last()).expect("it has a replica")
     }

@@ -32,9 +32,9 @@ pub(crate) fn tell(script: &str) -> String {
             continue;
         };
         told += &format!("{line}\n");
-        stage.house.watch = aloud.map(|_| words::line as _);
+        stage.cluster.watch = aloud.map(|_| words::line as _);
         stage.run(command);
-        let lines = std::mem::take(&mut stage.house.log);
+        let lines = std::mem::take(&mut stage.cluster.log);
         told += &gathered(lines.iter().filter(|line| !stage.hidden.iter().any(|words| line.contains(words))));
     }
     told
@@ -104,7 +104,7 @@ fn last_block(disk: &MemoryDisk) -> (FileId, usize, usize) {
 }
 
 pub(crate) struct Stage {
-    house: TestCluster,
+    cluster: TestCluster,
     /// Brokers that do not run.
     down: BTreeMap<NodeId, TestNode>,
     /// One for each client of a broker.
@@ -118,10 +118,10 @@ pub(crate) struct Stage {
 
 impl Stage {
     fn new() -> Self {
-        let mut house = TestCluster::empty(0);
-        house.settings.copy_piece_bytes = 1024 * 1024;
+        let mut cluster = TestCluster::empty(0);
+        cluster.settings.copy_piece_bytes = 1024 * 1024;
         let (down, connections, members) = (BTreeMap::new(), BTreeMap::new(), BTreeMap::new());
-        Self { house, down, connections, next_connection: 1, members, hidden: Vec::new() }
+        Self { cluster, down, connections, next_connection: 1, members, hidden: Vec::new() }
     }
 
     /// - `brokers N`: N brokers with empty disks start, and are ready. `empty N`: the same, one step at a time, none is ready yet.
@@ -143,23 +143,23 @@ impl Stage {
         let words = Words::of(rest);
         match verb {
             "brokers" | "empty" => {
-                self.house.grow(words.number(0) as u32);
+                self.cluster.grow(words.number(0) as u32);
                 for node in 1..=words.number(0) as u32 {
                     self.version(NodeId(node), &words);
-                    self.house.start(NodeId(node), MemoryDisk::default(), 1);
+                    self.cluster.start(NodeId(node), MemoryDisk::default(), 1);
                 }
-                self.house.settle();
+                self.cluster.settle();
                 if verb == "brokers" {
-                    self.house.ready();
+                    self.cluster.ready();
                 }
             }
-            "wait" => self.house.pass(span(words.plain[0])),
-            "ready" => self.house.ready(),
+            "wait" => self.cluster.pass(span(words.plain[0])),
+            "ready" => self.cluster.ready(),
             "hide" => self.hidden = rest.split(", ").map(str::to_owned).collect(),
-            "cut" => drop(self.house.cut_off.insert(words.node(0))),
-            "join" => drop(self.house.cut_off.remove(&words.node(0))),
-            "full" => self.house.homes.get_mut(&words.node(0)).expect("it runs").disk.full = true,
-            "room" => self.house.homes.get_mut(&words.node(0)).expect("it runs").disk.full = false,
+            "cut" => drop(self.cluster.cut_off.insert(words.node(0))),
+            "join" => drop(self.cluster.cut_off.remove(&words.node(0))),
+            "full" => self.cluster.nodes.get_mut(&words.node(0)).expect("it runs").disk.full = true,
+            "room" => self.cluster.nodes.get_mut(&words.node(0)).expect("it runs").disk.full = false,
             "kill" | "stop" => self.end(words.node(0), verb == "stop"),
             "start" | "wipe" | "tear" | "flip" => self.while_down(verb, &words),
             _ => self.request(verb, &words, waits),
@@ -169,36 +169,36 @@ impl Stage {
     /// The version that a broker runs from its next start on, if the command says one.
     fn version(&mut self, node: NodeId, words: &Words<'_>) {
         if let Some(level) = words.options.get("level") {
-            self.house.newest.insert(node, FeatureLevel(level.parse().expect("a level")));
+            self.cluster.newest.insert(node, FeatureLevel(level.parse().expect("a level")));
         }
     }
 
     fn end(&mut self, node: NodeId, orderly: bool) {
         if orderly {
-            self.house.inputs.push_back((node, Input::Stop));
-            self.house.settle();
-            while !self.house.homes[&node].stopped {
-                self.house.pass(Duration::from_millis(10));
+            self.cluster.inputs.push_back((node, Input::Stop));
+            self.cluster.settle();
+            while !self.cluster.nodes[&node].stopped {
+                self.cluster.pass(Duration::from_millis(10));
             }
         }
         self.connections.retain(|(of, _), _| *of != node);
-        let home = self.house.stop(node);
-        self.down.insert(node, home);
-        self.house.lose(node);
-        self.house.settle();
+        let test_node = self.cluster.stop(node);
+        self.down.insert(node, test_node);
+        self.cluster.lose(node);
+        self.cluster.settle();
     }
 
     fn while_down(&mut self, verb: &str, words: &Words<'_>) {
         let node = words.node(0);
         self.version(node, words);
-        let mut home = self.down.remove(&node).expect("it does not run");
-        let disk = &mut home.disk;
+        let mut test_node = self.down.remove(&node).expect("it does not run");
+        let disk = &mut test_node.disk;
         match verb {
-            "start" => return self.house.start_again(node, home),
+            "start" => return self.cluster.start_again(node, test_node),
             "wipe" => {
-                self.house.directories.insert(node, DirectoryId([100 + node.0 as u8; 16]));
-                home.disk = MemoryDisk::default();
-                home.boots = 0;
+                self.cluster.directories.insert(node, DirectoryId([100 + node.0 as u8; 16]));
+                test_node.disk = MemoryDisk::default();
+                test_node.boots = 0;
             }
             "tear" => {
                 let (file, at, len) = last_block(disk);
@@ -219,7 +219,7 @@ impl Stage {
                 disk.files.get_mut(&file).expect("it is there").flip(at);
             }
         }
-        self.down.insert(node, home);
+        self.down.insert(node, test_node);
     }
 
     fn request(&mut self, verb: &str, words: &Words<'_>, waits: bool) {
@@ -229,34 +229,34 @@ impl Stage {
         let to = match words.options.get("at") {
             Some(node) => NodeId(node.parse().expect("a broker")),
             None if matches!(verb, "produce" | "fetch" | "offsets" | "epoch-end") => self.leader(topic),
-            None => *self.house.homes.keys().next().expect("a broker runs"),
+            None => *self.cluster.nodes.keys().next().expect("a broker runs"),
         };
         let name = words.options.get("as").copied().unwrap_or("client").to_owned();
         let connection = match self.connections.get(&(to, name.clone())) {
             Some(connection) => *connection,
             None => {
-                let connection = self.house.open(to, self.next_connection);
+                let connection = self.cluster.open(to, self.next_connection);
                 self.next_connection += 1;
                 self.connections.insert((to, name.clone()), connection);
-                self.house.names.insert(connection, name);
+                self.cluster.names.insert(connection, name);
                 connection
             }
         };
         let answered = !matches!(&body, RequestBody::Produce(produce) if produce.acks == 0);
         // The last that names topics: later ones go by ids.
         let named = if matches!(body, RequestBody::Produce(_)) { 12 } else { i16::MAX };
-        self.house.send(to, connection, named.min(*body.api_key().served().end()), &body);
-        let deadline = self.house.now.mono + PATIENCE;
-        while waits && answered && self.house.answers.is_empty() {
-            assert!(self.house.now.mono < deadline, "{verb} is answered");
-            self.house.pass(Duration::from_millis(10));
+        self.cluster.send(to, connection, named.min(*body.api_key().served().end()), &body);
+        let deadline = self.cluster.now.mono + PATIENCE;
+        while waits && answered && self.cluster.answers.is_empty() {
+            assert!(self.cluster.now.mono < deadline, "{verb} is answered");
+            self.cluster.pass(Duration::from_millis(10));
         }
     }
 
     /// Takes note of what members of groups were told, and forgets the answers.
     fn learn(&mut self) {
-        for (_, conn, response) in std::mem::take(&mut self.house.answers) {
-            if let (ResponseBody::JoinGroup(joined), Some(name)) = (response.body, self.house.names.get(&conn)) {
+        for (_, conn, response) in std::mem::take(&mut self.cluster.answers) {
+            if let (ResponseBody::JoinGroup(joined), Some(name)) = (response.body, self.cluster.names.get(&conn)) {
                 self.members.insert(name.clone(), (joined.member_id, joined.generation_id));
             }
         }
@@ -264,28 +264,28 @@ impl Stage {
 
     /// The broker that serves the first partition of a topic, as soon as there is one.
     fn leader(&mut self, topic: &str) -> NodeId {
-        let deadline = self.house.now.mono + PATIENCE;
+        let deadline = self.cluster.now.mono + PATIENCE;
         loop {
-            let group = |home: &TestNode| home.broker.inspect().topic(topic).map(|(_, groups)| groups[0]);
-            let leads = |home: &&TestNode, group: RaftGroupId| {
-                home.broker.status().groups.iter().any(|status| status.group == group && status.serving)
+            let group = |test_node: &TestNode| test_node.broker.inspect().topic(topic).map(|(_, groups)| groups[0]);
+            let leads = |test_node: &&TestNode, group: RaftGroupId| {
+                test_node.broker.status().groups.iter().any(|status| status.group == group && status.serving)
             };
-            let homes = self.house.homes.iter().filter(|(node, _)| !self.house.cut_off.contains(node));
-            let leader = homes
-                .filter(|(_, home)| group(home).is_some_and(|group| leads(home, group)))
+            let nodes = self.cluster.nodes.iter().filter(|(node, _)| !self.cluster.cut_off.contains(node));
+            let leader = nodes
+                .filter(|(_, test_node)| group(test_node).is_some_and(|group| leads(test_node, group)))
                 .map(|(node, _)| *node)
                 .next();
             if let Some(node) = leader {
                 return node;
             }
-            assert!(self.house.now.mono < deadline, "{topic} has a leader");
-            self.house.pass(Duration::from_millis(10));
+            assert!(self.cluster.now.mono < deadline, "{topic} has a leader");
+            self.cluster.pass(Duration::from_millis(10));
         }
     }
 
     fn id(&self, topic: &str) -> TopicId {
-        let homes = self.house.homes.values();
-        homes.filter_map(|home| home.broker.inspect().topic(topic)).map(|(id, _)| id).next().unwrap_or_default()
+        let nodes = self.cluster.nodes.values();
+        nodes.filter_map(|node| node.broker.inspect().topic(topic)).map(|(id, _)| id).next().unwrap_or_default()
     }
 
     fn body(&self, verb: &str, words: &Words<'_>) -> RequestBody {
@@ -380,7 +380,7 @@ impl Stage {
             }
             "add-voter" => {
                 let node = words.node(0);
-                let directory = self.house.directories.get(&node).expect("it was wiped");
+                let directory = self.cluster.directories.get(&node).expect("it was wiped");
                 AddRaftVoterRequest {
                     timeout_ms: 5_000,
                     voter_id: node.0 as i32,
@@ -466,7 +466,7 @@ impl Stage {
             let parts: Vec<i64> = producer.split('/').map(|part| part.parse().expect("a number")).collect();
             builder = builder.producer(ProducerId(parts[0]), parts[1] as i16, parts[2] as i32);
         }
-        let timestamp = Timestamp(self.house.now.wall.0 + words.span("ahead").as_millis() as i64);
+        let timestamp = Timestamp(self.cluster.now.wall.0 + words.span("ahead").as_millis() as i64);
         for value in &words.plain[1..] {
             let value = match value.split_once('*') {
                 Some((text, count)) => text.repeat(count.parse().expect("how often")),

@@ -17,21 +17,21 @@ use tidelog_core::peer::{Envelope, GroupMessage, MessageKind, SnapshotBody, Snap
 use crate::support::test_cluster::{Seen, TestCluster};
 
 /// One line about a broker, if there is something to tell: who, to whom, and what, with tabs between.
-pub(crate) fn line(house: &TestCluster, node: NodeId, seen: &Seen<'_>) -> Option<String> {
+pub(crate) fn line(cluster: &TestCluster, node: NodeId, seen: &Seen<'_>) -> Option<String> {
     let (from, to) = (node.to_string(), String::new());
-    let client = |conn: &ConnId| house.names.get(conn).cloned().unwrap_or_else(|| "client".to_owned());
+    let client = |conn: &ConnId| cluster.names.get(conn).cloned().unwrap_or_else(|| "client".to_owned());
     let (from, to, what) = match seen {
         Seen::Input(Input::Request { conn, request, .. }) => {
             (client(conn), from, format!("{:?}", request.header.api_key))
         }
         Seen::Input(Input::Lost { node: other }) => (from, to, format!("the connection of {other} ended")),
         Seen::Input(Input::DiskDone { result: Err(DiskError::Full), .. }) => (from, to, "the disk is full".to_owned()),
-        Seen::Event(event) => (from, to, happened(house, event)?),
+        Seen::Event(event) => (from, to, happened(cluster, event)?),
         Seen::Effect(Effect::Respond { conn, response, .. }) => (from, client(conn), answer(&response.body)),
         Seen::Effect(Effect::Close { conn, .. }) => (from, client(conn), "closes the connection".to_owned()),
         Seen::Effect(Effect::Send { to, envelope }) => {
-            let lost = house.cut_off.contains(&node) || house.cut_off.contains(to);
-            (from, to.to_string(), format!("{}{}", said(house, envelope)?, if lost { " (lost)" } else { "" }))
+            let lost = cluster.cut_off.contains(&node) || cluster.cut_off.contains(to);
+            (from, to.to_string(), format!("{}{}", said(cluster, envelope)?, if lost { " (lost)" } else { "" }))
         }
         Seen::Effect(Effect::Disk { command, .. }) => (from, "disk".to_owned(), asked(command)?),
         Seen::Effect(Effect::Halt(why)) => (from, to, format!("ends: {why:?}")),
@@ -40,16 +40,16 @@ pub(crate) fn line(house: &TestCluster, node: NodeId, seen: &Seen<'_>) -> Option
     Some(format!("{from}\t{to}\t{what}"))
 }
 
-fn name(house: &TestCluster, group: RaftGroupId) -> String {
+fn name(cluster: &TestCluster, group: RaftGroupId) -> String {
     if group == RaftGroupId::CONTROLLER {
         return "controller".to_owned();
     }
-    let known = house.homes.values().find_map(|home| home.broker.inspect().partition_name(group));
+    let known = cluster.nodes.values().find_map(|node| node.broker.inspect().partition_name(group));
     known.unwrap_or_else(|| "a new partition".to_owned())
 }
 
-fn happened(house: &TestCluster, event: &Event) -> Option<String> {
-    let name = |group: &RaftGroupId| name(house, *group);
+fn happened(cluster: &TestCluster, event: &Event) -> Option<String> {
+    let name = |group: &RaftGroupId| name(cluster, *group);
     Some(match event {
         Event::Started => "takes part".to_owned(),
         Event::Recovered { group, last, .. } if last.0 > 0 => format!("has {} with entries up to {last}", name(group)),
@@ -82,8 +82,8 @@ fn happened(house: &TestCluster, event: &Event) -> Option<String> {
 }
 
 /// What is worth telling of an envelope: all but heartbeats and gossip.
-fn said(house: &TestCluster, envelope: &Envelope) -> Option<String> {
-    let messages = envelope.messages.iter().filter_map(|message| raft(house, message));
+fn said(cluster: &TestCluster, envelope: &Envelope) -> Option<String> {
+    let messages = envelope.messages.iter().filter_map(|message| raft(cluster, message));
     let commands = envelope.commands.iter().map(|_| "a command for the controller".to_owned());
     let formation = envelope.formation.iter().map(|message| {
         match message {
@@ -96,13 +96,13 @@ fn said(house: &TestCluster, envelope: &Envelope) -> Option<String> {
         }
         .to_owned()
     });
-    let copies = envelope.copies.iter().map(|copy| copied(house, copy));
+    let copies = envelope.copies.iter().map(|copy| copied(cluster, copy));
     let parts: Vec<String> = messages.chain(commands).chain(formation).chain(copies).collect();
     (!parts.is_empty()).then(|| parts.join("; "))
 }
 
-fn raft(house: &TestCluster, message: &GroupMessage) -> Option<String> {
-    let (group, raft) = (name(house, message.group), &message.raft);
+fn raft(cluster: &TestCluster, message: &GroupMessage) -> Option<String> {
+    let (group, raft) = (name(cluster, message.group), &message.raft);
     let (term, index, commit) = (raft.term, raft.index, raft.commit);
     let granted = if raft.reject { "no" } else { "yes" };
     Some(match raft.kind {
@@ -131,7 +131,7 @@ fn raft(house: &TestCluster, message: &GroupMessage) -> Option<String> {
     })
 }
 
-fn copied(house: &TestCluster, copy: &SnapshotMessage) -> String {
+fn copied(cluster: &TestCluster, copy: &SnapshotMessage) -> String {
     let what = match &copy.body {
         SnapshotBody::Offer(_) => "here is a checkpoint",
         SnapshotBody::Pull { .. } => "send a piece",
@@ -143,7 +143,7 @@ fn copied(house: &TestCluster, copy: &SnapshotMessage) -> String {
         SnapshotBody::HowCompacted => "how far is the log compacted?",
         SnapshotBody::Compacted(_) => "so far",
     };
-    format!("{} up to {}: {what}", name(house, copy.group), copy.index)
+    format!("{} up to {}: {what}", name(cluster, copy.group), copy.index)
 }
 
 fn asked(command: &DiskCommand) -> Option<String> {

@@ -19,8 +19,8 @@ fn is_state(command: &DiskCommand) -> bool {
 }
 
 /// One record for each partition.
-fn produce_to_all(house: &mut TestCluster, conn: u64) {
-    let conn = house.open(ONE, conn);
+fn produce_to_all(cluster: &mut TestCluster, conn: u64) {
+    let conn = cluster.open(ONE, conn);
     let value = "x".repeat(4_000);
     let one = |index| PartitionProduceData { index, records: Some(batch(None, &[&value], 1).into()) };
     let topic = TopicProduceData {
@@ -29,35 +29,35 @@ fn produce_to_all(house: &mut TestCluster, conn: u64) {
         ..TopicProduceData::default()
     };
     let request = ProduceRequest { acks: -1, timeout_ms: 5_000, topic_data: vec![topic], ..ProduceRequest::default() };
-    house.send(ONE, conn, 11, &RequestBody::from(request));
-    house.pass(Duration::from_millis(100));
-    let (.., answer) = house.answers.pop().expect("an answer");
+    cluster.send(ONE, conn, 11, &RequestBody::from(request));
+    cluster.pass(Duration::from_millis(100));
+    let (.., answer) = cluster.answers.pop().expect("an answer");
     let ResponseBody::Produce(answer) = answer.body else { panic!("another answer") };
     assert!(answer.responses[0].partition_responses.iter().all(|partition| partition.error_code == 0));
 }
 
-fn journal_files(house: &TestCluster) -> usize {
-    house.homes[&ONE].disk.files.keys().filter(|file| file.kind() == FileKind::Journal).count()
+fn journal_files(cluster: &TestCluster) -> usize {
+    cluster.nodes[&ONE].disk.files.keys().filter(|file| file.kind() == FileKind::Journal).count()
 }
 
 #[test]
 fn a_few_partitions_at_a_time_make_a_checkpoint() {
-    let mut house = TestCluster::new(1);
-    house.ready();
-    let conn = house.open(ONE, 1);
-    assert_eq!(house.create(ONE, conn, ("t", PARTITIONS, 1), &[]), 0);
-    house.watch = Some(|_, _, seen| match seen {
+    let mut cluster = TestCluster::new(1);
+    cluster.ready();
+    let conn = cluster.open(ONE, 1);
+    assert_eq!(cluster.create(ONE, conn, ("t", PARTITIONS, 1), &[]), 0);
+    cluster.watch = Some(|_, _, seen| match seen {
         Seen::Effect(Effect::Disk { command, .. }) if is_state(command) => Some("state".to_owned()),
         _ => None,
     });
-    house.slow = is_state;
-    produce_to_all(&mut house, 2);
-    produce_to_all(&mut house, 3);
-    house.pass(Duration::from_secs(1));
-    let (begun, most) = (house.log.len() as u64, journal_files(&house));
+    cluster.slow = is_state;
+    produce_to_all(&mut cluster, 2);
+    produce_to_all(&mut cluster, 3);
+    cluster.pass(Duration::from_secs(1));
+    let (begun, most) = (cluster.log.len() as u64, journal_files(&cluster));
     assert!((RELEASED_AT_ONCE / 2..=RELEASED_AT_ONCE).contains(&begun), "{begun} checkpoints at the same time");
-    house.release_disk_commands();
-    house.pass(Duration::from_secs(3));
-    assert!(house.log.len() as u64 > 3 * RELEASED_AT_ONCE - 10, "the others follow: {}", house.log.len());
-    assert!(journal_files(&house) < most, "{} journal files of {most}", journal_files(&house));
+    cluster.release_disk_commands();
+    cluster.pass(Duration::from_secs(3));
+    assert!(cluster.log.len() as u64 > 3 * RELEASED_AT_ONCE - 10, "the others follow: {}", cluster.log.len());
+    assert!(journal_files(&cluster) < most, "{} journal files of {most}", journal_files(&cluster));
 }

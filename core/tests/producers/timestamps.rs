@@ -18,13 +18,13 @@ const NONE: i16 = 0;
 const INVALID: i16 = ErrorCode::InvalidTimestamp.code();
 const HOUR: i64 = 3_600_000;
 
-fn house(configs: &[(&str, &str)]) -> (TestCluster, ConnId, i64) {
-    let mut house = TestCluster::new(1);
-    house.ready();
-    let conn = house.open(ONE, 1);
-    assert_eq!(house.create(ONE, conn, ("t", 1, 1), configs), 0);
-    let now = house.now.wall.0;
-    (house, conn, now)
+fn new_cluster(configs: &[(&str, &str)]) -> (TestCluster, ConnId, i64) {
+    let mut cluster = TestCluster::new(1);
+    cluster.ready();
+    let conn = cluster.open(ONE, 1);
+    assert_eq!(cluster.create(ONE, conn, ("t", 1, 1), configs), 0);
+    let now = cluster.now.wall.0;
+    (cluster, conn, now)
 }
 
 /// A batch with records of these times.
@@ -59,46 +59,46 @@ fn snappy(batch: Bytes) -> Bytes {
     })
 }
 
-fn send(house: &mut TestCluster, conn: ConnId, records: Bytes) -> PartitionProduceResponse {
-    house.produce(ONE, conn, "t", records)
+fn send(cluster: &mut TestCluster, conn: ConnId, records: Bytes) -> PartitionProduceResponse {
+    cluster.produce(ONE, conn, "t", records)
 }
 
-fn code(house: &mut TestCluster, conn: ConnId, timestamps: &[i64]) -> i16 {
-    send(house, conn, times(timestamps)).error_code
+fn code(cluster: &mut TestCluster, conn: ConnId, timestamps: &[i64]) -> i16 {
+    send(cluster, conn, times(timestamps)).error_code
 }
 
 #[test]
 fn an_hour_ahead_is_allowed_and_any_past() {
-    let (mut house, conn, now) = house(&[]);
-    assert_eq!(code(&mut house, conn, &[now + HOUR]), NONE);
-    assert_eq!(code(&mut house, conn, &[0]), NONE);
-    assert_eq!(code(&mut house, conn, &[-5]), NONE);
-    assert_eq!(code(&mut house, conn, &[now + HOUR + 1]), INVALID);
-    assert_eq!(house.partition(ONE).next_offset.0, 3, "what is refused is not in the log");
+    let (mut cluster, conn, now) = new_cluster(&[]);
+    assert_eq!(code(&mut cluster, conn, &[now + HOUR]), NONE);
+    assert_eq!(code(&mut cluster, conn, &[0]), NONE);
+    assert_eq!(code(&mut cluster, conn, &[-5]), NONE);
+    assert_eq!(code(&mut cluster, conn, &[now + HOUR + 1]), INVALID);
+    assert_eq!(cluster.partition(ONE).next_offset.0, 3, "what is refused is not in the log");
     // It is the leader's clock that says what is ahead.
-    house.pass(Duration::from_millis(5));
-    assert_eq!(code(&mut house, conn, &[now + HOUR + 5]), NONE);
+    cluster.pass(Duration::from_millis(5));
+    assert_eq!(code(&mut cluster, conn, &[now + HOUR + 5]), NONE);
 }
 
 #[test]
 fn both_bounds_are_the_topics() {
     let bounds = [("message.timestamp.before.max.ms", "60000"), ("message.timestamp.after.max.ms", "1000")];
-    let (mut house, conn, now) = house(&bounds);
-    assert_eq!(code(&mut house, conn, &[now - 60_000, now, now + 1_000]), NONE);
-    assert_eq!(code(&mut house, conn, &[now - 60_001, now]), INVALID);
-    assert_eq!(code(&mut house, conn, &[now, now + 1_001]), INVALID);
-    assert_eq!(code(&mut house, conn, &[-1]), NONE, "a record without a time is as old as it likes");
-    assert_eq!(code(&mut house, conn, &[-1, now - 60_001]), INVALID);
-    assert_eq!(code(&mut house, conn, &[0]), INVALID);
+    let (mut cluster, conn, now) = new_cluster(&bounds);
+    assert_eq!(code(&mut cluster, conn, &[now - 60_000, now, now + 1_000]), NONE);
+    assert_eq!(code(&mut cluster, conn, &[now - 60_001, now]), INVALID);
+    assert_eq!(code(&mut cluster, conn, &[now, now + 1_001]), INVALID);
+    assert_eq!(code(&mut cluster, conn, &[-1]), NONE, "a record without a time is as old as it likes");
+    assert_eq!(code(&mut cluster, conn, &[-1, now - 60_001]), INVALID);
+    assert_eq!(code(&mut cluster, conn, &[0]), INVALID);
 }
 
 #[test]
 fn each_record_at_fault_is_named_in_kafkas_words() {
-    let (mut house, conn, now) = house(&[("message.timestamp.before.max.ms", "60000")]);
+    let (mut cluster, conn, now) = new_cluster(&[("message.timestamp.before.max.ms", "60000")]);
     let range = format!("within [{}, {}]", now - 60_000, now + HOUR);
     let all = times(&[now, now + 2 * HOUR, now + 1, 7]);
     for records in [all.clone(), snappy(all)] {
-        let answer = send(&mut house, conn, records);
+        let answer = send(&mut cluster, conn, records);
         let error = |at: i32, time: i64| BatchIndexAndErrorMessage {
             batch_index: at,
             batch_index_error_message: Some(format!(
@@ -115,67 +115,67 @@ fn each_record_at_fault_is_named_in_kafkas_words() {
         };
         assert_eq!(answer, expected);
     }
-    let many = send(&mut house, conn, times(&vec![7; RECORD_ERRORS_MAX + 5]));
+    let many = send(&mut cluster, conn, times(&vec![7; RECORD_ERRORS_MAX + 5]));
     assert_eq!((many.error_code, many.record_errors.len()), (INVALID, RECORD_ERRORS_MAX));
 }
 
 #[test]
 fn records_are_judged_not_what_the_batch_says_of_them() {
-    let (mut house, conn, now) = house(&[]);
+    let (mut cluster, conn, now) = new_cluster(&[]);
     for pack in [|batch| batch, snappy] {
-        assert_eq!(send(&mut house, conn, pack(lying(&[now], now + 2 * HOUR))).error_code, NONE);
-        assert_eq!(send(&mut house, conn, pack(lying(&[now + 2 * HOUR], now))).error_code, INVALID);
+        assert_eq!(send(&mut cluster, conn, pack(lying(&[now], now + 2 * HOUR))).error_code, NONE);
+        assert_eq!(send(&mut cluster, conn, pack(lying(&[now + 2 * HOUR], now))).error_code, INVALID);
     }
 }
 
 #[test]
 fn what_the_leader_stamps_is_not_judged() {
     let bounds = [("message.timestamp.type", "LogAppendTime"), ("message.timestamp.before.max.ms", "0")];
-    let (mut house, conn, now) = house(&bounds);
-    assert_eq!(code(&mut house, conn, &[0]), NONE);
-    assert_eq!(code(&mut house, conn, &[now + 5 * HOUR]), NONE);
+    let (mut cluster, conn, now) = new_cluster(&bounds);
+    assert_eq!(code(&mut cluster, conn, &[0]), NONE);
+    assert_eq!(code(&mut cluster, conn, &[now + 5 * HOUR]), NONE);
 }
 
 #[test]
 fn what_is_in_the_log_is_not_judged_again() {
-    let (mut house, conn, now) = house(&[]);
-    assert_eq!(code(&mut house, conn, &[now + HOUR]), NONE);
+    let (mut cluster, conn, now) = new_cluster(&[]);
+    assert_eq!(code(&mut cluster, conn, &[now + HOUR]), NONE);
     // Its clock goes back by a day; the log is applied again.
-    house.now.wall = Timestamp(now - 24 * HOUR);
-    house.restart(ONE);
-    house.ready();
-    assert_eq!(house.partition(ONE).next_offset.0, 1);
-    let conn = house.open(ONE, 2);
-    assert_eq!(code(&mut house, conn, &[now + HOUR]), INVALID);
+    cluster.now.wall = Timestamp(now - 24 * HOUR);
+    cluster.restart(ONE);
+    cluster.ready();
+    assert_eq!(cluster.partition(ONE).next_offset.0, 1);
+    let conn = cluster.open(ONE, 2);
+    assert_eq!(code(&mut cluster, conn, &[now + HOUR]), INVALID);
 }
 
 #[test]
 fn a_refusal_leaves_the_sequence_as_it_was() {
-    let (mut house, conn, now) = house(&[]);
+    let (mut cluster, conn, now) = new_cluster(&[]);
     let sequenced = |sequence, at: i64| {
         let mut builder = Builder::new().producer(ProducerId(5), 0, sequence);
         builder.push(Timestamp(at), None, Some(b"x"), &[]);
         builder.build()
     };
-    assert_eq!(send(&mut house, conn, sequenced(0, now + 2 * HOUR)).error_code, INVALID);
-    assert_eq!(send(&mut house, conn, sequenced(0, now)).error_code, NONE);
-    assert_eq!(send(&mut house, conn, sequenced(1, now + 2 * HOUR)).error_code, INVALID);
+    assert_eq!(send(&mut cluster, conn, sequenced(0, now + 2 * HOUR)).error_code, INVALID);
+    assert_eq!(send(&mut cluster, conn, sequenced(0, now)).error_code, NONE);
+    assert_eq!(send(&mut cluster, conn, sequenced(1, now + 2 * HOUR)).error_code, INVALID);
     // Not one to be sent again: what follows it is out of order.
-    assert_eq!(send(&mut house, conn, sequenced(2, now)).error_code, ErrorCode::OutOfOrderSequenceNumber.code());
-    assert_eq!(send(&mut house, conn, sequenced(1, now)).error_code, NONE);
+    assert_eq!(send(&mut cluster, conn, sequenced(2, now)).error_code, ErrorCode::OutOfOrderSequenceNumber.code());
+    assert_eq!(send(&mut cluster, conn, sequenced(1, now)).error_code, NONE);
     // Times are looked at first, as Kafka does: also of what was appended before.
-    assert_eq!(send(&mut house, conn, sequenced(1, now + 2 * HOUR)).error_code, INVALID);
+    assert_eq!(send(&mut cluster, conn, sequenced(1, now + 2 * HOUR)).error_code, INVALID);
 }
 
 #[test]
 fn older_answers_have_only_the_code() {
-    let (mut house, conn, now) = house(&[]);
-    let ResponseBody::Produce(answer) = house.ask(ONE, conn, 7, produce("t", times(&[now + 2 * HOUR]))) else {
+    let (mut cluster, conn, now) = new_cluster(&[]);
+    let ResponseBody::Produce(answer) = cluster.ask(ONE, conn, 7, produce("t", times(&[now + 2 * HOUR]))) else {
         panic!("another answer")
     };
     let answer = &answer.responses[0].partition_responses[0];
     assert_eq!((answer.error_code, answer.record_errors.len(), &answer.error_message), (INVALID, 0, &None));
-    assert_eq!(send(&mut house, conn, batch(None, &["x"], now)).error_code, NONE);
+    assert_eq!(send(&mut cluster, conn, batch(None, &["x"], now)).error_code, NONE);
 }
 
 #[test]

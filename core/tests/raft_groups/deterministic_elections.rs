@@ -1,5 +1,5 @@
-//! raft-rs redraws its election timeout from a thread's random numbers. They must not matter: the same house holds the same
-//! elections at the same moments, on one thread whose generator goes on, and in another process, which seeds its own.
+//! raft-rs redraws its election timeout from a thread's random numbers. They must not matter: the same cluster holds
+//! the same elections at the same times when it runs twice on one thread, and when it runs in another process.
 #![allow(clippy::disallowed_macros, reason = "one process tells the other by its output")]
 
 use std::process::{Command, Stdio};
@@ -15,18 +15,18 @@ const OTHER: &str = "TIDELOG_OTHER_PROCESS";
 
 /// The leaders of the controller, and from when each led, as each is ended in turn.
 fn elections(count: usize) -> Vec<(Instant, NodeId, Term)> {
-    let mut house = TestCluster::new(3);
+    let mut cluster = TestCluster::new(3);
     let mut held = Vec::new();
     while held.len() < count {
-        house.pass(Duration::from_millis(20));
-        let serving = house.homes.iter().find_map(|(node, home)| {
-            let groups = home.broker.status().groups;
+        cluster.pass(Duration::from_millis(20));
+        let serving = cluster.nodes.iter().find_map(|(node, test_node)| {
+            let groups = test_node.broker.status().groups;
             groups.iter().find(|group| group.group.0 == 0 && group.serving).map(|group| (*node, group.term))
         });
         if let Some((node, term)) = serving {
-            held.push((house.now.mono, node, term));
-            // The house forgets what is under way to it; its disk stays.
-            house.restart(node);
+            held.push((cluster.now.mono, node, term));
+            // The cluster forgets what is under way to it; its disk stays.
+            cluster.restart(node);
         }
     }
     held

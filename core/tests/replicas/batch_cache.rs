@@ -16,7 +16,7 @@ fn idle_partitions_release_cached_batches_when_partitions_are_added() {
         cluster.pass(Duration::from_secs(5));
         groups.push(group(&cluster, topic));
     }
-    let broker = cluster.homes[&ONE].broker.inspect();
+    let broker = cluster.nodes[&ONE].broker.inspect();
     let batches = groups.iter().flat_map(|group| (0..30).filter_map(|at| broker.recent_batch(*group, Offset(at))));
     let cached: usize = batches.map(|batch| batch.len()).sum();
     assert!((BUDGET / 2..=BUDGET * 9 / 8).contains(&cached), "{cached} bytes are cached");

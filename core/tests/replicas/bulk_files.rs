@@ -77,7 +77,7 @@ fn bulk_files(cluster: &TestCluster, node: NodeId) -> Vec<FileId> {
 /// Waits until the first broker is idle, and returns the space that its bulk files take.
 fn bulk_bytes_when_idle(cluster: &mut TestCluster) -> usize {
     cluster.pass(Duration::from_secs(4));
-    bulk_files(cluster, ONE).iter().map(|file| cluster.homes[&ONE].disk.files[file].allocated()).sum()
+    bulk_files(cluster, ONE).iter().map(|file| cluster.nodes[&ONE].disk.files[file].allocated()).sum()
 }
 
 fn fill_disk(cluster: &mut TestCluster) {
@@ -189,7 +189,7 @@ fn deletion_frees_a_disk_on_which_a_producer_took_the_last_space() {
             put(&mut cluster, ONE, "u", 9_000);
             ticks(&mut cluster, 1);
         }
-        let released = cluster.homes[&ONE].broker.inspect().released_bulk_files();
+        let released = cluster.nodes[&ONE].broker.inspect().released_bulk_files();
         assert_eq!(released, bulk_files(&cluster, ONE), "the reserve makes space for the checkpoints");
         fill_disk(&mut cluster);
         let conn = open(&mut cluster, ONE);
@@ -278,14 +278,14 @@ fn unreadable_state_or_map_keeps_its_batches() {
         produce(&mut cluster, &["t"], 60);
         bulk_bytes_when_idle(&mut cluster);
         let found = files(&cluster, ONE, kind).into_iter();
-        let file = found.max_by_key(|file| cluster.homes[&ONE].disk.files[file].len()).unwrap();
+        let file = found.max_by_key(|file| cluster.nodes[&ONE].disk.files[file].len()).unwrap();
         // The second flip undoes the first.
         for is_damaged in [true, false] {
             let content = disk(&mut cluster, ONE).files.get_mut(&file).unwrap();
             content.flip(content.len() - 1);
             cluster.restart(ONE);
             bulk_bytes_when_idle(&mut cluster);
-            assert_eq!(cluster.homes[&ONE].broker.inspect().is_damaged(), is_damaged, "{kind:?}");
+            assert_eq!(cluster.nodes[&ONE].broker.inspect().is_damaged(), is_damaged, "{kind:?}");
         }
         assert_reads(&mut cluster, "t", 60);
     }

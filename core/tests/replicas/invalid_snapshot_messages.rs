@@ -93,23 +93,24 @@ proptest! {
 
     #[test]
     fn lies_change_nothing(lies in proptest::collection::vec(lie(), 1..30)) {
-        let mut house = TestCluster::new(3);
-        house.ready();
-        let before = house.homes[&ONE].broker.status().groups[0].applied;
+        let mut cluster = TestCluster::new(3);
+        cluster.ready();
+        let before = cluster.nodes[&ONE].broker.status().groups[0].applied;
         for (at, message) in lies.into_iter().enumerate() {
             // Mostly of the broker that has this replica.
             let from = NodeId(2 + ((message.from.0 + u64::from(at % 8 == 7)) % 2) as u32);
-            let envelope =
-                Envelope { cluster: house.cluster(ONE), from, to: ONE, copies: vec![message], ..Envelope::default() };
-            house.inputs.push_back((ONE, Input::Peer { from, envelope }));
-            house.settle();
-            house.pass(Duration::from_millis(30));
+            let cluster_id = cluster.cluster_id(ONE);
+            let copies = vec![message];
+            let envelope = Envelope { cluster: cluster_id, from, to: ONE, copies, ..Envelope::default() };
+            cluster.inputs.push_back((ONE, Input::Peer { from, envelope }));
+            cluster.settle();
+            cluster.pass(Duration::from_millis(30));
         }
-        house.pass(Duration::from_secs(3));
-        prop_assert_eq!(house.homes[&ONE].broker.status().strays, 0, "it has listened to them all");
-        prop_assert!(!house.homes[&ONE].stopped);
-        prop_assert!(!house.marks.contains_key(&(ONE, coverage::SNAPSHOT_INSTALLED)));
-        let groups = house.homes[&ONE].broker.status().groups;
+        cluster.pass(Duration::from_secs(3));
+        prop_assert_eq!(cluster.nodes[&ONE].broker.status().strays, 0, "it has listened to them all");
+        prop_assert!(!cluster.nodes[&ONE].stopped);
+        prop_assert!(!cluster.marks.contains_key(&(ONE, coverage::SNAPSHOT_INSTALLED)));
+        let groups = cluster.nodes[&ONE].broker.status().groups;
         prop_assert!(groups[0].applied >= before);
     }
 }

@@ -17,16 +17,16 @@ use crate::support::test_cluster::{Seen, TestCluster};
 
 const ONE: NodeId = NodeId(1);
 
-fn produce(house: &mut TestCluster, conn: ConnId, count: usize) {
-    let node = house.leader();
+fn produce(cluster: &mut TestCluster, conn: ConnId, count: usize) {
+    let node = cluster.leader();
     for _ in 0..count {
-        let answer = house.produce(node, conn, "t", batch(None, &[&"x".repeat(3_000)], 1));
+        let answer = cluster.produce(node, conn, "t", batch(None, &[&"x".repeat(3_000)], 1));
         assert_eq!(answer.error_code, 0);
     }
 }
 
-fn met(house: &TestCluster, node: NodeId, mark: &'static str) -> u32 {
-    house.marks.get(&(node, mark)).copied().unwrap_or(0)
+fn met(cluster: &TestCluster, node: NodeId, mark: &'static str) -> u32 {
+    cluster.marks.get(&(node, mark)).copied().unwrap_or(0)
 }
 
 /// Three brokers, of which one follower is away while the others go on. Gives the leader and the one away, with its disk.
@@ -35,31 +35,31 @@ fn one_away(
     before: usize,
     meanwhile: usize,
 ) -> (TestCluster, NodeId, NodeId, test_cluster::TestNode) {
-    let mut house = TestCluster::new(3);
-    house.ready();
-    let conn = house.open(ONE, 1);
-    assert_eq!(house.create(ONE, conn, ("t", 1, 3), configs), 0);
-    let first = house.leader();
-    let away = house.homes.keys().copied().find(|node| *node != first).expect("three");
-    let conn = house.open(first, 2);
-    produce(&mut house, conn, before);
-    house.pass(Duration::from_secs(1));
-    let home = house.homes.remove(&away).expect("it lives");
-    produce(&mut house, conn, meanwhile);
-    (house, first, away, home)
+    let mut cluster = TestCluster::new(3);
+    cluster.ready();
+    let conn = cluster.open(ONE, 1);
+    assert_eq!(cluster.create(ONE, conn, ("t", 1, 3), configs), 0);
+    let first = cluster.leader();
+    let away = cluster.nodes.keys().copied().find(|node| *node != first).expect("three");
+    let conn = cluster.open(first, 2);
+    produce(&mut cluster, conn, before);
+    cluster.pass(Duration::from_secs(1));
+    let test_node = cluster.nodes.remove(&away).expect("it lives");
+    produce(&mut cluster, conn, meanwhile);
+    (cluster, first, away, test_node)
 }
 
-fn same(house: &TestCluster, a: NodeId, b: NodeId) {
-    let (a, b) = (house.partition(a), house.partition(b));
+fn same(cluster: &TestCluster, a: NodeId, b: NodeId) {
+    let (a, b) = (cluster.partition(a), cluster.partition(b));
     assert_eq!((a.applied, a.digest, a.next_offset), (b.applied, b.digest, b.next_offset));
 }
 
 /// Everything that is in the partition, read from `node`, which leads.
-fn read_all(house: &mut TestCluster, node: NodeId) -> i64 {
-    let conn = house.open(node, 77);
-    let (mut at, end) = (0, house.partition(node).next_offset.0);
+fn read_all(cluster: &mut TestCluster, node: NodeId) -> i64 {
+    let conn = cluster.open(node, 77);
+    let (mut at, end) = (0, cluster.partition(node).next_offset.0);
     while at < end {
-        let partition = house.fetch(node, conn, "t", at, 100);
+        let partition = cluster.fetch(node, conn, "t", at, 100);
         assert_eq!(partition.error_code, 0);
         let records: Vec<u8> = partition.records.as_ref().map_or(Vec::new(), |r| r.0.concat());
         assert!(!records.is_empty(), "offset {at} can be read");
@@ -77,197 +77,197 @@ fn read_all(house: &mut TestCluster, node: NodeId) -> i64 {
 
 #[test]
 fn a_follower_far_behind_copies_what_it_missed() {
-    let (mut house, first, away, home) = one_away(&[], 3, 80);
-    let status = house.partition(first);
+    let (mut cluster, first, away, test_node) = one_away(&[], 3, 80);
+    let status = cluster.partition(first);
     assert!(status.last.0 - status.first.0 < 30, "memory is bounded: {status:?}");
-    house.start(away, home.disk, home.boots + 1);
-    house.settle();
-    house.pass(Duration::from_secs(5));
-    same(&house, first, away);
-    assert_eq!(met(&house, away, coverage::SNAPSHOT_INSTALLED), 1, "{:?}", house.notes);
-    assert!(met(&house, away, coverage::SEGMENTS_COPIED) > 0);
+    cluster.start(away, test_node.disk, test_node.boots + 1);
+    cluster.settle();
+    cluster.pass(Duration::from_secs(5));
+    same(&cluster, first, away);
+    assert_eq!(met(&cluster, away, coverage::SNAPSHOT_INSTALLED), 1, "{:?}", cluster.notes);
+    assert!(met(&cluster, away, coverage::SEGMENTS_COPIED) > 0);
     assert!(
-        house.notes.iter().any(|(node, text)| *node == away && text.contains("installed a snapshot of t-0")),
+        cluster.notes.iter().any(|(node, text)| *node == away && text.contains("installed a snapshot of t-0")),
         "{:?}",
-        house.notes
+        cluster.notes
     );
     // It is a replica like any other: it takes new records, comes back from its disk, leads, and serves what it copied.
     // Leadership may have gone home meanwhile.
-    let leader = house.leader();
-    let conn = house.open(leader, 3);
-    produce(&mut house, conn, 5);
-    house.pass(Duration::from_secs(1));
-    same(&house, first, away);
-    house.restart(away);
-    house.pass(Duration::from_secs(3));
-    same(&house, house.leader(), away);
-    house.until_leads(away);
-    assert_eq!(read_all(&mut house, away), 88);
+    let leader = cluster.leader();
+    let conn = cluster.open(leader, 3);
+    produce(&mut cluster, conn, 5);
+    cluster.pass(Duration::from_secs(1));
+    same(&cluster, first, away);
+    cluster.restart(away);
+    cluster.pass(Duration::from_secs(3));
+    same(&cluster, cluster.leader(), away);
+    cluster.until_leads(away);
+    assert_eq!(read_all(&mut cluster, away), 88);
 }
 
 #[test]
 fn a_follower_is_ready_when_it_is_as_far_as_its_leader_was() {
-    let (mut house, first, away, home) = one_away(&[], 3, 80);
-    house.loses = |_, _, envelope| envelope.copies.iter().any(|copy| matches!(copy.body, SnapshotBody::Piece { .. }));
-    house.start(away, home.disk, home.boots + 1);
-    house.settle();
-    house.pass(Duration::from_secs(3));
-    let status = house.homes[&away].broker.status();
+    let (mut cluster, first, away, test_node) = one_away(&[], 3, 80);
+    cluster.loses = |_, _, envelope| envelope.copies.iter().any(|copy| matches!(copy.body, SnapshotBody::Piece { .. }));
+    cluster.start(away, test_node.disk, test_node.boots + 1);
+    cluster.settle();
+    cluster.pass(Duration::from_secs(3));
+    let status = cluster.nodes[&away].broker.status();
     assert!(!status.ready, "it has none of what it missed");
     assert_eq!(status.waiting_for, "t-0 to catch up with its leader");
-    assert!(house.homes[&first].broker.status().ready, "it leads");
-    house.loses = |_, _, _| false;
-    house.pass(Duration::from_secs(5));
-    assert!(house.homes[&away].broker.status().ready);
-    same(&house, first, away);
+    assert!(cluster.nodes[&first].broker.status().ready, "it leads");
+    cluster.loses = |_, _, _| false;
+    cluster.pass(Duration::from_secs(5));
+    assert!(cluster.nodes[&away].broker.status().ready);
+    same(&cluster, first, away);
     let told = |(node, text): &&(NodeId, String)| *node == away && text.contains("caught up with the leaders");
-    assert_eq!(house.notes.iter().filter(told).count(), 2, "once in each life: {:?}", house.notes);
+    assert_eq!(cluster.notes.iter().filter(told).count(), 2, "once in each life: {:?}", cluster.notes);
     // New records do not make it unready again.
-    let leader = house.leader();
-    let conn = house.open(leader, 3);
-    produce(&mut house, conn, 1);
-    assert!(house.homes[&away].broker.status().ready);
+    let leader = cluster.leader();
+    let conn = cluster.open(leader, 3);
+    produce(&mut cluster, conn, 1);
+    assert!(cluster.nodes[&away].broker.status().ready);
 }
 
 #[test]
 fn a_follower_that_crashes_again_and_again_while_it_copies_catches_up() {
-    let (mut house, first, away, home) = one_away(&[], 3, 80);
-    house.start(away, home.disk, home.boots + 1);
-    house.settle();
+    let (mut cluster, first, away, node) = one_away(&[], 3, 80);
+    cluster.start(away, node.disk, node.boots + 1);
+    cluster.settle();
     for _ in 0..40 {
-        if met(&house, away, coverage::SNAPSHOT_INSTALLED) > 0 {
+        if met(&cluster, away, coverage::SNAPSHOT_INSTALLED) > 0 {
             break;
         }
-        house.pass(Duration::from_millis(20));
-        let boots = house.homes[&away].boots;
+        cluster.pass(Duration::from_millis(20));
+        let boots = cluster.nodes[&away].boots;
         // Some of what is under way is carried out, and the rest is lost.
         for _ in 0..(boots * 3) {
-            house.step();
+            cluster.step();
         }
-        house.restart(away);
+        cluster.restart(away);
     }
-    house.pass(Duration::from_secs(5));
-    same(&house, first, away);
-    let files = |house: &TestCluster| {
-        house.homes[&away].disk.files.keys().filter(|file| file.kind() != FileKind::Journal).count()
+    cluster.pass(Duration::from_secs(5));
+    same(&cluster, first, away);
+    let files = |cluster: &TestCluster| {
+        cluster.nodes[&away].disk.files.keys().filter(|file| file.kind() != FileKind::Journal).count()
     };
-    let named = files(&house);
-    house.restart(away);
-    house.pass(Duration::from_secs(3));
-    assert!(files(&house) <= named, "a crash leaves no orphans");
+    let named = files(&cluster);
+    cluster.restart(away);
+    cluster.pass(Duration::from_secs(3));
+    assert!(files(&cluster) <= named, "a crash leaves no orphans");
 }
 
 #[test]
 fn only_what_is_missing_travels() {
-    fn copied(house: &TestCluster, node: NodeId) -> u64 {
+    fn copied(cluster: &TestCluster, node: NodeId) -> u64 {
         let note =
-            house.notes.iter().rev().find(|(n, text)| *n == node && text.contains("installed a snapshot of t-0"));
+            cluster.notes.iter().rev().find(|(n, text)| *n == node && text.contains("installed a snapshot of t-0"));
         let (_, text) = note.expect("it caught up");
         text.rsplit_once(": ").and_then(|(_, rest)| rest.split(' ').next()?.parse().ok()).expect("KiB")
     }
     for configs in [&[][..], &[("segment.bytes", "1048576")][..]] {
-        let (mut house, first, away, home) = one_away(configs, 500, 60);
-        house.start(away, home.disk, home.boots + 1);
-        house.settle();
-        house.pass(Duration::from_secs(5));
-        same(&house, first, away);
-        assert!(met(&house, away, coverage::SUFFIX_COPIED) > 0, "{:?}", house.notes);
-        assert!(copied(&house, away) < 1_000, "1.5 MB are there already: {:?}", house.notes);
-        house.until_leads(away);
-        assert_eq!(read_all(&mut house, away), 560);
+        let (mut cluster, first, away, test_node) = one_away(configs, 500, 60);
+        cluster.start(away, test_node.disk, test_node.boots + 1);
+        cluster.settle();
+        cluster.pass(Duration::from_secs(5));
+        same(&cluster, first, away);
+        assert!(met(&cluster, away, coverage::SUFFIX_COPIED) > 0, "{:?}", cluster.notes);
+        assert!(copied(&cluster, away) < 1_000, "1.5 MB are there already: {:?}", cluster.notes);
+        cluster.until_leads(away);
+        assert_eq!(read_all(&mut cluster, away), 560);
     }
 }
 
 #[test]
 fn another_leader_goes_on_where_the_first_one_left_off() {
-    let (mut house, first, away, home) = one_away(&[], 3, 200);
+    let (mut cluster, first, away, node) = one_away(&[], 3, 200);
     // Pieces of large files are lost, so that the copying lasts.
-    house.loses = |_, _, envelope: &Envelope| {
+    cluster.loses = |_, _, envelope: &Envelope| {
         envelope.copies.iter().any(|copy| matches!(&copy.body, SnapshotBody::Piece { at, .. } if *at > 100_000))
     };
-    house.start(away, home.disk, home.boots + 1);
-    house.settle();
-    house.pass(Duration::from_millis(1_500));
-    assert_eq!(met(&house, away, coverage::SNAPSHOT_INSTALLED), 0);
-    let old = house.homes.remove(&first).expect("it lives");
-    house.inputs.clear();
-    house.loses = |_, _, _| false;
-    house.pass(Duration::from_secs(6));
-    let second = house.leader();
+    cluster.start(away, node.disk, node.boots + 1);
+    cluster.settle();
+    cluster.pass(Duration::from_millis(1_500));
+    assert_eq!(met(&cluster, away, coverage::SNAPSHOT_INSTALLED), 0);
+    let old = cluster.nodes.remove(&first).expect("it lives");
+    cluster.inputs.clear();
+    cluster.loses = |_, _, _| false;
+    cluster.pass(Duration::from_secs(6));
+    let second = cluster.leader();
     assert_ne!(second, first);
-    same(&house, second, away);
-    assert!(met(&house, away, coverage::SNAPSHOT_INSTALLED) > 0);
-    house.start(first, old.disk, old.boots + 1);
-    house.settle();
-    house.pass(Duration::from_secs(3));
-    same(&house, second, first);
+    same(&cluster, second, away);
+    assert!(met(&cluster, away, coverage::SNAPSHOT_INSTALLED) > 0);
+    cluster.start(first, old.disk, old.boots + 1);
+    cluster.settle();
+    cluster.pass(Duration::from_secs(3));
+    same(&cluster, second, first);
 }
 
 #[test]
 fn what_a_slow_follower_will_need_next_stays_in_memory() {
-    let (mut house, first, away, home) = one_away(&[], 3, 80);
+    let (mut cluster, first, away, node) = one_away(&[], 3, 80);
     // Pieces of large files are lost, so that the copying lasts.
-    house.loses = |_, _, envelope: &Envelope| {
+    cluster.loses = |_, _, envelope: &Envelope| {
         envelope.copies.iter().any(|copy| matches!(&copy.body, SnapshotBody::Piece { at, .. } if *at > 100_000))
     };
-    house.start(away, home.disk, home.boots + 1);
-    house.settle();
-    house.pass(Duration::from_millis(500));
-    let lent = house.partition(first).checkpoint;
-    let conn = house.open(first, 3);
-    produce(&mut house, conn, 17);
-    house.pass(Duration::from_millis(500));
-    let status = house.partition(first);
+    cluster.start(away, node.disk, node.boots + 1);
+    cluster.settle();
+    cluster.pass(Duration::from_millis(500));
+    let lent = cluster.partition(first).checkpoint;
+    let conn = cluster.open(first, 3);
+    produce(&mut cluster, conn, 17);
+    cluster.pass(Duration::from_millis(500));
+    let status = cluster.partition(first);
     assert!(status.first <= lent.next(), "{status:?} feeds who copied up to {lent:?}");
     // More than that is not kept, however long it takes.
-    produce(&mut house, conn, 60);
-    house.pass(Duration::from_millis(500));
-    let status = house.partition(first);
+    produce(&mut cluster, conn, 60);
+    cluster.pass(Duration::from_millis(500));
+    let status = cluster.partition(first);
     assert!(status.last.0 - status.first.0 < 40, "memory is bounded: {status:?}");
-    house.loses = |_, _, _| false;
-    house.pass(Duration::from_secs(5));
-    same(&house, first, away);
+    cluster.loses = |_, _, _| false;
+    cluster.pass(Duration::from_secs(5));
+    same(&cluster, first, away);
 }
 
 #[test]
 fn a_slow_follower_copies_once() {
-    let (mut house, first, away, home) = one_away(&[], 3, 80);
-    house.loses = |_, _, envelope: &Envelope| {
+    let (mut cluster, first, away, node) = one_away(&[], 3, 80);
+    cluster.loses = |_, _, envelope: &Envelope| {
         envelope.copies.iter().any(|copy| matches!(&copy.body, SnapshotBody::Piece { at, .. } if *at > 100_000))
     };
-    house.start(away, home.disk, home.boots + 1);
-    house.settle();
-    house.pass(Duration::from_millis(500));
-    let conn = house.open(first, 3);
+    cluster.start(away, node.disk, node.boots + 1);
+    cluster.settle();
+    cluster.pass(Duration::from_millis(500));
+    let conn = cluster.open(first, 3);
     for _ in 0..6 {
-        produce(&mut house, conn, 3);
-        house.pass(Duration::from_millis(200));
+        produce(&mut cluster, conn, 3);
+        cluster.pass(Duration::from_millis(200));
     }
-    house.loses = |_, _, _| false;
-    house.pass(Duration::from_secs(5));
-    same(&house, first, away);
-    assert_eq!(met(&house, away, coverage::SNAPSHOT_INSTALLED), 1, "{:?}", house.notes);
+    cluster.loses = |_, _, _| false;
+    cluster.pass(Duration::from_secs(5));
+    same(&cluster, first, away);
+    assert_eq!(met(&cluster, away, coverage::SNAPSHOT_INSTALLED), 1, "{:?}", cluster.notes);
 }
 
 #[test]
 fn a_silent_follower_loses_its_lease_and_gets_another() {
-    let (mut house, first, away, home) = one_away(&[], 3, 80);
+    let (mut cluster, first, away, node) = one_away(&[], 3, 80);
     // It is heard as a member, but never as one that copies.
-    house.loses =
+    cluster.loses =
         |_, _, envelope: &Envelope| envelope.copies.iter().any(|copy| !matches!(copy.body, SnapshotBody::Offer(_)));
-    house.start(away, home.disk, home.boots + 1);
-    house.settle();
-    house.pass(Duration::from_secs(6));
-    assert!(met(&house, first, coverage::LEASE_EXPIRED) > 0);
-    house.loses = |_, _, _| false;
-    house.pass(Duration::from_secs(6));
-    same(&house, first, away);
+    cluster.start(away, node.disk, node.boots + 1);
+    cluster.settle();
+    cluster.pass(Duration::from_secs(6));
+    assert!(met(&cluster, first, coverage::LEASE_EXPIRED) > 0);
+    cluster.loses = |_, _, _| false;
+    cluster.pass(Duration::from_secs(6));
+    same(&cluster, first, away);
 }
 
 #[test]
 fn pieces_that_are_not_what_was_said_are_never_installed() {
-    let (mut house, first, away, home) = one_away(&[], 3, 80);
-    house.spoils = |envelope| {
+    let (mut cluster, first, away, node) = one_away(&[], 3, 80);
+    cluster.spoils = |envelope| {
         for copy in &mut envelope.copies {
             if let SnapshotBody::Piece { bytes, at, .. } = &mut copy.body
                 && *at > 20_000
@@ -278,18 +278,18 @@ fn pieces_that_are_not_what_was_said_are_never_installed() {
             }
         }
     };
-    house.start(away, home.disk, home.boots + 1);
-    house.settle();
-    house.pass(Duration::from_secs(5));
-    assert_eq!(met(&house, away, coverage::SNAPSHOT_INSTALLED), 0);
+    cluster.start(away, node.disk, node.boots + 1);
+    cluster.settle();
+    cluster.pass(Duration::from_secs(5));
+    assert_eq!(met(&cluster, away, coverage::SNAPSHOT_INSTALLED), 0);
     assert!(
-        house.notes.iter().any(|(_, text)| text.contains("does not match the sender's checksum")),
+        cluster.notes.iter().any(|(_, text)| text.contains("does not match the sender's checksum")),
         "{:?}",
-        house.notes
+        cluster.notes
     );
-    house.spoils = |_| {};
-    house.pass(Duration::from_secs(5));
-    same(&house, first, away);
+    cluster.spoils = |_| {};
+    cluster.pass(Duration::from_secs(5));
+    same(&cluster, first, away);
 }
 
 /// A lease is for the files of one checkpoint, in pieces: no other file of the leader is read for anybody, and nothing without a bound.
@@ -308,70 +308,70 @@ fn a_pull_beyond_its_lease_is_refused() {
         |it| spoil(it, |_, _, len| *len = 0),
         |it| spoil(it, |_, _, len| *len = COPY_PIECE_BYTES_MAX + 1),
     ];
-    let (mut house, first, away, home) = one_away(&[], 3, 80);
-    let refused = |house: &TestCluster| house.homes[&first].broker.status().copies_refused;
-    house.start(away, home.disk, home.boots + 1);
+    let (mut cluster, first, away, node) = one_away(&[], 3, 80);
+    let refused = |cluster: &TestCluster| cluster.nodes[&first].broker.status().copies_refused;
+    cluster.start(away, node.disk, node.boots + 1);
     for (nth, spoils) in spoils.into_iter().enumerate() {
-        let before = refused(&house);
-        house.spoils = spoils;
-        house.pass(Duration::from_secs(1));
-        assert!(refused(&house) > before, "{nth}");
+        let before = refused(&cluster);
+        cluster.spoils = spoils;
+        cluster.pass(Duration::from_secs(1));
+        assert!(refused(&cluster) > before, "{nth}");
     }
-    let before = refused(&house);
-    house.spoils = |_| {};
-    house.pass(Duration::from_secs(5));
-    same(&house, first, away);
-    assert_eq!(refused(&house), before);
+    let before = refused(&cluster);
+    cluster.spoils = |_| {};
+    cluster.pass(Duration::from_secs(5));
+    same(&cluster, first, away);
+    assert_eq!(refused(&cluster), before);
 }
 
 /// Found at seeds 0x4c5dee and 0x4c5f36: the snapshot took the place of the repair, whose files stayed pinned and on the disk.
 #[test]
 fn a_snapshot_waits_until_a_repair_is_installed() {
-    let (mut house, first, away, mut home) = one_away(&[], 40, 0);
+    let (mut cluster, first, away, mut node) = one_away(&[], 40, 0);
     let segment =
-        home.disk.files.iter_mut().rfind(|(file, bytes)| file.kind() == FileKind::Segment && bytes.len() > 10_000);
+        node.disk.files.iter_mut().rfind(|(file, bytes)| file.kind() == FileKind::Segment && bytes.len() > 10_000);
     segment.expect("it has records").1.flip(100);
-    house.loses = |_, _, envelope| envelope.copies.iter().any(|copy| matches!(copy.body, SnapshotBody::Piece { .. }));
-    house.start_again(away, home);
-    house.pass(Duration::from_secs(2));
+    cluster.loses = |_, _, envelope| envelope.copies.iter().any(|copy| matches!(copy.body, SnapshotBody::Piece { .. }));
+    cluster.start_again(away, node);
+    cluster.pass(Duration::from_secs(2));
     // The mark of the repair stays on its way to the disk, while the replica falls far behind and is offered a snapshot.
-    house.watch = Some(|_, _, seen| match seen {
+    cluster.watch = Some(|_, _, seen| match seen {
         Seen::Event(Event::Installing { .. }) => Some("begins".to_owned()),
         Seen::Event(Event::Healed { .. }) => Some("healed".to_owned()),
         Seen::Event(Event::Installed { .. }) => Some("installed".to_owned()),
         _ => None,
     });
-    house.slow = |command| matches!(command, DiskCommand::Write { file, .. } if file.kind() == FileKind::Journal);
-    house.slow_on = Some(away);
-    house.loses = |_, _, _| false;
-    house.pass(Duration::from_secs(1));
-    assert_eq!(house.log, ["begins"]);
-    house.cut_off.insert(away);
-    produce(&mut house, ConnId(2), 80);
-    house.cut_off.clear();
-    house.pass(Duration::from_secs(2));
-    house.release_disk_commands();
-    house.assert_files_accounted_for(away);
-    assert_eq!(house.log, ["begins", "healed", "begins", "installed"]);
-    same(&house, first, away);
+    cluster.slow = |command| matches!(command, DiskCommand::Write { file, .. } if file.kind() == FileKind::Journal);
+    cluster.slow_on = Some(away);
+    cluster.loses = |_, _, _| false;
+    cluster.pass(Duration::from_secs(1));
+    assert_eq!(cluster.log, ["begins"]);
+    cluster.cut_off.insert(away);
+    produce(&mut cluster, ConnId(2), 80);
+    cluster.cut_off.clear();
+    cluster.pass(Duration::from_secs(2));
+    cluster.release_disk_commands();
+    cluster.assert_files_accounted_for(away);
+    assert_eq!(cluster.log, ["begins", "healed", "begins", "installed"]);
+    same(&cluster, first, away);
 }
 
 /// It does not hear the commands one by one: all it has is the image that came of them.
 #[test]
 fn a_broker_that_copies_the_image_has_the_replicas_that_it_names_and_no_others() {
-    let mut house = strict(3, |house| (house.settings.checkpoint_bytes, house.settings.window_bytes) = (1, 1));
-    topic(&mut house, "gone", 3);
-    let leader = serves(&house, RaftGroupId::CONTROLLER);
+    let mut cluster = strict(3, |cluster| (cluster.settings.checkpoint_bytes, cluster.settings.window_bytes) = (1, 1));
+    topic(&mut cluster, "gone", 3);
+    let leader = serves(&cluster, RaftGroupId::CONTROLLER);
     let [at, _] = others(leader);
-    house.cut_off.insert(at);
-    let conn = house.open(leader, 1);
+    cluster.cut_off.insert(at);
+    let conn = cluster.open(leader, 1);
     let topics = vec![DeleteTopicState { name: Some("gone".into()), ..DeleteTopicState::default() }];
-    house.ask(leader, conn, 6, DeleteTopicsRequest { topics, timeout_ms: 500, ..DeleteTopicsRequest::default() });
-    let new = topic(&mut house, "new", 3);
-    house.pass(Duration::from_millis(500));
-    house.cut_off.clear();
-    house.pass(Duration::from_millis(500));
-    assert_eq!(said(&house, at, "installed a snapshot of the controller"), 1, "{:?}", house.notes);
-    let groups: Vec<_> = house.homes[&at].broker.status().groups.iter().map(|it| it.group).collect();
+    cluster.ask(leader, conn, 6, DeleteTopicsRequest { topics, timeout_ms: 500, ..DeleteTopicsRequest::default() });
+    let new = topic(&mut cluster, "new", 3);
+    cluster.pass(Duration::from_millis(500));
+    cluster.cut_off.clear();
+    cluster.pass(Duration::from_millis(500));
+    assert_eq!(said(&cluster, at, "installed a snapshot of the controller"), 1, "{:?}", cluster.notes);
+    let groups: Vec<_> = cluster.nodes[&at].broker.status().groups.iter().map(|it| it.group).collect();
     assert_eq!(groups, [RaftGroupId::CONTROLLER, new]);
 }

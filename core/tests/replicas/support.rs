@@ -21,9 +21,9 @@ pub(super) const THREE: NodeId = NodeId(3);
 
 /// So many brokers, without a topic.
 pub(super) fn brokers(nodes: u32, tune: fn(&mut Settings)) -> TestCluster {
-    let mut house = TestCluster::empty(nodes);
-    house.strict = true;
-    house.settings = Settings {
+    let mut cluster = TestCluster::empty(nodes);
+    cluster.strict = true;
+    cluster.settings = Settings {
         election_ticks_min: 4,
         election_ticks_max: 8,
         heartbeat_ticks: 2,
@@ -31,20 +31,20 @@ pub(super) fn brokers(nodes: u32, tune: fn(&mut Settings)) -> TestCluster {
         checkpoint_bytes: 8_192,
         segment_bytes_max: 4_000,
         retention_look_every: Duration::from_millis(100),
-        ..house.settings
+        ..cluster.settings
     };
-    tune(&mut house.settings);
-    (1..=nodes).for_each(|node| house.start(NodeId(node), MemoryDisk::default(), 1));
-    house.settle();
-    house.ready();
-    house
+    tune(&mut cluster.settings);
+    (1..=nodes).for_each(|node| cluster.start(NodeId(node), MemoryDisk::default(), 1));
+    cluster.settle();
+    cluster.ready();
+    cluster
 }
 
 /// So many brokers, and `t` on all of them.
 pub(super) fn with_topic(nodes: u32, configs: &[(&str, &str)], tune: fn(&mut Settings)) -> TestCluster {
-    let mut house = brokers(nodes, tune);
-    create(&mut house, "t", &[1, 2, 3][..nodes as usize], configs);
-    house
+    let mut cluster = brokers(nodes, tune);
+    create(&mut cluster, "t", &[1, 2, 3][..nodes as usize], configs);
+    cluster
 }
 
 pub(super) fn three(configs: &[(&str, &str)]) -> TestCluster {
@@ -52,12 +52,12 @@ pub(super) fn three(configs: &[(&str, &str)]) -> TestCluster {
 }
 
 /// A connection of which no request was sent yet.
-pub(super) fn open(house: &mut TestCluster, node: NodeId) -> ConnId {
-    house.open(node, house.homes[&node].next_request)
+pub(super) fn open(cluster: &mut TestCluster, node: NodeId) -> ConnId {
+    cluster.open(node, cluster.nodes[&node].next_request)
 }
 
 /// Creates a topic of one partition on these brokers, and waits until the first leads.
-pub(super) fn create(house: &mut TestCluster, name: &str, on: &[i32], configs: &[(&str, &str)]) {
+pub(super) fn create(cluster: &mut TestCluster, name: &str, on: &[i32], configs: &[(&str, &str)]) {
     let config =
         |(name, value): &(&str, &str)| CreatableTopicConfig { name: (*name).into(), value: Some((*value).into()) };
     let topic = CreatableTopic {
@@ -69,17 +69,17 @@ pub(super) fn create(house: &mut TestCluster, name: &str, on: &[i32], configs: &
     };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, validate_only: false };
     let first = NodeId(on[0] as u32);
-    let conn = open(house, first);
-    let ResponseBody::CreateTopics(response) = house.ask(first, conn, 7, request) else { panic!("another answer") };
+    let conn = open(cluster, first);
+    let ResponseBody::CreateTopics(response) = cluster.ask(first, conn, 7, request) else { panic!("another answer") };
     assert_eq!(response.topics[0].error_code, 0);
-    until(house, |house| status(house, first, name).serving);
+    until(cluster, |cluster| status(cluster, first, name).serving);
 }
 
-pub(super) fn delete(house: &mut TestCluster, name: &str) {
-    let conn = open(house, ONE);
+pub(super) fn delete(cluster: &mut TestCluster, name: &str) {
+    let conn = open(cluster, ONE);
     let topics = vec![DeleteTopicState { name: Some(name.into()), ..DeleteTopicState::default() }];
     let request = DeleteTopicsRequest { topics, timeout_ms: 5_000, ..DeleteTopicsRequest::default() };
-    let ResponseBody::DeleteTopics(response) = house.ask(ONE, conn, 6, request) else { panic!("another answer") };
+    let ResponseBody::DeleteTopics(response) = cluster.ask(ONE, conn, 6, request) else { panic!("another answer") };
     assert_eq!(response.responses[0].error_code, 0);
 }
 
@@ -89,81 +89,81 @@ pub(super) fn start_at(offset: i64) -> DeleteRecordsRequest {
     DeleteRecordsRequest { topics: vec![DeleteRecordsTopic { name: "t".into(), partitions }], timeout_ms: 5_000 }
 }
 
-pub(super) fn delete_records(house: &mut TestCluster, offset: i64) {
-    let conn = open(house, ONE);
-    let answer = house.ask(ONE, conn, 2, start_at(offset));
+pub(super) fn delete_records(cluster: &mut TestCluster, offset: i64) {
+    let conn = open(cluster, ONE);
+    let answer = cluster.ask(ONE, conn, 2, start_at(offset));
     let ResponseBody::DeleteRecords(response) = answer else { panic!("another answer") };
     assert_eq!(response.topics[0].partitions[0].error_code, 0);
 }
 
 /// Writes so many batches of a kilobyte to the first broker.
-pub(super) fn write(house: &mut TestCluster, topic: &str, count: usize) {
+pub(super) fn write(cluster: &mut TestCluster, topic: &str, count: usize) {
     let mut builder = Builder::new();
     builder.push(Timestamp(1), Some(b"k"), Some(&[0; 1_000]), &[]);
-    let (conn, records) = (open(house, ONE), builder.build());
+    let (conn, records) = (open(cluster, ONE), builder.build());
     for _ in 0..count {
-        assert_eq!(house.produce(ONE, conn, topic, records.clone()).error_code, 0);
+        assert_eq!(cluster.produce(ONE, conn, topic, records.clone()).error_code, 0);
     }
 }
 
 /// Sends a batch of exactly so many bytes, and waits for no answer.
-pub(super) fn put(house: &mut TestCluster, node: NodeId, topic: &str, bytes: usize) {
+pub(super) fn put(cluster: &mut TestCluster, node: NodeId, topic: &str, bytes: usize) {
     let around = batch(None, &[&"x".repeat(bytes)], 1).len() - bytes;
-    let conn = open(house, node);
-    house.send(node, conn, 11, &produce(topic, batch(None, &[&"x".repeat(bytes - around)], 1)));
+    let conn = open(cluster, node);
+    cluster.send(node, conn, 11, &produce(topic, batch(None, &[&"x".repeat(bytes - around)], 1)));
 }
 
-pub(super) fn group(house: &TestCluster, topic: &str) -> RaftGroupId {
-    house.homes.values().find_map(|home| home.broker.inspect().topic(topic)).expect("it is known").1[0]
+pub(super) fn group(cluster: &TestCluster, topic: &str) -> RaftGroupId {
+    cluster.nodes.values().find_map(|node| node.broker.inspect().topic(topic)).expect("it is known").1[0]
 }
 
-pub(super) fn status(house: &TestCluster, node: NodeId, topic: &str) -> GroupStatus {
-    let (id, groups) = (group(house, topic), house.homes[&node].broker.status().groups);
+pub(super) fn status(cluster: &TestCluster, node: NodeId, topic: &str) -> GroupStatus {
+    let (id, groups) = (group(cluster, topic), cluster.nodes[&node].broker.status().groups);
     groups.into_iter().find(|it| it.group == id).unwrap_or_default()
 }
 
 /// Whether a broker has applied the same as the first.
-pub(super) fn is_level(house: &TestCluster, node: NodeId, topic: &str) -> bool {
-    let [ours, theirs] = [node, ONE].map(|node| status(house, node, topic));
+pub(super) fn is_level(cluster: &TestCluster, node: NodeId, topic: &str) -> bool {
+    let [ours, theirs] = [node, ONE].map(|node| status(cluster, node, topic));
     (ours.applied, ours.digest) == (theirs.applied, theirs.digest)
 }
 
-pub(super) fn ticks(house: &mut TestCluster, count: u32) {
-    house.pass(Duration(house.settings.tick.0 * u64::from(count)));
+pub(super) fn ticks(cluster: &mut TestCluster, count: u32) {
+    cluster.pass(Duration(cluster.settings.tick.0 * u64::from(count)));
 }
 
 /// Lets time pass until this holds. Gives how many ticks that took.
 #[track_caller]
-pub(super) fn until(house: &mut TestCluster, holds: impl Fn(&TestCluster) -> bool) -> u32 {
+pub(super) fn until(cluster: &mut TestCluster, holds: impl Fn(&TestCluster) -> bool) -> u32 {
     for passed in 0..1_000 {
-        if holds(house) {
+        if holds(cluster) {
             return passed;
         }
-        ticks(house, 1);
+        ticks(cluster, 1);
     }
-    panic!("it never comes to that: {:?}", house.notes);
+    panic!("it never comes to that: {:?}", cluster.notes);
 }
 
 /// For how many ticks either side of a copy may be silent.
-pub(super) fn lease_ticks(house: &TestCluster) -> u32 {
-    house.settings.election_ticks_max * LEASE_ELECTIONS
+pub(super) fn lease_ticks(cluster: &TestCluster) -> u32 {
+    cluster.settings.election_ticks_max * LEASE_ELECTIONS
 }
 
-pub(super) fn met(house: &TestCluster, node: NodeId, mark: &'static str) -> u32 {
-    house.marks.get(&(node, mark)).copied().unwrap_or(0)
+pub(super) fn met(cluster: &TestCluster, node: NodeId, mark: &'static str) -> u32 {
+    cluster.marks.get(&(node, mark)).copied().unwrap_or(0)
 }
 
 /// What a broker has noted with these words in it.
-pub(super) fn noted<'a>(house: &'a TestCluster, node: NodeId, words: &str) -> Vec<&'a str> {
-    house.notes.iter().filter(|(of, text)| *of == node && text.contains(words)).map(|(_, text)| &**text).collect()
+pub(super) fn noted<'a>(cluster: &'a TestCluster, node: NodeId, words: &str) -> Vec<&'a str> {
+    cluster.notes.iter().filter(|(of, text)| *of == node && text.contains(words)).map(|(_, text)| &**text).collect()
 }
 
-pub(super) fn files(house: &TestCluster, node: NodeId, kind: FileKind) -> Vec<FileId> {
-    house.homes[&node].disk.files.keys().copied().filter(|file| file.kind() == kind).collect()
+pub(super) fn files(cluster: &TestCluster, node: NodeId, kind: FileKind) -> Vec<FileId> {
+    cluster.nodes[&node].disk.files.keys().copied().filter(|file| file.kind() == kind).collect()
 }
 
-pub(super) fn disk(house: &mut TestCluster, node: NodeId) -> &mut MemoryDisk {
-    &mut house.homes.get_mut(&node).expect("it lives").disk
+pub(super) fn disk(cluster: &mut TestCluster, node: NodeId) -> &mut MemoryDisk {
+    &mut cluster.nodes.get_mut(&node).expect("it lives").disk
 }
 
 pub(super) fn writes_journal(command: &DiskCommand) -> bool {
@@ -171,8 +171,8 @@ pub(super) fn writes_journal(command: &DiskCommand) -> bool {
 }
 
 /// What a broker has said about files, of this kind.
-pub(super) fn said(house: &TestCluster, node: NodeId, kind: fn(&SnapshotBody) -> bool) -> Vec<SnapshotMessage> {
-    let of_kind = house.copies.iter().filter(|(_, from, _, copy)| *from == node && kind(&copy.body));
+pub(super) fn said(cluster: &TestCluster, node: NodeId, kind: fn(&SnapshotBody) -> bool) -> Vec<SnapshotMessage> {
+    let of_kind = cluster.copies.iter().filter(|(_, from, _, copy)| *from == node && kind(&copy.body));
     of_kind.map(|(.., copy)| copy.clone()).collect()
 }
 
@@ -189,8 +189,8 @@ pub(super) fn is_piece(body: &SnapshotBody) -> bool {
 }
 
 /// The checkpoint that the first broker offered last, of this topic.
-pub(super) fn offer(house: &TestCluster, topic: &str) -> (Index, Offer) {
-    match said(house, ONE, is_offer).into_iter().rfind(|it| it.group == group(house, topic)) {
+pub(super) fn offer(cluster: &TestCluster, topic: &str) -> (Index, Offer) {
+    match said(cluster, ONE, is_offer).into_iter().rfind(|it| it.group == group(cluster, topic)) {
         Some(SnapshotMessage { index, body: SnapshotBody::Offer(offer), .. }) => (index, offer),
         _ => panic!("nothing was offered"),
     }
@@ -198,17 +198,17 @@ pub(super) fn offer(house: &TestCluster, topic: &str) -> (Index, Offer) {
 
 /// One broker hears this of another, about the files of a topic.
 pub(super) fn say(
-    house: &mut TestCluster,
+    cluster: &mut TestCluster,
     (from, to): (NodeId, NodeId),
     topic: &str,
     index: Index,
     body: SnapshotBody,
 ) {
-    let [sender, receiver] = [from, to].map(|node| status(house, node, topic).replica);
-    let copies = vec![SnapshotMessage { group: group(house, topic), from: sender, to: receiver, index, body }];
-    let envelope = Envelope { cluster: house.cluster(to), from, to, copies, ..Envelope::default() };
-    house.inputs.push_back((to, Input::Peer { from, envelope }));
-    house.settle();
+    let [sender, receiver] = [from, to].map(|node| status(cluster, node, topic).replica);
+    let copies = vec![SnapshotMessage { group: group(cluster, topic), from: sender, to: receiver, index, body }];
+    let envelope = Envelope { cluster: cluster.cluster_id(to), from, to, copies, ..Envelope::default() };
+    cluster.inputs.push_back((to, Input::Peer { from, envelope }));
+    cluster.settle();
 }
 
 /// Nothing that is said about files arrives: the test speaks for both sides.
@@ -221,13 +221,14 @@ pub(super) fn loses_pieces(envelope: &mut Envelope) {
 }
 
 /// The second broker misses more of these topics than is kept in memory, and is offered files. What is said of them is spoiled so.
-pub(super) fn fall_behind(house: &mut TestCluster, topics: &[&str], spoils: fn(&mut Envelope)) {
-    house.spoils = |envelope| envelope.messages.retain(|it| envelope.to != TWO || it.group == RaftGroupId::CONTROLLER);
-    topics.iter().for_each(|topic| write(house, topic, 10));
-    ticks(house, 2);
-    house.spoils = spoils;
-    house.copies.clear();
+pub(super) fn fall_behind(cluster: &mut TestCluster, topics: &[&str], spoils: fn(&mut Envelope)) {
+    cluster.spoils =
+        |envelope| envelope.messages.retain(|it| envelope.to != TWO || it.group == RaftGroupId::CONTROLLER);
+    topics.iter().for_each(|topic| write(cluster, topic, 10));
+    ticks(cluster, 2);
+    cluster.spoils = spoils;
+    cluster.copies.clear();
     let is_offered =
-        |house: &TestCluster, topic| said(house, ONE, is_offer).iter().any(|it| it.group == group(house, topic));
-    until(house, |house| topics.iter().all(|topic| is_offered(house, topic)));
+        |cluster: &TestCluster, topic| said(cluster, ONE, is_offer).iter().any(|it| it.group == group(cluster, topic));
+    until(cluster, |cluster| topics.iter().all(|topic| is_offered(cluster, topic)));
 }

@@ -67,7 +67,7 @@ fn trimming(starts: &[(Place, i64)]) -> DeleteRecordsRequest {
 
 /// A cluster, and the broker of it that is asked.
 struct Client {
-    house: TestCluster,
+    cluster: TestCluster,
     node: NodeId,
 }
 
@@ -79,45 +79,45 @@ impl Client {
 
     /// The leader of the first partition of a topic `t`, which has a replica on each of so many brokers.
     fn new(brokers: u8, partitions: i32, set: fn(&mut Settings)) -> Self {
-        let mut house = TestCluster::empty(brokers.into());
-        set(&mut house.settings);
-        (1..=brokers).for_each(|node| house.start(NodeId(node.into()), MemoryDisk::default(), 1));
-        house.settle();
-        house.ready();
-        let mut client = Self { house, node: ONE };
+        let mut cluster = TestCluster::empty(brokers.into());
+        set(&mut cluster.settings);
+        (1..=brokers).for_each(|node| cluster.start(NodeId(node.into()), MemoryDisk::default(), 1));
+        cluster.settle();
+        cluster.ready();
+        let mut client = Self { cluster, node: ONE };
         (1..=brokers).for_each(|node| client.connect(NodeId(node.into())));
         client.create(("t", partitions, brokers.into()), &[]);
-        client.house.ready();
+        client.cluster.ready();
         client.node = NodeId(client.leader(T0).leader_id.cast_unsigned());
         client
     }
 
     fn connect(&mut self, node: NodeId) {
         for conn in [CONN, ASIDE] {
-            self.house.open(node, conn.0);
+            self.cluster.open(node, conn.0);
         }
     }
 
     /// Its partitions are in a new leader epoch afterwards.
     fn restart(&mut self) {
-        self.house.restart(self.node);
-        self.house.ready();
+        self.cluster.restart(self.node);
+        self.cluster.ready();
         self.connect(self.node);
     }
 
     /// Another broker than the one that is asked.
     fn other(&self) -> NodeId {
-        self.house.homes.keys().copied().find(|node| *node != self.node).expect("there are several")
+        self.cluster.nodes.keys().copied().find(|node| *node != self.node).expect("there are several")
     }
 
     fn send(&mut self, version: i16, request: impl Into<RequestBody>) {
-        self.house.send(self.node, CONN, version, &request.into());
+        self.cluster.send(self.node, CONN, version, &request.into());
     }
 
     /// The next answer on a connection, if it is there.
     fn take(&mut self, conn: ConnId) -> Option<ResponseBody> {
-        let at = self.house.answers.iter().position(|(_, to, _)| *to == conn)?;
-        Some(self.house.answers.remove(at).2.body)
+        let at = self.cluster.answers.iter().position(|(_, to, _)| *to == conn)?;
+        Some(self.cluster.answers.remove(at).2.body)
     }
 
     fn answer(&mut self) -> ResponseBody {
@@ -131,9 +131,9 @@ impl Client {
 
     /// The answer that comes after just so long.
     fn answer_after(&mut self, span: Duration) -> ResponseBody {
-        self.house.pass(ms(span.as_millis() - 1));
+        self.cluster.pass(ms(span.as_millis() - 1));
         self.waits();
-        self.house.pass(ms(1));
+        self.cluster.pass(ms(1));
         self.answer()
     }
 
@@ -145,12 +145,12 @@ impl Client {
 
     /// The same on the other connection.
     fn aside(&mut self, version: i16, request: impl Into<RequestBody>) -> ResponseBody {
-        self.house.send(self.node, ASIDE, version, &request.into());
+        self.cluster.send(self.node, ASIDE, version, &request.into());
         self.take(ASIDE).expect("it is answered at once")
     }
 
     fn create(&mut self, topic: (&str, i32, i16), configs: &[(&str, &str)]) {
-        assert_eq!(self.house.create(self.node, ASIDE, topic, configs), 0);
+        assert_eq!(self.cluster.create(self.node, ASIDE, topic, configs), 0);
     }
 
     /// Has the topic of committed offsets made, as the first consumer of a group does.
@@ -178,17 +178,17 @@ impl Client {
     fn with_old_records() -> Self {
         let mut client = Self::new(1, 2, |settings| settings.tail_bytes = 0);
         (0..8).for_each(|time| client.write(T0, batch(None, &[&"x".repeat(3_000)], time)));
-        client.house.pass(ms(500));
+        client.cluster.pass(ms(500));
         client
     }
 
     /// Reads wait until [`TestCluster::release_disk_commands`].
     fn hold_reads(&mut self) {
-        self.house.slow = |command| matches!(command, DiskCommand::Read { .. });
+        self.cluster.slow = |command| matches!(command, DiskCommand::Read { .. });
     }
 
     fn id_of(&self, topic: &str) -> Option<TopicId> {
-        self.house.homes[&self.node].broker.inspect().topic(topic).map(|(id, _)| id)
+        self.cluster.nodes[&self.node].broker.inspect().topic(topic).map(|(id, _)| id)
     }
 
     /// As Metadata says.

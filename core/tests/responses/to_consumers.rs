@@ -180,7 +180,7 @@ fn a_fetch_that_is_at_the_disk_is_not_begun_anew_by_a_write() {
     client.hold_reads();
     client.send(BY_NAME, client.reading(&[(T0, 7), (T1, 0)]));
     client.write(T1, batch(None, &["a"], 1));
-    client.house.release_disk_commands();
+    client.cluster.release_disk_commands();
     assert_eq!(given(client.answer()), [(FINE, 1), (FINE, 0)]);
 }
 
@@ -217,13 +217,13 @@ fn what_is_deleted_while_an_answer_waits_for_the_disk_is_not_given() {
     client.create(("u", 1, 1), &[]);
     let u0 = ("u", 0);
     (0..2).for_each(|_| client.write(u0, batch(None, &[&"x".repeat(3_000)], 1)));
-    client.house.pass(ms(500));
+    client.cluster.pass(ms(500));
     client.hold_reads();
     client.send(BY_ID, client.reading(&[(u0, 0), (u0, 1), (T1, 0)]));
     client.trim(u0, 1);
     client.delete_t();
     client.waits();
-    client.house.release_disk_commands();
+    client.cluster.release_disk_commands();
     assert_eq!(given(client.answer()), [(ErrorCode::OffsetOutOfRange, 0), (FINE, 1), (ErrorCode::UnknownTopicId, 0)]);
 }
 
@@ -234,7 +234,7 @@ fn what_is_written_while_a_fetch_is_at_the_disk_counts_towards_its_bytes() {
     client.send(BY_NAME, FetchRequest { min_bytes: 4_000, ..client.reading(&[(T0, 7), (T1, 0)]) });
     client.write(T1, batch(None, &[&"x".repeat(1_000)], 1));
     client.waits();
-    client.house.release_disk_commands();
+    client.cluster.release_disk_commands();
     assert_eq!(given(client.answer()), [(FINE, 1); 2]);
 }
 
@@ -244,16 +244,16 @@ fn a_read_of_the_disk_is_waited_for_beyond_the_time_of_the_fetch() {
     let mut client = Client::with_old_records();
     client.hold_reads();
     client.send(BY_NAME, client.reading(&[(T0, 7)]));
-    client.house.pass(ms(600));
+    client.cluster.pass(ms(600));
     client.waits();
-    client.house.release_disk_commands();
+    client.cluster.release_disk_commands();
     assert_eq!(given(client.answer()), [(FINE, 1)]);
 }
 
 #[test]
 fn records_that_cannot_be_read_are_a_storage_error() {
     let mut client = Client::with_old_records();
-    let disk = &mut client.house.homes.get_mut(&client.node).expect("it lives").disk;
+    let disk = &mut client.cluster.nodes.get_mut(&client.node).expect("it lives").disk;
     let segments = disk.listing().into_iter().filter(|(file, _)| file.kind() == FileKind::Segment);
     disk.unreadable.extend(segments.map(|(file, _)| (file, 2 * SECTOR as u64)));
     assert_eq!(given(client.ask(BY_NAME, client.reading(&[(T0, 0)]))), [(ErrorCode::KafkaStorageError, 0)]);
@@ -263,7 +263,7 @@ fn records_that_cannot_be_read_are_a_storage_error() {
 #[test]
 fn a_leader_that_hears_from_nobody_calls_no_offset_out_of_range() {
     let mut client = Client::new(3, 1, |settings| settings.request_timeout = ms(50));
-    client.house.cut_off.insert(client.node);
+    client.cluster.cut_off.insert(client.node);
     client.send(BY_NAME, FetchRequest { max_wait_ms: 0, ..client.reading(&[(T0, 5)]) });
     assert_eq!(given(client.answer_after(ms(50))), [(ErrorCode::NotLeaderOrFollower, 0)]);
 }
@@ -276,7 +276,7 @@ fn a_follower_tells_a_consumer_who_leads_and_once_where_that_is() {
     // Not even of what is deleted does it say more than that.
     client.write(T0, batch(None, &["a"], 1));
     client.trim(T0, 1);
-    client.house.pass(ms(100));
+    client.cluster.pass(ms(100));
     client.node = client.other();
     let response = told!(Fetch, client.ask(16, client.reading(&[(T0, 0), (T0, 1)])));
     let told = response.responses[0].partitions.iter().map(|data| (error(data.error_code), &data.current_leader));
@@ -291,12 +291,12 @@ fn fetches_that_pile_up_mute_their_connection_and_are_all_answered() {
     let mut client = Client::of_one();
     let many = CONNECTION_REQUESTS_MAX + 2;
     (0..many).for_each(|_| client.send(BY_NAME, client.reading(&[(T0, 0)])));
-    let status = client.house.homes[&client.node].broker.status();
+    let status = client.cluster.nodes[&client.node].broker.status();
     assert_eq!((status.connections, status.waiting_requests), (2, many as u64));
-    assert!(client.house.muted.contains(&(client.node, CONN)));
+    assert!(client.cluster.muted.contains(&(client.node, CONN)));
     client.write(T0, batch(None, &["a"], 1));
     (0..many).for_each(|_| assert_eq!(given(client.answer()), [(FINE, 1)]));
-    assert!(client.house.muted.is_empty());
+    assert!(client.cluster.muted.is_empty());
 }
 
 #[test]
@@ -304,10 +304,10 @@ fn a_consumer_that_hangs_up_has_nothing_more_read_for_it() {
     let mut client = Client::with_old_records();
     client.send(BY_NAME, FetchRequest { min_bytes: 10_000, ..client.reading(&[(T0, 7)]) });
     client.send(BY_NAME, client.reading(&[(T0, 0)]));
-    client.house.inputs.push_back((client.node, Input::Closed { conn: CONN }));
-    let reads = |client: &Client| client.house.marks[&(client.node, coverage::FETCHED_FROM_DISK)];
+    client.cluster.inputs.push_back((client.node, Input::Closed { conn: CONN }));
+    let reads = |client: &Client| client.cluster.marks[&(client.node, coverage::FETCHED_FROM_DISK)];
     let before = reads(&client);
     client.write(T0, batch(None, &["a"], 1));
-    client.house.pass(ms(600));
+    client.cluster.pass(ms(600));
     assert_eq!(reads(&client), before);
 }

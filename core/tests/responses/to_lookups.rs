@@ -109,14 +109,14 @@ fn a_leader_that_hears_from_nobody_lists_no_offset() {
     let request = listing(&[(T0, LATEST), (("u", 0), LATEST)]);
     let refused = [Err(ErrorCode::NotLeaderOrFollower), Err(ErrorCode::UnknownTopicOrPartition)];
     let mut client = Client::new(3, 1, |settings| settings.request_timeout = ms(50));
-    client.house.cut_off.insert(client.node);
+    client.cluster.cut_off.insert(client.node);
     client.send(VERSION, request.clone());
     assert_eq!(found(client.answer_after(ms(50))), refused);
     // It steps down before the time of the request is over.
     let mut client = Client::new(3, 1, |_| {});
-    client.house.cut_off.insert(client.node);
+    client.cluster.cut_off.insert(client.node);
     client.send(VERSION, request);
-    client.house.pass(ms(1_000));
+    client.cluster.pass(ms(1_000));
     assert_eq!(found(client.answer()), refused);
 }
 

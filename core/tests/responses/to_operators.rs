@@ -68,7 +68,7 @@ fn log_dirs_have_the_sizes_of_all_replicas_or_of_those_asked_for() {
 #[test]
 fn producers_are_described_as_their_partition_remembers_them() {
     let mut client = Client::of_one();
-    let now = client.house.now.wall.0;
+    let now = client.cluster.now.wall.0;
     client.write(T0, batch(Some((7, 2, 0)), &["a", "b", "c"], now));
     let topics = vec![TopicRequest { name: "t".into(), partition_indexes: vec![0, 1, 2] }];
     let response = told!(DescribeProducers, client.ask(0, DescribeProducersRequest { topics }));
@@ -116,7 +116,7 @@ fn records_are_deleted_only_of_topics_whose_policy_is_to_delete() {
 fn changes_that_the_disk_does_not_take_time_out() {
     let mut client = Client::of_one();
     let late = ErrorCode::RequestTimedOut;
-    client.house.slow = |_| true;
+    client.cluster.slow = |_| true;
     let topic = CreatableTopic { name: "u".into(), num_partitions: 1, replication_factor: 1, ..Default::default() };
     client.send(7, CreateTopicsRequest { topics: vec![topic], timeout_ms: 100, validate_only: false });
     let topics = vec![CreatePartitionsTopic { name: "t".into(), count: 3, assignments: None }];
@@ -129,7 +129,7 @@ fn changes_that_the_disk_does_not_take_time_out() {
     assert_eq!((error(created.error_code), created.num_partitions, created.replication_factor), (late, -1, -1));
     assert_eq!(error(told!(CreatePartitions, client.answer_after(ms(100))).results[0].error_code), late);
     assert_eq!(error(told!(DeleteTopics, client.answer_after(ms(100))).responses[0].error_code), late);
-    client.house.pass(ms(1_000));
+    client.cluster.pass(ms(1_000));
     assert_eq!(error(told!(FindCoordinator, client.answer()).error_code), ErrorCode::CoordinatorNotAvailable);
     let trimmed = told!(DeleteRecords, client.answer_after(ms(200))).topics.remove(0).partitions.remove(0);
     assert_eq!((error(trimmed.error_code), trimmed.low_watermark), (late, -1));
@@ -162,16 +162,16 @@ fn a_level_is_raised_by_the_leader_of_the_controller_alone_and_never_called_a_do
 
 #[test]
 fn an_upgrade_that_times_out_may_still_come_into_force() {
-    let mut house = TestCluster::empty(1);
-    house.newest.insert(ONE, FeatureLevel::FIRST);
-    house.start(ONE, MemoryDisk::default(), 1);
-    house.settle();
-    house.ready();
-    let mut client = Client { house, node: ONE };
+    let mut cluster = TestCluster::empty(1);
+    cluster.newest.insert(ONE, FeatureLevel::FIRST);
+    cluster.start(ONE, MemoryDisk::default(), 1);
+    cluster.settle();
+    cluster.ready();
+    let mut client = Client { cluster, node: ONE };
     client.connect(ONE);
     let oldest = told!(ApiVersions, client.ask(4, ApiVersionsRequest::default()));
     assert_eq!(oldest.supported_features, [], "Kafka's clients know no level 0");
-    client.house.newest.clear();
+    client.cluster.newest.clear();
     client.restart();
     let newest = FeatureLevel::NEWEST.0 as i16;
     let supported = told!(ApiVersions, client.ask(4, ApiVersionsRequest::default()));
@@ -180,12 +180,12 @@ fn an_upgrade_that_times_out_may_still_come_into_force() {
         SupportedFeatureKey { name: FEATURE.into(), min_version: 1, max_version: newest }
     );
     assert_eq!(supported.finalized_features, []);
-    client.house.slow = |_| true;
+    client.cluster.slow = |_| true;
     let in_force = told!(UpdateFeatures, client.ask(2, upgrading(FeatureLevel::FIRST)));
     assert_eq!(in_force.error_code, 0, "that needs no disk");
     client.send(2, upgrading(FeatureLevel::NEWEST));
     assert_eq!(error(told!(UpdateFeatures, client.answer_after(ms(70))).error_code), ErrorCode::RequestTimedOut);
-    client.house.release_disk_commands();
+    client.cluster.release_disk_commands();
     let raised = told!(ApiVersions, client.ask(4, ApiVersionsRequest::default()));
     assert_eq!(raised.finalized_features[0].max_version_level, newest);
     assert!(raised.finalized_features_epoch > supported.finalized_features_epoch, "clients keep the newer of two");
@@ -194,7 +194,7 @@ fn an_upgrade_that_times_out_may_still_come_into_force() {
 #[test]
 fn every_broker_reports_the_quorum_leader_and_the_log_end_of_each_voter() {
     let mut client = Client::new(3, 1, |_| {});
-    client.house.pass(ms(1_000));
+    client.cluster.pass(ms(1_000));
     client.turn_to_controller();
     let leader = client.node.0.cast_signed();
     for node in [client.node, client.other()] {
@@ -204,9 +204,9 @@ fn every_broker_reports_the_quorum_leader_and_the_log_end_of_each_voter() {
         let voters: Vec<_> = quorum.current_voters.iter().map(|it| (it.replica_id, it.log_end_offset)).collect();
         assert_eq!((quorum.leader_id, voters), (leader, expected.to_vec()));
     }
-    client.house.cut_off.insert(client.node);
-    client.house.restart(client.node);
-    client.house.pass(ms(100));
+    client.cluster.cut_off.insert(client.node);
+    client.cluster.restart(client.node);
+    client.cluster.pass(ms(100));
     client.connect(client.node);
     let quorum = client.quorum();
     assert_eq!((quorum.leader_id, quorum.leader_epoch), (-1, -1));
@@ -268,16 +268,16 @@ fn a_topic_is_configured_although_a_partition_of_it_has_no_leader() {
     client.create(("spread", 3, 1), &[]);
     client.turn_to_controller();
     let away = client.other();
-    client.house.stop(away);
-    client.house.lose(away);
-    client.house.pass(ms(2_000));
+    client.cluster.stop(away);
+    client.cluster.lose(away);
+    client.cluster.pass(ms(2_000));
     assert!((0..3).any(|partition| client.leader(("spread", partition)).leader_id == -1));
     assert_eq!(told!(AlterConfigs, client.ask(2, resetting("spread", false).0)).responses[0].error_code, 0);
 }
 
 #[test]
 fn a_topic_is_created_by_asking_for_it_only_where_that_is_allowed() {
-    // The house allows it of a single broker.
+    // The cluster allows it of a single broker.
     for (brokers, creates, first) in
         [(1, true, ErrorCode::LeaderNotAvailable), (3, false, ErrorCode::UnknownTopicOrPartition)]
     {
@@ -295,11 +295,11 @@ fn a_broker_that_asks_to_be_admitted_has_no_log_in_the_quorum() {
     let mut client = Client::new(3, 1, |_| {});
     client.turn_to_controller();
     let wiped = client.other();
-    client.house.stop(wiped);
-    client.house.directories.insert(wiped, DirectoryId([77; 16]));
-    client.house.start(wiped, MemoryDisk::default(), 1);
-    client.house.settle();
-    client.house.pass(ms(1_000));
+    client.cluster.stop(wiped);
+    client.cluster.directories.insert(wiped, DirectoryId([77; 16]));
+    client.cluster.start(wiped, MemoryDisk::default(), 1);
+    client.cluster.settle();
+    client.cluster.pass(ms(1_000));
     let observers = client.quorum().observers;
     let observers: Vec<_> = observers.iter().map(|it| (it.replica_directory_id, it.log_end_offset)).collect();
     assert_eq!(observers, [(TopicId([77; 16]), -1)]);
@@ -313,8 +313,8 @@ fn fenced_broker_is_described_only_on_request() {
     assert_eq!(told!(DescribeCluster, client.ask(2, with_fenced.clone())).brokers.len(), 3);
 
     let lost = client.other();
-    client.house.cut_off.insert(lost);
-    client.house.pass(ms(15_000));
+    client.cluster.cut_off.insert(lost);
+    client.cluster.pass(ms(15_000));
     assert_eq!(told!(DescribeCluster, client.ask(2, DescribeClusterRequest::default())).brokers.len(), 2);
     let brokers = told!(DescribeClusterV2, client.ask(2, with_fenced)).brokers;
     let fenced: Vec<_> = brokers.iter().filter(|it| it.is_fenced).map(|it| it.broker_id.cast_unsigned()).collect();
@@ -324,7 +324,7 @@ fn fenced_broker_is_described_only_on_request() {
 #[test]
 fn malformed_admin_requests_get_the_error_codes_of_kafka() {
     let mut client = Client::of_one();
-    let created = client.house.create(client.node, super::ASIDE, ("__cluster_metadata", 1, 1), &[]);
+    let created = client.cluster.create(client.node, super::ASIDE, ("__cluster_metadata", 1, 1), &[]);
     assert_eq!(error(created), ErrorCode::InvalidRequest);
 
     let topics = vec![TopicRequest { name: "a name".into(), partition_indexes: vec![0] }];

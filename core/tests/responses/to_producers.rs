@@ -70,7 +70,7 @@ fn a_producer_that_wants_no_answer_hears_of_a_refusal_by_the_end_of_its_connecti
     for (place, connections) in [(T0, 2), (("u", 0), 1)] {
         client.send(VERSION, writing(0, &[(T1, one()), (place, one())]));
         client.waits();
-        assert_eq!(client.house.homes[&client.node].broker.status().connections, connections);
+        assert_eq!(client.cluster.nodes[&client.node].broker.status().connections, connections);
     }
 }
 
@@ -92,26 +92,26 @@ fn acks_all_is_answered_when_enough_replicas_have_the_batch_or_cannot_be_waited_
     let safe: Place = ("safe", 0);
     let mut client = Client::new(3, 1, |_| {});
     client.create(("safe", 1, 3), &[("min.insync.replicas", "3")]);
-    client.house.ready();
+    client.cluster.ready();
     client.node.0 = client.leader(safe).leader_id.cast_unsigned();
     let (away, request) = (client.other(), writing(ALL, &[(safe, one())]));
-    client.house.cut_off.insert(away);
+    client.cluster.cut_off.insert(away);
     client.write(safe, one());
     client.send(VERSION, ProduceRequest { timeout_ms: 30, ..request.clone() });
     assert_eq!(errors(client.answer_after(ms(30))), [ErrorCode::NotEnoughReplicasAfterAppend]);
 
     client.send(VERSION, writing(ALL, &[(safe, one()), (("u", 0), one()), (safe, one())]));
-    client.house.pass(ms(30));
+    client.cluster.pass(ms(30));
     client.waits();
-    client.house.cut_off.clear();
-    client.house.pass(ms(300));
+    client.cluster.cut_off.clear();
+    client.cluster.pass(ms(300));
     assert_eq!(errors(client.answer()), [ErrorCode::None, ErrorCode::UnknownTopicOrPartition, ErrorCode::None]);
 
     // Who leads no more cannot count replicas.
-    client.house.cut_off.insert(away);
+    client.cluster.cut_off.insert(away);
     client.send(VERSION, ProduceRequest { timeout_ms: 30_000, ..request });
-    client.house.cut_off.insert(client.node);
-    client.house.pass(ms(1_000));
+    client.cluster.cut_off.insert(client.node);
+    client.cluster.pass(ms(1_000));
     assert_eq!(errors(client.answer()), [ErrorCode::NotEnoughReplicasAfterAppend]);
 }
 
@@ -119,19 +119,19 @@ fn acks_all_is_answered_when_enough_replicas_have_the_batch_or_cannot_be_waited_
 fn a_producer_id_is_waited_for_no_longer_than_a_request_may_take() {
     let mut client = Client::new(3, 1, |settings| settings.request_timeout = ms(100));
     let request = InitProducerIdRequest { producer_id: -1, producer_epoch: -1, ..InitProducerIdRequest::default() };
-    client.house.cut_off.insert(client.node);
+    client.cluster.cut_off.insert(client.node);
     client.send(4, request.clone());
-    client.house.pass(ms(40));
+    client.cluster.pass(ms(40));
     client.send(4, request.clone());
-    client.house.pass(ms(50));
+    client.cluster.pass(ms(50));
     // Each at its own time, to within a tick.
     for _ in 0..2 {
         client.waits();
-        client.house.pass(ms(40));
+        client.cluster.pass(ms(40));
         assert_eq!(error(told!(InitProducerId, client.answer()).error_code), ErrorCode::RequestTimedOut);
     }
-    client.house.cut_off.clear();
-    client.house.pass(ms(500));
+    client.cluster.cut_off.clear();
+    client.cluster.pass(ms(500));
     let id = told!(InitProducerId, client.ask(4, request));
     assert!(id.error_code == 0 && id.producer_id >= 0 && id.producer_epoch == 0, "{id:?}");
 }
@@ -170,22 +170,22 @@ fn a_batch_that_found_no_topic_has_its_place_kept_until_five_more_have_come() {
         (0..between).for_each(|_| assert_eq!(send(&mut client, &"a".repeat(100)), ErrorCode::MessageTooLarge));
         assert_eq!(send(&mut client, "a"), verdict, "{refused} and {between} before it");
         // What is remembered of a connection goes with it.
-        client.house.inputs.push_back((client.node, Input::Closed { conn: CONN }));
-        client.house.settle();
-        client.house.homes[&client.node].broker.check();
+        client.cluster.inputs.push_back((client.node, Input::Closed { conn: CONN }));
+        client.cluster.settle();
+        client.cluster.nodes[&client.node].broker.check();
     }
 }
 
 #[test]
 fn a_producer_that_hangs_up_while_it_is_held_back_is_forgotten() {
     let mut client = Client::new(1, 1, |settings| settings.unwritten_bytes_max = 0);
-    client.house.slow =
+    client.cluster.slow =
         |command| matches!(command, DiskCommand::Write { file, .. } if file.kind() == FileKind::Segment);
     (0..3).for_each(|_| client.send(VERSION, writing(1, &[(T0, batch(None, &[&"a".repeat(3_000)], 1))])));
-    assert!(client.house.muted.contains(&(client.node, CONN)));
-    client.house.inputs.push_back((client.node, Input::Closed { conn: CONN }));
-    client.house.settle();
-    client.house.homes[&client.node].broker.check();
-    client.house.release_disk_commands();
+    assert!(client.cluster.muted.contains(&(client.node, CONN)));
+    client.cluster.inputs.push_back((client.node, Input::Closed { conn: CONN }));
+    client.cluster.settle();
+    client.cluster.nodes[&client.node].broker.check();
+    client.cluster.release_disk_commands();
     client.write(T0, one());
 }

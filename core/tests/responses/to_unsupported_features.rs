@@ -20,7 +20,7 @@ fn assert_error((code, message): (i16, &Option<String>), expected: ErrorCode, te
 #[test]
 fn other_group_protocols_and_sasl_are_rejected_and_logged() {
     let mut client = Client::of_one();
-    client.house.notes.clear();
+    client.cluster.notes.clear();
     let it = told!(ConsumerGroupHeartbeat, client.ask(1, ConsumerGroupHeartbeatRequest::default()));
     assert_error((it.error_code, &it.error_message), ErrorCode::UnsupportedVersion, "group.protocol=classic");
     let it = told!(ShareGroupHeartbeat, client.ask(1, ShareGroupHeartbeatRequest::default()));
@@ -28,8 +28,8 @@ fn other_group_protocols_and_sasl_are_rejected_and_logged() {
     let it = told!(SaslHandshake, client.ask(1, SaslHandshakeRequest::default()));
     assert_eq!((error(it.error_code), it.mechanisms.len()), (ErrorCode::IllegalSaslState, 0));
 
-    assert_eq!(client.house.notes.len(), 3);
-    for ((_, note), feature) in client.house.notes.iter().zip(["group.protocol", "share", "SASL"]) {
+    assert_eq!(client.cluster.notes.len(), 3);
+    for ((_, note), feature) in client.cluster.notes.iter().zip(["group.protocol", "share", "SASL"]) {
         assert!(note.contains(feature), "{note}");
     }
 }
@@ -83,9 +83,9 @@ fn election_requests_report_whether_the_preferred_replica_leads() {
     assert_eq!(elect(&mut client, 0, None), []);
     assert_eq!(elect(&mut client, 5, Some(&[0])), [ErrorCode::InvalidRequest]);
 
-    client.house.cut_off.insert(client.node);
+    client.cluster.cut_off.insert(client.node);
     client.node = client.other();
-    client.house.pass(ms(15_000));
+    client.cluster.pass(ms(15_000));
     assert!(client.leader(T0).leader_id >= 0);
     assert_eq!(elect(&mut client, 0, None), [ErrorCode::PreferredLeaderNotAvailable]);
     assert_eq!(elect(&mut client, 1, Some(&[0])), [ErrorCode::ElectionNotNeeded]);

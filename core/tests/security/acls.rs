@@ -37,8 +37,8 @@ fn random_request(api: ApiKey, version: i16, seed: u64, id: TopicId) -> RequestB
 fn user_without_acls_is_denied_in_every_version_of_every_api() {
     let mut cluster = secured(1, |_| {});
     let state =
-        |cluster: &TestCluster| cluster.homes[&ONE].broker.status().groups.iter().map(|it| it.last).collect::<Vec<_>>();
-    let (before, id) = (state(&cluster), cluster.homes[&ONE].broker.inspect().topic("hidden").unwrap().0);
+        |cluster: &TestCluster| cluster.nodes[&ONE].broker.status().groups.iter().map(|it| it.last).collect::<Vec<_>>();
+    let (before, id) = (state(&cluster), cluster.nodes[&ONE].broker.inspect().topic("hidden").unwrap().0);
     let open = [ApiKey::ApiVersions, ApiKey::SaslHandshake, ApiKey::SaslAuthenticate, ApiKey::DescribeCluster];
     for (api_key, api_version) in every_version().filter(|(api, _)| !open.contains(api)) {
         let mut errors = Vec::new();

@@ -10,7 +10,7 @@ use crate::support::requests::batch;
 fn accepts_clients_after_restart(cluster: &mut TestCluster) -> bool {
     cluster.restart(ONE);
     cluster.pass(Duration::from_secs(3));
-    cluster.homes[&ONE].broker.accepts_clients()
+    cluster.nodes[&ONE].broker.accepts_clients()
 }
 
 #[test]
@@ -28,7 +28,7 @@ fn broker_without_the_authorizer_halts_unless_overridden() {
     let mut cluster = secured(1, |_| {});
     cluster.options.security.authorizer = false;
     assert!(!accepts_clients_after_restart(&mut cluster));
-    assert!(format!("{:?}", cluster.homes[&ONE].halted).contains("authorizer.class.name"));
+    assert!(format!("{:?}", cluster.nodes[&ONE].halted).contains("authorizer.class.name"));
     cluster.options.security.allow_without_authorizer = true;
     assert!(accepts_clients_after_restart(&mut cluster));
     cluster.options.security.allow_without_authorizer = false;

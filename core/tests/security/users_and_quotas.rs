@@ -26,7 +26,7 @@ fn default_user_quota(key: &str, rate: f64) -> AlterClientQuotasRequest {
 #[test]
 fn deleting_a_user_closes_only_the_connections_that_used_its_credential() {
     let mut cluster = secured(1, |_| {});
-    let connections = |cluster: &TestCluster| cluster.homes[&ONE].broker.status().connections;
+    let connections = |cluster: &TestCluster| cluster.nodes[&ONE].broker.status().connections;
     assert_eq!(administer(&mut cluster, creating_user(4_096, 64)), []);
     identify(&mut cluster, ConnId(3), Identity::new("", "User:tenant", Login::Stored));
     assert_eq!(connections(&cluster), 3);

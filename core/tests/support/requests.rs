@@ -111,11 +111,11 @@ impl TestCluster {
 
     /// The leader of the first partition that has one.
     pub(crate) fn leader(&self) -> NodeId {
-        let serves = |home: &super::test_cluster::TestNode| {
-            let groups = home.broker.status().groups;
+        let serves = |node: &super::test_cluster::TestNode| {
+            let groups = node.broker.status().groups;
             groups.iter().any(|group| group.group != RaftGroupId::CONTROLLER && group.serving)
         };
-        *self.homes.iter().find(|(_, home)| serves(home)).expect("there is a leader").0
+        *self.nodes.iter().find(|(_, node)| serves(node)).expect("there is a leader").0
     }
 
     /// Lets leaders fail, one after the other, until `node` leads; it lives on.
@@ -125,9 +125,9 @@ impl TestCluster {
             if first == node {
                 return;
             }
-            let home = self.stop(first);
+            let test_node = self.stop(first);
             self.pass(Duration::from_secs(3));
-            self.start_again(first, home);
+            self.start_again(first, test_node);
             self.pass(Duration::from_secs(2));
         }
         panic!("{node:?} never led");
@@ -135,7 +135,7 @@ impl TestCluster {
 
     /// The first partition a broker holds.
     pub(crate) fn partition(&self, node: NodeId) -> GroupStatus {
-        let groups = self.homes[&node].broker.status().groups;
+        let groups = self.nodes[&node].broker.status().groups;
         groups.into_iter().find(|group| group.group != RaftGroupId::CONTROLLER).expect("it is there")
     }
 }

@@ -47,7 +47,7 @@ pub(crate) type Watch = fn(&TestCluster, NodeId, &Seen<'_>) -> Option<String>;
 /// The brokers and the messages in flight between them.
 pub(crate) struct TestCluster {
     pub(crate) now: Now,
-    pub(crate) homes: BTreeMap<NodeId, TestNode>,
+    pub(crate) nodes: BTreeMap<NodeId, TestNode>,
     pub(crate) inputs: VecDeque<(NodeId, Input)>,
     pub(crate) answers: Vec<(NodeId, ConnId, Response)>,
     /// The lines that `watch` returned.
@@ -93,7 +93,7 @@ pub(crate) struct TestCluster {
     pub(crate) checks_invariants: bool,
     /// All snapshot messages, including dropped ones, with time, sender and receiver.
     pub(crate) copies: Vec<(Instant, NodeId, NodeId, SnapshotMessage)>,
-    nodes: u32,
+    node_count: u32,
     steps: u64,
     asked: BTreeMap<(NodeId, ConnId, RequestId), (ApiKey, i16)>,
 }
@@ -101,19 +101,19 @@ pub(crate) struct TestCluster {
 impl TestCluster {
     /// Starts `nodes` brokers with empty disks and waits until they have formed a cluster.
     pub(crate) fn new(nodes: u32) -> Self {
-        let mut house = Self::empty(nodes);
+        let mut cluster = Self::empty(nodes);
         for node in 1..=nodes {
-            house.start(NodeId(node), MemoryDisk::default(), 1);
+            cluster.start(NodeId(node), MemoryDisk::default(), 1);
         }
-        house.settle();
-        house
+        cluster.settle();
+        cluster
     }
 
     /// Configures `nodes` brokers without starting them.
     pub(crate) fn empty(nodes: u32) -> Self {
         Self {
             now: Now { mono: Instant(1_000_000), wall: Timestamp(1_700_000_000_000) },
-            homes: BTreeMap::new(),
+            nodes: BTreeMap::new(),
             inputs: VecDeque::new(),
             answers: Vec::new(),
             log: Vec::new(),
@@ -141,7 +141,7 @@ impl TestCluster {
             strict: false,
             checks_invariants: true,
             copies: Vec::new(),
-            nodes,
+            node_count: nodes,
             steps: 0,
             asked: BTreeMap::new(),
         }
@@ -149,12 +149,12 @@ impl TestCluster {
 
     /// Raises the number of configured brokers to `nodes`.
     pub(crate) fn grow(&mut self, nodes: u32) {
-        self.nodes = nodes;
+        self.node_count = nodes;
     }
 
     /// Returns the cluster id that a broker reports.
-    pub(crate) fn cluster(&self, node: NodeId) -> ClusterId {
-        self.homes[&node].broker.status().cluster
+    pub(crate) fn cluster_id(&self, node: NodeId) -> ClusterId {
+        self.nodes[&node].broker.status().cluster
     }
 
     fn newest_of(&self, node: NodeId) -> FeatureLevel {
@@ -165,12 +165,12 @@ impl TestCluster {
         Config {
             node,
             directory: self.directories.get(&node).copied().unwrap_or(DirectoryId([node.0 as u8; 16])),
-            voters: self.lists.get(&node).cloned().unwrap_or_else(|| (1..=self.nodes).map(NodeId).collect()),
+            voters: self.lists.get(&node).cloned().unwrap_or_else(|| (1..=self.node_count).map(NodeId).collect()),
             host: format!("host{}", node.0),
             port: 9092,
             rack: self.racks.get(&node).map(|rack| (*rack).to_owned()),
             log_dir: String::new(),
-            auto_create: self.nodes == 1,
+            auto_create: self.node_count == 1,
             settings: self.settings.clone(),
             newest_level: self.newest_of(node),
             mutants: Mutants::default(),
@@ -180,36 +180,36 @@ impl TestCluster {
     pub(crate) fn start(&mut self, node: NodeId, disk: MemoryDisk, boots: u64) {
         let boot = Boot { counter: boots, seed: u64::from(node.0) * 1_000 + boots };
         let broker = Broker::with_options(self.config(node), self.options.clone(), boot);
-        let home = TestNode { broker, disk, boots, wake_at: None, next_request: 1, stopped: false, halted: None };
-        self.homes.insert(node, home);
+        let test_node = TestNode { broker, disk, boots, wake_at: None, next_request: 1, stopped: false, halted: None };
+        self.nodes.insert(node, test_node);
         self.inputs.push_back((node, Input::Wake));
     }
 
     /// Stops the process and keeps its disk.
     pub(crate) fn stop(&mut self, node: NodeId) -> TestNode {
-        let home = self.homes.remove(&node).expect("it lives");
+        let test_node = self.nodes.remove(&node).expect("it lives");
         self.inputs.retain(|(to, _)| *to != node);
         self.asked.retain(|(to, ..), _| *to != node);
         self.muted.retain(|(of, _)| *of != node);
         self.kept.retain(|(of, ..)| *of != node);
-        home
+        test_node
     }
 
     /// Notifies the other brokers that this broker's connections have closed.
     pub(crate) fn lose(&mut self, node: NodeId) {
-        let others = self.homes.keys().filter(|other| **other != node);
+        let others = self.nodes.keys().filter(|other| **other != node);
         self.inputs.extend(others.map(|other| (*other, Input::Lost { node })));
     }
 
     /// Starts a stopped broker again on its disk.
-    pub(crate) fn start_again(&mut self, node: NodeId, home: TestNode) {
-        self.start(node, home.disk, home.boots + 1);
+    pub(crate) fn start_again(&mut self, node: NodeId, test_node: TestNode) {
+        self.start(node, test_node.disk, test_node.boots + 1);
         self.settle();
     }
 
     pub(crate) fn restart(&mut self, node: NodeId) {
-        let home = self.stop(node);
-        self.start_again(node, home);
+        let test_node = self.stop(node);
+        self.start_again(node, test_node);
     }
 
     /// Processes all pending work without advancing time.
@@ -217,7 +217,7 @@ impl TestCluster {
         let mut steps = 0;
         while self.step() {
             steps += 1;
-            assert!(steps < 1_000_000, "the house comes to rest");
+            assert!(steps < 1_000_000, "the cluster does not settle");
         }
     }
 
@@ -226,19 +226,19 @@ impl TestCluster {
         let mut out = Effects::default();
         if let Some((node, input)) = self.inputs.pop_front() {
             self.tell(node, &Seen::Input(&input));
-            let Some(home) = self.homes.get_mut(&node) else {
+            let Some(test_node) = self.nodes.get_mut(&node) else {
                 return true;
             };
-            let before = self.strict.then(|| home.broker.check_before(self.now, &input)).flatten();
-            home.broker.step(self.now, input, &mut out);
+            let before = self.strict.then(|| test_node.broker.check_before(self.now, &input)).flatten();
+            test_node.broker.step(self.now, input, &mut out);
             if let Some(before) = before {
-                home.broker.check_after(&before, &out);
-                home.broker.check_settled();
+                test_node.broker.check_after(&before, &out);
+                test_node.broker.check_settled();
             }
             self.steps += 1;
             // A check costs as much as several steps, and most are ticks and heartbeats.
             if self.checks_invariants && (!out.events.is_empty() || self.steps.is_multiple_of(17)) {
-                home.broker.check();
+                test_node.broker.check();
             }
             for event in out.events.drain(..) {
                 self.tell(node, &Seen::Event(&event));
@@ -259,7 +259,7 @@ impl TestCluster {
     }
 
     fn tell(&mut self, node: NodeId, seen: &Seen<'_>) {
-        if self.homes.contains_key(&node) {
+        if self.nodes.contains_key(&node) {
             let line = self.watch.and_then(|watch| watch(self, node, seen));
             self.log.extend(line);
         }
@@ -267,7 +267,7 @@ impl TestCluster {
 
     fn carry_out(&mut self, node: NodeId, effect: Effect) {
         self.tell(node, &Seen::Effect(&effect));
-        let Some(home) = self.homes.get_mut(&node) else { return };
+        let Some(test_node) = self.nodes.get_mut(&node) else { return };
         match effect {
             Effect::Respond { conn, id, response } => {
                 let (key, version) = self.asked.remove(&(node, conn, id)).expect("an answer has a question");
@@ -301,16 +301,16 @@ impl TestCluster {
                 self.kept.push((node, op, command))
             }
             Effect::Disk { op, command } => {
-                let result = home.disk.run(&command);
+                let result = test_node.disk.run(&command);
                 self.inputs.push_back((node, Input::DiskDone { op, result }));
             }
             Effect::Compute { job, job_input } => {
                 self.inputs.push_back((node, Input::Computed { job, output: job_input.run() }));
             }
-            Effect::WakeAt(at) => home.wake_at = Some(at),
+            Effect::WakeAt(at) => test_node.wake_at = Some(at),
             Effect::Halt(why) => {
-                home.stopped = true;
-                home.halted = Some(why);
+                test_node.stopped = true;
+                test_node.halted = Some(why);
             }
         }
     }
@@ -328,12 +328,12 @@ impl TestCluster {
     pub(crate) fn pass(&mut self, span: Duration) {
         let end = self.now.mono + span;
         loop {
-            let due = self.homes.iter().filter_map(|(node, home)| Some((home.wake_at?, *node))).min();
+            let due = self.nodes.iter().filter_map(|(node, test_node)| Some((test_node.wake_at?, *node))).min();
             match due.filter(|(at, _)| *at <= end) {
                 Some((at, node)) => {
                     self.advance(at);
-                    if let Some(home) = self.homes.get_mut(&node) {
-                        home.wake_at = None;
+                    if let Some(test_node) = self.nodes.get_mut(&node) {
+                        test_node.wake_at = None;
                     }
                     self.inputs.push_back((node, Input::Wake));
                     self.settle();
@@ -361,9 +361,9 @@ impl TestCluster {
 
     /// Sends a request as bytes.
     pub(crate) fn send(&mut self, node: NodeId, conn: ConnId, version: i16, body: &RequestBody) -> RequestId {
-        let home = self.homes.get_mut(&node).expect("it lives");
-        let id = RequestId(home.next_request);
-        home.next_request += 1;
+        let test_node = self.nodes.get_mut(&node).expect("it lives");
+        let id = RequestId(test_node.next_request);
+        test_node.next_request += 1;
         let api_key = body.api_key();
         let header = RequestHeader {
             api_key,
@@ -401,13 +401,15 @@ impl TestCluster {
     /// Asserts that after five seconds the broker tracks every file on its disk, and that none is damaged.
     pub(crate) fn assert_files_accounted_for(&mut self, node: NodeId) {
         self.pass(Duration::from_secs(5));
-        let home = &self.homes[&node];
-        let audit =
-            home.broker.inspect().audit(|file| home.disk.files.get(&file).map(|file| Bytes::copy_from_slice(file)));
+        let test_node = &self.nodes[&node];
+        let audit = test_node
+            .broker
+            .inspect()
+            .audit(|file| test_node.disk.files.get(&file).map(|file| Bytes::copy_from_slice(file)));
         let known = |file: &FileId| {
             matches!(file.kind(), FileKind::Journal | FileKind::Formation) || audit.files.contains(file)
         };
-        let stray: Vec<_> = home.disk.files.keys().filter(|file| !known(file)).collect();
+        let stray: Vec<_> = test_node.disk.files.keys().filter(|file| !known(file)).collect();
         assert!(stray.is_empty(), "{stray:?}");
         assert!(audit.groups.iter().all(|group| group.damage.is_none()), "{:?}", audit.groups);
     }
@@ -415,12 +417,12 @@ impl TestCluster {
     /// Waits until every broker is ready.
     pub(crate) fn ready(&mut self) {
         for _ in 0..1_000 {
-            if self.homes.values().all(|home| home.broker.status().ready) {
+            if self.nodes.values().all(|node| node.broker.status().ready) {
                 return;
             }
             self.pass(Duration::from_millis(20));
         }
-        panic!("not ready: {:?}", self.homes.values().map(|home| home.broker.status().waiting_for).collect::<Vec<_>>());
+        panic!("not ready: {:?}", self.nodes.values().map(|node| node.broker.status().waiting_for).collect::<Vec<_>>());
     }
 }
 

@@ -42,7 +42,7 @@ impl Wire {
             }
             Effect::Transmit { conn, bytes } => {
                 let open =
-                    self.conns.iter_mut().find(|(_, (own, node, _))| *own == conn && cluster.homes.contains_key(node));
+                    self.conns.iter_mut().find(|(_, (own, node, _))| *own == conn && cluster.nodes.contains_key(node));
                 let (id, (_, node, reader)) = open?;
                 bytes.iter().for_each(|bytes| reader.feed(bytes));
                 let request = decode_request(reader.next_frame().expect("a frame").expect("a whole frame"));
@@ -65,7 +65,7 @@ impl Wire {
             return Some(Input::Received { conn: self.conns[&id].0, bytes: joined(response.encode()).freeze() });
         }
         let is_closed = |id: &ConnId, node| {
-            !cluster.homes.contains_key(node) || cluster.log.iter().any(|it| it.parse() == Ok(id.0))
+            !cluster.nodes.contains_key(node) || cluster.log.iter().any(|it| it.parse() == Ok(id.0))
         };
         let (&id, _) = self.conns.iter().find(|(id, (_, node, _))| is_closed(id, node))?;
         self.conns.remove(&id).map(|(conn, ..)| Input::Disconnected { conn })

@@ -17,14 +17,14 @@ const CONN: ConnId = ConnId(1);
 
 /// One broker at this level, with a topic `t` of two partitions.
 fn broker(level: FeatureLevel) -> TestCluster {
-    let mut house = TestCluster::empty(1);
-    house.newest.insert(ONE, level);
-    house.start(ONE, MemoryDisk::default(), 1);
-    house.settle();
-    house.ready();
-    house.open(ONE, CONN.0);
-    assert_eq!(house.create(ONE, CONN, ("t", 2, 1), &[]), 0);
-    house
+    let mut cluster = TestCluster::empty(1);
+    cluster.newest.insert(ONE, level);
+    cluster.start(ONE, MemoryDisk::default(), 1);
+    cluster.settle();
+    cluster.ready();
+    cluster.open(ONE, CONN.0);
+    assert_eq!(cluster.create(ONE, CONN, ("t", 2, 1), &[]), 0);
+    cluster
 }
 
 fn errors(codes: impl Iterator<Item = i16>) -> Vec<ErrorCode> {
@@ -68,62 +68,69 @@ impl TestCluster {
     }
 
     fn partitions_of_t(&self) -> usize {
-        self.homes[&ONE].broker.inspect().topic("t").expect("it is there").1.len()
+        self.nodes[&ONE].broker.inspect().topic("t").expect("it is there").1.len()
     }
 }
 
 #[test]
 fn a_configuration_is_heeded_unless_it_was_refused_or_only_validated() {
-    let mut house = broker(FeatureLevel::NEWEST);
-    let takes =
-        |house: &mut TestCluster| house.produce(ONE, CONN, "t", batch(None, &[&"x".repeat(500)], 1)).error_code == 0;
+    let mut cluster = broker(FeatureLevel::NEWEST);
+    let takes = |cluster: &mut TestCluster| {
+        cluster.produce(ONE, CONN, "t", batch(None, &[&"x".repeat(500)], 1)).error_code == 0
+    };
     let small = ("max.message.bytes", "200");
-    assert_eq!(house.alter(&["t", "u"], &[small], true), [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]);
-    assert_eq!(house.alter(&["t", "t"], &[small], false), [ErrorCode::InvalidRequest; 2]);
-    assert_eq!(house.alter(&["t"], &[small, small], false), [ErrorCode::InvalidRequest]);
-    assert_eq!(house.alter(&["t?"], &[small], false), [ErrorCode::InvalidTopicException]);
+    assert_eq!(cluster.alter(&["t", "u"], &[small], true), [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]);
+    assert_eq!(cluster.alter(&["t", "t"], &[small], false), [ErrorCode::InvalidRequest; 2]);
+    assert_eq!(cluster.alter(&["t"], &[small, small], false), [ErrorCode::InvalidRequest]);
+    assert_eq!(cluster.alter(&["t?"], &[small], false), [ErrorCode::InvalidTopicException]);
     for value in ["soon", &"1".repeat(COMMAND_BYTES_MAX)] {
-        assert_eq!(house.alter(&["t"], &[small, ("retention.ms", value)], false), [ErrorCode::InvalidConfig]);
+        assert_eq!(cluster.alter(&["t"], &[small, ("retention.ms", value)], false), [ErrorCode::InvalidConfig]);
     }
-    assert!(takes(&mut house));
-    assert_eq!(house.alter(&["t", "u"], &[small], false), [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]);
-    assert!(!takes(&mut house));
-    assert_eq!(house.alter(&["t"], &[], false), [ErrorCode::None]);
-    assert!(takes(&mut house), "what is not named is the default again");
+    assert!(takes(&mut cluster));
+    assert_eq!(cluster.alter(&["t", "u"], &[small], false), [ErrorCode::None, ErrorCode::UnknownTopicOrPartition]);
+    assert!(!takes(&mut cluster));
+    assert_eq!(cluster.alter(&["t"], &[], false), [ErrorCode::None]);
+    assert!(takes(&mut cluster), "what is not named is the default again");
 }
 
 #[test]
 fn a_topic_gets_more_partitions_and_never_fewer() {
-    let mut house = broker(FeatureLevel::NEWEST);
+    let mut cluster = broker(FeatureLevel::NEWEST);
     for validate_only in [false, true] {
         for count in [1, 2] {
-            assert_eq!(house.widen(&["t"], count, validate_only), [ErrorCode::InvalidPartitions]);
+            assert_eq!(cluster.widen(&["t"], count, validate_only), [ErrorCode::InvalidPartitions]);
         }
-        assert_eq!(house.widen(&["t"], TOPIC_PARTITIONS_MAX + 1, validate_only), [ErrorCode::PolicyViolation]);
-        assert_eq!(house.widen(&["t", "t"], 3, validate_only), [ErrorCode::InvalidRequest; 2]);
-        assert_eq!(house.widen(&["u"], 3, validate_only), [ErrorCode::UnknownTopicOrPartition]);
+        assert_eq!(cluster.widen(&["t"], TOPIC_PARTITIONS_MAX + 1, validate_only), [ErrorCode::PolicyViolation]);
+        assert_eq!(cluster.widen(&["t", "t"], 3, validate_only), [ErrorCode::InvalidRequest; 2]);
+        assert_eq!(cluster.widen(&["u"], 3, validate_only), [ErrorCode::UnknownTopicOrPartition]);
     }
-    assert_eq!((house.widen(&["t"], TOPIC_PARTITIONS_MAX, true), house.partitions_of_t()), (vec![ErrorCode::None], 2));
-    assert_eq!((house.widen(&["t"], 3, false), house.partitions_of_t()), (vec![ErrorCode::None], 3));
+    assert_eq!(
+        (cluster.widen(&["t"], TOPIC_PARTITIONS_MAX, true), cluster.partitions_of_t()),
+        (vec![ErrorCode::None], 2)
+    );
+    assert_eq!((cluster.widen(&["t"], 3, false), cluster.partitions_of_t()), (vec![ErrorCode::None], 3));
 }
 
 #[test]
 fn records_are_deleted_up_to_the_end_at_most() {
-    let mut house = broker(FeatureLevel::NEWEST);
-    assert_eq!(house.produce(ONE, CONN, "t", batch(None, &["a", "b", "c"], 1)).error_code, 0);
-    assert_eq!(house.delete_records(4).0, ErrorCode::OffsetOutOfRange);
-    assert_eq!([2, 1, -1].map(|offset| house.delete_records(offset)), [2, 2, 3].map(|start| (ErrorCode::None, start)));
+    let mut cluster = broker(FeatureLevel::NEWEST);
+    assert_eq!(cluster.produce(ONE, CONN, "t", batch(None, &["a", "b", "c"], 1)).error_code, 0);
+    assert_eq!(cluster.delete_records(4).0, ErrorCode::OffsetOutOfRange);
+    assert_eq!(
+        [2, 1, -1].map(|offset| cluster.delete_records(offset)),
+        [2, 2, 3].map(|start| (ErrorCode::None, start))
+    );
 }
 
 /// An older version could not apply any of it.
 #[test]
 fn nothing_is_changed_before_the_level_that_knows_of_it() {
-    let mut house = broker(FeatureLevel(3));
-    house.pass(Duration::from_secs(1));
+    let mut cluster = broker(FeatureLevel(3));
+    cluster.pass(Duration::from_secs(1));
     let refused = [ErrorCode::UnsupportedVersion, ErrorCode::UnknownTopicOrPartition];
     for validate_only in [false, true] {
-        assert_eq!(house.alter(&["t", "u"], &[("retention.ms", "1")], validate_only), refused);
-        assert_eq!(house.widen(&["t", "u"], 3, validate_only), refused);
+        assert_eq!(cluster.alter(&["t", "u"], &[("retention.ms", "1")], validate_only), refused);
+        assert_eq!(cluster.widen(&["t", "u"], 3, validate_only), refused);
     }
-    assert_eq!(house.delete_records(0).0, ErrorCode::UnsupportedVersion);
+    assert_eq!(cluster.delete_records(0).0, ErrorCode::UnsupportedVersion);
 }

@@ -157,7 +157,7 @@ fn on_a_full_disk_transactions_end_but_do_not_begin() {
     let (committer, idler) = (fixture.init("a", false), fixture.init("b", true));
     fixture.write(committer, "t", 0, "1");
     fixture.write(idler, "t", 0, "2");
-    fixture.cluster.homes.get_mut(&NodeId(1)).unwrap().disk.full = true;
+    fixture.cluster.nodes.get_mut(&NodeId(1)).unwrap().disk.full = true;
     let filler = "x".repeat(4_000);
     let is_rejected = (0..500).any(|_| {
         let response = unwrap!(Produce, fixture.request("u", 9, produce("u", batch(Option::None, &[&filler], 1))));

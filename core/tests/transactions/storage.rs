@@ -279,7 +279,7 @@ fn damaged_index_of_aborted_transactions_is_repaired() {
 fn transaction_is_aborted_and_skipped_on_a_full_disk() {
     let mut fixture = start(1, &[]);
     let open = fixture.write_three_transactions();
-    let set_full = |fixture: &mut Fixture, full| fixture.cluster.homes.get_mut(&NodeId(1)).unwrap().disk.full = full;
+    let set_full = |fixture: &mut Fixture, full| fixture.cluster.nodes.get_mut(&NodeId(1)).unwrap().disk.full = full;
     set_full(&mut fixture, true);
     let is_refused = (0..100).any(|_| {
         fixture.pass(100);

@@ -117,7 +117,7 @@ impl Fixture {
     }
 
     pub(super) fn create(&mut self, name: &str) {
-        let replication_factor = self.cluster.homes.len() as i16;
+        let replication_factor = self.cluster.nodes.len() as i16;
         let topic = CreatableTopic { name: name.into(), num_partitions: 1, replication_factor, ..Default::default() };
         let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 5_000, ..Default::default() };
         assert_eq!(unwrap!(CreateTopics, self.request_to(NodeId(1), 7, request)).topics[0].error_code, 0);
@@ -130,7 +130,7 @@ impl Fixture {
     /// Waits until a topic has a leader that is not cut off.
     pub(super) fn leader(&mut self, topic: &str) -> NodeId {
         for _ in 0..500 {
-            let leader = self.cluster.homes.iter().find(|(node, it)| {
+            let leader = self.cluster.nodes.iter().find(|(node, it)| {
                 let group = it.broker.inspect().topic(topic).map(|(_, groups)| groups[0]);
                 let leads = it.broker.status().groups.iter().any(|it| Some(it.group) == group && it.serving);
                 leads && !self.cluster.cut_off.contains(node)
@@ -242,7 +242,7 @@ impl Fixture {
     pub(super) fn metrics(&self, node: NodeId) -> Metrics {
         let mut scan = MetricsScan::default();
         while !scan.is_complete() {
-            self.cluster.homes[&node].broker.scan_metrics(&mut scan);
+            self.cluster.nodes[&node].broker.scan_metrics(&mut scan);
         }
         scan.finish()
     }

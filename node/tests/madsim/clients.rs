@@ -39,9 +39,9 @@ pub(crate) enum Stage {
     Drain,
 }
 
-/// What the clients of a run share. Copies are the same desk.
+/// What the clients of a run share. Clones refer to the same state.
 #[derive(Clone)]
-pub(crate) struct Desk {
+pub(crate) struct Fixture {
     begun: Instant,
     witness: Witness,
     shared: Arc<Mutex<Shared>>,
@@ -55,7 +55,7 @@ struct Shared {
     read: u64,
 }
 
-impl Desk {
+impl Fixture {
     pub(crate) fn new(witness: &Witness) -> Self {
         let shared = Shared { stage: Stage::Faults, history: History::new(), values: 0, acked: 0, read: 0 };
         Self { begun: Instant::now(), witness: witness.clone(), shared: Arc::new(Mutex::new(shared)) }
@@ -156,28 +156,28 @@ pub(crate) async fn create_topic(mut rng: Rng) {
 }
 
 /// Writes records until the run drains, and waits for the last answer.
-pub(crate) async fn produce(desk: Desk, process: u64, mut rng: Rng, bytes_max: u64) {
+pub(crate) async fn produce(fixture: Fixture, process: u64, mut rng: Rng, bytes_max: u64) {
     let mut driver = Driver::new(config(&mut rng));
     let mut waiting: BTreeMap<CallId, (OpId, Instant)> = BTreeMap::new();
     let mut next = Instant::now();
-    while desk.stage() != Stage::Drain || !waiting.is_empty() {
+    while fixture.stage() != Stage::Drain || !waiting.is_empty() {
         let wait = next.saturating_duration_since(Instant::now());
         tokio::select! {
             biased;
             (call, ending) = driver.next() => {
                 let (op, since) = waiting.remove(&call).expect("the client ends what was asked, once");
-                if desk.stage() == Stage::Calm && since.elapsed() > PATIENCE {
-                    desk.wrong(format!("producer {process} waited {:?} for an answer", since.elapsed()));
+                if fixture.stage() == Stage::Calm && since.elapsed() > PATIENCE {
+                    fixture.wrong(format!("producer {process} waited {:?} for an answer", since.elapsed()));
                 }
-                settle(&desk, op, ending);
+                settle(&fixture, op, ending);
             }
             () = sleep(wait) => {
                 next = Instant::now() + Duration::from_millis(rng.between(10, 150));
-                if desk.stage() != Stage::Drain && waiting.len() < WAITING_MAX {
+                if fixture.stage() != Stage::Drain && waiting.len() < WAITING_MAX {
                     // While no client may wait for long, more is sent at once, so that brokers have more reason to mute.
-                    let (often, most) = if desk.stage() == Stage::Calm { (150, 60) } else { (50, 20) };
+                    let (often, most) = if fixture.stage() == Stage::Calm { (150, 60) } else { (50, 20) };
                     for _ in 0..if rng.per_mille(often) { rng.between(2, most) } else { 1 } {
-                        let (call, op) = send(&desk, &mut driver, process, &mut rng, bytes_max);
+                        let (call, op) = send(&fixture, &mut driver, process, &mut rng, bytes_max);
                         waiting.insert(call, (op, Instant::now()));
                     }
                 }
@@ -187,8 +187,8 @@ pub(crate) async fn produce(desk: Desk, process: u64, mut rng: Rng, bytes_max: u
     driver.finish().await;
 }
 
-fn send(desk: &Desk, driver: &mut Driver, process: u64, rng: &mut Rng, bytes_max: u64) -> (CallId, OpId) {
-    let value = desk.shared(|shared, _| {
+fn send(fixture: &Fixture, driver: &mut Driver, process: u64, rng: &mut Rng, bytes_max: u64) -> (CallId, OpId) {
+    let value = fixture.shared(|shared, _| {
         shared.values += 1;
         shared.values
     });
@@ -203,7 +203,7 @@ fn send(desk: &Desk, driver: &mut Driver, process: u64, rng: &mut Rng, bytes_max
     let record =
         Record { key: Some(key), value: Some(bytes.freeze()), headers: Vec::new(), timestamp: Some(timestamp) };
     let partition = rng.below(PARTITIONS as u64) as i32;
-    let op = desk.invoke(
+    let op = fixture.invoke(
         process,
         Op::Send(Send {
             producer: process,
@@ -221,48 +221,48 @@ fn send(desk: &Desk, driver: &mut Driver, process: u64, rng: &mut Rng, bytes_max
     (call, op)
 }
 
-fn settle(desk: &Desk, op: OpId, ending: Ending) {
+fn settle(fixture: &Fixture, op: OpId, ending: Ending) {
     match ending {
         Ok(Outcome::Produced { offset, .. }) => {
-            desk.complete(op, history::Outcome::Sent { offset: offset.map(|offset| offset.0) });
+            fixture.complete(op, history::Outcome::Sent { offset: offset.map(|offset| offset.0) });
         }
         Ok(other) => panic!("a produce gave {other:?}"),
-        Err(failure) => desk.fail(op, &failure),
+        Err(failure) => fixture.fail(op, &failure),
     }
 }
 
 /// Reads along until the run drains.
-pub(crate) async fn consume(desk: Desk, process: u64, mut rng: Rng) {
-    let mut reader = Reader::new(&desk, process, &mut rng);
-    while desk.stage() != Stage::Drain {
-        let (stage, since) = (desk.stage(), Instant::now());
+pub(crate) async fn consume(fixture: Fixture, process: u64, mut rng: Rng) {
+    let mut reader = Reader::new(&fixture, process, &mut rng);
+    while fixture.stage() != Stage::Drain {
+        let (stage, since) = (fixture.stage(), Instant::now());
         if !reader.read(false).await {
             sleep(Duration::from_millis(200)).await;
         }
         if stage == Stage::Calm && since.elapsed() > PATIENCE {
-            desk.wrong(format!("consumer {process} waited {:?} for an answer", since.elapsed()));
+            fixture.wrong(format!("consumer {process} waited {:?} for an answer", since.elapsed()));
         }
     }
     reader.driver.finish().await;
 }
 
 /// After everything: reads every partition from its start to its end.
-pub(crate) async fn read_everything(desk: Desk, process: u64, mut rng: Rng) {
-    let mut reader = Reader::new(&desk, process, &mut rng);
+pub(crate) async fn read_everything(fixture: Fixture, process: u64, mut rng: Rng) {
+    let mut reader = Reader::new(&fixture, process, &mut rng);
     let mut ends = BTreeMap::new();
     for partition in 0..PARTITIONS {
         while !ends.contains_key(&partition) {
             let which = Op::Offsets { topic: TOPIC.to_owned(), partition, which: Which::Latest };
-            let op = desk.invoke(process, which);
+            let op = fixture.invoke(process, which);
             let ask = Operation::ListOffsets { topic: TOPIC.to_owned(), partition, at: OffsetSpec::Latest };
             match reader.driver.run(ask).await {
                 Ok(Outcome::Offset { offset, .. }) => {
                     let offset = offset.map(|offset| offset.0);
-                    desk.complete(op, history::Outcome::Offsets { offset, timestamp: None });
+                    fixture.complete(op, history::Outcome::Offsets { offset, timestamp: None });
                     ends.extend(offset.map(|end| (partition, end)));
                 }
                 Ok(other) => panic!("a question for an offset gave {other:?}"),
-                Err(failure) => desk.fail(op, &failure),
+                Err(failure) => fixture.fail(op, &failure),
             }
         }
     }
@@ -276,7 +276,7 @@ pub(crate) async fn read_everything(desk: Desk, process: u64, mut rng: Rng) {
 
 /// A consumer of all partitions, from their starts.
 struct Reader {
-    desk: Desk,
+    fixture: Fixture,
     process: u64,
     driver: Driver,
     /// Where it is; empty before anything is assigned.
@@ -284,8 +284,8 @@ struct Reader {
 }
 
 impl Reader {
-    fn new(desk: &Desk, process: u64, rng: &mut Rng) -> Self {
-        Self { desk: desk.clone(), process, driver: Driver::new(config(rng)), positions: BTreeMap::new() }
+    fn new(fixture: &Fixture, process: u64, rng: &mut Rng) -> Self {
+        Self { fixture: fixture.clone(), process, driver: Driver::new(config(rng)), positions: BTreeMap::new() }
     }
 
     /// One step: an assignment or a poll. Gives whether it succeeded.
@@ -300,8 +300,8 @@ impl Reader {
         let Ok(Outcome::Assigned { progress }) = self.driver.run(assign).await else { return false };
         for at in progress {
             let (consumer, partition) = (self.process, at.partition);
-            let op = self.desk.invoke(consumer, Op::Assign { consumer, topic: at.topic, partition });
-            self.desk.complete(op, history::Outcome::Done);
+            let op = self.fixture.invoke(consumer, Op::Assign { consumer, topic: at.topic, partition });
+            self.fixture.complete(op, history::Outcome::Done);
             self.positions.insert(partition, at.position.0);
         }
         true
@@ -310,7 +310,7 @@ impl Reader {
     async fn poll(&mut self, is_final: bool) -> bool {
         let begin = |(&partition, &from_offset): (&i32, &i64)| {
             let poll = Poll { consumer: self.process, topic: TOPIC.to_owned(), partition, from_offset, is_final };
-            (partition, self.desk.invoke(self.process, Op::Poll(poll)))
+            (partition, self.fixture.invoke(self.process, Op::Poll(poll)))
         };
         let polls: Vec<(i32, OpId)> = self.positions.iter().map(begin).collect();
         let poll = Operation::Poll { max_records: 300, max_wait: time::Duration::from_millis(300) };
@@ -320,13 +320,13 @@ impl Reader {
                 for (partition, op) in polls {
                     let here = records.iter().filter(|record| record.partition == partition);
                     let next = self.positions[&partition];
-                    self.desk.complete(op, history::Outcome::Polled { records: here.map(seen).collect(), next });
+                    self.fixture.complete(op, history::Outcome::Polled { records: here.map(seen).collect(), next });
                 }
                 true
             }
             Ok(other) => panic!("a poll gave {other:?}"),
             Err(failure) => {
-                polls.into_iter().for_each(|(_, op)| self.desk.fail(op, &failure));
+                polls.into_iter().for_each(|(_, op)| self.fixture.fail(op, &failure));
                 false
             }
         }

@@ -12,20 +12,20 @@ use tidelog_core::rng::Rng;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
-use crate::clients::{Desk, Stage};
+use crate::clients::{Fixture, Stage};
 use crate::machines::{address, brokers};
 
 /// How long a broker has to answer while nothing is broken.
 const PATIENCE: Duration = Duration::from_secs(8);
 
 /// Asks one broker after the other until the run drains.
-pub(crate) async fn probe(desk: Desk, mut rng: Rng) {
+pub(crate) async fn probe(fixture: Fixture, mut rng: Rng) {
     let all: Vec<NodeId> = brokers().collect();
-    while desk.stage() != Stage::Drain {
+    while fixture.stage() != Stage::Drain {
         let node = *rng.pick(&all).expect("there are brokers");
-        let before = desk.stage();
+        let before = fixture.stage();
         let result = timeout(PATIENCE, ask(node, &mut rng)).await;
-        let calm = before == Stage::Calm && desk.stage() == Stage::Calm;
+        let calm = before == Stage::Calm && fixture.stage() == Stage::Calm;
         let wrong = match result {
             Ok(Ok(())) => None,
             Ok(Err(Trouble::Wrong(why))) => Some(why),
@@ -33,7 +33,7 @@ pub(crate) async fn probe(desk: Desk, mut rng: Rng) {
             Err(_) => calm.then(|| format!("no answer within {PATIENCE:?}")),
         };
         if let Some(why) = wrong {
-            desk.wrong(format!("the prober of broker {node}: {why}"));
+            fixture.wrong(format!("the prober of broker {node}: {why}"));
         }
         sleep(Duration::from_millis(rng.between(5, 200))).await;
     }

@@ -8,7 +8,7 @@ use tidelog_core::rng::Rng;
 use tokio::time::{sleep, timeout};
 
 use crate::Report;
-use crate::clients::{Desk, Stage, consume, create_topic, produce, read_everything};
+use crate::clients::{Fixture, Stage, consume, create_topic, produce, read_everything};
 use crate::machines::{Machines, brokers, client};
 use crate::prober::probe;
 use crate::witness::Witness;
@@ -40,7 +40,7 @@ pub(crate) async fn tell(seed: u64) -> Report {
     let mut rng = Rng::stream(seed, &[STREAM_SETTINGS]);
     let (settings, bytes_max) = settings(&mut rng);
     let machines = Machines::start(&witness, &settings);
-    let desk = Desk::new(&witness);
+    let fixture = Fixture::new(&witness);
     all_ready(&machines, &witness, "at first").await;
 
     let of_client = |number: u8| Rng::stream(seed, &[STREAM_CLIENTS, number.into()]);
@@ -54,15 +54,15 @@ pub(crate) async fn tell(seed: u64) -> Report {
     let mut running = Vec::new();
     for _ in 0..PRODUCERS {
         let (number, machine, rng) = machine();
-        running.push((number, machine.spawn(produce(desk.clone(), number.into(), rng, bytes_max))));
+        running.push((number, machine.spawn(produce(fixture.clone(), number.into(), rng, bytes_max))));
     }
     for _ in 0..CONSUMERS {
         let (number, machine, rng) = machine();
-        running.push((number, machine.spawn(consume(desk.clone(), number.into(), rng))));
+        running.push((number, machine.spawn(consume(fixture.clone(), number.into(), rng))));
     }
     for _ in 0..PROBERS {
         let (number, machine, rng) = machine();
-        running.push((number, machine.spawn(probe(desk.clone(), rng))));
+        running.push((number, machine.spawn(probe(fixture.clone(), rng))));
     }
 
     let mut rng = Rng::stream(seed, &[STREAM_FAULTS]);
@@ -74,32 +74,32 @@ pub(crate) async fn tell(seed: u64) -> Report {
     all_ready(&machines, &witness, "after the faults").await;
     sleep(SETTLE).await;
 
-    desk.enter(Stage::Calm);
+    fixture.enter(Stage::Calm);
     let owed = witness.seen().owed();
     sleep(CALM).await;
     witness.seen().overdue(&owed);
-    desk.enter(Stage::Faults);
+    fixture.enter(Stage::Faults);
     one_is_missed(&machines, &witness, &mut rng).await;
     all_ready(&machines, &witness, "after the last kill").await;
 
-    desk.enter(Stage::Drain);
+    fixture.enter(Stage::Drain);
     for (number, client) in running {
         match timeout(Duration::from_secs(90), client).await {
             Ok(ended) => ended.expect("nobody kills a client"),
-            Err(_) => desk.wrong(format!("client {number} does not come to its end")),
+            Err(_) => fixture.wrong(format!("client {number} does not come to its end")),
         }
     }
-    let reading = operator.spawn(read_everything(desk.clone(), 200, of_client(201)));
+    let reading = operator.spawn(read_everything(fixture.clone(), 200, of_client(201)));
     if timeout(Duration::from_secs(60), reading).await.is_err() {
-        desk.wrong("what was written can not be read to its end".to_owned());
+        fixture.wrong("what was written can not be read to its end".to_owned());
     }
-    look_at(&machines, &witness, &desk).await;
+    look_at(&machines, &witness, &fixture).await;
     for node in brokers() {
         machines.stop(node).await;
     }
 
-    let (acked, read) = desk.counts();
-    let mut wrong = desk.judge();
+    let (acked, read) = fixture.counts();
+    let mut wrong = fixture.judge();
     let seen = witness.seen();
     wrong.extend(seen.verdict());
     Report { digest: seen.digest(), acked, read, resets, mutes: seen.mutes, losses: seen.losses, wrong }
@@ -218,16 +218,16 @@ async fn one_is_missed(machines: &Machines, witness: &Witness, rng: &mut Rng) {
 }
 
 /// At the end, when all clients have gone: no client is connected, no broker was refused, and every broker says that all is well.
-async fn look_at(machines: &Machines, witness: &Witness, desk: &Desk) {
+async fn look_at(machines: &Machines, witness: &Witness, fixture: &Fixture) {
     for node in brokers() {
         if !machines.until(Duration::from_secs(5), || witness.seen().clients(node) == 0).await {
             let clients = witness.seen().clients(node);
-            desk.wrong(format!("broker {node} has {clients} clients, and all have gone"));
+            fixture.wrong(format!("broker {node} has {clients} clients, and all have gone"));
         }
     }
     for node in brokers() {
         if let Err(why) = machines.ready_soon(node, ELECTED_AGAIN).await {
-            desk.wrong(why);
+            fixture.wrong(why);
         }
         machines.examine(node, &["/livez", "/metrics"]).await;
     }
