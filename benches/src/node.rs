@@ -3,18 +3,19 @@
 //! Dropping a [`Node`] kills its process, and dropping a [`Scratch`] removes its directory.
 
 use std::ffi::OsString;
+use std::fs;
 use std::io::{self, BufRead, BufReader};
 use std::net::{SocketAddr, TcpListener};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
-use std::{fs, process};
 
 use rustix::process::{Pid, Signal, kill_process};
+use tempfile::TempDir;
 
 /// A directory that is removed when it is dropped.
 #[derive(Debug)]
-pub struct Scratch(PathBuf);
+pub struct Scratch(TempDir);
 
 impl Scratch {
     /// Creates a directory in `parent`.
@@ -23,22 +24,12 @@ impl Scratch {
     ///
     /// Fails on an I/O error.
     pub fn new(parent: &Path, name: &str) -> io::Result<Self> {
-        let path = parent.join(format!("tidelog-bench-{name}-{}", process::id()));
-        fs::create_dir(&path)?;
-        Ok(Self(path))
+        TempDir::with_prefix_in(format!("tidelog-bench-{name}-"), parent).map(Self)
     }
 
     /// Returns the directory's path.
     pub fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        if let Err(error) = fs::remove_dir_all(&self.0) {
-            eprintln!("cannot remove {}: {error}", self.0.display());
-        }
+        self.0.path()
     }
 }
 

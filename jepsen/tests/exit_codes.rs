@@ -1,11 +1,12 @@
 //! Tests the program's exit codes on valid and tampered histories, without a cluster.
 
 use std::path::PathBuf;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use tidelog_jepsen::verdict::Report;
 use tidelog_properties::History;
 use tidelog_properties::history::{Op, OpId, Outcome, Poll, Process, Seen, Send, Which};
+use tidelog_testkit::{Command, closed_pipe, full_device};
 
 const RECORDS: u64 = 200;
 
@@ -49,7 +50,7 @@ fn program() -> Command {
 fn checked(name: &str, history: &History) -> Output {
     let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}.jsonl"));
     std::fs::write(&file, history.to_json_lines()).expect("the file can be written");
-    program().arg("--judge").arg(file).output().expect("the program runs")
+    program().arg("--judge").arg(file).output()
 }
 
 fn assert_exit(output: &Output, code: i32, expected: &str) {
@@ -104,7 +105,7 @@ fn environment_errors_exit_with_1_and_one_line() {
         &["--out", env!("CARGO_MANIFEST_DIR")],
     ];
     for arguments in cases {
-        let output = program().args(arguments).output().expect("the program runs");
+        let output = program().args(arguments).output();
         let stderr = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(1), "{arguments:?}: {stderr}");
         assert_eq!(stderr.lines().count(), 1, "{arguments:?}: {stderr}");
@@ -118,14 +119,7 @@ fn environment_errors_exit_with_1_and_one_line() {
 #[test]
 #[cfg(target_os = "linux")]
 fn unwritable_stdout_fails_without_panicking() {
-    let lost = |full: bool| -> std::process::Stdio {
-        if full {
-            return std::fs::File::options().write(true).open("/dev/full").expect("/dev/full exists").into();
-        }
-        let (reader, writer) = std::io::pipe().expect("a pipe");
-        drop(reader);
-        writer.into()
-    };
+    let lost = |full: bool| if full { full_device() } else { closed_pipe() };
     let file = |name: &str, history: &History| {
         let file = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(format!("{name}.jsonl"));
         std::fs::write(&file, history.to_json_lines()).expect("the file can be written");
@@ -139,14 +133,14 @@ fn unwritable_stdout_fails_without_panicking() {
         }),
     );
     for (full, code) in [(false, 141), (true, 1)] {
-        let help = program().arg("--help").stdout(lost(full)).output().expect("the program runs");
+        let help = program().arg("--help").stdout(lost(full)).output();
         assert_eq!(help.status.code(), Some(code));
-        let checked = program().arg("--judge").arg(&good).stdout(lost(full)).output().expect("the program runs");
+        let checked = program().arg("--judge").arg(&good).stdout(lost(full)).output();
         let stderr = String::from_utf8_lossy(&checked.stderr);
         assert_eq!(checked.status.code(), Some(code), "{stderr}");
         assert_eq!(stderr.contains("could not write to stdout"), full, "{stderr}");
         // A violation keeps its exit code even if the report cannot be printed.
-        let checked = program().arg("--judge").arg(&bad).stdout(lost(full)).output().expect("the program runs");
+        let checked = program().arg("--judge").arg(&bad).stdout(lost(full)).output();
         assert_eq!(checked.status.code(), Some(3));
     }
 }

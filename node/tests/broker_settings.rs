@@ -1,12 +1,10 @@
 //! A broker that is started from the command line describes the settings that it was given.
 
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
-
 use tidelog_core::kafka::ResponseBody;
 use tidelog_core::kafka::messages::{DescribeConfigsRequest, DescribeConfigsResource};
+use tidelog_testkit::Scratch;
 
-use crate::common::{Client, Scratch};
+use crate::common::{Client, await_address, node_command};
 
 #[test]
 fn broker_describes_its_file_configs_and_flags() {
@@ -15,25 +13,16 @@ fn broker_describes_its_file_configs_and_flags() {
     let properties = "log.retention.hours=2\nnum.io.threads=8\nplugin.token=hunter2\nbroker.rack=file\nnum.partitions=1\n\
                       listeners=PLAINTEXT://127.0.0.1:1\n";
     std::fs::write(&file, properties).expect("write the properties");
-    let mut node = Command::new(env!("CARGO_BIN_EXE_tidelog"))
-        .args(["--log", "warn", "node", "--listen", "127.0.0.1:0", "--rack", "flag"])
-        .args(["--config", "broker.session.timeout.ms=4000", "--config-file"])
-        .arg(&file)
-        .arg("--data-dir")
-        .arg(&data)
-        .stdout(Stdio::piped())
-        .spawn()
-        .expect("start the node");
-    let mut banner = String::new();
-    BufReader::new(node.stdout.as_mut().expect("stdout is piped")).read_line(&mut banner).expect("read the banner");
-    let address = banner.split([' ', ',']).find_map(|word| word.parse().ok()).expect("the banner has the address");
+    let mut command = node_command(&data);
+    command.args(["--log", "warn", "--rack", "flag", "--config", "broker.session.timeout.ms=4000"]);
+    let mut node = command.arg("--config-file").arg(&file).spawn();
+    let address = await_address(&mut node);
     let resource =
         |resource_type| DescribeConfigsResource { resource_type, resource_name: "1".into(), configuration_keys: None };
     let request = DescribeConfigsRequest { resources: vec![resource(4), resource(8)], ..Default::default() };
-    let response = Client::connect(address).try_call(4, &request.into());
-    node.kill().and_then(|()| node.wait()).expect("stop the node");
+    let response = Client::connect(address).call(4, &request.into());
 
-    let Ok(ResponseBody::DescribeConfigs(response)) = response else { panic!("{response:?}") };
+    let ResponseBody::DescribeConfigs(response) = response else { panic!("{response:?}") };
     let described = |name: &str| {
         let config = response.results.iter().flat_map(|result| &result.configs).find(|config| config.name == name);
         config.map(|config| (config.value.as_deref(), config.config_source, config.is_sensitive))

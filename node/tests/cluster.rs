@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::io;
-use std::net::{SocketAddr, TcpListener};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use bytes::Bytes;
 use tidelog::cluster::Cluster;
@@ -21,25 +20,17 @@ use tidelog_core::kafka::messages::{
 };
 use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_core::time::Timestamp;
+use tidelog_testkit::{Scratch, eventually, free_address};
 
-use crate::common::{Client, Scratch, options};
+use crate::common::{Client, options, tidelog};
 
-/// How long anything may take before the test says that it does not happen.
-const PATIENCE: Duration = Duration::from_secs(60);
 const TOPIC: &str = "tides";
 const PARTITIONS: i32 = 3;
 
 /// Asks until there is an answer.
+#[track_caller]
 fn until<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        if let Some(answer) = ask() {
-            return answer;
-        }
-        assert!(Instant::now() < deadline, "{what} does not happen");
-        // Gives the nodes, which run on the same cores, their turn.
-        std::thread::yield_now();
-    }
+    eventually(|| ask().ok_or(what))
 }
 
 struct Nodes {
@@ -56,9 +47,7 @@ impl Nodes {
     /// Three nodes that do not run yet.
     fn new() -> Self {
         let scratch = Scratch::new();
-        // All of them at the same time, so that none is given twice.
-        let free: Vec<TcpListener> = (0..6).map(|_| TcpListener::bind("127.0.0.1:0").expect("a port")).collect();
-        let free: Vec<SocketAddr> = free.iter().map(|socket| socket.local_addr().expect("a port")).collect();
+        let free = [(); 6].map(|()| free_address());
         let list = format!("1@{},2@{},3@{}", free[0], free[1], free[2]);
         let cluster = Cluster::parse(&list).expect("a good list");
         let node = |at: u32| Options {
@@ -326,7 +315,8 @@ fn a_name_that_is_not_resolved_keeps_nobody_from_serving() {
     }
     let list = nodes.options[0].cluster.as_ref().expect("a list").to_string();
     let (two, _) = list.split_once(",3@").expect("three brokers");
-    let cluster = Cluster::parse(&format!("{two},3@nowhere.invalid:1")).expect("a good list");
+    // The resolver rejects an empty label without a query to a name server.
+    let cluster = Cluster::parse(&format!("{two},3@nowhere..invalid:1")).expect("a good list");
     for options in &mut nodes.options {
         options.cluster = Some(cluster.clone());
     }
@@ -343,8 +333,7 @@ fn commands_work_while_the_first_bootstrap_server_is_down() {
     (1..=3).for_each(|node| nodes.start(node));
     let servers = nodes.options.iter().map(|options| options.listen.as_str()).collect::<Vec<_>>().join(",");
     let run = |command: &str| {
-        let mut program = std::process::Command::new(env!("CARGO_BIN_EXE_tidelog"));
-        let output = program.args(command.split(' ')).args(["-b", &servers]).output().expect("the command runs");
+        let output = tidelog().args(command.split(' ')).args(["-b", &servers]).output();
         let text = |bytes| String::from_utf8(bytes).expect("the output is text");
         (output.status.success(), text(output.stdout), text(output.stderr))
     };

@@ -4,13 +4,14 @@ mod apply;
 mod plugin_install;
 mod transactions;
 
-use std::io::{BufRead, BufReader, Write};
-use std::process::{Child, Command, Output, Stdio};
+use std::io::{BufRead, BufReader};
+use std::process::{Output, Stdio};
 
 use tidelog::server::{Server, start};
 use tidelog_core::level::FeatureLevel;
+use tidelog_testkit::{Command, Scratch, free_address};
 
-use crate::common::{Scratch, options};
+use crate::common::{options, tidelog};
 
 struct Cluster {
     server: Option<Server>,
@@ -22,35 +23,18 @@ impl Cluster {
     fn start() -> Self {
         let scratch = Scratch::new();
         let server = start(&options(scratch.path())).expect("a node starts");
-        let cluster = Self { address: server.address().to_string(), server: Some(server), _scratch: scratch };
-        // A node takes orders once it has registered with the controller, which is itself.
-        let ready = |_: &i32| {
-            let output = cluster.run(&["topic", "create", "ready"], "");
-            output.status.success() || String::from_utf8_lossy(&output.stderr).contains("exists")
-        };
-        assert!((0..200).any(|turn| ready(&turn)), "the node takes no orders");
-        cluster.ok(&["topic", "delete", "ready"], "");
-        cluster
+        assert!(server.wait_ready(), "the node stopped");
+        Self { address: server.address().to_string(), server: Some(server), _scratch: scratch }
     }
 
-    fn spawn(&self, arguments: &[&str]) -> Child {
-        Command::new(env!("CARGO_BIN_EXE_tidelog"))
-            .args(arguments)
-            .args(["--bootstrap-server", &self.address])
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("the program runs")
+    fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = tidelog();
+        command.args(arguments).args(["--bootstrap-server", &self.address]);
+        command
     }
 
     fn run(&self, arguments: &[&str], stdin: &str) -> Output {
-        let mut child = self.spawn(arguments);
-        let mut pipe = child.stdin.take().expect("a pipe");
-        // A command that refuses does not read.
-        let _ = pipe.write_all(stdin.as_bytes());
-        drop(pipe);
-        child.wait_with_output().expect("it ends")
+        self.command(arguments).input(stdin).output()
     }
 
     /// Runs a command that must succeed, and gives what it prints.
@@ -162,11 +146,8 @@ fn a_failure_says_cause_and_cure() {
 
 #[test]
 fn nobody_there_is_told_soon() {
-    let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().expect("an address");
-    let output = Command::new(env!("CARGO_BIN_EXE_tidelog"))
-        .args(["topic", "list", "--timeout", "1", "--bootstrap-server", &free.to_string()])
-        .output()
-        .expect("the program runs");
+    let free = free_address();
+    let output = tidelog().args(["topic", "list", "--timeout", "1", "--bootstrap-server", &free.to_string()]).output();
     assert_eq!(output.status.code(), Some(1));
     let said = String::from_utf8(output.stderr).expect("text");
     assert!(said.contains("could not connect to a broker") && said.contains("tidelog node"), "{said}");
@@ -175,16 +156,11 @@ fn nobody_there_is_told_soon() {
 #[test]
 fn a_command_waits_a_moment_for_a_node_that_starts() {
     let scratch = Scratch::new();
-    let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().expect("an address");
+    let free = free_address();
     let options = tidelog::options::Options { listen: free.to_string(), ..options(scratch.path()) };
-    let child = Command::new(env!("CARGO_BIN_EXE_tidelog"))
-        .args(["topic", "list", "--bootstrap-server", &options.listen])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the program runs");
+    let child = tidelog().args(["topic", "list", "--bootstrap-server", &options.listen]).spawn();
     let server = start(&options).expect("a node starts");
-    let output = child.wait_with_output().expect("it ends");
+    let output = child.output();
     assert_eq!((output.status.code(), &output.stderr[..]), (Some(0), &b""[..]), "{output:?}");
     server.kill();
 }
@@ -195,11 +171,11 @@ fn a_reader_that_goes_away_ends_a_command_quietly() {
     cluster.ok(&["topic", "create", "t", "--partitions", "1"], "");
     let lines: String = (0..20_000).map(|n| format!("a line that is not so short {n}\n")).collect();
     cluster.ok(&["produce", "t"], &lines);
-    let mut child = cluster.spawn(&["consume", "t", "--from-beginning"]);
+    let mut child = cluster.command(&["consume", "t", "--from-beginning"]).stdout(Stdio::piped()).spawn();
     let mut first = String::new();
-    BufReader::new(child.stdout.take().expect("a pipe")).read_line(&mut first).expect("a line");
+    BufReader::new(child.take_stdout()).read_line(&mut first).expect("a line");
     assert_eq!(first, "a line that is not so short 0\n");
-    let output = child.wait_with_output().expect("it ends");
+    let output = child.output();
     assert_eq!(output.status.code(), Some(141));
     assert_eq!(output.stderr, b"");
 }
@@ -226,12 +202,15 @@ fn max_messages_counts_only_printed_records() {
     // Enough to fill the pipe, which stops the consumer after it has looked up the end offsets.
     let lines = format!("{}\n", "x".repeat(1_000)).repeat(3_000);
     cluster.ok(&["produce", "t", "--partition", "0"], &lines);
-    let mut child = cluster.spawn(&["consume", "t", "--from-beginning", "--exit-at-end", "--max-messages", "3000"]);
-    let mut printed = BufReader::new(child.stdout.take().expect("stdout is a pipe")).lines();
+    let mut child = cluster
+        .command(&["consume", "t", "--from-beginning", "--exit-at-end", "--max-messages", "3000"])
+        .stdout(Stdio::piped())
+        .spawn();
+    let mut printed = BufReader::new(child.take_stdout()).lines();
     printed.next().expect("the first record is printed").expect("it is text");
     cluster.ok(&["produce", "t", "--partition", "1"], "late\nlater\n");
     assert_eq!(printed.count(), 2_999);
-    assert!(child.wait().expect("the command exits").success());
+    assert!(child.wait().success());
 }
 
 #[test]

@@ -1,9 +1,9 @@
 //! Distributed Connect workers in real processes.
 
 use serde_json::json;
+use tidelog_testkit::eventually;
 
 use crate::common::worker::Worker;
-use crate::released::process::eventually;
 
 const CLUSTER: &str = "group.id=g\nconfig.storage.topic=configs\noffset.storage.topic=offsets\n\
     offset.storage.partitions=1\nstatus.storage.topic=statuses\nstatus.storage.partitions=1\n\

@@ -12,8 +12,9 @@ use tidelog_core::id::{ConnId, RequestId};
 use tidelog_core::kafka::messages::{FetchRequest, FetchResponse, FetchableTopicResponse, PartitionData};
 use tidelog_core::kafka::{ApiKey, Records, Request, Response};
 use tidelog_core::limits::REQUEST_BYTES_MAX;
+use tidelog_testkit::Scratch;
 
-use crate::common::{Client, Scratch, api_versions, api_versions_response, options, scripted};
+use crate::common::{Client, api_versions, api_versions_response, options, scripted};
 
 fn answer(conn: ConnId, id: RequestId, request: &Request) -> Effect {
     Effect::Respond { conn, id, response: api_versions_response(&request.header) }

@@ -6,8 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use tidelog::data_dir::{DataDir, FORMAT};
 use tidelog::error::StartError;
 use tidelog_core::id::{DirectoryId, NodeId};
-
-use crate::common::Scratch;
+use tidelog_testkit::Scratch;
 
 const NODE: NodeId = NodeId(1);
 

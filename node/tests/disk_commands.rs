@@ -11,8 +11,9 @@ use tidelog::disk::{Disk, Executor, Files, Report};
 use tidelog::limits::FILES_OPEN_MAX;
 use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRange};
 use tidelog_core::id::{FileId, FileIds, FileKind, OpId};
+use tidelog_testkit::Scratch;
 
-use crate::common::Scratch;
+use crate::common::hold_many_files;
 
 fn executor(scratch: &Scratch) -> Executor {
     Executor::new(Arc::new(Files::open(scratch.path(), FILES_OPEN_MAX).expect("a directory")))
@@ -112,6 +113,7 @@ fn a_removed_file_is_gone_for_good() {
 
 #[test]
 fn commands_that_are_done_together_end_as_they_would_alone() {
+    let _turn = hold_many_files();
     let scratch = Scratch::new();
     let mut disk = executor(&scratch);
     let (state, gone) = (file(FileKind::State, 1), file(FileKind::Segment, 9));

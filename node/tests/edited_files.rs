@@ -1,8 +1,8 @@
 //! Files and input in the encodings and line ends that editors produce.
 
 use tidelog::kafka_settings::KafkaSettings;
+use tidelog_testkit::Scratch;
 
-use crate::common::Scratch;
 use crate::common::worker::Worker;
 
 fn utf16(text: &str) -> Vec<u8> {

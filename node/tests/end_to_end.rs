@@ -13,8 +13,9 @@ use tidelog_core::kafka::messages::{
 };
 use tidelog_core::kafka::{ErrorCode, RequestBody, RequestHeader, ResponseBody};
 use tidelog_core::time::Timestamp;
+use tidelog_testkit::Scratch;
 
-use crate::common::{Client, Scratch, api_versions, options};
+use crate::common::{Client, api_versions, options};
 
 const PRODUCE: i16 = 9;
 const FETCH: i16 = 12;

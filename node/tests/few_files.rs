@@ -2,66 +2,55 @@
 #![cfg(target_os = "linux")]
 
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, ChildStderr, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Resource, Rlimit, Signal};
+use rustix::process::{Resource, Rlimit};
 use tidelog_core::kafka::batch::Builder;
 use tidelog_core::kafka::messages::{
     CreatableTopic, CreateTopicsRequest, PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use tidelog_core::kafka::{RequestBody, ResponseBody};
 use tidelog_core::time::Timestamp;
+use tidelog_testkit::{Command, Process, Scratch, exchange, free_address, wait_until};
 
-use crate::common::{Client, Scratch, api_versions};
+use crate::common::{Client, TIDELOG, api_versions, await_address, hold_many_files};
 
 /// A node that is allowed so many files at first, and so many if it asks.
-fn command(soft: u32, hard: u32, data_dir: &Path) -> Command {
+fn command(soft: u32, hard: u32, data_dir: &Path, admin: SocketAddr) -> Command {
     let mut command = Command::new("sh");
     command
-        .args(["-c", "ulimit -S -n $0; ulimit -H -n $1; shift; exec \"$@\"", &soft.to_string(), &hard.to_string()])
-        .arg(env!("CARGO_BIN_EXE_tidelog"))
-        .args(["node", "--listen", "127.0.0.1:0", "--config", "log.retention.ms=-1", "--data-dir"])
+        .args([
+            "-c",
+            "ulimit -S -n $0 && ulimit -H -n $1 && shift && exec \"$@\"",
+            &soft.to_string(),
+            &hard.to_string(),
+        ])
+        .arg(TIDELOG)
+        .args(["node", "--listen=127.0.0.1:0", &format!("--admin-listen={admin}")])
+        .args(["--config=log.retention.ms=-1", "--data-dir"])
         .arg(data_dir);
     command
 }
 
 struct Node {
-    process: Child,
+    process: Process,
     address: SocketAddr,
-    log: BufReader<ChildStderr>,
+    admin: SocketAddr,
 }
 
 impl Node {
     fn start(soft: u32, hard: u32, data_dir: &Path) -> Self {
-        Self::start_with(soft, hard, data_dir, &[])
+        let admin = free_address();
+        let mut process = command(soft, hard, data_dir, admin).spawn();
+        Self { address: await_address(&mut process), process, admin }
     }
 
-    fn start_with(soft: u32, hard: u32, data_dir: &Path, flags: &[&str]) -> Self {
-        let mut command = command(soft, hard, data_dir);
-        command.args(flags);
-        let mut process = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the program runs");
-        let mut greeting = String::new();
-        BufReader::new(process.stdout.take().expect("piped")).read_line(&mut greeting).expect("text");
-        let address = greeting.split(" listens on ").nth(1).and_then(|rest| rest.split(',').next());
-        let address = address.expect("a greeting").parse().expect("an address");
-        let log = BufReader::new(process.stderr.take().expect("piped"));
-        Self { process, address, log }
-    }
-
-    fn pid(&self) -> Pid {
-        Pid::from_child(&self.process)
-    }
-
-    /// Stops it in good order, and gives what it logged.
+    /// Stops the node gracefully, and returns its log.
     fn stop(mut self) -> Vec<String> {
-        rustix::process::kill_process(self.pid(), Signal::TERM).expect("it runs");
-        let log = self.log.lines().map_while(Result::ok).collect();
-        assert!(self.process.wait().expect("it ends").success(), "{log:?}");
-        log
+        self.process.stop();
+        self.process.stderr().lines().map(str::to_owned).collect()
     }
 }
 
@@ -119,7 +108,7 @@ fn produce(client: &mut Client, partitions: i32) {
 fn too_few_files_are_told_before_anything_is_touched() {
     let scratch = Scratch::new();
     let directory = scratch.join("data");
-    let output = command(255, 255, &directory).output().expect("the program runs");
+    let output = command(255, 255, &directory, free_address()).output();
     let said = String::from_utf8(output.stderr).expect("text");
     assert_eq!(output.status.code(), Some(1), "{said}");
     assert!(said.contains("255 open files") && said.contains("`ulimit -n 65536`"), "{said}");
@@ -130,6 +119,7 @@ fn too_few_files_are_told_before_anything_is_touched() {
 #[test]
 fn half_a_thousand_files_serve_a_hundred_clients_of_many_partitions() {
     const PARTITIONS: i32 = 300;
+    let _turn = hold_many_files();
     let scratch = Scratch::new();
     let node = Node::start(512, 512, scratch.path());
     let mut clients: Vec<Client> = (0..100).map(|at| held(node.address).unwrap_or_else(|| panic!("{at}"))).collect();
@@ -152,6 +142,7 @@ fn half_a_thousand_files_serve_a_hundred_clients_of_many_partitions() {
 
 #[test]
 fn a_node_asks_for_as_many_files_as_it_may() {
+    let _turn = hold_many_files();
     let scratch = Scratch::new();
     let node = Node::start(300, 800, scratch.path());
     // More than the files it was given at first.
@@ -164,9 +155,9 @@ fn a_node_asks_for_as_many_files_as_it_may() {
 
 #[test]
 fn one_client_too_many_is_told_once_and_costs_nobody_else_anything() {
+    let _turn = hold_many_files();
     let scratch = Scratch::new();
-    let admin = std::net::TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().expect("an address");
-    let node = Node::start_with(256, 256, scratch.path(), &["--admin-listen", &admin.to_string()]);
+    let node = Node::start(256, 256, scratch.path());
     let mut clients: Vec<Client> = (0..256).map_while(|_| held(node.address)).collect();
     assert!((50..200).contains(&clients.len()), "{}", clients.len());
     for _ in 0..20 {
@@ -178,28 +169,23 @@ fn one_client_too_many_is_told_once_and_costs_nobody_else_anything() {
     // Files are left for what is not a client.
     create(&mut clients[0], 20);
     produce(&mut clients[1], 20);
-    let mut check = TcpStream::connect(admin).expect("it listens");
-    check.write_all(b"GET /livez HTTP/1.1\r\n\r\n").expect("it reads");
-    let mut answer = String::new();
-    check.read_to_string(&mut answer).expect("text");
+    let answer = exchange(node.admin, "GET /livez HTTP/1.1\r\n\r\n").expect("it responds");
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
     clients.pop();
     // Somebody leaves: there is room once the node has heard of that.
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while held(node.address).is_none() {
-        assert!(Instant::now() < deadline, "there is no room again");
-    }
+    wait_until(|| held(node.address).is_some());
     let log = node.stop();
     assert_eq!(count(&log, "rejected a client connection"), 1, "{log:?}");
 }
 
 #[test]
 fn a_system_without_files_is_told_once_and_cuts_nobody_off() {
+    let _turn = hold_many_files();
     let scratch = Scratch::new();
-    let node = Node::start(1024, 4096, scratch.path());
+    let node = Node::start(512, 1024, scratch.path());
     let mut client = held(node.address).expect("room");
     create(&mut client, 20);
-    let allowed = rustix::process::prlimit(Some(node.pid()), Resource::Nofile, few(&node)).expect("it runs");
+    let allowed = rustix::process::prlimit(Some(node.process.pid()), Resource::Nofile, few(&node)).expect("it runs");
     // They wait in the system's queue: more than there can be files that the node still finds or lets go of.
     let mut waiting: Vec<Client> = (0..100).map(|_| Client::connect(node.address)).collect();
     let headers: Vec<_> = waiting.iter_mut().map(|client| client.send(3, &api_versions())).collect();
@@ -209,7 +195,7 @@ fn a_system_without_files_is_told_once_and_cuts_nobody_off() {
         client.call(3, &api_versions());
         produce(&mut client, 20);
     }
-    rustix::process::prlimit(Some(node.pid()), Resource::Nofile, allowed).expect("it runs");
+    rustix::process::prlimit(Some(node.process.pid()), Resource::Nofile, allowed).expect("it runs");
     for (client, header) in waiting.iter_mut().zip(&headers) {
         client.receive(header);
     }
@@ -225,6 +211,6 @@ fn a_system_without_files_is_told_once_and_cuts_nobody_off() {
 
 /// No more than a node has open now.
 fn few(node: &Node) -> Rlimit {
-    let open = fs::read_dir(format!("/proc/{}/fd", node.process.id())).expect("it runs").count();
-    Rlimit { current: Some(open as u64), maximum: Some(4096) }
+    let open = fs::read_dir(format!("/proc/{}/fd", node.process.pid().as_raw_nonzero())).expect("it runs").count();
+    Rlimit { current: Some(open as u64), maximum: Some(1024) }
 }

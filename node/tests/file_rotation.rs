@@ -6,9 +6,9 @@ use std::time::{Duration, SystemTime};
 
 use flate2::write::GzEncoder;
 use serde_json::json;
+use tidelog_testkit::eventually;
 
 use crate::common::worker::Worker;
-use crate::released::process::eventually;
 
 /// A worker whose source copies `app.log` to the topic `t`, and the lines that the topic must hold.
 struct Log {
@@ -239,7 +239,7 @@ fn source_without_a_file_reads_standard_input_across_a_restart() {
     let mut worker = Worker::new("");
     worker.write("source.properties", "name=s\nconnector.class=FileStreamSource\ntopic=t");
     worker.start(&["source.properties"]);
-    let mut stdin = worker.stdin();
+    let mut stdin = worker.process().take_stdin();
     stdin.write_all("\u{feff}one\r\ntw".as_bytes()).expect("the worker runs");
     worker.await_records("t", &["one"]);
     worker.connector(&["restart", "s"]);

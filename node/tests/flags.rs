@@ -1,25 +1,19 @@
 //! The command line as a user meets it: flags, refusals, exit codes.
 
-use std::io::{BufRead, BufReader, Read};
 use std::net::TcpListener;
-use std::process::{Command, Output, Stdio};
 
 use clap::Parser;
-use rustix::process::Signal;
 use tidelog::advertise::Advertise;
 use tidelog::cli::{self, Cli};
 use tidelog::cluster::Cluster;
 use tidelog::options::Options;
+use tidelog_testkit::{Scratch, Signal};
 
-use crate::common::{Scratch, options, scripted};
-
-fn tidelog(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_tidelog")).args(arguments).output().expect("the program runs")
-}
+use crate::common::{FREE_ADMIN_PORT, TIDELOG, node_command, options, scripted, tidelog};
 
 /// Runs a node that must not start, and gives the one sentence it says.
 fn refused(arguments: &[&str]) -> String {
-    let output = tidelog(&[&["node"], arguments].concat());
+    let output = tidelog().arg("node").args(arguments).arg(FREE_ADMIN_PORT).output();
     let text = String::from_utf8(output.stderr).expect("text");
     assert_eq!(output.status.code(), Some(1), "{text}");
     assert_eq!(output.stdout, b"");
@@ -103,7 +97,7 @@ fn flags_that_make_no_sense_are_refused() {
 
 #[test]
 fn help_names_every_flag_and_its_default() {
-    let output = tidelog(&["node", "--help"]);
+    let output = tidelog().args(["node", "--help"]).output();
     assert!(output.status.success());
     let help = String::from_utf8(output.stdout).expect("text");
     for flag in [
@@ -188,30 +182,13 @@ fn a_directory_in_use_or_of_another_node_is_told() {
 #[test]
 fn a_node_greets_with_three_commands_and_stops_on_a_signal() {
     let scratch = Scratch::new();
-    let program = env!("CARGO_BIN_EXE_tidelog");
     for signal in [Signal::TERM, Signal::INT, Signal::HUP] {
-        let mut node = Command::new(program)
-            .args(["node", "--listen", "127.0.0.1:0", "--data-dir"])
-            .arg(scratch.path())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("the program runs");
-        let mut lines = BufReader::new(node.stdout.take().expect("piped")).lines();
-        let mut commands = Vec::new();
-        while let Some(Ok(line)) = lines.next() {
-            if line.contains(program) {
-                commands.push(line.trim().to_owned());
-            } else if line.starts_with("Ctrl-C") {
-                break;
-            }
-        }
-        assert_eq!(commands.len(), 3, "{commands:?}");
-        let process = rustix::process::Pid::from_child(&node);
-        rustix::process::kill_process(process, signal).expect("it runs");
-        let mut log = String::new();
-        node.stderr.take().expect("piped").read_to_string(&mut log).expect("text");
-        assert!(node.wait().expect("it ends").success(), "{log}");
+        let mut node = node_command(scratch.path()).spawn();
+        node.await_stdout("Ctrl-C");
+        assert_eq!(node.stdout().matches(TIDELOG).count(), 3);
+        node.signal(signal);
+        assert!(node.wait().success());
+        let log = node.stderr();
         assert!(log.lines().count() < 9, "not quiet: {log}");
     }
 }

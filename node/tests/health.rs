@@ -1,7 +1,7 @@
 //! The health checks.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 
 use tidelog::cluster::Cluster;
 use tidelog::options::Options;
@@ -9,15 +9,13 @@ use tidelog::server::{Server, start, start_with};
 use tidelog_core::broker::{ConsumerGroups, Status};
 use tidelog_core::effect::{Effect, Effects, Input};
 use tidelog_core::halt::Halt;
+use tidelog_testkit::{Scratch, connect, exchange, free_address};
 
 use crate::common;
-use crate::common::{Scratch, Script, options};
+use crate::common::{Script, options};
 
 pub(crate) fn http(address: SocketAddr, request: &str) -> (String, String) {
-    let mut stream = TcpStream::connect(address).expect("it listens");
-    stream.write_all(request.as_bytes()).expect("it reads");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("text");
+    let answer = exchange(address, request).expect("it responds");
     let (head, body) = answer.split_once("\r\n\r\n").expect("a head and a body");
     assert!(head.to_lowercase().contains(&format!("content-length: {}", body.len())), "{head}");
     (head.lines().next().unwrap_or_default().to_owned(), body.to_owned())
@@ -126,13 +124,13 @@ fn who_is_sent_away_from_the_port_for_brokers_is_counted() {
     let options = Options {
         admin_listen: Some("127.0.0.1:0".to_owned()),
         peer_listen: Some("127.0.0.1:0".to_owned()),
-        cluster: Some(Cluster::parse("1@127.0.0.1:9,2@127.0.0.1:10").expect("a good list")),
+        cluster: Some(Cluster::parse(&format!("1@{},2@{}", free_address(), free_address())).expect("a good list")),
         ..options(scratch.path())
     };
     let server = common::scripted(&options, |_, _| {});
     let (peers, admin) = (server.peer_address().expect("asked for"), server.admin_address().expect("asked for"));
     for _ in 0..3 {
-        let mut stream = TcpStream::connect(peers).expect("it listens");
+        let mut stream = connect(peers).expect("it listens");
         stream.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("it reads");
         stream.shutdown(std::net::Shutdown::Write).expect("it is open");
         // It is counted before the end is said.

@@ -1,15 +1,15 @@
 //! The `--log` and `--log-format` flags.
 
-use std::io::{BufRead, BufReader};
-use std::process::{Command, Stdio};
+use std::io::BufRead;
 
 use serde_json::Value;
+use tidelog_testkit::{Command, Scratch};
 
-use crate::common::Scratch;
+use crate::common::{await_address, node_command, tidelog};
 
 fn node(scratch: &Scratch, flags: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog"));
-    command.args(["node", "--data-dir"]).arg(scratch.path()).args(flags).stdout(Stdio::piped()).stderr(Stdio::piped());
+    let mut command = tidelog();
+    command.args(["node", "--data-dir"]).arg(scratch.path()).args(flags);
     command
 }
 
@@ -27,12 +27,11 @@ fn records(text: &[u8]) -> Vec<Value> {
 #[test]
 fn every_line_of_a_node_is_a_json_object() {
     let scratch = Scratch::new();
-    let flags = ["--listen", "127.0.0.1:0", "--log-format", "json"];
-    let mut process = node(&scratch, &flags).spawn().expect("tidelog starts");
-    let mut banner = String::new();
-    BufReader::new(process.stdout.as_mut().expect("piped")).read_line(&mut banner).expect("text");
-    process.kill().expect("the node runs");
-    let output = process.wait_with_output().expect("the node exits");
+    let mut process = node_command(scratch.path()).args(["--log-format", "json"]).spawn();
+    await_address(&mut process);
+    process.stop();
+    let banner = process.stdout();
+    let output = process.output();
 
     assert!(records(banner.as_bytes())[0]["message"].to_string().contains("listens on 127.0.0.1:"), "{banner}");
     let log = records(&output.stderr);
@@ -44,7 +43,7 @@ fn every_line_of_a_node_is_a_json_object() {
 fn fatal_error_is_json_even_if_the_log_is_off() {
     let scratch = Scratch::new();
     let mut command = node(&scratch, &["--listen", "0.0.0.0:0", "--log", "off"]);
-    let output = command.env("TIDELOG_LOG_FORMAT", "json").output().expect("tidelog starts");
+    let output = command.env("TIDELOG_LOG_FORMAT", "json").output();
     let log = records(&output.stderr);
     assert_eq!((output.status.code(), log.len(), log[0]["level"].as_str()), (Some(1), 1, Some("ERROR")));
     assert!(log[0]["message"].to_string().contains("--advertise"), "{log:?}");
@@ -53,7 +52,7 @@ fn fatal_error_is_json_even_if_the_log_is_off() {
 #[test]
 fn unknown_log_level_gets_a_warning() {
     let scratch = Scratch::new();
-    let output = node(&scratch, &["--listen", "0.0.0.0:0", "--log", "verbose"]).output().expect("tidelog starts");
+    let output = node(&scratch, &["--listen", "0.0.0.0:0", "--log", "verbose"]).output();
     let message = String::from_utf8_lossy(&output.stderr);
     assert!(message.starts_with("tidelog: \"verbose\" is not a log level"), "{message}");
 }

@@ -10,11 +10,11 @@ use tidelog_core::kafka::batch::Builder;
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{RequestBody, ResponseBody};
 use tidelog_core::time::Timestamp;
+use tidelog_testkit::{Scratch, eventually, free_address};
 
 use crate::common::worker::Worker;
-use crate::common::{Client, Scratch, api_versions, options, scripted};
+use crate::common::{Client, api_versions, options, scripted};
 use crate::health::http;
-use crate::released::process::{eventually, free_address};
 
 fn admin_options(scratch: &Scratch) -> Options {
     let mut options = Options { admin_listen: Some("127.0.0.1:0".to_owned()), ..options(scratch.path()) };

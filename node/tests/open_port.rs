@@ -1,8 +1,7 @@
 //! Every client that is accepted is answered: the port opens when the broker can answer, and closes before the node ends.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::process::{Command, Stdio};
+use std::io;
+use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -17,8 +16,9 @@ use tidelog_core::halt::Halt;
 use tidelog_core::kafka::messages::MetadataRequest;
 use tidelog_core::kafka::{RequestBody, ResponseBody};
 use tidelog_core::time::{Duration, Now};
+use tidelog_testkit::{Scratch, connect, exchange, free_address};
 
-use crate::common::{Client, Scratch, api_versions, api_versions_response, options};
+use crate::common::{Client, api_versions, api_versions_response, options, tidelog};
 
 /// A broker that answers when it is let, and ends when it was asked to and has answered twice, whichever comes first.
 struct Reluctant {
@@ -71,7 +71,7 @@ fn reluctant(options: &Options) -> (Server, Arc<AtomicBool>) {
 }
 
 fn is_refused(address: SocketAddr) -> bool {
-    match TcpStream::connect(address) {
+    match connect(address) {
         Ok(_) => false,
         Err(error) if error.kind() == io::ErrorKind::ConnectionRefused => true,
         // It was in the queue of a port that closed.
@@ -81,11 +81,7 @@ fn is_refused(address: SocketAddr) -> bool {
 }
 
 fn health(address: SocketAddr, path: &str) -> String {
-    let mut stream = TcpStream::connect(address).expect("it listens");
-    stream.write_all(format!("GET {path} HTTP/1.1\r\n\r\n").as_bytes()).expect("it reads");
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer).expect("text");
-    answer
+    exchange(address, &format!("GET {path} HTTP/1.1\r\n\r\n")).expect("it responds")
 }
 
 #[test]
@@ -202,7 +198,7 @@ fn who_has_just_come_is_answered_though_the_node_ends() {
 fn a_node_that_never_opened_ends_when_asked() {
     let scratch = Scratch::new();
     let options = Options {
-        cluster: Some(Cluster::parse("1@127.0.0.1:9,2@127.0.0.1:10").expect("a good list")),
+        cluster: Some(Cluster::parse(&format!("1@{},2@{}", free_address(), free_address())).expect("a good list")),
         peer_listen: Some("127.0.0.1:0".to_owned()),
         ..options(scratch.path())
     };
@@ -238,28 +234,17 @@ fn the_first_connection_is_answered_in_every_life() {
 #[test]
 fn who_waits_for_a_cluster_says_for_whom() {
     let scratch = Scratch::new();
-    let sockets: Vec<TcpListener> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0").expect("a port")).collect();
-    let free: Vec<SocketAddr> = sockets.iter().map(|socket| socket.local_addr().expect("a port")).collect();
-    drop(sockets);
-    let mut node = Command::new(env!("CARGO_BIN_EXE_tidelog"))
+    let free = [(); 5].map(|()| free_address());
+    let mut node = tidelog()
         .args(["node", "--listen", &free[0].to_string(), "--admin-listen", &free[1].to_string(), "--data-dir"])
         .arg(scratch.path())
-        .args(["--peer-listen", &free[2].to_string(), "--cluster", "1@127.0.0.1:9,2@127.0.0.1:10,3@127.0.0.1:11"])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the program runs");
-    let mut log = BufReader::new(node.stderr.take().expect("piped")).lines().map_while(Result::ok);
-    let waits = "not accepting clients yet: waiting for broker 2 to form the cluster";
-    assert!(log.any(|line| line.contains(waits)), "it ended");
+        .arg(format!("--cluster=1@{},2@{},3@{}", free[2], free[3], free[4]))
+        .spawn();
+    node.await_stderr("not accepting clients yet: waiting for broker 2 to form the cluster");
     assert!(is_refused(free[0]));
     assert!(health(free[1], "/livez").starts_with("HTTP/1.1 200 "));
     let ready = health(free[1], "/readyz");
     assert!(ready.starts_with("HTTP/1.1 503 ") && ready.contains("waiting for broker 2"), "{ready}");
-    rustix::process::kill_process(rustix::process::Pid::from_child(&node), rustix::process::Signal::TERM)
-        .expect("it runs");
-    let mut greeting = String::new();
-    node.stdout.take().expect("piped").read_to_string(&mut greeting).expect("text");
-    assert_eq!(greeting, "", "it greets as if it served");
-    assert!(node.wait().expect("it ends").success());
+    node.stop();
+    assert_eq!(node.stdout(), "", "it greets as if it served");
 }

@@ -3,7 +3,6 @@
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::sync::mpsc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use tidelog::cluster::Cluster;
@@ -18,11 +17,9 @@ use tidelog_core::level::FeatureLevel;
 use tidelog_core::limits::ENVELOPE_BYTES_MAX;
 use tidelog_core::peer::Envelope;
 use tidelog_core::rng::Rng;
+use tidelog_testkit::{Scratch, TIMEOUT, accept};
 
-use crate::common::{Client, Scratch, api_versions, api_versions_response, options, scripted};
-
-/// Long enough for anything that happens at all.
-const PATIENCE: Duration = Duration::from_secs(30);
+use crate::common::{Client, api_versions, api_versions_response, options, scripted};
 
 /// What stands in for broker 2 when node 1 connects.
 struct Other(TcpListener);
@@ -33,9 +30,7 @@ impl Other {
     }
 
     fn accept(&self) -> TcpStream {
-        let (stream, _) = self.0.accept().expect("the node connects");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
-        stream
+        accept(&self.0)
     }
 
     /// Accepts and greets as broker 2 should.
@@ -109,8 +104,7 @@ fn begin(version: u16, node: u32) -> Vec<u8> {
 }
 
 fn connect(address: SocketAddr) -> (TcpStream, u64) {
-    let mut stream = TcpStream::connect(address).expect("it listens");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a socket");
+    let mut stream = tidelog_testkit::connect(address).expect("it listens");
     let mut hello = [0; 22];
     stream.read_exact(&mut hello).expect("it greets");
     assert_eq!(hello[..14], begin(VERSION, 1));
@@ -155,7 +149,7 @@ fn expect_end(stream: &mut TcpStream) {
 }
 
 fn hears(hearing: &mpsc::Receiver<(NodeId, Envelope)>, envelope: &Envelope) {
-    let heard = hearing.recv_timeout(PATIENCE).expect("it arrives");
+    let heard = hearing.recv_timeout(TIMEOUT).expect("it arrives");
     assert_eq!(heard, (NodeId(2), envelope.clone()));
 }
 
@@ -337,7 +331,7 @@ fn a_broker_is_lost_when_its_newest_connection_ends() {
     hears(&hearing, &to_one("still there"));
     assert!(losing.try_recv().is_err(), "a broker with a connection is lost");
     drop(newer);
-    assert_eq!(losing.recv_timeout(PATIENCE), Ok(NodeId(2)));
+    assert_eq!(losing.recv_timeout(TIMEOUT), Ok(NodeId(2)));
     assert!(losing.try_recv().is_err(), "it is lost once");
     node.kill();
 }
@@ -461,7 +455,7 @@ fn a_peer_with_feature_levels_is_accepted_at_every_level() {
     for level in (0..=FeatureLevel::NEWEST.0).map(FeatureLevel) {
         let envelope = Envelope { level, ..to_one("current") };
         stream.write_all(&envelope.encode().concat()).expect("the node reads");
-        assert_eq!(received.recv_timeout(Duration::from_secs(30)), Ok((NodeId(2), envelope)));
+        assert_eq!(received.recv_timeout(TIMEOUT), Ok((NodeId(2), envelope)));
     }
     node.kill();
 }

@@ -3,15 +3,15 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Output;
 
 use tidelog_sdk::protocol::{DESCRIBE_FLAG, Manifest};
+use tidelog_testkit::{Command, Scratch};
 
-use crate::common::Scratch;
+use crate::common::tidelog;
 
 fn new(scratch: &Scratch, args: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog"));
-    command.current_dir(scratch.path()).args(["plugin", "new"]).args(args).output().unwrap()
+    tidelog().current_dir(scratch.path()).args(["plugin", "new"]).args(args).output()
 }
 
 fn succeeded(output: Output) -> Vec<u8> {
@@ -45,11 +45,11 @@ fn python_projects_pass_their_tests_and_match_their_manifests() {
         let printed = succeeded(new(&scratch, &[name, "--python", direction]));
         assert!(String::from_utf8_lossy(&printed).contains(class));
         let project = scratch.join(name);
-        succeeded(Command::new("python3").args(["-m", "unittest"]).current_dir(&project).output().unwrap());
+        succeeded(Command::new("python3").args(["-m", "unittest"]).current_dir(&project).output());
 
         let mut manifest = read_manifest(&project);
         assert_eq!((&*manifest.name, &*manifest.connectors[0].class), (name, class));
-        let described = succeeded(manifest.command_in(&project).unwrap().arg(DESCRIBE_FLAG).output().unwrap());
+        let described = succeeded(Command::from(manifest.command_in(&project).unwrap()).arg(DESCRIBE_FLAG).output());
         assert_eq!(manifest.refresh(&described), Ok(false));
     }
 }

@@ -1,9 +1,6 @@
 //! The program as a process: killed for real, started again.
 
-use std::io::{BufRead, BufReader};
-use std::net::SocketAddr;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
 
 use tidelog_core::kafka::batch::{Builder, Check, views};
 use tidelog_core::kafka::messages::{
@@ -12,41 +9,15 @@ use tidelog_core::kafka::messages::{
 };
 use tidelog_core::kafka::{RequestBody, ResponseBody};
 use tidelog_core::time::Timestamp;
+use tidelog_testkit::{Command, Scratch, full_device};
 
-use crate::common::{Client, Scratch};
+use crate::common::{Client, await_address, node_command};
 
-struct Node {
-    process: Child,
-    address: SocketAddr,
-}
-
-/// A node that has greeted, which it does once it is ready.
-fn run(data_dir: &Path) -> Node {
-    run_with_log(data_dir, Stdio::inherit())
-}
-
-/// As [`run`], with a log of its own.
-fn run_with_log(data_dir: &Path, log: impl Into<Stdio>) -> Node {
-    let mut process = Command::new(env!("CARGO_BIN_EXE_tidelog"))
-        .args(["node", "--listen", "127.0.0.1:0", "--config", "log.retention.ms=-1", "--data-dir"])
-        .arg(data_dir)
-        .stdout(Stdio::piped())
-        .stderr(log)
-        .spawn()
-        .expect("the program runs");
-    let mut greeting = String::new();
-    let mut stdout = BufReader::new(process.stdout.take().expect("piped"));
-    stdout.read_line(&mut greeting).expect("text");
-    let address = greeting.split(" listens on ").nth(1).and_then(|rest| rest.split(',').next());
-    let address = address.expect("a greeting").parse().expect("an address");
-    Node { process, address }
-}
-
-impl Node {
-    fn kill(mut self) {
-        self.process.kill().expect("it runs");
-        self.process.wait().expect("it ends");
-    }
+/// Returns the command for a node that keeps records with old timestamps.
+fn command(data_dir: &Path) -> Command {
+    let mut command = node_command(data_dir);
+    command.args(["--config", "log.retention.ms=-1"]);
+    command
 }
 
 fn create() -> RequestBody {
@@ -98,8 +69,8 @@ fn fetch(offset: i64) -> RequestBody {
 #[test]
 fn what_was_acknowledged_outlives_a_kill_of_the_process() {
     let scratch = Scratch::new();
-    let node = run(scratch.path());
-    let mut client = Client::connect(node.address);
+    let mut node = command(scratch.path()).spawn();
+    let mut client = Client::connect(await_address(&mut node));
     let ResponseBody::CreateTopics(created) = client.call(5, &create()) else {
         panic!("another answer");
     };
@@ -119,8 +90,8 @@ fn what_was_acknowledged_outlives_a_kill_of_the_process() {
     }
     node.kill();
 
-    let node = run(scratch.path());
-    let mut client = Client::connect(node.address);
+    let mut node = command(scratch.path()).spawn();
+    let mut client = Client::connect(await_address(&mut node));
     let mut read = Vec::new();
     while read.len() < acknowledged.len() {
         let ResponseBody::Fetch(answer) = client.call(12, &fetch(read.len() as i64)) else {
@@ -143,9 +114,8 @@ fn what_was_acknowledged_outlives_a_kill_of_the_process() {
 #[cfg(target_os = "linux")]
 fn a_log_on_a_full_disk_ends_no_node() {
     let scratch = Scratch::new();
-    let full = std::fs::File::options().write(true).open("/dev/full").expect("it is there");
-    let node = run_with_log(scratch.path(), full);
-    let mut client = Client::connect(node.address);
+    let mut node = command(scratch.path()).stderr(full_device()).spawn();
+    let mut client = Client::connect(await_address(&mut node));
     assert!(matches!(client.call(5, &create()), ResponseBody::CreateTopics(_)));
     assert!(matches!(client.call(9, &produce("logged nowhere")), ResponseBody::Produce(_)));
     node.kill();

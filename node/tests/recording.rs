@@ -2,8 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
-use std::time::{Duration, Instant};
 
 use tidelog::cluster::Cluster;
 use tidelog::options::Options;
@@ -18,11 +16,9 @@ use tidelog_core::kafka::messages::{
 };
 use tidelog_core::kafka::{RequestBody, ResponseBody};
 use tidelog_core::time::Timestamp;
+use tidelog_testkit::{Scratch, eventually, free_address, wait_until};
 
-use crate::common::{Client, Scratch, api_versions, options};
-
-/// How long anything may take before the test says that it does not happen.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::common::{Client, api_versions, options, tidelog};
 
 fn recorded(directory: &Path, file: &Path) -> Options {
     Options { record: Some(file.to_owned()), ..options(directory) }
@@ -41,14 +37,10 @@ fn create(client: &mut Client, replicas: i16) {
     };
     let request = CreateTopicsRequest { topics: vec![topic], timeout_ms: 1_000, ..CreateTopicsRequest::default() };
     let request = RequestBody::CreateTopics(request);
-    let deadline = Instant::now() + PATIENCE;
-    loop {
+    eventually(|| {
         let ResponseBody::CreateTopics(answer) = client.call(5, &request) else { panic!("another answer") };
-        if matches!(answer.topics[0].error_code, 0 | 36) {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{answer:?}");
-    }
+        if matches!(answer.topics[0].error_code, 0 | 36) { Ok(()) } else { Err(format!("{answer:?}")) }
+    });
 }
 
 /// Has a record acknowledged by one of the nodes.
@@ -66,16 +58,11 @@ fn produce(clients: &mut [Client], partition: i32, value: &str) {
         }],
         ..ProduceRequest::default()
     });
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        for client in &mut *clients {
-            let ResponseBody::Produce(answer) = client.call(9, &request) else { panic!("another answer") };
-            if answer.responses[0].partition_responses[0].error_code == 0 {
-                return;
-            }
-        }
-        assert!(Instant::now() < deadline, "nobody leads");
-    }
+    let is_acknowledged = |client: &mut Client| {
+        let ResponseBody::Produce(answer) = client.call(9, &request) else { panic!("another answer") };
+        answer.responses[0].partition_responses[0].error_code == 0
+    };
+    wait_until(|| clients.iter_mut().any(is_acknowledged));
 }
 
 /// Fetches, from memory and from segments, and looks up a time, which takes a computation.
@@ -139,10 +126,7 @@ fn a_bare_broker_does_what_the_node_did() {
 #[test]
 fn bare_brokers_do_what_a_cluster_did() {
     let scratch = Scratch::new();
-    let free: Vec<_> = (0..3).map(|_| std::net::TcpListener::bind("127.0.0.1:0").expect("a port")).collect();
-    let list: Vec<String> =
-        free.iter().zip(1..).map(|(socket, node)| format!("{node}@{}", socket.local_addr().expect("a port"))).collect();
-    drop(free);
+    let list = [1, 2, 3].map(|node| format!("{node}@{}", free_address()));
     let cluster = Cluster::parse(&list.join(",")).expect("a good list");
     let nodes: Vec<_> = (1..=3)
         .map(|node| {
@@ -180,10 +164,7 @@ fn a_recording_that_is_changed_or_cut_is_told() {
     drop(client);
     stop(server);
     let whole = fs::read(&file).expect("a recording");
-    let replayed = |file: &Path| {
-        let run = Command::new(env!("CARGO_BIN_EXE_tidelog")).arg("replay").arg(file).output();
-        run.expect("the program runs")
-    };
+    let replayed = |file: &Path| tidelog().arg("replay").arg(file).output();
     let said = replayed(&file);
     assert!(said.status.success() && said.stdout.ends_with(b"steps, all effects match\n"), "{said:?}");
     let said = replayed(&scratch.join("data").join("meta.json"));
@@ -227,8 +208,7 @@ fn a_recording_of_another_version_is_replayed_or_refused_by_name() {
     *diverging.last_mut().expect("an outcome") ^= 1;
     let replay_as = |header: &[u8], entries: &[u8]| {
         fs::write(&file, [magic, header, entries].concat()).expect("the file is writable");
-        let output = Command::new(env!("CARGO_BIN_EXE_tidelog")).arg("replay").arg(&file).output();
-        output.expect("tidelog starts")
+        tidelog().arg("replay").arg(&file).output()
     };
 
     for header in [&b"\x05\0"[..], b"\x06\0\x059.9.9"] {

@@ -2,10 +2,11 @@
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
-use std::process::Command;
 
 use serde_json::{Value, json};
+use tidelog_testkit::eventually;
 
+use crate::common::tidelog;
 use crate::common::worker::Worker;
 
 fn started(settings: &str, arguments: &[&str]) -> Worker {
@@ -49,7 +50,7 @@ fn root_reports_the_cluster_id() {
     let status = worker.run(&["cluster", "status", "--json", "-b", &format!("PLAINTEXT://{}", worker.broker)], b"");
     let status: Value = serde_json::from_slice(&status.stdout).expect("JSON");
     assert!(status["cluster"].is_string(), "{status}");
-    crate::released::process::eventually(|| {
+    eventually(|| {
         let body = worker.http("GET /", "", "").body;
         if body["kafka_cluster_id"] == status["cluster"] { Ok(()) } else { Err(body) }
     });
@@ -112,8 +113,7 @@ fn against_script(arguments: &[&str], bodies: Vec<Value>) -> String {
             write!(&stream, "{head}\r\n\r\n{body}").expect("the client reads the response");
         }
     });
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog"));
-    let output = command.arg("connector").args(arguments).arg(url).output().expect("tidelog starts");
+    let output = tidelog().arg("connector").args(arguments).arg(url).output();
     assert_eq!(served.try_iter().count(), expected, "{}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8(output.stdout).expect("text")
 }

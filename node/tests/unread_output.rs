@@ -1,15 +1,14 @@
 //! Commands whose output is not read, or has no room: no panic, no half of the work, no exit code 0 for what was not told.
 #![cfg(target_os = "linux")]
 
-use std::fs::File;
 use std::io::{Read, Write};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{ExitStatus, Stdio};
 
-use rustix::process::{Pid, Signal};
 use tidelog::options::Options;
 use tidelog::server::{Server, start};
+use tidelog_testkit::{Command, Process, Scratch, Signal, closed_pipe, free_address, full_device, wait_until};
 
-use crate::common::{Scratch, options};
+use crate::common::{FREE_ADMIN_PORT, TIDELOG, await_address, options, tidelog};
 
 /// What a shell says of a program that SIGPIPE killed.
 const UNREAD: Option<i32> = Some(141);
@@ -27,12 +26,8 @@ enum Lost {
 impl Lost {
     fn stdio(self) -> Stdio {
         match self {
-            Self::Pipe => {
-                let (reader, writer) = std::io::pipe().expect("a pipe");
-                drop(reader);
-                writer.into()
-            }
-            Self::Disk => File::options().write(true).open("/dev/full").expect("it is there").into(),
+            Self::Pipe => closed_pipe(),
+            Self::Disk => full_device(),
         }
     }
 }
@@ -56,30 +51,25 @@ impl Node {
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog"));
+        let mut command = tidelog();
         command.args(arguments);
         if let Some(server) = &self.server
             && !["--help", "--version", "replay"].iter().any(|word| arguments.contains(word))
         {
             command.args(["--bootstrap-server", &server.address().to_string()]);
         }
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }
 
     fn ok(&self, arguments: &[&str], stdin: &str) -> String {
-        let mut child = self.command(arguments).spawn().expect("the program runs");
-        give(&mut child, stdin);
-        let output = child.wait_with_output().expect("it ends");
+        let output = self.command(arguments).input(stdin).output();
         assert!(output.status.success(), "{arguments:?}: {output:?}");
         String::from_utf8(output.stdout).expect("text")
     }
 
     /// Runs a command whose stdout is lost. How it ended, and what it said on stderr.
     fn lost(&self, arguments: &[&str], stdin: &str, lost: Lost) -> (ExitStatus, String) {
-        let mut child = self.command(arguments).stdout(lost.stdio()).spawn().expect("the program runs");
-        give(&mut child, stdin);
-        let output = child.wait_with_output().expect("it ends");
+        let output = self.command(arguments).stdout(lost.stdio()).input(stdin).output();
         (output.status, String::from_utf8(output.stderr).expect("text"))
     }
 
@@ -94,11 +84,6 @@ impl Drop for Node {
             server.kill();
         }
     }
-}
-
-fn give(child: &mut Child, stdin: &str) {
-    // A command that does not read ends its side.
-    let _ = child.stdin.take().expect("a pipe").write_all(stdin.as_bytes());
 }
 
 fn lines() -> String {
@@ -161,16 +146,16 @@ fn produce_writes_every_line_whatever_becomes_of_what_it_prints() {
         assert_eq!(node.written(), there);
     }
     // Somebody reads a little, and goes.
-    let mut child = node.command(&["produce", "t", "-v"]).spawn().expect("the program runs");
+    let mut child = node.command(&["produce", "t", "-v"]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
     let mut first = [0; 4];
-    let mut stdin = child.stdin.take().expect("a pipe");
+    let mut stdin = child.take_stdin();
     stdin.write_all(b"first\n").expect("it reads");
-    let mut stdout = child.stdout.take().expect("a pipe");
+    let mut stdout = child.take_stdout();
     stdout.read_exact(&mut first).expect("it prints");
     drop(stdout);
     stdin.write_all(lines().as_bytes()).expect("it reads on");
     drop(stdin);
-    assert!(child.wait().expect("it ends").success());
+    assert!(child.wait().success());
     assert_eq!(node.written(), there + 1 + LINES);
 }
 
@@ -179,15 +164,21 @@ fn a_stderr_that_nobody_reads_changes_no_exit_code() {
     let node = Node::start();
     for (arguments, code) in [(&["topic", "delete", "nowhere"][..], 1), (&["topic", "list", "--colour"][..], 2)] {
         for lost in [Lost::Pipe, Lost::Disk] {
-            let status = node.command(arguments).stderr(lost.stdio()).status().expect("the program runs");
+            let status = node.command(arguments).stderr(lost.stdio()).output().status;
             assert_eq!(status.code(), Some(code), "{arguments:?}, {lost:?}");
         }
     }
     // Closed, as by `2>&-`: and stdout, too.
     let address = node.server.as_ref().expect("it runs").address().to_string();
     let closed = "exec \"$0\" topic list --bootstrap-server \"$1\" >&- 2>&-";
-    let status = Command::new("sh").args(["-c", closed, env!("CARGO_BIN_EXE_tidelog"), &address]).status();
-    assert_eq!(status.expect("it runs").code(), Some(0));
+    let status = Command::new("sh").args(["-c", closed, TIDELOG, &address]).output().status;
+    assert_eq!(status.code(), Some(0));
+}
+
+fn handles_hangup(node: &Process) -> bool {
+    let status = std::fs::read_to_string(format!("/proc/{}/status", node.pid().as_raw_nonzero())).expect("it runs");
+    let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).expect("a mask of caught signals");
+    u64::from_str_radix(caught.trim(), 16).expect("a hexadecimal mask") & 1 == 1
 }
 
 /// A node whose terminal goes, or never was, is a node.
@@ -195,21 +186,18 @@ fn a_stderr_that_nobody_reads_changes_no_exit_code() {
 fn a_node_runs_on_without_a_reader() {
     for lost in [Lost::Pipe, Lost::Disk] {
         let scratch = Scratch::new();
-        let free = std::net::TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().expect("an address");
-        let mut node = Command::new(env!("CARGO_BIN_EXE_tidelog"))
-            .args(["node", "--listen", &free.to_string(), "--data-dir"])
+        let free = free_address();
+        let mut node = tidelog()
+            .args(["node", "--listen", &free.to_string(), FREE_ADMIN_PORT, "--data-dir"])
             .arg(scratch.path())
             .stdout(lost.stdio())
             .stderr(lost.stdio())
-            .spawn()
-            .expect("the program runs");
-        let listed = Command::new(env!("CARGO_BIN_EXE_tidelog"))
-            .args(["topic", "list", "--bootstrap-server", &free.to_string()])
-            .output()
-            .expect("the program runs");
-        assert!(listed.status.success(), "{listed:?}");
-        rustix::process::kill_process(Pid::from_child(&node), Signal::HUP).expect("it runs");
-        assert!(node.wait().expect("it ends").success());
+            .spawn();
+        wait_until(|| tidelog().args(["topic", "list", "-b", &free.to_string()]).output().status.success());
+        // A node serves clients a moment before it handles signals.
+        wait_until(|| handles_hangup(&node));
+        node.signal(Signal::HUP);
+        assert!(node.wait().success());
     }
 }
 
@@ -218,22 +206,13 @@ fn a_node_runs_on_without_a_reader() {
 fn a_hangup_that_is_ignored_stays_ignored() {
     let scratch = Scratch::new();
     let run = |ignoring: &str| {
-        let mut node = Command::new("sh")
-            .args(["-c", &format!("{ignoring} exec \"$0\" node --listen 127.0.0.1:0 --data-dir \"$1\"")])
-            .arg(env!("CARGO_BIN_EXE_tidelog"))
-            .arg(scratch.path())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()
-            .expect("the program runs");
-        // It has its handlers when it greets.
-        node.stdout.as_mut().expect("piped").read_exact(&mut [0; 7]).expect("it greets");
-        let status = std::fs::read_to_string(format!("/proc/{}/status", node.id())).expect("it runs");
-        let caught = status.lines().find_map(|line| line.strip_prefix("SigCgt:")).expect("Linux tells");
-        let caught = u64::from_str_radix(caught.trim(), 16).expect("a mask");
-        rustix::process::kill_process(Pid::from_child(&node), Signal::TERM).expect("it runs");
-        assert!(node.wait().expect("it ends").success());
-        caught & 1 == 1
+        let script = format!("{ignoring} exec \"$0\" node --listen=127.0.0.1:0 {FREE_ADMIN_PORT} --data-dir \"$1\"");
+        let mut node = Command::new("sh").args(["-c", &script, TIDELOG]).arg(scratch.path()).spawn();
+        // A node installs its handlers before it prints the banner.
+        await_address(&mut node);
+        let is_handled = handles_hangup(&node);
+        node.stop();
+        is_handled
     };
     assert!(run(""));
     assert!(!run("trap '' HUP;"));

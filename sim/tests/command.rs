@@ -6,16 +6,15 @@
 )]
 
 use std::path::PathBuf;
-use std::process::Command;
 
 use serde_json::Value;
+use tidelog_testkit::Command;
 
 /// Runs the binary, and returns its exit code, stdout and stderr.
 pub(crate) fn run_command(arguments: &[&str]) -> (i32, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog-sim"));
     // Do not overwrite the developer's `last` seed.
     let output = command.args(arguments).env("CARGO_TARGET_DIR", env!("CARGO_TARGET_TMPDIR")).output();
-    let output = output.expect("the program runs");
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
     (output.status.code().expect("not killed by a signal"), text(&output.stdout), text(&output.stderr))
 }

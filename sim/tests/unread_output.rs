@@ -1,10 +1,10 @@
 //! When stdout is a closed pipe or a full device, the simulator must neither panic nor exit with code 0.
 #![cfg(target_os = "linux")]
-#![allow(clippy::disallowed_types, reason = "the tests redirect output to a file")]
 
-use std::fs::File;
 use std::io::{BufRead, BufReader};
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
+
+use tidelog_testkit::{Command, closed_pipe, full_device};
 
 /// A seed with a short run, because these tests run it many times.
 const SHORT: &str = "26";
@@ -16,18 +16,8 @@ fn program(arguments: &[&str]) -> Command {
     command
 }
 
-fn closed_pipe() -> Stdio {
-    let (reader, writer) = std::io::pipe().expect("a pipe");
-    drop(reader);
-    writer.into()
-}
-
-fn full_device() -> Stdio {
-    File::options().write(true).open("/dev/full").expect("/dev/full exists").into()
-}
-
 fn run_with_stdout(arguments: &[&str], stdout: Stdio) -> Output {
-    program(arguments).stdout(stdout).output().expect("the program runs")
+    program(arguments).stdout(stdout).output()
 }
 
 #[test]
@@ -55,17 +45,17 @@ fn closed_stdout_exits_silently_and_full_stdout_prints_one_error() {
 
 #[test]
 fn closing_the_pipe_stops_a_trace() {
-    let mut child = program(&["replay", SHORT, "--trace"]).stdout(Stdio::piped()).spawn().expect("the program runs");
+    let mut child = program(&["replay", SHORT, "--trace"]).stdout(Stdio::piped()).spawn();
     let mut first = String::new();
-    BufReader::new(child.stdout.take().expect("piped")).read_line(&mut first).expect("text");
+    BufReader::new(child.take_stdout()).read_line(&mut first).expect("text");
     assert!(!first.is_empty());
-    assert_eq!(child.wait().expect("the process exits").code(), Some(141));
+    assert_eq!(child.wait().code(), Some(141));
 }
 
 #[test]
 fn closed_stderr_does_not_change_the_exit_code() {
     for arguments in [&["replay", "no-such-file"][..], &["run", "--colour"]] {
-        let status = program(arguments).stderr(closed_pipe()).status().expect("the program runs");
+        let status = program(arguments).stderr(closed_pipe()).output().status;
         assert_eq!(status.code(), Some(1), "{arguments:?}");
     }
 }

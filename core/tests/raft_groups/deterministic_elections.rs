@@ -2,16 +2,15 @@
 //! the same elections at the same times when it runs twice on one thread, and when it runs in another process.
 #![allow(clippy::disallowed_macros, reason = "one process tells the other by its output")]
 
-use std::process::{Command, Stdio};
-
 use tidelog_core::id::{NodeId, Term};
 use tidelog_core::time::{Duration, Instant};
+use tidelog_testkit::Command;
 
 use crate::support::test_cluster::TestCluster;
 
 const ELECTIONS: usize = 200;
 /// Set for the other process: it says what it saw, on lines that begin with this.
-const OTHER: &str = "TIDELOG_OTHER_PROCESS";
+const OTHER: &str = "TIDELOG_TEST_OTHER_PROCESS";
 
 /// The leaders of the controller, and from when each led, as each is ended in turn.
 fn elections(count: usize) -> Vec<(Instant, NodeId, Term)> {
@@ -47,9 +46,9 @@ fn the_same_elections_in_two_processes() {
     // The harness names tests from below the crate.
     let module = module_path!().split_once("::").map_or("", |(_, module)| module);
     other.args(["--exact", &format!("{module}::the_same_elections_in_two_processes"), "--nocapture"]).env(OTHER, "1");
-    let other = other.stdout(Stdio::piped()).spawn().expect("it can be started");
+    let other = other.spawn();
     let here = elections(ELECTIONS);
-    let other = other.wait_with_output().expect("it ends");
+    let other = other.output();
     assert!(other.status.success());
     let said = String::from_utf8(other.stdout).expect("text");
     // The harness writes its own words before the first.

@@ -1,13 +1,13 @@
 //! Checks that `plugin.json` describes the program.
 
-use std::process::Command;
 use std::{env, fs};
 
 use tidelog_sdk::protocol::{DESCRIBE_FLAG, MANIFEST_FILE, Manifest};
+use tidelog_testkit::{Command};
 
 #[test]
 fn manifest_lists_the_classes_of_the_program() {
-    let described = Command::new(env!("CARGO_BIN_EXE_tidelog-connectors")).arg(DESCRIBE_FLAG).output().unwrap();
+    let described = Command::new(env!("CARGO_BIN_EXE_tidelog-connectors")).arg(DESCRIBE_FLAG).output();
     let mut manifest = Manifest::parse(&fs::read(MANIFEST_FILE).unwrap()).unwrap();
     assert_eq!(manifest.version, env!("CARGO_PKG_VERSION"));
     if manifest.refresh(&described.stdout).unwrap() {

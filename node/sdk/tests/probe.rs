@@ -9,7 +9,7 @@ use tidelog_sdk::{
 };
 
 /// Set in the child process.
-pub(crate) const VARIABLE: &str = "TIDELOG_SDK_PROBE";
+pub(crate) const VARIABLE: &str = "TIDELOG_TEST_SDK_PROBE";
 /// The last text that the child prints before its frames.
 pub(crate) const MARKER: &str = "frames follow";
 

@@ -65,7 +65,7 @@ fn misplaced_message_or_text_is_a_bug() {
     worker.expect_failure("bug", "the message \"flush\"");
 
     let mut worker = Worker::start();
-    worker.child.stdin.as_mut().unwrap().write_all(b"text\n").unwrap();
+    worker.child.stdin().write_all(b"text\n").unwrap();
     worker.expect_failure("bug", "cannot read the worker's message");
 }
 

@@ -1,17 +1,18 @@
 //! Plays the worker for a child process that runs the connectors of [`crate::probe`].
 
 use std::io::{BufRead, BufReader};
-use std::process::{Child, ChildStdout, Command, Output, Stdio};
+use std::process::{Output, Stdio};
 
 use serde_json::{Value as Json, json};
 use tidelog_sdk::protocol::{read_frame, write_frame};
+use tidelog_testkit::{Command, Pipe, Process};
 
 use crate::probe::{MARKER, VARIABLE};
 
-/// The plugin exits when this is dropped, because its input closes.
+/// The plugin is killed when this is dropped.
 pub(crate) struct Worker {
-    pub(crate) child: Child,
-    output: BufReader<ChildStdout>,
+    pub(crate) child: Process,
+    output: BufReader<Pipe>,
     /// The body of the last frame received.
     pub(crate) body: Vec<u8>,
 }
@@ -21,8 +22,8 @@ impl Worker {
     pub(crate) fn start() -> Self {
         let mut command = Command::new(std::env::current_exe().unwrap());
         command.args(["--exact", "probe::plugin", "--ignored", "--nocapture"]).env(VARIABLE, "1");
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
-        let mut output = BufReader::new(child.stdout.take().unwrap());
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+        let mut output = BufReader::new(child.take_stdout());
         assert!((&mut output).lines().any(|line| line.unwrap().ends_with(MARKER)));
         let mut worker = Self { child, output, body: Vec::new() };
         let hello = worker.request(json!({"type": "hello", "protocols": [1, 2]}));
@@ -50,7 +51,7 @@ impl Worker {
     }
 
     pub(crate) fn send_with_body(&mut self, message: Json, body: &[u8]) {
-        write_frame(self.child.stdin.as_mut().unwrap(), &message, body).unwrap();
+        write_frame(self.child.stdin(), &message, body).unwrap();
     }
 
     pub(crate) fn receive(&mut self) -> Json {
@@ -81,8 +82,8 @@ impl Worker {
 
     /// Closes the plugin's input, and checks that it exits without another frame.
     pub(crate) fn exit(mut self) -> Output {
-        drop(self.child.stdin.take());
+        drop(self.child.take_stdin());
         assert_eq!(read_frame(&mut self.output).unwrap(), None);
-        self.child.wait_with_output().unwrap()
+        self.child.output()
     }
 }

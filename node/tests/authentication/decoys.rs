@@ -3,9 +3,9 @@
 use tidelog_core::kafka::ResponseBody;
 use tidelog_core::kafka::messages::SaslAuthenticateRequest;
 use tidelog_core::security::Secret;
+use tidelog_testkit::Scratch;
 
 use super::fixture::{Node, handshake, scram};
-use crate::common::Scratch;
 
 #[test]
 fn salt_depends_on_the_key_file_and_not_on_the_cluster() {

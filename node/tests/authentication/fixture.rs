@@ -2,13 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::process::{Child, Command, Stdio};
-use std::sync::mpsc::{Receiver, channel};
-use std::time::{Duration, Instant};
+use std::io::{Read, Write};
+use std::net::SocketAddr;
 
-use rustix::process::{Pid, Signal, kill_process};
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use serde_json::Value;
@@ -19,19 +15,18 @@ use tidelog_core::kafka::messages::{
 use tidelog_core::kafka::{RequestBody, RequestHeader, ResponseBody, decode_response, encode_request};
 use tidelog_core::sasl::{ClientExchange, Credentials, salt_password};
 use tidelog_core::security::{ScramMechanism, Secret};
+use tidelog_testkit::{Command, Process, Scratch, connect, eventually};
 
-use crate::common::Scratch;
+use crate::common::{await_address, tidelog};
 
 pub(super) const PASSWORD: &str = "marked-password";
 pub(super) const AUTHENTICATION_FAILED: i16 = 58;
-const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Returns the command for a node with the bootstrap user `admin`. `settings` override the defaults, and an empty
 /// value removes one.
 pub(super) fn command(scratch: &Scratch, settings: &str) -> Command {
-    let tidelog = || Command::new(env!("CARGO_BIN_EXE_tidelog"));
     if !scratch.join("ca.crt").exists() {
-        assert!(tidelog().args(["cert", "node", "--dir"]).arg(scratch.path()).output().unwrap().status.success());
+        assert!(tidelog().args(["cert", "node", "--dir"]).arg(scratch.path()).output().status.success());
     }
     let defaults = "listeners=PLAINTEXT://127.0.0.1:0,SASL_PLAINTEXT://127.0.0.1:0,SASL_SSL://127.0.0.1:0
         sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512
@@ -53,9 +48,7 @@ pub(super) fn command(scratch: &Scratch, settings: &str) -> Command {
 }
 
 pub(super) struct Node {
-    process: Child,
-    lines: Receiver<String>,
-    log: Vec<String>,
+    process: Process,
     addresses: BTreeMap<String, SocketAddr>,
 }
 
@@ -66,38 +59,24 @@ impl Node {
 
     /// Waits until this many listeners are open and the broker is ready.
     pub(super) fn spawn(command: &mut Command, listeners: usize) -> Self {
-        let (output, writer) = std::io::pipe().unwrap();
-        let process = command.stdout(writer.try_clone().unwrap()).stderr(writer).spawn().unwrap();
-        // The command holds the pipe open otherwise.
-        command.stdout(Stdio::null()).stderr(Stdio::null());
-        let (sender, lines) = channel();
-        std::thread::spawn(move || {
-            BufReader::new(output).lines().map_while(Result::ok).try_for_each(|it| sender.send(it))
+        let mut process = command.spawn();
+        await_address(&mut process);
+        let addresses = eventually(|| {
+            let log = process.stderr();
+            let records = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+            let opened = records.filter(|record| record["message"] == "accepting client connections");
+            let listener = |record: Value| {
+                let name = record["listener"].as_str().unwrap_or("PLAINTEXT");
+                (name.to_owned(), record["address"].as_str().unwrap().parse().unwrap())
+            };
+            let addresses: BTreeMap<_, _> = opened.map(listener).collect();
+            if addresses.len() == listeners { Ok(addresses) } else { Err(log) }
         });
-        let mut node = Self { process, lines, log: Vec::new(), addresses: BTreeMap::new() };
-        for _ in 0..listeners {
-            let record: Value = serde_json::from_str(&node.next_line("accepting client connections")).unwrap();
-            let name = record["listener"].as_str().unwrap_or("PLAINTEXT");
-            node.addresses.insert(name.to_owned(), record["address"].as_str().unwrap().parse().unwrap());
-        }
-        node.expect_log("listens on");
-        node
-    }
-
-    fn next_line(&mut self, text: &str) -> String {
-        loop {
-            let line = self.lines.recv_timeout(TIMEOUT).unwrap_or_else(|_| panic!("no {text:?} in {:#?}", self.log));
-            self.log.push(line.clone());
-            if line.contains(text) {
-                return line;
-            }
-        }
+        Self { process, addresses }
     }
 
     pub(super) fn expect_log(&mut self, text: &str) {
-        if !self.log.iter().any(|line| line.contains(text)) {
-            self.next_line(text);
-        }
+        self.process.await_stderr(text);
     }
 
     pub(super) fn port(&self, listener: &str) -> u16 {
@@ -105,26 +84,15 @@ impl Node {
     }
 
     pub(super) fn connect(&self, listener: &str) -> Connection {
-        let stream = TcpStream::connect(self.addresses[listener]).unwrap();
-        stream.set_read_timeout(Some(TIMEOUT)).unwrap();
-        stream.set_nodelay(true).unwrap();
-        Connection(Box::new(stream))
+        Connection(Box::new(connect(self.addresses[listener]).unwrap()))
     }
 
     /// Stops the node gracefully, and returns its log.
     pub(super) fn stop(mut self) -> String {
-        kill_process(Pid::from_child(&self.process), Signal::TERM).unwrap();
-        self.log.extend(self.lines.iter());
-        let log = self.log.join("\n");
-        assert!(self.process.wait().unwrap().success() && !log.contains("panicked"), "{log}");
+        self.process.stop();
+        let log = self.process.stdout() + &self.process.stderr();
+        assert!(!log.contains("panicked"), "{log}");
         log
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }
 
@@ -242,13 +210,4 @@ pub(super) fn scram(user: &str, password: &str) -> Credentials {
 
 pub(super) fn bearer(token: &str) -> Credentials {
     Credentials::OAuthBearer { token: Secret::new(token), extensions: BTreeMap::new() }
-}
-
-/// Polls until `condition` holds.
-pub(super) fn eventually(mut condition: impl FnMut() -> bool) {
-    let deadline = Instant::now() + TIMEOUT;
-    while !condition() {
-        assert!(Instant::now() < deadline, "the condition never held");
-        std::thread::sleep(Duration::from_millis(10));
-    }
 }

@@ -1,7 +1,9 @@
 //! Connection limits, and clients that use the wrong protocol.
 
-use super::fixture::{Node, PASSWORD, eventually, scram};
-use crate::common::{Scratch, api_versions};
+use tidelog_testkit::{Scratch, wait_until};
+
+use super::fixture::{Node, PASSWORD, scram};
+use crate::common::api_versions;
 
 #[test]
 fn each_client_mistake_closes_the_connection_and_repeats_are_not_logged() {
@@ -65,7 +67,7 @@ fn connection_limits_span_all_listeners() {
         let clients = ["PLAINTEXT", "SASL_PLAINTEXT", "PLAINTEXT"].map(open);
         assert_eq!(clients.each_ref().map(Option::is_some), [true, true, false], "{settings}");
         drop(clients);
-        eventually(|| open("PLAINTEXT").is_some());
+        wait_until(|| open("PLAINTEXT").is_some());
         node.expect_log("rejected a client connection: the limit of 2 connections");
     }
 }
@@ -77,6 +79,6 @@ fn limit_of_one_listener_leaves_the_others_open() {
     let mut clients = ["SASL_PLAINTEXT", "SASL_PLAINTEXT", "PLAINTEXT"].map(|listener| node.connect(listener));
     assert_eq!(clients.each_mut().map(|it| it.call(3, api_versions()).is_some()), [true, false, true]);
     drop(clients);
-    eventually(|| node.connect("SASL_PLAINTEXT").call(3, api_versions()).is_some());
+    wait_until(|| node.connect("SASL_PLAINTEXT").call(3, api_versions()).is_some());
     assert!(!node.stop().contains("will be ignored"));
 }

@@ -7,9 +7,9 @@ use tidelog_core::kafka::messages::{
     PartitionProduceData, ProduceRequest, TopicProduceData,
 };
 use tidelog_core::time::Timestamp;
+use tidelog_testkit::{Scratch, wait_until};
 
-use super::fixture::{AUTHENTICATION_FAILED, Node, PASSWORD, bearer, eventually, handshake, plain, scram};
-use crate::common::Scratch;
+use super::fixture::{AUTHENTICATION_FAILED, Node, PASSWORD, bearer, handshake, plain, scram};
 
 #[test]
 fn users_from_every_source_log_in_after_a_restart_and_get_the_address_of_their_listener() {
@@ -47,7 +47,7 @@ fn reauthentication_over_tls_keeps_its_place_behind_a_large_waiting_fetch() {
     let partition_data = vec![PartitionProduceData { index: 0, records: Some(batch.build().into()) }];
     let topic_data = vec![TopicProduceData { name: "t".into(), partition_data, ..Default::default() }];
     let produce = ProduceRequest { acks: -1, timeout_ms: 60_000, topic_data, ..Default::default() };
-    eventually(|| {
+    wait_until(|| {
         let Some(ResponseBody::Produce(response)) = client.call(7, produce.clone()) else { panic!() };
         response.responses[0].partition_responses[0].error_code == 0
     });
@@ -73,6 +73,6 @@ fn request_after_the_session_has_expired_closes_the_connection() {
     let mut node = Node::start(&scratch, "connections.max.reauth.ms=20");
     let mut client = node.connect("SASL_PLAINTEXT");
     assert_eq!(client.log_in(&plain("admin", PASSWORD)), Ok(20));
-    eventually(|| !client.is_served());
+    wait_until(|| !client.is_served());
     node.expect_log("after the session had expired");
 }

@@ -5,9 +5,9 @@ use std::os::unix::fs::PermissionsExt;
 
 use serde_json::Value;
 use tidelog_core::kafka::messages::{DeleteGroupsRequest, IncrementalAlterConfigsRequest};
+use tidelog_testkit::{Scratch, wait_until};
 
-use super::fixture::{Node, PASSWORD, command, eventually, plain, scram};
-use crate::common::Scratch;
+use super::fixture::{Node, PASSWORD, command, plain, scram};
 
 #[test]
 fn audit_log_has_logins_denials_and_changes_and_follows_a_rotation() {
@@ -16,7 +16,7 @@ fn audit_log_has_logins_denials_and_changes_and_follows_a_rotation() {
     let read = |name| fs::read_to_string(scratch.join(name)).unwrap();
     let mut admin = node.connect("SASL_PLAINTEXT");
     admin.log_in(&scram("admin", PASSWORD)).unwrap();
-    eventually(|| read("audit.log").contains(r#""event":"login","principal":"User:admin","address":"127.0.0.1""#));
+    wait_until(|| read("audit.log").contains(r#""event":"login","principal":"User:admin","address":"127.0.0.1""#));
     fs::rename(scratch.join("audit.log"), scratch.join("audit.log.1")).unwrap();
 
     admin.create_user("alice");
@@ -97,7 +97,7 @@ fn unusable_settings_stop_the_start_before_the_data_directory_exists() {
         ("tidelog.bootstrap.password.file=missing", &[], "tidelog.bootstrap.password.file"),
         ("tidelog.audit.file=missing/audit.log", &[], "tidelog.audit.file"),
     ] {
-        let output = command(&scratch, settings).args(flags).output().unwrap();
+        let output = command(&scratch, settings).args(flags).output();
         let message = String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success() && message.contains(expected) && !scratch.join("data").exists(), "{message}");
     }

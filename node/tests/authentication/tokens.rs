@@ -7,9 +7,9 @@ use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
 use ring::hmac;
 use ring::signature::{Ed25519KeyPair, KeyPair};
 use serde_json::{Value, json};
+use tidelog_testkit::{Scratch, accept, wait_until};
 
-use super::fixture::{AUTHENTICATION_FAILED, Node, bearer, eventually};
-use crate::common::Scratch;
+use super::fixture::{AUTHENTICATION_FAILED, Node, bearer};
 
 fn encode(bytes: impl AsRef<[u8]>) -> String {
     BASE64_URL_SAFE_NO_PAD.encode(bytes)
@@ -87,7 +87,7 @@ fn node_starts_while_the_provider_is_down_and_keeps_the_keys_that_it_fetches_lat
     let url = format!("http://{}/keys", provider.local_addr().unwrap());
     let provider = std::thread::spawn(move || {
         for status in [503, 200] {
-            let (mut stream, _) = provider.accept().unwrap();
+            let mut stream = accept(&provider);
             BufReader::new(&stream).lines().map_while(Result::ok).find(String::is_empty);
             // The node does not read the body of an error.
             let _ = write!(stream, "HTTP/1.1 {status} \r\nConnection: close\r\n\r\n{}", key_set());
@@ -95,7 +95,7 @@ fn node_starts_while_the_provider_is_down_and_keeps_the_keys_that_it_fetches_lat
     });
     let mut node = start(&scratch, &url);
     node.expect_log("status 503");
-    eventually(|| log_in(&node, &token(1, "a", json!({}))).is_ok());
+    wait_until(|| log_in(&node, &token(1, "a", json!({}))).is_ok());
     provider.join().unwrap();
     assert_eq!(log_in(&node, &token(1, "b", json!({}))), Err(AUTHENTICATION_FAILED));
     assert!(log_in(&node, &token(1, "a", json!({}))).is_ok());

@@ -5,6 +5,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpListener;
 
 use serde_json::{Value, json};
+use tidelog_testkit::accept;
 
 use crate::common::worker::Worker;
 
@@ -275,8 +276,8 @@ fn check_passwords(fixture: &Fixture) {
 
 /// Responds to one request on each connection, and returns the request lines.
 fn serve(listener: TcpListener, responses: Vec<(u16, Value)>) -> std::thread::JoinHandle<Vec<String>> {
-    let exchange = move |(code, body): (u16, Value)| {
-        let mut stream = BufReader::new(listener.accept().expect("a connection").0);
+    let respond = move |(code, body): (u16, Value)| {
+        let mut stream = BufReader::new(accept(&listener));
         let head: Vec<String> = stream.by_ref().lines().map_while(Result::ok).take_while(|it| !it.is_empty()).collect();
         let length = head.iter().find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
         stream.read_exact(&mut vec![0; length.unwrap_or(0)]).expect("the body arrives");
@@ -285,7 +286,7 @@ fn serve(listener: TcpListener, responses: Vec<(u16, Value)>) -> std::thread::Jo
             .expect("an open connection");
         head[0].trim_end_matches(" HTTP/1.1").to_owned()
     };
-    std::thread::spawn(move || responses.into_iter().map(exchange).collect())
+    std::thread::spawn(move || responses.into_iter().map(respond).collect())
 }
 
 #[test]

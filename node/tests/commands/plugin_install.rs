@@ -5,15 +5,14 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
-use std::process::{Command, Stdio};
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use serde_json::{Value, json};
 use tar::EntryType::{self, Directory, Fifo, GNULongName, Link, Regular, Symlink};
+use tidelog_testkit::{Command, Scratch, accept, eventually};
 
-use crate::common::Scratch;
-use crate::released::process::eventually;
+use crate::common::tidelog;
 
 /// A working directory, in which `installed` is the plugin directory.
 struct Fixture(Scratch);
@@ -64,15 +63,15 @@ impl Fixture {
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog"));
+        let mut command = tidelog();
         command.arg("plugin").args(line.split(' ')).current_dir(self.0.path());
-        command.env("TIDELOG_PLUGIN_DIR", "installed").env_remove("TIDELOG_PLUGIN_INDEX");
+        command.env("TIDELOG_PLUGIN_DIR", "installed");
         command
     }
 
     /// Runs a command that must exit with `status`, and returns its stdout and stderr.
     fn run(&self, line: &str, status: i32) -> (String, String) {
-        let output = self.command(line).output().expect("tidelog starts");
+        let output = self.command(line).output();
         let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("text"));
         assert_eq!(output.status.code(), Some(status), "{line}: {stdout}{stderr}");
         (stdout, stderr)
@@ -315,7 +314,7 @@ fn archive_from_tar_installs_without_its_special_permissions() {
 
 /// Accepts a request for `path`, and sends the head of a response with a body of `length` bytes.
 fn respond(listener: &TcpListener, path: &str, status: &str, length: usize) -> TcpStream {
-    let (mut stream, _) = listener.accept().expect("a connection");
+    let mut stream = accept(listener);
     let head: Vec<_> = BufReader::new(&stream).lines().map_while(Result::ok).take_while(|it| !it.is_empty()).collect();
     assert_eq!(head[0], format!("GET {path} HTTP/1.1"));
     write!(stream, "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n").expect("it is open");
@@ -330,7 +329,7 @@ fn download_follows_redirects_and_a_kill_leaves_nothing_installed() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let line = format!("install acme --index http://{}/old/", listener.local_addr().expect("an address"));
     let start_download = || {
-        let child = fixture.command(&line).stdout(Stdio::null()).spawn().expect("tidelog starts");
+        let child = fixture.command(&line).spawn();
         respond(&listener, "/old/index.json", "302 Found\r\nLocation: ../new/index.json", 0);
         respond(&listener, "/new/index.json", "200 OK", index.len()).write_all(&index).expect("it is open");
         let mut download = respond(&listener, "/new/acme-1.0.0.tar.gz", "200 OK", archive.len());
@@ -340,12 +339,12 @@ fn download_follows_redirects_and_a_kill_leaves_nothing_installed() {
 
     let (mut child, _download) = start_download();
     eventually(|| fs::metadata(fixture.0.join("installed/.staging/archive.tar.gz")));
-    child.kill().and_then(|()| child.wait()).expect("the process is ours");
+    child.kill();
     assert_eq!(fixture.ok("list"), "");
 
     let (mut child, mut download) = start_download();
     download.write_all(&archive[100..]).expect("it is open");
-    assert!(child.wait().expect("tidelog exits").success());
+    assert!(child.wait().success());
     assert_eq!(fixture.paths("installed")[..2], ["acme", "acme/1.0.0"]);
 }
 
@@ -372,7 +371,7 @@ fn only_a_local_index_can_name_a_project_to_build() {
 #[test]
 fn example_installs_from_the_index_of_the_repository() {
     let (fixture, index) = (Fixture::new(), concat!(env!("CARGO_MANIFEST_DIR"), "/plugins"));
-    let output = fixture.command("install directory-source --index").arg(index).output().expect("tidelog starts");
+    let output = fixture.command("install directory-source --index").arg(index).output();
     assert!(output.status.success(), "{output:?}");
     assert_contains(&fixture.ok("describe directory-source"), &["source example.DirectorySource\n"]);
 }

@@ -1,15 +1,16 @@
 //! `tidelog txn`, and the other commands on topics with transactions.
 
-use std::io::{BufRead, BufReader, Write};
-use std::process::Child;
+use std::io::Write;
+use std::process::Stdio;
 
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use tidelog::client::Driver;
 use tidelog_core::client::{Config, GroupMetadata, OffsetToCommit, Operation, TransactionConfig};
 use tidelog_core::id::{Offset, TopicId};
+use tidelog_testkit::{Process, Signal, wait_until};
 
 use super::Cluster;
+use crate::common::tidelog;
 
 const COMMITTED: [&str; 2] = ["--isolation-level", "read_committed"];
 
@@ -21,12 +22,11 @@ impl Cluster {
     }
 
     /// Starts a producer, and returns once `line` is in its open transaction.
-    fn open_transaction(&self, id: &str, line: &str) -> Child {
-        let mut child = self.spawn(&["produce", "t", "--transactional-id", id, "--key-separator", "=", "--verbose"]);
-        writeln!(child.stdin.as_mut().expect("a pipe"), "{line}").expect("the producer reads");
-        let mut offset = String::new();
-        BufReader::new(child.stdout.as_mut().expect("a pipe")).read_line(&mut offset).expect("the producer writes");
-        assert!(offset.starts_with("t/0@"), "{offset:?}");
+    fn open_transaction(&self, id: &str, line: &str) -> Process {
+        let arguments = &["produce", "t", "--transactional-id", id, "--key-separator", "=", "--verbose"];
+        let mut child = self.command(arguments).stdin(Stdio::piped()).spawn();
+        writeln!(child.stdin(), "{line}").expect("the producer reads");
+        child.await_stdout("t/0@");
         child
     }
 
@@ -49,8 +49,7 @@ impl Cluster {
 
     /// Waits until the id's last transaction has its markers. A commit or abort returns before that.
     fn await_markers(&self, id: &str) {
-        let is_complete = |_| self.ok(&["txn", "describe", id], "").contains("  Complete");
-        assert!((0..1_000).any(is_complete), "the transaction of {id} never completes");
+        wait_until(|| self.ok(&["txn", "describe", id], "").contains("  Complete"));
     }
 
     fn read_all(&self, flags: &[&str]) -> String {
@@ -63,8 +62,8 @@ impl Cluster {
 }
 
 /// Closes the producer's stdin, and returns its error message.
-fn failure_of(producer: Child) -> String {
-    let output = producer.wait_with_output().expect("the producer exits");
+fn failure_of(producer: Process) -> String {
+    let output = producer.output();
     assert_eq!(output.status.code(), Some(1));
     String::from_utf8(output.stderr).expect("text")
 }
@@ -77,10 +76,11 @@ fn reads_end_after_a_marker_an_aborted_transaction_or_an_open_one() {
     cluster.await_markers("a");
     assert_eq!([cluster.read_all(&[]), cluster.read_all(&COMMITTED), table()], ["1\n2\n", "1\n2\n", "k\t2\n"]);
 
-    let producer = cluster.open_transaction("a", "k=3");
+    let mut producer = cluster.open_transaction("a", "k=3");
     assert_eq!([cluster.read_all(&[]), cluster.read_all(&COMMITTED), table()], ["1\n2\n3\n", "1\n2\n", "k\t2\n"]);
 
-    kill_process(Pid::from_child(&producer), Signal::TERM).expect("the producer runs");
+    producer.signal(Signal::TERM);
+    producer.wait();
     assert!(failure_of(producer).contains("stopped by a signal; the transaction was aborted"));
     cluster.await_markers("a");
     assert_eq!([cluster.read_all(&[]), cluster.read_all(&COMMITTED), table()], ["1\n2\n3\n", "1\n2\n", "k\t2\n"]);
@@ -129,7 +129,7 @@ fn abort_keeps_the_timeout_and_is_named_as_a_cause_of_fencing() {
     assert!(described.contains("timeout 60000 ms") && described.contains("`tidelog txn abort`"), "{described}");
     assert_eq!(cluster.ok(&["txn", "list", "--older-than", "86400"], ""), "", "an empty id has no age");
 
-    writeln!(producer.stdin.as_mut().expect("a pipe"), "2").expect("the producer reads");
+    writeln!(producer.stdin(), "2").expect("the producer reads");
     let message = failure_of(producer);
     assert!(message.contains("`tidelog txn abort`") && !message.contains("raise"), "{message}");
 }
@@ -144,9 +144,9 @@ fn offset_past_the_last_stable_offset_is_valid() {
     let message = cluster.refused(&from("3", "--exit-at-end"));
     assert!(message.contains("t-0 ends at offset 2, before the requested offset 3"), "{message}");
 
-    let consumer = cluster.spawn(&from("1", "--max-messages=1"));
-    assert!(producer.wait_with_output().expect("the producer exits").status.success());
-    assert_eq!(consumer.wait_with_output().expect("the consumer exits").stdout, b"later\n");
+    let consumer = cluster.command(&from("1", "--max-messages=1")).spawn();
+    assert!(producer.output().status.success());
+    assert_eq!(consumer.output().stdout, b"later\n");
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn errors_of_a_group_with_pending_offsets_name_the_transaction() {
 
 #[test]
 fn help_names_the_signals_that_abort() {
-    let help = Cluster::start().ok(&["produce", "--help"], "");
+    let help = String::from_utf8(tidelog().args(["produce", "--help"]).output().stdout).expect("text");
     assert!(["SIGINT", "SIGTERM", "SIGHUP"].iter().all(|signal| help.contains(signal)), "{help}");
 }
 
@@ -177,7 +177,7 @@ fn rejected_record_aborts_the_whole_input() {
     let cluster = Cluster::start();
     cluster.ok(&["topic", "create", "t", "--partitions", "1", "--config", "max.message.bytes=1000"], "");
     let mut producer = cluster.open_transaction("a", "small");
-    writeln!(producer.stdin.as_mut().expect("a pipe"), "{}", "x".repeat(2_000)).expect("the producer reads");
+    writeln!(producer.stdin(), "{}", "x".repeat(2_000)).expect("the producer reads");
     let message = failure_of(producer);
     assert!(message.contains("max.message.bytes; the transaction was aborted"), "{message}");
     cluster.await_markers("a");

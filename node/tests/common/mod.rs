@@ -1,12 +1,12 @@
-//! Shared fixtures of the node's tests: temporary directories, a minimal Kafka client and a scripted broker.
+//! Shared fixtures of the node's tests: the `tidelog` binary, a minimal Kafka client and a scripted broker.
 #![allow(dead_code, reason = "each test file uses a part")]
 
 pub(crate) mod worker;
 
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::path::Path;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use tidelog::driver::Machine;
@@ -18,32 +18,36 @@ use tidelog_core::kafka::{
     ApiKey, RequestBody, RequestHeader, Response, ResponseBody, decode_response, encode_request, messages,
 };
 use tidelog_core::time::Now;
+pub(crate) use tidelog_testkit::Scratch;
+use tidelog_testkit::{Command, Process, connect};
 
-/// A temporary directory that is removed on drop.
-pub(crate) struct Scratch(PathBuf);
+/// The binary under test.
+pub(crate) const TIDELOG: &str = env!("CARGO_BIN_EXE_tidelog");
+/// Keeps a node from taking the console's default port.
+pub(crate) const FREE_ADMIN_PORT: &str = "--admin-listen=127.0.0.1:0";
 
-impl Scratch {
-    pub(crate) fn new() -> Self {
-        static NEXT: AtomicU64 = AtomicU64::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let path = std::env::temp_dir().join(format!("tidelog-test-{}-{number}", std::process::id()));
-        std::fs::create_dir(&path).expect("create a temporary directory");
-        Self(path)
-    }
-
-    pub(crate) fn path(&self) -> &Path {
-        &self.0
-    }
-
-    pub(crate) fn join(&self, name: &str) -> PathBuf {
-        self.0.join(name)
-    }
+pub(crate) fn tidelog() -> Command {
+    Command::new(TIDELOG)
 }
 
-impl Drop for Scratch {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
+/// Returns the command for a node on free ports.
+pub(crate) fn node_command(data_dir: &Path) -> Command {
+    let mut command = tidelog();
+    command.args(["node", "--listen=127.0.0.1:0", FREE_ADMIN_PORT, "--data-dir"]).arg(data_dir);
+    command
+}
+
+/// Waits for the banner that a node prints when it is ready, and returns its first client address.
+#[track_caller]
+pub(crate) fn await_address(node: &mut Process) -> SocketAddr {
+    let banner = node.await_stdout(" listens on ");
+    banner.split([' ', ',']).find_map(|word| word.parse().ok()).expect("the banner has the address")
+}
+
+/// Makes the tests that open hundreds of files or sockets take turns, so that a limit of 1,024 is enough.
+pub(crate) fn hold_many_files() -> MutexGuard<'static, ()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    TURN.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Options for a node on a free port.
@@ -93,9 +97,7 @@ impl Client {
     }
 
     pub(crate) fn try_connect(address: SocketAddr) -> io::Result<Self> {
-        let stream = TcpStream::connect(address)?;
-        stream.set_nodelay(true)?;
-        Ok(Self { stream, next: 1 })
+        Ok(Self { stream: connect(address)?, next: 1 })
     }
 
     /// Sends a request without waiting for the response.

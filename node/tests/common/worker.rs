@@ -1,19 +1,19 @@
 //! A broker process with an embedded Connect worker.
 
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::fs;
+use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::process::{Child, Command, Output, Stdio};
+use std::process::{Output, Stdio};
 
 use serde_json::Value;
+use tidelog_testkit::{Command, Process, Scratch, eventually, exchange, free_address};
 
-use super::Scratch;
-use crate::released::process::{eventually, free_address};
+use super::{FREE_ADMIN_PORT, await_address, tidelog};
 
 /// The process and its directory. The process is killed when this is dropped.
 pub(crate) struct Worker {
-    process: Option<Child>,
+    /// One for each start. Only the last may still run.
+    processes: Vec<Process>,
     scratch: Scratch,
     pub(crate) broker: SocketAddr,
     pub(crate) rest: SocketAddr,
@@ -32,7 +32,8 @@ pub(crate) struct Response {
 impl Worker {
     /// Writes `worker.properties` with these extra settings, and does not start the process.
     pub(crate) fn new(settings: &str) -> Self {
-        let worker = Self { process: None, scratch: Scratch::new(), broker: free_address(), rest: free_address() };
+        let worker =
+            Self { processes: Vec::new(), scratch: Scratch::new(), broker: free_address(), rest: free_address() };
         let converters = "key.converter=StringConverter\nvalue.converter=StringConverter";
         let text = format!("listeners=http://{}\n{converters}\noffset.flush.interval.ms=50\n{settings}", worker.rest);
         worker.write("worker.properties", text);
@@ -41,31 +42,28 @@ impl Worker {
 
     /// Starts the process and waits until it is ready. The arguments follow `--connect worker.properties`.
     pub(crate) fn start(&mut self, arguments: &[&str]) {
-        let process = self.spawn(arguments);
-        let mut banner = String::new();
-        BufReader::new(process.stdout.as_mut().expect("piped")).read_line(&mut banner).expect("text");
-        assert!(!banner.is_empty(), "the broker exited during startup: {}", self.log());
+        await_address(self.spawn(arguments));
     }
 
     /// Like [`Self::start`], but does not wait.
-    pub(crate) fn spawn(&mut self, arguments: &[&str]) -> &mut Child {
-        let log = File::options().create(true).append(true).open(self.path("log")).expect("the directory is writable");
+    pub(crate) fn spawn(&mut self, arguments: &[&str]) -> &mut Process {
         let mut command = self.command(&["node", "--data-dir=data", &format!("--listen={}", self.broker)]);
         command.args(["--config=group.initial.rebalance.delay.ms=0", "--config=offsets.topic.num.partitions=1"]);
-        command.args(["--connect", "worker.properties"]).args(arguments).stderr(log);
-        self.process.insert(command.spawn().expect("tidelog starts"))
+        command.args(["--connect", "worker.properties"]).args(arguments);
+        if !arguments.iter().any(|argument| argument.starts_with("--admin-listen")) {
+            command.arg(FREE_ADMIN_PORT);
+        }
+        self.processes.push(command.stdin(Stdio::piped()).spawn());
+        self.process()
+    }
+
+    /// The process that was started last.
+    pub(crate) fn process(&mut self) -> &mut Process {
+        self.processes.last_mut().expect("the worker was started")
     }
 
     pub(crate) fn kill(&mut self) {
-        if let Some(mut process) = self.process.take() {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-    }
-
-    /// Takes the process's standard input.
-    pub(crate) fn stdin(&mut self) -> impl Write + use<> {
-        self.process.as_mut().and_then(|process| process.stdin.take()).expect("the process runs")
+        self.process().kill();
     }
 
     pub(crate) fn path(&self, name: &str) -> PathBuf {
@@ -77,7 +75,7 @@ impl Worker {
     }
 
     pub(crate) fn log(&self) -> String {
-        fs::read_to_string(self.path("log")).unwrap_or_default()
+        self.processes.iter().map(Process::stderr).collect()
     }
 
     /// Waits until the log contains `text`, and returns that line.
@@ -89,19 +87,16 @@ impl Worker {
         })
     }
 
-    fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog"));
+    /// Returns a command that runs in the process's directory.
+    pub(crate) fn command(&self, arguments: &[&str]) -> Command {
+        let mut command = tidelog();
         command.args(arguments).current_dir(self.scratch.path()).env("TIDELOG_PLUGIN_DIR", "installed");
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }
 
     /// Runs a command in the process's directory.
     pub(crate) fn run(&self, arguments: &[&str], stdin: &[u8]) -> Output {
-        let mut child = self.command(arguments).spawn().expect("tidelog starts");
-        // A command that fails may not read its input.
-        let _ = child.stdin.take().expect("piped").write_all(stdin);
-        child.wait_with_output().expect("tidelog exits")
+        self.command(arguments).input(stdin).output()
     }
 
     /// Runs `tidelog connector`, which must succeed, and returns its stdout.
@@ -127,9 +122,7 @@ impl Worker {
         let host = if headers.starts_with("Host") { String::new() } else { format!("Host: {}\r\n", self.rest) };
         let content = format!("Content-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}", body.len());
         let request = format!("{request} HTTP/1.1\r\n{host}{headers}Connection: close\r\n{content}");
-        let (mut stream, mut response) = (TcpStream::connect(self.rest).expect("the worker listens"), String::new());
-        stream.write_all(request.as_bytes()).expect("the worker reads the request");
-        stream.read_to_string(&mut response).expect("the worker responds");
+        let response = exchange(self.rest, &request).expect("the worker responds");
         let (head, body) = response.split_once("\r\n\r\n").expect("an HTTP response");
         let code = head.split(' ').nth(1).and_then(|code| code.parse().ok()).expect("a status code");
         Response {
@@ -138,11 +131,5 @@ impl Worker {
             body: serde_json::from_str(body).unwrap_or_default(),
             text: body.to_owned(),
         }
-    }
-}
-
-impl Drop for Worker {
-    fn drop(&mut self) {
-        self.kill();
     }
 }

@@ -1,11 +1,13 @@
 //! Which requests the console serves.
 
 use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpListener;
+
+use tidelog_testkit::{Scratch, connect, eventually, free_address};
 
 use super::fixture::{Console, request};
 use crate::common::worker::Worker;
-use crate::released::process::{eventually, free_address};
+use crate::common::{await_address, hold_many_files, tidelog};
 
 #[test]
 fn foreign_hosts_and_pages_are_refused_but_links_work() {
@@ -73,19 +75,23 @@ fn read_only_console_has_no_forms_and_refuses_them() {
 
 #[test]
 fn nodes_start_although_the_default_port_is_taken() {
-    // If this fails, a node of another test has the port. Either way at most one of these two gets it.
+    // If this fails, another program has the port. In case it stops meanwhile, only one of two nodes can get it.
     let _taken = TcpListener::bind("127.0.0.1:9080");
-    let mut nodes = [Worker::new(""), Worker::new("")];
-    nodes.iter_mut().for_each(|node| node.start(&[]));
-    let is_logged = || nodes.iter().any(|node| node.log().contains("127.0.0.1:9080 is not free"));
-    eventually(|| is_logged().then_some(()).ok_or_else(|| nodes[1].log()));
+    let scratch = Scratch::new();
+    let start = |name| tidelog().args(["node", "--listen=127.0.0.1:0", "--data-dir"]).arg(scratch.join(name)).spawn();
+    let mut nodes = ["one", "two"].map(start);
+    for node in &mut nodes {
+        await_address(node);
+    }
+    assert!(nodes.iter().any(|node| node.stderr().contains("127.0.0.1:9080 is not free")));
 }
 
 #[test]
 fn probes_respond_while_the_console_has_no_free_connection() {
+    let _turn = hold_many_files();
     let console = Console::start(&[]);
     let hold = |_| {
-        let (mut stream, mut status) = (TcpStream::connect(console.address).expect("it listens"), [0; 12]);
+        let (mut stream, mut status) = (connect(console.address).expect("it listens"), [0; 12]);
         stream.write_all(b"POST / HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 1\r\n\r\n").expect("it reads");
         stream.read_exact(&mut status).expect("it responds");
         status.ends_with(b"100").then_some(stream)

@@ -1,10 +1,9 @@
 //! The console of a cluster whose brokers stop.
 
-use std::net::TcpStream;
+use tidelog_testkit::{connect, eventually, free_address};
 
 use super::fixture::Console;
 use crate::common::worker::Worker;
-use crate::released::process::{eventually, free_address};
 
 #[test]
 fn pages_explain_a_missing_broker_and_a_missing_quorum() {
@@ -12,7 +11,7 @@ fn pages_explain_a_missing_broker_and_a_missing_quorum() {
     let start = |id| {
         let (mut node, address) = (Worker::new(""), free_address());
         node.spawn(&[&format!("--admin-listen={address}"), &format!("--node-id={id}"), &cluster]);
-        eventually(|| TcpStream::connect(address));
+        eventually(|| connect(address));
         Console { node, address }
     };
     let first = start(1);

@@ -1,10 +1,10 @@
 //! A node process with a console, and an HTTP client for it.
 
-use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
+
+use tidelog_testkit::{exchange, free_address};
 
 use crate::common::worker::Worker;
-use crate::released::process::free_address;
 
 pub(super) struct Console {
     pub(super) node: Worker,
@@ -49,9 +49,7 @@ impl Console {
 /// Sends a request such as `GET /`. Each of `headers` ends with CRLF.
 pub(crate) fn request(address: SocketAddr, line: &str, headers: &str, body: &str) -> Page {
     let length = if body.is_empty() { String::new() } else { format!("Content-Length: {}\r\n", body.len()) };
-    let (mut stream, mut text) = (TcpStream::connect(address).expect("the console listens"), String::new());
-    stream.write_all(format!("{line} HTTP/1.0\r\n{headers}{length}\r\n{body}").as_bytes()).expect("it reads");
-    stream.read_to_string(&mut text).expect("it responds");
+    let text = exchange(address, &format!("{line} HTTP/1.0\r\n{headers}{length}\r\n{body}")).expect("it responds");
     Page { code: text.split(' ').nth(1).and_then(|code| code.parse().ok()).expect("a status code"), text }
 }
 

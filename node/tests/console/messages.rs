@@ -2,8 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use tidelog_testkit::eventually;
+
 use super::fixture::Console;
-use crate::released::process::eventually;
+use crate::common::hold_many_files;
 
 /// Follows the pages to the end, and returns the cells of one column.
 fn column(console: &Console, query: &str, name: &str) -> Vec<String> {
@@ -88,6 +90,7 @@ fn search_matches_text_patterns_and_fields() {
 
 #[test]
 fn hundred_tails_each_get_a_new_message_once_while_probes_respond() {
+    let _turn = hold_many_files();
     let console = Console::start(&[]);
     console.run("produce t", "old\n");
     let tail = console.get("/topic?name=t&live=1").next().expect("a tail continues");

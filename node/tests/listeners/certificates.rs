@@ -1,11 +1,11 @@
 //! `tidelog cert`, HTTPS and reloading.
 
 use std::fs;
-use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt;
 
+use tidelog_testkit::{connect, eventually, free_address};
+
 use super::fixture::{Fixture, STORES, get};
-use crate::released::process::{eventually, free_address};
 
 #[test]
 fn cert_protects_keys_and_replaces_nothing_by_accident() {
@@ -40,8 +40,8 @@ fn http_ports_require_mutual_tls_and_reload_their_certificate() {
     node.expect_log(&format!("https://{admin}"));
     for (address, path, expected) in [(admin, "/livez", "ok"), (admin, "/topics", "<html"), (rest, "/connectors", "[]")]
     {
-        let _silent = TcpStream::connect(address).unwrap();
-        assert!(get(TcpStream::connect(address).unwrap(), path).is_err(), "{path} without TLS");
+        let _silent = connect(address).unwrap();
+        assert!(get(connect(address).unwrap(), path).is_err(), "{path} without TLS");
         assert!(get(fixture.connect(address, None), path).is_err(), "{path} without a certificate");
         assert!(get(fixture.connect(address, Some("alice")), path).unwrap().contains(expected), "{path}");
     }

@@ -1,18 +1,15 @@
 //! A directory with certificates, and node processes in it.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::path::PathBuf;
-use std::process::{Child, Command};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
-use rustix::process::{Pid, Signal, kill_process};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use tidelog_testkit::{Command, Process, Scratch, connect, eventually, wait_until};
 
-use crate::common::Scratch;
-use crate::released::process::eventually;
+use crate::common::tidelog;
 
 pub(super) const STORES: &str = "ssl.keystore.location=broker.pem\nssl.truststore.location=ca.crt\n";
 
@@ -30,14 +27,14 @@ impl Fixture {
     }
 
     pub(super) fn command(&self, arguments: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog"));
-        command.current_dir(self.0.path()).env_clear().args(arguments.split_whitespace());
+        let mut command = tidelog();
+        command.current_dir(self.0.path()).args(arguments.split_whitespace());
         command
     }
 
     /// Returns stdout, or stderr if the command fails.
     pub(super) fn run(&self, arguments: &str) -> Result<String, String> {
-        let output = self.command(arguments).output().unwrap();
+        let output = self.command(arguments).output();
         let text = |bytes| String::from_utf8(bytes).unwrap();
         if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
     }
@@ -47,11 +44,11 @@ impl Fixture {
         let (variables, properties): (Vec<_>, Vec<_>) =
             settings.lines().map(str::trim).partition(|line| line.starts_with(char::is_uppercase));
         self.write(&format!("{name}.properties"), &properties.join("\n"));
-        let log = self.0.join(&format!("{name}.log"));
-        let file = File::create(&log).unwrap();
         let mut command = self.command(&format!("node --data-dir {name} --config-file {name}.properties {flags}"));
-        command.envs(variables.iter().filter_map(|line| line.split_once('=')));
-        Node { process: command.stdout(file.try_clone().unwrap()).stderr(file).spawn().unwrap(), log }
+        for (name, value) in variables.iter().filter_map(|line| line.split_once('=')) {
+            command.env(name, value);
+        }
+        Node(command.spawn())
     }
 
     /// Returns a TLS connection that presents the certificate of `user`.
@@ -68,7 +65,7 @@ impl Fixture {
             }
         };
         let connection = rustls::ClientConnection::new(Arc::new(config), address.ip().into()).unwrap();
-        rustls::StreamOwned::new(connection, TcpStream::connect(address).unwrap())
+        rustls::StreamOwned::new(connection, connect(address).unwrap())
     }
 }
 
@@ -82,14 +79,11 @@ pub(super) fn get(mut stream: impl Read + Write, path: &str) -> io::Result<Strin
     }
 }
 
-pub(super) struct Node {
-    process: Child,
-    log: PathBuf,
-}
+pub(super) struct Node(Process);
 
 impl Node {
     pub(super) fn log(&self) -> String {
-        fs::read_to_string(&self.log).unwrap()
+        self.0.stderr() + &self.0.stdout()
     }
 
     pub(super) fn expect_log(&self, text: &str) {
@@ -98,22 +92,11 @@ impl Node {
 
     /// Waits until the node is ready. Returns its output if it exits instead.
     pub(super) fn ready(mut self) -> Result<Self, String> {
-        let has_exited = eventually(|| {
-            let has_exited = self.process.try_wait().unwrap().is_some();
-            if has_exited || self.log().contains("Ctrl-C") { Ok(has_exited) } else { Err(self.log()) }
-        });
-        if has_exited { Err(self.log()) } else { Ok(self) }
+        wait_until(|| self.0.try_wait().is_some() || self.log().contains("Ctrl-C"));
+        if self.0.try_wait().is_some() { Err(self.log()) } else { Ok(self) }
     }
 
     pub(super) fn stop(&mut self) {
-        kill_process(Pid::from_child(&self.process), Signal::TERM).unwrap();
-        assert!(self.process.wait().unwrap().success(), "{}", self.log());
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        self.0.stop();
     }
 }

@@ -1,12 +1,13 @@
 //! TLS between brokers.
 
 use std::io::{self, BufRead, BufReader, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpListener};
 use std::process::Stdio;
 use std::sync::mpsc::{TryRecvError, channel};
 
+use tidelog_testkit::{connect, eventually};
+
 use super::fixture::{Fixture, Node, STORES, get};
-use crate::released::process::eventually;
 
 /// Three brokers with the IDs 0, 1 and 2.
 struct TestCluster {
@@ -32,7 +33,7 @@ impl TestCluster {
     }
 
     fn get(&self, id: usize, path: &str) -> io::Result<String> {
-        get(TcpStream::connect(self.addresses[id][2])?, path)
+        get(connect(self.addresses[id][2])?, path)
     }
 
     fn expect_connections(&self, id: usize, tls: usize, plaintext: usize) {
@@ -62,8 +63,8 @@ fn cluster_switches_to_required_tls_under_load_and_loses_nothing() {
     let record =
         |number: usize| format!("{}{number}\n", "0".repeat(if number.is_multiple_of(64) { 200_000 } else { 0 }));
     let mut command = cluster.fixture.command(&format!("produce load --verbose {servers}"));
-    let mut producer = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    let (mut input, output) = (producer.stdin.take().unwrap(), producer.stdout.take().unwrap());
+    let mut producer = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn();
+    let (mut input, output) = (producer.take_stdin(), producer.take_stdout());
     let ((acknowledge, acknowledged), (running, stopped)) = (channel(), channel::<()>());
     let load = std::thread::spawn(move || {
         let (mut receipts, mut count) = (BufReader::new(output).lines(), 0);
@@ -88,7 +89,7 @@ fn cluster_switches_to_required_tls_under_load_and_loses_nothing() {
     }
     drop(running);
     let expected: String = (0..load.join().unwrap()).map(record).collect();
-    assert!(producer.wait().unwrap().success());
+    assert!(producer.wait().success());
     let read = cluster.fixture.run(&format!("consume load --from-beginning --exit-at-end {servers}")).unwrap();
     assert!(read == expected, "read {} of {} records", read.lines().count(), expected.lines().count());
 }

@@ -2,10 +2,10 @@
 
 use tidelog_core::kafka::ResponseBody;
 use tidelog_core::kafka::messages::{DescribeConfigsRequest, DescribeConfigsResource, MetadataRequest};
+use tidelog_testkit::free_address;
 
 use super::fixture::{Fixture, STORES};
 use crate::common::Client;
-use crate::released::process::free_address;
 
 const PLAIN: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
 

@@ -1,12 +1,13 @@
 //! `tidelog plugin test` passes correct plugins, and each of its checks fails for a plugin that breaks its rule.
 
 use std::fs;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use serde_json::{Value, json};
+use tidelog_testkit::Scratch;
 
 use super::write_plugin;
-use crate::common::Scratch;
+use crate::common::tidelog;
 
 /// A script, its argument and its test cases.
 struct Plugin<'a>(&'a str, &'a str, Value);
@@ -15,9 +16,9 @@ fn run(Plugin(name, argument, tests): &Plugin<'_>, flags: &[&str]) -> Output {
     let scratch = Scratch::new();
     write_plugin(&scratch.join("plugin"), name, &[argument], tests);
     fs::create_dir(scratch.join("tmp")).expect("writable");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog"));
+    let mut command = tidelog();
     command.args(["plugin", "test", "plugin"]).args(flags).current_dir(scratch.path());
-    let output = command.env("TMPDIR", scratch.join("tmp")).output().expect("tidelog runs");
+    let output = command.env("TMPDIR", scratch.join("tmp")).output();
     assert_eq!(fs::read_dir(scratch.join("tmp")).expect("a directory").count(), 0, "it removes its files");
     output
 }

@@ -4,10 +4,10 @@ use std::fs::File;
 
 use rustix::fs::{FlockOperation, flock};
 use serde_json::json;
+use tidelog_testkit::eventually;
 
 use super::{await_trace, worker_with_plugins};
 use crate::common::worker::Worker;
-use crate::released::process::eventually;
 
 /// Starts a worker with a built-in connector, and one with each of these names and settings.
 fn started(worker_settings: &str, connectors: &[(&str, String)]) -> Worker {

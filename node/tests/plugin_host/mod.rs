@@ -6,19 +6,18 @@ mod worker;
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use serde_json::{Value, json};
+use tidelog_testkit::{Command, eventually};
 
 use crate::common::worker::Worker;
-use crate::released::process::eventually;
 
 const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/plugin_host");
 
 /// Writes the manifest of a plugin that runs `NAME.py` with these arguments.
 fn write_plugin(dir: &Path, name: &str, arguments: &[&str], tests: &Value) {
     let script = format!("{SCRIPTS}/{name}.py");
-    let described = Command::new("python3").args(["-B", &script, "--describe"]).output().expect("python3 is installed");
+    let described = Command::new("python3").args(["-B", &script, "--describe"]).output();
     let connectors: Value = serde_json::from_slice(&described.stdout).expect("descriptors");
     let command = [&["python3", "-B", &script], arguments].concat();
     let manifest = json!({

@@ -3,10 +3,10 @@
 use std::{fs, thread};
 
 use serde_json::{Value, json};
+use tidelog_testkit::eventually;
 
 use super::{await_trace, worker_with_plugins, write_plugin};
 use crate::common::worker::{Response, Worker};
-use crate::released::process::eventually;
 
 fn started(lines: &str) -> Worker {
     let mut worker = worker_with_plugins("");

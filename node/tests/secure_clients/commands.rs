@@ -6,6 +6,7 @@ use tidelog_core::client::{
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
+use tidelog_testkit::eventually;
 
 use super::fixture::Node;
 
@@ -136,8 +137,8 @@ fn certificate_has_the_name_of_the_bootstrap_user_only_if_super_users_lists_it()
             node.ok("app", "user list", "");
         } else {
             node.spawn("user list --command-config app");
-            let is_refused = || node.read("log").contains("must log in with its password");
-            crate::released::process::eventually(|| is_refused().then_some(()).ok_or_else(|| node.read("log")));
+            let is_refused = || node.log().contains("must log in with its password");
+            eventually(|| is_refused().then_some(()).ok_or_else(|| node.log()));
         }
     }
 }

@@ -1,13 +1,14 @@
+use tidelog_testkit::{eventually, free_address};
+
 use super::fixture::{Node, jaas};
 use crate::console::fixture::request;
-use crate::released::process::{eventually, free_address};
 
 const WORKER: &str = "key.converter=StringConverter\nvalue.converter=StringConverter\noffset.flush.interval.ms=50";
 const SOURCE: &str = "name=source\nconnector.class=FileStreamSource\nfile=in\ntopic=t\n";
 const SINK: &str = "name=sink\nconnector.class=FileStreamSink\nfile=out\ntopics=t\n";
 
 fn await_text(node: &Node, file: &str, text: &str) {
-    eventually(|| node.read(file).contains(text).then_some(()).ok_or_else(|| format!("{text}: {}", node.read("log"))));
+    eventually(|| node.read(file).contains(text).then_some(()).ok_or_else(|| format!("{text}: {}", node.log())));
 }
 
 #[test]
@@ -48,7 +49,7 @@ fn embedded_worker_has_only_the_rights_of_its_logins_and_connectors_override_onl
     await_text(&node, "out", "one\n");
     eventually(|| request(rest, "GET /connectors/sink/offsets", "", "").check(200, "\"kafka_offset\":1"));
     let shown = request(rest, "GET /connectors?expand=info&expand=status", "", "").shows(200, "[hidden]");
-    assert!(!(shown.text + &node.read("log")).contains("-secret"));
+    assert!(!(shown.text + &node.log()).contains("-secret"));
 }
 
 #[test]

@@ -1,8 +1,8 @@
 use base64::prelude::{BASE64_STANDARD, Engine};
+use tidelog_testkit::{eventually, free_address};
 
 use super::fixture::Node;
 use crate::console::fixture::{Page, request};
-use crate::released::process::{eventually, free_address};
 
 fn send(node: &Node, account: &str, line: &str, form: &str) -> Page {
     request(node.admin, line, &format!("Authorization: Basic {}\r\n", BASE64_STANDARD.encode(account)), form)
@@ -45,7 +45,7 @@ fn each_user_has_its_own_rights() {
 
     node.ok("admin", "user delete alice", "");
     eventually(|| get("alice", "/topics").check(401, "Kafka user"));
-    assert!(!node.read("log").contains("-secret"));
+    assert!(!node.log().contains("-secret"));
 }
 
 #[test]

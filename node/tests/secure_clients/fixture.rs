@@ -1,16 +1,15 @@
 //! A node process with ACLs and one listener for each security protocol.
 
-use std::fs::{self, File};
-use std::io::{BufRead, BufReader, Write};
+use std::fs;
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
 
-use crate::common::Scratch;
-use crate::released::process::free_address;
+use tidelog_testkit::{Command, Process, Scratch, free_address};
+
+use crate::common::{await_address, tidelog};
 
 pub(super) struct Node {
+    processes: Vec<Process>,
     pub(super) scratch: Scratch,
-    processes: Vec<Child>,
     pub(super) sasl_ssl: SocketAddr,
     pub(super) sasl: SocketAddr,
     /// Requires a client certificate.
@@ -59,36 +58,31 @@ impl Node {
         );
         self.write("server.properties", &properties);
         let line = format!("node --data-dir=data --config-file=server.properties --admin-listen={admin} {flags}");
-        let mut banner = String::new();
-        BufReader::new(self.spawn(&line).stdout.as_mut().expect("piped")).read_line(&mut banner).expect("text");
-        assert!(!banner.is_empty(), "the node exited during startup: {}", self.read("log"));
+        await_address(self.spawn(&line));
         self
     }
 
-    /// Starts a process that logs to the file `log`, and is killed with the node.
-    pub(super) fn spawn(&mut self, line: &str) -> &mut Child {
-        let log = File::options().create(true).append(true).open(self.scratch.join("log")).expect("a log file");
-        self.processes.push(self.command(line).stderr(log).spawn().expect("tidelog starts"));
+    /// Returns the stderr of all processes.
+    pub(super) fn log(&self) -> String {
+        self.processes.iter().map(Process::stderr).collect()
+    }
+
+    /// Starts a process that is killed with the node.
+    pub(super) fn spawn(&mut self, line: &str) -> &mut Process {
+        self.processes.push(self.command(line).spawn());
         self.processes.last_mut().expect("it was just added")
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog"));
-        command
-            .args(line.split_whitespace())
-            .current_dir(self.scratch.path())
-            .env("NO_PROXY", "*")
-            .env("no_proxy", "*");
+        let mut command = tidelog();
+        command.args(line.split_whitespace()).current_dir(self.scratch.path());
         command.env("TIDELOG_PLUGIN_DIR", "installed").env("ADMIN_PASSWORD", "admin-secret");
-        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         command
     }
 
     /// Runs a command with a command config. Returns its stdout, or its stderr if it fails.
     pub(super) fn run(&self, config: &str, line: &str, stdin: &str) -> Result<String, String> {
-        let mut child = self.command(line).env("TIDELOG_COMMAND_CONFIG", config).spawn().expect("tidelog starts");
-        let _ = child.stdin.take().expect("piped").write_all(stdin.as_bytes());
-        let output = child.wait_with_output().expect("tidelog exits");
+        let output = self.command(line).env("TIDELOG_COMMAND_CONFIG", config).input(stdin).output();
         let [out, error] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("text"));
         assert!(!out.contains("-secret") && !error.contains("-secret"), "{line} shows a password: {out}{error}");
         if output.status.success() { Ok(out) } else { Err(error) }
@@ -127,13 +121,4 @@ impl Node {
 pub(super) fn jaas(user: &str) -> String {
     let module = "org.apache.kafka.common.security.scram.ScramLoginModule";
     format!("{module} required username=\"{user}\" password=\"{user}-secret\";")
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        for process in &mut self.processes {
-            let _ = process.kill();
-            let _ = process.wait();
-        }
-    }
 }

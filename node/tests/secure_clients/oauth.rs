@@ -5,6 +5,7 @@ use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD as BASE64, Engine}
 use ring::rand::SystemRandom;
 use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair};
 use serde_json::json;
+use tidelog_testkit::accept;
 
 use super::fixture::Node;
 
@@ -24,7 +25,7 @@ fn issue() -> (String, String) {
 /// Serves one token request.
 fn respond(listener: &TcpListener, token: &str) {
     const BODY: &[u8] = b"grant_type=client_credentials&scope=a%20b";
-    let (mut stream, mut head) = (BufReader::new(listener.accept().expect("a client").0), String::new());
+    let (mut stream, mut head) = (BufReader::new(accept(listener)), String::new());
     while stream.read_line(&mut head).expect("text") > 2 {}
     let mut body = [0; BODY.len()];
     stream.read_exact(&mut body).expect("a body");

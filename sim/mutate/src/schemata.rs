@@ -25,7 +25,7 @@ const CHECK_FILES: [&str; 3] = ["check.rs", "audit.rs", "scrub.rs"];
 pub(crate) const SELECT: &str = "TIDELOG_MUTATION";
 
 /// The packages that are copied. The crates inside `core` become members as its path dependencies.
-const PACKAGES: [&str; 4] = ["core", "node/html", "properties", "sim"];
+const PACKAGES: [&str; 5] = ["core", "node/html", "node/testkit", "properties", "sim"];
 
 /// The maximum number of rounds of removing mutations that do not compile.
 const ROUNDS: usize = 60;
@@ -297,7 +297,8 @@ mod tests {
     #[test]
     fn this_workspace_can_be_copied_and_instrumented() {
         let from = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-        let dir = std::env::temp_dir().join(format!("tidelog-mutated-{}", std::process::id()));
+        let scratch = tidelog_testkit::Scratch::new();
+        let dir = scratch.join("copy");
         copy_workspace(&from, &dir).unwrap();
         let mut sources = sources(&from.join(BROKER_SRC)).unwrap();
         let mutations = write_sources(&mut sources, &dir.join(BROKER_SRC)).unwrap();
@@ -305,15 +306,14 @@ mod tests {
         assert_eq!(modules, MODULES.into());
         assert!(!mutations.iter().any(|mutation| mutation.name.file.ends_with("tests.rs")));
 
-        let mut cargo = Command::new(env!("CARGO"));
+        let mut cargo = tidelog_testkit::Command::new(env!("CARGO"));
         cargo.args(["metadata", "--offline", "--no-deps", "--format-version", "1"]);
-        let output = cargo.current_dir(&dir).output().unwrap();
+        let output = cargo.current_dir(&dir).output();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let metadata: Value = serde_json::from_slice(&output.stdout).unwrap();
         for name in ["tidelog-broker", "tidelog-core", "tidelog-sim"] {
             assert!(metadata["packages"].as_array().unwrap().iter().any(|package| package["name"] == name), "{name}");
         }
-        fs::remove_dir_all(dir).unwrap();
     }
 
     #[test]

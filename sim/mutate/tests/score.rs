@@ -2,12 +2,13 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
+
+use tidelog_testkit::Command;
 
 /// Returns stdout and stderr of a successful `score`.
 fn score(table: &Path, workspace: &Path) -> (String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog-mutate"));
-    let output = command.arg("score").arg(table).arg("--from").arg(workspace).output().unwrap();
+    let output = command.arg("score").arg(table).arg("--from").arg(workspace).output();
     let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
     assert!(output.status.success(), "{stderr}");
     (stdout, stderr)

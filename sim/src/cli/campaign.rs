@@ -368,7 +368,8 @@ mod tests {
 
     #[test]
     fn truncated_or_edited_report_is_rejected() {
-        let file = std::env::temp_dir().join(format!("tidelog-campaign-{}", std::process::id()));
+        let scratch = tidelog_testkit::Scratch::new();
+        let file = scratch.join("report");
         let mut campaign = empty();
         campaign.add_hung_seed(7);
         campaign.save(&file).expect("the file is writable");
@@ -385,6 +386,5 @@ mod tests {
             std::fs::write(&file, bad).expect("the file is writable");
             assert!(Campaign::load(&file).is_err());
         }
-        std::fs::remove_file(&file).expect("the file exists");
     }
 }

@@ -105,7 +105,8 @@ mod tests {
 
     #[test]
     fn value_is_rebuilt_after_a_change_until_that_succeeds() {
-        let file = std::env::temp_dir().join(format!("tidelog-watched-{}", std::process::id()));
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let file = directory.path().join("watched");
         let write = |text: &str| std::fs::write(&file, text).expect("the file is writable");
         write("a");
         let mut poller = Poller::new(vec![file.clone()]);
@@ -115,6 +116,5 @@ mod tests {
         assert_eq!(poller.poll(|| Err::<u8, _>("not valid yet".to_owned())), None);
         assert_eq!(poller.poll(|| Ok(2)), Some(2));
         assert_eq!(poller.poll(|| Ok(3)), None);
-        std::fs::remove_file(&file).expect("the file exists");
     }
 }

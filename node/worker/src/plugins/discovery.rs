@@ -169,7 +169,8 @@ mod tests {
 
     #[test]
     fn first_root_wins_with_its_newest_usable_version_and_the_rest_is_explained() {
-        let top = env::temp_dir().join(format!("tidelog-discovery-{}", std::process::id()));
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let top = directory.path();
         for (dir, name, version, platform) in [
             ("project", "b", "0.1.0", "native"),
             ("root/a/1.9.0", "a", "1.9.0", "any"),
@@ -191,7 +192,6 @@ mod tests {
 
         let (plugins, warnings) =
             installed(&["project", "root", "root/", "single.jar", "absent"].map(|it| top.join(it)));
-        fs::remove_dir_all(&top).expect("the directory is writable");
         let dirs: Vec<PathBuf> = plugins.into_iter().map(|plugin| plugin.dir).collect();
         assert_eq!(dirs, ["root/a/1.10.0", "project", "root/unversioned"].map(|dir| top.join(dir)));
         let expected =

@@ -2,11 +2,12 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
-use std::os::unix::fs::DirBuilderExt as _;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
 
+use tempfile::TempDir;
 use tidelog_core::connect::{Settings, SourceOffsets, WorkerConfig};
 use tidelog_sdk::protocol::TestCase;
 use tidelog_spi::contract::{FromConnector, ToConnector};
@@ -38,16 +39,6 @@ pub(super) fn require(condition: bool, why: impl FnOnce() -> String) -> CheckRes
     if condition { Ok(()) } else { Err(CheckError::Unmet(why())) }
 }
 
-/// A directory that is removed when this is dropped.
-struct TempDir(PathBuf);
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        // A leftover in the temporary directory does no harm.
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
-
 /// One test case of the manifest.
 pub(super) struct Case<'a> {
     pub(super) test: &'a TestCase,
@@ -64,9 +55,12 @@ pub(super) struct Case<'a> {
 impl<'a> Case<'a> {
     /// Checks the test's config as a worker would.
     pub(super) fn new(worker: &WorkerConfig, class: &str, test: &'a TestCase, timeout: Duration) -> CheckResult<Self> {
-        let root = std::env::temp_dir().join(format!("tidelog-plugin-test-{:016x}", u64::from_ne_bytes(random())));
-        fs::DirBuilder::new().mode(0o700).create(&root).map_err(|error| CheckError::File(root.clone(), error))?;
-        let (tmp, root) = (root.join("tmp"), TempDir(root));
+        let root = tempfile::Builder::new()
+            .prefix("tidelog-plugin-test-")
+            .permissions(fs::Permissions::from_mode(0o700))
+            .tempdir();
+        let root = root.map_err(|error| CheckError::File(std::env::temp_dir(), error))?;
+        let tmp = root.path().join("tmp");
         let mut settings = Settings::default();
         settings.set("name", "test");
         let is_sink = worker.registry().descriptor(class).is_some_and(|descriptor| descriptor.is_sink());
@@ -87,7 +81,7 @@ impl<'a> Case<'a> {
         let create = || {
             if self.tmp.exists() {
                 // A process that was just killed may still write, so the old files are only moved aside.
-                fs::rename(&self.tmp, self.root.0.join(format!("{:016x}", u64::from_ne_bytes(random()))))?;
+                fs::rename(&self.tmp, self.root.path().join(format!("{:016x}", u64::from_ne_bytes(random()))))?;
             }
             fs::create_dir(&self.tmp)?;
             self.test.files.iter().try_for_each(|(name, text)| {

@@ -1,0 +1,48 @@
+//! Loopback sockets with deadlines.
+
+use std::io::{self, Write};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+
+use rustix::event::PollFlags;
+
+use crate::pipe::wait_for;
+use crate::wait::TIMEOUT;
+
+/// Returns a loopback address on which nothing listens.
+///
+/// The port is left in TIME_WAIT. For a minute the kernel gives it to no other test, but a server can bind it.
+pub fn free_address() -> SocketAddr {
+    let reserve = || {
+        let listener = TcpListener::bind("127.0.0.1:0")?;
+        let address = listener.local_addr()?;
+        let _client = TcpStream::connect(address)?;
+        listener.accept()?.0.shutdown(Shutdown::Both)?;
+        io::Result::Ok(address)
+    };
+    reserve().expect("reserve a port")
+}
+
+/// Opens a connection whose reads and writes fail after [`TIMEOUT`].
+pub fn connect(address: SocketAddr) -> io::Result<TcpStream> {
+    configure(TcpStream::connect_timeout(&address, TIMEOUT)?)
+}
+
+/// Accepts a connection whose reads and writes fail after [`TIMEOUT`]. Panics if no client connects in that time.
+#[track_caller]
+pub fn accept(listener: &TcpListener) -> TcpStream {
+    wait_for(listener, PollFlags::IN, TIMEOUT).and_then(|()| configure(listener.accept()?.0)).expect("accept a client")
+}
+
+/// Sends `request` on a new connection, and returns all that the server sends until it closes the connection.
+pub fn exchange(address: SocketAddr, request: &str) -> io::Result<String> {
+    let mut stream = connect(address)?;
+    stream.write_all(request.as_bytes())?;
+    io::read_to_string(stream)
+}
+
+fn configure(stream: TcpStream) -> io::Result<TcpStream> {
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
