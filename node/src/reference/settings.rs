@@ -1,6 +1,6 @@
 //! Renders `broker-settings.md` from the tables that the settings parser uses.
 
-use tidelog_core::controller::configs::{DEFINITIONS, Standing};
+use tidelog_core::controller::configs::DEFINITIONS;
 
 use super::{Page, code, escape};
 use crate::kafka_settings::security_table::SECURITY_SETTINGS;
@@ -69,27 +69,17 @@ fn setting_row(setting: &Setting) -> [String; 3] {
 fn render_topic_defaults(page: &mut Page) {
     page.block("## Defaults for topic configs");
     page.block(
-        "Each of these settings applies to the topics that do not set the corresponding topic config. An \
-         **effective** setting works as in Kafka. An **accepted** setting takes any valid value but has no effect. A \
-         retention time of 0 is rejected. Except for the settings in hours and minutes, these defaults can also be \
+        "Each of these settings applies to the topics that do not set the corresponding \
+         [topic config](topic-configs.md), and has the same default and support. A retention time of 0 is rejected. Of \
+         several settings for one config, the one with the smallest unit takes precedence. Except for the settings in \
+         hours and minutes, these defaults can also be \
          [changed at runtime](../operate/operations.md#change-topic-defaults-at-runtime).",
     );
-    let mut rows: Vec<[String; 5]> = Vec::new();
-    for config in DEFINITIONS {
-        let support = match config.standing {
-            Standing::Effective => "effective",
-            Standing::Given => "accepted",
-            Standing::Fixed => "default only",
-        };
-        let Some(name) = config.broker_name else { continue };
-        let default = if config.default.is_empty() { "none".to_owned() } else { code(config.default) };
-        rows.push([code(name), code(config.name), default, support.to_owned(), escape(config.doc)]);
-        for scaled in SCALED_TOPIC_DEFAULTS.iter().filter(|scaled| scaled.config == config.name) {
-            let doc =
-                format!("Same as `{name}`, in {}. A setting with a smaller unit takes precedence.", scaled.unit.name);
-            rows.push([code(scaled.name), code(config.name), String::new(), support.to_owned(), doc]);
-        }
-    }
-    rows.sort();
-    page.table(["Setting", "Topic config", "Default", "Support", "Description"], rows);
+    let rows = DEFINITIONS.iter().filter_map(|config| {
+        let scaled = SCALED_TOPIC_DEFAULTS.iter().filter(|scaled| scaled.config == config.name);
+        let mut settings = vec![code(config.broker_name?)];
+        settings.extend(scaled.map(|scaled| format!("{} (in {})", code(scaled.name), scaled.unit.name)));
+        Some([code(config.name), settings.join(", ")])
+    });
+    page.table(["Topic config", "Broker settings"], rows);
 }

@@ -16,6 +16,8 @@ mod mutants;
 mod near;
 mod pool;
 mod profile;
+#[cfg(test)]
+mod reference;
 mod replay;
 mod report;
 mod run;
