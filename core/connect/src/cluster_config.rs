@@ -1,8 +1,9 @@
 //! The settings of a distributed worker.
 
 use bytes::Bytes;
+use tidelog_config::Reader;
 
-use crate::settings::Settings;
+use crate::settings::{INT_MAX, count, millis, misspelling_hint};
 use crate::time::Duration;
 use tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX;
 
@@ -64,26 +65,27 @@ pub(crate) struct InternalTopic {
 }
 
 impl InternalTopic {
-    fn read(settings: &Settings, prefix: &str, partitions: i32) -> Result<Self, String> {
+    fn read(settings: &Reader<'_>, group: &str, prefix: &str, partitions: i32) -> Self {
         let key = |rest: &str| format!("{prefix}{rest}");
-        let name = settings.required(&key("topic"))?;
-        check_topic_name(&key("topic"), name)?;
-        let number =
-            |rest: &str, max| settings.get(&key(rest)).map(|_| settings.or_default(&key(rest), max)).transpose();
-        if let Some(policy) = settings.get(&key("cleanup.policy")).filter(|policy| *policy != "compact") {
-            return Err(format!("{}={policy} would lose data: remove it", key("cleanup.policy")));
+        let name = settings.parse(&key("topic"), topic_name);
+        if name.is_none() {
+            let missing = settings.missing(&key("topic"));
+            settings.fail(missing.key(), format!("{GROUP}={group} selects distributed mode, and {missing}"));
+        }
+        if settings.get(&key("cleanup.policy")).is_some_and(|policy| policy != "compact") {
+            settings.reject(&key("cleanup.policy"), "would lose data: remove it");
         }
         let own = ["topic", "partitions", "replication.factor", "cleanup.policy", "file.filename"];
-        let configs = settings.all().filter_map(|(key, value)| Some((key.strip_prefix(prefix)?, value)));
-        let configs = configs.filter(|(key, _)| !own.contains(key)).chain([("cleanup.policy", "compact")]);
-        Ok(Self {
+        let configs =
+            settings.under(prefix).filter(|(key, _)| !own.contains(key)).chain([("cleanup.policy", "compact")]);
+        Self {
             setting: key("topic"),
-            name: name.to_owned(),
-            group: settings.required(GROUP)?.to_owned(),
-            partitions: number("partitions", i32::MAX)?.unwrap_or(partitions),
-            replicas: number("replication.factor", i16::MAX.into())?.map(|replicas| replicas as i16),
+            name: name.unwrap_or_default().to_owned(),
+            group: group.to_owned(),
+            partitions: count(settings, &key("partitions"), i32::MAX).unwrap_or(partitions),
+            replicas: count(settings, &key("replication.factor"), i16::MAX.into()).map(|replicas| replicas as i16),
             configs: configs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
-        })
+        }
     }
 }
 
@@ -92,65 +94,55 @@ pub(crate) fn group_header(group: &str) -> (String, Option<Bytes>) {
     (GROUP_HEADER.to_owned(), Some(Bytes::copy_from_slice(group.as_bytes())))
 }
 
-pub(crate) fn check_topic_name(key: &str, name: &str) -> Result<(), String> {
+/// Validates the name of a topic, for [`Reader::parse`].
+pub(crate) fn topic_name(name: &str) -> Result<&str, String> {
     let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
     if name.len() <= TOPIC_NAME_BYTES_MAX && name.bytes().all(is_legal) && name != "." && name != ".." {
-        return Ok(());
+        return Ok(name);
     }
-    Err(format!("{key}={name} is invalid: use up to {TOPIC_NAME_BYTES_MAX} letters, digits, '.', '_' and '-'"))
+    Err(format!("is invalid: use up to {TOPIC_NAME_BYTES_MAX} letters, digits, '.', '_' and '-'"))
 }
 
 impl ClusterConfig {
     /// Parses the settings. Returns `None` for a standalone worker, which has no `group.id`.
-    pub(crate) fn read(settings: &Settings) -> Result<Option<Self>, String> {
-        let is_exactly_once = match settings.get(EXACTLY_ONCE).map(str::to_ascii_lowercase).as_deref() {
-            // Workers can switch one at a time, so the intermediate state of Kafka's upgrade has no effect.
-            None | Some("disabled" | "preparing") => false,
-            Some("enabled") => true,
-            Some(other) => {
-                return Err(format!("{EXACTLY_ONCE}={other} is invalid: must be disabled, preparing or enabled"));
-            }
-        };
-        let Some(group) = settings.get(GROUP) else {
-            let why = format!(
-                "{EXACTLY_ONCE}=enabled needs distributed workers: add {GROUP}=...{}",
-                settings.misspelling_of(GROUP)
-            );
-            return if is_exactly_once { Err(why) } else { Ok(None) };
-        };
-        let topic = |prefix, partitions| {
-            InternalTopic::read(settings, prefix, partitions)
-                .map_err(|why| format!("{GROUP}={group} selects distributed mode, and {why}"))
-        };
+    pub(crate) fn read(settings: &Reader<'_>) -> Option<Self> {
+        // Workers can switch one at a time, so the intermediate state of Kafka's upgrade has no effect.
+        let states = [("disabled", false), ("preparing", false), ("enabled", true)];
+        let is_exactly_once = settings.optional_choice(EXACTLY_ONCE, &states) == Some(true);
+        if is_exactly_once && !settings.is_set(GROUP) {
+            let hint = misspelling_hint(settings, GROUP);
+            settings.reject(EXACTLY_ONCE, &format!("needs distributed workers: add {GROUP}=...{hint}"));
+        }
+        let group = settings.get(GROUP)?;
+        let topic = |prefix, partitions| InternalTopic::read(settings, group, prefix, partitions);
         let [configs, offsets, statuses] = TOPIC_PREFIXES;
-        let (configs, offsets, statuses) = (topic(configs, 1)?, topic(offsets, 25)?, topic(statuses, 5)?);
+        let (configs, offsets, statuses) = (topic(configs, 1), topic(offsets, 25), topic(statuses, 5));
         if configs.partitions != 1 {
-            return Err("config.storage.partitions must be 1: remove it".to_owned());
+            settings.fail("config.storage.partitions", "config.storage.partitions must be 1: remove it");
         }
         for (one, other) in [(&configs, &offsets), (&configs, &statuses), (&offsets, &statuses)] {
             if one.name == other.name {
-                return Err(format!(
-                    "{} and {} are both {}: use separate topics",
-                    one.setting, other.setting, one.name
-                ));
+                let problem = format!("{} and {} are both {}", one.setting, other.setting, one.name);
+                settings.fail(&other.setting, format!("{problem}: use separate topics"));
             }
         }
-        let session = settings.millis(SESSION, 6_000)?;
-        let heartbeat = settings.millis(HEARTBEAT, (session.as_millis() / 6).clamp(1, 1_000))?;
-        if heartbeat.0 > session.0 / 2 {
+        let session = millis(settings, SESSION, 6_000);
+        let heartbeat = millis(settings, HEARTBEAT, (session.as_millis() / 6).clamp(1, 1_000));
+        if heartbeat.0 > session.0 / 2 && settings.is_valid(&[SESSION]) {
             let (heartbeat, session) = (heartbeat.as_millis(), session.as_millis());
-            return Err(format!("{HEARTBEAT}={heartbeat} is too long: must be at most half of {SESSION}={session}"));
+            let why = format!("is too long: must be at most half of {SESSION}={session}");
+            settings.fail(HEARTBEAT, format!("{HEARTBEAT}={heartbeat} {why}"));
         }
-        Ok(Some(Self {
+        Some(Self {
             group: group.to_owned(),
             configs,
             offsets,
             statuses,
             session,
             heartbeat,
-            reassign_delay: Duration::from_millis(settings.number(REASSIGN_DELAY, 0, (0, i32::MAX as u64))?),
+            reassign_delay: Duration::from_millis(settings.optional_number(REASSIGN_DELAY, 0..=INT_MAX).unwrap_or(0)),
             is_exactly_once,
-            buffer_bytes: settings.number(BUFFER, 256 << 20, (1 << 20, 1 << 40))?,
-        }))
+            buffer_bytes: settings.optional_number(BUFFER, 1 << 20..=1 << 40).unwrap_or(256 << 20),
+        })
     }
 }

@@ -6,9 +6,13 @@
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 
-use tidelog_transforms::{Pattern, Transforms};
+use tidelog_config::definition::nearest;
+use tidelog_config::{ConfigError, ConfigErrors, Reader, value};
+use tidelog_pattern::Pattern;
+use tidelog_spi::connector::Descriptor;
+use tidelog_transforms::Transforms;
 
-use super::builtin::{Builtin, Registry, Secret};
+use super::builtin::{Builtin, ConnectorClass, Registry, Secret};
 use super::cluster_config::{EXACTLY_ONCE, TOPIC_PREFIXES};
 use super::convert::{Format, HeaderFormat};
 use super::converter_settings;
@@ -19,7 +23,7 @@ use super::new_topics::NewTopics;
 use super::overrides::Overrides;
 use super::settings::address::strip_listener_name;
 use super::settings::providers::Providers;
-use super::settings::{Settings, nearest};
+use super::settings::{Settings, count, millis, misspelling_hint};
 use super::worker_options::WorkerOptions;
 use crate::client;
 use crate::time::Duration;
@@ -63,42 +67,41 @@ pub struct Listener {
 }
 
 impl Listener {
-    fn read(settings: &Settings) -> Result<Self, String> {
-        let account = match settings.get(AUTH) {
-            None | Some("none") => None,
-            Some(account)
-                if account.split_once(':').is_some_and(|(user, password)| !user.is_empty() && !password.is_empty()) =>
-            {
-                Some(Secret(account.to_owned()))
-            }
-            Some(_) => return Err(format!("{AUTH} is invalid: must be none or USER:PASSWORD")),
-        };
-        let Some(text) = settings.get("listeners") else {
-            return Ok(Self { host: "127.0.0.1".to_owned(), port: 8083, is_default: true, account });
-        };
+    fn read(settings: &Reader<'_>) -> Self {
+        let account = settings.get(AUTH).filter(|account| *account != "none");
+        if account.is_some_and(|it| it.split_once(':').is_none_or(|(user, word)| user.is_empty() || word.is_empty())) {
+            settings.fail(AUTH, format!("{AUTH} is invalid: must be none or USER:PASSWORD"));
+        }
+        let address = settings.parse("listeners", |text| Self::address(text, settings));
+        let is_default = address.is_none();
+        let (host, port) = address.unwrap_or(("127.0.0.1".to_owned(), 8083));
+        Self { host, port, is_default, account: account.map(|account| Secret(account.to_owned())) }
+    }
+
+    /// Parses the value of `listeners`, for [`Reader::parse`].
+    fn address(text: &str, settings: &Reader<'_>) -> Result<(String, u16), String> {
         let hint = "specify one listener as http://HOST:PORT or https://HOST:PORT";
         if text.contains(',') {
-            return Err(format!("listeners={text} has more than one listener: {hint}"));
+            return Err(format!("has more than one listener: {hint}"));
         }
         let lower = text.to_lowercase();
         let address = lower
             .strip_prefix("http://")
             .or_else(|| lower.strip_prefix("https://"))
-            .ok_or_else(|| format!("listeners={text} uses an unsupported protocol: {hint}"))?;
-        let (host, port) = address.rsplit_once(':').ok_or_else(|| format!("listeners={text} has no port: {hint}"))?;
-        let port = port.parse().map_err(|_| format!("listeners={text} has an invalid port: {hint}"))?;
+            .ok_or_else(|| format!("uses an unsupported protocol: {hint}"))?;
+        let (host, port) = address.rsplit_once(':').ok_or_else(|| format!("has no port: {hint}"))?;
+        let port = port.parse().map_err(|_| format!("has an invalid port: {hint}"))?;
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let is_loopback = host == "localhost" || host.parse().is_ok_and(|address: IpAddr| address.is_loopback());
         let requires_certificate = lower.starts_with("https://")
             && settings.get("listeners.https.ssl.client.auth").is_some_and(|it| it.eq_ignore_ascii_case("required"));
-        if !is_loopback && !requires_certificate && settings.get(AUTH).is_none() {
+        if !is_loopback && !requires_certificate && !settings.is_set(AUTH) {
             return Err(format!(
-                "listeners={text} would expose the REST API to other hosts without authentication: add \
-                     {AUTH}=USER:PASSWORD, or {AUTH}=none to allow this"
+                "would expose the REST API to other hosts without authentication: add {AUTH}=USER:PASSWORD, or \
+                 {AUTH}=none to allow this"
             ));
         }
-        let host = if host.is_empty() { "0.0.0.0" } else { host };
-        Ok(Self { host: host.to_owned(), port, is_default: false, account })
+        Ok((if host.is_empty() { "0.0.0.0" } else { host }.to_owned(), port))
     }
 }
 
@@ -134,18 +137,19 @@ impl WorkerConfig {
     ///
     /// # Errors
     ///
-    /// Returns a one-line message if a setting is invalid or unsupported. That includes a `security.protocol` other
+    /// Returns a one-line message with all settings that are invalid or unsupported. That includes a `security.protocol` other
     /// than `PLAINTEXT`, and an `https://` listener.
     pub fn read(settings: &Settings) -> Result<(Self, Vec<String>), String> {
+        let reader = settings.reader();
         for key in ["security.protocol", "producer.security.protocol", "consumer.security.protocol"] {
-            if let Some(protocol) = settings.get(key).filter(|it| !it.eq_ignore_ascii_case("PLAINTEXT")) {
-                return Err(format!("{key}={protocol} is not supported: use brokers with a PLAINTEXT listener"));
+            if reader.get(key).is_some_and(|it| !it.eq_ignore_ascii_case("PLAINTEXT")) {
+                reader.reject(key, "is not supported: use brokers with a PLAINTEXT listener");
             }
         }
-        if let Some(text) = settings.get("listeners").filter(|it| it.to_lowercase().starts_with("https://")) {
-            return Err(format!("listeners={text} is not supported: specify one listener as http://HOST:PORT"));
+        if reader.get("listeners").is_some_and(|it| it.to_lowercase().starts_with("https://")) {
+            reader.reject("listeners", "is not supported: specify one listener as http://HOST:PORT");
         }
-        Self::read_with_security(settings)
+        Ok(reader.finish_some(reader.ok(Self::parse(settings)))?)
     }
 
     /// Like [`Self::read`], for a host that secures its connections as `security.protocol`, `listeners`, `ssl.*` and
@@ -153,44 +157,33 @@ impl WorkerConfig {
     ///
     /// # Errors
     ///
-    /// Returns a one-line message if a setting is invalid or unsupported.
+    /// Returns a one-line message with all settings that are invalid or unsupported.
     pub fn read_with_security(settings: &Settings) -> Result<(Self, Vec<String>), String> {
-        let is_secured = Protocols::read(settings)? != Protocols::default();
-        let servers = settings.get("bootstrap.servers").unwrap_or("127.0.0.1:9092").split(',').map(str::trim);
-        let server = |server: &str| {
-            let (host, port) = server.rsplit_once(':')?;
-            let host = host.trim_start_matches('[').trim_end_matches(']');
-            Some((host.to_owned(), port.parse().ok().filter(|port| *port > 0)?)).filter(|_| !host.is_empty())
-        };
-        let servers = servers.filter(|it| !it.is_empty()).map(|it| {
-            let invalid = |why: &str| format!("bootstrap.servers has an invalid entry {it:?}: {why}");
-            let bare = it.split_once("://").filter(|_| is_secured).map_or(it, |(_, address)| address);
-            let address = strip_listener_name(bare).map_err(|error| invalid(&error.to_string()))?;
-            server(address).ok_or_else(|| invalid("expected HOST:PORT"))
-        });
-        let (mut overrides, unrecognized) = Overrides::read(settings, "")?;
-        overrides.worker = WorkerOptions::read(settings)?;
+        Ok(Self::parse(settings)?)
+    }
+
+    fn parse(all: &Settings) -> Result<(Self, Vec<String>), ConfigErrors> {
+        let settings = &all.reader();
+        let (mut overrides, unrecognized) = Overrides::read(settings, "");
+        overrides.worker = WorkerOptions::read(settings);
         let config = Self {
-            bootstrap: servers.collect::<Result<_, _>>()?,
-            key: converter_settings::format(settings, "key", Format::default())?,
-            value: converter_settings::format(settings, "value", Format::default())?,
+            bootstrap: bootstrap(settings, overrides.worker.protocols != Protocols::default()),
+            key: converter_settings::format(settings, "key", Format::default()),
+            value: converter_settings::format(settings, "value", Format::default()),
             offsets_file: settings.get("offset.storage.file.filename").map(str::to_owned),
-            flush_every: settings.millis("offset.flush.interval.ms", 1_000)?,
-            grace: settings.millis("task.shutdown.graceful.timeout.ms", 5_000)?,
-            restart_pause_max: settings.millis("tidelog.restart.pause.max.ms", 60_000)?,
-            listener: Listener::read(settings)?,
-            providers: Providers::read(settings)?,
+            flush_every: millis(settings, "offset.flush.interval.ms", 1_000),
+            grace: millis(settings, "task.shutdown.graceful.timeout.ms", 5_000),
+            restart_pause_max: millis(settings, "tidelog.restart.pause.max.ms", 60_000),
+            listener: Listener::read(settings),
+            providers: Providers::parse(settings),
             overrides,
         };
-        if config.bootstrap.is_empty() {
-            return Err("bootstrap.servers is empty: specify at least one HOST:PORT".to_owned());
-        }
         let topics = if config.is_distributed() { &TOPIC_PREFIXES[..] } else { &[] };
         let mut unknown =
-            settings.unknown(&WORKER_KEYS, &[&["config.providers.", "producer.", "consumer."], topics].concat());
+            all.unknown(&WORKER_KEYS, &[&["config.providers.", "producer.", "consumer."], topics].concat());
         unknown.extend(unrecognized);
         unknown.retain(|key| !converter_settings::is_checked(key) && WorkerOptions::keys().all(|known| known != key));
-        Ok((config, unknown))
+        settings.finish((config, unknown))
     }
 
     /// Returns whether the worker is one of a cluster, which `group.id` selects.
@@ -208,6 +201,22 @@ impl WorkerConfig {
         let known: Vec<&str> = known.into_iter().chain(overrides.iter().map(String::as_str)).collect();
         nearest(key, &known).map(str::to_owned)
     }
+}
+
+fn bootstrap(settings: &Reader<'_>, is_secured: bool) -> Vec<(String, u16)> {
+    const KEY: &str = "bootstrap.servers";
+    let parse = |entry: &str| {
+        let invalid = |why: &str| ConfigError::new(KEY, format!("{KEY} has an invalid entry {entry:?}: {why}"));
+        let bare = entry.split_once("://").filter(|_| is_secured).map_or(entry, |(_, address)| address);
+        let address = strip_listener_name(bare).map_err(|error| invalid(&error.to_string()))?;
+        value::host_and_port(address).ok_or_else(|| invalid("expected HOST:PORT"))
+    };
+    let entries = value::items(settings.get(KEY).unwrap_or("127.0.0.1:9092"), ',');
+    let servers: Vec<_> = entries.filter_map(|entry| settings.ok(parse(entry))).collect();
+    if servers.is_empty() {
+        settings.fail(KEY, format!("{KEY} is empty: specify at least one HOST:PORT"));
+    }
+    servers
 }
 
 /// Effectively infinite, so that tasks outlast any broker outage.
@@ -284,20 +293,16 @@ pub struct DeadLetters {
 }
 
 impl Errors {
-    fn read(settings: &Settings, connector: &Builtin) -> Result<Self, String> {
-        let tolerates = match settings.get(TOLERANCE) {
-            None | Some("none") => false,
-            Some("all") => true,
-            Some(other) => return Err(format!("{TOLERANCE}={other} is invalid: must be none or all")),
-        };
-        let letters = settings.get(DLQ_TOPIC).map(|topic| {
-            let replicas = settings.or_default(DLQ_REPLICAS, i16::MAX.into())? as i16;
-            Ok(DeadLetters { topic: topic.to_owned(), replicas, headers: settings.flag(DLQ_HEADERS, false)? })
+    fn read(settings: &Reader<'_>, connector: Option<&Builtin>) -> Self {
+        let tolerates = settings.case_sensitive_choice(TOLERANCE, &[("none", false), ("all", true)]) == Some(true);
+        let letters = settings.get(DLQ_TOPIC).map(|topic| DeadLetters {
+            topic: topic.to_owned(),
+            replicas: count(settings, DLQ_REPLICAS, i16::MAX.into()).unwrap_or(-1) as i16,
+            headers: settings.flag_or(DLQ_HEADERS, false),
         });
-        let letters = letters.transpose().map_err(|why: String| why)?;
         // If no record is ever skipped, the dead letter queue is unused.
-        let letters = letters.filter(|_| tolerates || connector.skips_rejected_records());
-        Ok(Self { tolerates, tells: settings.flag(LOG_ENABLE, false)?, letters })
+        let is_used = tolerates || connector.is_some_and(Builtin::skips_rejected_records);
+        Self { tolerates, tells: settings.flag_or(LOG_ENABLE, false), letters: if is_used { letters } else { None } }
     }
 }
 
@@ -316,7 +321,7 @@ impl WorkerConfig {
     ///
     /// # Errors
     ///
-    /// Returns a one-line message, with resolved values redacted, if a setting is missing, invalid or unsupported.
+    /// Returns a one-line message, with resolved values redacted, about all missing and invalid settings.
     pub fn read_connector(&self, settings: &Settings) -> Result<(ConnectorConfig, Vec<String>), String> {
         ConnectorConfig::read_with(settings, &self.providers, &self.overrides)
     }
@@ -328,7 +333,7 @@ impl ConnectorConfig {
     ///
     /// # Errors
     ///
-    /// Returns a one-line message, with resolved values redacted, if a setting is missing, invalid or unsupported.
+    /// Returns a one-line message, with resolved values redacted, about all missing and invalid settings.
     pub fn read(settings: &Settings, providers: &Providers) -> Result<(Self, Vec<String>), String> {
         Self::read_with(settings, providers, &Overrides::default())
     }
@@ -338,86 +343,155 @@ impl ConnectorConfig {
         providers: &Providers,
         worker: &Overrides,
     ) -> Result<(Self, Vec<String>), String> {
-        let mut settings = settings.clone();
-        settings.resolve(providers)?;
-        settings.mark_secrets(&worker.worker.registry);
-        Self::of(&settings, worker).map_err(|why| settings.redact(why))
+        Self::parse(settings, providers, worker).map_err(|rejection| rejection.message())
     }
 
-    fn of(settings: &Settings, worker: &Overrides) -> Result<(Self, Vec<String>), String> {
-        let name = settings.get("name");
-        let name = name
-            .ok_or_else(|| format!("the connector name is missing: add name=...{}", settings.misspelling_of("name")))?;
-        if name.chars().any(char::is_control) {
-            return Err(format!("the connector name {name:?} contains control characters: remove them"));
-        }
-        let with_name = |why: String| format!("connector {name}: {why}");
-        let class = settings.required("connector.class").map_err(with_name)?;
-        let plugin = worker.worker.registry.find(class).map_err(|error| with_name(error.to_string()))?;
-        let keys = keys::of(plugin.descriptor());
-        keys.iter().try_for_each(|key| keys::check(key, settings)).map_err(with_name)?;
-        let builtin = plugin.configure(settings).map_err(with_name)?;
-        let topics = settings.get("topics").unwrap_or_default().split(',').map(str::trim);
-        let topics: Vec<String> = topics.filter(|topic| !topic.is_empty()).map(str::to_owned).collect();
-        let pattern = settings.get(PATTERN).filter(|_| plugin.descriptor().is_sink());
-        match (plugin.descriptor().is_sink(), topics.is_empty(), pattern) {
-            (true, true, None) => {
-                let hint = settings.misspelling_of("topics");
-                return Err(with_name(format!("a sink needs at least one topic: add topics=...{hint}")));
-            }
-            (true, false, Some(_)) => {
-                return Err(with_name(format!("topics and {PATTERN} are mutually exclusive: remove one of them")));
-            }
-            _ => {}
-        }
-        let regex = pattern.map(|text| Pattern::new(text).map_err(|why| with_name(format!("{PATTERN}={text} {why}"))));
-        let regex = regex.transpose()?;
-        let reads = |topic: &String| {
-            topics.contains(topic) || regex.as_ref().is_some_and(|it| it.is_full_match(topic) == Ok(true))
+    /// Like [`Self::read`], with the individual errors.
+    pub(crate) fn parse(
+        settings: &Settings,
+        providers: &Providers,
+        worker: &Overrides,
+    ) -> Result<(Self, Vec<String>), Box<Rejection>> {
+        let mut settings = settings.clone();
+        let resolved = settings.resolve_all(providers);
+        settings.mark_secrets(&worker.worker.registry);
+        let reader = settings.reader();
+        reader.ok(resolved);
+        let class = read_class(&reader, &worker.worker.registry);
+        let builtin = class.and_then(|class| {
+            reader.check(&keys::of(class.descriptor()));
+            reader.ok(class.read(&settings))
+        });
+        let parsed = Self::of(&settings, &reader, class.map(ConnectorClass::descriptor), builtin.as_ref(), worker);
+        let result = reader.finish_some(parsed).map_err(|errors| errors.redact(&|text| settings.redact(text)));
+        drop(reader);
+        result.map_err(|errors| Box::new(Rejection { errors, builtin, settings }))
+    }
+
+    /// Reads the settings that all classes share. Returns `None` if the class or its own settings are invalid.
+    fn of(
+        all: &Settings,
+        settings: &Reader<'_>,
+        descriptor: Option<&Descriptor>,
+        builtin: Option<&Builtin>,
+        worker: &Overrides,
+    ) -> Option<(Self, Vec<String>)> {
+        let is_sink = descriptor.is_some_and(Descriptor::is_sink);
+        let topics: Vec<String> = settings.list("topics").into_iter().map(str::to_owned).collect();
+        let pattern = if is_sink { read_subscription(settings) } else { None };
+        // Which client's credentials apply depends on the class.
+        let (overrides, unused_login) = match descriptor {
+            Some(_) => Overrides::of_connector(settings, is_sink, worker),
+            None => (Overrides::read(settings, "override.").0, None),
         };
-        let (overrides, unused_login) =
-            Overrides::of_connector(settings, builtin.is_sink(), worker).map_err(with_name)?;
-        let errors = Errors::read(settings, &builtin).map_err(with_name)?;
-        if let Some(DeadLetters { topic, .. }) = &errors.letters
-            && (reads(topic) || builtin.topic().as_deref() == Some(topic))
-        {
-            return Err(with_name(format!(
-                "{DLQ_TOPIC}={topic} is also a topic that this connector reads or writes: use a separate \
-                     topic for the dead letter queue"
-            )));
+        let errors = Errors::read(settings, builtin);
+        if let Some(DeadLetters { topic, .. }) = &errors.letters {
+            let matches = pattern.and_then(|it| settings.parse(PATTERN, |_| it.is_full_match(topic)));
+            if topics.contains(topic)
+                || matches == Some(true)
+                || builtin.and_then(Builtin::topic).as_deref() == Some(topic)
+            {
+                let hint = "use a separate topic for the dead letter queue";
+                settings.reject(DLQ_TOPIC, &format!("is also a topic that this connector reads or writes: {hint}"));
+            }
         }
-        let unused = (settings.get(DLQ_TOPIC).is_some() && errors.letters.is_none()).then(|| {
+        converter_settings::check(settings);
+        let tasks_max = settings.optional_number("tasks.max", 1..=1_000).unwrap_or(1);
+        let new_topics = NewTopics::read(settings);
+        let [key, value] = ["key", "value"].map(|part| converter_settings::own_format(settings, part));
+        let headers = converter_settings::header_format(settings).unwrap_or_default();
+        Transforms::parse(settings);
+        Self::read_delivery(settings, builtin, &overrides, worker);
+        let (name, descriptor, builtin) = (settings.get("name")?, descriptor?, builtin?.clone());
+        let unused = (settings.is_set(DLQ_TOPIC) && errors.letters.is_none()).then(|| {
             format!("{DLQ_TOPIC} has no effect, because the first bad record fails the task: add {TOLERANCE}=all")
         });
-        let notes =
-            keys::unknown(plugin.descriptor(), settings).into_iter().chain(unused).chain(keys::ignored(settings));
+        let notes = keys::unknown(descriptor, all).into_iter().chain(unused).chain(keys::ignored(all));
         let notes = notes.chain(unused_login).map(|note| format!("connector {name}: {note}")).collect();
-        converter_settings::check(settings).map_err(with_name)?;
-        let transforms =
-            settings.all().filter(|(key, _)| key.starts_with("transforms") || key.starts_with("predicates"));
+        let transforms = all.all().filter(|(key, _)| key.starts_with("transforms") || key.starts_with("predicates"));
         let config = Self {
-            settings: settings.clone(),
+            settings: all.clone(),
             name: name.to_owned(),
-            tasks_max: settings.number("tasks.max", 1, (1, 1_000)).map_err(with_name)? as u32,
-            new_topics: NewTopics::read(settings).map_err(with_name)?,
-            topics: if plugin.descriptor().is_sink() { topics } else { Vec::new() },
-            pattern: pattern.map(str::to_owned),
+            tasks_max,
+            new_topics,
+            topics: if is_sink { topics } else { Vec::new() },
+            pattern: if is_sink { settings.get(PATTERN).map(str::to_owned) } else { None },
             builtin,
             errors,
             overrides,
-            key: converter_settings::own_format(settings, "key").map_err(with_name)?,
-            value: converter_settings::own_format(settings, "value").map_err(with_name)?,
-            headers: converter_settings::header_format(settings).map_err(with_name)?.unwrap_or_default(),
+            key,
+            value,
+            headers,
             transforms: transforms.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
         };
-        Transforms::read(&config.transforms).map_err(with_name)?;
-        config.delivery(worker).map_err(with_name)?;
-        Ok((config, notes))
+        Some((config, notes))
     }
 
     /// Returns how a source's offsets are committed on a worker with these settings.
     pub(super) fn delivery(&self, worker: &Overrides) -> Result<Delivery, String> {
-        let timeout = self.overrides.clone().or(worker).transaction_timeout();
-        Delivery::read(&self.settings, &self.builtin, worker.worker.cluster.as_deref(), timeout)
+        let settings = self.settings.reader();
+        Ok(settings.finish(Self::read_delivery(&settings, Some(&self.builtin), &self.overrides, worker))?)
     }
+
+    fn read_delivery(
+        settings: &Reader<'_>,
+        builtin: Option<&Builtin>,
+        own: &Overrides,
+        worker: &Overrides,
+    ) -> Delivery {
+        let timeout = own.clone().or(worker).transaction_timeout();
+        Delivery::read(settings, builtin, worker.worker.cluster.as_deref(), timeout)
+    }
+}
+
+/// A connector configuration with mistakes.
+pub(crate) struct Rejection {
+    /// Resolved values are redacted.
+    pub(crate) errors: ConfigErrors,
+    /// The connector, if its class has accepted the settings.
+    pub(crate) builtin: Option<Builtin>,
+    /// The settings, with the references resolved that are valid.
+    pub(crate) settings: Settings,
+}
+
+impl Rejection {
+    fn message(&self) -> String {
+        match self.settings.get("name") {
+            Some(name) if self.errors.get("name").is_none() => {
+                format!("connector {}: {}", self.settings.redact(name.to_owned()), self.errors)
+            }
+            _ => self.errors.to_string(),
+        }
+    }
+}
+
+/// Checks the connector's name, and looks up its class.
+fn read_class<'a>(settings: &Reader<'_>, registry: &'a Registry) -> Option<&'a dyn ConnectorClass> {
+    match settings.get("name") {
+        None => {
+            let hint = misspelling_hint(settings, "name");
+            settings.fail("name", format!("the connector name is missing: add name=...{hint}"));
+        }
+        Some(name) if name.chars().any(char::is_control) => {
+            settings.fail("name", format!("the connector name {name:?} contains control characters: remove them"));
+        }
+        Some(_) => {}
+    }
+    let class = registry.find(settings.required("connector.class"));
+    settings.ok_at("connector.class", class)
+}
+
+/// Checks that a sink has either `topics` or `topics.regex`, and returns the latter.
+fn read_subscription(settings: &Reader<'_>) -> Option<Pattern> {
+    match (settings.list("topics").is_empty(), settings.is_set(PATTERN)) {
+        (true, false) => {
+            let hint = misspelling_hint(settings, "topics");
+            settings.fail("topics", format!("a sink needs at least one topic: add topics=...{hint}"));
+        }
+        (false, true) => {
+            settings.fail(PATTERN, format!("topics and {PATTERN} are mutually exclusive: remove one of them"));
+        }
+        _ => {}
+    }
+    settings.parse(PATTERN, Pattern::new)
 }

@@ -468,7 +468,7 @@ pub(super) fn task_range(connector: &str) -> RangeInclusive<TaskId> {
 
 /// Returns a warning for each setting of a connector that has no effect with the worker's settings.
 fn settings_without_effect(spec: &TaskSpec, settings: &Settings) -> Vec<String> {
-    let mut warnings = converter_settings::without_effect(settings, [spec.key, spec.value]);
+    let mut warnings = converter_settings::without_effect(&settings.reader(), [spec.key, spec.value]);
     if !spec.overrides.worker.creates_topics && settings.all().any(|(key, _)| key.starts_with("topic.creation.")) {
         warnings.push(format!("topic.creation.* has no effect, because the worker has {CREATION}=false"));
     }
@@ -494,8 +494,9 @@ fn spec(
         false => (worker.key, worker.value, overrides.worker.headers),
     };
     // The settings were validated with the connector configuration.
-    let format = |part, inherited| converter_settings::format(&config.settings, part, inherited).unwrap_or(inherited);
-    let headers = converter_settings::header_format(&config.settings).ok().flatten();
+    let settings = config.settings.reader();
+    let format = |part, inherited| converter_settings::format(&settings, part, inherited);
+    let headers = converter_settings::header_format(&settings);
     TaskSpec {
         id: task.clone(),
         builtin: config.builtin.clone(),

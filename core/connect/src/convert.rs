@@ -79,10 +79,7 @@ impl HeaderFormat {
             "SimpleHeaderConverter" => Ok(Self::Simple),
             "StringConverter" => Ok(Self::String),
             "ByteArrayConverter" => Ok(Self::ByteArray),
-            _ => Err(format!(
-                "header.converter={class} is not supported: use SimpleHeaderConverter, StringConverter or \
-                     ByteArrayConverter"
-            )),
+            _ => Err("is not supported: use SimpleHeaderConverter, StringConverter or ByteArrayConverter".to_owned()),
         }
     }
 

@@ -3,10 +3,10 @@
 //! Settings that name a class configure a new converter, as in Kafka. Settings without a class change the converter
 //! that they inherit: a connector's is the worker's, and the worker's is the default.
 
+use tidelog_config::Reader;
 use tidelog_spi::json::Style;
 
 use super::convert::{Format, HeaderFormat};
-use super::settings::Settings;
 
 /// The settings of `JsonConverter` that change records, each with the value at which it changes nothing.
 const JSON_OPTIONS: [(&str, &str); 3] =
@@ -21,54 +21,45 @@ pub(super) fn is_checked(key: &str) -> bool {
 }
 
 /// Rejects the converter settings that are not supported.
-pub(super) fn check(settings: &Settings) -> Result<(), String> {
+pub(super) fn check(settings: &Reader<'_>) {
     for part in PARTS {
         let [encoding, schema, _] = OTHER_OPTIONS.map(|option| format!("{part}.converter.{option}"));
-        if let Some(name) = settings.get(&encoding).filter(|name| !name.replace('-', "").eq_ignore_ascii_case("UTF8")) {
-            return Err(format!("{encoding}={name} is not supported: the only supported value is UTF-8"));
+        if settings.get(&encoding).is_some_and(|name| !name.replace('-', "").eq_ignore_ascii_case("UTF8")) {
+            settings.reject(&encoding, "is not supported: the only supported value is UTF-8");
         }
-        if settings.get(&schema).is_some() {
-            return Err(format!(
-                "{schema} is not supported: put the schema into each record, or set schemas.enable=false"
-            ));
+        if settings.is_set(&schema) {
+            let hint = "put the schema into each record, or set schemas.enable=false";
+            settings.fail(&schema, format!("{schema} is not supported: {hint}"));
         }
     }
-    Ok(())
 }
 
 /// Returns the converter of a `part`, which is `key` or `value`.
-pub(super) fn format(settings: &Settings, part: &str, inherited: Format) -> Result<Format, String> {
-    let base = match settings.get(&format!("{part}.converter")) {
-        Some(class) => Format::named(class).map_err(|why| format!("{part}.converter={class} {why}"))?,
-        None => inherited,
-    };
+pub(super) fn format(settings: &Reader<'_>, part: &str, inherited: Format) -> Format {
+    let base = settings.parse(&format!("{part}.converter"), Format::named).unwrap_or(inherited);
     let (schemas, style) =
         if let Format::Json { schemas, style } = base { (schemas, style) } else { Default::default() };
     let [schemas_key, decimals_key, defaults_key] =
         JSON_OPTIONS.map(|(option, _)| format!("{part}.converter.{option}"));
-    let numbers = match settings.get(&decimals_key) {
-        None => style.numbers,
-        Some(name) if name.eq_ignore_ascii_case("BASE64") => false,
-        Some(name) if name.eq_ignore_ascii_case("NUMERIC") => true,
-        Some(name) => return Err(format!("{decimals_key}={name} is invalid: must be BASE64 or NUMERIC")),
-    };
-    let (schemas, nulls) = (settings.flag(&schemas_key, schemas)?, !settings.flag(&defaults_key, !style.nulls)?);
-    Ok(if let Format::Json { .. } = base { Format::Json { schemas, style: Style { numbers, nulls } } } else { base })
+    let numbers =
+        settings.optional_choice(&decimals_key, &[("BASE64", false), ("NUMERIC", true)]).unwrap_or(style.numbers);
+    let (schemas, nulls) = (settings.flag_or(&schemas_key, schemas), !settings.flag_or(&defaults_key, !style.nulls));
+    if let Format::Json { .. } = base { Format::Json { schemas, style: Style { numbers, nulls } } } else { base }
 }
 
 /// Like [`format()`], but returns `None` if the settings name no class.
-pub(super) fn own_format(settings: &Settings, part: &str) -> Result<Option<Format>, String> {
-    let format = format(settings, part, Format::default())?;
-    Ok(settings.get(&format!("{part}.converter")).map(|_| format))
+pub(super) fn own_format(settings: &Reader<'_>, part: &str) -> Option<Format> {
+    let format = format(settings, part, Format::default());
+    settings.get(&format!("{part}.converter")).map(|_| format)
 }
 
 /// Returns the header converter, if the settings name one.
-pub(super) fn header_format(settings: &Settings) -> Result<Option<HeaderFormat>, String> {
-    settings.get("header.converter").map(HeaderFormat::named).transpose()
+pub(super) fn header_format(settings: &Reader<'_>) -> Option<HeaderFormat> {
+    settings.parse("header.converter", HeaderFormat::named)
 }
 
 /// Returns a warning for each setting of `JsonConverter` that the key or value converter does not have.
-pub(super) fn without_effect(settings: &Settings, formats: [Format; 2]) -> Vec<String> {
+pub(super) fn without_effect(settings: &Reader<'_>, formats: [Format; 2]) -> Vec<String> {
     let parts = PARTS.into_iter().zip(formats).filter(|(_, format)| !matches!(format, Format::Json { .. }));
     let warnings = parts.flat_map(|(part, _)| {
         JSON_OPTIONS.into_iter().filter_map(move |(option, neutral)| {

@@ -5,8 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::builtin::Secret;
-use super::settings::Settings;
+use tidelog_config::{Reader, Secret};
 
 const PROTOCOL: &str = "security.protocol";
 const PROTOCOLS: [&str; 4] = ["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"];
@@ -36,14 +35,10 @@ impl Default for Protocols {
 }
 
 impl Protocols {
-    pub(super) fn read(settings: &Settings) -> Result<Self, String> {
-        let read = |prefix: &str, default: &'static str| {
-            let Some(value) = settings.get(&format!("{prefix}{PROTOCOL}")) else { return Ok(default) };
-            let invalid = || format!("{prefix}{PROTOCOL}={value} is invalid: must be one of {}", PROTOCOLS.join(", "));
-            PROTOCOLS.into_iter().find(|known| known.eq_ignore_ascii_case(value)).ok_or_else(invalid)
-        };
-        let default = read("", PROTOCOLS[0])?;
-        Ok(Self([read(SIDES[0], default)?, read(SIDES[1], default)?]))
+    pub(super) fn read(settings: &Reader<'_>) -> Self {
+        let choices = PROTOCOLS.map(|name| (name, name));
+        let default = settings.optional_choice(PROTOCOL, &choices).unwrap_or(PROTOCOLS[0]);
+        Self(SIDES.map(|side| settings.optional_choice(&format!("{side}{PROTOCOL}"), &choices).unwrap_or(default)))
     }
 }
 
@@ -62,37 +57,31 @@ pub(super) fn is_reserved(name: &str) -> bool {
 
 /// Reads the overrides for the one client of a task: a sink's consumer, or a source's producer. Also returns a warning
 /// if the connector has credentials for another client.
-pub(super) fn read(
-    settings: &Settings,
-    is_sink: bool,
-    worker: &Protocols,
-) -> Result<(Credentials, Option<String>), String> {
+pub(super) fn read(settings: &Reader<'_>, is_sink: bool, worker: &Protocols) -> (Credentials, Option<String>) {
     let of_side = |side: &str| -> Credentials {
-        let value = |name| Some((name, Secret(settings.get(&format!("{side}override.{name}"))?.to_owned())));
+        let value = |name| Some((name, Secret::new(settings.get(&format!("{side}override.{name}"))?)));
         names().filter_map(value).collect()
     };
     let (side, protocol) = (SIDES[usize::from(is_sink)], worker.0[usize::from(is_sink)]);
     let own = of_side(side);
     let identity = LOGIN.into_iter().chain(["ssl.keystore.certificate.chain", "ssl.keystore.key"]);
     for key in identity.map(|name| format!("{side}override.{name}")) {
-        if settings.written().contains_key(&key) && settings.get(&key).is_none_or(|value| value.trim().is_empty()) {
-            return Err(format!("{key} is empty: set it, or remove it to use the worker's credentials"));
+        if settings.exact(&key).is_some() && !settings.is_set(&key) {
+            settings.fail(&key, format!("{key} is empty: set it, or remove it to use the worker's credentials"));
         }
     }
-    for (name, Secret(value)) in &own {
+    for (name, value) in &own {
+        let key = format!("{side}override.{name}");
         let fits = match name.split('.').next() {
             Some("sasl") => protocol.starts_with("SASL"),
             Some("ssl") => protocol.ends_with("SSL"),
-            _ => protocol.eq_ignore_ascii_case(value),
+            _ => protocol.as_bytes().eq_ignore_ascii_case(value.expose()),
         };
         if !fits {
-            return Err(format!("{side}override.{name} does not fit the worker's {PROTOCOL}={protocol}: remove it"));
+            settings.fail(&key, format!("{key} does not fit the worker's {PROTOCOL}={protocol}: remove it"));
         }
         if LOGIN_OPTIONS.contains(name) && !LOGIN.iter().any(|name| own.contains_key(name)) {
-            return Err(format!(
-                "{side}override.{name} needs the connector's own login: add {side}override.{}",
-                LOGIN[0]
-            ));
+            settings.fail(&key, format!("{key} needs the connector's own login: add {side}override.{}", LOGIN[0]));
         }
     }
     let differs = |other: &&str| of_side(other).iter().any(|(name, it)| *name != PROTOCOL && own.get(name) != Some(it));
@@ -101,5 +90,5 @@ pub(super) fn read(
             "the credentials in {other}override.* have no effect: a task has one client, which uses {side}override.*"
         )
     });
-    Ok((own, unused))
+    (own, unused)
 }

@@ -1,10 +1,11 @@
 //! The settings of a source connector that determine how its offsets are committed (KIP-618).
 
+use tidelog_config::{Reader, value};
 use tidelog_spi::definition::Importance::{Low, Medium};
 use tidelog_spi::definition::{Key, Type};
 
 use crate::builtin::Builtin;
-use crate::cluster_config::{ClusterConfig, EXACTLY_ONCE, check_topic_name};
+use crate::cluster_config::{ClusterConfig, EXACTLY_ONCE, topic_name};
 use crate::settings::Settings;
 use crate::time::Duration;
 
@@ -65,63 +66,51 @@ pub(crate) struct Delivery {
 
 impl Delivery {
     /// Parses the settings, and checks that the worker and the connector can honour them. `cluster` is `None` on a
-    /// standalone worker.
+    /// standalone worker, and `builtin` is `None` if the connector's own settings are invalid.
     pub(crate) fn read(
-        settings: &Settings,
-        builtin: &Builtin,
+        settings: &Reader<'_>,
+        builtin: Option<&Builtin>,
         cluster: Option<&ClusterConfig>,
         transaction_timeout: Duration,
-    ) -> Result<Self, String> {
-        let connector = builtin.connector();
-        let choice = |key: &str| settings.get(key).map(str::to_ascii_lowercase);
-        let is_required = match choice(SUPPORT).as_deref() {
-            None | Some("requested") => false,
-            Some("required") => true,
-            Some(other) => return Err(format!("{SUPPORT}={other} is invalid: must be requested or required")),
-        };
+    ) -> Self {
+        let is_required = settings.optional_choice(SUPPORT, &[("requested", false), ("required", true)]) == Some(true);
+        let max = transaction_timeout.as_millis() / 2;
+        let why =
+            format!("is invalid: must be an integer between 0 and {max}, which is half of the transaction timeout");
         let interval =
-            settings.get(INTERVAL).map(|_| settings.number(INTERVAL, 0, (0, transaction_timeout.as_millis() / 2)));
-        let interval =
-            interval.transpose().map_err(|why| format!("{why}, which is half of the transaction timeout"))?;
-        let boundary = match choice(BOUNDARY).as_deref() {
-            None | Some("poll") => Boundary::Poll,
-            Some("interval") => Boundary::Interval(interval.map(Duration::from_millis)),
-            Some("connector") => Boundary::Connector,
-            Some(other) => return Err(format!("{BOUNDARY}={other} is invalid: must be poll, interval or connector")),
-        };
-        let offsets_topic = own_offsets_topic(settings);
+            settings.parse(INTERVAL, |it| value::number(it, &(0..=max)).map(Duration::from_millis).ok_or(why));
+        let boundaries =
+            [("poll", Boundary::Poll), ("interval", Boundary::Interval(interval)), ("connector", Boundary::Connector)];
+        let boundary = settings.optional_choice(BOUNDARY, &boundaries).unwrap_or(Boundary::Poll);
         let requests = [(SUPPORT, is_required), (BOUNDARY, boundary != Boundary::Poll), (INTERVAL, interval.is_some())];
-        let requested = requests.into_iter().find_map(|(key, is_set)| is_set.then_some(key));
-        if let Some(key) = requested.filter(|_| builtin.is_sink()) {
-            return Err(format!("{key} applies only to source connectors: remove it"));
-        }
-        let Some(cluster) = cluster else {
-            return match requested.or(offsets_topic.map(|_| OFFSETS_TOPIC)) {
-                Some(key) => {
-                    Err(format!("{key} needs distributed workers: remove it, or run `tidelog connect distributed`"))
-                }
-                None => Ok(Self { boundary, offsets_topic: None }),
-            };
-        };
-        if is_required && !cluster.is_exactly_once {
-            return Err(format!("{SUPPORT}=required needs {EXACTLY_ONCE}=enabled on the workers: set that first"));
-        }
-        if is_required && !connector.can_replay() {
-            return Err(format!(
-                "{SUPPORT}=required cannot be met, because this connector does not replay records from its offsets: \
-                 use requested"
-            ));
-        }
-        if boundary == Boundary::Connector && !connector.defines_transactions() {
-            return Err(format!("{BOUNDARY}=connector is not supported by this connector: use poll or interval"));
-        }
-        if let Some(topic) = offsets_topic {
-            check_topic_name(OFFSETS_TOPIC, topic)?;
-            if [&cluster.configs.name, &cluster.statuses.name].iter().any(|taken| *taken == topic) {
-                return Err(format!("{OFFSETS_TOPIC}={topic} is the workers' config or status topic: use another"));
+        let requested = requests.into_iter().filter_map(|(key, is_set)| is_set.then_some(key));
+        if builtin.is_some_and(Builtin::is_sink) {
+            for key in requested.clone() {
+                settings.fail(key, format!("{key} applies only to source connectors: remove it"));
             }
         }
-        Ok(Self { boundary, offsets_topic: offsets_topic.map(str::to_owned) })
+        let Some(cluster) = cluster else {
+            for key in requested.chain(settings.is_set(OFFSETS_TOPIC).then_some(OFFSETS_TOPIC)) {
+                let hint = "remove it, or run `tidelog connect distributed`";
+                settings.fail(key, format!("{key} needs distributed workers: {hint}"));
+            }
+            return Self { boundary, offsets_topic: None };
+        };
+        if is_required && !cluster.is_exactly_once {
+            settings.reject(SUPPORT, &format!("needs {EXACTLY_ONCE}=enabled on the workers: set that first"));
+        }
+        if is_required && builtin.is_some_and(|it| !it.connector().can_replay()) {
+            let why = "cannot be met, because this connector does not replay records from its offsets: use requested";
+            settings.reject(SUPPORT, why);
+        }
+        if boundary == Boundary::Connector && builtin.is_some_and(|it| !it.connector().defines_transactions()) {
+            settings.reject(BOUNDARY, "is not supported by this connector: use poll or interval");
+        }
+        let offsets_topic = settings.parse(OFFSETS_TOPIC, topic_name);
+        if offsets_topic.is_some_and(|topic| topic == cluster.configs.name || topic == cluster.statuses.name) {
+            settings.reject(OFFSETS_TOPIC, "is the workers' config or status topic: use another");
+        }
+        Self { boundary, offsets_topic: offsets_topic.map(str::to_owned) }
     }
 }
 

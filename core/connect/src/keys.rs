@@ -3,13 +3,14 @@
 //! These tables are the single source for validation, typo suggestions, the plugin descriptions in the REST API, and
 //! the hiding of passwords.
 
+use tidelog_config::value;
 use tidelog_spi::connector::Descriptor;
 use tidelog_spi::definition::Importance::{High, Low, Medium};
-use tidelog_spi::definition::{Absent, Key, Type};
+use tidelog_spi::definition::{Key, Type, nearest};
 use tidelog_transforms::Transforms;
 
 use super::new_topics::{TOPIC_GROUPS, prefixes};
-use super::settings::{Settings, nearest};
+use super::settings::Settings;
 use super::{converter_settings, delivery};
 
 pub(super) const PATTERN: &str = "topics.regex";
@@ -236,29 +237,9 @@ pub(super) fn is_common(name: &str) -> bool {
     COMMON_KEYS.iter().chain(&SINK_KEYS).chain(&SOURCE_KEYS).chain(&delivery::KEYS).any(|key| key.name == name)
 }
 
-/// Checks that a setting is present if it is required, and that its value has the declared type.
-pub(super) fn check(key: &Key, settings: &Settings) -> Result<(), String> {
-    let integer = |min: i64, max: i64| match settings.get(key.name) {
-        Some(value) if !value.parse().is_ok_and(|number| (min..=max).contains(&number)) => {
-            Err(format!("{}={value} is invalid: must be an integer between {min} and {max}", key.name))
-        }
-        _ => Ok(()),
-    };
-    if key.absent == Absent::Refused {
-        settings.required(key.name)?;
-    }
-    match key.kind {
-        Type::Boolean => settings.flag(key.name, false).map(drop),
-        Type::Short => integer(i16::MIN.into(), i16::MAX.into()),
-        Type::Int => integer(i32::MIN.into(), i32::MAX.into()),
-        Type::Long => integer(i64::MIN, i64::MAX),
-        Type::String | Type::List | Type::Class | Type::Password => Ok(()),
-    }
-}
-
 /// Returns a warning if the settings ask for records in the log.
 pub(super) fn ignored(settings: &Settings) -> Option<String> {
-    let is_set = settings.flag(LOG_MESSAGES, false) == Ok(true);
+    let is_set = settings.get(LOG_MESSAGES).and_then(value::boolean) == Some(true);
     is_set.then(|| {
         format!("{LOG_MESSAGES} has no effect, because records are never logged: set {DLQ_TOPIC} to keep them")
     })
@@ -266,12 +247,12 @@ pub(super) fn ignored(settings: &Settings) -> Option<String> {
 
 /// Returns a warning for each unknown setting, with a suggestion if it looks like a typo.
 pub(super) fn unknown(descriptor: &Descriptor, settings: &Settings) -> Vec<String> {
-    let all = settings.all().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-    let topics = prefixes(settings);
+    let reader = settings.reader();
+    let topics = prefixes(&reader);
     let mut known_prefixes: Vec<&str> = topics.iter().map(String::as_str).collect();
     known_prefixes.extend(["producer.override.", "consumer.override."]);
     known_prefixes.extend(descriptor.prefixes);
-    let recognized = match Transforms::read(&all) {
+    let recognized = match reader.finish(Transforms::parse(&reader)) {
         Ok((_, recognized)) => recognized,
         Err(_) => {
             // The error is reported when the configuration is parsed.

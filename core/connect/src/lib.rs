@@ -68,10 +68,12 @@ pub use offsets::{is_java, sidecar_path};
 pub use overrides::Overrides;
 pub use rest::checks::{ExternalCheck, Finding};
 pub use rest::{BODY_BYTES_MAX, encoded};
+pub use settings::Settings;
 pub use settings::address::{SecuredAddress, strip_listener_name};
-pub use settings::providers::{ProviderValues, Providers, Reference};
-pub use settings::{Settings, properties};
+pub use settings::providers::Providers;
 pub use task::{FromTask, Ownership, State, Task, TaskEffect, TaskInput, TaskMetrics, TaskSpec, TaskStatus, ToTask};
+pub use tidelog_config::properties;
+pub use tidelog_config::providers::{ProviderValues, Reference};
 pub use worker::Worker;
 
 // Former names, kept for compatibility.

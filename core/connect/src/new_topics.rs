@@ -1,8 +1,9 @@
 //! The settings for topics that source connectors create (KIP-158).
 
-use tidelog_transforms::Pattern;
+use tidelog_config::Reader;
+use tidelog_pattern::{Pattern, TooExpensive};
 
-use super::settings::Settings;
+use super::settings::count;
 
 const PREFIX: &str = "topic.creation.";
 pub(super) const TOPIC_GROUPS: &str = "topic.creation.groups";
@@ -29,83 +30,75 @@ const GROUP_KEYS: [&str; 4] = ["include", "exclude", "partitions", "replication.
 
 impl NewTopics {
     /// Parses the `topic.creation.*` settings.
-    pub(super) fn read(settings: &Settings) -> Result<Self, String> {
-        let default = CreationGroup::read(settings, "default", None)?;
+    pub(super) fn read(settings: &Reader<'_>) -> Self {
+        let default = CreationGroup::read(settings, "default", None);
         let mut groups = Vec::new();
-        for name in names(settings) {
+        for name in settings.list(TOPIC_GROUPS) {
             if name == "default" {
-                return Err(format!("{TOPIC_GROUPS} must not list the default group, which always exists: remove it"));
+                let why = "must not list the default group, which always exists: remove it";
+                settings.fail(TOPIC_GROUPS, format!("{TOPIC_GROUPS} {why}"));
+            } else {
+                groups.push(CreationGroup::read(settings, name, Some(&default)));
             }
-            groups.push(CreationGroup::read(settings, name, Some(&default))?);
         }
         groups.push(default);
-        Ok(Self { groups })
+        Self { groups }
     }
 
-    /// Returns the partition count, replication factor and configs for a new topic. -1 means the broker's default.
+    /// Returns the partition count, replication factor and configs for a new topic. -1 means the broker's default,
+    /// which also applies if a pattern exceeds the backtracking limit.
     pub fn named(&self, topic: &str) -> (i32, i16, Vec<(String, String)>) {
-        let group = self.groups.iter().find(|group| group.includes(topic)).or(self.groups.last());
-        group.map_or((-1, -1, Vec::new()), |group| (group.partitions, group.replicas, group.configs.clone()))
+        self.try_named(topic).unwrap_or((-1, -1, Vec::new()))
+    }
+
+    /// Like [`Self::named`], but fails if a pattern exceeds the backtracking limit.
+    pub(crate) fn try_named(&self, topic: &str) -> Result<NewTopic, TooExpensive> {
+        for group in &self.groups {
+            if group.includes(topic)? {
+                return Ok((group.partitions, group.replicas, group.configs.clone()));
+            }
+        }
+        Ok((-1, -1, Vec::new()))
     }
 }
 
-/// Returns the group names in `topic.creation.groups`.
-fn names(settings: &Settings) -> impl Iterator<Item = &str> {
-    settings.get(TOPIC_GROUPS).unwrap_or_default().split(',').map(str::trim).filter(|name| !name.is_empty())
-}
+/// The partition count, replication factor and configs of a topic.
+type NewTopic = (i32, i16, Vec<(String, String)>);
 
 /// Returns the key prefix of each group, including the default group.
-pub(super) fn prefixes(settings: &Settings) -> Vec<String> {
-    names(settings).chain(["default"]).map(|name| format!("{PREFIX}{name}.")).collect()
+pub(super) fn prefixes(settings: &Reader<'_>) -> Vec<String> {
+    settings.list(TOPIC_GROUPS).into_iter().chain(["default"]).map(|name| format!("{PREFIX}{name}.")).collect()
 }
 
 impl CreationGroup {
-    fn read(settings: &Settings, name: &str, default: Option<&Self>) -> Result<Self, String> {
-        let prefix = format!("{PREFIX}{name}.");
-        let key = |key: &str| format!("{prefix}{key}");
+    fn read(settings: &Reader<'_>, name: &str, default: Option<&Self>) -> Self {
+        let key = |key: &str| format!("{PREFIX}{name}.{key}");
         // Joins a list of patterns into one. Each is parenthesized, because it may contain `|`.
-        let patterns = |key: &str| -> Result<Option<String>, String> {
-            let Some(list) = settings.get(key) else { return Ok(None) };
-            let each = list.split(',').map(str::trim).filter(|pattern| !pattern.is_empty());
-            let all = each.map(|pattern| format!("(?:{pattern})")).collect::<Vec<_>>().join("|");
-            Pattern::new(&all).map_err(|why| format!("{key}={list} {why}"))?;
-            Ok(Some(all))
+        let patterns = |key: &str| {
+            let all = settings.list(key).iter().map(|pattern| format!("(?:{pattern})")).collect::<Vec<_>>().join("|");
+            settings.parse(key, |_| Pattern::new(&all));
+            all
         };
-        let names = match default {
-            None => None,
-            Some(_) => {
-                let include = patterns(&key("include"))?;
-                let include = include.ok_or_else(|| {
-                    format!(
-                        "topic creation group {name} is missing {}: add a pattern for the topics of this group",
-                        key("include")
-                    )
-                })?;
-                Some((include, patterns(&key("exclude"))?.unwrap_or_default()))
-            }
-        };
-        let number = |name: &str, max: i32, default: i32| match settings.get(&key(name)) {
-            None => Ok(default),
-            Some(_) => settings.or_default(&key(name), max),
-        };
-        let configs = settings.all().filter_map(|(key, value)| Some((key.strip_prefix(&prefix)?, value)));
-        let configs = configs.filter(|(key, _)| !GROUP_KEYS.contains(key));
-        Ok(Self {
-            names,
-            partitions: number("partitions", i32::MAX, default.map_or(-1, |default| default.partitions))?,
-            replicas: number(
-                "replication.factor",
-                i16::MAX.into(),
-                default.map_or(-1, |default| default.replicas.into()),
-            )? as i16,
+        let include = key("include");
+        if default.is_some() && !settings.is_set(&include) {
+            let hint = "add a pattern for the topics of this group";
+            settings.fail(&include, format!("topic creation group {name} is missing {include}: {hint}"));
+        }
+        let partitions = count(settings, &key("partitions"), i32::MAX);
+        let replicas = count(settings, &key("replication.factor"), i16::MAX.into()).map(|replicas| replicas as i16);
+        let configs = settings.under(&key("")).filter(|(key, _)| !GROUP_KEYS.contains(key));
+        Self {
+            names: default.map(|_| (patterns(&include), patterns(&key("exclude")))),
+            partitions: partitions.unwrap_or(default.map_or(-1, |default| default.partitions)),
+            replicas: replicas.unwrap_or(default.map_or(-1, |default| default.replicas)),
             configs: configs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
-        })
+        }
     }
 
-    fn includes(&self, topic: &str) -> bool {
-        let matches =
-            |pattern: &str| Pattern::new(pattern).is_ok_and(|pattern| pattern.is_full_match(topic) == Ok(true));
-        let Some((include, exclude)) = &self.names else { return true };
-        matches(include) && (exclude.is_empty() || !matches(exclude))
+    fn includes(&self, topic: &str) -> Result<bool, TooExpensive> {
+        // The patterns were validated with the connector configuration.
+        let matches = |pattern: &str| Pattern::new(pattern).map_or(Ok(false), |pattern| pattern.is_full_match(topic));
+        let Some((include, exclude)) = &self.names else { return Ok(true) };
+        Ok(matches(include)? && (exclude.is_empty() || !matches(exclude)?))
     }
 }

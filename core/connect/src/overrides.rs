@@ -4,8 +4,10 @@
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
+use tidelog_config::Reader;
+use tidelog_config::definition::nearest;
+
 use super::credentials::{self, Credentials};
-use super::settings::{Settings, nearest};
 use super::worker_options::WorkerOptions;
 use crate::client::{self, IsolationLevel, OffsetSpec};
 use crate::kafka::batch::{Compression, Compressor};
@@ -52,60 +54,48 @@ pub struct Overrides {
 impl Overrides {
     /// Parses the settings that start with `producer.` or `consumer.` followed by `infix`. Also returns the keys that
     /// are not supported.
-    ///
-    /// # Errors
-    ///
-    /// Returns a one-line message if a value is invalid.
-    pub(super) fn read(settings: &Settings, infix: &str) -> Result<(Self, Vec<String>), String> {
+    pub(super) fn read(settings: &Reader<'_>, infix: &str) -> (Self, Vec<String>) {
         let (mut read, mut unknown) = (Self::default(), Vec::new());
-        for (key, value) in settings.all().filter(|(_, value)| !value.is_empty()) {
+        for (key, value) in settings.iter().filter(|(_, value)| !value.is_empty()) {
             let side = ["producer.", "consumer."].into_iter().find(|side| key.starts_with(side));
             let Some((side, rest)) = side.and_then(|side| Some((side, key[side.len()..].strip_prefix(infix)?))) else {
                 continue;
             };
             let name = format!("{side}{rest}");
             if let Some((name, min, max)) = NUMBERS.iter().find(|(known, ..)| *known == name) {
-                read.numbers.insert(name, settings.number(key, *min, (*min, *max))?);
+                read.numbers.extend(settings.optional_number(key, *min..=*max).map(|number| (*name, number)));
             } else if name == RESET {
-                read.reset = Some(match value {
-                    "earliest" => OffsetSpec::Earliest,
-                    "latest" => OffsetSpec::Latest,
-                    _ => return Err(format!("{key}={value} is invalid: must be earliest or latest")),
-                });
+                let resets = [("earliest", OffsetSpec::Earliest), ("latest", OffsetSpec::Latest)];
+                read.reset = settings.case_sensitive_choice(key, &resets);
             } else if name == ISOLATION {
-                let invalid = || format!("{key}={value} is invalid: must be read_uncommitted or read_committed");
-                read.isolation = Some(IsolationLevel::from_name(&value.to_ascii_lowercase()).ok_or_else(invalid)?);
+                let why = "is invalid: must be read_uncommitted or read_committed";
+                read.isolation =
+                    settings.parse(key, |it| IsolationLevel::from_name(&it.to_ascii_lowercase()).ok_or(why));
             } else if name == COMPRESSION {
-                let invalid = || format!("{key}={value} is invalid: must be none, gzip, snappy, lz4 or zstd");
-                read.compression = Some(Compression::named(value).ok_or_else(invalid)?);
+                let why = "is invalid: must be none, gzip, snappy, lz4 or zstd";
+                read.compression = settings.parse(key, |codec| Compression::named(codec).ok_or(why));
             } else if let Some((compressor, levels)) = level_setting(&name) {
-                let (min, max) = levels.into_inner();
-                let invalid = || format!("{key}={value} is invalid: must be an integer between {min} and {max}");
-                let leveled = value.parse().ok().and_then(|level| compressor.with_level(level));
-                read.levels.insert(compressor.codec().name(), leveled.ok_or_else(invalid)?);
+                let leveled = settings.optional_number(key, levels).and_then(|level| compressor.with_level(level));
+                read.levels.extend(leveled.map(|leveled| (compressor.codec().name(), leveled)));
             } else if let Some((_, allowed)) = FIXED.iter().find(|(known, _)| *known == name) {
                 if !allowed.iter().any(|allowed| allowed.eq_ignore_ascii_case(value)) {
-                    return Err(format!("{key}={value} is not supported: the only supported value is {}", allowed[0]));
+                    settings.reject(key, &format!("is not supported: the only supported value is {}", allowed[0]));
                 }
             } else if credentials::names().all(|known| known != rest) {
                 unknown.push(key.to_owned());
             }
         }
-        Ok((read, unknown))
+        (read, unknown)
     }
 
     /// Parses the overrides of a connector. Also returns a warning about credentials that it does not use.
-    pub(super) fn of_connector(
-        settings: &Settings,
-        is_sink: bool,
-        worker: &Self,
-    ) -> Result<(Self, Option<String>), String> {
-        let (overrides, unrecognized) = Self::read(settings, "override.")?;
-        if let Some(key) = unrecognized.first() {
-            return Err(Self::unsupported(key));
+    pub(super) fn of_connector(settings: &Reader<'_>, is_sink: bool, worker: &Self) -> (Self, Option<String>) {
+        let (overrides, unrecognized) = Self::read(settings, "override.");
+        for key in unrecognized.iter().take_while(|_| !settings.is_full()) {
+            settings.fail(key, Self::unsupported(key));
         }
-        let (credentials, warning) = credentials::read(settings, is_sink, &worker.worker.protocols)?;
-        Ok((Self { credentials, ..overrides }, warning))
+        let (credentials, warning) = credentials::read(settings, is_sink, &worker.worker.protocols);
+        (Self { credentials, ..overrides }, warning)
     }
 
     /// Returns the supported keys, with `infix` after `producer.` or `consumer.`.
@@ -208,7 +198,7 @@ mod tests {
     use super::*;
 
     fn merged(worker: &str, connector: &str) -> Overrides {
-        let read = |text, infix| Overrides::read(&Settings::read(text).expect("properties"), infix).expect("valid").0;
+        let read = |text, infix| Overrides::read(&crate::Settings::read(text).expect("properties").reader(), infix).0;
         read(connector, "override.").or(&read(worker, ""))
     }
 

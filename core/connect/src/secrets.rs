@@ -5,21 +5,21 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_spi::definition::{Type, nearest};
+use tidelog_config::definition::Type;
+use tidelog_config::secret::{HIDDEN, has_password, is_secret_key};
+use tidelog_config::{ConfigError, ConfigErrors};
 
 use super::builtin::{ConnectorClass, Registry};
 use super::keys;
 use super::settings::Settings;
-
-/// The placeholder for a secret.
-const HIDDEN: &str = "[hidden]";
 
 impl Settings {
     /// Returns the settings for display, with secrets replaced by `[hidden]`. A value that consists only of a config
     /// provider reference is shown as written.
     pub fn shown(&self) -> BTreeMap<&str, &str> {
         let built_in = Registry::default();
-        let is_secret = |key: &str| self.secrets.contains(key) || looks_secret(key) || is_password(built_in.all(), key);
+        let is_secret =
+            |key: &str| self.secrets.contains(key) || is_secret_key(key) || is_password(built_in.all(), key);
         let hides = |(key, value): (&String, &String)| {
             (is_secret(key) || has_password(value)) && !value.is_empty() && !self.is_reference(key)
         };
@@ -37,17 +37,20 @@ impl Settings {
     }
 
     /// Replaces each `[hidden]` value with the value from `previous`. Fails if there is none.
-    pub(super) fn unhide(&mut self, previous: Option<&Self>) -> Result<(), String> {
+    pub(super) fn unhide(&mut self, previous: Option<&Self>) -> Result<(), ConfigErrors> {
         let hidden: Vec<String> =
             self.all().filter(|(_, value)| *value == HIDDEN).map(|(key, _)| key.to_owned()).collect();
+        let mut errors = ConfigErrors::default();
         for key in hidden {
-            let known = previous.and_then(|previous| previous.written().get(&key));
-            let known = known.ok_or_else(|| {
-                format!("{key} is {HIDDEN}, but there is no previous value to keep: provide the actual value")
-            })?;
-            self.set(&key, known);
+            match previous.and_then(|previous| previous.written().get(&key)) {
+                Some(known) => self.set(&key, known),
+                None => errors.push(ConfigError::new(
+                    &key,
+                    format!("{key} is {HIDDEN}, but there is no previous value to keep: provide the actual value"),
+                )),
+            }
         }
-        Ok(())
+        errors.or_value(())
     }
 }
 
@@ -55,47 +58,4 @@ impl Settings {
 /// connector can keep old settings after its class has changed.
 fn is_password<'a>(classes: impl Iterator<Item = &'a dyn ConnectorClass>, key: &str) -> bool {
     classes.flat_map(|class| class.descriptor().keys).any(|known| known.name == key && known.kind == Type::Password)
-}
-
-/// Returns whether a value is a URL with a password, in its user information or in a parameter as in JDBC.
-fn has_password(value: &str) -> bool {
-    value.split("://").skip(1).any(|rest| {
-        let authority = rest.split(['/', '?']).next().unwrap_or(rest);
-        let mut parameters = rest.split(['?', '&', ';']).skip(1).filter_map(|it| it.split_once('='));
-        authority.rsplit_once('@').is_some_and(|(user, _)| user.contains(':'))
-            || parameters.any(|(name, _)| looks_secret(&name.replace(['_', '-'], ".")) || name == "sig")
-    })
-}
-
-fn looks_secret(key: &str) -> bool {
-    let key = key.to_lowercase();
-    let parts =
-        ["password", "passwd", "pwd", "secret", "token", "jaas", "credential", "api.key", "apikey", "private.key"];
-    let last = key.rsplit('.').next().unwrap_or_default();
-    last == "pass"
-        || nearest(last, &["password"]).is_some()
-        || parts.iter().any(|part| key.contains(part))
-        || key.ends_with("keystore.key")
-        || key.ends_with("key.pem")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::{has_password, looks_secret};
-
-    #[test]
-    fn misspelled_password_key_is_secret() {
-        assert_eq!(["mqtt.pasword", "mqtt.pass", "mqtt.port"].map(looks_secret), [true, true, false]);
-    }
-
-    #[test]
-    fn urls_with_credentials_are_secret() {
-        for url in ["jdbc:postgresql://db/shop?user=a&Password=b", "tcp://a,tcp://u:p,w@b:1883", "https://h/?api_key=1"]
-        {
-            assert!(has_password(url), "{url}");
-        }
-        for other in ["jdbc:mysql://user@db:3306/shop?ssl=true", "https://h:1/token/a@b", "a&password=b"] {
-            assert!(!has_password(other), "{other}");
-        }
-    }
 }

@@ -1,11 +1,12 @@
 //! The worker settings that apply to all connectors, other than converters for keys and values and client settings.
 
+use tidelog_config::Reader;
+
 use super::builtin::Registry;
 use super::cluster_config::{self, ClusterConfig};
 use super::convert::HeaderFormat;
 use super::converter_settings;
 use super::credentials::Protocols;
-use super::settings::Settings;
 
 pub(super) const TRACKING: &str = "topic.tracking.enable";
 pub(super) const TRACKING_RESET: &str = "topic.tracking.allow.reset";
@@ -60,26 +61,26 @@ impl Default for WorkerOptions {
 }
 
 impl WorkerOptions {
-    pub(super) fn read(settings: &Settings) -> Result<Self, String> {
-        converter_settings::check(settings)?;
+    pub(super) fn read(settings: &Reader<'_>) -> Self {
+        converter_settings::check(settings);
         let servers = settings.get("bootstrap.servers").unwrap_or_default();
         for (key, supported) in FIXED.into_iter().chain(SERVERS.map(|key| (key, servers))) {
-            if let Some(value) = settings.get(key).filter(|value| !value.eq_ignore_ascii_case(supported)) {
+            if settings.get(key).is_some_and(|value| !value.eq_ignore_ascii_case(supported)) {
                 let or_set = if supported.is_empty() { String::new() } else { format!(", or set it to {supported}") };
-                return Err(format!("{key}={value} is not supported: remove it{or_set}"));
+                settings.reject(key, &format!("is not supported: remove it{or_set}"));
             }
         }
         let format = |part| converter_settings::format(settings, part, Default::default());
-        Ok(Self {
-            headers: converter_settings::header_format(settings)?.unwrap_or_default(),
-            tracks_topics: settings.flag(TRACKING, true)?,
-            allows_topic_reset: settings.flag(TRACKING_RESET, true)?,
-            creates_topics: settings.flag(CREATION, true)?,
-            warnings: converter_settings::without_effect(settings, [format("key")?, format("value")?]),
+        Self {
+            headers: converter_settings::header_format(settings).unwrap_or_default(),
+            tracks_topics: settings.flag_or(TRACKING, true),
+            allows_topic_reset: settings.flag_or(TRACKING_RESET, true),
+            creates_topics: settings.flag_or(CREATION, true),
+            warnings: converter_settings::without_effect(settings, [format("key"), format("value")]),
             registry: Registry::default(),
-            protocols: Protocols::read(settings)?,
-            cluster: ClusterConfig::read(settings)?.map(Box::new),
-        })
+            protocols: Protocols::read(settings),
+            cluster: ClusterConfig::read(settings).map(Box::new),
+        }
     }
 
     /// Returns the keys that [`WorkerOptions::read`] reads.

@@ -1,6 +1,7 @@
 //! Presents the three connector classes to the Connect runtime.
 
 use tidelog_client::IsolationLevel;
+use tidelog_config::ConfigErrors;
 use tidelog_connect::Settings;
 use tidelog_connect::builtin::connector::{Connector, InvalidOffset, TaskIdentity};
 use tidelog_connect::builtin::{Builtin, ConnectorClass, NameTaken, Registry};
@@ -29,6 +30,10 @@ impl ConnectorClass for Kind {
     }
 
     fn configure(&self, settings: &Settings) -> Result<Builtin, String> {
+        Ok(self.read(settings)?)
+    }
+
+    fn read(&self, settings: &Settings) -> Result<Builtin, ConfigErrors> {
         let config = Config::read(*self, settings)?;
         Ok(Builtin::new(MirrorConnector {
             kind: *self,

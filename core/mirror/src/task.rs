@@ -166,6 +166,6 @@ impl MirrorTask {
                 Job::Heartbeats(timer) => heartbeat::drive(timer, &mut self.cx),
             }
         }
-        Ok(())
+        self.cx.config.pattern_failure().map_or(Ok(()), |why| Err(Error::config(why.clone())))
     }
 }

@@ -29,7 +29,6 @@ pub mod connector;
 pub mod contract;
 pub mod data;
 pub mod decimal;
-pub mod definition;
 pub mod header;
 pub mod json;
 pub mod numbers;
@@ -45,3 +44,4 @@ pub use contract::{
 };
 pub use data::{Datum, Field, Kind, Schema, Text, Value};
 pub use outbox::Outbox;
+pub use tidelog_config::definition;

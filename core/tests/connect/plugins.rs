@@ -71,6 +71,38 @@ fn validation_tells_all_that_is_wrong_each_under_its_key() {
 }
 
 #[test]
+fn all_mistakes_of_a_connector_are_in_one_response() {
+    let mistakes = [
+        ("tasks.max", "0"),
+        ("errors.tolerance", "some"),
+        ("value.converter", "AvroConverter"),
+        ("topics.regex", "("),
+        ("consumer.override.max.poll.records", "0"),
+        ("http.url", "ftp://host/hush"),
+        ("request.method", "GET"),
+        ("batch.max.size", "many"),
+        ("auth.type", "hashed"),
+        ("transforms.a.regex", "["),
+        ("transforms.b.type", "Nope"),
+    ];
+    let mut config = json!({ "connector.class": "HttpSink", "name": "a", "transforms": "a,b" });
+    config["transforms.a.type"] = json!("RegexRouter");
+    (config["connection.user"], config["connection.password"]) = (json!("user"), json!("hush"));
+    mistakes.iter().for_each(|(key, value)| config[key] = json!(value));
+    let validation = errors(&validated("HttpSink", &config));
+    let creation = World::new().ask("PUT", "/connectors/a/config", &config);
+    let message = creation.body.expect("a body")["message"].as_str().expect("text").to_owned();
+    assert!(creation.code == 400 && !message.contains("hush"), "{message}");
+
+    let keys = mistakes.map(|(key, _)| key).into_iter().chain(["transforms.a.replacement"]);
+    assert_eq!(validation.len(), keys.clone().count(), "{validation:?}");
+    for key in keys {
+        let (listed, why) = validation.iter().find(|(_, why)| why.starts_with(key)).expect(key);
+        assert!(message.contains(why) && (listed == key || key.contains(".override.")), "{listed}: {message}");
+    }
+}
+
+#[test]
 fn what_is_wrong_with_a_transform_stands_under_its_alias() {
     let mut sink = json!({ "connector.class": "FileStreamSink", "name": "a", "topics": "t", "transforms": "one" });
     sink["transforms.one.type"] = json!("InsertField$Valu");

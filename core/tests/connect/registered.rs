@@ -193,7 +193,7 @@ fn with_connector() -> (World, Json) {
 }
 
 #[test]
-fn external_check_is_needed_only_for_a_change_that_the_worker_would_accept() {
+fn external_check_is_needed_only_for_a_change_that_the_class_accepts() {
     let (world, stored) = with_connector();
     let checked = |method, path, body: Json| {
         let check = world.worker.external_check(&request(method, path, &body), &ProviderValues::new())?;
@@ -234,6 +234,18 @@ fn invalid_settings_reject_a_change_and_are_listed_in_a_validation() {
         values.filter(|it| it["errors"] != json!([])).map(|it| json!([it["name"], it["errors"]])).collect();
     assert_eq!(errors, [json!(["connector.class", ["other: is odd"]]), json!(["file", ["file: must exist"]])]);
     assert_eq!(body["error_count"], 2);
+}
+
+#[test]
+fn findings_join_the_mistakes_that_the_worker_finds() {
+    let (world, _) = with_connector();
+    let change = request("PATCH", "/connectors/a/config", &json!({ "file": "g", "tasks.max": 0 }));
+    let check = world.worker.external_check(&change, &ProviderValues::new()).expect("a check");
+    let finding = [("tasks.max", "is odd"), ("file", "file=g must exist")].map(|(key, why)| (key.into(), why.into()));
+    let rejection = check.admit(change.clone(), &Finding::Settings(finding.into())).expect_err("invalid settings");
+    let expected = "connector a: tasks.max=0 is invalid: must be an integer between 1 and 1000; file=g must exist";
+    assert_eq!(rejection.body.expect("a body")["message"], expected);
+    assert_eq!(check.admit(change.clone(), &Finding::Failed("crashed".into())), Ok(change), "the worker rejects it");
 }
 
 #[test]

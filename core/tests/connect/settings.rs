@@ -145,6 +145,27 @@ fn a_worker_that_would_need_others_or_secrets_is_refused() {
     }
 }
 
+#[test]
+fn all_mistakes_of_a_worker_are_in_one_message() {
+    let mistakes = [
+        "bootstrap.servers=localhost",
+        "key.converter=Avro",
+        "offset.flush.interval.ms=soon",
+        "listeners=ftp://a:1",
+        "producer.acks=1",
+        "topic.tracking.enable=yes",
+        "config.providers.a.class=Vault",
+        "session.timeout.ms=0",
+        "status.storage.topic=a b",
+    ];
+    let valid = "config.providers=a\ngroup.id=g\nconfig.storage.topic=c\noffset.storage.topic=o\n";
+    let why = WorkerConfig::read(&Settings::read(&(valid.to_owned() + &mistakes.join("\n"))).expect("settings"));
+    let why = why.expect_err("nine mistakes");
+    for mistake in mistakes {
+        assert!(why.contains(mistake.split('=').next().expect("a key")), "{mistake}: {why}");
+    }
+}
+
 /// The providers of a worker that has one of each kind, and what is found where they say.
 fn providers(more: &str) -> Providers {
     let class = |name: &str, class: &str| {

@@ -4,13 +4,14 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use tidelog_config::Reader;
 use tidelog_spi::decimal::{self, Decimal};
 use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::{Datum, Field, Kind, Schema, Text, Value, header};
 
 use crate::Change;
 use crate::fields::{Fields, SchemaCache, fields, get, map, named_as, put, read, set, structure, with_fields};
-use crate::settings::{DEFAULTS, Settings};
+use crate::settings::{DEFAULTS, all_items};
 
 pub(crate) const KEYS: &[Key] = &[
     Key::new(
@@ -47,10 +48,9 @@ const TYPES: [(&str, TargetType); 8] = [
     ("string", TargetType::String),
 ];
 
-pub(crate) fn cast(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
-    settings.required("spec")?;
-    let invalid = |why: &str| settings.invalid("spec", why);
-    let list = settings.list("spec");
+pub(crate) fn cast(settings: &Reader<'_>) -> Option<Box<dyn Change>> {
+    settings.required("spec");
+    let list = all_items(settings, "spec");
     let (mut fields, mut whole): (Vec<(String, TargetType)>, _) = (Vec::new(), None);
     for item in &list {
         let (field, name) = item.split_once(':').map_or((None, item.as_str()), |(field, name)| (Some(field), name));
@@ -59,7 +59,8 @@ pub(crate) fn cast(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
         let to = TYPES.iter().find(|(known, _)| name.trim().eq_ignore_ascii_case(known));
         let Some((_, to)) = to else {
             let names = TYPES.map(|(name, _)| name).join(", ");
-            return Err(invalid(&format!("has the unknown type {name:?}: use one of {names}")));
+            settings.reject("spec", &format!("has the unknown type {name:?}: use one of {names}"));
+            break;
         };
         match field.map(str::trim) {
             None => whole = Some(*to),
@@ -70,13 +71,17 @@ pub(crate) fn cast(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
             }
         }
     }
-    match whole {
-        _ if list.is_empty() => Err(invalid("is empty: specify TYPE or FIELD:TYPE")),
-        Some(_) if list.len() > 1 => {
-            Err(invalid("combines a whole-value cast with other casts: use FIELD:TYPE for every entry"))
-        }
-        _ => Ok(Box::new(Cast { fields, whole, defaults: settings.defaults()?, cache: SchemaCache::default() })),
+    if list.is_empty() {
+        settings.reject("spec", "is empty: specify TYPE or FIELD:TYPE");
+    } else if whole.is_some() && list.len() > 1 {
+        settings.reject("spec", "combines a whole-value cast with other casts: use FIELD:TYPE for every entry");
     }
+    Some(Box::new(Cast {
+        fields,
+        whole,
+        defaults: settings.flag_or(DEFAULTS.name, false),
+        cache: SchemaCache::default(),
+    }))
 }
 
 #[derive(Debug)]

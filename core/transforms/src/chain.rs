@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use tidelog_config::Reader;
 use tidelog_spi::definition::nearest;
 
 use crate::classes::{self, CLASSES, Make, NEGATE, PREDICATE, TYPE};
 use crate::predicate::Predicate;
-use crate::settings::Settings;
+use crate::settings::distinct;
 use crate::{Record, Transform};
 
 const TRANSFORMS: &str = "transforms";
@@ -53,33 +54,35 @@ impl Transforms {
     ///
     /// # Errors
     ///
-    /// Returns a one-line message that names the missing or invalid setting.
+    /// Returns a one-line message that names all missing and invalid settings.
     pub fn read(settings: &BTreeMap<String, String>) -> Result<(Self, Vec<String>), String> {
+        let settings = Reader::new(settings.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+        Ok(settings.finish(Self::parse(&settings))?)
+    }
+
+    /// Like [`Self::read`], but records the errors in `settings`. After an error, the chain is incomplete.
+    pub fn parse(settings: &Reader<'_>) -> (Self, Vec<String>) {
         let mut recognized = vec![TRANSFORMS.to_owned(), PREDICATES.to_owned()];
         let mut predicates = BTreeMap::new();
-        for alias in aliases(settings, PREDICATES)? {
-            let prefix = format!("{PREDICATES}.{alias}.");
-            let settings = Settings { all: settings, prefix: &prefix, keys: &[] };
-            let class = class(&settings, true)?;
-            let settings = Settings { keys: class.keys, ..settings };
-            recognized.push(format!("{prefix}{TYPE}"));
-            recognized.extend(class.keys.iter().map(|key| format!("{prefix}{}", key.name)));
-            if let Make::Predicate(make) = class.make {
-                predicates.insert(alias, make(&settings)?);
-            }
+        for (alias, settings) in aliases(settings, PREDICATES) {
+            recognized.push(settings.full_key(TYPE));
+            let predicate = class(&settings, true).and_then(|(class, settings)| {
+                recognized.extend(class.keys.iter().map(|key| settings.full_key(key.name)));
+                if let Make::Predicate(make) = class.make { make(&settings) } else { None }
+            });
+            predicates.insert(alias, predicate);
         }
         let mut stages = Vec::new();
-        for alias in aliases(settings, TRANSFORMS)? {
-            let prefix = format!("{TRANSFORMS}.{alias}.");
-            let settings = Settings { all: settings, prefix: &prefix, keys: &[] };
-            let class = class(&settings, false)?;
-            let transform = classes::make(class, &Settings { keys: class.keys, ..settings })?;
-            let predicate = predicate(&settings, &predicates)?;
-            recognized.extend([TYPE, PREDICATE, NEGATE].map(|key| format!("{prefix}{key}")));
-            recognized.extend(class.keys.iter().map(|key| format!("{prefix}{}", key.name)));
-            stages.push(Stage { alias, class: class.name, predicate, transform });
+        for (alias, settings) in aliases(settings, TRANSFORMS) {
+            recognized.extend([TYPE, PREDICATE, NEGATE].map(|key| settings.full_key(key)));
+            let made = class(&settings, false).and_then(|(class, settings)| {
+                recognized.extend(class.keys.iter().map(|key| settings.full_key(key.name)));
+                Some((class.name, classes::make(class, &settings)?))
+            });
+            let predicate = predicate(&settings, &predicates);
+            stages.extend(made.map(|(class, transform)| Stage { alias, class, predicate, transform }));
         }
-        Ok((Self { stages }, recognized))
+        (Self { stages }, recognized)
     }
 
     /// Returns whether the chain has no transforms.
@@ -110,51 +113,47 @@ impl Transforms {
     }
 }
 
-/// Returns the aliases listed under `key`.
-fn aliases(settings: &BTreeMap<String, String>, key: &'static str) -> Result<Vec<String>, String> {
-    Settings { all: settings, prefix: "", keys: &[] }.distinct(key)
+/// Returns the aliases listed under `key`, each with its settings.
+fn aliases<'a>(settings: &Reader<'a>, key: &str) -> impl Iterator<Item = (String, Reader<'a>)> {
+    let nested = move |alias: String| {
+        let settings = settings.nested(&format!("{key}.{alias}."));
+        (alias, settings)
+    };
+    distinct(settings, key).into_iter().take_while(|_| !settings.is_full()).map(nested)
 }
 
-/// Looks up the class in the `type` setting.
-fn class(settings: &Settings<'_>, predicate: bool) -> Result<&'static classes::Class, String> {
-    let wanted = settings.required(TYPE)?;
+/// Looks up the class in the `type` setting, checks its keys, and returns it with the settings that have its defaults.
+fn class<'a>(settings: &Reader<'a>, predicate: bool) -> Option<(&'static classes::Class, Reader<'a>)> {
+    let wanted = settings.required(TYPE);
     let candidates = || CLASSES.iter().filter(|class| class.is_predicate() == predicate);
     let short = |class: &classes::Class| class.name.rsplit('.').next().unwrap_or_default();
     if let Some(class) = candidates().find(|class| class.name == wanted || short(class) == wanted) {
-        return Ok(class);
+        let settings = settings.with_defaults(class.keys);
+        settings.check(class.keys);
+        return Some((class, settings));
     }
     let sided = format!("{wanted}$");
-    if candidates().any(|class| class.name.starts_with(&sided) || short(class).starts_with(&sided)) {
-        return Err(settings.invalid(TYPE, "is ambiguous: append $Key or $Value"));
-    }
+    let is_sided = candidates().any(|class| class.name.starts_with(&sided) || short(class).starts_with(&sided));
     let names: Vec<&str> = candidates().flat_map(|class| [class.name, short(class)]).collect();
-    Err(match nearest(wanted, &names) {
-        Some(suggestion) => settings.invalid(TYPE, &format!("is unknown: did you mean {suggestion}?")),
-        None => settings
-            .invalid(TYPE, "is not supported: use a class listed by GET /connector-plugins?connectorsOnly=false"),
-    })
+    let why = match nearest(wanted, &names) {
+        _ if is_sided => "is ambiguous: append $Key or $Value",
+        Some(suggestion) => &format!("is unknown: did you mean {suggestion}?"),
+        None => "is not supported: use a class listed by GET /connector-plugins?connectorsOnly=false",
+    };
+    settings.reject(TYPE, why);
+    None
 }
 
-/// Reads the `predicate` and `negate` settings of a transform.
-fn predicate(
-    settings: &Settings<'_>,
-    known: &BTreeMap<String, Predicate>,
-) -> Result<Option<(Predicate, bool)>, String> {
-    let negate = settings.flag(NEGATE)?;
-    let Some(alias) = settings.get(PREDICATE) else {
-        return match settings.get(NEGATE) {
-            Some(_) => Err(settings.invalid(NEGATE, "requires a predicate: add one, or remove this setting")),
-            None => Ok(None),
-        };
-    };
-    if let Some(predicate) = known.get(alias) {
-        return Ok(Some((predicate.clone(), negate)));
+/// Reads the `predicate` and `negate` settings of a transform. An invalid predicate is `None` in `known`.
+fn predicate(settings: &Reader<'_>, known: &BTreeMap<String, Option<Predicate>>) -> Option<(Predicate, bool)> {
+    let negate = settings.flag_or(NEGATE, false);
+    if settings.is_set(NEGATE) && !settings.is_set(PREDICATE) {
+        settings.reject(NEGATE, "requires a predicate: add one, or remove this setting");
     }
-    let names: Vec<&str> = known.keys().map(String::as_str).collect();
-    Err(match nearest(alias, &names) {
-        Some(suggestion) => {
-            settings.invalid(PREDICATE, &format!("is not listed in {PREDICATES}: did you mean {suggestion}?"))
-        }
-        None => settings.invalid(PREDICATE, &format!("is not listed in {PREDICATES}: add it there")),
-    })
+    let unlisted = |alias| match nearest(alias, &known.keys().map(String::as_str).collect::<Vec<_>>()) {
+        Some(suggestion) => format!("is not listed in {PREDICATES}: did you mean {suggestion}?"),
+        None => format!("is not listed in {PREDICATES}: add it there"),
+    };
+    let predicate = settings.parse(PREDICATE, |alias| known.get(alias).ok_or_else(|| unlisted(alias)))?;
+    Some((predicate.clone()?, negate))
 }

@@ -1,9 +1,9 @@
 //! The registry of transform and predicate classes.
 
+use tidelog_config::Reader;
 use tidelog_spi::definition::Key;
 
 use crate::predicate::{self, Predicate};
-use crate::settings::Settings;
 use crate::{
     Change, Record, Side, Transform, cast, extract, flatten, headers, insert, mask, rename, route, schema, timestamp,
     unwrap,
@@ -26,17 +26,17 @@ pub struct Class {
     pub(crate) make: Make,
 }
 
-/// The constructor of a class.
+/// The constructor of a class. It records its errors in the reader, and may then return `None`.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Make {
-    Transform(fn(&Settings<'_>) -> Result<Box<dyn Transform>, String>),
-    Change(Side, fn(&Settings<'_>) -> Result<Box<dyn Change>, String>),
+    Transform(fn(&Reader<'_>) -> Option<Box<dyn Transform>>),
+    Change(Side, fn(&Reader<'_>) -> Option<Box<dyn Change>>),
     /// A transform of the key or value that also needs other parts of the record.
     Sided(Side, MakeSided),
-    Predicate(fn(&Settings<'_>) -> Result<Predicate, String>),
+    Predicate(fn(&Reader<'_>) -> Option<Predicate>),
 }
 
-type MakeSided = fn(&Settings<'_>, Side) -> Result<Box<dyn Transform>, String>;
+type MakeSided = fn(&Reader<'_>, Side) -> Option<Box<dyn Transform>>;
 
 impl Class {
     /// Returns whether the class is a predicate, as opposed to a transform.
@@ -90,12 +90,15 @@ pub const CLASSES: &[Class] = &[
 ];
 
 /// Instantiates a transform from its settings.
-pub(crate) fn make(class: &Class, settings: &Settings<'_>) -> Result<Box<dyn Transform>, String> {
+pub(crate) fn make(class: &Class, settings: &Reader<'_>) -> Option<Box<dyn Transform>> {
     match class.make {
         Make::Transform(make) => make(settings),
         Make::Sided(side, make) => make(settings, side),
-        Make::Change(side, make) => Ok(Box::new(SideTransform { side, change: make(settings)? })),
-        Make::Predicate(_) => Err(format!("{} is a predicate: list it under predicates", class.name)),
+        Make::Change(side, make) => Some(Box::new(SideTransform { side, change: make(settings)? })),
+        Make::Predicate(_) => {
+            settings.reject(TYPE, "is a predicate: list it under predicates");
+            None
+        }
     }
 }
 

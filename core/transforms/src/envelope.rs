@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
+use tidelog_config::Reader;
 use tidelog_spi::{Field, Schema, Value};
 
 use crate::fields::{fields, named_as, position};
-use crate::settings::Settings;
 
 /// Returns whether a schema describes change events. Debezium decides this by the name alone.
 pub(crate) fn is_envelope(schema: &Schema) -> bool {
@@ -31,12 +31,12 @@ pub(crate) struct Selector {
 
 impl Selector {
     /// Reads the list under `key`, with the prefix under `key.prefix`.
-    pub(crate) fn list(settings: &Settings<'_>, key: &str) -> Result<Vec<Self>, String> {
+    pub(crate) fn list(settings: &Reader<'_>, key: &str) -> Vec<Self> {
         let prefix = settings.get(&format!("{key}.prefix")).unwrap_or_default();
-        let invalid =
-            |item| settings.invalid(key, &format!("has the invalid item {item:?}: use [struct.]field[:name]"));
-        let items = settings.list(key).into_iter().filter(|item| !item.is_empty());
-        items.map(|item| Self::parse(&item, prefix).ok_or_else(|| invalid(item))).collect()
+        let parse = |item| {
+            Self::parse(item, prefix).ok_or_else(|| format!("has the invalid item {item:?}: use [struct.]field[:name]"))
+        };
+        settings.parse(key, |_| settings.list(key).into_iter().map(parse).collect()).unwrap_or_default()
     }
 
     fn parse(item: &str, prefix: &str) -> Option<Self> {

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use tidelog_config::Reader;
 use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::{Datum, Field, Kind, Schema, Value};
 
 use crate::fields::{Fields, SchemaCache, fields, get, key, map, position, put, read, structure, with_fields};
 use crate::path::Path;
-use crate::settings::{DEFAULTS, Settings};
+use crate::settings::{DEFAULTS, non_empty};
 use crate::{Change, Record, Transform};
 
 /// The settings of `ExtractField`.
@@ -35,16 +36,11 @@ pub(crate) const KEY_KEYS: &[Key] = &[
     DEFAULTS,
 ];
 
-pub(crate) fn extract_field(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
-    let field = settings.required("field")?;
-    let path = match settings.get("field.syntax.version") {
-        Some(version) if version.eq_ignore_ascii_case("V1") => Path::name(field),
-        Some(version) if version.eq_ignore_ascii_case("V2") => {
-            Path::nested(field).map_err(|why| settings.invalid("field", &why))?
-        }
-        _ => return Err(settings.invalid("field.syntax.version", "is invalid: must be V1 or V2")),
-    };
-    Ok(Box::new(ExtractField { field: field.to_owned(), path, defaults: settings.defaults()? }))
+pub(crate) fn extract_field(settings: &Reader<'_>) -> Option<Box<dyn Change>> {
+    let field = settings.required("field");
+    let is_nested = settings.choice("field.syntax.version", &[("V1", false), ("V2", true)]);
+    let path = if is_nested { settings.parse("field", Path::nested)? } else { Path::name(field) };
+    Some(Box::new(ExtractField { field: field.to_owned(), path, defaults: settings.flag_or(DEFAULTS.name, false) }))
 }
 
 #[derive(Debug)]
@@ -68,8 +64,8 @@ impl Change for ExtractField {
     }
 }
 
-pub(crate) fn hoist_field(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
-    Ok(Box::new(HoistField { field: settings.required("field")?.to_owned(), cache: SchemaCache::default() }))
+pub(crate) fn hoist_field(settings: &Reader<'_>) -> Option<Box<dyn Change>> {
+    Some(Box::new(HoistField { field: settings.required("field").to_owned(), cache: SchemaCache::default() }))
 }
 
 #[derive(Debug)]
@@ -89,9 +85,9 @@ impl Change for HoistField {
     }
 }
 
-pub(crate) fn value_to_key(settings: &Settings<'_>) -> Result<Box<dyn Transform>, String> {
-    let (fields, defaults) = (settings.non_empty("fields")?, settings.defaults()?);
-    Ok(Box::new(ValueToKey { fields, defaults, cache: SchemaCache::default() }))
+pub(crate) fn value_to_key(settings: &Reader<'_>) -> Option<Box<dyn Transform>> {
+    let (fields, defaults) = (non_empty(settings, "fields"), settings.flag_or(DEFAULTS.name, false));
+    Some(Box::new(ValueToKey { fields, defaults, cache: SchemaCache::default() }))
 }
 
 #[derive(Debug)]

@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
+use tidelog_config::Reader;
 use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::size::Budget;
 use tidelog_spi::{Datum, Field, Kind, Schema, Text, Value};
 
 use crate::Change;
 use crate::fields::{Entries, Fields, SchemaCache, fields, map, put, read, structure, unique, with_fields};
-use crate::settings::Settings;
 
 pub(crate) const KEYS: &[Key] =
     &[Key::new("delimiter", Type::String, Importance::Medium, "The delimiter between the names of nested fields.")
         .or(".")];
 
-pub(crate) fn flatten(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
-    Ok(Box::new(Flatten { delimiter: settings.required("delimiter")?.to_owned(), cache: SchemaCache::default() }))
+pub(crate) fn flatten(settings: &Reader<'_>) -> Option<Box<dyn Change>> {
+    Some(Box::new(Flatten { delimiter: settings.required("delimiter").to_owned(), cache: SchemaCache::default() }))
 }
 
 #[derive(Debug)]

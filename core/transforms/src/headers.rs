@@ -4,12 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tidelog_config::Reader;
 use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::size::Budget;
 use tidelog_spi::{Datum, Schema, Value, header};
 
 use crate::fields::{Fields, SchemaCache, fields, get, is, map, position, put, read, structure, with_fields};
-use crate::settings::{DEFAULTS, Settings};
+use crate::settings::{DEFAULTS, all_items, non_empty};
 use crate::{Record, Side, Transform};
 
 /// The settings of `DropHeaders`.
@@ -42,8 +43,8 @@ pub(crate) const FROM_KEYS: &[Key] = &[
     DEFAULTS,
 ];
 
-pub(crate) fn drop_headers(settings: &Settings<'_>) -> Result<Box<dyn Transform>, String> {
-    Ok(Box::new(DropHeaders { names: settings.non_empty("headers")?.into_iter().collect() }))
+pub(crate) fn drop_headers(settings: &Reader<'_>) -> Option<Box<dyn Transform>> {
+    Some(Box::new(DropHeaders { names: non_empty(settings, "headers").into_iter().collect() }))
 }
 
 #[derive(Debug)]
@@ -58,10 +59,10 @@ impl Transform for DropHeaders {
     }
 }
 
-pub(crate) fn insert_header(settings: &Settings<'_>) -> Result<Box<dyn Transform>, String> {
-    let (name, text) = (settings.required("header")?, settings.required("value.literal")?);
+pub(crate) fn insert_header(settings: &Reader<'_>) -> Option<Box<dyn Transform>> {
+    let (name, text) = (settings.required("header"), settings.required("value.literal"));
     let value = header::read(Some(&Bytes::copy_from_slice(text.as_bytes())));
-    Ok(Box::new(InsertHeader { header: (name.to_owned(), value) }))
+    Some(Box::new(InsertHeader { header: (name.to_owned(), value) }))
 }
 
 #[derive(Debug)]
@@ -76,21 +77,27 @@ impl Transform for InsertHeader {
     }
 }
 
-pub(crate) fn header_from(settings: &Settings<'_>, side: Side) -> Result<Box<dyn Transform>, String> {
-    settings.required("fields")?;
-    settings.required("headers")?;
-    let (fields, headers) = (settings.list("fields"), settings.list("headers"));
-    if fields.is_empty() || fields.len() != headers.len() {
+pub(crate) fn header_from(settings: &Reader<'_>, side: Side) -> Option<Box<dyn Transform>> {
+    settings.required("fields");
+    settings.required("headers");
+    let (fields, headers) = (all_items(settings, "fields"), all_items(settings, "headers"));
+    if (fields.is_empty() || fields.len() != headers.len()) && settings.is_valid(&["headers"]) {
         let why = format!(
             "lists {} fields for {} headers: both lists must be non-empty and of equal length",
             fields.len(),
             headers.len()
         );
-        return Err(settings.invalid("fields", &why));
+        settings.reject("fields", &why);
     }
-    let moves = settings.choice("operation", &[("move", true), ("copy", false)])?;
+    let moves = settings.case_sensitive_choice("operation", &[("move", true), ("copy", false)])?;
     let names = fields.into_iter().zip(headers).collect();
-    Ok(Box::new(HeaderFrom { side, names, moves, defaults: settings.defaults()?, cache: SchemaCache::default() }))
+    Some(Box::new(HeaderFrom {
+        side,
+        names,
+        moves,
+        defaults: settings.flag_or(DEFAULTS.name, false),
+        cache: SchemaCache::default(),
+    }))
 }
 
 #[derive(Debug)]

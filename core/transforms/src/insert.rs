@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use tidelog_config::Reader;
 use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::{Field, Kind, Schema, Text, Value, header};
 
 use crate::fields::{Fields, SchemaCache, fields, map, put, read, set, structure, with_fields};
-use crate::settings::{DEFAULTS, Settings};
+use crate::settings::DEFAULTS;
 use crate::{Record, Side, Transform};
 
 const MEDIUM: Importance = Importance::Medium;
@@ -56,11 +57,11 @@ enum Content {
     Static(Text),
 }
 
-pub(crate) fn insert_field(settings: &Settings<'_>, side: Side) -> Result<Box<dyn Transform>, String> {
-    let static_value = match (settings.get("static.field"), settings.get("static.value")) {
-        (Some(_), None) => return Err(settings.invalid("static.field", "requires a value: add static.value")),
-        (_, value) => Content::Static(Text::from(value.unwrap_or_default())),
-    };
+pub(crate) fn insert_field(settings: &Reader<'_>, side: Side) -> Option<Box<dyn Transform>> {
+    if settings.is_set("static.field") && !settings.is_set("static.value") {
+        settings.reject("static.field", "requires a value: add static.value");
+    }
+    let static_value = Content::Static(Text::from(settings.get("static.value").unwrap_or_default()));
     let candidates = [
         ("topic.field", Content::Topic),
         ("partition.field", Content::Partition),
@@ -71,12 +72,15 @@ pub(crate) fn insert_field(settings: &Settings<'_>, side: Side) -> Result<Box<dy
     let inserts: Vec<Insert> =
         candidates.into_iter().filter_map(|(key, content)| Some(Insert::new(settings.get(key)?, content))).collect();
     if inserts.is_empty() {
-        return Err(format!(
-            "no field to insert is configured: set {}topic.field or another *.field setting",
-            settings.prefix
-        ));
+        let key = settings.full_key("topic.field");
+        settings.fail("topic.field", format!("no field to insert is configured: set {key} or another *.field setting"));
     }
-    Ok(Box::new(InsertField { side, inserts, defaults: settings.defaults()?, cache: SchemaCache::default() }))
+    Some(Box::new(InsertField {
+        side,
+        inserts,
+        defaults: settings.flag_or(DEFAULTS.name, false),
+        cache: SchemaCache::default(),
+    }))
 }
 
 #[derive(Clone, Debug)]

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use tidelog_config::Reader;
 use tidelog_spi::decimal::{self, Decimal};
 use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::{Datum, Schema, Text, Value, header};
 
 use crate::Change;
 use crate::fields::{Fields, fields, get, map, put, read, set, structure};
-use crate::settings::{DEFAULTS, Settings};
+use crate::settings::{DEFAULTS, non_empty};
 
 pub(crate) const KEYS: &[Key] = &[
     Key::new("fields", Type::List, Importance::High, "The fields to mask with a zero or empty value.").required(),
@@ -22,13 +23,13 @@ pub(crate) const KEYS: &[Key] = &[
     DEFAULTS,
 ];
 
-pub(crate) fn mask_field(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
-    let names = settings.non_empty("fields")?.into_iter().collect();
+pub(crate) fn mask_field(settings: &Reader<'_>) -> Option<Box<dyn Change>> {
+    let names = non_empty(settings, "fields").into_iter().collect();
     let replacement = settings.get("replacement").map(str::to_owned);
     if replacement.as_deref() == Some("") {
-        return Err(settings.invalid("replacement", "is empty: remove it to mask strings with an empty string"));
+        settings.reject("replacement", "is empty: remove it to mask strings with an empty string");
     }
-    Ok(Box::new(MaskField { names, replacement, defaults: settings.defaults()? }))
+    Some(Box::new(MaskField { names, replacement, defaults: settings.flag_or(DEFAULTS.name, false) }))
 }
 
 #[derive(Debug)]

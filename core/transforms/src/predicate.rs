@@ -1,10 +1,10 @@
 //! The predicates (KIP-585) and the `Filter` transform.
 
+use tidelog_config::Reader;
+use tidelog_pattern::Pattern;
 use tidelog_spi::Value;
 use tidelog_spi::definition::{Importance, Key, Type};
 
-use crate::pattern::Pattern;
-use crate::settings::Settings;
 use crate::{Record, Transform};
 
 /// The settings of `HasHeaderKey`.
@@ -39,33 +39,31 @@ impl Predicate {
         match self {
             Self::HasHeaderKey(name) => Ok(record.headers.iter().any(|(known, _)| known == name)),
             Self::RecordIsTombstone => Ok(record.value.value == Value::Null),
-            Self::TopicNameMatches(pattern) => pattern.is_full_match(&record.topic),
+            Self::TopicNameMatches(pattern) => Ok(pattern.is_full_match(&record.topic)?),
         }
     }
 }
 
-pub(crate) fn has_header_key(settings: &Settings<'_>) -> Result<Predicate, String> {
-    match settings.required("name")? {
-        "" => Err(settings.invalid("name", "is empty: specify a header name")),
+pub(crate) fn has_header_key(settings: &Reader<'_>) -> Option<Predicate> {
+    settings.parse("name", |name| match name {
+        "" => Err("is empty: specify a header name"),
         name => Ok(Predicate::HasHeaderKey(name.to_owned())),
+    })
+}
+
+pub(crate) fn record_is_tombstone(_: &Reader<'_>) -> Option<Predicate> {
+    Some(Predicate::RecordIsTombstone)
+}
+
+pub(crate) fn topic_name_matches(settings: &Reader<'_>) -> Option<Predicate> {
+    if settings.required("pattern").is_empty() {
+        settings.reject("pattern", "is empty: use .* to match all topics");
     }
+    settings.parse("pattern", Pattern::new).map(Predicate::TopicNameMatches)
 }
 
-pub(crate) fn record_is_tombstone(_: &Settings<'_>) -> Result<Predicate, String> {
-    Ok(Predicate::RecordIsTombstone)
-}
-
-pub(crate) fn topic_name_matches(settings: &Settings<'_>) -> Result<Predicate, String> {
-    match settings.required("pattern")? {
-        "" => Err(settings.invalid("pattern", "is empty: use .* to match all topics")),
-        pattern => {
-            Pattern::new(pattern).map(Predicate::TopicNameMatches).map_err(|why| settings.invalid("pattern", &why))
-        }
-    }
-}
-
-pub(crate) fn filter(_: &Settings<'_>) -> Result<Box<dyn Transform>, String> {
-    Ok(Box::new(Filter))
+pub(crate) fn filter(_: &Reader<'_>) -> Option<Box<dyn Transform>> {
+    Some(Box::new(Filter))
 }
 
 #[derive(Debug)]

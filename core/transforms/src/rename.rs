@@ -3,12 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use tidelog_config::Reader;
 use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::{Datum, Field, Schema, Text, Value};
 
 use crate::Change;
 use crate::fields::{Fields, SchemaCache, fields, map, position, put, read, structure, unique, with_fields};
-use crate::settings::{DEFAULTS, Settings};
+use crate::settings::{DEFAULTS, all_items, distinct};
 
 pub(crate) const KEYS: &[Key] = &[
     Key::new("exclude", Type::List, Importance::Medium, "The fields to remove. Takes precedence over include.").or(""),
@@ -24,21 +25,22 @@ pub(crate) const KEYS: &[Key] = &[
     DEFAULTS,
 ];
 
-pub(crate) fn replace_field(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
+pub(crate) fn replace_field(settings: &Reader<'_>) -> Option<Box<dyn Change>> {
     let mut renames = BTreeMap::new();
-    for item in settings.list("renames") {
+    for item in all_items(settings, "renames") {
         let names = item.split_once(':').filter(|(_, new)| !new.is_empty() && !new.contains(':'));
-        let (old, new) = names.ok_or_else(|| {
-            settings.invalid("renames", "is invalid: must be a comma-separated list of OLD:NEW pairs")
-        })?;
+        let Some((old, new)) = names else {
+            settings.reject("renames", "is invalid: must be a comma-separated list of OLD:NEW pairs");
+            break;
+        };
         renames.insert(old.to_owned(), new.to_owned());
     }
-    Ok(Box::new(ReplaceField {
-        exclude: settings.set("exclude")?,
-        include: settings.set("include")?,
+    Some(Box::new(ReplaceField {
+        exclude: distinct(settings, "exclude").into_iter().collect(),
+        include: distinct(settings, "include").into_iter().collect(),
         origins: renames.iter().map(|(old, new)| (new.clone(), old.clone())).collect(),
         renames,
-        defaults: settings.defaults()?,
+        defaults: settings.flag_or(DEFAULTS.name, false),
         cache: SchemaCache::default(),
     }))
 }

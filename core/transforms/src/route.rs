@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use tidelog_config::Reader;
+use tidelog_pattern::{Mode, Rewrite};
 use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::time_format::TimeFormat;
 
-use crate::pattern::{Pattern, Replacement};
-use crate::settings::Settings;
+use crate::settings::date_pattern;
 use crate::{Record, Transform};
 
 /// The settings of `RegexRouter`.
@@ -40,17 +41,15 @@ pub(crate) const TIMESTAMP_KEYS: &[Key] = &[
     .or("yyyyMMdd"),
 ];
 
-pub(crate) fn regex_router(settings: &Settings<'_>) -> Result<Box<dyn Transform>, String> {
-    let pattern = Pattern::new(settings.required("regex")?).map_err(|why| settings.invalid("regex", &why))?;
-    let replacement = Replacement::new(settings.required("replacement")?, &pattern);
-    let replacement = replacement.map_err(|why| settings.invalid("replacement", &why))?;
-    Ok(Box::new(RegexRouter { pattern, replacement, last: None }))
+pub(crate) fn regex_router(settings: &Reader<'_>) -> Option<Box<dyn Transform>> {
+    let rewrite = settings.parse("regex", |regex| Rewrite::new(regex, Mode::Standard))?;
+    let rewrite = settings.parse("replacement", |text| rewrite.replacing(text, false))?;
+    Some(Box::new(RegexRouter { rewrite, last: None }))
 }
 
 #[derive(Debug)]
 struct RegexRouter {
-    pattern: Pattern,
-    replacement: Replacement,
+    rewrite: Rewrite,
     /// The last input topic and its result, cached because consecutive records usually share a topic.
     last: Option<(Arc<str>, Arc<str>)>,
 }
@@ -59,21 +58,16 @@ impl Transform for RegexRouter {
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>, String> {
         let new = match &self.last {
             Some((last, new)) if *last == record.topic => Arc::clone(new),
-            _ if self.pattern.is_full_match(&record.topic)? => {
-                Arc::from(self.pattern.replace_first(&record.topic, &self.replacement)?)
-            }
-            _ => Arc::clone(&record.topic),
+            _ => self.rewrite.replace_first(&record.topic)?.map_or_else(|| Arc::clone(&record.topic), Arc::from),
         };
         self.last = Some((std::mem::replace(&mut record.topic, Arc::clone(&new)), new));
         Ok(Some(record))
     }
 }
 
-pub(crate) fn timestamp_router(settings: &Settings<'_>) -> Result<Box<dyn Transform>, String> {
-    let format = TimeFormat::new(settings.required("timestamp.format")?);
-    let format =
-        format.map_err(|why| settings.invalid("timestamp.format", &format!("is not a valid date pattern: {why}")))?;
-    Ok(Box::new(TimestampRouter { topic: settings.required("topic.format")?.to_owned(), format }))
+pub(crate) fn timestamp_router(settings: &Reader<'_>) -> Option<Box<dyn Transform>> {
+    let format = settings.parse("timestamp.format", date_pattern)?;
+    Some(Box::new(TimestampRouter { topic: settings.required("topic.format").to_owned(), format }))
 }
 
 #[derive(Debug)]

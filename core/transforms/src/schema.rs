@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
+use tidelog_config::Reader;
 use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::{Datum, Kind, Schema, Value};
 
 use crate::Change;
 use crate::fields::{Fields, SchemaCache, fields, no_fields, put, read, structure};
-use crate::settings::{DEFAULTS, Settings};
+use crate::settings::DEFAULTS;
 
 pub(crate) const KEYS: &[Key] = &[
     Key::new("schema.name", Type::String, Importance::High, "The schema name to set."),
@@ -15,17 +16,19 @@ pub(crate) const KEYS: &[Key] = &[
     DEFAULTS,
 ];
 
-pub(crate) fn set_schema_metadata(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
+pub(crate) fn set_schema_metadata(settings: &Reader<'_>) -> Option<Box<dyn Change>> {
     let name = settings.get("schema.name").map(str::to_owned);
-    let version = settings.get("schema.version").map(str::parse).transpose();
-    let version = version.map_err(|_| settings.invalid("schema.version", "is invalid: must be a 32-bit integer"))?;
-    if name.is_none() && version.is_none() {
-        return Err(format!(
-            "{0}schema.name and {0}schema.version are both missing: add at least one",
-            settings.prefix
-        ));
+    let version = settings.optional_number("schema.version", i32::MIN..=i32::MAX);
+    if name.is_none() && !settings.is_set("schema.version") {
+        let [name, version] = ["schema.name", "schema.version"].map(|key| settings.full_key(key));
+        settings.fail("schema.name", format!("{name} and {version} are both missing: add at least one"));
     }
-    Ok(Box::new(SetSchemaMetadata { name, version, defaults: settings.defaults()?, cache: SchemaCache::default() }))
+    Some(Box::new(SetSchemaMetadata {
+        name,
+        version,
+        defaults: settings.flag_or(DEFAULTS.name, false),
+        cache: SchemaCache::default(),
+    }))
 }
 
 #[derive(Debug)]

@@ -5,13 +5,14 @@
 
 use std::sync::Arc;
 
+use tidelog_config::Reader;
 use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::time_format::TimeFormat;
 use tidelog_spi::{Datum, Field, Kind, Schema, Text, Value, header};
 
 use crate::Change;
 use crate::fields::{Fields, SchemaCache, fields, get, map, named_as, put, read, set, structure};
-use crate::settings::{DEFAULTS, Settings};
+use crate::settings::{DEFAULTS, date_pattern};
 
 pub(crate) const KEYS: &[Key] = &[
     Key::new(
@@ -64,7 +65,7 @@ enum Precision {
     Finer(i64),
 }
 
-pub(crate) fn timestamp_converter(settings: &Settings<'_>) -> Result<Box<dyn Change>, String> {
+pub(crate) fn timestamp_converter(settings: &Reader<'_>) -> Option<Box<dyn Change>> {
     let types = [
         ("string", TimeType::String),
         ("unix", TimeType::Unix),
@@ -78,22 +79,18 @@ pub(crate) fn timestamp_converter(settings: &Settings<'_>) -> Result<Box<dyn Cha
         ("microseconds", Precision::Finer(1_000)),
         ("nanoseconds", Precision::Finer(1_000_000)),
     ];
-    let to = settings.choice("target.type", &types)?;
-    let format = match settings.get("format") {
-        None | Some("") if to == TimeType::String => {
-            return Err(settings.invalid("target.type", "requires a format: add one, such as format=yyyy-MM-dd"));
-        }
-        None | Some("") => None,
-        Some(pattern) => Some(
-            TimeFormat::new(pattern)
-                .map_err(|why| settings.invalid("format", &format!("is not a valid date pattern: {why}")))?,
-        ),
-    };
-    Ok(Box::new(TimestampConverter {
+    let to = settings.case_sensitive_choice("target.type", &types);
+    let precision = settings.case_sensitive_choice("unix.precision", &precisions);
+    let has_format = settings.get("format").is_some_and(|format| !format.is_empty());
+    if to == Some(TimeType::String) && !has_format {
+        settings.reject("target.type", "requires a format: add one, such as format=yyyy-MM-dd");
+    }
+    let format = if has_format { settings.parse("format", date_pattern) } else { None };
+    Some(Box::new(TimestampConverter {
         field: settings.get("field").filter(|field| !field.is_empty()).map(str::to_owned),
-        to,
-        codec: TimeCodec { format, precision: settings.choice("unix.precision", &precisions)? },
-        defaults: settings.defaults()?,
+        to: to?,
+        codec: TimeCodec { format, precision: precision? },
+        defaults: settings.flag_or(DEFAULTS.name, false),
         cache: SchemaCache::default(),
     }))
 }

@@ -5,13 +5,14 @@
 
 use std::sync::Arc;
 
+use tidelog_config::Reader;
 use tidelog_spi::definition::{Importance, Key, Type};
 use tidelog_spi::size::Budget;
 use tidelog_spi::{Datum, Field, Kind, Schema, Text, Value};
 
 use crate::envelope::{Selected, Selector, is_envelope, require};
 use crate::fields::{Fields, SchemaCache, fields, position, put, read, structure, with_fields};
-use crate::settings::{DEFAULTS, Settings};
+use crate::settings::DEFAULTS;
 use crate::{Record, Transform};
 
 const MODE: &str = "delete.tombstone.handling.mode";
@@ -52,25 +53,25 @@ enum OnDelete {
     Rewrite,
 }
 
-pub(crate) fn extract_new_record_state(settings: &Settings<'_>) -> Result<Box<dyn Transform>, String> {
-    if let Some(key) = UNSUPPORTED.iter().find(|key| settings.get(key).is_some()) {
-        return Err(settings.invalid(key, "is not supported: remove it, and use ReplaceField to drop fields"));
+pub(crate) fn extract_new_record_state(settings: &Reader<'_>) -> Option<Box<dyn Transform>> {
+    for key in UNSUPPORTED.iter().filter(|key| settings.is_set(key)) {
+        settings.reject(key, "is not supported: remove it, and use ReplaceField to drop fields");
     }
-    let (on_delete, keeps_tombstones) = delete_handling(settings)?;
+    let (on_delete, keeps_tombstones) = delete_handling(settings);
     let options = Options {
         on_delete,
         keeps_tombstones,
-        fields: Selector::list(settings, "add.fields")?,
-        headers: Selector::list(settings, "add.headers")?,
+        fields: Selector::list(settings, "add.fields"),
+        headers: Selector::list(settings, "add.headers"),
         route: settings.get(ROUTE).filter(|column| !column.is_empty()).map(str::to_owned),
         // Debezium applies this setting only in the rewrite modes.
-        defaults: settings.defaults()? && on_delete == OnDelete::Rewrite,
+        defaults: settings.flag_or(DEFAULTS.name, false) && on_delete == OnDelete::Rewrite,
     };
-    Ok(Box::new(ExtractNewRecordState { options, layouts: SchemaCache::default() }))
+    Some(Box::new(ExtractNewRecordState { options, layouts: SchemaCache::default() }))
 }
 
 /// Returns the output for delete events, and whether incoming tombstones are kept.
-fn delete_handling(settings: &Settings<'_>) -> Result<(OnDelete, bool), String> {
+fn delete_handling(settings: &Reader<'_>) -> (OnDelete, bool) {
     let modes = [
         ("tombstone", (OnDelete::Null, false)),
         ("delete-to-tombstone", (OnDelete::Tombstone, false)),
@@ -79,12 +80,12 @@ fn delete_handling(settings: &Settings<'_>) -> Result<(OnDelete, bool), String> 
         ("rewrite-with-tombstone", (OnDelete::Rewrite, true)),
     ];
     let old_modes = [("drop", OnDelete::Drop), ("none", OnDelete::Null), ("rewrite", OnDelete::Rewrite)];
-    let drops = settings.get(DROP_TOMBSTONES).map(|_| settings.flag(DROP_TOMBSTONES)).transpose()?;
-    Ok(match (settings.any_case_choice(MODE, &modes)?, settings.any_case_choice(OLD_MODE, &old_modes)?, drops) {
+    let drops = settings.get(DROP_TOMBSTONES).map(|_| settings.flag(DROP_TOMBSTONES));
+    match (settings.optional_choice(MODE, &modes), settings.optional_choice(OLD_MODE, &old_modes), drops) {
         (Some(mode), ..) => mode,
         (None, None, None) => (OnDelete::Null, false),
         (None, old_mode, drops) => (old_mode.unwrap_or(OnDelete::Drop), drops == Some(false)),
-    })
+    }
 }
 
 #[derive(Debug)]

@@ -36,7 +36,7 @@ fn a_refusal_names_the_key_the_value_and_the_cure() {
         ),
         "transforms.a.predicate=tomb is not listed in predicates: did you mean tmb?"
     );
-    assert_eq!(refusal(&[("transforms", "a,b,a")]), "transforms=a,b,a lists \"a\" twice: remove one");
+    assert!(refusal(&[("transforms", "a,b,a")]).starts_with("transforms=a,b,a lists \"a\" twice: remove one; "));
     assert_eq!(refusal(&[("transforms", "a")]), "transforms.a.type is missing: add it");
 }
 
@@ -84,8 +84,12 @@ fn every_class_wants_what_it_says_it_wants() {
     for class in CLASSES {
         let list = if class.is_predicate() { "predicates" } else { "transforms" };
         let kind = format!("{list}.a.type");
-        let Some(key) = class.keys.iter().find(|key| key.absent == Absent::Refused) else { continue };
-        assert_eq!(refusal(&[(list, "a"), (&kind, class.name)]), format!("{list}.a.{} is missing: add it", key.name));
+        let required = class.keys.iter().filter(|key| key.absent == Absent::Refused);
+        let missing: Vec<_> = required.map(|key| format!("{list}.a.{} is missing: add it", key.name)).collect();
+        if missing.is_empty() {
+            continue;
+        }
+        assert_eq!(refusal(&[(list, "a"), (&kind, class.name)]), missing.join("; "));
     }
 }
 

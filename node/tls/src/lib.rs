@@ -5,7 +5,6 @@ pub mod certificate;
 mod config;
 mod der;
 mod pem;
-mod secret;
 mod settings;
 mod store;
 mod suites;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::PathBuf;
 
-use crate::secret::Secret;
+use tidelog_config::{ConfigError, Reader, Secret};
 
 /// The settings that [`TlsSettings::parse`] honours.
 const SUPPORTED: &[&str] = &[
@@ -123,13 +123,19 @@ pub struct TlsSettings {
 impl TlsSettings {
     /// Reads the settings from `properties`. For each setting, the first of `prefixes` that has it wins.
     pub fn parse(properties: &BTreeMap<String, String>, prefixes: &[&str]) -> Result<Self, String> {
-        let scope = Scope { properties, prefixes };
-        if let Some((key, _)) = UNSUPPORTED.iter().find_map(|name| scope.get(name)) {
-            return Err(format!("tidelog does not support {key}: remove the setting"));
+        let settings = Reader::new(properties.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+        Ok(settings.finish(Self::read(&settings, prefixes))?)
+    }
+
+    /// Like [`Self::parse`], but records the errors in `settings`.
+    pub fn read(settings: &Reader<'_>, prefixes: &[&str]) -> Self {
+        let scope = Scope { settings, prefixes };
+        for (key, _) in UNSUPPORTED.iter().filter_map(|name| scope.get(name)) {
+            settings.fail(&key, format!("tidelog does not support {key}: remove the setting"));
         }
         for name in ["ssl.keystore.type", "ssl.truststore.type"] {
             // The content decides the format, because keytool writes PKCS12 into files that are declared as JKS.
-            scope.choice(name, &[("PEM", ()), ("PKCS12", ()), ("JKS", ())])?;
+            scope.choice(name, &[("PEM", ()), ("PKCS12", ()), ("JKS", ())]);
         }
         let client_auth =
             [("required", ClientAuth::Required), ("requested", ClientAuth::Requested), ("none", ClientAuth::None)];
@@ -137,29 +143,23 @@ impl TlsSettings {
         let trust = ["ssl.truststore.location", "ssl.truststore.certificates", "ssl.ca.location", "ssl.ca.pem"];
         // For librdkafka, `probe` means the system's certificates.
         let is_probe = |source: &Source| matches!(source, Source::File(_, path) if path.as_os_str() == "probe");
-        let settings = Self {
-            client_auth: scope.choice("ssl.client.auth", &client_auth)?.unwrap_or_default(),
-            key: scope.source(&["ssl.keystore.location", "ssl.keystore.key", "ssl.key.location", "ssl.key.pem"])?,
-            chain: scope.source(&[
-                "ssl.keystore.certificate.chain",
-                "ssl.certificate.location",
-                "ssl.certificate.pem",
-            ])?,
+        let tls = Self {
+            client_auth: scope.choice("ssl.client.auth", &client_auth).unwrap_or_default(),
+            key: scope.source(&["ssl.keystore.location", "ssl.keystore.key", "ssl.key.location", "ssl.key.pem"]),
+            chain: scope.source(&["ssl.keystore.certificate.chain", "ssl.certificate.location", "ssl.certificate.pem"]),
             key_password: text("ssl.key.password").map(Secret::new),
             keystore_password: text("ssl.keystore.password").map(Secret::new),
-            trust: scope.source(&trust)?.filter(|source| !is_probe(source)),
+            trust: scope.source(&trust).filter(|source| !is_probe(source)),
             truststore_password: text("ssl.truststore.password").map(Secret::new),
-            verification: scope.verification()?,
+            verification: scope.verification(),
             protocols: text("ssl.enabled.protocols"),
             cipher_suites: text("ssl.cipher.suites"),
             mapping_rules: text("ssl.principal.mapping.rules"),
         };
-        match (&settings.key, &settings.chain) {
-            (None, Some(chain)) => {
-                Err(format!("{chain} needs a private key: set ssl.keystore.key or ssl.key.location"))
-            }
-            _ => Ok(settings),
+        if let (None, Some(chain @ (Source::File(key, _) | Source::Inline(key, _)))) = (&tls.key, &tls.chain) {
+            settings.fail(key, format!("{chain} needs a private key: set ssl.keystore.key or ssl.key.location"));
         }
+        tls
     }
 
     /// Returns the settings of a client that trusts the certificates in `file`. Errors call the file `origin`.
@@ -207,53 +207,55 @@ impl TlsSettings {
 }
 
 struct Scope<'a> {
-    properties: &'a BTreeMap<String, String>,
+    settings: &'a Reader<'a>,
     prefixes: &'a [&'a str],
 }
 
 impl Scope<'_> {
     /// Returns the full key and the value, which may be empty.
-    fn find(&self, name: &str) -> Option<(&str, &str)> {
-        let found = self.prefixes.iter().find_map(|prefix| self.properties.get_key_value(&format!("{prefix}{name}")));
-        found.map(|(key, value)| (key.as_str(), value.trim()))
+    fn find(&self, name: &str) -> Option<(String, &str)> {
+        let mut keys = self.prefixes.iter().map(|prefix| format!("{prefix}{name}"));
+        keys.find_map(|key| self.settings.exact(&key).map(|value| (key, value.trim())))
     }
 
-    fn get(&self, name: &str) -> Option<(&str, &str)> {
+    fn get(&self, name: &str) -> Option<(String, &str)> {
         self.find(name).filter(|(_, value)| !value.is_empty())
     }
 
-    fn choice<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Result<Option<T>, String> {
-        let Some((key, value)) = self.get(name) else { return Ok(None) };
+    fn choice<T: Copy>(&self, name: &str, choices: &[(&str, T)]) -> Option<T> {
+        let (key, value) = self.get(name)?;
         let found = choices.iter().find(|(choice, _)| choice.eq_ignore_ascii_case(value));
-        found.map(|(_, choice)| Some(*choice)).ok_or_else(|| {
+        self.settings.ok(found.map(|(_, choice)| *choice).ok_or_else(|| {
             let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
-            format!("invalid value `{value}` for {key}: must be one of {}", names.join(", "))
-        })
+            ConfigError::invalid_value(&key, value, &format!("must be one of {}", names.join(", ")))
+        }))
     }
 
     /// Returns the one of these alternative settings that is set.
-    fn source(&self, names: &[&str]) -> Result<Option<Source>, String> {
-        match names.iter().filter_map(|name| self.get(name)).collect::<Vec<_>>()[..] {
-            [] => Ok(None),
-            [(key, value)] if !key.ends_with(".location") => Ok(Some(Source::Inline(key.into(), Secret::new(value)))),
-            // Errors print paths, and this one may be a private key.
-            [(key, value)] if value.contains("-----BEGIN") => {
-                Err(format!("{key} holds PEM text: set it to the path of a file"))
-            }
-            [(key, value)] => Ok(Some(Source::File(key.into(), value.into()))),
-            [(first, _), (second, _), ..] => Err(format!("both {first} and {second} are set: remove one of them")),
+    fn source(&self, names: &[&str]) -> Option<Source> {
+        let mut set = names.iter().filter_map(|name| self.get(name));
+        let (key, value) = set.next()?;
+        if let Some((second, _)) = set.next() {
+            self.settings.fail(&second, format!("both {key} and {second} are set: remove one of them"));
         }
+        let is_path = key.ends_with(".location");
+        // Errors print paths, and this one may be a private key.
+        let is_pem = value.contains("-----BEGIN");
+        if is_path && is_pem {
+            self.settings.fail(&key, format!("{key} holds PEM text: set it to the path of a file"));
+        }
+        Some(if is_path && !is_pem { Source::File(key, value.into()) } else { Source::Inline(key, Secret::new(value)) })
     }
 
-    fn verification(&self) -> Result<Verification, String> {
-        if self.choice("enable.ssl.certificate.verification", &[("true", true), ("false", false)])? == Some(false) {
-            return Ok(Verification::None);
+    fn verification(&self) -> Verification {
+        if self.choice("enable.ssl.certificate.verification", &[("true", true), ("false", false)]) == Some(false) {
+            return Verification::None;
         }
         let name = "ssl.endpoint.identification.algorithm";
         if self.find(name).is_some_and(|(_, value)| value.is_empty()) {
-            return Ok(Verification::Chain);
+            return Verification::Chain;
         }
         let choices = [("https", Verification::ChainAndName), ("none", Verification::Chain)];
-        Ok(self.choice(name, &choices)?.unwrap_or_default())
+        self.choice(name, &choices).unwrap_or_default()
     }
 }

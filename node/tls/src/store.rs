@@ -9,10 +9,10 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 
 use crate::der::{self, EXPLICIT_0, OCTET_STRING, SEQUENCE};
-use crate::secret::Secret;
 use crate::settings::{Source, TlsSettings};
 use crate::suites::provider;
 use crate::{certificate, pem};
+use tidelog_config::Secret;
 
 /// As in OpenSSL, this environment variable names a PEM file of certificates that replace the default roots.
 pub const CERT_FILE_VAR: &str = "SSL_CERT_FILE";

@@ -198,8 +198,8 @@ impl ClientCertVerifier for ClientVerifier {
 mod tests {
     use std::time::Duration;
 
-    use crate::secret::Secret;
     use rustls::pki_types::pem::PemObject as _;
+    use tidelog_config::Secret;
 
     use super::*;
 

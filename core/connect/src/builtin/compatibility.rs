@@ -3,9 +3,8 @@
 //! Each setting of the original is implemented, or ignored because it cannot change what is written, or restricted to
 //! the value that describes what the connector does anyway.
 
+use tidelog_config::Reader;
 use tidelog_spi::definition::{Absent, Importance, Key, Type};
-
-use crate::settings::Settings;
 
 /// A setting that is accepted at any value and has no effect.
 pub(super) const fn ignored(name: &'static str, kind: Type) -> Key {
@@ -37,53 +36,28 @@ pub(super) struct Restrictions {
     pub(super) rejected: &'static [(&'static str, &'static str)],
 }
 
-/// A setting that asks for something that the connector does not do.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum Unsupported {
-    #[error("{key}={value} is not supported: remove it, or set it to {supported}")]
-    Value { key: String, value: String, supported: &'static str },
-    // The value may be a password.
-    #[error("{key} is not supported: {hint}")]
-    Key { key: String, hint: &'static str },
-}
-
 impl Restrictions {
     /// Checks all settings that have a value.
-    pub(super) fn check(&self, settings: &Settings) -> Result<(), Unsupported> {
-        for (key, value) in settings.all().filter(|(_, value)| !value.is_empty()) {
+    pub(super) fn check(&self, settings: &Reader<'_>) {
+        for (key, value) in settings.iter().filter(|(_, value)| !value.is_empty()) {
             if let Some(Key { absent: Absent::Is(supported), .. }) = self.fixed.iter().find(|known| known.name == key) {
                 if !value.eq_ignore_ascii_case(supported) {
-                    return Err(Unsupported::Value { key: key.to_owned(), value: value.to_owned(), supported });
+                    settings.reject(key, &format!("is not supported: remove it, or set it to {supported}"));
                 }
             } else if let Some((_, hint)) = self.rejected.iter().find(|(prefix, _)| key.starts_with(prefix)) {
-                return Err(Unsupported::Key { key: key.to_owned(), hint });
+                // The value may be a password.
+                settings.fail(key, format!("{key} is not supported: {hint}"));
             }
         }
-        Ok(())
     }
-}
-
-/// Reads a setting whose value is one of `choices`, in any case. Returns `None` if it is not set.
-pub(super) fn choice<T: Copy>(settings: &Settings, key: &str, choices: &[(&str, T)]) -> Result<Option<T>, String> {
-    let Some(value) = settings.get(key) else { return Ok(None) };
-    let found = choices.iter().find(|(name, _)| value.eq_ignore_ascii_case(name));
-    found.map(|(_, choice)| Some(*choice)).ok_or_else(|| {
-        let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
-        format!("{key}={value} is not supported: use {}", names.join(" or "))
-    })
-}
-
-/// Reads a comma-separated list, without empty items.
-pub(super) fn list<'a>(settings: &'a Settings, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
-    settings.get(key).unwrap_or_default().split(',').map(str::trim).filter(|item| !item.is_empty())
 }
 
 /// Returns whichever of several names for the same setting is in use, or the first if none is.
-pub(super) fn name_in_use<'a>(settings: &Settings, names: &[&'a str]) -> Result<&'a str, String> {
-    let mut used = names.iter().filter(|name| settings.get(name).is_some());
-    let Some(first) = used.next() else { return Ok(names[0]) };
-    match used.find(|other| settings.get(other) != settings.get(first)) {
-        Some(other) => Err(format!("{first} and {other} are the same setting but differ: remove one of them")),
-        None => Ok(first),
+pub(super) fn name_in_use<'a>(settings: &Reader<'_>, names: &[&'a str]) -> &'a str {
+    let mut used = names.iter().filter(|name| settings.is_set(name));
+    let first = used.next().unwrap_or(&names[0]);
+    if let Some(other) = used.find(|other| settings.get(other) != settings.get(first)) {
+        settings.fail(other, format!("{first} and {other} are the same setting but differ: remove one of them"));
     }
+    first
 }

@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use serde_json::Value as Json;
+use tidelog_config::Reader;
 use tidelog_spi::Outbox;
 use tidelog_spi::connector::Descriptor;
 use tidelog_spi::contract::{FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector};
@@ -15,13 +16,12 @@ use super::compatibility::Restrictions;
 use super::connector::{Connector, ConnectorTask, InvalidOffset};
 use super::{Builtin, ConnectorIo, Next, Plugin};
 use crate::rng::Rng;
-use crate::settings::Settings;
 use crate::time::Duration;
 
 pub(super) const SOURCE: Plugin = Plugin {
     descriptor: Descriptor::source("io.confluent.kafka.connect.datagen.DatagenConnector", &KEYS)
         .with_aliases(&["DatagenSource"]),
-    read: |settings| Datagen::read(settings).map(Builtin::Datagen),
+    read: |settings| Builtin::Datagen(Datagen::read(settings)),
 };
 
 const KEYS: [Key; 6] = [
@@ -47,7 +47,12 @@ const KEYS: [Key; 6] = [
         "The number of records to generate. Unlimited if less than 1.",
     )
     .or("-1"),
-    Key::new("schema.keyfield", Type::String, Importance::High, "The field of the value to use as the record key."),
+    Key::new(
+        "schema.keyfield",
+        Type::String,
+        Importance::High,
+        "The field of the value to use as the record key. The default is userid, viewtime or orderid.",
+    ),
     Key::new("random.seed", Type::Long, Importance::Low, "The seed from which records are generated.").or("0"),
 ];
 
@@ -81,21 +86,19 @@ pub struct Datagen {
 }
 
 impl Datagen {
-    fn read(settings: &Settings) -> Result<Self, String> {
-        RESTRICTIONS.check(settings).map_err(|error| error.to_string())?;
-        let topic = settings.required("kafka.topic")?;
-        let quickstart = match settings.get("quickstart").unwrap_or("users").to_lowercase().as_str() {
-            "users" => Quickstart::Users,
-            "pageviews" => Quickstart::Pageviews,
-            "orders" => Quickstart::Orders,
-            other => return Err(format!("quickstart={other} is not supported: use users, pageviews or orders")),
-        };
-        // The settings have been checked against their types.
-        let integer = |key| settings.get(key).and_then(|value| value.parse::<i64>().ok());
+    fn read(settings: &Reader<'_>) -> Self {
+        RESTRICTIONS.check(settings);
+        let topic = settings.required("kafka.topic");
+        let kinds =
+            [("users", Quickstart::Users), ("pageviews", Quickstart::Pageviews), ("orders", Quickstart::Orders)];
+        let quickstart = settings.optional_choice("quickstart", &kinds).unwrap_or(Quickstart::Users);
+        let integer = |key| settings.optional_number(key, i64::MIN..=i64::MAX);
         let mut config = Self {
             topic: Arc::from(topic),
             quickstart,
-            max_interval: Duration::from_millis(settings.number("max.interval", 500, (0, 86_400_000))?),
+            max_interval: Duration::from_millis(
+                settings.optional_number("max.interval", 0..=86_400_000).unwrap_or(500),
+            ),
             iterations: integer("iterations").filter(|count| *count > 0).map_or(u64::MAX, i64::unsigned_abs),
             seed: integer("random.seed").unwrap_or_default() as u64,
             key_field: 0,
@@ -106,10 +109,15 @@ impl Datagen {
             Quickstart::Pageviews => "viewtime",
             Quickstart::Orders => "orderid",
         });
-        config.key_field = names.iter().position(|name| *name == key).ok_or_else(|| {
-            format!("schema.keyfield={key} is not a field of these records: use one of {}", names.join(", "))
-        })?;
-        Ok(config)
+        match names.iter().position(|name| *name == key) {
+            Some(position) => config.key_field = position,
+            None if settings.is_valid(&["quickstart"]) => {
+                let why = format!("is not a field of these records: use one of {}", names.join(", "));
+                settings.reject("schema.keyfield", &why);
+            }
+            None => {}
+        }
+        config
     }
 
     /// Generates the fields of the value of record `nth`.

@@ -5,11 +5,13 @@ use std::fmt::Debug;
 use std::panic::RefUnwindSafe;
 use std::sync::Arc;
 
+use tidelog_config::definition::nearest;
+use tidelog_config::{ConfigError, ConfigErrors, Reader};
 use tidelog_spi::connector::Descriptor;
 
 use super::connector::VERSION;
 use super::{Builtin, datagen, file, http};
-use crate::settings::{Settings, nearest};
+use crate::settings::Settings;
 
 /// A class of connectors, which `connector.class` can name. No method performs I/O.
 pub trait ConnectorClass: Debug + Send + Sync + RefUnwindSafe {
@@ -26,14 +28,29 @@ pub trait ConnectorClass: Debug + Send + Sync + RefUnwindSafe {
     ///
     /// Returns a one-line message that names the invalid setting.
     fn configure(&self, settings: &Settings) -> Result<Builtin, String>;
+
+    /// Like [`Self::configure`], for settings that have not been checked. The worker calls this method. A class
+    /// implements it to report all mistakes at once, and need not repeat the checks against the descriptor's keys.
+    ///
+    /// # Errors
+    ///
+    /// Returns the invalid settings.
+    fn read(&self, settings: &Settings) -> Result<Builtin, ConfigErrors> {
+        let keys = self.descriptor().keys;
+        let reader = settings.reader();
+        reader.check(keys);
+        reader.finish(())?;
+        let attribute = |why| ConfigError::mentioning(why, keys.iter().map(|key| key.name), "connector.class").into();
+        self.configure(settings).map_err(attribute)
+    }
 }
 
 /// The registration of a built-in class.
 #[derive(Debug)]
 pub(super) struct Plugin {
     pub(super) descriptor: Descriptor,
-    /// Implements [`ConnectorClass::configure`].
-    pub(super) read: fn(&Settings) -> Result<Builtin, String>,
+    /// Implements [`ConnectorClass::read`]. It records its errors in the reader.
+    pub(super) read: fn(&Reader<'_>) -> Builtin,
 }
 
 impl ConnectorClass for &'static Plugin {
@@ -46,7 +63,12 @@ impl ConnectorClass for &'static Plugin {
     }
 
     fn configure(&self, settings: &Settings) -> Result<Builtin, String> {
-        (self.read)(settings)
+        Ok(ConnectorClass::read(self, settings)?)
+    }
+
+    fn read(&self, settings: &Settings) -> Result<Builtin, ConfigErrors> {
+        let settings = settings.reader();
+        settings.finish((self.read)(&settings))
     }
 }
 

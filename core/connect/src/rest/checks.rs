@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value as Json, json};
+use tidelog_config::{ConfigError, ConfigErrors};
 
 use super::decoded;
 use crate::api::{RestRequest, RestResponse};
 use crate::builtin::Builtin;
-use crate::config::WorkerConfig;
+use crate::config::{ConnectorConfig, Rejection, WorkerConfig};
 use crate::settings::Settings;
 use crate::{ProviderValues, SourceOffset, SourceOffsets};
 
@@ -20,6 +21,8 @@ pub struct ExternalCheck {
     connector: Builtin,
     settings: Settings,
     purpose: Purpose,
+    /// The mistakes that the worker has found itself. The connector is still asked, so that one response has all.
+    known: ConfigErrors,
 }
 
 #[derive(Clone, Debug)]
@@ -46,8 +49,8 @@ pub enum Finding {
     Failed(String),
 }
 
-/// Returns the check that a request needs. There is none for a built-in class, for a request that the worker rejects
-/// anyway, and for one that changes nothing. `stored` returns the settings of an existing connector.
+/// Returns the check that a request needs. There is none for a built-in class, for settings that the class has
+/// rejected already, and for a request that changes nothing. `stored` returns the settings of an existing connector.
 pub(crate) fn required(
     (request, found): (&RestRequest, &ProviderValues),
     worker: &WorkerConfig,
@@ -84,13 +87,19 @@ pub(crate) fn required(
     settings.unhide(previous.as_ref()).ok()?;
     let mut worker = worker.clone();
     worker.providers.set_values(found.clone());
-    let (config, _) = worker.read_connector(&settings).ok()?;
-    let is_needed = match purpose {
-        Purpose::Configure => previous.is_none_or(|previous| !previous.differing(&config.settings).is_empty()),
-        Purpose::Validate => true,
-        Purpose::AlterOffsets(_) => !config.builtin.is_sink(),
+    let (connector, settings, known) = match ConnectorConfig::parse(&settings, &worker.providers, &worker.overrides) {
+        Ok((config, _)) => (config.builtin, config.settings, ConfigErrors::default()),
+        Err(rejection) => {
+            let Rejection { errors, builtin, settings } = *rejection;
+            (builtin?, settings, errors)
+        }
     };
-    let check = ExternalCheck { connector: config.builtin, settings: config.settings, purpose };
+    let is_needed = match purpose {
+        Purpose::Configure => previous.is_none_or(|previous| !previous.differing(&settings).is_empty()),
+        Purpose::Validate => true,
+        Purpose::AlterOffsets(_) => known.is_empty() && !connector.is_sink(),
+    };
+    let check = ExternalCheck { connector, settings, purpose, known };
     (is_needed && matches!(check.connector, Builtin::Registered(_))).then_some(check)
 }
 
@@ -130,8 +139,11 @@ impl ExternalCheck {
         match finding {
             Finding::Settings(errors) if errors.is_empty() || matches!(self.purpose, Purpose::Validate) => Ok(request),
             Finding::Settings(errors) => {
-                reject(400, &errors.iter().map(|(key, why)| format!("{key}: {why}")).collect::<Vec<_>>().join("; "))
+                let found = self.messages(errors).map(|(_, message)| message);
+                reject(400, &self.known.iter().map(ToString::to_string).chain(found).collect::<Vec<_>>().join("; "))
             }
+            // The connector may have failed on a mistake that the worker reports.
+            Finding::Failed(_) if !self.known.is_empty() => Ok(request),
             Finding::Offsets(offsets) => {
                 let mut body: Json = serde_json::from_slice(&request.body).unwrap_or_default();
                 let entries = body.get_mut("offsets").and_then(Json::as_array_mut).into_iter().flatten();
@@ -148,15 +160,20 @@ impl ExternalCheck {
     pub fn amend(&self, response: &mut RestResponse, finding: &Finding) {
         let (Finding::Settings(errors), Some(body)) = (finding, &mut response.body) else { return };
         let Some(configs) = body.get_mut("configs").and_then(Json::as_array_mut) else { return };
-        for (key, why) in errors {
+        for (key, why) in self.messages(errors) {
             let position = |name: &str| configs.iter().position(|config| config["value"]["name"] == name);
-            // Clients may show a message without its key.
-            let (nth, why) = (position(key).or_else(|| position("connector.class")), format!("{key}: {why}"));
+            let nth = position(key).or_else(|| position("connector.class"));
             if let Some(known) = nth.and_then(|nth| configs[nth]["value"]["errors"].as_array_mut()) {
                 known.push(json!(self.settings.redact(why)));
             }
         }
         let count: usize = configs.iter().filter_map(|it| Some(it["value"]["errors"].as_array()?.len())).sum();
         body["error_count"] = json!(count);
+    }
+
+    /// Returns the connector's errors that the worker has not found itself, each with a message that names its key.
+    fn messages<'a>(&'a self, errors: &'a [(String, String)]) -> impl Iterator<Item = (&'a str, String)> {
+        let new = errors.iter().filter(|(key, _)| self.known.get(key).is_none());
+        new.map(|(key, why)| (key.as_str(), ConfigError::named(key, why)))
     }
 }

@@ -229,7 +229,7 @@ impl Handler<'_> {
         }
         let target = TargetState::initial(self.text()?).map_err(bad)?;
         let mut settings = Settings::read(self.text()?).map_err(bad)?;
-        settings.unhide(None).map_err(bad)?;
+        settings.unhide(None).map_err(|errors| bad(errors.into()))?;
         let (config, notes) = self.read(&settings)?;
         if self.connectors.get(&config.name).is_some() {
             return Err(RestResponse::error(409, format!("Connector {} already exists", config.name)));
@@ -288,7 +288,7 @@ impl Handler<'_> {
         let previous = self.connectors.get(name).map(|existing| &existing.settings);
         let keeps_mask = self.connectors.mutants().planted(Mutant::MaskWritten);
         let restored = if keeps_mask { Ok(()) } else { settings.unhide(previous) };
-        restored.map_err(bad)?;
+        restored.map_err(|errors| bad(errors.into()))?;
         let (config, notes) = self.read(&settings)?;
         self.notes.extend(notes);
         Ok(self.store(config, None))

@@ -1,8 +1,7 @@
 //! The `/connector-plugins` endpoints: listing plugins, describing their settings and validating configurations.
 
-use std::collections::BTreeMap;
-
 use serde_json::{Value as Json, json};
+use tidelog_config::ConfigErrors;
 use tidelog_spi::connector::Descriptor;
 use tidelog_spi::definition::{Absent, Importance, Key, Type};
 
@@ -10,7 +9,7 @@ use super::choices;
 use super::show::VERSION;
 use crate::api::RestResponse;
 use crate::builtin::Registry;
-use crate::config::WorkerConfig;
+use crate::config::{ConnectorConfig, WorkerConfig};
 use crate::settings::Settings;
 use crate::{convert, keys};
 
@@ -152,23 +151,21 @@ pub(super) fn validate(
         let message = format!("Included connector type {other} does not match request type {class}");
         return Err(RestResponse::error(400, message));
     }
-    let keys = keys::of(descriptor);
-    let known = settings.unhide(previous).and_then(|()| settings.resolve(&worker.providers));
+    let mut errors = ConfigErrors::default();
+    errors.ok(settings.unhide(previous));
+    errors.ok(ConnectorConfig::parse(&settings, &worker.providers, &worker.overrides).map_err(|it| it.errors));
+    // Its errors are among those above.
+    _ = settings.resolve(&worker.providers);
     settings.mark_secrets(worker.registry());
-    let invalid = keys.iter().filter_map(|key| Some((key.name, settings.redact(keys::check(key, &settings).err()?))));
-    let mut errors: BTreeMap<&str, String> = invalid.collect();
-    let all: Vec<Entry> = keys.iter().copied().map(Entry::from).chain(aliased(&settings)).collect();
-    if errors.is_empty()
-        && let Err(why) = known.and_then(|()| worker.read_connector(&settings))
-    {
-        // Attribute the error to the longest setting name that its message mentions.
-        let named = all.iter().map(|entry| entry.name.as_str()).filter(|name| why.contains(name));
-        errors.insert(named.max_by_key(|name| name.len()).unwrap_or("connector.class"), why);
-    }
+    let all: Vec<Entry> = keys::of(descriptor).into_iter().map(Entry::from).chain(aliased(&settings)).collect();
+    // The response has no place for a key without a definition.
+    let entry_of = |key| if all.iter().any(|entry| entry.name == key) { key } else { "connector.class" };
+    let errors: Vec<(&str, String)> = errors.iter().map(|error| (entry_of(error.key()), error.to_string())).collect();
     let shown = settings.shown();
     let configs = all.iter().map(|entry| {
         let default = if let Absent::Is(default) = entry.key.absent { Some(default) } else { None };
-        let (name, errors) = (&entry.name, errors.get(entry.name.as_str()).into_iter().collect::<Vec<_>>());
+        let name = &entry.name;
+        let errors: Vec<&String> = errors.iter().filter(|(key, _)| key == name).map(|(_, why)| why).collect();
         let value = shown.get(name.as_str()).copied().or(default);
         let allowed = choices::of(descriptor, name);
         let value =

@@ -1,17 +1,18 @@
-//! Raw key-value settings, with parsers for their file formats and typed accessors.
+//! The raw settings of a worker or connector, as they are written and with their references resolved.
 
 pub(super) mod address;
 mod json;
-pub mod properties;
 pub(super) mod providers;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value as Json;
+use tidelog_config::{Reader, properties};
 
 use crate::time::Duration;
-pub(super) use tidelog_spi::definition::nearest;
 
+/// Java's largest `int`.
+pub(crate) const INT_MAX: u64 = i32::MAX as u64;
 /// The settings in which whitespace is part of the value. Kafka trims all others.
 const UNTRIMMED: [&str; 3] = ["batch.prefix", "batch.separator", "batch.suffix"];
 
@@ -113,42 +114,14 @@ impl Settings {
         self.resolved.get(key).or_else(|| self.written.get(key)).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// Returns the value of a required key.
-    pub(super) fn required(&self, key: &str) -> Result<&str, String> {
-        self.get(key).ok_or_else(|| format!("{key} is missing: add {key}=...{}", self.misspelling_of(key)))
+    /// Returns a reader of the resolved values.
+    pub(crate) fn reader(&self) -> Reader<'_> {
+        Reader::new(self.all())
     }
 
     /// Returns a hint to append to the error for a missing `key`, if a similar key is set. Otherwise it is empty.
     pub fn misspelling_of(&self, key: &str) -> String {
-        let others: Vec<&str> = self.written.keys().map(String::as_str).filter(|other| *other != key).collect();
-        nearest(key, &others).map(|other| format!("; is {other} a misspelling of {key}?")).unwrap_or_default()
-    }
-
-    pub(super) fn number(&self, key: &str, default: u64, (min, max): (u64, u64)) -> Result<u64, String> {
-        let Some(value) = self.get(key) else { return Ok(default) };
-        let number = value.parse().ok().filter(|number| (min..=max).contains(number));
-        number.ok_or_else(|| format!("{key}={value} is invalid: must be an integer between {min} and {max}"))
-    }
-
-    /// Reads a positive integer, or -1 for the broker's default.
-    pub(super) fn or_default(&self, key: &str, max: i32) -> Result<i32, String> {
-        match self.get(key) {
-            None | Some("-1") => Ok(-1),
-            Some(_) => self.number(key, 1, (1, max.unsigned_abs().into())).map(|number| number as i32),
-        }
-    }
-
-    pub(super) fn millis(&self, key: &str, default: u64) -> Result<Duration, String> {
-        self.number(key, default, (1, i32::MAX.unsigned_abs().into())).map(Duration::from_millis)
-    }
-
-    pub(super) fn flag(&self, key: &str, default: bool) -> Result<bool, String> {
-        match self.get(key) {
-            None => Ok(default),
-            Some(value) if value.eq_ignore_ascii_case("true") => Ok(true),
-            Some(value) if value.eq_ignore_ascii_case("false") => Ok(false),
-            Some(value) => Err(format!("{key}={value} is invalid: must be true or false")),
-        }
+        misspelling_hint(&self.reader(), key)
     }
 
     /// Returns the keys that are not in `known` and start with none of `prefixes`.
@@ -156,4 +129,19 @@ impl Settings {
         let is_known = |key: &&String| known.contains(&key.as_str()) || prefixes.iter().any(|it| key.starts_with(it));
         self.written.keys().filter(|key| !is_known(key)).cloned().collect()
     }
+}
+
+/// See [`Settings::misspelling_of`].
+pub(crate) fn misspelling_hint(settings: &Reader<'_>, key: &str) -> String {
+    settings.misspelling_of(key).map(|other| format!("; is {other} a misspelling of {key}?")).unwrap_or_default()
+}
+
+/// Reads a positive integer, or -1 for the broker's default.
+pub(crate) fn count(settings: &Reader<'_>, key: &str, max: i32) -> Option<i32> {
+    if settings.get(key) == Some("-1") { Some(-1) } else { settings.optional_number(key, 1..=max) }
+}
+
+/// Reads a positive duration in milliseconds.
+pub(crate) fn millis(settings: &Reader<'_>, key: &str, default: u64) -> Duration {
+    Duration::from_millis(settings.optional_number(key, 1..=INT_MAX).unwrap_or(default))
 }

@@ -1,5 +1,4 @@
-//! Config providers (KIP-297): `${file:/run/es.properties:password}` in a setting resolves to the value of `password`
-//! in that file.
+//! The config providers that a worker has enabled, and the resolution of references to them.
 //!
 //! As in Kafka, providers must be enabled in the worker configuration. Otherwise any user who can configure connectors
 //! could read any file. The host performs the lookups.
@@ -11,36 +10,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path};
 
-use tidelog_transforms::Pattern;
+use tidelog_config::providers::{ProviderValues, Reference, substitute};
+use tidelog_config::{ConfigError, ConfigErrors, Reader};
+use tidelog_pattern::Pattern;
 
 use super::Settings;
-
-/// The location of an externalized value.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Reference {
-    /// A key in a properties file (`FileConfigProvider`).
-    File {
-        /// The path of the file.
-        path: String,
-        /// The key.
-        key: String,
-    },
-    /// The entire contents of a file (`DirectoryConfigProvider`).
-    Directory {
-        /// The directory.
-        path: String,
-        /// The file name within the directory.
-        name: String,
-    },
-    /// An environment variable of the worker (`EnvVarConfigProvider`).
-    Environment {
-        /// The name of the variable.
-        name: String,
-    },
-}
-
-/// The result of looking up each reference: its value or an error message.
-pub type ProviderValues = BTreeMap<Reference, Result<String, String>>;
 
 /// Shorter values are not redacted, because they would match ordinary text.
 pub(crate) const SECRET_BYTES_MIN: usize = 3;
@@ -82,31 +56,35 @@ impl Providers {
     ///
     /// Fails if a provider's class is missing or unsupported, or if a parameter is unknown or invalid.
     pub fn read(settings: &Settings) -> Result<Self, String> {
-        let list = |key: &str| settings.get(key).unwrap_or_default().split(',').map(str::trim).map(str::to_owned);
+        let settings = settings.reader();
+        Ok(settings.finish(Self::parse(&settings))?)
+    }
+
+    pub(crate) fn parse(settings: &Reader<'_>) -> Self {
         let mut all = BTreeMap::new();
-        for name in list("config.providers").filter(|name| !name.is_empty()) {
+        for name in settings.list("config.providers") {
             let key = |rest: &str| format!("config.providers.{name}.{rest}");
-            let class = settings.required(&key("class"))?;
-            let known = CLASSES.iter().find(|(known, _)| class.rsplit('.').next() == Some(known));
-            let (_, kind) = known.ok_or_else(|| {
+            let class = settings.required(&key("class"));
+            let Some((_, kind)) = CLASSES.iter().find(|(known, _)| class.rsplit('.').next() == Some(known)) else {
                 let available = CLASSES.map(|(known, _)| known).join(", ");
-                format!("{}={class} is not supported; available providers: {available}", key("class"))
-            })?;
+                settings.reject(&key("class"), &format!("is not supported; available providers: {available}"));
+                continue;
+            };
             let recognized: &[&str] = match kind {
                 Kind::File | Kind::Directory => &["class", "param.allowed.paths"],
                 Kind::Environment => &["class", "param.allowlist.pattern"],
             };
             // Reject unknown parameters, because a misspelt restriction would silently allow everything.
-            let own = settings.all().filter_map(|(known, _)| known.strip_prefix(&key("")));
-            if let Some(rest) = own.into_iter().find(|rest| !recognized.contains(rest)) {
-                return Err(format!("{} is unknown; this provider accepts {}", key(rest), recognized.join(" and ")));
+            for (rest, _) in settings.under(&key("")).filter(|(rest, _)| !recognized.contains(rest)) {
+                let accepted = recognized.join(" and ");
+                settings.fail(&key(rest), format!("{} is unknown; this provider accepts {accepted}", key(rest)));
             }
+            settings.parse(&key("param.allowlist.pattern"), Pattern::new);
             let names = settings.get(&key("param.allowlist.pattern")).unwrap_or(".*").to_owned();
-            Pattern::new(&names).map_err(|why| format!("{}={names} {why}", key("param.allowlist.pattern")))?;
-            let paths = list(&key("param.allowed.paths")).filter(|path| !path.is_empty()).collect();
-            all.insert(name, Provider { kind: *kind, paths, names });
+            let paths = settings.list(&key("param.allowed.paths")).into_iter().map(str::to_owned).collect();
+            all.insert(name.to_owned(), Provider { kind: *kind, paths, names });
         }
-        Ok(Self { all, found: ProviderValues::new() })
+        Self { all, found: ProviderValues::new() }
     }
 
     /// Replaces the values that the host has looked up for [`Settings::references`].
@@ -160,7 +138,8 @@ impl Providers {
                 Reference::Directory { path, name }
             }
             Kind::Environment => {
-                if !Pattern::new(&provider.names)?.is_full_match(rest)? {
+                let names = Pattern::new(&provider.names).map_err(|error| error.to_string())?;
+                if !names.is_full_match(rest)? {
                     return Err(format!(
                         "${{{inner}}} does not match config.providers.{name}.param.allowlist.pattern: extend \
                              the pattern to allow it"
@@ -177,21 +156,7 @@ impl Providers {
         text: &str,
         look_up: &mut dyn FnMut(Reference) -> Result<String, String>,
     ) -> Result<Option<String>, String> {
-        let (mut out, mut rest, mut found) = (String::new(), text, false);
-        while let Some((before, tail)) = rest.split_once("${") {
-            let Some((inner, after)) = tail.split_once('}') else { break };
-            out.push_str(before);
-            match self.reference(inner)? {
-                Some(reference) => {
-                    found = true;
-                    out.push_str(&look_up(reference)?);
-                }
-                None => out.push_str(&text[text.len() - tail.len() - 2..text.len() - after.len()]),
-            }
-            rest = after;
-        }
-        out.push_str(rest);
-        Ok(found.then_some(out))
+        substitute(text, |inner| self.reference(inner)?.map(&mut *look_up).transpose())
     }
 }
 
@@ -215,16 +180,23 @@ impl Settings {
     ///
     /// Fails if a reference is invalid or not allowed, or if its lookup failed.
     pub fn resolve(&mut self, providers: &Providers) -> Result<(), String> {
+        Ok(self.resolve_all(providers)?)
+    }
+
+    /// Like [`Settings::resolve`]. A setting with an error keeps its references.
+    pub(crate) fn resolve_all(&mut self, providers: &Providers) -> Result<(), ConfigErrors> {
+        let mut errors = ConfigErrors::default();
         self.resolved.clear();
         for (key, written) in &self.written {
             let mut look_up = |reference: Reference| match providers.found.get(&reference) {
                 Some(found) => found.clone(),
                 None => Err("the reference was not looked up: retry the request".to_owned()),
             };
-            let resolved = providers.expand(written, &mut look_up).map_err(|why| format!("{key}: {why}"))?;
+            let resolved = providers.expand(written, &mut look_up);
+            let resolved = errors.ok(resolved.map_err(|why| ConfigError::new(key, format!("{key}: {why}")))).flatten();
             self.resolved.extend(resolved.map(|resolved| (key.clone(), resolved.trim().to_owned())));
         }
-        Ok(())
+        errors.or_value(())
     }
 
     /// Makes [`Settings::shown`] recognize the references, without looking them up. Each resolves to its own text.

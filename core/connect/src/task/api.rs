@@ -53,7 +53,10 @@ pub struct TaskSpec {
 impl TaskSpec {
     /// Returns the `sasl.*` and `ssl.*` settings that the connector overrides for this task's connections.
     pub fn credentials(&self) -> impl Iterator<Item = (&str, &str)> {
-        self.overrides.credentials.iter().map(|(name, value)| (*name, value.0.as_str()))
+        self.overrides
+            .credentials
+            .iter()
+            .filter_map(|(name, value)| Some((*name, str::from_utf8(value.expose()).ok()?)))
     }
 }
 

@@ -486,7 +486,13 @@ impl Source {
                     topic.create_error = None;
                     continue;
                 }
-                let (partitions, replicas, configs) = new_topics.named(&topic.name);
+                let (partitions, replicas, configs) = match new_topics.try_named(&topic.name) {
+                    Ok(settings) => settings,
+                    Err(error) => {
+                        let end = End::Failed(Class::Config, format!("topic.creation.groups: {error}"));
+                        return self.fail_at(self.settled, end);
+                    }
+                };
                 topic.creating = true;
                 let name = topic.name.to_string();
                 let operation = Operation::CreateTopic { name, partitions, replication_factor: replicas, configs };

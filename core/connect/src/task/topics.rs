@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidelog_transforms::Pattern;
+use tidelog_pattern::{Pattern, TooExpensive};
 
 use super::TaskSpec;
 use crate::client::Topic;
@@ -50,13 +50,17 @@ impl Topics {
     }
 
     /// Matches the cluster's topics against the pattern. Internal topics never match, as in Kafka.
-    pub(super) fn update(&mut self, all: &[Topic]) {
-        let Some(pattern) = &self.pattern else { return };
-        let matches = |name: &str| !name.starts_with("__") && pattern.is_full_match(name) == Ok(true);
-        let matching = all.iter().filter(|topic| topic.error == ErrorCode::None && matches(&topic.name));
-        let mut names: Vec<Arc<str>> = matching.map(|topic| Arc::from(topic.name.as_str())).collect();
+    pub(super) fn update(&mut self, all: &[Topic]) -> Result<(), TooExpensive> {
+        let Some(pattern) = &self.pattern else { return Ok(()) };
+        let mut names: Vec<Arc<str>> = Vec::new();
+        for topic in all.iter().filter(|topic| topic.error == ErrorCode::None && !topic.name.starts_with("__")) {
+            if pattern.is_full_match(&topic.name)? {
+                names.push(Arc::from(topic.name.as_str()));
+            }
+        }
         names.sort();
         self.next = Some(names).filter(|names| *names != self.names);
+        Ok(())
     }
 
     pub(super) fn has_pending_change(&self) -> bool {

@@ -28,9 +28,9 @@ impl Kind {
     }
 }
 
-/// Returns the definition of a setting of any of the classes.
-pub(super) fn find(name: &str) -> Option<&'static Key> {
-    [COMMON, READING, SOURCE, CHECKPOINT, HEARTBEAT].into_iter().flatten().find(|key| key.name == name)
+/// Returns the definitions of the settings of all three classes.
+pub(super) fn all() -> Vec<Key> {
+    [COMMON, READING, SOURCE, CHECKPOINT, HEARTBEAT].concat()
 }
 
 /// The prefixes of the settings of Kafka clients.
@@ -61,10 +61,20 @@ const fn ignored(name: &'static str) -> Key {
 }
 
 const COMMON: &[Key] = &[
-    Key::new("source.cluster.alias", Type::String, High, "The name of the source cluster.").or("source"),
-    Key::new("target.cluster.alias", Type::String, High, "The name of the target cluster.").or("target"),
-    Key::new("source.cluster.bootstrap.servers", Type::List, High, "The brokers of the source cluster."),
-    Key::new("target.cluster.bootstrap.servers", Type::List, Low, "Brokers of the worker's own cluster."),
+    Key::new("source.cluster.alias", Type::String, High, "The name of the source cluster in topic names.").or("source"),
+    Key::new("target.cluster.alias", Type::String, High, "The name of the target cluster in topic names.").or("target"),
+    Key::new(
+        "source.cluster.bootstrap.servers",
+        Type::List,
+        High,
+        "The brokers of the source cluster. They are required, except for heartbeats.",
+    ),
+    Key::new(
+        "target.cluster.bootstrap.servers",
+        Type::List,
+        Low,
+        "The default is the worker's brokers. The task fails if these belong to another cluster.",
+    ),
     flag("enabled", "Whether the tasks do any work."),
     Key::new("replication.policy.class", Type::Class, High, "IdentityReplicationPolicy keeps the names of topics.")
         .or("org.apache.kafka.connect.mirror.DefaultReplicationPolicy"),
@@ -81,8 +91,14 @@ const READING: &[Key] = &[
     Key::new("topics.exclude", Type::List, High, "The topics to leave out.").or(r"mm2.*\.internal,.*\.replica,__.*"),
     former_name("topics.blacklist"),
     fixed_class("topic.filter.class", "org.apache.kafka.connect.mirror.DefaultTopicFilter"),
-    Key::new("offset-syncs.topic.location", Type::String, Medium, "The cluster of that topic: source or target.")
-        .or("source"),
+    Key::new(
+        "offset-syncs.topic.location",
+        Type::String,
+        Medium,
+        "The cluster of the offset syncs topic: source, or target, where its name is \
+             mm2-offset-syncs.SOURCE.internal.",
+    )
+    .or("source"),
     flag("emit.offset-syncs.enabled", "Whether to record the offsets of the copies, which translation needs."),
     ignored("consumer.poll.timeout.ms"),
 ];
@@ -98,12 +114,23 @@ const SOURCE: &[Key] = &[
         .or(".*.replication.throttled.replicas,message.timestamp.*,min.insync.replicas,unclean.leader.election.enable"),
     former_name("config.properties.blacklist"),
     fixed_class("config.property.filter.class", "org.apache.kafka.connect.mirror.DefaultConfigPropertyFilter"),
-    Key::new("use.defaults.from", Type::String, Low, "The cluster whose defaults apply to topic configs.").or("target"),
+    Key::new(
+        "use.defaults.from",
+        Type::String,
+        Low,
+        "The cluster whose defaults apply to topic configs. source also copies the configs that a topic does not \
+             set.",
+    )
+    .or("target"),
     flag("sync.topic.acls.enabled", "Whether to copy the ACLs of the topics, except the right to write."),
     seconds("sync.topic.acls.interval.seconds", "600"),
     Key::new("offset.lag.max", Type::Long, Low, "The maximum number of records between two offset syncs.").or("100"),
     flag("heartbeats.replication.enabled", "Whether to copy heartbeat topics, whatever the topic filter."),
-    flag("tidelog.fail.on.data.loss", "Whether to fail if the source has deleted records before they were copied."),
+    flag(
+        "tidelog.fail.on.data.loss",
+        "Whether to fail if the source has deleted records before they were copied. false logs a warning and \
+             continues at the source's oldest record.",
+    ),
     flag("tidelog.origin.header.enabled", "Whether IdentityReplicationPolicy adds a header that prevents loops."),
     ignored("add.source.alias.to.metrics"),
     ignored("use.incremental.alter.configs"),

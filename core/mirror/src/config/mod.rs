@@ -1,16 +1,21 @@
 //! Parses and validates the settings of the connectors. Users often give all three the same settings.
 
 mod client;
+mod filter;
 mod keys;
-mod values;
 
+use tidelog_config::{ConfigErrors, Reader};
 use tidelog_connect::Settings;
 use tidelog_protocol::time::Duration;
 
 pub(crate) use self::client::{ClientConfigs, Role};
+use self::filter::Filter;
 pub(crate) use self::keys::Kind;
-use self::values::{Filter, Values};
 use crate::naming::Naming;
+
+const INT_MAX: i64 = i32::MAX as i64;
+/// An interval of 0 would otherwise be a busy loop.
+const INTERVAL_MIN: Duration = Duration::from_millis(100);
 
 /// The parsed settings. An interval is `None` if its activity is disabled.
 pub(crate) struct Config {
@@ -39,41 +44,51 @@ pub(crate) struct Config {
 }
 
 impl Config {
-    pub(crate) fn read(kind: Kind, settings: &Settings) -> Result<Self, String> {
-        check_classes(settings)?;
-        let values = Values(settings);
-        let naming = read_naming(values)?;
+    pub(crate) fn read(kind: Kind, settings: &Settings) -> Result<Self, ConfigErrors> {
+        let keys = keys::all();
+        let settings = &Reader::new(settings.all()).with_defaults(&keys);
+        check_classes(settings);
+        let naming = read_naming(settings);
         let config = Self {
-            is_enabled: values.flag("enabled")?,
-            clients: ClientConfigs::read(kind, values)?,
-            topics: values.filter("topics")?,
-            groups: values.filter("groups")?,
-            topic_configs: values.exclusions("config.properties")?,
-            replicas: values.replicas("replication.factor")?,
-            internal_replicas: values.replicas(match kind {
-                Kind::Source => "offset-syncs.topic.replication.factor",
-                Kind::Checkpoint => "checkpoints.topic.replication.factor",
-                Kind::Heartbeat => "heartbeats.topic.replication.factor",
-            })?,
-            refresh_topics: values.interval("refresh.topics")?,
-            refresh_groups: values.interval("refresh.groups")?,
-            sync_configs: values.interval("sync.topic.configs")?,
-            sync_acls: values.interval("sync.topic.acls")?,
-            sync_group_offsets: values.interval("sync.group.offsets")?,
-            emit_checkpoints: values.interval("emit.checkpoints")?,
-            emit_heartbeats: values.interval("emit.heartbeats")?,
-            emits_offset_syncs: values.flag("emit.offset-syncs.enabled")?,
-            offset_lag_max: values.get("offset.lag.max").number(0..=i64::MAX)?,
-            uses_source_defaults: values.get("use.defaults.from").is("source", "target")?,
-            fails_on_data_loss: values.flag("tidelog.fail.on.data.loss")?,
-            adds_origin: values.flag("tidelog.origin.header.enabled")? && naming.is_identity,
-            copies_heartbeats: values.flag("heartbeats.replication.enabled")?,
+            is_enabled: settings.flag("enabled"),
+            clients: ClientConfigs::read(kind, settings),
+            topics: Filter::read(settings, "topics", true),
+            groups: Filter::read(settings, "groups", true),
+            topic_configs: Filter::read(settings, "config.properties", false),
+            replicas: replicas(settings, "replication.factor"),
+            internal_replicas: replicas(
+                settings,
+                match kind {
+                    Kind::Source => "offset-syncs.topic.replication.factor",
+                    Kind::Checkpoint => "checkpoints.topic.replication.factor",
+                    Kind::Heartbeat => "heartbeats.topic.replication.factor",
+                },
+            ),
+            refresh_topics: interval(settings, "refresh.topics"),
+            refresh_groups: interval(settings, "refresh.groups"),
+            sync_configs: interval(settings, "sync.topic.configs"),
+            sync_acls: interval(settings, "sync.topic.acls"),
+            sync_group_offsets: interval(settings, "sync.group.offsets"),
+            emit_checkpoints: interval(settings, "emit.checkpoints"),
+            emit_heartbeats: interval(settings, "emit.heartbeats"),
+            emits_offset_syncs: settings.flag("emit.offset-syncs.enabled"),
+            offset_lag_max: settings.number("offset.lag.max", 0..=i64::MAX),
+            uses_source_defaults: is(settings, "use.defaults.from", "source", "target"),
+            fails_on_data_loss: settings.flag("tidelog.fail.on.data.loss"),
+            adds_origin: settings.flag("tidelog.origin.header.enabled") && naming.is_identity,
+            copies_heartbeats: settings.flag("heartbeats.replication.enabled"),
             naming,
         };
         if kind == Kind::Checkpoint && !config.emits_offset_syncs {
-            return Err(values.get("emit.offset-syncs.enabled").invalid("true, because checkpoints need offset syncs"));
+            settings
+                .reject("emit.offset-syncs.enabled", "is invalid: must be true, because checkpoints need offset syncs");
         }
-        Ok(config)
+        settings.finish(config)
+    }
+
+    /// Returns an error if a pattern has exceeded the backtracking limit on a name.
+    pub(crate) fn pattern_failure(&self) -> Option<&String> {
+        [&self.topics, &self.groups, &self.topic_configs].into_iter().find_map(Filter::failure)
     }
 
     /// Returns whether a topic of the source cluster is copied.
@@ -84,37 +99,56 @@ impl Config {
     }
 }
 
-fn check_classes(settings: &Settings) -> Result<(), String> {
+fn check_classes(settings: &Reader<'_>) {
     for key in ["key.converter", "value.converter"] {
-        if let Some(class) = settings.get(key).filter(|class| !class.ends_with("ByteArrayConverter")) {
-            return Err(format!("{key}={class} would alter the records: remove it, or use ByteArrayConverter"));
+        if settings.get(key).is_some_and(|class| !class.ends_with("ByteArrayConverter")) {
+            settings.reject(key, "would alter the records: remove it, or use ByteArrayConverter");
         }
     }
     for key in ["topic.filter.class", "group.filter.class", "config.property.filter.class", "forwarding.admin.class"] {
-        if let Some(class) = settings.get(key).filter(|class| *class != values::default(key)) {
-            return Err(format!("{key}={class} is not supported, because Java classes are not loaded: remove it"));
+        if settings.get(key) != settings.default(key) {
+            settings.reject(key, "is not supported, because Java classes are not loaded: remove it");
         }
     }
-    Ok(())
 }
 
-fn read_naming(values: Values<'_>) -> Result<Naming, String> {
+fn read_naming(settings: &Reader<'_>) -> Naming {
     let name_part = |key| {
-        let setting = values.get_or_empty(key);
-        match setting.value.len() <= 200
-            && setting.value.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it))
-        {
-            true => Ok(setting.value.to_owned()),
-            false => Err(setting.invalid("at most 200 of the characters a-z, A-Z, 0-9, '.', '_' and '-'")),
+        // An empty value does not select the default.
+        let part = settings.exact(key).or(settings.default(key)).unwrap_or_default();
+        if part.len() > 200 || !part.chars().all(|it| it.is_ascii_alphanumeric() || "._-".contains(it)) {
+            settings.reject(key, "is invalid: must be at most 200 of the characters a-z, A-Z, 0-9, '.', '_' and '-'");
         }
+        part.to_owned()
     };
-    let (source, target) = (name_part("source.cluster.alias")?, name_part("target.cluster.alias")?);
-    let separator = name_part("replication.policy.separator")?;
+    let (source, target) = (name_part("source.cluster.alias"), name_part("target.cluster.alias"));
+    let separator = name_part("replication.policy.separator");
     // An empty prefix was the way to keep names before Kafka had a policy for that.
-    let is_identity =
-        values.get("replication.policy.class").is("IdentityReplicationPolicy", "DefaultReplicationPolicy")?
-            || (source.is_empty() && separator.is_empty());
-    let separates_internal = values.flag("replication.policy.internal.topic.separator.enabled")?;
+    let is_identity = is(settings, "replication.policy.class", "IdentityReplicationPolicy", "DefaultReplicationPolicy")
+        || (source.is_empty() && separator.is_empty());
+    let separates_internal = settings.flag("replication.policy.internal.topic.separator.enabled");
     let internal_separator = if separates_internal { separator.clone() } else { ".".to_owned() };
-    Ok(Naming { source, target, separator, internal_separator, is_identity })
+    Naming { source, target, separator, internal_separator, is_identity }
+}
+
+/// Returns whether the value is `yes` rather than `no`. The package of a class is optional.
+fn is(settings: &Reader<'_>, key: &str, yes: &str, no: &str) -> bool {
+    let value = settings.required(key).trim_start_matches("org.apache.kafka.connect.mirror.");
+    if !value.eq_ignore_ascii_case(yes) && !value.eq_ignore_ascii_case(no) {
+        settings.reject(key, &format!("is invalid: must be {yes} or {no}"));
+    }
+    value.eq_ignore_ascii_case(yes)
+}
+
+/// Reads `ACTIVITY.enabled` and `ACTIVITY.interval.seconds`. Returns `None` if the activity is disabled.
+fn interval(settings: &Reader<'_>, activity: &str) -> Option<Duration> {
+    let is_enabled = settings.flag(&format!("{activity}.enabled"));
+    let seconds = settings.number(&format!("{activity}.interval.seconds"), i64::MIN..=i64::MAX);
+    let seconds = u64::try_from(seconds.min(INT_MAX)).ok()?;
+    is_enabled.then(|| Duration::from_secs(seconds).max(INTERVAL_MIN))
+}
+
+fn replicas(settings: &Reader<'_>, key: &str) -> i16 {
+    let why = "is invalid: must be positive, or -1 for the broker's default";
+    settings.parse(key, |value| value.parse().ok().filter(|it| *it > 0 || *it == -1).ok_or(why)).unwrap_or(-1)
 }

@@ -7,7 +7,7 @@ use crate::process::connector;
 
 #[test]
 fn invalid_settings_are_refused_by_name() {
-    for setting in [
+    let settings = [
         "value.converter=JsonConverter",
         "key.converter=StringConverter",
         "replication.policy.class=com.example.IdentityReplicationPolicy",
@@ -23,9 +23,12 @@ fn invalid_settings_are_refused_by_name() {
         "source.consumer.auto.offset.reset=none",
         "consumer.interceptor.classes=com.example.Decrypt",
         "source.cluster.sasl.oauthbearer.token.endpoint.url=file:token",
-    ] {
+    ];
+    let together = connector("Source", &settings.join(" ")).expect_err("all are invalid");
+    for setting in settings {
         let why = connector("Source", setting).expect_err(setting);
         assert!(why.contains(setting.split('=').next().unwrap()), "{why}");
+        assert!(together.contains(why.split_once(": ").unwrap().1), "{together} lacks {why}");
     }
 }
 

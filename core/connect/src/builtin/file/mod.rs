@@ -44,12 +44,12 @@ pub(super) const SOURCE: Plugin = Plugin {
     ),
     read: |settings| {
         // A misspelled key must not make the source wait for standard input.
-        if !settings.misspelling_of("file").is_empty() {
-            settings.required("file")?;
+        if settings.misspelling_of("file").is_some() {
+            settings.required("file");
         }
         let (file, topic) =
-            (settings.get("file").unwrap_or_default().to_owned(), Arc::from(settings.required("topic")?));
-        Ok(Builtin::FileSource { file, topic })
+            (settings.get("file").unwrap_or_default().to_owned(), Arc::from(settings.required("topic")));
+        Builtin::FileSource { file, topic }
     },
 };
 
@@ -58,7 +58,7 @@ pub(super) const SINK: Plugin = Plugin {
         "org.apache.kafka.connect.file.FileStreamSinkConnector",
         &[Key::new("file", Type::String, High, "The file to write records to. Standard output is used if not set.")],
     ),
-    read: |settings| Ok(Builtin::FileSink { file: settings.get("file").map(str::to_owned) }),
+    read: |settings| Builtin::FileSink { file: settings.get("file").map(str::to_owned) },
 };
 
 /// A configured file source.

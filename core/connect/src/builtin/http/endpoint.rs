@@ -5,11 +5,11 @@ use std::fmt;
 
 use bytes::Bytes;
 use percent_encoding::percent_decode_str;
+use tidelog_config::{ConfigError, Reader};
 use tidelog_spi::json::base64;
 use url::Url;
 
 use super::client::{Request, Secret};
-use crate::settings::Settings;
 use crate::settings::providers::SECRET_BYTES_MIN;
 
 /// A path segment of this length may be a token, as in the URL of a webhook.
@@ -22,42 +22,24 @@ pub(super) struct Endpoint {
     headers: Vec<(String, Secret)>,
 }
 
-/// An invalid URL or header. The message never contains the value.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum InvalidEndpoint {
-    #[error("{0} is not a valid URL ({1}): use the form http://HOST:PORT/PATH or https://HOST:PORT/PATH")]
-    Url(&'static str, String),
-    #[error("{0} must not contain a password, because the REST API shows URLs: use the authentication settings")]
-    Credentials(&'static str),
-    #[error("an HTTP header contains invalid characters: use printable ASCII, as defined by RFC 9110")]
-    Header,
-    #[error("the HTTP header {0} is configured twice: remove one of the values")]
-    DuplicateHeader(String),
-    #[error("{0} is set without {1}: set both or neither")]
-    HalfOfCredentials(&'static str, &'static str),
-}
-
 impl Endpoint {
-    /// Validates the `urls` of the setting `key`, and the headers.
-    pub(super) fn new(
-        key: &'static str,
-        urls: &[impl AsRef<str>],
-        headers: Vec<(String, Secret)>,
-    ) -> Result<Self, InvalidEndpoint> {
+    /// Validates the `urls` of the setting `key`, and the headers, each of which comes with the key of its setting. The
+    /// errors never contain a value.
+    pub(super) fn read(settings: &Reader<'_>, key: &str, urls: &[impl AsRef<str>], headers: Vec<Header>) -> Self {
         if urls.is_empty() {
-            return Err(InvalidEndpoint::Url(key, "it is empty".to_owned()));
+            settings.report(invalid_url(key, "it is empty"));
         }
-        for (nth, (name, Secret(value))) in headers.iter().enumerate() {
-            if !is_valid_header(name, value) {
-                return Err(InvalidEndpoint::Header);
-            }
+        for (nth, (key, (name, Secret(value)))) in headers.iter().enumerate() {
             let is_single = ["Authorization", "Content-Type"].iter().any(|known| known.eq_ignore_ascii_case(name));
-            if is_single && headers[..nth].iter().any(|(other, _)| other.eq_ignore_ascii_case(name)) {
-                return Err(InvalidEndpoint::DuplicateHeader(name.clone()));
+            if !is_valid_header(name, value) {
+                let hint = "use printable ASCII, as defined by RFC 9110";
+                settings.fail(key, format!("an HTTP header contains invalid characters: {hint}"));
+            } else if is_single && headers[..nth].iter().any(|(_, (other, _))| other.eq_ignore_ascii_case(name)) {
+                settings.fail(key, format!("the HTTP header {name} is configured twice: remove one of the values"));
             }
         }
-        let urls = urls.iter().map(|url| parse(key, url.as_ref())).collect::<Result<_, _>>()?;
-        Ok(Self { urls, headers })
+        let urls = urls.iter().filter_map(|url| settings.ok(parse(key, url.as_ref()))).collect();
+        Self { urls, headers: headers.into_iter().map(|(_, header)| header).collect() }
     }
 
     pub(super) fn addresses(&self) -> usize {
@@ -103,8 +85,13 @@ impl fmt::Debug for Endpoint {
     }
 }
 
-fn parse(key: &'static str, text: &str) -> Result<Url, InvalidEndpoint> {
-    let invalid = |why: &str| InvalidEndpoint::Url(key, why.to_owned());
+fn invalid_url(key: &str, why: &str) -> ConfigError {
+    let hint = "use the form http://HOST:PORT/PATH or https://HOST:PORT/PATH";
+    ConfigError::new(key, format!("{key} is not a valid URL ({why}): {hint}"))
+}
+
+fn parse(key: &str, text: &str) -> Result<Url, ConfigError> {
+    let invalid = |why: &str| invalid_url(key, why);
     // The parser would remove or escape these silently.
     if text.contains(|ch: char| ch.is_whitespace() || ch.is_control()) {
         return Err(invalid("it contains whitespace"));
@@ -114,7 +101,8 @@ fn parse(key: &'static str, text: &str) -> Result<Url, InvalidEndpoint> {
         return Err(invalid("its scheme is neither http nor https"));
     }
     if !url.username().is_empty() || url.password().is_some() {
-        return Err(InvalidEndpoint::Credentials(key));
+        let why = "must not contain a password, because the REST API shows URLs: use the authentication settings";
+        return Err(ConfigError::new(key, format!("{key} {why}")));
     }
     url.set_fragment(None);
     Ok(url)
@@ -126,24 +114,31 @@ fn is_valid_header(name: &str, value: &str) -> bool {
     is_name && value.bytes().all(|byte| byte == b'\t' || (b' '..=b'~').contains(&byte))
 }
 
+/// The key of a setting, and the name and value of the header that it configures.
+pub(super) type Header = (&'static str, (String, Secret));
+
 pub(super) fn header(name: &str, value: &str) -> (String, Secret) {
     (name.to_owned(), Secret(value.to_owned()))
 }
 
 /// Builds the header for HTTP basic authentication (RFC 7617) from the settings `user` and `password`, if they are set.
 pub(super) fn basic_authentication(
-    settings: &Settings,
+    settings: &Reader<'_>,
     user: &'static str,
     password: &'static str,
-) -> Result<Option<(String, Secret)>, InvalidEndpoint> {
+) -> Option<Header> {
     // An empty password is valid: some services take an API key as the user name.
-    let given = settings.all().find(|(key, _)| *key == password).map(|(_, value)| value);
-    match (settings.get(user), given) {
-        (None, None | Some("")) => Ok(None),
-        (Some(user), Some(password)) => {
-            Ok(Some(header("Authorization", &format!("Basic {}", base64(format!("{user}:{password}").as_bytes())))))
+    let (set, missing) = match (settings.get(user), settings.exact(password)) {
+        (None, None | Some("")) => return None,
+        (Some(name), Some(word)) => {
+            return Some((
+                user,
+                header("Authorization", &format!("Basic {}", base64(format!("{name}:{word}").as_bytes()))),
+            ));
         }
-        (Some(_), None) => Err(InvalidEndpoint::HalfOfCredentials(user, password)),
-        (None, Some(_)) => Err(InvalidEndpoint::HalfOfCredentials(password, user)),
-    }
+        (Some(_), None) => (user, password),
+        (None, Some(_)) => (password, user),
+    };
+    settings.fail(set, format!("{set} is set without {missing}: set both or neither"));
+    None
 }

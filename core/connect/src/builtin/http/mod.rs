@@ -25,7 +25,10 @@ use sink::Sink;
 pub(super) const SINK: Plugin = Plugin {
     descriptor: Descriptor::sink("io.aiven.kafka.connect.http.HttpSinkConnector", &plain::KEYS)
         .with_aliases(&["io.confluent.connect.http.HttpSinkConnector"]),
-    read: |settings| Plain::read(settings).map(|(plain, policy)| builtin(Target::Plain(plain), policy)),
+    read: |settings| {
+        let (config, policy) = Plain::read(settings);
+        builtin(Target::Plain(config), policy)
+    },
 };
 
 pub(super) const ELASTICSEARCH: Plugin = Plugin {
@@ -33,16 +36,16 @@ pub(super) const ELASTICSEARCH: Plugin = Plugin {
         .with_aliases(&["io.aiven.connect.elasticsearch.ElasticsearchSinkConnector"]),
     read: |settings| {
         let is_aiven = settings.get("connector.class").is_some_and(|class| class.starts_with("io.aiven."));
-        let (config, policy) = Elasticsearch::read(settings, if is_aiven { Vendor::Aiven } else { Vendor::Confluent })?;
-        Ok(builtin(Target::Elasticsearch(config), policy))
+        let (config, policy) = Elasticsearch::read(settings, if is_aiven { Vendor::Aiven } else { Vendor::Confluent });
+        builtin(Target::Elasticsearch(config), policy)
     },
 };
 
 pub(super) const OPENSEARCH: Plugin = Plugin {
     descriptor: Descriptor::sink("io.aiven.kafka.connect.opensearch.OpensearchSinkConnector", &elasticsearch::KEYS),
     read: |settings| {
-        let (config, policy) = Elasticsearch::read(settings, Vendor::Aiven)?;
-        Ok(builtin(Target::Elasticsearch(config), policy))
+        let (config, policy) = Elasticsearch::read(settings, Vendor::Aiven);
+        builtin(Target::Elasticsearch(config), policy)
     },
 };
 

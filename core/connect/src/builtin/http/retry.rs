@@ -3,9 +3,10 @@
 //! A request is tried at every address before that counts as one failure. A `Retry-After` delay is always observed in
 //! full, even if no retries are left, because the next task attempt would not know of it.
 
+use tidelog_config::Reader;
 use tidelog_spi::contract::Class;
 
-use crate::settings::Settings;
+use crate::settings::INT_MAX;
 use crate::time::Duration;
 
 /// The backoff stops doubling at this delay.
@@ -30,14 +31,14 @@ pub struct RetryPolicy {
 impl RetryPolicy {
     /// Reads `max.retries` and `retry.backoff.ms`, whose defaults are `retries` and `backoff_ms`.
     pub(super) fn read(
-        settings: &Settings,
+        settings: &Reader<'_>,
         (connect, answer): (Duration, Duration),
         (retries, backoff_ms): (u64, u64),
-    ) -> Result<Self, String> {
-        let range = (0, i32::MAX.unsigned_abs().into());
-        let retries = settings.number("max.retries", retries, range)? as u32;
-        let pause = Duration::from_millis(settings.number("retry.backoff.ms", backoff_ms, range)?);
-        Ok(Self { connect, answer, retries, pause })
+    ) -> Self {
+        let retries = settings.optional_number("max.retries", 0..=INT_MAX).unwrap_or(retries) as u32;
+        let pause =
+            Duration::from_millis(settings.optional_number("retry.backoff.ms", 0..=INT_MAX).unwrap_or(backoff_ms));
+        Self { connect, answer, retries, pause }
     }
 }
 

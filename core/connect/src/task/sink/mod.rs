@@ -247,7 +247,11 @@ impl Sink {
                 self.offsets.on_committed(offsets, &positions)
             }
             (Call::Commit(_), Err(_)) => self.retry_at = now + RETRY,
-            (Call::ListTopics, Ok(Outcome::Cluster { topics, .. })) => self.topics.update(&topics),
+            (Call::ListTopics, Ok(Outcome::Cluster { topics, .. })) => {
+                self.topics
+                    .update(&topics)
+                    .map_err(|error| End::Failed(Class::Config, format!("topics.regex: {error}")))?;
+            }
             // The next refresh retries.
             (Call::ListTopics, _) => {}
             (Call::SetIsolationLevel | Call::Poll | Call::Commit(_), Ok(_)) => {}

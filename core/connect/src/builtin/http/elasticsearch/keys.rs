@@ -52,13 +52,14 @@ const OWN: &[Key] = &[
         "behavior.on.null.values",
         Type::String,
         Low,
-        "How to handle a null value: fail, ignore or delete. The default is ignore for Aiven's classes, and else fail.",
+        "How to handle a null value: fail, ignore or delete. The default is ignore for Aiven's classes and for \
+             OpenSearch, and else fail.",
     ),
     Key::new(
         "behavior.on.malformed.documents",
         Type::String,
         Low,
-        "How to handle a bad document: fail, warn, report or ignore.",
+        "How to handle a document that is rejected: fail, or warn, report or ignore to skip it.",
     )
     .or("fail"),
     Key::new(
@@ -68,8 +69,13 @@ const OWN: &[Key] = &[
         "How to handle a version conflict that no replay explains: fail, warn, report, ignore or overwrite. \
          If it is not set, the conflict is logged.",
     ),
-    Key::new("drop.invalid.message", Type::Boolean, Low, "Whether to skip records that cannot become documents.")
-        .or("false"),
+    Key::new(
+        "drop.invalid.message",
+        Type::Boolean,
+        Low,
+        "Whether to skip a record that has no usable key, value or version.",
+    )
+    .or("false"),
     Key::new("data.stream.type", Type::String, Low, "The first part of the data stream's name, such as logs.")
         .or("none"),
     Key::new("data.stream.dataset", Type::String, Low, "The second part of the data stream's name."),
@@ -96,7 +102,7 @@ const OWN: &[Key] = &[
         "bulk.size.bytes",
         Type::Long,
         Low,
-        "The maximum size of a request, or -1. A larger record is sent alone.",
+        "The maximum size of a request, or -1 for 100 MiB. A larger record is sent alone.",
     )
     .or("5242880"),
     Key::new("max.retries", Type::Int, Low, "The number of retries of a request before the task restarts.").or("5"),

@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::builtin::compatibility::{choice, list, name_in_use};
-use crate::settings::Settings;
+use tidelog_config::Reader;
+
+use crate::builtin::compatibility::name_in_use;
 
 /// The field that orders the documents of a data stream.
 pub(super) const TIMESTAMP: &str = "@timestamp";
@@ -49,17 +50,19 @@ pub(super) struct Naming {
 }
 
 impl Naming {
-    pub(super) fn read(settings: &Settings, is_aiven: bool) -> Result<Self, String> {
+    pub(super) fn read(settings: &Reader<'_>, is_aiven: bool) -> Self {
         let kind = settings.get("data.stream.type").filter(|kind| !kind.eq_ignore_ascii_case("none"));
         let dataset = settings.get("data.stream.dataset");
-        let enabled = settings.flag("data.stream.enabled", false)?;
-        let indexes = pairs(settings, "topic.index.map")?;
-        let existing = existing(settings)?;
+        let enabled = settings.flag_or("data.stream.enabled", false);
+        let indexes = pairs(settings, "topic.index.map");
+        let existing = existing(settings);
         let ways = [kind.is_some() || dataset.is_some(), enabled, !indexes.is_empty(), existing.is_some()];
         if ways.into_iter().filter(|is_used| *is_used).count() > 1 {
-            return Err("data.stream.type, data.stream.enabled, topic.index.map and a mapping to existing resources \
-                        each decide where records go: keep only one of them"
-                .to_owned());
+            settings.fail(
+                "data.stream.type",
+                "data.stream.type, data.stream.enabled, topic.index.map and a mapping to existing resources \
+                        each decide where records go: keep only one of them",
+            );
         }
         let namespace = settings.get("data.stream.namespace").unwrap_or("${topic}").to_owned();
         let (names, is_stream) = match (existing, kind, dataset) {
@@ -72,20 +75,31 @@ impl Naming {
                 (Names::Streams { prefix, namespace }, true)
             }
             (_, None, None) => (Names::Indexes(indexes), false),
-            _ => return Err("data.stream.type and data.stream.dataset work only together: set both".to_owned()),
+            _ => {
+                settings.fail(
+                    "data.stream.dataset",
+                    "data.stream.type and data.stream.dataset work only together: set both",
+                );
+                (Names::Indexes(indexes), true)
+            }
         };
         if let Names::Streams { prefix, namespace } = &names
             && let Some(ch) =
                 [prefix, namespace].iter().flat_map(|it| it.chars()).find(|ch| r#"\/*?"<>|,#: "#.contains(*ch))
         {
-            return Err(format!("the name of a data stream cannot contain {ch:?}: correct the data.stream settings"));
+            settings.fail(
+                "data.stream.namespace",
+                format!("the name of a data stream cannot contain {ch:?}: correct the data.stream settings"),
+            );
         }
-        let fields: Vec<String> = list(settings, "data.stream.timestamp.field").map(str::to_owned).collect();
+        let fields: Vec<String> = settings.list("data.stream.timestamp.field").into_iter().map(str::to_owned).collect();
         let is_default = fields.iter().all(|field| field == TIMESTAMP);
         if !is_stream && (!is_default || settings.get("data.stream.prefix").is_some()) {
-            return Err("data.stream.timestamp.field and data.stream.prefix need a data stream: remove them, or add \
-                        data.stream.enabled=true"
-                .to_owned());
+            settings.fail(
+                "data.stream.timestamp.field",
+                "data.stream.timestamp.field and data.stream.prefix need a data stream: remove them, or add \
+                        data.stream.enabled=true",
+            );
         }
         let timestamp = match (enabled || (is_aiven && kind.is_none()), &fields[..]) {
             (true, _) if is_default => Timestamp::RecordIfMissing,
@@ -94,7 +108,7 @@ impl Naming {
             _ => Timestamp::CopyOf(fields),
         };
         let template = settings.get("data.streams.existing.index.template.name").map(str::to_owned);
-        Ok(Self { names, stream: is_stream.then_some(Stream { timestamp, template }) })
+        Self { names, stream: is_stream.then_some(Stream { timestamp, template }) }
     }
 
     /// Returns whether the sink must not create the resources.
@@ -121,9 +135,9 @@ impl Naming {
 /// The existing resource of each topic, and whether they are data streams.
 type Existing = (BTreeMap<String, String>, bool);
 
-fn existing(settings: &Settings) -> Result<Option<Existing>, String> {
-    let usage = name_in_use(settings, &["external.resource.usage", "existing.resource.type"])?;
-    let mapping = name_in_use(settings, &["topic.to.external.resource.mapping", "topic.to.existing.resource.mapping"])?;
+fn existing(settings: &Reader<'_>) -> Option<Existing> {
+    let usage = name_in_use(settings, &["external.resource.usage", "existing.resource.type"]);
+    let mapping = name_in_use(settings, &["topic.to.external.resource.mapping", "topic.to.existing.resource.mapping"]);
     let kinds = [
         ("index", Some(false)),
         ("alias_index", Some(false)),
@@ -135,27 +149,26 @@ fn existing(settings: &Settings) -> Result<Option<Existing>, String> {
         ("disabled", None),
         ("none", None),
     ];
-    let names = pairs(settings, mapping)?;
-    match (choice(settings, usage, &kinds)?.flatten(), names.is_empty()) {
-        (None, true) => Ok(None),
-        (Some(is_stream), false) => Ok(Some((names, is_stream))),
-        _ => Err(format!("{usage} and {mapping} work only together: set both")),
+    let names = pairs(settings, mapping);
+    let is_stream = settings.optional_choice(usage, &kinds).flatten();
+    if is_stream.is_some() == names.is_empty() && settings.is_valid(&[usage, mapping]) {
+        settings.fail(mapping, format!("{usage} and {mapping} work only together: set both"));
     }
+    Some((names, is_stream?))
 }
 
 /// Reads a list of `topic:name` pairs.
-fn pairs(settings: &Settings, key: &str) -> Result<BTreeMap<String, String>, String> {
+fn pairs(settings: &Reader<'_>, key: &str) -> BTreeMap<String, String> {
     let mut names = BTreeMap::new();
-    for pair in list(settings, key) {
-        let parts = pair.split_once(':').map(|(topic, name)| (topic.trim(), name.trim()));
-        let (topic, name) = parts
-            .filter(|(topic, name)| !topic.is_empty() && !name.is_empty())
-            .ok_or_else(|| format!("{key} has the invalid item {pair}: use the form topic:name"))?;
-        if names.insert(topic.to_owned(), name.to_owned()).is_some() {
-            return Err(format!("{key} lists the topic {topic} twice: remove one of the items"));
+    for pair in settings.list(key) {
+        let (topic, name) = pair.split_once(':').map(|(topic, name)| (topic.trim(), name.trim())).unwrap_or_default();
+        if topic.is_empty() || name.is_empty() {
+            settings.fail(key, format!("{key} has the invalid item {pair}: use the form topic:name"));
+        } else if names.insert(topic.to_owned(), name.to_owned()).is_some() {
+            settings.fail(key, format!("{key} lists the topic {topic} twice: remove one of the items"));
         }
     }
-    Ok(names)
+    names
 }
 
 /// Index names must be lower case, must not start with `-` or `_`, and must not be `.` or `..`.

@@ -5,17 +5,18 @@
 
 use std::ops::RangeInclusive;
 
+use tidelog_config::{ConfigError, Reader};
 use tidelog_spi::json::Style;
 
 use super::keys::RESTRICTIONS;
-use crate::builtin::compatibility::{choice, list, name_in_use};
-use crate::builtin::http::client::Secret;
+use crate::builtin::compatibility::name_in_use;
 use crate::builtin::http::destination::{Delivery, OnError};
-use crate::builtin::http::endpoint::{Endpoint, basic_authentication, header};
+use crate::builtin::http::endpoint::{Endpoint, Header, basic_authentication, header};
 use crate::builtin::http::retry::RetryPolicy;
-use crate::settings::Settings;
+use crate::settings::{INT_MAX, millis};
 use crate::time::Duration;
 
+const RETRIED: &str = "retry.on.status.codes";
 const ON_ERROR: [(&str, OnError); 3] = [("fail", OnError::Fail), ("log", OnError::Warn), ("ignore", OnError::Ignore)];
 
 /// The configuration of a generic HTTP sink.
@@ -35,29 +36,30 @@ pub struct Plain {
 }
 
 impl Plain {
-    pub(in crate::builtin::http) fn read(settings: &Settings) -> Result<(Self, RetryPolicy), String> {
-        let url_key = name_in_use(settings, &["http.url", "http.api.url"])?;
-        let (url, is_confluent) = (settings.required(url_key)?, url_key == "http.api.url");
+    pub(in crate::builtin::http) fn read(settings: &Reader<'_>) -> (Self, RetryPolicy) {
+        let url_key = name_in_use(settings, &["http.url", "http.api.url"]);
+        let (url, is_confluent) = (settings.required(url_key), url_key == "http.api.url");
         if is_confluent && url.contains("${") {
-            return Err(format!(
-                "{url_key} has a variable such as ${{topic}}, which is not supported: use a fixed URL"
-            ));
+            let why = "has a variable such as ${topic}, which is not supported: use a fixed URL";
+            settings.fail(url_key, format!("{url_key} {why}"));
         }
-        let endpoint = Endpoint::new(url_key, &[url], headers(settings)?).map_err(|error| error.to_string())?;
-        RESTRICTIONS.check(settings).map_err(|error| error.to_string())?;
-        let batching = settings.flag("batching.enabled", is_confluent)?;
-        let batch_size = settings.number("batch.max.size", if is_confluent { 1 } else { 500 }, (1, 1_000_000))?;
-        let always_json = choice(settings, "request.body.format", &[("string", false), ("json", true)])? == Some(true);
-        let defaults = match (always_json && settings.flag("batch.json.as.array", true)?, is_confluent) {
+        let endpoint = Endpoint::read(settings, url_key, &[url], headers(settings));
+        RESTRICTIONS.check(settings);
+        let batching = settings.flag_or("batching.enabled", is_confluent);
+        let batch_size =
+            settings.optional_number("batch.max.size", 1..=1_000_000).unwrap_or(if is_confluent { 1 } else { 500 });
+        let always_json =
+            settings.optional_choice("request.body.format", &[("string", false), ("json", true)]) == Some(true);
+        let defaults = match (always_json && settings.flag_or("batch.json.as.array", true), is_confluent) {
             (true, _) => ["[", ",", "]"],
             (false, true) => ["", ",", ""],
             (false, false) if batching => ["", "\n", "\n"],
             (false, false) => ["", "", ""],
         };
-        let on_null = choice(settings, "behavior.on.null.values", &ON_ERROR)?;
+        let on_null = settings.optional_choice("behavior.on.null.values", &ON_ERROR);
         let on_null = on_null.unwrap_or(if is_confluent { OnError::Ignore } else { OnError::Fail });
-        let on_error = choice(settings, "behavior.on.error", &ON_ERROR)?.unwrap_or(OnError::Fail);
-        let numbers = choice(settings, "decimal.format", &[("BASE64", false), ("NUMERIC", true)])? == Some(true);
+        let on_error = settings.optional_choice("behavior.on.error", &ON_ERROR).unwrap_or(OnError::Fail);
+        let numbers = settings.optional_choice("decimal.format", &[("BASE64", false), ("NUMERIC", true)]) == Some(true);
         let methods = ["POST", "PUT", "PATCH"].map(|method| (method, method));
         let plain = Self {
             delivery: Delivery {
@@ -66,72 +68,74 @@ impl Plain {
                 tolerates: settings.get("errors.tolerance") == Some("all"),
                 skips: on_error != OnError::Fail || on_null == OnError::Warn,
             },
-            method: choice(settings, "request.method", &methods)?.unwrap_or("POST"),
+            method: settings.optional_choice("request.method", &methods).unwrap_or("POST"),
             delimiters: if batching { delimiters(settings, defaults) } else { defaults.map(str::to_owned) },
             always_json,
             style: Style { numbers, ..Style::default() },
             on_null,
             on_error,
-            retried_codes: list(settings, "retry.on.status.codes").map(status_codes).collect::<Result<_, _>>()?,
+            retried_codes: settings.list(RETRIED).into_iter().filter_map(|it| settings.ok(status_codes(it))).collect(),
         };
-        let seconds = settings.number("http.timeout", 30, (1, i32::MAX.unsigned_abs().into()))?;
-        let response = settings.millis("http.request.timeout.ms", seconds * 1_000)?;
+        let seconds = settings.optional_number("http.timeout", 1..=INT_MAX).unwrap_or(30);
+        let response = millis(settings, "http.request.timeout.ms", seconds * 1_000);
         let connect = response.min(Duration::from_secs(if is_confluent { 30 } else { 10 }));
-        let connect = settings.millis("http.connect.timeout.ms", connect.as_micros() / 1_000)?;
-        Ok((plain, RetryPolicy::read(settings, (connect, response), (if is_confluent { 10 } else { 1 }, 3_000))?))
+        let connect = millis(settings, "http.connect.timeout.ms", connect.as_micros() / 1_000);
+        (plain, RetryPolicy::read(settings, (connect, response), (if is_confluent { 10 } else { 1 }, 3_000)))
     }
 }
 
-/// Returns a value in which whitespace counts. Unlike with [`Settings::get`], it may be empty.
-fn exact<'a>(settings: &'a Settings, key: &str) -> Option<&'a str> {
-    settings.all().find(|(known, _)| *known == key).map(|(_, value)| value)
-}
-
-fn delimiters(settings: &Settings, [prefix, separator, suffix]: [&str; 3]) -> [String; 3] {
+fn delimiters(settings: &Reader<'_>, [prefix, separator, suffix]: [&str; 3]) -> [String; 3] {
     [("batch.prefix", prefix), ("batch.separator", separator), ("batch.suffix", suffix)].map(|(key, default)| {
-        exact(settings, key).unwrap_or(default).replace("\\n", "\n").replace("\\r", "\r").replace("\\t", "\t")
+        settings.exact(key).unwrap_or(default).replace("\\n", "\n").replace("\\r", "\r").replace("\\t", "\t")
     })
 }
 
-fn headers(settings: &Settings) -> Result<Vec<(String, Secret)>, String> {
+fn headers(settings: &Reader<'_>) -> Vec<Header> {
+    const STATIC: &str = "http.headers.authorization";
     let mut headers = Vec::new();
-    let is_static = choice(settings, "http.authorization.type", &[("none", false), ("static", true)])? == Some(true);
-    match (is_static, settings.get("http.headers.authorization")) {
-        (false, None) => {}
-        (true, Some(value)) => headers.push(header("Authorization", value)),
-        (true, None) => return Err("http.headers.authorization is required for static authorization".to_owned()),
-        (false, Some(_)) => {
-            return Err("http.headers.authorization would not be sent: add http.authorization.type=static".to_owned());
+    let is_static = settings.optional_choice("http.authorization.type", &[("none", false), ("static", true)]);
+    match (is_static == Some(true), settings.get(STATIC)) {
+        (true, Some(value)) => headers.push((STATIC, header("Authorization", value))),
+        (true, None) => settings.fail(STATIC, format!("{STATIC} is required for static authorization")),
+        (false, Some(_)) if settings.is_valid(&["http.authorization.type"]) => {
+            settings.fail(STATIC, format!("{STATIC} would not be sent: add http.authorization.type=static"));
         }
+        (false, _) => {}
     }
-    let is_basic = choice(settings, "auth.type", &[("NONE", false), ("BASIC", true)])? == Some(true);
-    let basic = basic_authentication(settings, "connection.user", "connection.password");
-    match (is_basic, basic.map_err(|error| error.to_string())?) {
+    let is_basic = settings.optional_choice("auth.type", &[("NONE", false), ("BASIC", true)]);
+    match (is_basic == Some(true), basic_authentication(settings, "connection.user", "connection.password")) {
+        _ if !settings.is_valid(&["auth.type", "connection.user", "connection.password"]) => {}
         (false, None) => {}
         (true, Some(basic)) => headers.push(basic),
-        (true, None) => return Err("auth.type=BASIC needs connection.user and connection.password".to_owned()),
-        (false, Some(_)) => return Err("connection.user would not be sent: add auth.type=BASIC".to_owned()),
+        (true, None) => settings.reject("auth.type", "needs connection.user and connection.password"),
+        (false, Some(_)) => settings.fail("connection.user", "connection.user would not be sent: add auth.type=BASIC"),
     }
-    headers.extend(settings.get("http.headers.content.type").map(|value| header("Content-Type", value)));
+    let key = "http.headers.content.type";
+    headers.extend(settings.get(key).map(|value| (key, header("Content-Type", value))));
     let separator = settings.get("header.separator").unwrap_or("|");
     for (key, separator) in [("http.headers.additional", ","), ("headers", separator), ("sensitive.headers", separator)]
     {
         for pair in settings.get(key).into_iter().flat_map(|pairs| pairs.split(separator)) {
-            let (name, value) = pair.split_once(':').filter(|(name, _)| !name.trim().is_empty()).ok_or_else(|| {
-                format!("{key} has an entry without a name or a colon: use the form name:value{separator}name:value")
-            })?;
-            headers.push(header(name.trim(), value.trim()));
+            let Some((name, value)) = pair.split_once(':').filter(|(name, _)| !name.trim().is_empty()) else {
+                let hint = format!("use the form name:value{separator}name:value");
+                settings.fail(key, format!("{key} has an entry without a name or a colon: {hint}"));
+                break;
+            };
+            headers.push((key, header(name.trim(), value.trim())));
         }
     }
-    Ok(headers)
+    headers
 }
 
 /// Parses `404`, `400-404`, or `400-` for all codes from 400.
-fn status_codes(text: &str) -> Result<RangeInclusive<u16>, String> {
+fn status_codes(text: &str) -> Result<RangeInclusive<u16>, ConfigError> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let last = if last.is_empty() { Ok(u16::MAX) } else { last.trim().parse() };
     match (first.trim().parse(), last) {
         (Ok(first), Ok(last)) if first <= last => Ok(first..=last),
-        _ => Err(format!("retry.on.status.codes has the invalid item {text}: use a form such as 404,409-412,500-")),
+        _ => Err(ConfigError::new(
+            RETRIED,
+            format!("{RETRIED} has the invalid item {text}: use a form such as 404,409-412,500-"),
+        )),
     }
 }

@@ -1,0 +1,89 @@
+//! Each mode is compared with the plain engine that defines its meaning.
+
+use super::*;
+
+const MODES: [Mode; 4] = [Mode::Standard, Mode::Ascii, Mode::Unicode, Mode::UnicodeAnyCase];
+const PATTERNS: &str = r"\w+ \W \d \D \s \S [\w.]+ [^\d]+ a\b.* a\B. (?i)é (?i)k a a|ab a++a (?U)a+ a)|(b . a$ \h
+    [[:alpha:]]+ \p{L}+ \p{Alpha}+ \p{Lower} \P{Upper} \p{Digit} \p{Alnum} \p{Punct} \p{Graph} \p{Print} \p{Blank}
+    \p{Cntrl} \p{Space} \p{ASCII} \p{XDigit} (?!tmp).* (a)\1";
+const TEXTS: [&str; 17] =
+    ["", "a", "A", "aa", "ab", "a\n", "aé", "é", "É", "٣", "7", "$", "¿", " ", "\u{a0}", "\u{212a}", "tmp1"];
+
+fn results(pattern: &str, mode: Mode) -> [bool; TEXTS.len()] {
+    let compiled = Pattern::with_mode(pattern, mode).expect(pattern);
+    TEXTS.map(|text| compiled.is_full_match(text).unwrap())
+}
+
+fn matches(pattern: &str, mode: Mode, text: &str) -> bool {
+    Pattern::with_mode(pattern, mode).unwrap().is_full_match(text).unwrap()
+}
+
+#[test]
+fn ascii_mode_keeps_the_meaning_of_every_pattern_of_regex_lite() {
+    for pattern in PATTERNS.split_whitespace() {
+        let Ok(plain) = regex_lite::Regex::new(&format!("^(?:{pattern})$")) else { continue };
+        assert_eq!(results(pattern, Mode::Ascii), TEXTS.map(|text| plain.is_match(text)), "{pattern}");
+    }
+}
+
+#[test]
+fn unicode_modes_keep_the_meaning_of_every_pattern_of_fancy_regex() {
+    for (mode, flags) in [(Mode::Unicode, ""), (Mode::UnicodeAnyCase, "(?i)")] {
+        for pattern in PATTERNS.split_whitespace() {
+            let compiled = results(pattern, mode);
+            let Ok(plain) = Regex::new(&format!("{flags}^(?:{pattern})$")) else { continue };
+            assert_eq!(compiled, TEXTS.map(|text| plain.is_match(text).unwrap()), "{pattern}");
+        }
+    }
+}
+
+#[test]
+fn classes_stay_ascii_in_a_pattern_that_needs_backtracking() {
+    for pattern in PATTERNS.split_whitespace().take(10) {
+        assert_eq!(results(&format!("(?!z){pattern}"), Mode::Ascii), results(pattern, Mode::Ascii), "{pattern}");
+    }
+}
+
+#[test]
+fn standard_mode_has_unicode_escapes_and_ascii_posix_classes() {
+    assert!(matches(r"\w\d(?i)é", Mode::Standard, "é٣É"));
+    assert!(!matches(r"\p{Alpha}", Mode::Standard, "é"));
+    assert_eq!(Pattern::new("(?U)a").unwrap_err(), InvalidPattern::UnicodeFlag);
+    assert!(Pattern::new("a)|(b").is_err());
+}
+
+#[test]
+fn every_mode_accepts_javas_syntax_and_matches_whole_texts() {
+    for mode in MODES {
+        assert!(matches(r"(?!tmp)\Qa.b\E\p{XDigit}(x)\1", mode, "a.bfxx"), "{mode:?}");
+        assert!(!matches(r"\Qa.b\E", mode, "axb") && !matches("a", mode, "ab"), "{mode:?}");
+        assert!(Pattern::with_mode("(", mode).is_err(), "{mode:?}");
+    }
+}
+
+#[test]
+fn exceeded_limit_is_an_error() {
+    for mode in MODES {
+        let pattern = Pattern::with_mode(r"(a|aa)+\1(?=b)c", mode).unwrap();
+        assert!(pattern.is_full_match(&"a".repeat(60)).is_err(), "{mode:?}");
+    }
+}
+
+#[test]
+fn replacement_works_as_in_java() {
+    let rewrite = |pattern, text, keeps| Rewrite::new(pattern, Mode::Standard).unwrap().replacing(text, keeps);
+    let all = rewrite("(?<all>.*)", r"<${all}$10\$>", false).unwrap();
+    assert_eq!(all.replace_first("a"), Ok(Some("<aa0$>".to_owned())));
+    assert_eq!(all.replace_all("a"), Ok(Some("<aa0$><0$>".to_owned())));
+    assert_eq!(rewrite("a", "$2", true).unwrap().replace_all("a"), Ok(Some("$2".to_owned())));
+    assert_eq!(rewrite("a", "b", false).unwrap().replace_first("ab"), Ok(None));
+    assert_eq!(rewrite("a", "$2", false).unwrap_err(), InvalidReplacement::UnknownNumber("2".to_owned()));
+}
+
+#[test]
+fn list_is_split_only_between_patterns() {
+    for mode in MODES {
+        assert_eq!(Vec::from_iter(split(r"a{1,2}, b\,c ,[,](,),", mode)), ["a{1,2}", r"b\,c", "[,](,)"]);
+    }
+    assert_eq!(Vec::from_iter(split("[^(]+,b", Mode::Ascii)), ["[^(]+", "b"]);
+}
