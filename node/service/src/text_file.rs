@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use tidelog_connect::properties::{self, MalformedEscape};
+use tidelog_config::properties::{self, MalformedEscape};
 use tidelog_protocol::security::Secret;
 use tidelog_text::NotText;
 

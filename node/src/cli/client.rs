@@ -12,6 +12,7 @@ use std::sync::{OnceLock, mpsc};
 use clap::Args;
 use clap::builder::ArgPredicate;
 use serde_json::Value;
+use tidelog_config::{ConfigError, ConfigErrors};
 use tidelog_core::client::{Config, Failure, Operation, Outcome, SecurityOperation};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
@@ -84,18 +85,23 @@ impl ClientArgs {
     fn apply_command_config(&self, config: &mut Config) -> Result<Security, String> {
         let Some(file) = &self.command_config else { return Ok(Security::default()) };
         let (properties, in_file) = (read_command_config(file)?, |why| format!("{}: {why}", file.display()));
+        let mut errors = ConfigErrors::default();
         if config.bootstrap.is_empty() {
             let with_default = ClientProperties::default().overlay([("bootstrap.servers", DEFAULT_SERVER)].into_iter());
             let source = if properties.get("bootstrap.servers").is_some() { &properties } else { &with_default };
-            config.bootstrap = source.bootstrap().map_err(in_file)?;
+            config.bootstrap = errors.ok_at("bootstrap.servers", source.bootstrap()).unwrap_or_default();
         }
         if let Some(id) = properties.get("client.id") {
             if id.len() > i16::MAX as usize {
-                return Err(in_file(format!("client.id is too long: it may have {} bytes", i16::MAX)));
+                errors.push(ConfigError::new(
+                    "client.id",
+                    format!("client.id is too long: it may have {} bytes", i16::MAX),
+                ));
             }
             id.clone_into(&mut config.client_id);
         }
-        Security::load(&properties).map_err(in_file)
+        let security = errors.ok_at("security.protocol", Security::load(&properties)).unwrap_or_default();
+        errors.or_value(security).map_err(in_file)
     }
 }
 

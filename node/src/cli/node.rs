@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ArgAction, Args};
+use tidelog_config::ConfigErrors;
 use tidelog_core::broker;
 use tidelog_core::id::NodeId;
 use tracing::{Level, info};
@@ -95,7 +96,9 @@ impl TryFrom<NodeArgs> for Options {
     /// Flags override `--config`, which overrides `--config-env` and then `--config-file`. Like
     /// [`KafkaSettings::options`], this rejects security settings.
     fn try_from(args: NodeArgs) -> Result<Self, String> {
-        let ParsedSettings { options, unused } = args.settings()?.options()?;
+        let mut settings = args.settings()?;
+        settings.check_security_keys()?;
+        let ParsedSettings { options, unused } = settings.options()?;
         kafka_settings::log_unused(&unused);
         Ok(args.apply_flags(options))
     }
@@ -118,16 +121,15 @@ impl NodeArgs {
         if self.config_env {
             settings.derive_listeners(self.listen.is_some())?;
         }
-        settings.check_security_keys()?;
         Ok(settings)
     }
 
     /// Returns the broker's options. Their startup settings reflect the flags too.
-    fn broker_options(&self, mut settings: KafkaSettings) -> Result<broker::Options, String> {
+    fn broker_options(&self, mut settings: KafkaSettings) -> Result<broker::Options, ConfigErrors> {
         if let Some(auto_create) = self.auto_create {
             settings.set("auto.create.topics.enable", &auto_create.to_string());
         }
-        let mut broker = settings.broker_options()?;
+        let mut broker = settings.parse_broker_options()?;
         // The broker reports these from the values in effect, so it is enough to remove the overridden ones.
         let overridden = [
             ("listeners", self.listen.is_some() || self.peer_listen.is_some()),
@@ -139,11 +141,16 @@ impl NodeArgs {
     }
 
     fn into_options(self) -> Result<(Options, broker::Options, NetworkOptions), String> {
-        let (settings, record_verifiers) = (self.settings()?, self.record_verifiers);
-        let broker = self.broker_options(settings.clone())?;
-        let ParsedSettings { options, mut unused } = settings.node_options()?;
+        let (mut settings, record_verifiers) = (self.settings()?, self.record_verifiers);
+        let mut errors = ConfigErrors::default();
+        errors.ok(settings.check_security_keys());
+        let ParsedSettings { options, mut unused } = settings.node_options(&mut errors);
+        let broker = errors.ok(self.broker_options(settings.clone()));
         let mut options = self.apply_flags(options);
-        let mut network = settings.network_options(&mut options)?;
+        let network = settings.network_options(&mut options, &mut errors);
+        let (Some(broker), Some(mut network), true) = (broker, network, errors.is_empty()) else {
+            return Err(errors.into());
+        };
         network.access.record_verifiers = record_verifiers;
         unused.retain(|key| network.listeners.iter().all(|it| settings.connection_limit_key(&it.name) != Some(key)));
         // This comes last, because the lines of an inline private key that lack a final `\` look like unknown keys.

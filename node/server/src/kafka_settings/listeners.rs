@@ -1,6 +1,8 @@
 //! `listeners`, `advertised.listeners` and `listener.security.protocol.map`.
 
-use super::values::{KafkaSettings, invalid, items};
+use tidelog_config::ConfigError;
+
+use super::values::{KafkaSettings, items};
 use crate::advertise::Advertise;
 use crate::options::Options;
 
@@ -133,7 +135,7 @@ impl KafkaSettings {
                 Err(format!("{ADVERTISED} has a host name of more than {NAME_BYTES_MAX} bytes: correct it"))
             }
             Some(found) if found.host.is_empty() && found.port != 0 => Ok(Some(found.at_host_name())),
-            Some(found) => self.parsed(ADVERTISED, |_| Advertise::parse(&found.address())),
+            Some(found) => Ok(self.parsed(ADVERTISED, |_| Advertise::parse(&found.address()))?),
         }
     }
 
@@ -182,7 +184,7 @@ impl KafkaSettings {
 
     fn protocol_map(&self) -> Result<Vec<(&str, Protocol)>, String> {
         let (value, mut map) = (self.get(PROTOCOL_MAP).unwrap_or_default(), Vec::<(&str, Protocol)>::new());
-        let invalid = |reason: &str| invalid(PROTOCOL_MAP, value, reason);
+        let invalid = |reason: &str| ConfigError::invalid_value(PROTOCOL_MAP, value, reason).to_string();
         for item in list(PROTOCOL_MAP, value)? {
             let (name, protocol) = item.split_once(':').ok_or_else(|| invalid("expected NAME:PROTOCOL,..."))?;
             let (name, protocol) = (name.trim(), Protocol::parse(protocol.trim()).map_err(|reason| invalid(&reason))?);
@@ -201,11 +203,16 @@ impl KafkaSettings {
     fn listeners_in(&self, key: &str) -> Result<Vec<Listener>, String> {
         let (value, mut listeners) = (self.get(key).unwrap_or_default(), Vec::<Listener>::new());
         for item in list(key, value)? {
-            let (name, host, port) =
-                split(item).ok_or_else(|| invalid(key, value, "expected a form like PLAINTEXT://host:9092"))?;
+            let (name, host, port) = split(item)
+                .ok_or_else(|| ConfigError::invalid_value(key, value, "expected a form like PLAINTEXT://host:9092"))?;
             let name = name.to_ascii_uppercase();
             if listeners.iter().any(|other| other.name == name) {
-                return Err(invalid(key, value, &format!("two listeners are named {name}; give each its own name")));
+                return Err(ConfigError::invalid_value(
+                    key,
+                    value,
+                    &format!("two listeners are named {name}; give each its own name"),
+                )
+                .into());
             }
             listeners.push(Listener { protocol: self.protocol(&name)?, name, host: host.to_owned(), port });
         }

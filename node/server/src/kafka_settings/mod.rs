@@ -16,6 +16,7 @@ mod startup;
 pub mod table;
 mod values;
 
+use tidelog_config::{ConfigError, ConfigErrors};
 use tidelog_core::broker;
 use tidelog_core::controller::configs;
 use tidelog_core::level::FeatureLevel;
@@ -28,7 +29,7 @@ pub(crate) use self::startup::describe_node;
 use self::startup::startup_setting;
 use self::table::{Parser, REJECTIONS, SCALED_TOPIC_DEFAULTS, SETTINGS, Setting};
 pub use self::values::KafkaSettings;
-use self::values::{integer, invalid};
+use self::values::integer;
 use crate::cluster::Cluster;
 use crate::options::Options;
 
@@ -49,28 +50,37 @@ impl KafkaSettings {
     ///
     /// # Errors
     ///
-    /// Returns a message for the user about the first of these options that is invalid.
+    /// Returns a message for the user about all of these options that are invalid.
     pub fn broker_options(&self) -> Result<broker::Options, String> {
-        let mut options = broker::Options::default();
+        Ok(self.parse_broker_options()?)
+    }
+
+    /// Like [`Self::broker_options`], with the individual errors.
+    #[doc(hidden)]
+    pub fn parse_broker_options(&self) -> Result<broker::Options, ConfigErrors> {
+        let (mut options, mut errors) = (broker::Options::default(), ConfigErrors::default());
         for (key, value) in &self.0 {
             if let Some(Parser::BrokerInteger { min, max, set }) = setting(key).map(|setting| &setting.parser) {
-                set(&mut options, integer(value, *min, *max).map_err(|reason| invalid(key, value, &reason))?);
+                let number = integer(value, *min, *max).map(|number| set(&mut options, number));
+                errors.ok(number.map_err(|reason| ConfigError::invalid_value(key, value, &reason)));
             }
             options.startup_settings.insert(key.clone(), startup_setting(key, value));
         }
-        options.security = self.security()?;
-        Ok(options)
+        options.security = self.security(&mut errors);
+        errors.or_value(options)
     }
 
     /// Validates the settings and applies them to the default options.
     ///
     /// # Errors
     ///
-    /// Returns a message for the user about the first setting that is invalid or unsupported. That includes security
+    /// Returns a message for the user about all settings that are invalid or unsupported. That includes security
     /// settings and a second client listener, which [`Options`] cannot express. [`cli::run`](crate::cli::run)
     /// honours them.
     pub fn options(&self) -> Result<ParsedSettings, String> {
-        let (mut parsed, clients) = (self.node_options()?, self.client_listeners()?);
+        let mut errors = ConfigErrors::default();
+        let parsed = self.node_options(&mut errors);
+        let (mut parsed, clients) = (errors.or_value(parsed)?, self.client_listeners()?);
         let key = self.0.keys().find(|key| is_security_key(key) && self.get(key).is_some());
         let listeners = clients.iter().map(|it| (it.name.clone(), it.protocol)).chain(self.secured_broker_listeners()?);
         let problem = match (key, listeners.into_iter().find(|(_, protocol)| *protocol != Protocol::PLAINTEXT)) {
@@ -88,33 +98,35 @@ impl KafkaSettings {
 
     /// Like [`Self::options`], for a caller that also checks the security keys and applies the network options.
     #[doc(hidden)]
-    pub fn node_options(&self) -> Result<ParsedSettings, String> {
+    pub fn node_options(&self, errors: &mut ConfigErrors) -> ParsedSettings {
         let mut options = Options::default();
         let mut unused = Vec::new();
         // Keys are applied in ascending order, which gives Kafka's precedence among synonyms: `node.id` overrides
         // `broker.id`, `log.dirs` overrides `log.dir`, and `.ms` overrides `.minutes` and `.hours`.
         for (key, value) in &self.0 {
+            let invalid = |reason: String| ConfigError::invalid_value(key, value, &reason);
             if let Some(rejection) = REJECTIONS.iter().find(|rejection| (rejection.applies)(key, value)) {
                 let setting = if rejection.may_be_secret { key.clone() } else { format!("{key}={value}") };
-                return Err(format!("cannot start with {setting}: {}", rejection.reason));
-            }
-            if let Some(setting) = setting(key) {
-                self.apply(setting, value, &mut options).map_err(|reason| invalid(key, value, &reason))?;
+                errors.push(ConfigError::new(key, format!("cannot start with {setting}: {}", rejection.reason)));
+            } else if let Some(setting) = setting(key) {
+                errors.ok(self.apply(setting, value, &mut options).map_err(invalid));
             } else if let Some((config, factor)) = topic_config(key) {
-                let scaled =
-                    parse_topic_default(config, factor, value).map_err(|reason| invalid(key, value, &reason))?;
-                options.topics.insert(config.to_owned(), scaled);
+                let scaled = errors.ok(parse_topic_default(config, factor, value).map_err(invalid));
+                options.topics.extend(scaled.map(|scaled| (config.to_owned(), scaled)));
             } else if !is_security_key(key) && !is_documented(key) && !key.starts_with("config.providers") {
                 unused.push(key.clone());
             }
         }
-        self.apply_listeners(&mut options)?;
+        errors.ok_at("listeners", self.apply_listeners(&mut options));
         if options.groups.session_min > options.groups.session_max {
             let problem = "group.min.session.timeout.ms is greater than group.max.session.timeout.ms";
-            return Err(format!("{problem}, so no consumer could join a group: change one of them"));
+            let message = format!("{problem}, so no consumer could join a group: change one of them");
+            errors.push(ConfigError::new("group.max.session.timeout.ms", message));
         }
-        self.check_is_voter()?;
-        Ok(ParsedSettings { options, unused })
+        if errors.get("node.id").is_none() {
+            errors.ok_at("controller.quorum.voters", self.check_is_voter());
+        }
+        ParsedSettings { options, unused }
     }
 
     fn apply(&self, setting: &Setting, value: &str, options: &mut Options) -> Result<(), String> {
@@ -317,6 +329,14 @@ log.retention.hours=168
             settings.derive_listeners(false).expect(text);
             assert_eq!(settings.get("listeners"), Some(expected));
         }
+    }
+
+    #[test]
+    fn all_invalid_settings_are_reported_together() {
+        let mistakes = ["num.partitions=0", "log.retention.hours=long", "delete.topic.enable=false", "listeners=9092"];
+        let expected = mistakes.map(|mistake| parse(mistake).expect_err(mistake));
+        let error = parse(&mistakes.join("\n")).expect_err("four mistakes");
+        assert!(expected.iter().all(|message| error.matches(message).count() == 1), "{error}");
     }
 
     #[test]

@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use tidelog_config::ConfigError;
 use tidelog_service::warn;
 
 use super::listeners::Protocol;
@@ -18,7 +19,7 @@ const MODE: &str = "tidelog.peer.tls";
 const PRINCIPALS: &str = "tidelog.peer.principals";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Mode {
+pub(super) enum Mode {
     Off,
     Optional,
     Required,
@@ -34,8 +35,12 @@ fn parse_mode(value: &str) -> Result<Mode, String> {
 }
 
 impl KafkaSettings {
+    pub(super) fn peer_mode(&self) -> Result<Option<Mode>, ConfigError> {
+        self.parsed(MODE, parse_mode)
+    }
+
     pub(super) fn peer_tls(&self, options: &Options) -> Result<Option<PeerTls>, String> {
-        let chosen = self.parsed(MODE, parse_mode)?;
+        let chosen = self.peer_mode()?;
         // A single node has no peer port.
         let Some(own) = options.cluster.as_ref().and_then(|it| it.address(options.node)) else { return Ok(None) };
         let secured = self.secured_broker_listeners()?;
@@ -53,7 +58,7 @@ impl KafkaSettings {
             }
         };
         let secures_clients = self.client_listeners()?.iter().any(|it| it.protocol != Protocol::PLAINTEXT);
-        if mode != Mode::Required && (secures_clients || !secured.is_empty() || self.security()?.authorizer) {
+        if mode != Mode::Required && (secures_clients || !secured.is_empty() || self.has_authorizer()?) {
             warn!(
                 "the peer port {own} accepts connections without TLS, so any process that reaches it can read and \
                  change all data, whatever the ACLs and the client listeners require: set {MODE}=required"

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
+use tidelog_config::{ConfigError, ConfigErrors, Reader};
 use tidelog_core::security::SecuritySettings;
 use tidelog_service::{info, warn};
 
@@ -17,6 +18,8 @@ use crate::tls::{ClientAuth, ServerTls, TlsSettings};
 /// The name of the admin port in `listener.name.*` settings and in metrics.
 pub(super) const ADMIN_LISTENER: &str = "admin";
 
+const BOOTSTRAP_USER: &str = "tidelog.bootstrap.user";
+
 /// Kafka's own authorizers. They differ only in where they store the ACLs.
 const AUTHORIZERS: [&str; 3] = [
     "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
@@ -26,55 +29,59 @@ const AUTHORIZERS: [&str; 3] = [
 
 impl KafkaSettings {
     /// Returns the listeners of a node with these `options`, whose addresses are those of the default listener.
-    pub fn network_options(&self, options: &mut Options) -> Result<NetworkOptions, String> {
-        let clients = self.client_listeners()?;
-        self.check_settings_have_effect(&clients)?;
+    /// Adds the mistakes to `errors`, and may then return `None`.
+    pub fn network_options(&self, options: &mut Options, errors: &mut ConfigErrors) -> Option<NetworkOptions> {
+        let access = self.access(errors);
+        let has_admin_tls = errors.ok(self.flag("tidelog.admin.tls")) == Some(true);
+        let admin_tls = has_admin_tls.then(|| self.server_tls(ADMIN_LISTENER, false, errors)).flatten();
+        let clients = errors.ok_at("listeners", self.client_listeners())?;
+        errors.ok_at("listener.security.protocol.map", self.check_settings_have_effect(&clients));
         if options.advertise.is_none() && options.listen == clients[0].address() {
             options.advertise = self.advertised_by_default(&clients[0]);
         }
-        let mut listeners = clients.iter().map(|it| self.listener_options(it)).collect::<Result<Vec<_>, _>>()?;
+        let mut listeners: Vec<_> = clients.iter().map(|it| self.listener_options(it, errors)).collect();
         (listeners[0].listen, listeners[0].advertise) = (options.listen.clone(), options.advertise.clone());
         let needs_stored_user = |sasl: &SaslSettings| sasl.server.plain_users.is_empty() && sasl.oauth.is_none();
-        if self.bootstrap_user()?.is_none()
-            && listeners.iter().all(|it| it.sasl.as_ref().is_some_and(needs_stored_user))
-        {
+        if access.bootstrap.is_none() && listeners.iter().all(|it| it.sasl.as_ref().is_some_and(needs_stored_user)) {
             info!("only users that the cluster stores can log in; if there are none yet, set tidelog.bootstrap.user");
         }
-        let admin_tls = || ServerTls::load(ADMIN_LISTENER, &self.tls(ADMIN_LISTENER)?);
-        Ok(NetworkOptions {
-            listeners,
-            access: self.access()?,
-            peer_tls: self.peer_tls(options)?,
-            admin_tls: self.flag("tidelog.admin.tls")?.then(admin_tls).transpose()?,
-        })
+        // The peer port shares the stores of the listeners, whose mistakes it would repeat.
+        if !errors.is_empty() {
+            errors.ok(self.peer_mode());
+            return None;
+        }
+        let peer_tls = errors.ok_at("tidelog.peer.tls", self.peer_tls(options))?;
+        Some(NetworkOptions { listeners, access, peer_tls, admin_tls })
     }
 
-    fn listener_options(&self, listener: &Listener) -> Result<ListenerOptions, String> {
+    fn listener_options(&self, listener: &Listener, errors: &mut ConfigErrors) -> ListenerOptions {
         let Listener { name, protocol, .. } = listener;
-        let load_tls = || {
-            let (mut tls, own) = (self.tls(name)?, listener_prefix(name) + "ssl.client.auth");
-            // KIP-684.
-            if protocol.sasl && tls.client_auth != ClientAuth::None && self.get(&own).is_none() {
-                warn!(
-                    "as in Kafka, ssl.client.auth does not apply to the SASL listener {name}: set {own} if it should"
-                );
-                tls.client_auth = ClientAuth::None;
-            }
-            ServerTls::load(name, &tls)
-        };
-        Ok(ListenerOptions {
+        let advertised = errors.ok_at("advertised.listeners", self.advertised(listener)).flatten();
+        let reserved_user = errors.ok_at(BOOTSTRAP_USER, self.reserved_user()).flatten();
+        ListenerOptions {
             name: name.clone(),
             listen: listener.address(),
-            advertise: self.advertised(listener)?.or_else(|| self.advertised_by_default(listener)),
-            sasl: protocol.sasl.then(|| self.sasl(name)).transpose()?,
-            tls: protocol.tls.then(load_tls).transpose()?,
-            reserved_principal: self.reserved_user()?.map(|name| format!("User:{name}")),
-            max_connections: self.connection_limit_key(name).map_or(Ok(None), |key| self.count(key, 0))?,
-        })
+            advertise: advertised.or_else(|| self.advertised_by_default(listener)),
+            sasl: protocol.sasl.then(|| errors.ok_at(&(listener_prefix(name) + "sasl"), self.sasl(name))).flatten(),
+            tls: protocol.tls.then(|| self.server_tls(name, protocol.sasl, errors)).flatten(),
+            reserved_principal: reserved_user.map(|name| format!("User:{name}")),
+            max_connections: self.connection_limit_key(name).and_then(|key| errors.ok(self.count(key, 0))?),
+        }
     }
 
-    fn tls(&self, listener: &str) -> Result<TlsSettings, String> {
-        TlsSettings::parse(&self.0, &[&listener_prefix(listener), ""])
+    fn server_tls(&self, listener: &str, has_sasl: bool, errors: &mut ConfigErrors) -> Option<ServerTls> {
+        let prefix = listener_prefix(listener);
+        let settings = Reader::new(self.0.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+        let mut tls = errors.ok(settings.finish(TlsSettings::read(&settings, &[&prefix, ""])))?;
+        let own = format!("{prefix}ssl.client.auth");
+        // KIP-684.
+        if has_sasl && tls.client_auth != ClientAuth::None && self.get(&own).is_none() {
+            warn!(
+                "as in Kafka, ssl.client.auth does not apply to the SASL listener {listener}: set {own} if it should"
+            );
+            tls.client_auth = ClientAuth::None;
+        }
+        errors.ok_at(&(prefix + "ssl"), ServerTls::load(listener, &tls))
     }
 
     /// Reports keys and users that nothing uses. This is an error if the broker would have no protection at all.
@@ -110,7 +117,7 @@ impl KafkaSettings {
         Ok(())
     }
 
-    fn has_authorizer(&self) -> Result<bool, String> {
+    pub(super) fn has_authorizer(&self) -> Result<bool, ConfigError> {
         let check = |class: &str| match AUTHORIZERS.contains(&class) {
             true => Ok(()),
             false => Err(format!("tidelog cannot run Java classes; use {}", AUTHORIZERS[0])),
@@ -119,16 +126,18 @@ impl KafkaSettings {
     }
 
     /// Returns the settings that the broker itself enforces.
-    pub(super) fn security(&self) -> Result<SecuritySettings, String> {
+    pub(super) fn security(&self, errors: &mut ConfigErrors) -> SecuritySettings {
         let mut security = SecuritySettings::default();
-        security.authorizer = self.has_authorizer()?;
-        security.super_users = self.parsed("super.users", principals)?.unwrap_or_default();
-        security.super_users.extend(self.bootstrap_user()?.map(|user| format!("User:{}", user.name)));
-        security.allow_if_no_acl = self.flag("allow.everyone.if.no.acl.found")?;
-        security.allow_without_authorizer = self.flag("tidelog.allow.without.authorizer")?;
-        security.sasl = self.client_listeners()?.iter().any(|listener| listener.protocol.sasl);
+        security.authorizer = errors.ok(self.has_authorizer()) == Some(true);
+        security.super_users = errors.ok(self.parsed("super.users", principals)).flatten().unwrap_or_default();
+        let bootstrap_user = errors.ok_at(BOOTSTRAP_USER, self.bootstrap_user()).flatten();
+        security.super_users.extend(bootstrap_user.map(|user| format!("User:{}", user.name)));
+        security.allow_if_no_acl = errors.ok(self.flag("allow.everyone.if.no.acl.found")) == Some(true);
+        security.allow_without_authorizer = errors.ok(self.flag("tidelog.allow.without.authorizer")) == Some(true);
+        let listeners = errors.ok_at("listeners", self.client_listeners()).unwrap_or_default();
+        security.sasl = listeners.iter().any(|listener| listener.protocol.sasl);
         security.audit = self.get("tidelog.audit.file").is_some();
-        Ok(security)
+        security
     }
 
     /// Returns the bootstrap user, unless `super.users` grants its rights to every login with that name.
@@ -148,33 +157,32 @@ impl KafkaSettings {
         }
     }
 
-    fn access(&self) -> Result<AccessSettings, String> {
+    fn access(&self, errors: &mut ConfigErrors) -> AccessSettings {
+        const OVERRIDES: &str = "max.connections.per.ip.overrides";
         let default = ConnectionLimits::default();
-        let millis = |key, min, default| {
-            self.count(key, min).map(|millis| millis.map_or(default, |millis| Duration::from_millis(millis.into())))
-        };
+        let per_ip_overrides = errors.ok(self.parsed(OVERRIDES, limits_by_address)).flatten().unwrap_or_default();
+        let mut count = |key, min| errors.ok(self.count(key, min)).flatten();
+        let millis = |millis: u32| Duration::from_millis(millis.into());
         let limits = ConnectionLimits {
-            max: self.count("max.connections", 1)?,
-            per_ip: self.count("max.connections.per.ip", 0)?,
-            per_ip_overrides: self.parsed("max.connections.per.ip.overrides", limits_by_address)?.unwrap_or_default(),
-            failed_login_delay: millis("connection.failed.authentication.delay.ms", 0, default.failed_login_delay)?,
-            login_timeout: millis("tidelog.authentication.timeout.ms", 1, default.login_timeout)?,
-            login_frame_bytes: self.count("sasl.server.max.receive.size", 1)?.unwrap_or(default.login_frame_bytes),
+            max: count("max.connections", 1),
+            per_ip: count("max.connections.per.ip", 0),
+            per_ip_overrides,
+            failed_login_delay: count("connection.failed.authentication.delay.ms", 0)
+                .map_or(default.failed_login_delay, millis),
+            login_timeout: count("tidelog.authentication.timeout.ms", 1).map_or(default.login_timeout, millis),
+            login_frame_bytes: count("sasl.server.max.receive.size", 1).unwrap_or(default.login_frame_bytes),
         };
         if limits.per_ip == Some(0) && limits.per_ip_overrides.is_empty() {
-            return Err(
-                "max.connections.per.ip=0 would refuse every client: set max.connections.per.ip.overrides".to_owned()
-            );
+            let message = format!("max.connections.per.ip=0 would refuse every client: set {OVERRIDES}");
+            errors.push(ConfigError::new(OVERRIDES, message));
         }
-        let audit_file = self.get("tidelog.audit.file").map(Into::into);
-        let decoy_key_file = self.get("tidelog.scram.decoy.key.file").map(Into::into);
-        Ok(AccessSettings {
-            bootstrap: self.bootstrap_user()?,
-            decoy_key_file,
-            audit_file,
+        AccessSettings {
+            bootstrap: errors.ok_at(BOOTSTRAP_USER, self.bootstrap_user()).flatten(),
+            decoy_key_file: self.get("tidelog.scram.decoy.key.file").map(Into::into),
+            audit_file: self.get("tidelog.audit.file").map(Into::into),
             limits,
             ..AccessSettings::default()
-        })
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Checks that tidelog honours every security setting. A misspelt or unsupported one stops the start.
 
+use tidelog_config::{ConfigError, ConfigErrors};
 use tidelog_core::sasl::Mechanism;
 use tidelog_service::warn;
 use tidelog_spi::definition::nearest;
@@ -62,10 +63,11 @@ fn is_known(name: &str) -> bool {
 }
 
 impl KafkaSettings {
-    /// Fails on the first security setting that would be ignored. Also respells the listeners and mechanisms in keys,
+    /// Fails with all security settings that would be ignored. Also respells the listeners and mechanisms in keys,
     /// because an environment variable turns `SASL_SSL` and `SCRAM_SHA_256` into names with dots.
-    pub fn check_security_keys(&mut self) -> Result<(), String> {
-        let mut listeners = self.listener_names()?;
+    pub fn check_security_keys(&mut self) -> Result<(), ConfigErrors> {
+        let mut errors = ConfigErrors::default();
+        let mut listeners = self.listener_names().map_err(|message| ConfigError::new("listeners", message))?;
         listeners.push(ADMIN_LISTENER.to_owned());
         let keys: Vec<String> = self.0.keys().filter(|key| is_security_key(key)).cloned().collect();
         for key in keys {
@@ -73,38 +75,42 @@ impl KafkaSettings {
             match split(&key, &listeners).and_then(|(prefix, name)| check(name, &value).map(|()| prefix + name)) {
                 Ok(respelt) if respelt == key => {}
                 Ok(respelt) if self.0.get(&respelt).is_some_and(|other| *other != value) => {
-                    return Err(format!("{key} and {respelt} are one setting with two values: remove one of them"));
+                    let message = format!("{key} and {respelt} are one setting with two values: remove one of them");
+                    errors.push(ConfigError::new(&key, message));
                 }
                 Ok(respelt) => {
                     self.remove(&key);
                     self.set(&respelt, &value);
                 }
                 Err(_) if value.is_empty() => {}
-                Err(reason) => return Err(format!("cannot start with {key}: {reason}")),
+                Err(reason) => errors.push(ConfigError::new(&key, format!("cannot start with {key}: {reason}"))),
             }
         }
-        self.check_restrictions()
+        self.check_restrictions(&mut errors);
+        errors.or_value(())
     }
 
     /// Reports the checks and limits that would not be in force.
-    fn check_restrictions(&self) -> Result<(), String> {
+    fn check_restrictions(&self, errors: &mut ConfigErrors) {
         let set = || self.0.iter().filter(|(_, value)| !value.is_empty());
         for (key, value) in set() {
             if key.ends_with("enable.ssl.certificate.verification") && value.eq_ignore_ascii_case("false") {
-                return Err(format!("cannot start with {key}={value}: brokers must verify each other; remove it"));
+                let message = format!("cannot start with {key}={value}: brokers must verify each other; remove it");
+                errors.push(ConfigError::new(key, message));
             } else if key.ends_with("max.connection.creation.rate") {
                 warn!("{key} is not enforced: use max.connections.per.ip, or limit the rate in a firewall");
             } else if POLICIES.contains(&key.as_str()) {
                 let reason = format!("tidelog cannot run the Java class {value}");
                 if set().any(|(key, _)| is_security_key(key))
-                    || self.client_listeners()?.iter().any(|it| it.protocol != Protocol::PLAINTEXT)
+                    || self.client_listeners().iter().flatten().any(|it| it.protocol != Protocol::PLAINTEXT)
                 {
-                    return Err(format!("cannot start with {key}: {reason}; remove it, and use ACLs or quotas"));
+                    let message = format!("cannot start with {key}: {reason}; remove it, and use ACLs or quotas");
+                    errors.push(ConfigError::new(key, message));
+                } else {
+                    warn!("{key} is not enforced: {reason}");
                 }
-                warn!("{key} is not enforced: {reason}");
             }
         }
-        Ok(())
     }
 
     /// Returns the key that sets `max.connections` for one listener, in any spelling.

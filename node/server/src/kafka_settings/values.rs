@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-use tidelog_core::connect::properties;
+pub(super) use tidelog_config::value::items;
+use tidelog_config::{ConfigError, properties, value};
 
 use crate::{config_providers, text_file};
 
@@ -67,17 +68,19 @@ impl KafkaSettings {
         &self,
         key: &str,
         parse: impl FnOnce(&str) -> Result<T, String>,
-    ) -> Result<Option<T>, String> {
-        self.get(key).map(|value| parse(value).map_err(|reason| invalid(key, value, &reason))).transpose()
+    ) -> Result<Option<T>, ConfigError> {
+        self.get(key)
+            .map(|value| parse(value).map_err(|reason| ConfigError::invalid_value(key, value, &reason)))
+            .transpose()
     }
 
     /// Parses a boolean that is false by default.
-    pub(super) fn flag(&self, key: &str) -> Result<bool, String> {
+    pub(super) fn flag(&self, key: &str) -> Result<bool, ConfigError> {
         self.parsed(key, boolean).map(Option::unwrap_or_default)
     }
 
     /// Parses an integer from `min` to Java's largest `int`.
-    pub(super) fn count(&self, key: &str, min: u32) -> Result<Option<u32>, String> {
+    pub(super) fn count(&self, key: &str, min: u32) -> Result<Option<u32>, ConfigError> {
         self.parsed(key, |value| integer(value, min.into(), INT_MAX).map(|number| number as u32))
     }
 }
@@ -87,20 +90,10 @@ pub(super) fn listener_prefix(listener: &str) -> String {
     format!("listener.name.{}.", listener.to_ascii_lowercase())
 }
 
-/// Splits a list, and drops the whitespace around items and the empty items.
-pub(super) fn items(list: &str, separator: char) -> impl Iterator<Item = &str> {
-    list.split(separator).map(str::trim).filter(|item| !item.is_empty())
-}
-
 pub(super) fn boolean(value: &str) -> Result<bool, String> {
-    value.to_ascii_lowercase().parse().map_err(|_| "must be true or false".to_owned())
+    value::boolean(value).ok_or_else(|| "must be true or false".to_owned())
 }
 
 pub(super) fn integer(value: &str, min: i64, max: i64) -> Result<i64, String> {
-    let number = value.parse().ok().filter(|number| (min..=max).contains(number));
-    number.ok_or_else(|| format!("must be an integer from {min} to {max}"))
-}
-
-pub(super) fn invalid(key: &str, value: &str, reason: &str) -> String {
-    format!("invalid value `{value}` for {key}: {reason}")
+    value::number(value, &(min..=max)).ok_or_else(|| format!("must be an integer from {min} to {max}"))
 }

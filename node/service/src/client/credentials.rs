@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use tidelog_config::{ConfigError, ConfigErrors};
 use tidelog_protocol::security::Secret;
 use tidelog_sasl::{Credentials, Mechanism};
 
@@ -42,31 +43,34 @@ pub fn password_credentials(mechanism: Mechanism, user: String, password: Secret
 }
 
 impl CredentialSource {
-    pub(super) fn parse(properties: &ClientProperties) -> Result<Self, String> {
-        let mechanism = properties.mechanism()?;
+    pub(super) fn parse(properties: &ClientProperties) -> Result<Self, ConfigErrors> {
+        let mut errors = ConfigErrors::default();
+        let mechanism = errors.ok_at("sasl.mechanism", properties.mechanism());
         for (key, supported) in FIXED {
             if properties.get(key).is_some_and(|value| !is_one_of(value, supported)) {
-                return Err(format!("tidelog does not support this value of {key}: remove the setting"));
+                let message = format!("tidelog does not support this value of {key}: remove the setting");
+                errors.push(ConfigError::new(key, message));
             }
         }
-        let mut values = Values::new(properties)?;
-        let source = if mechanism == Mechanism::OAuthBearer {
-            Self::OAuth { tokens: Arc::new(values.token_source()?), extensions: values.extensions()? }
-        } else {
-            let user = values.require("sasl.username", "username")?;
-            Self::Fixed(password_credentials(
-                mechanism,
-                user,
-                Secret::new(values.require("sasl.password", "password")?),
-            ))
+        let Some((mechanism, mut values)) = mechanism.zip(errors.ok_at(JAAS, Values::new(properties))) else {
+            return Err(errors);
         };
+        let source = if mechanism == Mechanism::OAuthBearer {
+            let tokens = errors.ok_at(TOKEN_URL, values.token_source()).map(Arc::new);
+            let extensions = errors.ok_at("sasl.oauthbearer.extensions", values.extensions());
+            tokens.zip(extensions).map(|(tokens, extensions)| Self::OAuth { tokens, extensions })
+        } else {
+            let user = errors.ok_at("sasl.username", values.require("sasl.username", "username"));
+            let password = errors.ok_at("sasl.password", values.require("sasl.password", "password")).map(Secret::new);
+            user.zip(password).map(|(user, password)| Self::Fixed(password_credentials(mechanism, user, password)))
+        };
+        let Some(source) = source else { return Err(errors) };
         // Only Kerberos uses `serviceName`, but many configurations have it.
-        match values.options.keys().find(|option| *option != "serviceName") {
-            Some(option) => {
-                Err(format!("{JAAS}: option {option} is not supported with {}: remove it", mechanism.name()))
-            }
-            None => Ok(source),
+        if let Some(option) = values.options.keys().find(|option| *option != "serviceName") {
+            let message = format!("{JAAS}: option {option} is not supported with {}: remove it", mechanism.name());
+            errors.push(ConfigError::new(JAAS, message));
         }
+        errors.or_value(source)
     }
 
     pub(super) fn mechanism(&self) -> Mechanism {

@@ -4,6 +4,7 @@ use std::io;
 
 use crate::warn;
 use tidelog_client::{Input, Login};
+use tidelog_config::ConfigErrors;
 use tidelog_sasl::{Credentials, Mechanism};
 use tokio::sync::Notify;
 
@@ -59,13 +60,19 @@ impl Security {
         if own == properties {
             return Ok(self.clone());
         }
-        let protocol = properties.protocol()?;
-        let tls = match &self.tls {
-            _ if !protocol.has_tls => None,
-            Some(tls) if own.tls() == properties.tls() => Some(tls.clone()),
-            _ => Some(ClientTls::load(&properties.tls()?)?),
+        let mut errors = ConfigErrors::default();
+        // Without a valid protocol, check what the other settings ask for.
+        let implied = Protocol { has_tls: false, has_sasl: properties.get("sasl.mechanism").is_some() };
+        let protocol = errors.ok_at("security.protocol", properties.protocol());
+        let tls = match (&self.tls, protocol) {
+            (_, None) => errors.ok_at("ssl", properties.tls()).and(None),
+            (_, Some(protocol)) if !protocol.has_tls => None,
+            (Some(tls), _) if own.tls() == properties.tls() => Some(tls.clone()),
+            _ => errors.ok_at("ssl", properties.tls().and_then(|settings| ClientTls::load(&settings))),
         };
-        Ok(Self { tls, sasl: protocol.has_sasl.then(|| CredentialSource::parse(properties)).transpose()? })
+        let sasl = protocol.unwrap_or(implied).has_sasl.then(|| CredentialSource::parse(properties));
+        let sasl = sasl.and_then(|sasl| errors.ok(sasl));
+        Ok(errors.or_value(Self { tls, sasl })?)
     }
 
     pub fn protocol(&self) -> Protocol {

@@ -1,6 +1,6 @@
 //! `ssl.principal.mapping.rules`: derives a user name from a certificate's subject (KIP-371).
 
-use fancy_regex::Regex;
+use tidelog_pattern::{Mode, Rewrite};
 
 /// A list of rules, of which the first that matches applies.
 #[derive(Debug)]
@@ -11,21 +11,7 @@ enum Rule {
     /// `DEFAULT`: the subject is the name.
     Default,
     /// `RULE:pattern/replacement/`, optionally followed by `L` or `U`.
-    Replace(Box<Replace>),
-}
-
-#[derive(Debug)]
-struct Replace {
-    pattern: Regex,
-    anchored: Regex,
-    replacement: Vec<Part>,
-    convert_case: fn(&str) -> String,
-}
-
-#[derive(Debug)]
-enum Part {
-    Literal(char),
-    Group(usize),
+    Replace(Box<Rewrite>, fn(&str) -> String),
 }
 
 impl MappingRules {
@@ -48,33 +34,14 @@ impl MappingRules {
         for rule in &self.0 {
             match rule {
                 Rule::Default => return Some(subject.to_owned()),
-                Rule::Replace(rule) if rule.anchored.is_match(subject).ok()? => return rule.replace_all(subject),
-                Rule::Replace(_) => {}
+                Rule::Replace(rewrite, convert_case) => {
+                    if let Some(name) = rewrite.replace_all(subject).ok()? {
+                        return Some(convert_case(&name));
+                    }
+                }
             }
         }
         None
-    }
-}
-
-impl Replace {
-    /// Works like Java's `replaceAll`, which also replaces an empty match directly after another match.
-    fn replace_all(&self, subject: &str) -> Option<String> {
-        let (mut name, mut copied, mut from) = (String::new(), 0, 0);
-        while from <= subject.len() {
-            let Some(groups) = self.pattern.captures_from_pos(subject, from).ok()? else { break };
-            let found = groups.get(0)?.range();
-            name.push_str(subject.get(copied..found.start)?);
-            for part in &self.replacement {
-                match part {
-                    Part::Literal(character) => name.push(*character),
-                    Part::Group(group) => name.push_str(groups.get(*group).map_or("", |group| group.as_str())),
-                }
-            }
-            copied = found.end;
-            from =
-                copied + if found.is_empty() { subject[copied..].chars().next().map_or(1, char::len_utf8) } else { 0 };
-        }
-        Some((self.convert_case)(&(name + &subject[copied..])))
     }
 }
 
@@ -94,13 +61,9 @@ fn parse_rule(text: &str) -> Result<(Rule, &str), String> {
         "U" => str::to_uppercase,
         _ => return Err(usage.to_owned()),
     };
-    let compile = |pattern: &str| {
-        Regex::new(pattern).map_err(|error| format!("`{source}` is not a valid regular expression ({error})"))
-    };
-    let (pattern, anchored) = (compile(source)?, compile(&format!(r"\A(?:{source})\z"))?);
-    let replacement = parse_replacement(replacement, &pattern)
-        .ok_or_else(|| format!("a `$` in `{replacement}` does not refer to a group"))?;
-    Ok((Rule::Replace(Box::new(Replace { pattern, anchored, replacement, convert_case })), rest))
+    let rewrite = Rewrite::new(source, Mode::Unicode).map_err(|error| format!("`{source}` {error}"))?;
+    let rewrite = rewrite.replacing(replacement, true).map_err(|error| format!("`{replacement}` {error}"))?;
+    Ok((Rule::Replace(Box::new(rewrite), convert_case), rest))
 }
 
 /// Splits at the first slash that no backslash escapes.
@@ -111,28 +74,4 @@ fn split_at_slash(text: &str) -> Option<(&str, &str)> {
         escaped = character == '\\' && !escaped;
         is_end
     })
-}
-
-fn parse_replacement(text: &str, pattern: &Regex) -> Option<Vec<Part>> {
-    let (mut parts, mut characters) = (Vec::new(), text.chars());
-    while let Some(character) = characters.next() {
-        let rest = characters.as_str();
-        let (part, rest) = match character {
-            '\\' => (Part::Literal(characters.next()?), characters.as_str()),
-            '$' if rest.starts_with(|digit: char| digit.is_ascii_digit()) => {
-                // The longest number that is a group. Kafka keeps a reference to a missing group as text.
-                let group = |digits| rest.get(..digits)?.parse().ok().filter(|group| *group < pattern.captures_len());
-                let found = (1..=3).rev().find_map(|digits| Some((Part::Group(group(digits)?), &rest[digits..])));
-                found.unwrap_or((Part::Literal('$'), rest))
-            }
-            '$' => {
-                let (name, rest) = rest.strip_prefix('{')?.split_once('}')?;
-                (Part::Group(pattern.capture_names().position(|group| group == Some(name))?), rest)
-            }
-            _ => (Part::Literal(character), rest),
-        };
-        parts.push(part);
-        characters = rest.chars();
-    }
-    Some(parts)
 }

@@ -7,7 +7,7 @@ use std::fmt;
 use serde::Deserialize;
 use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::Value as Json;
-use tidelog_core::connect::properties;
+use tidelog_config::properties;
 
 /// Returns the first key that has two different values in a properties or JSON file.
 pub(super) fn first_conflict(text: &str) -> Option<String> {
