@@ -58,7 +58,7 @@ impl Sockets {
             panic!("unexpected {effect:?}");
         };
         let cluster = &mut net.clusters[cluster_of(conn)];
-        let boots = cluster.homes[&NodeId(1)].boots;
+        let boots = cluster.nodes[&NodeId(1)].boots;
         if matches!(effect, Effect::Connect { .. }) {
             net.wires += 1;
             self.conns.insert(conn, (cluster_of(conn), boots, Wire::new(cluster, net.wires)));
@@ -78,7 +78,7 @@ impl Sockets {
     pub(crate) fn collect(&mut self, net: &mut Network) {
         self.conns.retain(|&conn, (index, boots, wire)| {
             let cluster = &mut net.clusters[*index];
-            let has_restarted = cluster.homes[&NodeId(1)].boots != *boots;
+            let has_restarted = cluster.nodes[&NodeId(1)].boots != *boots;
             if cluster.answers.is_empty() && cluster.log.is_empty() && !has_restarted && !net.is_down[*index] {
                 return true;
             }
