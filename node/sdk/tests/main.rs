@@ -3,6 +3,7 @@
 mod manifest;
 mod probe;
 mod process;
+mod released;
 mod sink;
 mod source;
 mod wire;

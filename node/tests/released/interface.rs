@@ -1,11 +1,14 @@
-//! The flags, JSON keys, HTTP routes and metric names of all releases still exist.
+//! The flags, JSON keys, HTTP routes, metric names and log targets of all releases still exist.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 
-use super::process::{BrokerProcess, binary, eventually, free_address};
-use super::snapshot::{assert_flags, assert_version, check_keys, steps};
+use serde_json::Value;
+
+use super::process::{AUTHORIZER_FLAGS, BrokerProcess, binary, eventually, free_address};
+use super::snapshot::{assert_flags, assert_version, check_keys, content_lines, steps};
 use crate::common::Scratch;
 
 #[test]
@@ -46,11 +49,14 @@ fn released_json_keys_and_routes_exist() {
         ("sink.properties", "name=sink\nconnector.class=FileStreamSink\nfile=sink.txt\ntopics=lines\n"),
         ("changed.properties", "name=sink\nconnector.class=FileStreamSink\nfile=other.txt\ntopics=lines\n"),
         ("invalid.properties", "name=invalid\nconnector.class=FileStreamSink\n"),
+        ("declared.properties", "topic=declared\npartitions=1\n"),
+        ("redeclared.properties", "topic=declared\npartitions=2\nretention.ms=-1\n"),
+        ("password.txt", "secret"),
     ] {
         fs::write(scratch.join(name), content).expect("the directory is writable");
     }
     let admin = free_address();
-    let flags = format!("--admin-listen={admin} --connect worker.properties");
+    let flags = format!("{AUTHORIZER_FLAGS} --admin-listen={admin} --connect worker.properties");
     let broker = BrokerProcess::spawn(scratch.path(), &flags).ready();
     for (step, keys) in steps(include_str!("outputs.txt")) {
         // Some keys appear only after a connector has made progress.
@@ -78,5 +84,36 @@ fn released_json_keys_of_cluster_admit_exist() {
     drop(third);
     let _replacement = spawn(3, &disks[0]);
     let output = eventually(|| first.run("cluster admit 3"));
-    assert_eq!(check_keys(&output, &["admitted", "directory", "node"]), Ok(()));
+    assert_eq!(check_keys(&output, &["admitted", "directory", "node", "offline_topics"]), Ok(()));
+}
+
+/// Most targets log only after a fault, so this searches the binary, which holds the target of every log statement.
+#[test]
+fn released_log_targets_are_in_the_binary() {
+    let binary = fs::read(binary()).expect("the binary is readable");
+    let text = String::from_utf8_lossy(&binary);
+    let candidates: Vec<&str> = text.match_indices("tidelog::").map(|(at, _)| &text[at..]).collect();
+    // Strings have no terminator. A match that continues with `::` is the path of something else.
+    let exists = |target: &str| {
+        candidates.iter().filter_map(|candidate| candidate.strip_prefix(target)).any(|rest| !rest.starts_with("::"))
+    };
+    let missing: Vec<_> = content_lines(include_str!("log-targets.txt")).filter(|target| !exists(target)).collect();
+    assert!(missing.is_empty(), "nothing logs under these released targets: {missing:#?}");
+}
+
+#[test]
+fn log_filter_selects_released_targets() {
+    let scratch = Scratch::new();
+    let flags = "--log=off,tidelog::net=debug,tidelog::connect=info --log-format=json --connect worker.properties";
+    let broker = BrokerProcess::spawn(scratch.path(), flags).ready();
+    broker.json("topic create orders");
+    let targets = eventually(|| {
+        let log = broker.log();
+        let events = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        let targets: BTreeSet<String> = events.filter_map(|event| Some(event["target"].as_str()?.to_owned())).collect();
+        let expected = ["tidelog::net::listener", "tidelog::net::connection", "tidelog::connect"];
+        if expected.iter().all(|target| targets.contains(*target)) { Ok(targets) } else { Err(log) }
+    });
+    let is_selected = |target: &String| target.starts_with("tidelog::net") || target.starts_with("tidelog::connect");
+    assert!(targets.iter().all(is_selected), "{targets:?}");
 }

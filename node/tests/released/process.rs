@@ -15,6 +15,10 @@ pub(super) fn binary() -> String {
     env::var("TIDELOG_BINARY").unwrap_or_else(|_| env!("CARGO_BIN_EXE_tidelog").to_owned())
 }
 
+/// Turns on ACLs, and exempts the clients of the tests from them.
+pub(super) const AUTHORIZER_FLAGS: &str = "--config=super.users=User:ANONYMOUS \
+    --config=authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
+
 pub(crate) fn free_address() -> SocketAddr {
     TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("a free port")
 }
@@ -56,6 +60,7 @@ impl BrokerProcess {
             .args(flags.split_whitespace())
             .current_dir(directory)
             .stdout(Stdio::piped())
+            .stderr(fs::File::create(directory.join("broker.log")).expect("the directory is writable"))
             .spawn()
             .expect("tidelog starts");
         Self { process, directory: directory.to_owned(), address, rest_address }
@@ -65,20 +70,29 @@ impl BrokerProcess {
     pub(super) fn ready(mut self) -> Self {
         let mut banner = String::new();
         BufReader::new(self.process.stdout.as_mut().expect("piped")).read_line(&mut banner).expect("text");
-        assert!(!banner.is_empty(), "the broker exited during startup");
+        assert!(!banner.is_empty(), "the broker exited during startup: {}", self.log());
         self
+    }
+
+    /// Returns what the broker has written to stderr.
+    pub(super) fn log(&self) -> String {
+        fs::read_to_string(self.directory.join("broker.log")).expect("the log is text")
     }
 
     /// Runs a client command with `--json` and one line of input. Returns its stdout, or its stderr if it fails.
     pub(super) fn run(&self, command: &str) -> Result<String, String> {
         let (command, exit_code) = command.strip_suffix(" (exit 1)").map_or((command, 0), |command| (command, 1));
-        let target = match command.starts_with("connector ") {
-            true => format!("--url=http://{}", self.rest_address),
-            false => format!("--bootstrap-server={}", self.address),
+        let worker = format!("--url=http://{}", self.rest_address);
+        let broker = format!("--bootstrap-server={}", self.address);
+        let flags: &[&str] = match command.split(' ').next() {
+            Some("plugin") => &[],
+            Some("connector") => &[&worker, "--json"],
+            Some("apply") => &[&worker, &broker, "--json"],
+            _ => &[&broker, "--json"],
         };
         let mut client = Command::new(binary())
             .args(command.split(' '))
-            .args([&target, "--json"])
+            .args(flags)
             .current_dir(&self.directory)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())

@@ -9,7 +9,7 @@ use std::process::Command;
 
 use serde_json::Value;
 
-fn content_lines(snapshot: &str) -> impl Iterator<Item = &str> {
+pub(crate) fn content_lines(snapshot: &str) -> impl Iterator<Item = &str> {
     snapshot.lines().filter(|line| !line.is_empty() && !line.starts_with('#'))
 }
 
@@ -65,13 +65,21 @@ pub(crate) fn steps(snapshot: &str) -> Vec<(&str, Vec<&str>)> {
 /// Checks that the output has all these keys, written as paths like `partitions[].leader`. The output is a sequence of
 /// JSON values or, with metric names for keys, Prometheus text.
 pub(crate) fn check_keys(output: &str, keys: &[&str]) -> Result<(), String> {
-    let metrics = output.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
-    let mut found: BTreeSet<String> = metrics.map(str::to_owned).collect();
+    let mut found: BTreeSet<String> = output.lines().flat_map(metric_keys).collect();
     for value in serde_json::Deserializer::from_str(output).into_iter().map_while(Result::ok) {
         collect_keys(&value, "", &mut found);
     }
     let missing: Vec<_> = keys.iter().filter(|key| !found.contains(**key)).collect();
     if missing.is_empty() { Ok(()) } else { Err(format!("released keys {missing:?} are missing from {output}")) }
+}
+
+/// Returns `NAME` and `NAME:TYPE` for the declaration of a metric, and `NAME{LABEL}` for each label of a series.
+fn metric_keys(line: &str) -> Vec<String> {
+    if let Some((name, kind)) = line.strip_prefix("# TYPE ").and_then(|rest| rest.split_once(' ')) {
+        return vec![name.to_owned(), format!("{name}:{kind}")];
+    }
+    let Some((name, labels)) = line.split_once('{') else { return Vec::new() };
+    labels.split(',').filter_map(|pair| pair.split_once('=')).map(|(label, _)| format!("{name}{{{label}}}")).collect()
 }
 
 fn collect_keys(value: &Value, path: &str, found: &mut BTreeSet<String>) {

@@ -30,6 +30,7 @@ fn assert_outputs(directory: &str, snapshot: &str) {
     let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join(directory);
     let _ = fs::remove_dir_all(&directory);
     fs::create_dir_all(&directory).expect("the target directory is writable");
+    fs::write(directory.join("lost-write.jsonl"), include_str!("lost-write.jsonl")).expect("the directory is writable");
     for (step, keys) in snapshot::steps(snapshot) {
         let output = match step.split_once(' ') {
             Some(("tidelog-sim", args)) => {
@@ -54,4 +55,16 @@ fn released_json_keys_exist() {
 #[cfg(feature = "mutants")]
 fn released_json_keys_for_planted_bugs_exist() {
     assert_outputs("released-keys-planted", include_str!("outputs-planted.txt"));
+}
+
+/// Unlike the runs in `sim/seeds`, these are never saved again. Parsing rejects unknown fields and faults.
+#[test]
+fn runs_that_releases_saved_are_accepted() {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released/runs");
+    let paths: Vec<_> = fs::read_dir(directory).expect("the directory exists").flatten().map(|it| it.path()).collect();
+    assert!(!paths.is_empty());
+    for path in paths {
+        let text = fs::read_to_string(&path).expect("a saved run is text");
+        assert_eq!(tidelog_sim::failure::parse(&text).err(), None, "{}", path.display());
+    }
 }
