@@ -3,7 +3,7 @@
 
     write_data_dir.py path/to/tidelog node/tests/released/COMMIT.tar.gz
 
-The archive holds the data directory, the files of two connectors, and expected.json. The expected records come from the
+The archive holds the data directory, the files of the connectors, and expected.json. The expected records come from the
 producers' acknowledgements, not from reading the log back. The broker runs twice: the first run ends with checkpoints
 and a clean shutdown, the second with SIGKILL, so its writes must be recovered from the journal.
 
@@ -28,6 +28,10 @@ from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartit
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 # The year 2001: a version that loses `retention.ms=-1` deletes these records at once.
 TIMESTAMP = 10**12
+AUTHORIZER = [
+    "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+    "super.users=User:ANONYMOUS",
+]
 
 
 class Record(NamedTuple):
@@ -76,16 +80,23 @@ class Writer:
         # The first release has no consumer groups, compaction, topic changes or Connect.
         group_help = subprocess.run([binary, "group", "--help"], check=False, capture_output=True)
         self.full_featured = group_help.returncode == 0
+        # Release 0.2.0 added transactions, users, ACLs, quotas, bulk files and distributed workers.
+        txn_help = subprocess.run([binary, "txn", "--help"], check=False, capture_output=True)
+        self.has_transactions = txn_help.returncode == 0
         self.topics: dict[str, dict[str, Any]] = {}
         self.groups: dict[str, dict[int, int]] = {}
         self.producers: list[dict[str, int]] = []
         self.lines: list[str] = []
+        # A producer aborts nothing while it exists, so its transaction stays open.
+        self.open_transactions: dict[str, Producer] = {}
 
     def spawn(self, *args: str) -> subprocess.Popen[bytes]:
         self.processes.append(subprocess.Popen([self.binary, "--log", "error", *args], stdout=subprocess.PIPE))
         return self.processes[-1]
 
     def start_broker(self, *settings: str) -> subprocess.Popen[bytes]:
+        if self.has_transactions:
+            settings = (*settings, *AUTHORIZER, "transaction.state.log.num.partitions=2")
         flags = [f"--config={setting}" for setting in settings if self.full_featured]
         broker = self.spawn("node", "--listen", self.address, "--data-dir", "data", *flags)
         assert broker.stdout and broker.stdout.readline(), "the broker did not start"
@@ -93,6 +104,9 @@ class Writer:
 
     def run(self, *args: str) -> str:
         return subprocess.check_output([self.binary, *args, "--bootstrap-server", self.address], text=True)
+
+    def json_lines(self, command: str) -> list[Any]:
+        return [json.loads(line) for line in self.run(*command.split(), "--json").splitlines()]
 
     def create(self, topic: str, partitions: int = 1, configs: dict[str, str] | None = None) -> None:
         configs = {"retention.ms": "-1", **(configs or {})}
@@ -214,6 +228,117 @@ class Writer:
             {"partition": 0, "offset": offset, "value": line} for offset, line in enumerate(self.lines)
         ]
 
+    def transact(self, name: str, outcome: str, offset: int) -> None:
+        """Writes three records to the topic `ledger` and an offset of the group `ledger` in one transaction."""
+        producer = Producer(
+            {"bootstrap.servers": self.address, "transactional.id": name, "transaction.timeout.ms": 900_000}
+        )
+        topic = self.topics["ledger"]
+
+        def on_delivery(error: KafkaError | None, message: Message) -> None:
+            assert error is None, error
+            topic["records"].append({"partition": 0, "offset": message.offset(), "value": name})
+            if outcome != "committed":
+                topic.setdefault("uncommitted", []).append(message.offset())
+
+        producer.init_transactions(60)
+        producer.begin_transaction()
+        for _ in range(3):
+            producer.produce("ledger", name.encode(), on_delivery=on_delivery)
+        assert producer.flush(60) == 0
+        consumer = Consumer({"bootstrap.servers": self.address, "group.id": "ledger"})
+        offsets = [TopicPartition("orders", 0, offset)]
+        producer.send_offsets_to_transaction(offsets, consumer.consumer_group_metadata(), 60)
+        consumer.close()
+        if outcome == "committed":
+            producer.commit_transaction(60)
+            self.groups["ledger"] = {0: offset}
+        elif outcome == "aborted":
+            producer.abort_transaction(60)
+        else:
+            self.open_transactions[name] = producer
+
+    def write_transactions(self, run: int) -> None:
+        for offset, outcome in enumerate(["committed", "aborted", "open"], 10 * run):
+            self.transact(f"{outcome}-{run}", outcome, offset)
+        self.produce("ledger", sample_records(2))
+
+    def write_bulk_files(self, run: int) -> None:
+        """A broker starts to use bulk files after 4 MiB of large batches."""
+        marker = b"bulk batch of run %d. " % run
+        self.produce("bulk", [Record(0, b"%d" % n, marker * 6500) for n in range(40)], batch=1)
+        self.produce("bulk", sample_records(2))
+        assert any(marker in path.read_bytes() for path in Path("data").glob("bulk-*")), "no batch is in a bulk file"
+
+    def write_security(self, run: int) -> None:
+        """Creates the user `reader-RUN` with the password `current`, who may read only the topic `orders`."""
+        user = f"reader-{run}"
+        for password in "replaced", "current":
+            Path(password).write_text(password)
+        for command in [
+            f"user create {user} --password-file=replaced",
+            f"user alter {user} --password-file=current",
+            f"user create narrow-{run} --password-file=current --mechanism=SCRAM-SHA-512 --iterations=8192",
+            "user create deleted --password-file=current",
+            "user delete deleted",
+            f"acl add --allow-principal=User:{user} --operation=Read --topic=ord --resource-pattern-type=prefixed",
+            f"acl add --deny-principal=User:{user} --deny-host=127.0.0.1 --operation=Write --topic=*",
+            f"acl add --allow-principal=User:narrow-{run} --producer --topic=ledger --transactional-id=*",
+            f"acl add --allow-principal=User:{user} --operation=Read --topic=empty",
+            f"acl remove --allow-principal=User:{user} --operation=Read --topic=empty",
+            f"quota set --user={user} --producer-byte-rate=1000 --consumer-byte-rate=200000{run}",
+            f"quota remove --user={user} --producer-byte-rate",
+            f"quota set --user=narrow-{run} --client-id=batch --producer-byte-rate=300{run}",
+        ]:
+            self.json_lines(command)
+        for password in "replaced", "current":
+            Path(password).unlink()
+
+    def run_distributed_worker(self, run: int) -> None:
+        """Copies cluster-source.txt to cluster-sink.txt with exactly-once delivery, and adds a paused connector."""
+        url = f"http://{free_address()}"
+        settings = (
+            "group.id=connect-cluster config.storage.topic=connect-configs offset.storage.topic=connect-offsets "
+            "status.storage.topic=connect-status offset.storage.partitions=2 status.storage.partitions=2 "
+            "config.storage.replication.factor=1 offset.storage.replication.factor=1 "
+            "status.storage.replication.factor=1 key.converter=StringConverter value.converter=StringConverter "
+            "exactly.once.source.support=enabled consumer.isolation.level=read_committed "
+            "scheduled.rebalance.max.delay.ms=0"
+        )
+        Path("cluster.properties").write_text(settings.replace(" ", "\n") + "\n")
+        addresses = f"bootstrap.servers={self.address}\nlisteners={url}\n"
+        Path("worker.properties").write_text(Path("cluster.properties").read_text() + addresses)
+        source, sink = Path("cluster-source.txt"), Path("cluster-sink.txt")
+        with source.open("a") as file:
+            file.writelines(f"run {run}, line {n}\n" for n in range(10))
+        connectors = {
+            "cluster-source": f"connector.class=FileStreamSource file={source} topic=connect-lines",
+            "cluster-sink": f"connector.class=FileStreamSink file={sink} topics=connect-lines",
+            f"paused-{run}": "connector.class=FileStreamSink file=unused.txt topics=empty",
+        }
+        files = [Path(f"{name}.properties") for name in connectors]
+        for path in files:
+            path.write_text(f"name={path.stem} {connectors[path.stem]} ".replace(" ", "\n"))
+        worker = self.spawn("connect", "distributed", "worker.properties")
+
+        def connector(*args: str | Path) -> bool:
+            command = [self.binary, "connector", *args, f"--url={url}"]
+            return subprocess.run(command, check=False, capture_output=True).returncode == 0
+
+        wait_for("the connectors", lambda: connector("apply", *files))
+        wait_for("the pause", lambda: connector("pause", f"paused-{run}"))
+        wait_for("the sink", lambda: sink.exists() and sink.read_text() == source.read_text())
+        worker.terminate()
+        assert worker.wait() == 0
+        for path in *files, Path("worker.properties"):
+            path.unlink()
+
+    def use_features_of_0_2(self, run: int) -> None:
+        self.write_security(run)
+        self.run_distributed_worker(run)
+        self.write_bulk_files(run)
+        self.write_transactions(run)
+
     def force_checkpoints(self) -> None:
         """A broker writes checkpoints only when its journal fills up. Zeros fill it and keep the archive small."""
         self.create("padding", 16)
@@ -248,6 +373,12 @@ class Writer:
             self.run("group", "delete", "deleted")
             del self.groups["deleted"]
             self.run_connectors()
+        if self.has_transactions:
+            for topic in "ledger", "bulk":
+                self.create(topic)
+            self.run("topic", "create", "connect-lines", "--config=retention.ms=-1")
+            self.use_features_of_0_2(1)
+            self.delete_records("bulk", 35)
         self.force_checkpoints()
         broker.terminate()
         assert broker.wait() == 0
@@ -265,6 +396,12 @@ class Writer:
         if self.full_featured:
             self.delete_records("codec-gzip", 43)
             self.commit("billing", {0: 35, 2: 6})
+        listings = {}
+        if self.has_transactions:
+            self.use_features_of_0_2(2)
+            self.delete_records("bulk", 37)
+            listings = {command: self.json_lines(command) for command in ("user list", "acl list", "quota list")}
+            assert len(self.json_lines("txn list --state=Ongoing")) == len(self.open_transactions)
         for entry in self.topics.values():
             entry["records"].sort(key=lambda record: (record["partition"], record["offset"]))
         expected = {
@@ -273,6 +410,8 @@ class Writer:
             "groups": self.groups,
             "producers": self.producers,
             "lines": self.lines,
+            "listings": listings,
+            "open_transactions": list(self.open_transactions),
         }
         Path("expected.json").write_text(json.dumps(expected, indent=1))
         broker.kill()
