@@ -1,0 +1,214 @@
+"""Tests a rolling upgrade of three brokers from the previous release, under load.
+
+Replaces the brokers one at a time, rolls all of them back, upgrades them again, runs `tidelog cluster upgrade`, and
+restarts them once more. Producers and a consumer group of the previous release run throughout, and a topic is created
+after every restart. The test fails if an acknowledged record is lost or duplicated, or if a broker misses a topic.
+
+A RELEASE is either the path of a tidelog binary or a git revision, which is built in target/upgrade. SMOKE_KEEP=1
+keeps the logs and the data.
+"""
+
+import argparse
+import json
+import os
+import subprocess
+import threading
+from pathlib import Path
+from typing import Any
+
+from harness import ROOT, TIMEOUT, Broker, Cluster, Program, http_request, run, start_all, stop_all, wait_while_running
+
+PREVIOUS_RELEASE = "7605460"
+PARTITIONS = 3
+# The first feature level with consumer groups.
+GROUPS_LEVEL = 3
+
+
+def json_lines(text: str) -> list[Any]:
+    """Parses the complete lines; a running process may not have finished the last one."""
+    return [json.loads(line) for line in text.split("\n")[:-1]]
+
+
+def binary_of(release: str) -> Path:
+    if Path(release).is_file():
+        return Path(release).resolve()
+    commit = subprocess.check_output(["git", "rev-parse", "--verify", f"{release}^{{commit}}"], cwd=ROOT, text=True)
+    commit = commit.strip()
+    source = ROOT / "target" / "upgrade" / commit
+    binary = source / "target" / "release" / "tidelog"
+    if not binary.exists():
+        print(f"building {release}", flush=True)
+        source.mkdir(parents=True, exist_ok=True)
+        archive = subprocess.check_output(["git", "archive", commit], cwd=ROOT)
+        subprocess.run(["tar", "-x"], input=archive, cwd=source, check=True)
+        build = ["cargo", "build", "--quiet", "--locked", "--release", "--target-dir", "target", "-p", "tidelog"]
+        subprocess.run(build, cwd=source, env={**os.environ, "TIDELOG_COMMIT": commit}, check=True)
+    return binary
+
+
+def is_in_service(broker: Broker) -> bool:
+    try:
+        return http_request("GET", f"http://{broker.admin_address}/readyz")[0] == 200
+    except OSError:
+        return False
+
+
+class UpgradedCluster(Cluster):
+    """Three brokers that may run different releases, and the commands of the release `client`."""
+
+    def __init__(self, client: Path) -> None:
+        super().__init__()
+        self.client = client
+        self.client_flags = [f"--bootstrap-server={self.bootstrap}", f"--timeout={TIMEOUT}", "--json"]
+        self.topics: list[str] = []
+
+    def start_with(self, binary: Path, brokers: list[Broker]) -> None:
+        for broker in brokers:
+            broker.program = str(binary)
+        start_all(brokers)
+        wait_while_running(lambda: all(map(is_in_service, self.brokers)), "all brokers to be ready")
+
+    def run(self, *args: str, binary: Path | None = None) -> list[Any]:
+        return json_lines(run(binary or self.client, *args, *self.client_flags))
+
+    def feature_level(self) -> int:
+        return int(self.run("cluster", "status")[0]["feature_level"])
+
+    def create_topic(self, name: str, partitions: int = 1) -> None:
+        self.run("topic", "create", name, f"--partitions={partitions}", f"--replication-factor={len(self.brokers)}")
+        self.topics.append(name)
+
+    def wait_until_replicated(self, topic: str) -> None:
+        """A broker that missed the creation of a topic has no replica of it, and so reports no size."""
+
+        def replicated() -> bool:
+            sizes = self.run("topic", "describe", topic, "--sizes")
+            partitions = self.run("topic", "describe", topic)[0]["partitions"]
+            stored = all(None not in partition["bytes"].values() for partition in sizes)
+            return stored and all(len(partition["in_sync"]) == len(self.brokers) for partition in partitions)
+
+        wait_while_running(replicated, f"all replicas of {topic} to be in sync")
+
+
+class Client(Program):
+    """A client command that keeps running, and whose output goes to a file."""
+
+    def __init__(self, cluster: UpgradedCluster, *args: str) -> None:
+        super().__init__(cluster.client, *args, *cluster.client_flags)
+        self.output = self.directory / "stdout"
+        with self.output.open("wb") as stdout:
+            self.input = self.spawn(stdin=subprocess.PIPE, stdout=stdout).stdin
+
+    def lines(self) -> list[Any]:
+        return json_lines(self.output.read_text())
+
+
+class Producer(Client):
+    """Writes numbered records to one partition. Line N of its output acknowledges record N."""
+
+    def __init__(self, cluster: UpgradedCluster, partition: int, rate: int) -> None:
+        super().__init__(cluster, "produce", "load", f"--partition={partition}")
+        self.partition = partition
+        self.rate = rate
+        self.sent = 0
+        self.stopping = threading.Event()
+        self.thread = threading.Thread(target=self.feed, daemon=True)
+        self.thread.start()
+
+    def value(self, number: int) -> str:
+        return f"{self.partition}-{number}-".ljust(200, "x")
+
+    def feed(self) -> None:
+        assert self.input
+        try:
+            while not self.stopping.wait(1 / self.rate):
+                self.input.write(f"{self.value(self.sent)}\n".encode())
+                self.sent += 1
+            self.input.close()
+        except BrokenPipeError:
+            pass  # The main thread reports the producer's exit status.
+
+    def wait_for_progress(self) -> None:
+        target = self.sent + self.rate
+        wait_while_running(lambda: self.output.read_bytes().count(b"\n") >= target, f"writes to load-{self.partition}")
+
+    def finish(self) -> set[tuple[int, int, str]]:
+        """Stops the producer and returns the partition, offset and value of every acknowledged record."""
+        self.stopping.set()
+        self.thread.join()
+        assert self.wait() == 0, self.log_tail()
+        acks = self.lines()
+        assert len(acks) == self.sent, f"load-{self.partition}: {len(acks)} of {self.sent} records were acknowledged"
+        return {(self.partition, ack["offset"], self.value(number)) for number, ack in enumerate(acks)}
+
+
+def record_set(records: list[Any]) -> set[tuple[int, int, str]]:
+    return {(record["partition"], record["offset"], record["value"]) for record in records}
+
+
+def run_test(new: Path, previous: Path, created_by: Path | None, rate: int) -> None:
+    cluster = UpgradedCluster(client=previous)
+    cluster.start_with(created_by or previous, cluster.brokers)
+    cluster.create_topic("load", PARTITIONS)
+    if created_by:
+        stop_all(cluster.brokers)
+        cluster.start_with(previous, cluster.brokers)
+    initial_level = cluster.feature_level()
+    producers = [Producer(cluster, partition, rate) for partition in range(PARTITIONS)]
+
+    def start_consumer() -> Client:
+        return Client(cluster, "consume", "load", "--group=load", "--from-beginning")
+
+    def roll(phase: str, binary: Path) -> None:
+        for broker in cluster.brokers:
+            stop_all([broker])
+            cluster.start_with(binary, [broker])
+            cluster.create_topic(f"{phase}-{broker.node_id}")
+            cluster.wait_until_replicated("load")
+            for producer in producers:
+                producer.wait_for_progress()
+        print(f"{phase}: restarted all brokers at feature level {cluster.feature_level()}", flush=True)
+
+    early_consumer = start_consumer() if initial_level >= GROUPS_LEVEL else None
+    roll("upgrade", new)
+    assert cluster.feature_level() == initial_level, "the feature level changed without `tidelog cluster upgrade`"
+    roll("rollback", previous)
+    roll("second-upgrade", new)
+    level = cluster.run("cluster", "upgrade", binary=new)[0]["feature_level"]
+    wait_while_running(lambda: cluster.feature_level() == level, f"feature level {level}")
+    consumer = early_consumer or start_consumer()
+    roll("after-cluster-upgrade", new)
+
+    acknowledged = {record for producer in producers for record in producer.finish()}
+    stored = record_set(cluster.run("consume", "load", "--from-beginning", "--exit-at-end", binary=new))
+    lost, extra = sorted(acknowledged - stored), sorted(stored - acknowledged)
+    assert not lost, f"{len(lost)} acknowledged records are lost, starting with {lost[:1]}"
+    assert not extra, f"{len(extra)} records are duplicates or were never sent, starting with {extra[:1]}"
+    wait_while_running(lambda: record_set(consumer.lines()) == stored, "the group to read every record")
+    stop_all([consumer])
+    for topic in cluster.topics:
+        cluster.wait_until_replicated(topic)
+    stop_all(cluster.brokers)
+    print(f"ok: {len(stored)} acknowledged records and {len(cluster.topics)} topics survived")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("binary", type=Path, help="the tidelog binary to upgrade to")
+    parser.add_argument(
+        "--previous", metavar="RELEASE", default=PREVIOUS_RELEASE, help="upgrade from this (default: %(default)s)"
+    )
+    parser.add_argument(
+        "--created-by",
+        metavar="RELEASE",
+        help="create the cluster with this older release, so that the test starts at a lower feature level",
+    )
+    parser.add_argument("--rate", type=int, default=200, help="records per second and partition (default: %(default)s)")
+    args = parser.parse_args()
+    previous = binary_of(args.previous)
+    created_by = binary_of(args.created_by) if args.created_by else None
+    run_test(args.binary.resolve(), previous, created_by, args.rate)
+
+
+if __name__ == "__main__":
+    main()
