@@ -34,6 +34,8 @@ mod assignors;
 mod authenticator;
 mod call_set;
 mod calls;
+#[doc(hidden)]
+pub mod compacted;
 mod connections;
 mod consumer;
 mod coordinator;
@@ -43,6 +45,8 @@ mod fetch;
 mod group;
 mod groups;
 mod limits;
+#[doc(hidden)]
+pub mod link;
 mod member;
 mod membership;
 mod metadata;

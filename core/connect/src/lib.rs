@@ -44,8 +44,6 @@ mod credentials;
 mod delivery;
 mod herder;
 mod keys;
-#[doc(hidden)]
-pub mod link;
 mod new_topics;
 mod offset_admin;
 mod offsets;
@@ -75,6 +73,9 @@ pub use task::{FromTask, Ownership, State, Task, TaskEffect, TaskInput, TaskMetr
 pub use tidelog_config::properties;
 pub use tidelog_config::providers::{ProviderValues, Reference};
 pub use worker::Worker;
+
+#[doc(hidden)]
+pub use tidelog_client::link;
 
 // Former names, kept for compatibility.
 #[doc(hidden)]

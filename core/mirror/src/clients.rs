@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use tidelog_client::link::Link;
 use tidelog_client::{CallId, Client, Config, Effect, Failure, Input, Operation, Outcome, Topic};
-use tidelog_connect::link::Link;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time::{Duration, Instant, Now};
 use tidelog_spi::Class;

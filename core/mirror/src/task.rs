@@ -1,8 +1,8 @@
 //! One attempt of a task, and its interface to the host.
 
 use tidelog_client as client;
+use tidelog_client::link::CONN_IDS;
 use tidelog_connect::SourceOffsets;
-use tidelog_connect::link::CONN_IDS;
 use tidelog_protocol::time::{Duration, Instant, Now};
 use tidelog_spi::{FromConnector, ToConnector};
 

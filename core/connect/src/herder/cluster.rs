@@ -1,16 +1,16 @@
 //! A distributed worker's view of its cluster: the three internal topics and the group.
 
 use super::committer::Committer;
-use super::config_store::ConfigStore;
+use super::config_store::{self, Marker};
 use super::leader::View;
 use super::links::Links;
 use super::members::{Member, Members};
 use super::records::{self, Assignment, Assignments, Subject};
 use super::source_offsets::SourceOffsets;
 use super::statuses::Statuses;
-use super::table::Table;
 use crate::TaskId;
 use crate::api::WorkerEffect;
+use crate::client::compacted::{Store, Table};
 use crate::cluster_config::ClusterConfig;
 use crate::connectors::{Connector, Connectors};
 use crate::link::Link;
@@ -22,7 +22,8 @@ pub(super) struct Cluster {
     /// This worker's id.
     pub(super) worker: String,
     pub(super) links: Links,
-    pub(super) store: ConfigStore,
+    pub(super) store: Store,
+    pub(super) marker: Marker,
     /// The assignments in the config topic. Its connectors are in [`Connectors`].
     pub(super) assignments: Assignments,
     pub(super) offsets: SourceOffsets,
@@ -37,10 +38,12 @@ impl Cluster {
         let classes = connectors.config().registry().classes().map(str::to_owned).collect();
         let own =
             Member { id: String::new(), worker: worker.to_owned(), classes, exactly_once: config.is_exactly_once };
+        let (store, marker) = config_store::open(config, worker, connectors.client(), &mut links);
         Self {
             config: config.clone(),
             worker: worker.to_owned(),
-            store: ConfigStore::new(config, worker, connectors.client(), &mut links),
+            store,
+            marker,
             assignments: Assignments::new(),
             offsets: SourceOffsets::new(&config.offsets, &mut links),
             committer: Committer::new(&config.group, &mut links),
@@ -77,10 +80,6 @@ impl Cluster {
     /// Applies the changes in the config topic. Returns whether there were any.
     pub(super) fn apply_configs(&mut self, connectors: &mut Connectors, out: &mut Vec<WorkerEffect>) -> bool {
         let table = &mut self.store.table;
-        if table.partition_count() > 1 {
-            let count = table.partition_count();
-            table.fail(&format!("has {count} partitions, but must have exactly one: use another topic"));
-        }
         let changed = table.take_changed();
         for key in &changed {
             match records::subject(key) {
@@ -94,15 +93,15 @@ impl Cluster {
                     Some(assignment) => _ = self.assignments.insert(task, assignment),
                     None => _ = self.assignments.remove(&task),
                 },
-                Subject::Cluster => records::check_claim(table, &self.config).unwrap_or_else(|why| table.fail(&why)),
+                Subject::Cluster => records::check_claim(table, &self.config).unwrap_or_else(|why| table.reject(&why)),
                 // As in Kafka, a level applies only to the workers that are running when it is set.
                 Subject::Logger(logger) if self.members.has_joined() => {
                     let level = records::log_level(table, logger);
                     out.extend(level.map(|level| WorkerEffect::SetLogLevel { logger: logger.to_owned(), level }));
                 }
                 // A stray record does not stop a cluster that has been using the topic.
-                Subject::Foreign if table.failure().is_none() && is_foreign(table) => {
-                    table.fail("contains records that are not connector configurations: use another topic");
+                Subject::Foreign if table.error().is_none() && is_foreign(table) => {
+                    table.reject("contains records that are not connector configurations: use another topic");
                 }
                 Subject::Foreign | Subject::Logger(_) | Subject::Other => {}
             }

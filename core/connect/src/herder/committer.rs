@@ -6,12 +6,11 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::config_store::is_fencing;
-use super::links::{Links, Problem, RETRY};
+use super::links::Links;
 use super::records::worker_transactional_id;
-use super::table::{End, Table, Ticket};
 use crate::TaskId;
 use crate::api::WorkerEffect;
+use crate::client::compacted::{End, Problem, RETRY, Table, Ticket, is_fencing};
 use crate::client::{CallId, Failure, Operation, Outcome, Record, TransactionConfig};
 use crate::kafka::ErrorCode;
 use crate::link::Link;

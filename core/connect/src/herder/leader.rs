@@ -6,11 +6,12 @@
 use std::collections::BTreeMap;
 
 use super::assignor::{self, Changes, Input};
-use super::links::{Links, Problem};
+use super::links::Links;
 use super::members::Members;
 use super::records::{Assignment, AssignmentState, Assignments};
 use crate::TaskId;
 use crate::api::WorkerEffect;
+use crate::client::compacted::Problem;
 use crate::client::{CallId, Failure, Operation};
 use crate::cluster_config::ClusterConfig;
 use crate::connectors::Connectors;

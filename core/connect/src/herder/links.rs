@@ -1,6 +1,5 @@
 //! Creates the Kafka clients of a distributed worker.
 
-use crate::api::WorkerEffect;
 use crate::client;
 use crate::link::Link;
 use crate::rng::Rng;
@@ -11,9 +10,6 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(6);
 const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// A partition that has just been read or retried waits at most this long for a fetch of the others to return.
 const FETCH_WAIT: Duration = Duration::from_millis(500);
-
-/// The delay before a failed call is repeated.
-pub(super) const RETRY: Duration = Duration::from_millis(250);
 
 #[derive(Debug)]
 pub(super) struct Links {
@@ -42,27 +38,5 @@ impl Links {
         let seed = Rng::stream(self.config.seed, &[self.last]).next_u64();
         let client_id = format!("connect-{purpose}");
         Link::new(self.last, client::Config { client_id, seed, request_timeout, ..self.config.clone() })
-    }
-}
-
-/// Logs a problem once, however often a retry meets it. Numbers such as partitions do not make it another problem.
-#[derive(Debug, Default)]
-pub(super) struct Problem(Option<String>);
-
-impl Problem {
-    pub(super) fn report(&mut self, text: String, out: &mut Vec<WorkerEffect>) {
-        let words = |text: &str| text.replace(char::is_numeric, "");
-        if self.0.as_deref().map(words) != Some(words(&text)) {
-            out.push(WorkerEffect::Warning(format!("{text}; will retry")));
-        }
-        self.0 = Some(text);
-    }
-
-    pub(super) fn clear(&mut self) {
-        self.0 = None;
-    }
-
-    pub(super) fn text(&self) -> Option<&str> {
-        self.0.as_deref()
     }
 }

@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::links::{Links, Problem};
+use super::links::Links;
 use crate::api::WorkerEffect;
+use crate::client::compacted::Problem;
 use crate::client::{CallId, Failure, GroupConfig, Membership, MembershipConfig, Operation};
 use crate::cluster_config::ClusterConfig;
 use crate::kafka::ErrorCode;

@@ -19,7 +19,7 @@ mod requests;
 mod resolver;
 mod source_offsets;
 mod statuses;
-mod table;
+mod tables;
 mod view;
 mod writes;
 
@@ -210,7 +210,7 @@ impl Herder {
             self.read(now.mono, connectors, out);
             self.act(now.mono, connectors, out);
             // Parts that have been asked for something since their turn need another, as do the results of the calls.
-            self.cluster.store.table.drive(now.mono, out);
+            self.cluster.store.read(now.mono, out);
             self.cluster.offsets.drive(now.mono, out);
             again = self.is_stale || self.cluster.committer.deadline().is_some_and(|at| at <= now.mono);
             for link in self.cluster.links().chain([&mut self.leader.link]) {
@@ -227,7 +227,7 @@ impl Herder {
     /// Brings the view of the cluster up to date.
     fn read(&mut self, now: Instant, connectors: &mut Connectors, out: &mut Vec<WorkerEffect>) {
         let cluster = &mut self.cluster;
-        cluster.store.table.drive(now, out);
+        cluster.store.read(now, out);
         self.is_stale |= cluster.apply_configs(connectors, out);
         cluster.offsets.drive(now, out);
         for change in cluster.statuses.read(now, out) {
@@ -236,7 +236,7 @@ impl Herder {
                 statuses::Change::TopicReset(connector, topic) => connectors.forget_topic(&connector, &topic),
             }
         }
-        let mut failure = cluster.tables().iter().find_map(|table| table.failure()).map(str::to_owned);
+        let mut failure = cluster.tables().into_iter().find_map(tables::failure);
         if !self.is_started
             && failure.is_none()
             && !self.is_stopping
@@ -268,7 +268,8 @@ impl Herder {
         self.leader.drive(now, self.cluster.view(connectors), is_stale, out);
         self.commit_offsets(now, connectors, out);
         self.is_stale |= self.owner.confirm(now, &mut self.cluster, connectors, out);
-        if let Some(written) = self.cluster.store.drive(now, out) {
+        let Cluster { store, marker, .. } = &mut self.cluster;
+        if let Some(written) = store.drive(now, &|table, offset| marker.is_at(table, offset), out) {
             self.on_written(&written, out);
         }
         while let Some((request, is_stale)) = self.requests.next_ready(now, &self.cluster) {

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 use super::config_store::Update;
-use super::table::Table;
+use crate::client::compacted::Table;
 use crate::cluster_config::{ClusterConfig, InternalTopic};
 use crate::connectors::{Layout, TargetState, task_range};
 use crate::{Settings, TaskId};

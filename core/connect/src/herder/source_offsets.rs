@@ -5,9 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::links::Links;
-use super::table::{End, Table, Ticket};
+use super::tables;
 use crate::api::WorkerEffect;
 use crate::client::IsolationLevel;
+use crate::client::compacted::{End, Table, Ticket};
 use crate::cluster_config::InternalTopic;
 use crate::connectors::Connector;
 use crate::delivery::own_offsets_topic;
@@ -47,13 +48,13 @@ impl Read {
 impl SourceOffsets {
     pub(super) fn new(shared: &InternalTopic, links: &mut Links) -> Self {
         let mut offsets = Self { shared: shared.clone(), topics: BTreeMap::new() };
-        offsets.open(shared.clone(), links);
+        offsets.open(shared, links);
         offsets
     }
 
-    fn open(&mut self, topic: InternalTopic, links: &mut Links) -> &mut Table {
+    fn open(&mut self, topic: &InternalTopic, links: &mut Links) -> &mut Table {
         let opened = self.topics.entry(topic.name.clone()).or_insert_with(|| OffsetsTopic {
-            table: Table::new(topic, IsolationLevel::ReadCommitted, links),
+            table: tables::open(topic, IsolationLevel::ReadCommitted, links),
             keys: BTreeMap::new(),
         });
         &mut opened.table
@@ -79,7 +80,7 @@ impl SourceOffsets {
     ) -> Read {
         let tickets = self.topics_of(connector).into_iter().map(|name| {
             // The topic may have been repaired since it failed.
-            if name != self.shared.name && self.topics.get(&name).is_some_and(|it| it.table.failure().is_some()) {
+            if name != self.shared.name && self.topics.get(&name).is_some_and(|it| it.table.error().is_some()) {
                 let failed = self.topics.remove(&name);
                 failed.inspect(|it| it.table.link.close(&mut |effect| out.push(WorkerEffect::Net(effect))));
             }
@@ -88,7 +89,7 @@ impl SourceOffsets {
                 name: name.clone(),
                 ..self.shared.clone()
             };
-            (name, self.open(topic, links).read_to(end))
+            (name, self.open(&topic, links).read_to(end))
         });
         Read { tickets: tickets.collect(), connector: connector.name.clone() }
     }
@@ -98,7 +99,7 @@ impl SourceOffsets {
         let mut is_complete = true;
         for (topic, ticket) in &read.tickets {
             let table = &self.topics[topic].table;
-            table.failure().map_or(Ok(()), Err)?;
+            tables::failure(table).map_or(Ok(()), Err)?;
             is_complete &= table.has_reached(*ticket);
         }
         Ok(is_complete)
@@ -140,7 +141,7 @@ impl SourceOffsets {
                 _ = if table.entries().contains_key(&key) { own.insert(key) } else { own.remove(&key) };
             }
             if !was_loaded && table.is_loaded() && keys.is_empty() && !table.entries().is_empty() {
-                table.fail("contains records that are not source offsets: use another topic");
+                table.reject("contains records that are not source offsets: use another topic");
             }
         }
     }

@@ -8,10 +8,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
 
-use super::links::{Links, Problem, RETRY};
+use super::links::Links;
 use super::records::parse_task;
-use super::table::Table;
+use super::tables;
 use crate::api::WorkerEffect;
+use crate::client::compacted::{Problem, RETRY, Table};
 use crate::client::{CallId, IsolationLevel, Operation, Record};
 use crate::cluster_config::{InternalTopic, group_header};
 use crate::connectors::TaskReport;
@@ -50,7 +51,7 @@ pub(super) struct Statuses {
 
 impl Statuses {
     pub(super) fn new(topic: &InternalTopic, links: &mut Links) -> Self {
-        let table = Table::new(topic.clone(), IsolationLevel::ReadCommitted, links);
+        let table = tables::open(topic, IsolationLevel::ReadCommitted, links);
         let (unsent, in_flight, busy_keys, problem) = Default::default();
         let header = group_header(&topic.group);
         Self { table, header, link: links.open("status-writer"), unsent, in_flight, busy_keys, retry_at: None, problem }
@@ -116,7 +117,7 @@ impl Statuses {
         self.table.drive(now, out);
         let is_foreign = |table: &Table| !table.entries().is_empty() && table.with_prefix(PREFIX).next().is_none();
         if !was_loaded && self.table.is_loaded() && is_foreign(&self.table) {
-            self.table.fail("contains records that are not statuses: use another topic");
+            self.table.reject("contains records that are not statuses: use another topic");
         }
         let changed = self.table.take_changed();
         let changes = changed.iter().filter_map(|key| {

@@ -5,11 +5,12 @@
 use std::collections::BTreeSet;
 
 use super::Herder;
-use super::config_store::{Demand, Update, Written};
+use super::config_store::Update;
 use super::records::{self, Assignment, AssignmentState};
 use super::requests::{self, Writing};
 use crate::TaskId;
 use crate::api::{RestResponse, WorkerEffect};
+use crate::client::compacted::{Demand, Written};
 use crate::connectors::{Change, Connectors};
 use crate::mutants::Mutant;
 use crate::time::{Duration, Instant};
@@ -93,7 +94,7 @@ impl Herder {
         if !batch.updates.is_empty() {
             batch.add(None, records::claim(&self.cluster.store.table, &self.cluster.config));
         }
-        self.cluster.store.write(now, &batch.updates);
+        self.cluster.marker.write(now, &mut self.cluster.store, &batch.updates);
         self.causes = batch.causes;
     }
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use crate::client::{CallId, IsolationLevel, OffsetSpec, Operation};
 use crate::link::Link;
+use crate::{CallId, IsolationLevel, OffsetSpec, Operation};
 
 /// Looks up end offsets in numbered rounds. All requests that arrive during a round share the next one.
 #[derive(Debug)]

@@ -1,24 +1,20 @@
 //! Follows a compacted topic, and holds the last committed value of each key.
 //!
 //! Records become visible only once the reader has reached the last stable offset, so the table never shows a part of a
-//! transaction. Compaction cannot change what it shows: a reader that may have missed tombstones reads the topic again.
-
-mod end_offsets;
-mod setup;
+//! transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::time::{Duration, Instant, Timestamp};
 
-use super::links::{Links, RETRY};
-use crate::api::WorkerEffect;
-use crate::client::{Assignment, CallId, Consumed, Failure, IsolationLevel, OffsetSpec, Operation, Outcome};
-use crate::cluster_config::{GROUP_HEADER, InternalTopic};
-use crate::kafka::ErrorCode;
+use super::end_offsets::EndOffsets;
+use super::notice::{Notice, Notices, RETRY};
+use super::setup::Setup;
+use super::topic::{TableError, TopicSpec};
 use crate::link::Link;
-use crate::time::{Duration, Instant, Timestamp};
-use end_offsets::EndOffsets;
-use setup::Setup;
+use crate::{Assignment, CallId, Consumed, Failure, IsolationLevel, OffsetSpec, Operation, Outcome};
 
 const POLL_RECORDS: usize = 10_000;
 const POLL_WAIT: Duration = Duration::from_secs(60);
@@ -27,18 +23,18 @@ const CATCH_UP_MIN: Duration = Duration::from_secs(1);
 
 /// The last record of a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Entry {
+pub struct Entry {
     partition: usize,
-    pub(super) offset: i64,
-    pub(super) timestamp: Timestamp,
-    pub(super) value: Bytes,
-    /// Whether the workers of another group have written it.
-    pub(super) is_foreign: bool,
+    pub offset: i64,
+    pub timestamp: Timestamp,
+    pub value: Bytes,
+    /// Whether its [writer header](TopicSpec::writer_header) names another service.
+    pub is_foreign: bool,
 }
 
 /// The end of the topic that a reader waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum End {
+pub enum End {
     /// The last stable offset, which never waits for an open transaction.
     Stable,
     /// The high watermark, which covers every committed transaction, even behind an open one.
@@ -47,7 +43,7 @@ pub(super) enum End {
 
 /// Stands for the end that the topic had at some moment after the ticket was issued.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Ticket(End, u64);
+pub struct Ticket(End, u64);
 
 #[derive(Debug, Default)]
 struct Partition {
@@ -59,9 +55,11 @@ struct Partition {
     is_rereading: bool,
 }
 
+/// The last committed value of each key of a compacted topic. The [module](super) states its guarantees.
 #[derive(Debug)]
-pub(super) struct Table {
-    pub(super) link: Link,
+pub struct Table {
+    /// The reader's client.
+    pub link: Link,
     setup: Setup,
     entries: BTreeMap<Bytes, Entry>,
     changed: BTreeSet<Bytes>,
@@ -78,12 +76,13 @@ pub(super) struct Table {
     rereads: u32,
     is_loaded: bool,
     is_shared: bool,
-    failure: Option<String>,
+    error: Option<TableError>,
 }
 
 impl Table {
-    pub(super) fn new(topic: InternalTopic, level: IsolationLevel, links: &mut Links) -> Self {
-        let mut link = links.open(&topic.name);
+    /// Creates an empty table. The guarantees about transactions need [`IsolationLevel::ReadCommitted`]. The link's
+    /// client must not allow automatic topic creation.
+    pub fn new(topic: TopicSpec, level: IsolationLevel, mut link: Link) -> Self {
         link.call(Operation::SetIsolationLevel { level });
         Self {
             link,
@@ -100,36 +99,40 @@ impl Table {
             rereads: 0,
             is_loaded: false,
             is_shared: false,
-            failure: None,
+            error: None,
         }
     }
 
-    pub(super) fn name(&self) -> &str {
+    pub fn topic(&self) -> &TopicSpec {
+        &self.setup.topic
+    }
+
+    pub fn name(&self) -> &str {
         &self.setup.topic.name
     }
 
-    pub(super) fn get(&self, key: &str) -> Option<&Entry> {
+    pub fn get(&self, key: &str) -> Option<&Entry> {
         self.entries.get(key.as_bytes())
     }
 
-    pub(super) fn entries(&self) -> &BTreeMap<Bytes, Entry> {
+    pub fn entries(&self) -> &BTreeMap<Bytes, Entry> {
         &self.entries
     }
 
     /// Iterates over the keys that start with `prefix`, without that prefix.
-    pub(super) fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a Entry)> {
+    pub fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a Entry)> {
         let from = self.entries.range(Bytes::copy_from_slice(prefix.as_bytes())..);
         let matching = from.map_while(|(key, entry)| Some((key.strip_prefix(prefix.as_bytes())?, entry)));
         matching.filter_map(|(rest, entry)| Some((std::str::from_utf8(rest).ok()?, entry)))
     }
 
     /// Returns the keys that have changed since the last call.
-    pub(super) fn take_changed(&mut self) -> BTreeSet<Bytes> {
+    pub fn take_changed(&mut self) -> BTreeSet<Bytes> {
         std::mem::take(&mut self.changed)
     }
 
     /// Returns the offset below which the table reflects all records of the first partition.
-    pub(super) fn position(&self) -> i64 {
+    pub fn position(&self) -> i64 {
         self.partitions.first().map_or(0, |partition| partition.position)
     }
 
@@ -138,25 +141,26 @@ impl Table {
     }
 
     /// Returns whether the reader has reached the end at least once.
-    pub(super) fn is_loaded(&self) -> bool {
+    pub fn is_loaded(&self) -> bool {
         self.is_loaded
     }
 
-    pub(super) fn read_to(&mut self, end: End) -> Ticket {
+    /// Starts looking up the end of the topic. [`Table::has_reached`] tells when the reader has passed it.
+    pub fn read_to(&mut self, end: End) -> Ticket {
         Ticket(end, self.ends[end as usize].request())
     }
 
-    pub(super) fn has_reached(&self, Ticket(end, round): Ticket) -> bool {
+    pub fn has_reached(&self, Ticket(end, round): Ticket) -> bool {
         round <= self.ends[end as usize].reached()
     }
 
     /// Returns a number that changes when a ticket is reached or the topic is given up.
-    pub(super) fn progress(&self) -> u64 {
-        self.ends.iter().map(EndOffsets::reached).sum::<u64>() + u64::from(self.failure.is_some())
+    pub fn progress(&self) -> u64 {
+        self.ends.iter().map(EndOffsets::reached).sum::<u64>() + u64::from(self.error.is_some())
     }
 
     /// Describes what keeps the reader from reaching the end.
-    pub(super) fn obstacle(&self) -> String {
+    pub fn obstacle(&self) -> String {
         let (name, high) = (self.name(), &self.ends[End::HighWatermark as usize]);
         let error = self.link.client.retriable_errors().into_iter().next();
         match (self.setup.problem.text(), error, high.lagging(|nth| self.partitions[nth].position)) {
@@ -168,19 +172,23 @@ impl Table {
     }
 
     /// Returns why the topic cannot be used. The table does not change any more.
-    pub(super) fn failure(&self) -> Option<&str> {
-        self.failure.as_deref()
+    pub fn error(&self) -> Option<&TableError> {
+        self.error.as_ref()
     }
 
-    /// Gives the topic up. `why` continues a sentence that starts with its name.
-    pub(super) fn fail(&mut self, why: &str) {
-        let InternalTopic { setting, name, .. } = &self.setup.topic;
-        self.failure.get_or_insert_with(|| format!("topic {name} ({setting}) {why}"));
+    /// Gives the topic up because of its contents. `why` continues a sentence that starts with its name.
+    pub fn reject(&mut self, why: &str) {
+        self.fail(TableError::Contents(why.to_owned()));
     }
 
-    pub(super) fn drive(&mut self, now: Instant, out: &mut Vec<WorkerEffect>) {
+    pub(super) fn fail(&mut self, error: TableError) {
+        self.error.get_or_insert(error);
+    }
+
+    /// Handles the results of the link's calls, and queues the next calls.
+    pub fn drive(&mut self, now: Instant, out: &mut dyn Notices) {
         let completed = self.link.take_completed();
-        if self.failure.is_some() {
+        if self.error.is_some() {
             return;
         }
         if self.expires_at().is_some_and(|at| at <= now) {
@@ -188,8 +196,8 @@ impl Table {
             self.read_from_start(now);
         }
         for (call, result) in completed {
-            if let Err(why) = self.on_completed(now, call, result, out) {
-                return self.fail(&why);
+            if let Err(error) = self.on_completed(now, call, result, out) {
+                return self.fail(error);
             }
         }
         self.setup.drive(now, &mut self.link);
@@ -229,8 +237,8 @@ impl Table {
         now: Instant,
         call: CallId,
         result: Result<Outcome, Failure>,
-        out: &mut Vec<WorkerEffect>,
-    ) -> Result<(), String> {
+        out: &mut dyn Notices,
+    ) -> Result<(), TableError> {
         if self.setup.owns(call) {
             return self.setup.on_completed(now, result, out);
         }
@@ -244,7 +252,7 @@ impl Table {
                 records.into_iter().try_for_each(|record| self.stage(record, out))?;
             }
             Err(Failure::Definite { error: ErrorCode::OffsetOutOfRange, .. }) if is_poll && self.assign.is_none() => {
-                return Err("was truncated or created again: restore its contents, then restart the workers".to_owned());
+                return Err(TableError::Truncated);
             }
             Err(failure) => {
                 self.setup.problem.report(format!("cannot read topic {}: {failure}", self.setup.topic.name), out);
@@ -257,18 +265,17 @@ impl Table {
         Ok(())
     }
 
-    fn stage(&mut self, record: Consumed, out: &mut Vec<WorkerEffect>) -> Result<(), String> {
+    fn stage(&mut self, record: Consumed, out: &mut dyn Notices) -> Result<(), TableError> {
         self.setup.check_id(record.topic_id)?;
         let Consumed { partition, offset, timestamp, key, value, headers, .. } = record;
-        let InternalTopic { name, setting, group, .. } = &self.setup.topic;
-        let writer = headers.iter().find(|(name, _)| name == GROUP_HEADER).and_then(|(_, writer)| writer.as_ref());
-        let other = writer.filter(|writer| *writer != group.as_bytes());
-        if let Some(other) = other.filter(|_| !std::mem::replace(&mut self.is_shared, true)) {
-            out.push(WorkerEffect::Warning(format!(
-                "topic {name} ({setting}) has records from the workers of group {:?}. If they still run, connectors of \
-                 the same name overwrite each other's offsets and states: give each cluster its own topics",
-                String::from_utf8_lossy(other)
-            )));
+        let other = self.setup.topic.writer_header.as_ref().and_then(|(header, own)| {
+            let (_, writer) = headers.iter().find(|(name, _)| name == header)?;
+            writer.as_ref().filter(|writer| *writer != own)
+        });
+        if let Some(writer) = other
+            && !std::mem::replace(&mut self.is_shared, true)
+        {
+            out.notify(Notice::ForeignRecord { topic: self.setup.topic.label(), writer: writer.clone() });
         }
         let partition = partition as usize;
         if let (Some(key), Some(state)) = (key, self.partitions.get_mut(partition)) {
@@ -345,8 +352,9 @@ impl Table {
         Some(self.caught_up_at + Duration(self.catch_up_time()?.0 * u64::from(self.rereads + 1)))
     }
 
-    pub(super) fn deadline(&self) -> Option<Instant> {
+    /// Returns when [`Table::drive`] must be called next. The link has a deadline of its own.
+    pub fn deadline(&self) -> Option<Instant> {
         let own = [self.setup.deadline(), self.retry_at, self.check_at(), self.expires_at()];
-        own.into_iter().flatten().filter(|_| self.failure.is_none()).min()
+        own.into_iter().flatten().filter(|_| self.error.is_none()).min()
     }
 }

@@ -1,13 +1,13 @@
-//! Creates an internal topic if it is missing, checks its settings, and notices when it is replaced.
+//! Creates a table's topic if it is missing, checks its settings, and notices when it is replaced.
 
-use super::super::links::{Problem, RETRY};
-use crate::api::WorkerEffect;
-use crate::client::{CallId, ConfigEntry, Failure, Operation, Outcome, Topic};
-use crate::cluster_config::InternalTopic;
-use crate::id::TopicId;
-use crate::kafka::ErrorCode;
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::time::{Duration, Instant};
+
+use super::notice::{Notice, Notices, Problem, RETRY};
+use super::topic::{TableError, TopicSpec};
 use crate::link::Link;
-use crate::time::{Duration, Instant};
+use crate::{CallId, ConfigEntry, Failure, Operation, Outcome, Topic};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(30);
 const DEFAULT_REPLICAS: i16 = 3;
@@ -23,7 +23,7 @@ enum Step {
 
 #[derive(Debug)]
 pub(super) struct Setup {
-    pub(super) topic: InternalTopic,
+    pub(super) topic: TopicSpec,
     replicas: i16,
     step: Step,
     call: Option<CallId>,
@@ -36,7 +36,7 @@ pub(super) struct Setup {
 }
 
 impl Setup {
-    pub(super) fn new(topic: InternalTopic) -> Self {
+    pub(super) fn new(topic: TopicSpec) -> Self {
         Self {
             replicas: topic.replicas.unwrap_or(DEFAULT_REPLICAS),
             topic,
@@ -74,13 +74,13 @@ impl Setup {
         }));
     }
 
-    /// Handles the result of the call. Fails if the worker cannot use the topic.
+    /// Handles the result of the call. Fails if the topic cannot be used.
     pub(super) fn on_completed(
         &mut self,
         now: Instant,
         result: Result<Outcome, Failure>,
-        out: &mut Vec<WorkerEffect>,
-    ) -> Result<(), String> {
+        out: &mut dyn Notices,
+    ) -> Result<(), TableError> {
         use ErrorCode::{InvalidConfig, InvalidPartitions, InvalidReplicationFactor, InvalidTopicException};
         (self.call, self.next_at) = (None, now);
         match (std::mem::replace(&mut self.step, Step::Describe), result) {
@@ -90,7 +90,7 @@ impl Setup {
                 self.problem.clear();
                 self.next_at = now + CHECK_INTERVAL;
             }
-            (_, Ok(_)) => out.push(WorkerEffect::Note(format!("created topic {}", self.topic.name))),
+            (_, Ok(_)) => out.notify(Notice::Created(self.topic.name.clone())),
             (_, Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. })) => self.next_at = now + RETRY,
             (Step::Create, Err(Failure::Definite { error: InvalidReplicationFactor, .. }))
                 if self.topic.replicas.is_none() && self.replicas == DEFAULT_REPLICAS =>
@@ -101,7 +101,7 @@ impl Setup {
                 Step::Create,
                 Err(Failure::Definite { error: InvalidConfig | InvalidPartitions | InvalidTopicException, message }),
             ) => {
-                return Err(format!("cannot be created: {message}"));
+                return Err(TableError::CannotCreate(message));
             }
             (step, Err(failure)) => {
                 let action = if step == Step::Create { "create" } else { "describe" };
@@ -112,7 +112,7 @@ impl Setup {
         Ok(())
     }
 
-    fn on_described(&mut self, now: Instant, topic: Option<&Topic>, out: &mut Vec<WorkerEffect>) -> Result<(), String> {
+    fn on_described(&mut self, now: Instant, topic: Option<&Topic>, out: &mut dyn Notices) -> Result<(), TableError> {
         let error = topic.map_or(ErrorCode::UnknownTopicOrPartition, |topic| topic.error);
         match topic.filter(|topic| error == ErrorCode::None && !topic.partitions.is_empty()) {
             Some(topic) => {
@@ -131,25 +131,22 @@ impl Setup {
     }
 
     /// Checks that the topic is still the same one.
-    pub(super) fn check_id(&mut self, id: TopicId) -> Result<(), String> {
+    pub(super) fn check_id(&mut self, id: TopicId) -> Result<(), TableError> {
         if self.id == TopicId::ZERO {
             self.id = id;
         }
         if id == self.id || id == TopicId::ZERO {
             return Ok(());
         }
-        Err("was deleted and created again: restore its contents, then restart the workers".to_owned())
+        Err(TableError::Recreated)
     }
 
-    fn check_configs(&mut self, entries: &[ConfigEntry]) -> Result<(), String> {
+    fn check_configs(&mut self, entries: &[ConfigEntry]) -> Result<(), TableError> {
         let value = |name: &str| entries.iter().find(|entry| entry.name == name)?.value.as_deref();
         if let Some(policy) =
             value("cleanup.policy").filter(|policy| policy.split(',').any(|it| it.trim() != "compact"))
         {
-            return Err(format!(
-                "has cleanup.policy={policy}, which would delete the workers' data: set cleanup.policy=compact, or use \
-                 another topic"
-            ));
+            return Err(TableError::NotCompacted(policy.to_owned()));
         }
         let retention = value("delete.retention.ms").and_then(|millis| millis.parse().ok());
         let retention = retention.unwrap_or(u64::MAX).min(DEFAULT_TOMBSTONE_RETENTION);
