@@ -3,7 +3,8 @@
 //! [`Client::step`] takes the current time and an [`Input`], and appends [`Effect`]s for the host to perform. One
 //! [`Client`] is a producer, a consumer and an admin client. The host performs TLS, and supplies the SASL credentials
 //! of each connection with [`Input::Authenticate`].
-//! [`Operation::InitTransactions`] makes the producer transactional.
+//! [`Operation::InitTransactions`] makes the producer transactional. The module [`call`] pairs operations with the
+//! types of their results.
 //!
 //! - Every call completes exactly once, when its outcome is known or it times out.
 //! - A failed operation that may have taken effect is reported as [`Failure::Unknown`].
@@ -32,6 +33,7 @@ mod admin;
 mod api;
 mod assignors;
 mod authenticator;
+pub mod call;
 mod call_set;
 mod calls;
 #[doc(hidden)]

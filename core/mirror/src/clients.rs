@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use tidelog_client::call::{self, Output as _};
 use tidelog_client::link::Link;
 use tidelog_client::{CallId, Client, Config, Effect, Failure, Input, Operation, Outcome, Topic};
 use tidelog_protocol::kafka::ErrorCode;
@@ -196,8 +197,8 @@ pub(crate) fn clusters<const N: usize>(responses: Vec<Response>, clients: &Clien
 }
 
 fn cluster(Response { role, result, .. }: Response, clients: &Clients) -> Result<Cluster, Error> {
-    let outcome = result.map_err(|failure| clients.error(role, "list the topics", &failure))?;
-    let Outcome::Cluster { cluster_id, brokers, topics, .. } = outcome else { unreachable!("not a Describe") };
+    let call::Cluster { cluster_id, brokers, topics, .. } =
+        call::Cluster::from_result(result).map_err(|failure| clients.error(role, "list the topics", &failure))?;
     let topics = topics.into_iter().filter(|it| !it.partitions.is_empty()).map(|it| (it.name.clone(), it)).collect();
     Ok(Cluster { id: cluster_id, brokers: brokers.iter().map(|broker| broker.id).collect(), topics })
 }
