@@ -2,6 +2,7 @@
 
 use tidelog_core::client::IsolationLevel::{self, ReadCommitted, ReadUncommitted};
 use tidelog_core::client::TransactionProtocol::{self, V1, V2};
+use tidelog_core::client::call::{self, Polled};
 use tidelog_core::client::{
     Assignment, Consumed, Failure, GroupConfig, GroupMetadata, OffsetSpec, OffsetToCommit, Operation, Outcome,
     TransactionConfig, TransactionFailure, TransactionFilter,
@@ -11,20 +12,14 @@ use tidelog_core::kafka::ErrorCode;
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::time::Duration;
 
-use super::hosted::HostedClient;
+use super::hosted::{HostedClient, one_broker};
 use super::world::produce;
-use crate::support::disk::MemoryDisk;
 use crate::support::test_cluster::TestCluster;
 use Operation::{AbortTransaction, CommitTransaction};
 
 /// Starts one broker at this feature level, with a topic `t` of one partition.
 fn cluster_at(level: FeatureLevel) -> TestCluster {
-    let mut cluster = TestCluster::empty(1);
-    (cluster.options.transactions.log_partitions, cluster.settings.groups.offsets_partitions) = (1, 1);
-    cluster.newest.insert(NodeId(1), level);
-    cluster.start(NodeId(1), MemoryDisk::default(), 1);
-    cluster.settle();
-    cluster.ready();
+    let mut cluster = one_broker(|cluster| _ = cluster.newest.insert(NodeId(1), level));
     let conn = cluster.open(NodeId(1), 1);
     assert_eq!(cluster.create(NodeId(1), conn, ("t", 1, 1), &[]), 0);
     cluster
@@ -49,8 +44,7 @@ fn consumer(cluster: &mut TestCluster, number: u64, level: IsolationLevel) -> Ho
 fn poll_all(cluster: &mut TestCluster, consumer: &mut HostedClient) -> (Vec<Consumed>, i64) {
     let mut all = Vec::new();
     loop {
-        let poll = Operation::Poll { max_records: 2, max_wait: Duration::from_millis(300) };
-        let Outcome::Polled { records, progress } = consumer.ok(cluster, poll) else { panic!("not a poll") };
+        let Polled { records, progress, .. } = consumer.request(cluster, call::poll(2, Duration::from_millis(300)));
         if records.is_empty() {
             return (all, progress[0].position.0);
         }

@@ -1,13 +1,27 @@
 //! Runs the client against real brokers in a [`TestCluster`].
 
+use tidelog_core::client::call::{Call, Output};
 use tidelog_core::client::{
     CallId, Client, Config, Effect, Failure, Input, Operation, Outcome, TransactionConfig, TransactionProtocol,
 };
+use tidelog_core::id::NodeId;
 use tidelog_core::time::Duration;
 
 use super::world::{config, produce};
+use crate::support::disk::MemoryDisk;
 use crate::support::test_cluster::TestCluster;
 use crate::support::wire::Wire;
+
+/// Starts one broker whose coordinators have one partition each.
+pub(super) fn one_broker(configure: impl FnOnce(&mut TestCluster)) -> TestCluster {
+    let mut cluster = TestCluster::empty(1);
+    (cluster.options.transactions.log_partitions, cluster.settings.groups.offsets_partitions) = (1, 1);
+    configure(&mut cluster);
+    cluster.start(NodeId(1), MemoryDisk::default(), 1);
+    cluster.settle();
+    cluster.ready();
+    cluster
+}
 
 pub(crate) struct HostedClient {
     pub(crate) client: Client,
@@ -46,6 +60,10 @@ impl HostedClient {
     pub(crate) fn ok(&mut self, cluster: &mut TestCluster, operation: Operation) -> Outcome {
         let description = format!("{operation:?}");
         self.run(cluster, operation).unwrap_or_else(|failure| panic!("{description}: {failure}"))
+    }
+
+    pub(crate) fn request<T: Output>(&mut self, cluster: &mut TestCluster, call: Call<T>) -> T {
+        T::from_result(Ok(self.ok(cluster, call.into_operation()))).unwrap()
     }
 
     /// Runs an operation to completion. The client does nothing between operations.

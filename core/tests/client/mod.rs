@@ -1,5 +1,6 @@
 //! The client against a small scripted cluster, in virtual time: what a caller is told, and what reaches the logs.
 
+mod compacted;
 mod consuming;
 mod exactly_once;
 mod fake;
@@ -8,4 +9,5 @@ mod orders;
 mod producing;
 mod streams;
 mod transactions;
+mod typed_calls;
 mod world;

@@ -1,0 +1,112 @@
+//! Each typed call accepts the outcome that a real broker's response gives its operation.
+
+use tidelog_core::client::call::{self, Output as _, Polled, Produced};
+use tidelog_core::client::scan::{Scan, Selection};
+use tidelog_core::client::{
+    Acl, AclFilter, Assignment, Failure, GroupConfig, IsolationLevel, OffsetSpec, Operation, Outcome, Resource,
+    SecurityOperation, TransactionConfig,
+};
+use tidelog_core::id::Offset;
+use tidelog_core::level::FeatureLevel;
+use tidelog_core::security::{AclOperation, AclPermission, PatternType, ResourceType};
+use tidelog_core::time::Duration;
+
+use super::hosted::{HostedClient, one_broker};
+use super::world::record;
+use crate::support::test_cluster::TestCluster;
+
+/// Returns a client that has committed two records to topic `t` under the transactional id `id`.
+fn writer(cluster: &mut TestCluster) -> HostedClient {
+    let mut client = HostedClient::new(cluster, 1);
+    let id = client.request(cluster, call::create_topic("t", 1, 1, vec![("retention.ms".into(), "-1".into())]));
+    assert_eq!(client.request(cluster, call::describe(None)).topics[0].id, id);
+    let producer = client.request(cluster, call::init_transactions(TransactionConfig::new("id"))).producer_id;
+    client.write(cluster, &["a"]);
+    assert_eq!(client.request(cluster, call::produce("t", Some(0), record("b"))).offset, Some(Offset(1)));
+    assert_eq!(client.request(cluster, call::describe_producers("t", 0))[0].producer_id, producer);
+    assert_eq!(client.request(cluster, call::describe_transaction("id")).producer_id, producer);
+    assert_eq!(client.request(cluster, call::list_transactions(1, Default::default()))[0].transactional_id, "id");
+    client.ok(cluster, Operation::CommitTransaction);
+    client
+}
+
+#[test]
+fn admin_calls_return_their_results() {
+    let cluster = &mut one_broker(|_| {});
+    let mut client = writer(cluster);
+    let topic = client.request(cluster, call::describe_topics(None)).topics.remove(0);
+    assert!(client.request(cluster, call::describe_topic_configs("t")).overrides.contains("retention.ms"));
+    assert!(!client.request(cluster, call::describe_configs(Resource::Topic("t".into()))).is_empty());
+    assert!(client.request(cluster, call::describe_sizes(1)).iter().any(|size| size.topic == "t"));
+    assert_eq!(client.request(cluster, call::describe_quorum()).leader, Some(1));
+    assert_eq!(client.request(cluster, call::describe_features()).level, FeatureLevel::NEWEST);
+    assert_eq!(client.request(cluster, call::describe_registered_brokers())[0].0.id, 1);
+
+    let (start, at, level) = (Offset(1), OffsetSpec::Earliest, IsolationLevel::ReadCommitted);
+    assert_eq!(client.request(cluster, call::delete_records("t", 0, Some(start))), start);
+    assert_eq!(client.request(cluster, call::list_offsets("t", 0, at)).offset, Some(start));
+    assert_eq!(client.request(cluster, call::list_offsets_with_isolation("t", 0, at, level)).offset, Some(start));
+    let offsets = client.request(cluster, call::list_partition_offsets(1, vec![("t".into(), 0)], at, level));
+    assert_eq!(offsets[0].offset, Ok(Some(start)));
+    let partitions = vec![("t".into(), 0, topic.partitions[0].leader_epoch)];
+    assert_eq!(client.request(cluster, call::read_watermarks(1, partitions))[0].2.start, start);
+}
+
+#[test]
+fn consumer_calls_return_their_results() {
+    let cluster = &mut one_broker(|_| {});
+    let mut client = writer(cluster);
+    let from = |offset| Assignment { topic: "t".into(), partition: 0, from: OffsetSpec::Offset(Offset(offset)) };
+    assert_eq!(client.request(cluster, call::assign_each(vec![from(0)])).len(), 1);
+    assert_eq!(client.request(cluster, call::assign(vec![from(0)]))[0].position, Offset(0));
+    assert_eq!(client.request(cluster, call::seek(from(1)))[0].position, Offset(1));
+
+    let group = GroupConfig { reset: OffsetSpec::Earliest, ..GroupConfig::new("g") };
+    client.ok(cluster, Operation::Subscribe { topics: vec!["t".into()], group });
+    assert_eq!(client.request(cluster, call::poll(1, Duration::from_secs(5))).records[0].offset, Offset(0));
+    assert!(client.request(cluster, call::describe_consumer()).group.is_some());
+    assert_eq!(client.request(cluster, call::commit(None))[0].position, Offset(1));
+    assert_eq!(client.request(cluster, call::group_positions("g")), [("t".into(), 0, Offset(1))]);
+    assert_eq!(client.request(cluster, call::list_group_offsets("g"))[0].next, Offset(1));
+    assert_eq!(client.request(cluster, call::list_groups(1))[0].0, "g");
+    assert_eq!(client.request(cluster, call::describe_group("g")).members.len(), 1);
+
+    let mut scan = Scan::new(Selection::new("t", OffsetSpec::Earliest));
+    while let Some(operation) = scan.next_operation() {
+        let outcome = match operation {
+            Operation::ScanFetch { request } => {
+                Outcome::ScanFetched { response: client.request(cluster, call::scan_fetch(request)) }
+            }
+            other => client.request(cluster, other.into()),
+        };
+        scan.on_result(Ok(outcome)).unwrap();
+    }
+    assert_eq!(scan.next_record().unwrap().offset, Offset(0));
+}
+
+#[test]
+fn security_calls_return_their_results() {
+    let cluster = &mut one_broker(|cluster| {
+        cluster.options.security.authorizer = true;
+        cluster.options.security.super_users.insert("User:ANONYMOUS".to_owned());
+    });
+    let mut client = HostedClient::new(cluster, 1);
+    let rule = (AclOperation::Read, AclPermission::Allow);
+    let acls = vec![Acl::new((ResourceType::Topic, "t", PatternType::Literal), ("User:a", "*"), rule)];
+    client.ok(cluster, Operation::Security(Box::new(SecurityOperation::CreateAcls(acls.clone()))));
+    assert_eq!(client.request(cluster, call::describe_acls(AclFilter::default())), acls);
+    assert_eq!(client.request(cluster, call::delete_acls(vec![AclFilter::default()])), acls);
+    assert!(client.request(cluster, call::describe_users()).is_empty());
+    assert!(client.request(cluster, call::describe_quotas(Default::default())).is_empty());
+    assert!(client.request(cluster, call::describe_cluster_rights()).contains(&AclOperation::Alter));
+}
+
+#[test]
+fn poll_reports_a_rebalance() {
+    assert!(Polled::from_result(Ok(Outcome::Rebalances)).unwrap().is_rebalancing);
+}
+
+#[test]
+fn outcome_of_another_operation_is_a_failure() {
+    assert!(matches!(Produced::from_result(Ok(Outcome::Deleted)), Err(Failure::Unknown { .. })));
+}
