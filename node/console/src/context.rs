@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use tidelog_client::{Operation, Outcome, SecurityOperation};
+use tidelog_client::call;
 use tidelog_protocol::security::AclOperation;
 
 use super::kafka::Client;
@@ -51,9 +51,7 @@ impl Cx {
         if !self.console.has_authorizer {
             return Ok(true);
         }
-        let describe = Operation::Security(Box::new(SecurityOperation::DescribeClusterRights));
-        let outcome = self.client().await?.read(describe).await?;
-        Ok(matches!(outcome, Outcome::Rights { operations } if operations.contains(&operation)))
+        Ok(self.client().await?.read(call::describe_cluster_rights()).await?.contains(&operation))
     }
 
     /// Fails unless the user has typed the subject's name, as pages show it.

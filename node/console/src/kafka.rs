@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
-use tidelog_client::{Config, Failure, IsolationLevel, OffsetSpec, Operation, Outcome, Partition, Topic};
+use tidelog_client::call::{self, Call, Output};
+use tidelog_client::{Config, Failure, IsolationLevel, OffsetSpec, Outcome, Partition, Topic};
+use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time;
 use tidelog_server::local_broker::LocalBroker;
@@ -99,14 +101,22 @@ impl Drop for Client<'_> {
 
 impl Client<'_> {
     /// Runs an operation that changes the cluster. A new client has no producer state of a topic that was recreated.
-    pub(super) async fn write(&mut self, operation: Operation) -> Result<Outcome, Problem> {
-        Ok(self.driver.insert(self.pool.connect()).run(operation).await?)
+    pub(super) async fn write<T: Output>(&mut self, call: impl Into<Call<T>>) -> Result<T, Problem> {
+        Ok(self.driver.insert(self.pool.connect()).request(call.into()).await?)
     }
 
-    /// Runs operations that change nothing, concurrently.
-    pub(super) async fn read_all(&mut self, operations: impl IntoIterator<Item = Operation>) -> Vec<OperationResult> {
+    /// Runs calls that change nothing, concurrently.
+    pub(super) async fn read_all<T: Output>(
+        &mut self,
+        calls: impl IntoIterator<Item = Call<T>>,
+    ) -> Vec<Result<T, Failure>> {
+        let results = self.run_all(calls.into_iter().map(|call| call.into_operation().into()).collect()).await;
+        results.into_iter().map(T::from_result).collect()
+    }
+
+    async fn run_all(&mut self, calls: Vec<Call<Outcome>>) -> Vec<OperationResult> {
         let driver = self.driver.get_or_insert_with(|| self.pool.connect());
-        let results = driver.run_all(operations.into_iter().collect(), UNREACHABLE_MAX).await;
+        let results = driver.request_all(calls, UNREACHABLE_MAX).await;
         let is_rejection =
             |it: &_| matches!(it, Some(Err(Failure::Definite { error: ErrorCode::SaslAuthenticationFailed, .. })));
         self.pool.was_rejected.set(results.iter().any(is_rejection));
@@ -115,27 +125,20 @@ impl Client<'_> {
         results.into_iter().map(|result| result.unwrap_or_else(unreachable)).collect()
     }
 
-    pub(super) async fn read(&mut self, operation: Operation) -> OperationResult {
-        self.read_all([operation]).await.remove(0)
-    }
-
-    async fn describe(&mut self, names: Option<Vec<String>>) -> Result<Vec<Topic>, Problem> {
-        let Outcome::Cluster { topics, .. } = self.read(Operation::Describe { topics: names }).await? else {
-            unreachable!("unexpected outcome of Describe")
-        };
-        Ok(topics)
+    pub(super) async fn read<T: Output>(&mut self, call: Call<T>) -> Result<T, Failure> {
+        self.read_all([call]).await.remove(0)
     }
 
     /// Describes those of the named topics that exist, or all topics. It omits those that the user may not describe.
     pub(super) async fn topics(&mut self, names: Option<Vec<String>>) -> Result<Vec<Topic>, Problem> {
-        let mut topics = self.describe(names).await?;
+        let mut topics = self.read(call::describe(names)).await?.topics;
         topics.retain(|topic| !topic.partitions.is_empty());
         Ok(topics)
     }
 
     /// Describes a topic. Unless `id` is empty, the topic must still have that id.
     pub(super) async fn topic(&mut self, name: &str, id: &str) -> Result<Topic, Problem> {
-        let topic = match self.describe(Some(vec![name.to_owned()])).await?.pop() {
+        let topic = match self.read(call::describe(Some(vec![name.to_owned()]))).await?.topics.pop() {
             Some(Topic { error: ErrorCode::TopicAuthorizationFailed, .. }) => {
                 Err(Problem::denied(&format!("You may not describe topic {name}")))?
             }
@@ -153,25 +156,21 @@ impl Client<'_> {
         }
     }
 
-    /// Runs an operation on every broker that is not fenced. Returns each broker's id and result.
-    pub(super) async fn on_each_broker(
+    /// Runs a call on every broker that is not fenced. Returns each broker's id and result.
+    pub(super) async fn on_each_broker<T: Output>(
         &mut self,
-        operation: impl Fn(i32) -> Operation,
-    ) -> Result<Vec<(i32, OperationResult)>, Problem> {
-        let Outcome::Cluster { brokers, .. } = self.read(Operation::Describe { topics: Some(Vec::new()) }).await?
-        else {
-            unreachable!("unexpected outcome of Describe")
-        };
+        listing: impl Fn(i32) -> Call<T>,
+    ) -> Result<Vec<(i32, Result<T, Failure>)>, Problem> {
+        let brokers = self.read(call::describe(Some(Vec::new()))).await?.brokers;
         let ids = brokers.iter().map(|broker| broker.id);
-        Ok(ids.clone().zip(self.read_all(ids.map(operation)).await).collect())
+        Ok(ids.clone().zip(self.read_all(ids.map(listing)).await).collect())
     }
 
     /// Returns the size of each partition's largest replica, among the brokers that lead a partition of `topics`.
     pub(super) async fn sizes(&mut self, topics: &[Topic]) -> ByPartition<i64> {
-        let operations = by_leader(topics, |_, _| ()).into_keys().map(|broker| Operation::DescribeSizes { broker });
+        let calls = by_leader(topics, |_, _| ()).into_keys().map(call::describe_sizes);
         let mut sizes = ByPartition::new();
-        for result in self.read_all(operations).await {
-            let Ok(Outcome::Sizes { partitions }) = result else { continue };
+        for partitions in self.read_all(calls).await.into_iter().flatten() {
             for replica in partitions.into_iter().filter(|it| topics.iter().any(|topic| topic.name == it.topic)) {
                 let size = sizes.entry((replica.topic, replica.partition)).or_default();
                 *size = replica.bytes.max(*size);
@@ -184,12 +183,8 @@ impl Client<'_> {
     /// leader. It does not wake quiescent Raft groups.
     pub(super) async fn watermarks(&mut self, topics: &[Topic]) -> (ByPartition<i64>, ByPartition<i64>) {
         let led = by_leader(topics, |name, it| (name.to_owned(), it.partition, it.leader_epoch));
-        let operations = led.into_iter().map(|(broker, partitions)| Operation::ReadWatermarks { broker, partitions });
-        let mut all = Vec::new();
-        for result in self.read_all(operations).await {
-            let Ok(Outcome::Watermarks { partitions }) = result else { continue };
-            all.extend(partitions);
-        }
+        let calls = led.into_iter().map(|(broker, partitions)| call::read_watermarks(broker, partitions));
+        let all: Vec<_> = self.read_all(calls).await.into_iter().flatten().flatten().collect();
         let starts = all.iter().map(|(topic, index, range)| ((topic.clone(), *index), range.start.0)).collect();
         (starts, all.into_iter().map(|(topic, index, range)| ((topic, index), range.end.0)).collect())
     }
@@ -197,13 +192,9 @@ impl Client<'_> {
     /// Returns the first offset at or after a time in the partitions that can be read, or `i64::MAX` if there is none.
     pub(super) async fn offsets_at(&mut self, topics: &[Topic], time: time::Timestamp) -> ByPartition<i64> {
         let (at, level) = (OffsetSpec::Timestamp(time), IsolationLevel::ReadUncommitted);
-        let lookup = |(broker, partitions)| Operation::ListPartitionOffsets { broker, partitions, at, level };
+        let lookup = |(broker, partitions)| call::list_partition_offsets(broker, partitions, at, level);
         let led = by_leader(topics, |name, it| (name.to_owned(), it.partition));
-        let results = self.read_all(led.into_iter().map(lookup)).await;
-        let offsets = results.into_iter().flat_map(|result| match result {
-            Ok(Outcome::PartitionOffsets { offsets }) => offsets,
-            _ => Vec::new(),
-        });
+        let offsets = self.read_all(led.into_iter().map(lookup)).await.into_iter().flatten().flatten();
         offsets.filter_map(|it| Some(((it.topic, it.partition), it.offset.ok()?.map_or(i64::MAX, |it| it.0)))).collect()
     }
 
@@ -220,14 +211,9 @@ impl Client<'_> {
 
     /// Reads the committed offsets of each group.
     pub(super) async fn committed(&mut self, groups: &[&str]) -> Vec<Result<ByPartition<i64>, Failure>> {
-        let operations = groups.iter().map(|group| Operation::GroupPositions { group: (*group).to_owned() });
-        let by_partition = |outcome| {
-            let Outcome::Positions { positions } = outcome else {
-                unreachable!("unexpected outcome of GroupPositions")
-            };
-            positions.into_iter().map(|(topic, partition, offset)| ((topic, partition), offset.0)).collect()
-        };
-        self.read_all(operations).await.into_iter().map(|result| result.map(by_partition)).collect()
+        let results = self.read_all(groups.iter().copied().map(call::group_positions)).await;
+        let entry = |(topic, partition, Offset(offset))| ((topic, partition), offset);
+        results.into_iter().map(|offsets| Ok(offsets?.into_iter().map(entry).collect())).collect()
     }
 }
 

@@ -1,6 +1,7 @@
 //! The health of the brokers and of the controller quorum, for `tidelog cluster` and the console.
 
-use tidelog_client::{Broker, Operation, Outcome, Partition, QuorumMember, Topic};
+use tidelog_client::call::{self, Call, Cluster, Features, Output, Quorum};
+use tidelog_client::{Broker, Failure, Operation, Outcome, Partition, QuorumMember, Topic};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::Duration;
 
@@ -55,27 +56,28 @@ pub struct ClusterState {
 }
 
 impl ClusterState {
-    /// Reads the state. `run` runs an operation, and gets a phrase for its error that completes "could not ...".
-    pub async fn fetch<E>(mut run: impl AsyncFnMut(Operation, &str) -> Result<Outcome, E>) -> Result<Self, E> {
-        let outcome = run(Operation::Describe { topics: None }, "describe the cluster").await?;
-        let Outcome::Cluster { cluster_id, brokers: listed, topics, .. } = outcome else {
-            unreachable!("unexpected outcome of Describe")
-        };
-        let outcome = run(Operation::DescribeQuorum, "describe the controller quorum").await?;
-        let Outcome::Quorum { leader, epoch, committed, members } = outcome else {
-            unreachable!("unexpected outcome of DescribeQuorum")
-        };
-        let outcome = run(Operation::DescribeFeatures, "describe the feature level").await?;
-        let Outcome::Features { level, newest } = outcome else {
-            unreachable!("unexpected outcome of DescribeFeatures")
-        };
-        let outcome = run(Operation::DescribeRegisteredBrokers, "list the registered brokers").await?;
-        let Outcome::RegisteredBrokers { brokers } = outcome else {
-            unreachable!("unexpected outcome of DescribeRegisteredBrokers")
-        };
+    /// Reads the state. `run` runs an operation. An error comes with a phrase that completes "could not ...".
+    pub async fn fetch(
+        mut run: impl AsyncFnMut(Operation) -> Result<Outcome, Failure>,
+    ) -> Result<Self, (&'static str, Failure)> {
+        let Cluster { cluster_id, brokers: listed, topics, .. } =
+            request(&mut run, call::describe(None), "describe the cluster").await?;
+        let Quorum { leader, epoch, committed, members, .. } =
+            request(&mut run, call::describe_quorum(), "describe the controller quorum").await?;
+        let Features { level, newest, .. } =
+            request(&mut run, call::describe_features(), "describe the feature level").await?;
+        let brokers = request(&mut run, call::describe_registered_brokers(), "list the registered brokers").await?;
         let brokers = broker_states(brokers, &listed);
         Ok(Self { id: cluster_id, brokers, topics, leader, epoch, committed, members, level, newest })
     }
+}
+
+async fn request<T: Output>(
+    run: &mut impl AsyncFnMut(Operation) -> Result<Outcome, Failure>,
+    call: Call<T>,
+    action: &'static str,
+) -> Result<T, (&'static str, Failure)> {
+    T::from_result(run(call.into_operation()).await).map_err(|failure| (action, failure))
 }
 
 pub fn role(member: &QuorumMember) -> &'static str {

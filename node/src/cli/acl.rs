@@ -7,17 +7,16 @@ use std::net::IpAddr;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::json;
-use tidelog_core::client::{Acl, AclFilter, Outcome, SecurityOperation};
+use tidelog_core::client::{Acl, AclFilter, SecurityOperation, call};
 use tidelog_core::security::AclOperation::{
     self, All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,
     TwoPhaseCommit, Write,
 };
 use tidelog_core::security::{AclPermission, CLUSTER_RESOURCE, PatternType, ResourceType};
 
-use super::client::{ClientArgs, print_json, run_security};
+use super::client::{ClientArgs, print_json, request, run_security};
 use super::error::CommandError;
 use super::output;
-use crate::client::Driver;
 
 /// Arguments of `tidelog acl`.
 #[derive(Clone, Debug, Args)]
@@ -229,7 +228,7 @@ pub(super) fn run(args: AclArgs) -> Result<(), CommandError> {
             filters.extend(filters.is_empty().then(AclFilter::default));
             let mut acls = BTreeSet::new();
             for filter in filters {
-                acls.extend(acls_of(&mut driver, "list the ACLs", SecurityOperation::DescribeAcls(filter)).await?);
+                acls.extend(request(&mut driver, "list the ACLs", call::describe_acls(filter)).await?);
             }
             print(client.json, "", acls.iter().filter(|it| principal.is_empty() || principal.contains(&it.principal)))
         }),
@@ -259,7 +258,7 @@ fn remove(rule: &RuleArgs, force: bool) -> Result<(), CommandError> {
         filters.extend(rule.resources.patterns().into_iter().map(filter));
     }
     rule.client.run(rule.client.config(), async |mut driver| {
-        let removed = acls_of(&mut driver, "remove the ACLs", SecurityOperation::DeleteAcls(filters)).await?;
+        let removed = request(&mut driver, "remove the ACLs", call::delete_acls(filters)).await?;
         if removed.is_empty() {
             tracing::warn!(
                 "no ACL was removed: pass the operation, host and pattern type that `tidelog acl list` shows"
@@ -267,13 +266,6 @@ fn remove(rule: &RuleArgs, force: bool) -> Result<(), CommandError> {
         }
         print(rule.client.json, "removed: ", removed.iter())
     })
-}
-
-async fn acls_of(driver: &mut Driver, action: &str, operation: SecurityOperation) -> Result<Vec<Acl>, CommandError> {
-    let Outcome::Acls { acls } = run_security(driver, action, operation).await? else {
-        unreachable!("unexpected outcome of an ACL operation")
-    };
-    Ok(acls)
 }
 
 fn print<'a>(json: bool, prefix: &str, acls: impl Iterator<Item = &'a Acl>) -> Result<(), CommandError> {

@@ -13,6 +13,7 @@ use clap::Args;
 use clap::builder::ArgPredicate;
 use serde_json::Value;
 use tidelog_config::{ConfigError, ConfigErrors};
+use tidelog_core::client::call::{Call, Output};
 use tidelog_core::client::{Config, Failure, Operation, Outcome, SecurityOperation};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
@@ -134,13 +135,18 @@ pub(super) fn check_login(servers: &[(String, u16)], security: Security) -> Resu
     }
 }
 
-/// Runs an operation on ACLs, users or quotas. `action` completes "could not ...".
+/// Runs a call. `action` completes "could not ...".
+pub(super) async fn request<T: Output>(driver: &mut Driver, action: &str, call: Call<T>) -> Result<T, CommandError> {
+    driver.request(call).await.map_err(|failure| operation_error(action, &failure))
+}
+
+/// Changes ACLs, users or quotas. `action` completes "could not ...".
 pub(super) async fn run_security(
     driver: &mut Driver,
     action: &str,
     operation: SecurityOperation,
 ) -> Result<Outcome, CommandError> {
-    driver.run(Operation::Security(Box::new(operation))).await.map_err(|failure| operation_error(action, &failure))
+    request(driver, action, Operation::Security(Box::new(operation)).into()).await
 }
 
 /// Checks that one of `servers` accepts connections, so that a wrong address fails early.

@@ -70,10 +70,8 @@ pub(super) fn run(args: ClusterArgs) -> Result<(), CommandError> {
 }
 
 async fn fetch_state(driver: &mut Driver) -> Result<ClusterState, CommandError> {
-    ClusterState::fetch(async |operation, action| {
-        driver.run(operation).await.map_err(|it| operation_error(action, &it))
-    })
-    .await
+    let state = ClusterState::fetch(async |operation| driver.run(operation).await).await;
+    state.map_err(|(action, failure)| operation_error(action, &failure))
 }
 
 fn status_json(state: &ClusterState) -> serde_json::Value {

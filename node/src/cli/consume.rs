@@ -5,8 +5,9 @@ use std::io::{self, Write};
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
+use tidelog_core::client::call::{self, Call, Polled};
 use tidelog_core::client::{
-    Assignment, Config, Consumed, Failure, GroupConfig, IsolationLevel, OffsetSpec, Operation, Outcome, Progress, Topic,
+    Assignment, Config, Consumed, Failure, GroupConfig, IsolationLevel, OffsetSpec, Operation, Progress, Topic,
 };
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::ErrorCode;
@@ -109,8 +110,7 @@ async fn consume(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandE
             check_start_offset(driver, &args.topic, &ends, offset).await.map_err(failed)?;
         }
         let partitions = ends.unreached.keys().copied().map(assignment).collect();
-        let assigned = driver.run(Operation::Assign { partitions }).await.map_err(failed)?;
-        let Outcome::Assigned { progress } = assigned else { unreachable!("unexpected outcome of Assign") };
+        let progress = driver.request(call::assign(partitions)).await.map_err(failed)?;
         ends.advance(&args.topic, &progress, driver.timeout())?;
     } else {
         warn_of_leaderless(&topic, &partitions);
@@ -123,10 +123,7 @@ async fn consume(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandE
         if args.exit_at_end && ends.unreached.is_empty() {
             return ends.require_all(&args.topic);
         }
-        let max_records = left.min(limits::CLIENT_POLL_RECORDS);
-        let operation = Operation::Poll { max_records, max_wait: Duration::from_millis(limits::CLIENT_POLL_MS) };
-        let outcome = driver.run(operation).await.map_err(failed)?;
-        let Outcome::Polled { records, progress } = outcome else { unreachable!("unexpected outcome of Poll") };
+        let Polled { records, progress, .. } = driver.request(poll(left)).await.map_err(failed)?;
         // Records that were produced after the command started are neither printed nor counted.
         for record in records.iter().filter(|record| !args.exit_at_end || ends.includes(record)) {
             print(&mut out, args, record)?;
@@ -138,15 +135,18 @@ async fn consume(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandE
     Ok(())
 }
 
+/// Polls for at most `left` records.
+pub(super) fn poll(left: usize) -> Call<Polled> {
+    call::poll(left.min(limits::CLIENT_POLL_RECORDS), Duration::from_millis(limits::CLIENT_POLL_MS))
+}
+
 /// Fails if `offset` is past the high watermark of a partition. With `read_committed`, `ends` holds the last stable
 /// offsets, and a later offset can still be valid.
 async fn check_start_offset(driver: &mut Driver, topic: &str, ends: &Ends, offset: i64) -> Result<(), Failure> {
     for (&partition, _) in ends.unreached.iter().filter(|(_, end)| **end < offset) {
-        let (at, level) = (OffsetSpec::Latest, IsolationLevel::ReadUncommitted);
-        let lookup = Operation::ListOffsetsWithIsolation { topic: topic.to_owned(), partition, at, level };
-        let Outcome::Offset { offset: end, .. } = driver.run(lookup).await? else {
-            unreachable!("unexpected outcome of ListOffsetsWithIsolation")
-        };
+        let lookup =
+            call::list_offsets_with_isolation(topic, partition, OffsetSpec::Latest, IsolationLevel::ReadUncommitted);
+        let end = driver.request(lookup).await?.offset;
         if let Some(Offset(end)) = end.filter(|end| end.0 < offset) {
             let message = format!("{topic}-{partition} ends at offset {end}, before the requested offset {offset}");
             return Err(Failure::Definite { error: ErrorCode::OffsetOutOfRange, message });
@@ -265,11 +265,9 @@ async fn poll_group(
     let mut out = io::BufWriter::new(io::stdout().lock());
     let (mut committed, mut last_assigned) = (Instant::now(), Instant::now());
     while left > 0 && !signals.received() {
-        let max_records = left.min(limits::CLIENT_POLL_RECORDS);
-        let poll = Operation::Poll { max_records, max_wait: Duration::from_millis(limits::CLIENT_POLL_MS) };
         // A signal must not cancel the poll, or the final commit would cover records that were never printed.
-        let outcome = signals.run_to_completion(driver.run(poll)).await.map_err(failed)?;
-        let Outcome::Polled { records, progress } = outcome else { unreachable!("unexpected outcome of Poll") };
+        let Polled { records, progress, .. } =
+            signals.run_to_completion(driver.request(poll(left))).await.map_err(failed)?;
         left -= records.len();
         for record in &records {
             print(&mut out, args, record)?;

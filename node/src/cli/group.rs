@@ -5,14 +5,15 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use tidelog_core::client::{GroupMember, OffsetSpec, Operation, Outcome};
+use tidelog_core::client::call::{self, Group};
+use tidelog_core::client::{GroupMember, OffsetSpec, Operation};
 use tidelog_core::id::Offset;
 use tidelog_core::time::Timestamp;
 
 use super::client::lookup::{
     TopicPartition, UNREACHABLE_MAX, find_topic, list_offsets, list_on_each_broker, require_leaders,
 };
-use super::client::{ClientArgs, operation_error, print_json, print_result};
+use super::client::{ClientArgs, operation_error, print_json, print_result, request};
 use super::error::CommandError;
 use super::output;
 use crate::client::Driver;
@@ -122,12 +123,8 @@ pub(super) fn run(args: GroupArgs) -> Result<(), CommandError> {
 }
 
 async fn list(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
-    let operation = |broker| Operation::ListGroups { broker };
-    let mut all = Vec::new();
-    for (_, outcome) in list_on_each_broker(driver, "list the consumer groups", operation).await? {
-        let Outcome::Groups { groups } = outcome else { unreachable!("unexpected outcome of ListGroups") };
-        all.extend(groups);
-    }
+    let listings = list_on_each_broker(driver, "list the consumer groups", call::list_groups).await?;
+    let mut all: Vec<_> = listings.into_iter().flat_map(|(_, groups)| groups).collect();
     all.sort_unstable();
     let mut out = output::stdout();
     for (name, kind, state) in all {
@@ -149,11 +146,8 @@ struct PartitionLag {
 }
 
 async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), CommandError> {
-    let failed = |failure| operation_error(&format!("describe group {name}"), &failure);
-    let outcome = driver.run(Operation::DescribeGroup { group: name.to_owned() }).await.map_err(failed)?;
-    let Outcome::Group { state, kind, protocol, coordinator, members } = outcome else {
-        unreachable!("unexpected outcome of DescribeGroup")
-    };
+    let Group { state, kind, protocol, coordinator, members, .. } =
+        request(driver, &format!("describe group {name}"), call::describe_group(name)).await?;
     let assignees: BTreeMap<&TopicPartition, &GroupMember> =
         members.iter().flat_map(|member| member.partitions.iter().map(move |partition| (partition, member))).collect();
     let committed = committed_offsets(driver, name).await?;
@@ -215,10 +209,8 @@ fn member_label(member: &GroupMember) -> String {
 }
 
 async fn committed_offsets(driver: &mut Driver, group: &str) -> Result<BTreeMap<TopicPartition, i64>, CommandError> {
-    let outcome = driver.run(Operation::GroupPositions { group: group.to_owned() }).await;
-    let outcome = outcome
-        .map_err(|failure| operation_error(&format!("read the committed offsets of group {group}"), &failure))?;
-    let Outcome::Positions { positions } = outcome else { unreachable!("unexpected outcome of GroupPositions") };
+    let action = format!("read the committed offsets of group {group}");
+    let positions = request(driver, &action, call::group_positions(group)).await?;
     Ok(positions.into_iter().map(|(topic, partition, offset)| ((topic, partition), offset.0)).collect())
 }
 
@@ -238,7 +230,7 @@ async fn list_all_offsets(
 async fn reset(driver: &mut Driver, args: &ResetArgs) -> Result<(), CommandError> {
     let name = &args.name;
     // An error is ignored here, because a group that does not exist yet has no members.
-    if let Ok(Outcome::Group { members, .. }) = driver.run(Operation::DescribeGroup { group: name.clone() }).await
+    if let Ok(Group { members, .. }) = driver.request(call::describe_group(name)).await
         && !members.is_empty()
     {
         let first = member_label(&members[0]);

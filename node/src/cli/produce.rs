@@ -9,7 +9,8 @@ use bytes::Bytes;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use serde_json::json;
-use tidelog_core::client::{CallId, Operation, Outcome, Record};
+use tidelog_core::client::call::{Output as _, Produced};
+use tidelog_core::client::{CallId, Operation, Record};
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::batch::{Compression, Compressor};
 use tidelog_core::time::{Duration, Timestamp};
@@ -230,11 +231,8 @@ impl<'a> LineProducer<'a> {
             self.in_flight_bytes -= size;
             let topic = &self.args.topic;
             let result = if self.args.transactional_id.is_some() { result.map_err(as_uncommitted) } else { result };
-            let outcome =
-                result.map_err(|failure| operation_error(&format!("write a record to topic {topic}"), &failure))?;
-            let Outcome::Produced { partition, offset, timestamp } = outcome else {
-                unreachable!("unexpected outcome of Produce")
-            };
+            let Produced { partition, offset, timestamp, .. } = Produced::from_result(result)
+                .map_err(|failure| operation_error(&format!("write a record to topic {topic}"), &failure))?;
             if self.stdout_error.is_none() {
                 self.stdout_error = self.print(partition, offset, timestamp).err();
             }

@@ -5,9 +5,9 @@ use std::io::Write as _;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args, Subcommand};
 use serde_json::{Value, json};
-use tidelog_core::client::{Outcome, QuotaEntity, SecurityOperation};
+use tidelog_core::client::{QuotaEntity, SecurityOperation, call};
 
-use super::client::{ClientArgs, print_json, print_result, run_security};
+use super::client::{ClientArgs, print_json, print_result, request, run_security};
 use super::error::CommandError;
 use super::output;
 use super::user::user_name;
@@ -115,8 +115,7 @@ fn alter(client: &ClientArgs, entity: QuotaEntity, values: Vec<(String, Option<u
 }
 
 async fn list(driver: &mut Driver, entity: QuotaEntity, json: bool) -> Result<(), CommandError> {
-    let outcome = run_security(driver, "list the quotas", SecurityOperation::DescribeQuotas(entity)).await?;
-    let Outcome::Quotas { quotas } = outcome else { unreachable!("unexpected outcome of DescribeQuotas") };
+    let quotas = request(driver, "list the quotas", call::describe_quotas(entity)).await?;
     let number = |rate: f64| if rate.fract() == 0.0 { json!(rate as i64) } else { json!(rate) };
     let mut out = output::stdout();
     for it in quotas {

@@ -6,14 +6,12 @@ use std::collections::BTreeMap;
 use std::io::{self, Write as _};
 
 use bytes::Bytes;
-use tidelog_core::client::{Assignment, Consumed, Failure, OffsetSpec, Operation, Outcome};
-use tidelog_core::time::Duration;
+use tidelog_core::client::{Assignment, Consumed, Failure, OffsetSpec, call};
 
 use super::client::operation_error;
-use super::consume::{ConsumeArgs, Ends, open_topic, print, selected_partitions};
+use super::consume::{ConsumeArgs, Ends, open_topic, poll, print, selected_partitions};
 use super::error::CommandError;
 use crate::client::Driver;
-use crate::limits;
 
 /// The approximate memory use of a record, excluding its key, value and headers.
 const RECORD_OVERHEAD_BYTES: u64 = 200;
@@ -65,8 +63,7 @@ async fn read(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandErro
     let name = || args.topic.clone();
     let from = OffsetSpec::Earliest;
     let assignments = partitions.iter().map(|partition| Assignment { topic: name(), partition: *partition, from });
-    let assigned = driver.run(Operation::Assign { partitions: assignments.collect() }).await.map_err(failed)?;
-    let Outcome::Assigned { mut progress } = assigned else { unreachable!("unexpected outcome of Assign") };
+    let mut progress = driver.request(call::assign(assignments.collect())).await.map_err(failed)?;
     let mut table = Table::default();
     // Compaction may remove a record during the read, and the record that replaced it may be past the end offset seen
     // earlier. So fetch the end offsets again until the consumer has caught up.
@@ -78,13 +75,8 @@ async fn read(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandErro
             break;
         }
         while !ends.unreached.is_empty() {
-            let max_wait = Duration::from_millis(limits::CLIENT_POLL_MS);
-            let operation = Operation::Poll { max_records: limits::CLIENT_POLL_RECORDS, max_wait };
-            let outcome = driver.run(operation).await.map_err(failed)?;
-            let Outcome::Polled { records, progress: polled } = outcome else {
-                unreachable!("unexpected outcome of Poll")
-            };
-            records.into_iter().for_each(|record| table.insert(record));
+            let polled = driver.request(poll(usize::MAX)).await.map_err(failed)?;
+            polled.records.into_iter().for_each(|record| table.insert(record));
             if table.bytes > args.table_bytes_max {
                 return Err(CommandError::Failed(format!(
                     "the latest values of topic {} need more than {} bytes of memory: raise \
@@ -92,7 +84,7 @@ async fn read(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandErro
                     args.topic, args.table_bytes_max
                 )));
             }
-            progress = polled;
+            progress = polled.progress;
             ends.advance(&args.topic, &progress, driver.timeout())?;
         }
     }

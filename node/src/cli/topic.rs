@@ -7,12 +7,12 @@ use std::io::Write;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
-use tidelog_core::client::{Failure, OffsetSpec, Operation, Outcome};
+use tidelog_core::client::{Failure, OffsetSpec, Operation, call};
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::ErrorCode;
 
 use super::client::lookup::{find_topic, list_offsets, require_leaders};
-use super::client::{ClientArgs, operation_error, print_json, print_result};
+use super::client::{ClientArgs, operation_error, print_json, print_result, request};
 use super::error::CommandError;
 use super::output;
 use crate::client::Driver;
@@ -151,11 +151,10 @@ pub(super) fn run(args: TopicArgs) -> Result<(), CommandError> {
     match args.command {
         TopicCommand::Create { name, partitions, replication_factor, configs, if_not_exists, client } => {
             let (partitions, replication_factor) = (partitions.unwrap_or(-1), replication_factor.unwrap_or(-1));
-            let operation = Operation::CreateTopic { name: name.clone(), partitions, replication_factor, configs };
+            let create = call::create_topic(&name, partitions, replication_factor, configs);
             client.run(client.config(), async |mut driver| {
-                let (id, created, text) = match driver.run(operation).await {
-                    Ok(Outcome::Created { id }) => (id, true, format!("created topic {name}")),
-                    Ok(_) => unreachable!("unexpected outcome of CreateTopic"),
+                let (id, created, text) = match driver.request(create).await {
+                    Ok(id) => (id, true, format!("created topic {name}")),
                     Err(Failure::Definite { error: ErrorCode::TopicAlreadyExists, .. }) if if_not_exists => {
                         (find_topic(&mut driver, &name).await?.id, false, format!("topic {name} already exists"))
                     }
@@ -241,9 +240,7 @@ async fn alter(
 }
 
 async fn list(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
-    let outcome = driver.run(Operation::Describe { topics: None }).await;
-    let outcome = outcome.map_err(|failure| operation_error("list the topics", &failure))?;
-    let Outcome::Cluster { topics, .. } = outcome else { unreachable!("unexpected outcome of Describe") };
+    let topics = request(driver, "list the topics", call::describe(None)).await?.topics;
     let mut out = output::stdout();
     for topic in topics {
         if json {
@@ -275,12 +272,8 @@ async fn delete_records(
     let available = list_offsets(driver, &chosen, OffsetSpec::Earliest, limits::CLIENT_TOPIC_MAX).await?;
     for &(_, partition) in available.keys() {
         let before = if let Before::Offset(offset) = before { Some(Offset(offset)) } else { None };
-        let operation = Operation::DeleteRecords { topic: name.to_owned(), partition, before };
         let action = format!("delete records from {name}-{partition}");
-        let outcome = driver.run(operation).await.map_err(|failure| operation_error(&action, &failure))?;
-        let Outcome::RecordsDeleted { log_start } = outcome else {
-            unreachable!("unexpected outcome of DeleteRecords")
-        };
+        let log_start = request(driver, &action, call::delete_records(name, partition, before)).await?;
         let value = json!({"topic": name, "partition": partition, "log_start": log_start.0});
         print_result(json, &value, &format!("{name}-{partition} now starts at offset {log_start}"))?;
     }

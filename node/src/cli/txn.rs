@@ -6,15 +6,17 @@ use std::io::Write;
 use clap::builder::{NonEmptyStringValueParser, PossibleValuesParser, TypedValueParser};
 use clap::{Args, Subcommand};
 use serde_json::json;
+use tidelog_core::client::call::{self, Features};
 use tidelog_core::client::{
-    Failure, Operation, Outcome, TransactionConfig, TransactionDescription, TransactionFilter, TransactionListing,
+    ActiveProducer, Failure, Operation, Outcome, TransactionConfig, TransactionDescription, TransactionFilter,
+    TransactionListing,
 };
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::time::Duration;
 
 use super::client::lookup::{UNREACHABLE_MAX, list_on_each_broker};
-use super::client::{ClientArgs, operation_error, print_json, print_result};
+use super::client::{ClientArgs, operation_error, print_json, print_result, request};
 use super::error::CommandError;
 use super::output;
 use crate::client::Driver;
@@ -102,12 +104,9 @@ pub(super) fn run(args: TxnArgs) -> Result<(), CommandError> {
 
 async fn list(driver: &mut Driver, filter: &TransactionFilter, json: bool) -> Result<(), CommandError> {
     let action = "list the transactions";
-    let operation = |broker| Operation::ListTransactions { broker, filter: filter.clone() };
+    let listing = |broker| call::list_transactions(broker, filter.clone());
     let mut all = Vec::new();
-    for (broker, outcome) in list_on_each_broker(driver, action, operation).await? {
-        let Outcome::Transactions { transactions } = outcome else {
-            unreachable!("unexpected outcome of ListTransactions")
-        };
+    for (broker, transactions) in list_on_each_broker(driver, action, listing).await? {
         all.extend(transactions.into_iter().map(|listing| (listing, broker)));
     }
     if all.is_empty() {
@@ -141,8 +140,7 @@ async fn list(driver: &mut Driver, filter: &TransactionFilter, json: bool) -> Re
 
 /// Fails if the cluster must be upgraded before it can have transactions. Its brokers list none without an error.
 async fn require_feature_level(driver: &mut Driver, action: &str) -> Result<(), CommandError> {
-    let outcome = driver.run(Operation::DescribeFeatures).await.map_err(|failure| operation_error(action, &failure))?;
-    let Outcome::Features { level, newest } = outcome else { unreachable!("unexpected outcome of DescribeFeatures") };
+    let Features { level, newest, .. } = request(driver, action, call::describe_features()).await?;
     let needed = FeatureLevel::TRANSACTIONS;
     // Apache Kafka has transactions, but reports no feature level.
     if level < needed && needed <= newest {
@@ -160,42 +158,28 @@ fn is_open(state: &str) -> bool {
 /// whose coordinator does not respond.
 async fn ages_ms(driver: &mut Driver, listings: impl Iterator<Item = &TransactionListing>) -> BTreeMap<String, i64> {
     let open = listings.filter(|listing| is_open(&listing.state));
-    let operations = open.map(|it| Operation::DescribeTransaction { transactional_id: it.transactional_id.clone() });
-    let results = driver.run_all(operations.collect(), UNREACHABLE_MAX).await;
+    let results =
+        driver.request_all(open.map(|it| call::describe_transaction(&it.transactional_id)), UNREACHABLE_MAX).await;
     let now = jiff::Timestamp::now().as_millisecond();
-    let age = |result| {
-        let Some(Ok(Outcome::Transaction { description })) = result else { return None };
+    let age = |description: TransactionDescription| {
         let started = description.started.filter(|_| is_open(&description.state))?;
         Some((description.transactional_id, (now - started.0).max(0)))
     };
-    results.into_iter().filter_map(age).collect()
-}
-
-/// Fetches the state of a transactional id. `action` completes "could not ...".
-async fn description(driver: &mut Driver, id: &str, action: &str) -> Result<TransactionDescription, CommandError> {
-    let outcome = driver.run(Operation::DescribeTransaction { transactional_id: id.to_owned() }).await;
-    let Outcome::Transaction { description } = outcome.map_err(|failure| operation_error(action, &failure))? else {
-        unreachable!("unexpected outcome of DescribeTransaction")
-    };
-    Ok(description)
+    results.into_iter().flatten().flatten().filter_map(age).collect()
 }
 
 /// Returns the transaction's first offset in each of its partitions, unless it has no record there or the partition has
 /// no leader.
 async fn first_offsets(driver: &mut Driver, transaction: &TransactionDescription) -> Vec<Option<i64>> {
-    let partitions = transaction.partitions.iter().cloned();
-    let operations = partitions.map(|(topic, partition)| Operation::DescribeProducers { topic, partition });
-    let results = driver.run_all(operations.collect(), UNREACHABLE_MAX).await;
-    let first_offset = |result| {
-        let Some(Ok(Outcome::Producers { producers })) = result else { return None };
-        let producer = producers.into_iter().find(|producer| producer.producer_id == transaction.producer_id)?;
-        producer.transaction_start.map(|offset| offset.0)
-    };
-    results.into_iter().map(first_offset).collect()
+    let calls = transaction.partitions.iter().map(|(topic, partition)| call::describe_producers(topic, *partition));
+    let results = driver.request_all(calls, UNREACHABLE_MAX).await;
+    let producer = |all: Vec<ActiveProducer>| all.into_iter().find(|it| it.producer_id == transaction.producer_id);
+    results.into_iter().map(|result| Some(producer(result?.ok()?)?.transaction_start?.0)).collect()
 }
 
 async fn describe(driver: &mut Driver, id: &str, json: bool) -> Result<(), CommandError> {
-    let transaction = description(driver, id, &format!("describe transactional id {id}")).await?;
+    let transaction =
+        request(driver, &format!("describe transactional id {id}"), call::describe_transaction(id)).await?;
     let partitions = transaction.partitions.iter().zip(first_offsets(driver, &transaction).await);
     let TransactionDescription { state, coordinator, producer_epoch, .. } = &transaction;
     let (producer_id, timeout_ms) = (transaction.producer_id.0, transaction.timeout.as_millis());
@@ -234,7 +218,8 @@ async fn describe(driver: &mut Driver, id: &str, json: bool) -> Result<(), Comma
 async fn abort(driver: &mut Driver, id: &str, json: bool) -> Result<(), CommandError> {
     let action = format!("abort the transaction of transactional id {id}");
     // Fencing would create a misspelled id, and would stop a producer that has nothing to abort.
-    let TransactionDescription { state, timeout, .. } = description(driver, id, &action).await?;
+    let TransactionDescription { state, timeout, .. } =
+        request(driver, &action, call::describe_transaction(id)).await?;
     let is_ongoing = state == ONGOING;
     let text = if is_ongoing {
         fence(driver, id, timeout).await.map_err(|failure| operation_error(&action, &failure))?;

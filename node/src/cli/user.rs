@@ -1,17 +1,16 @@
 //! `tidelog user`: manages SCRAM credentials. The password is salted here, and never sent to a broker.
 
-use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, Subcommand};
 use serde_json::json;
-use tidelog_core::client::{Outcome, SecurityOperation};
+use tidelog_core::client::{SecurityOperation, call};
 use tidelog_core::sasl::salt_password;
 use tidelog_core::security::{ScramMechanism, Secret};
 
-use super::client::{ClientArgs, print_json, print_result, run_security};
+use super::client::{ClientArgs, print_json, print_result, request, run_security};
 use super::error::CommandError;
 use super::output;
 use crate::client::Driver;
@@ -91,7 +90,7 @@ pub(super) fn run(args: UserArgs) -> Result<(), CommandError> {
             let (PasswordArgs { name, client, .. }, password) = (&args, read_password(&args.password_file)?);
             client.run(client.config(), async |mut driver| {
                 let action = format!("create user {name}");
-                match users(&mut driver, &action).await?.contains_key(name) {
+                match request(&mut driver, &action, call::describe_users()).await?.contains_key(name) {
                     true if if_not_exists => return report(client, name, ("created", false), "already exists"),
                     true => Err(format!("user {name} already exists: change its password with `tidelog user alter`"))?,
                     false => set_password(&mut driver, &action, &args, &password).await?,
@@ -103,7 +102,8 @@ pub(super) fn run(args: UserArgs) -> Result<(), CommandError> {
             let (PasswordArgs { name, client, .. }, password) = (&args, read_password(&args.password_file)?);
             client.run(client.config(), async |mut driver| {
                 let action = format!("alter user {name}");
-                let old = users(&mut driver, &action).await?.remove(name).ok_or_else(|| no_user(name))?;
+                let mut users = request(&mut driver, &action, call::describe_users()).await?;
+                let old = users.remove(name).ok_or_else(|| no_user(name))?;
                 set_password(&mut driver, &action, &args, &password).await?;
                 // A credential for the other mechanism would keep the old password valid.
                 let outdated = old.into_keys().filter(|it| args.mechanism.is_some_and(|kept| kept != *it));
@@ -114,7 +114,7 @@ pub(super) fn run(args: UserArgs) -> Result<(), CommandError> {
         UserCommand::List(client) => client.run(client.config(), async |mut it| list(&mut it, client.json).await),
         UserCommand::Delete { name, if_exists, client } => client.run(client.config(), async |mut driver| {
             let action = format!("delete user {name}");
-            match users(&mut driver, &action).await?.remove(&name) {
+            match request(&mut driver, &action, call::describe_users()).await?.remove(&name) {
                 None if if_exists => return report(&client, &name, ("deleted", false), "does not exist"),
                 None => Err(no_user(&name))?,
                 Some(credentials) => delete(&mut driver, &action, &name, credentials.into_keys()).await?,
@@ -141,16 +141,6 @@ fn read_password(file: &Path) -> Result<Secret, String> {
         false => text_file::read_password(file),
     };
     password.map_err(|error| format!("--password-file: {error}"))
-}
-
-async fn users(
-    driver: &mut Driver,
-    action: &str,
-) -> Result<BTreeMap<String, BTreeMap<ScramMechanism, u32>>, CommandError> {
-    let Outcome::Users { users } = run_security(driver, action, SecurityOperation::DescribeUsers).await? else {
-        unreachable!("unexpected outcome of DescribeUsers")
-    };
-    Ok(users)
 }
 
 /// Sends one request for each mechanism, because Kafka allows a user only once in a request.
@@ -182,7 +172,7 @@ async fn delete(
 }
 
 async fn list(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
-    let users = users(driver, "list the users").await?;
+    let users = request(driver, "list the users", call::describe_users()).await?;
     let mut out = output::stdout();
     for (name, credentials) in users {
         if json {

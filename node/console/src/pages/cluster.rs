@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use axum::http::StatusCode;
 use maud::{Markup, html};
-use tidelog_client::{Operation, Outcome, Topic};
+use tidelog_client::Topic;
+use tidelog_client::call::{self, Cluster};
 use tidelog_html::escape;
 use tidelog_protocol::security::AclOperation;
 
@@ -37,8 +38,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
 
 /// The overview for a user who may not describe the cluster.
 async fn limited(cx: &Cx) -> Result<Markup, Problem> {
-    let outcome = cx.client().await?.read(Operation::Describe { topics: None }).await?;
-    let Outcome::Cluster { brokers, topics, .. } = outcome else { unreachable!("unexpected outcome of Describe") };
+    let Cluster { brokers, topics, .. } = cx.client().await?.read(call::describe(None)).await?;
     let (partitions, _, offline) = partition_counts(&topics);
     let rows = html! {
         @for it in &brokers { tr { td { strong { "Broker " (it.id) } } td.mono { (escape(&it.host)) ":" (it.port) } } }
@@ -58,13 +58,13 @@ async fn limited(cx: &Cx) -> Result<Markup, Problem> {
 /// Returns the state of the cluster, and the size of each broker that is up.
 async fn read(cx: &Cx) -> Result<(ClusterState, BTreeMap<i32, i64>), Problem> {
     let mut client = cx.client().await?;
-    let cluster = ClusterState::fetch(async |operation, _| client.read(operation).await).await?;
+    let cluster = ClusterState::fetch(async |operation| client.read(operation.into()).await)
+        .await
+        .map_err(|(_, failure)| failure)?;
     let up = cluster.brokers.iter().filter(|broker| broker.state == "up").map(|broker| broker.node);
-    let results = client.read_all(up.clone().map(|broker| Operation::DescribeSizes { broker })).await;
-    let sizes = up.zip(results).filter_map(|(broker, result)| match result {
-        Ok(Outcome::Sizes { partitions }) => Some((broker, partitions.iter().map(|it| it.bytes).sum())),
-        _ => None,
-    });
+    let results = client.read_all(up.clone().map(call::describe_sizes)).await;
+    let sizes =
+        up.zip(results).filter_map(|(broker, sizes)| Some((broker, sizes.ok()?.iter().map(|it| it.bytes).sum())));
     let sizes = sizes.collect();
     Ok((cluster, sizes))
 }

@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 
 use maud::{Markup, html};
-use tidelog_client::{GroupMember, Operation, Outcome};
+use tidelog_client::call::{self, Group};
+use tidelog_client::{GroupMember, Operation};
 use tidelog_html::escape;
 use tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX;
 
@@ -22,10 +23,7 @@ use crate::view::widgets::{self, card, link, live, stat, table};
 
 pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     let (name, history, mut client) = (cx.name()?, &cx.session.history, cx.client().await?);
-    let outcome = client.read(Operation::DescribeGroup { group: name.to_owned() }).await?;
-    let Outcome::Group { state, protocol, coordinator, members, .. } = outcome else {
-        unreachable!("unexpected outcome of DescribeGroup")
-    };
+    let Group { state, protocol, coordinator, members, .. } = client.read(call::describe_group(name)).await?;
     let committed = client.committed(&[name]).await.remove(0)?;
     let mut owners: ByPartition<_> = committed.keys().map(|partition| (partition.clone(), None)).collect();
     owners.extend(members.iter().flat_map(|member| member.partitions.iter().map(move |it| (it.clone(), Some(member)))));

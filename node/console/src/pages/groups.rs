@@ -1,7 +1,7 @@
 //! The list of consumer groups.
 
 use maud::html;
-use tidelog_client::{Operation, Outcome};
+use tidelog_client::call;
 use tidelog_html::escape;
 
 use crate::activity::measure_groups;
@@ -16,10 +16,10 @@ use crate::view::widgets::{link, live, missing_brokers, state, table};
 
 pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
     let (history, mut client) = (&cx.session.history, cx.client().await?);
-    let results = client.on_each_broker(|broker| Operation::ListGroups { broker }).await?;
+    let results = client.on_each_broker(call::list_groups).await?;
     let mut all = Vec::new();
     for (broker, result) in &results {
-        let Ok(Outcome::Groups { groups }) = result else { continue };
+        let Ok(groups) = result else { continue };
         all.extend(groups.iter().map(|(name, kind, state)| (name.as_str(), kind, state, broker)));
     }
     filter(&cx.query, &mut all, |group| group.0);

@@ -4,7 +4,8 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use bytes::Bytes;
 use maud::html;
-use tidelog_client::{Operation, Outcome, Record};
+use tidelog_client::Record;
+use tidelog_client::call::{self, Produced};
 
 use crate::context::Cx;
 use crate::kafka::Client;
@@ -80,8 +81,8 @@ pub(super) async fn send(
             "Topic {name} has no partition {partition}. Choose one from 0 to {last}."
         )));
     }
-    let outcome = client.write(Operation::Produce { topic: name.to_owned(), partition, record }).await?;
-    let Outcome::Produced { partition, offset: Some(offset), .. } = outcome else {
+    let produced = client.write(call::produce(name, partition, record)).await?;
+    let Produced { partition, offset: Some(offset), .. } = produced else {
         return Ok(Reply::done("produced", "/topic", name));
     };
     let (partition, offset) = (partition.to_string(), offset.0.to_string());

@@ -4,7 +4,7 @@
 use std::ops::RangeInclusive;
 
 use maud::{Markup, html};
-use tidelog_client::{Operation, Outcome, Topic};
+use tidelog_client::{Operation, Topic, call};
 use tidelog_protocol::id::Offset;
 
 use crate::context::Cx;
@@ -45,9 +45,8 @@ fn page(cx: &Cx, preview: Markup) -> Result<View, Problem> {
 
 pub(crate) async fn submit(cx: &Cx) -> Result<Reply, Problem> {
     let (name, mut client) = (cx.name()?, cx.client().await?);
-    if let Outcome::Group { members, .. } = client.read(Operation::DescribeGroup { group: name.to_owned() }).await?
-        && !members.is_empty()
-    {
+    let members = client.read(call::describe_group(name)).await?.members;
+    if !members.is_empty() {
         let members = list(members.iter().map(|it| format!("{} ({})", it.client_id, it.host.trim_start_matches('/'))));
         let message =
             format!("Cannot reset offsets while the group has members. Stop these consumers first: {members}.");

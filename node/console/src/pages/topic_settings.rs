@@ -1,7 +1,8 @@
 //! The configs of a topic, and the forms that change them or delete the topic.
 
 use maud::{Markup, html};
-use tidelog_client::{ConfigEntry, Operation, Outcome};
+use tidelog_client::call::{self, TopicConfigs};
+use tidelog_client::{ConfigEntry, Operation};
 use tidelog_core::controller::configs::{Support, definition};
 use tidelog_html::escape;
 
@@ -18,10 +19,7 @@ const COMMON: [&str; 5] =
 pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     let (name, mut client) = (cx.name()?, cx.client().await?);
     let id = client.topic(name, cx.form.text("id")).await?.id.to_string();
-    let outcome = client.read(Operation::DescribeTopicConfigs { name: name.to_owned() }).await?;
-    let Outcome::TopicConfigs { mut entries, overrides } = outcome else {
-        unreachable!("unexpected outcome of DescribeTopicConfigs")
-    };
+    let TopicConfigs { mut entries, overrides, .. } = client.read(call::describe_topic_configs(name)).await?;
     entries.sort_by_key(|it| (!overrides.contains(&it.name), !COMMON.contains(&it.name.as_str()), it.name.clone()));
     let (main, others): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| {
         overrides.contains(&entry.name) || definition(&entry.name).is_none_or(|it| it.standing == Support::Effective)

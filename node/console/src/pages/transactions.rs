@@ -1,7 +1,7 @@
 //! The open transactions, which hold back `read_committed` consumers.
 
 use maud::{Markup, html};
-use tidelog_client::{Operation, Outcome, TransactionDescription, TransactionFilter, TransactionListing};
+use tidelog_client::{TransactionDescription, TransactionFilter, TransactionListing, call};
 use tidelog_html::escape;
 
 use crate::context::Cx;
@@ -14,23 +14,14 @@ use crate::view::widgets::{live, missing_brokers, state, table};
 pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
     let (mut open, mut client) = (TransactionFilter::default(), cx.client().await?);
     open.states = ["Ongoing", "PrepareCommit", "PrepareAbort"].map(str::to_owned).into();
-    let results = client.on_each_broker(|broker| Operation::ListTransactions { broker, filter: open.clone() }).await?;
-    let mut all = Vec::new();
-    for (_, result) in &results {
-        let Ok(Outcome::Transactions { transactions }) = result else { continue };
-        all.extend(transactions);
-    }
+    let results = client.on_each_broker(|broker| call::list_transactions(broker, open.clone())).await?;
+    let mut all: Vec<_> = results.iter().flat_map(|(_, result)| result).flatten().collect();
     filter(&cx.query, &mut all, |listing| &listing.transactional_id);
     all.sort_by_key(|listing| &listing.transactional_id);
     all.dedup_by_key(|listing| &listing.transactional_id);
     let (shown, pager) = paginate(&cx.query, &all)?;
-    let ids = shown.iter().map(|listing| listing.transactional_id.clone());
-    let details =
-        client.read_all(ids.map(|transactional_id| Operation::DescribeTransaction { transactional_id })).await;
-    let rows = shown.iter().zip(&details).map(|(listing, result)| match result {
-        Ok(Outcome::Transaction { description }) => row(listing, Some(description)),
-        _ => row(listing, None),
-    });
+    let details = client.read_all(shown.iter().map(|it| call::describe_transaction(&it.transactional_id))).await;
+    let rows = shown.iter().zip(&details).map(|(listing, result)| row(listing, result.as_ref().ok()));
     let columns = ["Transactional id", "State", "#Open for", "#Timeout", "Partitions", "#Producer id", "#Coordinator"];
     let table = table(&columns, html! { @for row in rows { (row) } }, "No open transactions found.");
     let body = html! {

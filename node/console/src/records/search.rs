@@ -98,7 +98,7 @@ impl Search {
                 break;
             }
             let Some(operation) = operation.or_else(|| self.scan.next_operation()) else { break };
-            self.scan.on_result(client.read(operation).await).map_err(|failure| self.explain(failure))?;
+            self.scan.on_result(client.read(operation.into()).await).map_err(|failure| self.explain(failure))?;
             remaining_max = remaining_max.max(self.scan.remaining());
             is_exhausted = Instant::now() >= deadline || self.scan.bytes_read() >= bytes_max;
         }

@@ -5,7 +5,6 @@ use tidelog_client::Partition;
 use tidelog_html::escape;
 
 use super::format::{count, list};
-use crate::client::OperationResult;
 use crate::params::named;
 
 /// Marks the part of a page that the script reloads periodically.
@@ -72,7 +71,7 @@ pub(crate) fn warning(text: &str) -> Markup {
 }
 
 /// Warns if some brokers have not contributed to a listing.
-pub(crate) fn missing_brokers(results: &[(i32, OperationResult)]) -> Markup {
+pub(crate) fn missing_brokers<T, E>(results: &[(i32, Result<T, E>)]) -> Markup {
     let ids = list(results.iter().filter(|(_, result)| result.is_err()).map(|(id, _)| id));
     let text = format!("The list may be incomplete, because these brokers did not respond: {ids}.");
     html! { @if !ids.is_empty() { (warning(&text)) } }

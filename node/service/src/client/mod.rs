@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use tidelog_client::call::{Call, Output};
 use tidelog_client::{CallId, Client, Config, Effect, Failure, Input, Operation, Outcome};
 use tidelog_protocol::kafka::batch::Compressor;
 use tidelog_protocol::time;
@@ -183,6 +184,11 @@ impl Driver {
         call
     }
 
+    /// Runs a typed call to completion. Discards the results of any other pending operations.
+    pub async fn request<T: Output>(&mut self, call: Call<T>) -> Result<T, Failure> {
+        T::from_result(self.run(call.into_operation()).await)
+    }
+
     /// Runs an operation to completion. Discards the results of any other pending operations.
     pub async fn run(&mut self, operation: Operation) -> OperationResult {
         let call = self.call(operation);
@@ -194,14 +200,24 @@ impl Driver {
         }
     }
 
-    /// Runs admin operations concurrently, and returns their results in order. Discards the results of any other
+    /// Runs admin calls concurrently, and returns their results in order. Discards the results of any other
     /// pending operations.
     ///
     /// After `wait`, it keeps waiting only for requests that a broker is working on. The result of the others is `None`:
     /// their broker is unreachable, or their partition has no leader.
     #[cfg(not(madsim))]
     #[doc(hidden)]
-    pub async fn run_all(&mut self, operations: Vec<Operation>, wait: Duration) -> Vec<Option<OperationResult>> {
+    pub async fn request_all<T: Output>(
+        &mut self,
+        calls: impl IntoIterator<Item = Call<T>>,
+        wait: Duration,
+    ) -> Vec<Option<Result<T, Failure>>> {
+        let results = self.run_all(calls.into_iter().map(Call::into_operation).collect(), wait).await;
+        results.into_iter().map(|result| result.map(T::from_result)).collect()
+    }
+
+    #[cfg(not(madsim))]
+    async fn run_all(&mut self, operations: Vec<Operation>, wait: Duration) -> Vec<Option<OperationResult>> {
         let mut results = vec![None; operations.len()];
         let calls: Vec<_> = (self.last_call + 1..).map(CallId).zip(operations).collect();
         let mut pending: BTreeMap<CallId, usize> = calls.iter().map(|(call, _)| *call).zip(0..).collect();

@@ -2,14 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::client::{Failure, Operation, Outcome, Topic};
+use tidelog_core::client::call::{self, TopicConfigs};
+use tidelog_core::client::{Failure, Operation, Topic};
 use tidelog_core::kafka::ErrorCode;
 use tracing::warn;
 
 use super::topic_file::{DeclaredTopic, PARTITIONS, REPLICATION_FACTOR};
 use crate::cli::change::{Change, Effect};
 use crate::cli::client::lookup::{find_topic, select_topics};
-use crate::cli::client::{failure_message, operation_error};
+use crate::cli::client::{failure_message, operation_error, request};
 use crate::cli::error::CommandError;
 use crate::client::Driver;
 
@@ -76,11 +77,8 @@ async fn plan(
 
 /// Returns the configs that are set on the topic itself.
 async fn read_overrides(driver: &mut Driver, name: &str) -> Result<BTreeMap<String, String>, CommandError> {
-    let outcome = driver.run(Operation::DescribeTopicConfigs { name: name.to_owned() }).await;
-    let outcome = outcome.map_err(|failure| operation_error(&format!("read the configs of topic {name}"), &failure))?;
-    let Outcome::TopicConfigs { entries, overrides } = outcome else {
-        unreachable!("unexpected outcome of DescribeTopicConfigs")
-    };
+    let action = format!("read the configs of topic {name}");
+    let TopicConfigs { entries, overrides, .. } = request(driver, &action, call::describe_topic_configs(name)).await?;
     let entries = entries.into_iter().filter(|entry| overrides.contains(&entry.name));
     Ok(entries.map(|entry| (entry.name, entry.value.unwrap_or_default())).collect())
 }

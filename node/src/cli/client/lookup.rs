@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tidelog_core::client::{Failure, OffsetSpec, Operation, Outcome, Topic};
+use tidelog_core::client::call::{self, Call, Output, Topics};
+use tidelog_core::client::{Failure, OffsetSpec, Topic};
 use tidelog_core::kafka::ErrorCode;
 use tokio::time::Instant;
 
@@ -28,9 +29,7 @@ async fn describe_topics(
     driver: &mut Driver,
     topics: Option<Vec<String>>,
 ) -> Result<(Vec<Topic>, OfflineReplicas), Failure> {
-    let Outcome::Topics { topics, offline } = driver.run(Operation::DescribeTopics { topics }).await? else {
-        unreachable!("unexpected outcome of DescribeTopics")
-    };
+    let Topics { topics, offline, .. } = driver.request(call::describe_topics(topics)).await?;
     Ok((topics, offline))
 }
 
@@ -111,15 +110,12 @@ pub(in crate::cli) async fn list_offsets(
     let (topics, offline) = described.map_err(|failure| operation_error("find the partition leaders", &failure))?;
     let skipped: BTreeSet<_> = topics.iter().flat_map(|topic| without_majority(topic, &offline)).collect();
     let wanted: Vec<_> = partitions.iter().filter(|partition| !skipped.contains(partition)).cloned().collect();
-    let operations = wanted.iter().cloned().map(|(topic, partition)| Operation::ListOffsets { topic, partition, at });
-    let results = driver.run_all(operations.collect(), wait).await;
+    let calls = wanted.iter().map(|(topic, partition)| call::list_offsets(topic, *partition, at));
+    let results = driver.request_all(calls, wait).await;
     let mut offsets = BTreeMap::new();
     for ((topic, partition), result) in wanted.into_iter().zip(results) {
         match result {
-            Some(Ok(Outcome::Offset { offset, .. })) => {
-                offsets.insert((topic, partition), offset.map(|offset| offset.0));
-            }
-            Some(Ok(_)) => unreachable!("unexpected outcome of ListOffsets"),
+            Some(Ok(found)) => _ = offsets.insert((topic, partition), found.offset.map(|offset| offset.0)),
             None => {}
             Some(Err(Failure::Definite { error, .. })) if error.is_retriable() => {}
             Some(Err(failure)) => {
@@ -130,17 +126,16 @@ pub(in crate::cli) async fn list_offsets(
     Ok(offsets)
 }
 
-/// Runs a listing on every broker, and returns the id and outcome of those that respond. `action` completes "could not
+/// Runs a listing on every broker, and returns the id and result of those that respond. `action` completes "could not
 /// ...".
-pub(in crate::cli) async fn list_on_each_broker(
+pub(in crate::cli) async fn list_on_each_broker<T: Output>(
     driver: &mut Driver,
     action: &str,
-    operation: impl Fn(i32) -> Operation,
-) -> Result<Vec<(i32, Outcome)>, CommandError> {
+    listing: impl Fn(i32) -> Call<T>,
+) -> Result<Vec<(i32, T)>, CommandError> {
     let failed = |failure| operation_error(action, &failure);
-    let outcome = driver.run(Operation::Describe { topics: Some(Vec::new()) }).await.map_err(failed)?;
-    let Outcome::Cluster { brokers, .. } = outcome else { unreachable!("unexpected outcome of Describe") };
-    let results = driver.run_all(brokers.iter().map(|broker| operation(broker.id)).collect(), UNREACHABLE_MAX).await;
+    let brokers = driver.request(call::describe(Some(Vec::new()))).await.map_err(failed)?.brokers;
+    let results = driver.request_all(brokers.iter().map(|broker| listing(broker.id)), UNREACHABLE_MAX).await;
     let (mut outcomes, mut unresponsive) = (Vec::new(), Vec::new());
     for (broker, result) in brokers.iter().zip(results) {
         match result {

@@ -2,7 +2,7 @@
 //!
 //! Every error message states whether the input was committed, so that a script knows if it may run the command again.
 
-use tidelog_core::client::{Failure, Operation, Outcome, Resource, TransactionConfig, TransactionFailure};
+use tidelog_core::client::{Failure, Operation, Resource, TransactionConfig, TransactionFailure, call};
 use tidelog_core::id::NodeId;
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
@@ -94,14 +94,10 @@ impl<'a> Transaction<'a> {
 
 /// Returns the lowest `transaction.max.timeout.ms` of the brokers that report one.
 async fn timeout_max_ms(driver: &mut Driver) -> Option<u64> {
-    let operation =
-        |broker: i32| Operation::DescribeConfigs { resource: Resource::Broker(NodeId(broker.unsigned_abs())) };
-    let outcomes = list_on_each_broker(driver, "describe the broker configs", operation).await.ok()?;
-    let maximum = |(_, outcome)| {
-        let Outcome::Configs { entries } = outcome else { unreachable!("unexpected outcome of DescribeConfigs") };
-        entries.into_iter().find(|entry| entry.name == "transaction.max.timeout.ms")?.value?.parse().ok()
-    };
-    outcomes.into_iter().filter_map(maximum).min()
+    let describe = |broker: i32| call::describe_configs(Resource::Broker(NodeId(broker.unsigned_abs())));
+    let configs = list_on_each_broker(driver, "describe the broker configs", describe).await.ok()?;
+    let entries = configs.into_iter().flat_map(|(_, entries)| entries);
+    entries.filter(|entry| entry.name == "transaction.max.timeout.ms").filter_map(|it| it.value?.parse().ok()).min()
 }
 
 /// Restates the failure of a step before the commit. Even if that step took effect, it will not be committed.

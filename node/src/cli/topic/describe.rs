@@ -5,7 +5,8 @@ use std::io::{self, Write};
 
 use clap::Args;
 use serde_json::json;
-use tidelog_core::client::{ConfigEntry, Failure, Operation, Outcome, Partition, Topic};
+use tidelog_core::client::call::{self, TopicConfigs};
+use tidelog_core::client::{ConfigEntry, Failure, Partition, Topic};
 use tidelog_core::kafka::ErrorCode;
 
 use crate::cli::client::lookup::{OfflineReplicas, select_topics};
@@ -74,17 +75,16 @@ pub(super) async fn run(
     json: bool,
 ) -> Result<(), CommandError> {
     let (topics, offline) = select_topics(driver, name).await?;
-    let operation = |topic: &Topic| Operation::DescribeTopicConfigs { name: topic.name.clone() };
-    let results = driver.run_all(topics.iter().map(operation).collect(), std::time::Duration::MAX).await;
+    let calls = topics.iter().map(|topic| call::describe_topic_configs(&topic.name));
+    let results = driver.request_all(calls, std::time::Duration::MAX).await;
     // Like kafka-topics, show the values that a broker's settings have changed, such as its retention.
     let shows = |entry: &ConfigEntry| with_defaults || (!entry.is_default && !filters.filters_partitions());
     let mut out = output::stdout();
     for (topic, result) in topics.iter().zip(results) {
         let (configs, overrides) = match result {
-            Some(Ok(Outcome::TopicConfigs { entries, overrides })) => (entries, overrides),
-            Some(Ok(_)) | None => unreachable!("unexpected outcome of DescribeTopicConfigs"),
+            Some(Ok(TopicConfigs { entries, overrides, .. })) => (entries, overrides),
             // Describe the topic without configs if the broker does not support DescribeConfigs.
-            Some(Err(Failure::Definite { error: ErrorCode::UnsupportedVersion, .. })) => Default::default(),
+            None | Some(Err(Failure::Definite { error: ErrorCode::UnsupportedVersion, .. })) => Default::default(),
             Some(Err(Failure::Definite { error: ErrorCode::TopicAuthorizationFailed, .. })) => {
                 tracing::warn!(topic = topic.name, "not showing the configs, which need the operation DescribeConfigs");
                 Default::default()

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 
 use serde_json::{Value, json};
-use tidelog_core::client::{OffsetSpec, Operation, Outcome, PartitionSize};
+use tidelog_core::client::{OffsetSpec, PartitionSize, call};
 use tidelog_core::id::Offset;
 
 use crate::cli::client::lookup::{TopicPartition, UNREACHABLE_MAX, list_offsets, select_topics};
@@ -59,15 +59,13 @@ pub(super) async fn run(driver: &mut Driver, name: Option<&str>, json: bool) -> 
 
 /// Returns the size of each replica on the brokers that respond, by partition and broker.
 async fn read_sizes(driver: &mut Driver, brokers: BTreeSet<i32>) -> BTreeMap<(TopicPartition, i32), PartitionSize> {
-    let operations = brokers.iter().map(|&broker| Operation::DescribeSizes { broker });
-    let results = driver.run_all(operations.collect(), UNREACHABLE_MAX).await;
+    let results = driver.request_all(brokers.iter().copied().map(call::describe_sizes), UNREACHABLE_MAX).await;
     let mut sizes = BTreeMap::new();
     for (broker, result) in brokers.into_iter().zip(results) {
         match result {
-            Some(Ok(Outcome::Sizes { partitions })) => {
+            Some(Ok(partitions)) => {
                 sizes.extend(partitions.into_iter().map(|it| (((it.topic.clone(), it.partition), broker), it)));
             }
-            Some(Ok(_)) => unreachable!("unexpected outcome of DescribeSizes"),
             Some(Err(failure)) => tracing::warn!("could not read the partition sizes from broker {broker}: {failure}"),
             None => tracing::warn!("could not read the partition sizes from broker {broker}, which is unreachable"),
         }
