@@ -172,7 +172,9 @@ mod tests {
     use super::*;
 
     fn is_refused(key: &str, rest: &str) -> bool {
-        KafkaSettings::parse(&format!("{key}={rest}")).check_security_keys().is_err_and(|error| error.contains(key))
+        KafkaSettings::parse(&format!("{key}={rest}"))
+            .check_security_keys()
+            .is_err_and(|error| error.to_string().contains(key))
     }
 
     #[test]
