@@ -6,6 +6,7 @@
 pub mod client;
 pub mod cluster;
 pub mod figures;
+pub mod http;
 pub mod librdkafka;
 pub mod members;
 pub mod node;

@@ -1,13 +1,13 @@
-//! Runs nodes as child processes and reads their resource use from Linux's `/proc`.
+//! Starts the brokers and Connect workers of tidelog and of Apache Kafka, and reads their resource use from `/proc`.
 //!
-//! Dropping a [`Node`] kills its process, and dropping a [`Scratch`] removes its directory.
+//! Dropping a [`Process`] or a [`Node`] kills it, and dropping a [`Scratch`] removes its directory.
 
-use std::ffi::OsString;
-use std::fs;
+use std::fmt;
+use std::fs::{self, File};
 use std::io::{self, BufRead, BufReader};
 use std::net::{SocketAddr, TcpListener};
-use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -33,16 +33,145 @@ impl Scratch {
     }
 }
 
-/// A running node.
+/// The implementation to measure.
+#[derive(Debug)]
+pub enum System {
+    /// The path of the executable.
+    Tidelog(PathBuf),
+    /// The directory of the jars.
+    Kafka(PathBuf),
+}
+
+impl System {
+    /// Returns the command of broker `id`, counted from 1, of the cluster with the inter-broker addresses `peers`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if Kafka's data directory cannot be formatted.
+    pub fn broker(&self, data: &Path, id: usize, address: SocketAddr, peers: &[SocketAddr]) -> io::Result<Command> {
+        let jars = match self {
+            Self::Tidelog(binary) => return Ok(node_command(binary, data, id, address, peers)),
+            Self::Kafka(jars) => jars,
+        };
+        let mut script = Command::new("python3");
+        script.args(["-B", concat!(env!("CARGO_MANIFEST_DIR"), "/../node/e2e/kafka_command.py")]).args([jars, data]);
+        script.args([id.to_string(), address.to_string()]).args(peers.iter().map(SocketAddr::to_string));
+        let output = script.stderr(Stdio::inherit()).output()?;
+        let text = String::from_utf8_lossy(&output.stdout);
+        let Some((program, arguments)) = text.split_once('\n') else {
+            return Err(io::Error::other(format!("cannot prepare Kafka from {}", jars.display())));
+        };
+        let mut command = Command::new(program);
+        command.args(arguments.lines());
+        Ok(command)
+    }
+
+    /// Returns the command of a Connect worker, which lacks only its files. `mode` is `Standalone` or `Distributed`.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the current directory is unknown.
+    pub fn worker(&self, mode: &str) -> io::Result<Command> {
+        let mut command;
+        match self {
+            Self::Tidelog(binary) => {
+                command = Command::new(fs::canonicalize(binary).as_ref().unwrap_or(binary));
+                command.args(["--log", "warn", "connect", &mode.to_lowercase()]);
+            }
+            Self::Kafka(jars) => {
+                command = java(&std::path::absolute(jars)?);
+                // The heap size and the collector of Kafka's start script.
+                command.args(["-Xms256M", "-Xmx2G", "-XX:+UseG1GC"]);
+                command.arg(format!("org.apache.kafka.connect.cli.Connect{mode}"));
+            }
+        }
+        Ok(command)
+    }
+}
+
+impl fmt::Display for System {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(if matches!(self, Self::Tidelog(_)) { "tidelog" } else { "java" })
+    }
+}
+
+/// Returns a `java` command with the jars of this directory on its class path.
+pub fn java(jars: &Path) -> Command {
+    let mut command = Command::new("java");
+    command.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=error").arg("-cp").arg(jars.join("*"));
+    command
+}
+
+fn node_command(binary: &Path, data: &Path, id: usize, address: SocketAddr, peers: &[SocketAddr]) -> Command {
+    let mut command = Command::new(binary);
+    command.args(["--log", "warn", "node", "--listen", &address.to_string(), "--data-dir"]).arg(data);
+    if peers.len() > 1 {
+        let voters: Vec<String> = (1..).zip(peers).map(|(id, peer)| format!("{id}@{peer}")).collect();
+        command.args(["--node-id", &id.to_string(), "--cluster", &voters.join(",")]);
+    }
+    command
+}
+
+/// A child process that can be restarted.
+#[derive(Debug)]
+pub struct Process {
+    command: Command,
+    /// The latest process.
+    pub child: Child,
+}
+
+impl Process {
+    /// Starts a command whose output goes to the file `log`, or else whose stdout is a pipe.
+    ///
+    /// # Errors
+    ///
+    /// Fails on an I/O error.
+    pub fn start(mut command: Command, log: Option<&Path>) -> io::Result<Self> {
+        match log.map(File::create).transpose()? {
+            Some(log) => command.stdout(log.try_clone()?).stderr(log),
+            None => command.stdout(Stdio::piped()),
+        };
+        let child = command.stdin(Stdio::null()).spawn();
+        let program = command.get_program().display();
+        let child = child.map_err(|error| io::Error::new(error.kind(), format!("{program}: {error}")))?;
+        Ok(Self { command, child })
+    }
+
+    /// Sends SIGKILL, and waits for the exit.
+    ///
+    /// # Errors
+    ///
+    /// Fails on an I/O error.
+    pub fn kill(&mut self) -> io::Result<()> {
+        self.child.kill()?;
+        self.child.wait().map(drop)
+    }
+
+    /// Kills the process if it runs, and starts it again.
+    ///
+    /// # Errors
+    ///
+    /// Fails on an I/O error.
+    pub fn restart(&mut self) -> io::Result<()> {
+        self.kill()?;
+        self.child = self.command.spawn()?;
+        Ok(())
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // This fails only if the process was already reaped.
+        let _ = self.kill();
+    }
+}
+
+/// A running tidelog node.
 #[derive(Debug)]
 pub struct Node {
-    process: Child,
+    process: Process,
     address: SocketAddr,
-    /// Kept open so that the node's later output does not hit a closed pipe.
-    stdout: BufReader<ChildStdout>,
     started: Instant,
-    /// The executable and its arguments, for restarts.
-    command: Vec<OsString>,
 }
 
 /// Returns a loopback address that is currently free.
@@ -109,20 +238,13 @@ impl Nodes {
     ///
     /// See [`Node::ready`].
     pub fn start(binary: &Path, dir: &Path, count: u32, more: &[String]) -> io::Result<Self> {
-        let ports = free_ports(3 * count as usize)?;
-        let ports: Vec<&[SocketAddr]> = ports.chunks_exact(3).collect();
-        let list: Vec<String> = (1..).zip(&ports).map(|(id, ports)| format!("{id}@{}", ports[2])).collect();
-        let list = list.join(",");
+        let count = count as usize;
+        let ports = free_ports(3 * count)?;
         let mut nodes = Vec::new();
-        for (id, ports) in (1..).zip(&ports) {
-            let mut flags: Vec<String> = vec!["--node-id".into(), u32::to_string(&id)];
-            flags.extend(["--admin-listen".into(), ports[1].to_string()]);
-            flags.extend_from_slice(more);
-            if count > 1 {
-                flags.extend(["--peer-listen".into(), ports[2].to_string(), "--cluster".into(), list.clone()]);
-            }
-            let node = Node::start_with(binary, &dir.join(format!("data{id}")), ports[0], &flags)?;
-            nodes.push((node, ports[1]));
+        for (id, pair) in (1..).zip(ports[count..].chunks_exact(2)) {
+            let mut command = node_command(binary, &dir.join(format!("data{id}")), id, pair[0], &ports[..count]);
+            command.args(["--admin-listen", &pair[1].to_string()]).args(more);
+            nodes.push((Node::run(command, pair[0])?, pair[1]));
         }
         for (node, _) in &mut nodes {
             node.ready()?;
@@ -147,10 +269,8 @@ impl Node {
     ///
     /// Fails on an I/O error.
     pub fn start_with(binary: &Path, data_dir: &Path, address: SocketAddr, flags: &[String]) -> io::Result<Self> {
-        let mut command: Vec<OsString> = vec![binary.into()];
-        command.extend(["--log", "warn", "node", "--listen", &address.to_string(), "--data-dir"].map(OsString::from));
-        command.push(data_dir.into());
-        command.extend(flags.iter().map(OsString::from));
+        let mut command = node_command(binary, data_dir, 1, address, &[]);
+        command.args(flags);
         Self::run(command, address)
     }
 
@@ -161,19 +281,14 @@ impl Node {
     /// Fails on an I/O error.
     pub fn start_again(mut self) -> io::Result<Self> {
         self.process.kill()?;
-        self.process.wait()?;
-        Self::run(std::mem::take(&mut self.command), self.address)
+        self.started = Instant::now();
+        self.process.restart()?;
+        Ok(self)
     }
 
-    fn run(command: Vec<OsString>, address: SocketAddr) -> io::Result<Self> {
+    fn run(command: Command, address: SocketAddr) -> io::Result<Self> {
         let started = Instant::now();
-        let mut process = Command::new(&command[0])
-            .args(&command[1..])
-            .stdout(Stdio::piped())
-            .spawn()
-            .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", command[0].display())))?;
-        let stdout = BufReader::new(process.stdout.take().expect("piped"));
-        Ok(Self { process, address, stdout, started, command })
+        Ok(Self { process: Process::start(command, None)?, address, started })
     }
 
     /// Waits for the line that the node prints once it is ready. Returns the time since the process started.
@@ -183,7 +298,7 @@ impl Node {
     /// Fails if the node exits first.
     pub fn ready(&mut self) -> io::Result<Duration> {
         let mut banner = String::new();
-        self.stdout.read_line(&mut banner)?;
+        BufReader::new(self.process.child.stdout.as_mut().expect("piped")).read_line(&mut banner)?;
         if banner.contains(" listens on ") {
             Ok(self.started.elapsed())
         } else {
@@ -198,7 +313,7 @@ impl Node {
 
     /// Returns the process id.
     pub fn process(&self) -> u32 {
-        self.process.id()
+        self.process.child.id()
     }
 
     /// Returns when the process was started.
@@ -212,7 +327,7 @@ impl Node {
     ///
     /// Fails if `/proc` cannot be read or parsed.
     pub fn memory_mib(&self) -> io::Result<(u64, u64)> {
-        memory_mib(self.process.id())
+        memory_mib(self.process.child.id())
     }
 
     /// Returns the node's CPU time, with a resolution of 10 ms.
@@ -221,7 +336,7 @@ impl Node {
     ///
     /// Fails if `/proc` cannot be read or parsed.
     pub fn cpu(&self) -> io::Result<Duration> {
-        cpu(self.process.id())
+        cpu(self.process.child.id())
     }
 
     /// Returns the bytes that the node has written to the disk or dirtied in the page cache.
@@ -230,7 +345,7 @@ impl Node {
     ///
     /// Fails if `/proc` cannot be read or parsed.
     pub fn written(&self) -> io::Result<u64> {
-        let io = fs::read_to_string(format!("/proc/{}/io", self.process.id()))?;
+        let io = fs::read_to_string(format!("/proc/{}/io", self.process.child.id()))?;
         let written = io.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok());
         written.ok_or_else(|| io::Error::other("cannot parse write_bytes in /proc/PID/io"))
     }
@@ -241,8 +356,7 @@ impl Node {
     ///
     /// Fails on an I/O error.
     pub fn kill(mut self) -> io::Result<()> {
-        self.process.kill()?;
-        self.process.wait().map(drop)
+        self.process.kill()
     }
 
     /// Sends SIGTERM and returns how long the node took to exit.
@@ -252,20 +366,12 @@ impl Node {
     /// Fails on an I/O error or an unsuccessful exit status.
     pub fn stop(mut self) -> io::Result<Duration> {
         let started = Instant::now();
-        kill_process(Pid::from_child(&self.process), Signal::TERM)?;
-        let status = self.process.wait()?;
+        kill_process(Pid::from_child(&self.process.child), Signal::TERM)?;
+        let status = self.process.child.wait()?;
         if status.success() {
             Ok(started.elapsed())
         } else {
             Err(io::Error::other(format!("the node exited with {status}")))
         }
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        // These fail only if the process was already reaped.
-        let _ = self.process.kill();
-        let _ = self.process.wait();
     }
 }

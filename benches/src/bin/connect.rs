@@ -12,17 +12,15 @@
 //! N sinks whose files do not change.
 
 use std::error::Error;
-use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::{Parser, ValueEnum};
 use tidelog_benches::figures::load;
-use tidelog_benches::node::{Node, Scratch, cpu, free_port, memory_mib};
+use tidelog_benches::node::{Node, Process, Scratch, System, cpu, free_port, memory_mib};
 
 const TIMEOUT: Duration = Duration::from_secs(1_800);
 /// How long idle connectors get to finish their startup work.
@@ -66,15 +64,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         idle(&args, scratch.path())?;
     } else {
         let lines = write_lines(&scratch.path().join("in"), args.mib * 1024 * 1024)?;
-        let ours = [args.binary.clone().into(), "connect".into(), "standalone".into()];
-        copy_file(&args, scratch.path(), "tidelog", &ours, lines)?;
-        if let Some(jars) = &args.java {
-            let mut jars: OsString = jars.into();
-            jars.push("/*");
-            let class = "org.apache.kafka.connect.cli.ConnectStandalone";
-            let java =
-                ["java", "-Xms256M", "-Xmx2G", "-cp"].map(OsString::from).into_iter().chain([jars, class.into()]);
-            copy_file(&args, scratch.path(), "java", &java.collect::<Vec<_>>(), lines)?;
+        for system in [System::Tidelog(args.binary.clone())].into_iter().chain(args.java.clone().map(System::Kafka)) {
+            copy_file(&args, scratch.path(), &system, lines)?;
         }
     }
     println!("end: {}", load());
@@ -91,24 +82,10 @@ fn write_lines(file: &Path, bytes: u64) -> io::Result<u64> {
     Ok(lines)
 }
 
-/// A worker process that is killed on drop.
-struct Worker(Child);
-
-impl Worker {
-    fn start(command: &[OsString], dir: &Path, files: &[String]) -> io::Result<Self> {
-        let log = File::create(dir.join("log"))?;
-        let mut process = Command::new(fs::canonicalize(&command[0]).map_or(command[0].clone(), OsString::from));
-        process.args(&command[1..]).args(files).current_dir(dir).stdin(Stdio::null());
-        Ok(Self(process.stdout(log.try_clone()?).stderr(log).spawn()?))
-    }
-}
-
-impl Drop for Worker {
-    fn drop(&mut self) {
-        // These fail only if the process was already reaped.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
+fn start_worker(system: &System, dir: &Path, files: &[String]) -> io::Result<Process> {
+    let mut command = system.worker("Standalone")?;
+    command.args(files).current_dir(dir);
+    Process::start(command, Some(&dir.join("log")))
 }
 
 fn worker_file(node: &Node, format: Format) -> String {
@@ -123,8 +100,8 @@ fn worker_file(node: &Node, format: Format) -> String {
     )
 }
 
-fn copy_file(args: &Args, scratch: &Path, name: &str, command: &[OsString], lines: u64) -> Result<(), Box<dyn Error>> {
-    let dir = scratch.join(name);
+fn copy_file(args: &Args, scratch: &Path, system: &System, lines: u64) -> Result<(), Box<dyn Error>> {
+    let dir = scratch.join(system.to_string());
     fs::create_dir(&dir)?;
     let mut node = Node::start(&args.binary, &dir.join("data"), free_port()?)?;
     node.ready()?;
@@ -133,7 +110,7 @@ fn copy_file(args: &Args, scratch: &Path, name: &str, command: &[OsString], line
     fs::write(dir.join("sink"), "name=sink\nconnector.class=FileStreamSink\nfile=out\ntopics=lines\n")?;
     let (out, total) = (dir.join("out"), fs::metadata(scratch.join("in"))?.len());
     let started = Instant::now();
-    let mut worker = Worker::start(command, &dir, &["worker", "source", "sink"].map(str::to_owned))?;
+    let mut worker = start_worker(system, &dir, &["worker", "source", "sink"].map(str::to_owned))?;
     let mut first = None;
     loop {
         let length = fs::metadata(&out).map_or(0, |file| file.len());
@@ -143,18 +120,18 @@ fn copy_file(args: &Args, scratch: &Path, name: &str, command: &[OsString], line
         if length >= total {
             break;
         }
-        if let Some(status) = worker.0.try_wait()? {
+        if let Some(status) = worker.child.try_wait()? {
             return Err(format!("the worker exited with {status}: {}", fs::read_to_string(dir.join("log"))?).into());
         }
         if started.elapsed() > TIMEOUT {
-            return Err(format!("{name} copied only {length} of {total} bytes in {TIMEOUT:?}").into());
+            return Err(format!("{system} copied only {length} of {total} bytes in {TIMEOUT:?}").into());
         }
         thread::sleep(Duration::from_millis(if first.is_none() { 2 } else { 50 }));
     }
     let took = started.elapsed().as_secs_f64();
-    let process = worker.0.id();
+    let process = worker.child.id();
     println!(
-        "{name}: {:.1} s, {:.1} MB/s; CPU-s per million lines: worker {:.2}, broker {:.2}; {} MiB peak; first \
+        "{system}: {:.1} s, {:.1} MB/s; CPU-s per million lines: worker {:.2}, broker {:.2}; {} MiB peak; first \
              line after {} ms",
         took,
         total as f64 / 1e6 / took,
@@ -184,8 +161,7 @@ fn idle(args: &Args, dir: &Path) -> Result<(), Box<dyn Error>> {
         }
     }
     let started = Instant::now();
-    let command = [args.binary.clone().into(), "connect".into(), "standalone".into()];
-    let worker = Worker::start(&command, dir, &files)?;
+    let worker = start_worker(&System::Tidelog(args.binary.clone()), dir, &files)?;
     while (0..args.idle).any(|nth| fs::metadata(dir.join(format!("out{nth}"))).map_or(0, |file| file.len()) == 0) {
         if started.elapsed() > TIMEOUT {
             return Err("timed out waiting for every sink to write its line".into());
@@ -194,15 +170,15 @@ fn idle(args: &Args, dir: &Path) -> Result<(), Box<dyn Error>> {
     }
     println!("all {} sinks wrote their first line within {:.1} s", args.idle, started.elapsed().as_secs_f64());
     thread::sleep(SETTLE_TIME);
-    let before = (cpu(worker.0.id())?, node.cpu()?);
+    let before = (cpu(worker.child.id())?, node.cpu()?);
     let span = Duration::from_secs(30);
     thread::sleep(span);
     let percent = |busy: Duration| 100.0 * busy.as_secs_f64() / span.as_secs_f64();
     println!(
         "{} idle sources and as many sinks: worker {:.1} % of a core, {} MiB; broker {:.1} % of a core",
         args.idle,
-        percent(cpu(worker.0.id())? - before.0),
-        memory_mib(worker.0.id())?.0,
+        percent(cpu(worker.child.id())? - before.0),
+        memory_mib(worker.child.id())?.0,
         percent(node.cpu()? - before.1),
     );
     drop(worker);

@@ -28,8 +28,8 @@
 
 use std::error::Error;
 use std::fs::File;
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io::{self, Write};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -38,7 +38,7 @@ use rustix::fs::{Advice, fadvise, syncfs};
 use tidelog_benches::figures::{load, spread};
 use tidelog_benches::librdkafka::{Done, Python};
 use tidelog_benches::node::{Nodes, Scratch, cpu};
-use tidelog_benches::{requests, sink};
+use tidelog_benches::{http, requests, sink};
 
 const TOPIC: &str = "end-to-end";
 const RAW_WRITE_BYTES: usize = 1024 * 1024;
@@ -349,20 +349,12 @@ fn counters(nodes: &Nodes) -> io::Result<Counters> {
     for (node, admin) in &nodes.0 {
         sum.cpu += node.cpu()?;
         sum.written += node.written()?;
-        let metrics = metrics(*admin)?;
+        let metrics = http::request(*admin, "GET", "/metrics", "")?;
         sum.syncs += counter(&metrics, "tidelog_disk_syncs_total")?;
         sum.journal_blocks += counter(&metrics, "tidelog_disk_journal_blocks_total")?;
         sum.journal_bytes += counter(&metrics, "tidelog_disk_journal_bytes_total")?;
     }
     Ok(sum)
-}
-
-fn metrics(admin: SocketAddr) -> io::Result<String> {
-    let mut stream = TcpStream::connect(admin)?;
-    stream.write_all(b"GET /metrics HTTP/1.1\r\n\r\n")?;
-    let mut response = String::new();
-    stream.read_to_string(&mut response)?;
-    Ok(response)
 }
 
 fn counter(metrics: &str, name: &str) -> io::Result<u64> {

@@ -1,8 +1,10 @@
 //! Sends the requests of a browser, with the pauses of `node/console/src/assets/console.js`.
 
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::io;
+use std::net::SocketAddr;
 use std::time::{Duration, Instant};
+
+use tidelog_benches::http;
 
 /// A page, and the shortest and longest pause between its requests in seconds.
 pub(crate) type Tab = (&'static str, u64, u64);
@@ -19,12 +21,9 @@ impl Browser {
     /// Loads a page that must contain `expected`, and returns it with the time taken. Posts `form` unless it is empty.
     pub(crate) fn load(self, path: &str, form: &str, expected: &str) -> io::Result<(String, Duration)> {
         let (started, method) = (Instant::now(), if form.is_empty() { "GET" } else { "POST" });
-        let request = format!("{method} {path} HTTP/1.0\r\nContent-Length: {}\r\n\r\n{form}", form.len());
-        let (mut stream, mut page) = (TcpStream::connect(self.0)?, String::new());
-        stream.write_all(request.as_bytes())?;
-        stream.read_to_string(&mut page)?;
+        let page = http::request(self.0, method, path, form)?;
         let elapsed = started.elapsed();
-        if page.split(' ').nth(1) != Some("200") || !page.contains(expected) {
+        if !page.contains(expected) {
             return Err(io::Error::other(format!("unexpected response for {path}: {page:.5000}")));
         }
         Ok((page, elapsed))

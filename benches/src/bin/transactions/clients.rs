@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::{fs, io};
 
 use tidelog_benches::librdkafka::{Client, Done, Python};
-use tidelog_benches::node::Scratch;
+use tidelog_benches::node::{Scratch, java};
 
-use crate::cluster::{Cluster, java};
+use crate::cluster::Cluster;
 use crate::{Args, Results};
 
 const PARTITIONS: u32 = 3;

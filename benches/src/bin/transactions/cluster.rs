@@ -1,51 +1,23 @@
 //! A local cluster of tidelog or of Apache Kafka, whose brokers can be killed and restarted.
 
-use std::fs::{self, File};
 use std::io;
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use tidelog_benches::client::Client;
-use tidelog_benches::node::{Scratch, free_ports, memory_mib};
+use tidelog_benches::node::{Process, Scratch, System, free_ports, memory_mib};
 use tidelog_benches::requests;
 use tidelog_core::kafka::messages::FindCoordinatorRequest;
 use tidelog_core::kafka::{RequestBody, ResponseBody};
 
 const TIMEOUT: Duration = Duration::from_secs(300);
-const KAFKA_CLUSTER_ID: &str = "dGlkZWxvZy1iZW5jaG1hcg";
 
-/// The broker to measure.
-#[derive(Debug)]
-pub(crate) enum System {
-    /// The path of the executable.
-    Tidelog(PathBuf),
-    /// The directory of the jars.
-    Kafka(PathBuf),
-}
-
-/// A broker process, which is killed when it is dropped.
 #[derive(Debug)]
 struct Broker {
-    command: Command,
-    process: Child,
+    process: Process,
     address: SocketAddr,
-}
-
-impl Broker {
-    fn kill(&mut self) -> io::Result<()> {
-        self.process.kill()?;
-        self.process.wait().map(drop)
-    }
-}
-
-impl Drop for Broker {
-    fn drop(&mut self) {
-        // This fails only if the process was already reaped.
-        let _ = self.kill();
-    }
 }
 
 /// Brokers with the ids 1 to N, and their data.
@@ -65,13 +37,8 @@ impl Cluster {
         let mut brokers = Vec::new();
         for (id, &address) in (1..).zip(addresses) {
             let data = scratch.path().join(format!("data{id}"));
-            let mut command = match system {
-                System::Tidelog(binary) => tidelog(binary, &data, id, address, peers),
-                System::Kafka(jars) => kafka(jars, &data, id, address, peers)?,
-            };
-            let log = File::create(data.with_extension("log"))?;
-            let process = command.stdout(log.try_clone()?).stderr(log).spawn()?;
-            brokers.push(Broker { command, process, address });
+            let process = Process::start(system.broker(&data, id, address, peers)?, Some(&data.with_extension("log")))?;
+            brokers.push(Broker { process, address });
         }
         let cluster = Self { brokers, _scratch: scratch };
         cluster.await_brokers()?;
@@ -93,7 +60,7 @@ impl Cluster {
 
     /// Returns the resident memory of the first broker in MiB.
     pub(crate) fn memory_mib(&self) -> io::Result<f64> {
-        Ok(memory_mib(self.brokers[0].process.id())?.0 as f64)
+        Ok(memory_mib(self.brokers[0].process.child.id())?.0 as f64)
     }
 
     /// Returns the id of the broker that coordinates a transactional id.
@@ -110,13 +77,12 @@ impl Cluster {
 
     /// Kills a broker with SIGKILL.
     pub(crate) fn kill(&mut self, id: usize) -> io::Result<()> {
-        self.brokers[id - 1].kill()
+        self.brokers[id - 1].process.kill()
     }
 
     /// Starts a killed broker, and waits until it has joined the cluster.
     pub(crate) fn restart(&mut self, id: usize) -> io::Result<()> {
-        let broker = &mut self.brokers[id - 1];
-        broker.process = broker.command.spawn()?;
+        self.brokers[id - 1].process.restart()?;
         self.await_brokers()
     }
 
@@ -145,52 +111,4 @@ pub(crate) fn wait_for<T>(what: &str, mut attempt: impl FnMut() -> Option<T>) ->
         thread::sleep(Duration::from_millis(10));
     }
     Err(io::Error::other(format!("timed out after {} s waiting for {what}", TIMEOUT.as_secs())))
-}
-
-/// Returns a `java` command with the jars of this directory on its class path.
-pub(crate) fn java(jars: &Path) -> Command {
-    let mut command = Command::new("java");
-    command.arg("-Dorg.slf4j.simpleLogger.defaultLogLevel=error").arg("-cp").arg(jars.join("*"));
-    command
-}
-
-fn voters(peers: &[SocketAddr]) -> String {
-    (1..).zip(peers).map(|(id, peer)| format!("{id}@{peer}")).collect::<Vec<_>>().join(",")
-}
-
-fn tidelog(binary: &Path, data: &Path, id: usize, address: SocketAddr, peers: &[SocketAddr]) -> Command {
-    let mut command = Command::new(binary);
-    command.args(["--log", "warn", "node", "--listen", &address.to_string(), "--data-dir"]).arg(data);
-    if peers.len() > 1 {
-        command.args(["--node-id", &id.to_string(), "--cluster", &voters(peers)]);
-    }
-    command
-}
-
-/// Formats the data directory of a combined broker and controller, and returns the command that starts it.
-fn kafka(jars: &Path, data: &Path, id: usize, address: SocketAddr, peers: &[SocketAddr]) -> io::Result<Command> {
-    let replicas = peers.len().min(3);
-    let settings = [
-        ("process.roles", "broker,controller".to_owned()),
-        ("node.id", id.to_string()),
-        ("controller.quorum.voters", voters(peers)),
-        ("controller.listener.names", "CONTROLLER".to_owned()),
-        ("listeners", format!("PLAINTEXT://{address},CONTROLLER://{}", peers[id - 1])),
-        ("log.dirs", data.display().to_string()),
-        ("min.insync.replicas", (replicas / 2 + 1).to_string()),
-        ("transaction.state.log.min.isr", (replicas / 2 + 1).to_string()),
-        ("transaction.state.log.replication.factor", replicas.to_string()),
-    ];
-    let file = data.with_extension("properties");
-    fs::write(&file, settings.map(|(key, value)| format!("{key}={value}\n")).concat())?;
-    let format = ["kafka.tools.StorageTool", "format", "--cluster-id", KAFKA_CLUSTER_ID, "--config"];
-    let output = java(jars).args(format).arg(&file).output()?;
-    if !output.status.success() {
-        let stderr = String::from_utf8_lossy(&output.stderr);
-        return Err(io::Error::other(format!("cannot run Kafka's StorageTool from {}: {stderr}", jars.display())));
-    }
-    let mut command = java(jars);
-    // The heap size and the collector of Kafka's start script.
-    command.args(["-Xms1G", "-Xmx1G", "-XX:+UseG1GC", "kafka.Kafka"]).arg(file);
-    Ok(command)
 }

@@ -18,9 +18,10 @@ use std::path::PathBuf;
 use clap::{Parser, ValueEnum};
 use tidelog_benches::figures::{load, median, spread};
 use tidelog_benches::librdkafka::Python;
+use tidelog_benches::node::System;
 
 use crate::clients::Clients;
-use crate::cluster::{Cluster, System};
+use crate::cluster::Cluster;
 
 /// Measure transactions: commit rate, throughput, failover, memory and restart time
 #[derive(Debug, Parser)]

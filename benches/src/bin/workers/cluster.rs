@@ -1,19 +1,18 @@
 //! A tidelog broker with distributed workers of either kind, and consumers that follow its topics.
 
-use std::fmt;
-use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream};
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::fs;
+use std::io::{self, BufRead, BufReader};
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value as Json, json};
 use tidelog_benches::client::Client;
-use tidelog_benches::node::{Node, Scratch, free_port, free_ports};
-use tidelog_benches::requests;
+use tidelog_benches::node::{Node, Process, Scratch, System, free_port, free_ports};
+use tidelog_benches::{http, requests};
 use tidelog_core::kafka::RequestBody;
 use tidelog_core::kafka::messages::CreatableTopicConfig;
 
@@ -23,32 +22,6 @@ pub(crate) const CONFIG_TOPIC: &str = "connect-configs";
 pub(crate) const OFFSET_TOPIC: &str = "connect-offsets";
 pub(crate) const TOPIC: &str = "lines";
 
-/// The kind of worker to measure.
-#[derive(Debug)]
-pub(crate) enum System {
-    Tidelog,
-    /// The directory of the jars.
-    Java(PathBuf),
-}
-
-impl fmt::Display for System {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(if matches!(self, Self::Tidelog) { "tidelog" } else { "java" })
-    }
-}
-
-/// A process that is killed with SIGKILL when it is dropped.
-#[derive(Debug)]
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        // These fail only if the process was already reaped.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 #[derive(Debug)]
 pub(crate) struct Worker {
     process: Process,
@@ -57,23 +30,12 @@ pub(crate) struct Worker {
 
 impl Worker {
     pub(crate) fn process(&self) -> u32 {
-        self.process.0.id()
+        self.process.child.id()
     }
 
     /// Sends a REST request, and returns the body of a successful response.
     pub(crate) fn call(&self, method: &str, path: &str, body: &str) -> io::Result<Json> {
-        let mut stream = TcpStream::connect(self.address)?;
-        // With HTTP/1.0 the response is not chunked, and ends with the connection.
-        let headers = format!("Host: {}\r\nContent-Type: application/json\r\nContent-Length", self.address);
-        stream.write_all(format!("{method} {path} HTTP/1.0\r\n{headers}: {}\r\n\r\n{body}", body.len()).as_bytes())?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response)?;
-        let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
-        if head.split(' ').nth(1).is_some_and(|status| status.starts_with('2')) {
-            Ok(serde_json::from_str(body)?)
-        } else {
-            Err(io::Error::other(format!("{method} {path} failed: {body}")))
-        }
+        Ok(serde_json::from_str(&http::request(self.address, method, path, body)?)?)
     }
 }
 
@@ -114,27 +76,9 @@ impl<'a> Cluster<'a> {
         for address in free_ports(count)? {
             let file = self.dir().join(format!("worker-{}.properties", address.port()));
             fs::write(&file, worker_settings(self.broker.address(), address, exactly_once))?;
-            let mut command = match system {
-                System::Tidelog => Command::new(&self.args.binary),
-                System::Java(_) => Command::new("java"),
-            };
-            match system {
-                System::Tidelog => command.args(["--log", "warn", "connect", "distributed"]),
-                // The heap size and the collector of Kafka's start script.
-                System::Java(jars) => command
-                    .args([
-                        "-Xms256M",
-                        "-Xmx2G",
-                        "-XX:+UseG1GC",
-                        "-Dorg.slf4j.simpleLogger.defaultLogLevel=error",
-                        "-cp",
-                    ])
-                    .arg(jars.join("*"))
-                    .arg("org.apache.kafka.connect.cli.ConnectDistributed"),
-            };
-            let log = File::create(file.with_extension("log"))?;
-            let process = command.arg(file).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?;
-            self.workers.push(Worker { process: Process(process), address });
+            let mut command = system.worker("Distributed")?;
+            command.arg(&file);
+            self.workers.push(Worker { process: Process::start(command, Some(&file.with_extension("log")))?, address });
         }
         Ok(())
     }
@@ -158,16 +102,16 @@ impl<'a> Cluster<'a> {
 
     /// Starts a consumer of the committed values of a topic.
     pub(crate) fn follow(&self, topic: &str) -> io::Result<Follower> {
-        let mut process = Command::new(&self.args.binary)
+        let mut command = Command::new(&self.args.binary);
+        command
             .args(["consume", topic, "--from-beginning", "--isolation-level", "read_committed", "--bootstrap-server"])
             .arg(self.broker.address().to_string())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::null())
-            .spawn()?;
-        let lines = BufReader::new(process.stdout.take().expect("piped")).lines();
+            .stderr(Stdio::null());
+        let mut process = Process::start(command, None)?;
+        let lines = BufReader::new(process.child.stdout.take().expect("piped")).lines();
         let (sender, values) = mpsc::channel();
         thread::spawn(move || lines.map_while(Result::ok).try_for_each(|line| sender.send((Instant::now(), line))));
-        Ok(Follower { _process: Process(process), values, timeout: Duration::from_secs(self.args.timeout) })
+        Ok(Follower { _process: process, values, timeout: Duration::from_secs(self.args.timeout) })
     }
 }
 

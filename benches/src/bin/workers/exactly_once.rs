@@ -5,12 +5,12 @@ use std::io::{self, BufWriter, Write};
 
 use serde_json::Value as Json;
 use tidelog_benches::client::Client;
-use tidelog_benches::node::{cpu, memory_mib};
+use tidelog_benches::node::{System, cpu, memory_mib};
 use tidelog_benches::requests;
 use tidelog_core::kafka::ResponseBody;
 
 use crate::Args;
-use crate::cluster::{Cluster, OFFSET_TOPIC, System, TOPIC, source_config};
+use crate::cluster::{Cluster, OFFSET_TOPIC, TOPIC, source_config};
 
 const LINE_BYTES: u64 = 100;
 

@@ -15,8 +15,7 @@ use std::path::PathBuf;
 
 use clap::{Parser, ValueEnum};
 use tidelog_benches::figures::load;
-
-use cluster::System;
+use tidelog_benches::node::System;
 
 /// Measure distributed Connect workers: startup, failover, memory and exactly-once throughput
 #[derive(Debug, Parser)]
@@ -59,7 +58,8 @@ enum Part {
 
 fn main() -> io::Result<()> {
     let args = Args::parse();
-    let systems: Vec<System> = [System::Tidelog].into_iter().chain(args.java.clone().map(System::Java)).collect();
+    let systems: Vec<System> =
+        [System::Tidelog(args.binary.clone())].into_iter().chain(args.java.clone().map(System::Kafka)).collect();
     for part in &args.parts {
         for system in &systems {
             println!("{system}, at {}:", load());

@@ -11,13 +11,13 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value as Json, json};
 use tidelog_benches::client::{Client, base_offset};
-use tidelog_benches::node::{cpu, memory_mib};
+use tidelog_benches::node::{System, cpu, memory_mib};
 use tidelog_benches::requests;
 use tidelog_core::kafka::batch::Builder;
 use tidelog_core::time::Timestamp;
 
 use crate::Args;
-use crate::cluster::{CONFIG_TOPIC, Cluster, Follower, System, TOPIC, Worker, source_config};
+use crate::cluster::{CONFIG_TOPIC, Cluster, Follower, TOPIC, Worker, source_config};
 
 const WORKERS: usize = 3;
 const REST_CLIENTS: usize = 12;
