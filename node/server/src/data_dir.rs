@@ -85,8 +85,7 @@ pub struct DataDir {
     directory: DirectoryId,
     boot: Boot,
     formatted: bool,
-    /// Closing this file releases the lock.
-    lock: File,
+    lock: Lock,
 }
 
 impl DataDir {
@@ -170,7 +169,7 @@ impl DataDir {
 
     /// Fails if the file system cannot punch holes. The probe uses the empty lock file, so it needs no free space.
     pub(crate) fn probe_hole_punching(&self) -> io::Result<()> {
-        punch_hole(&self.lock, &(0..4096))
+        punch_hole(&self.lock.0, &(0..4096))
     }
 }
 
@@ -187,8 +186,19 @@ fn create(path: &Path) -> Result<(), StartError> {
     sync_directory(parent).map_err(|error| StartError::file("sync", parent, error))
 }
 
+/// A locked file, which is unlocked on drop.
+#[derive(Debug)]
+struct Lock(File);
+
+impl Drop for Lock {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that another thread is starting shares the lock until it calls `exec`.
+        let _ = rustix::fs::flock(&self.0, FlockOperation::Unlock);
+    }
+}
+
 /// Locks the directory. Fails without blocking if another process holds the lock.
-fn lock(path: &Path) -> Result<File, StartError> {
+fn lock(path: &Path) -> Result<Lock, StartError> {
     let file = path.join(LOCK);
     let lock = OpenOptions::new()
         .create(true)
@@ -197,7 +207,7 @@ fn lock(path: &Path) -> Result<File, StartError> {
         .open(&file)
         .map_err(|error| StartError::file("write", &file, error))?;
     match rustix::fs::flock(&lock, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(lock),
+        Ok(()) => Ok(Lock(lock)),
         Err(rustix::io::Errno::WOULDBLOCK) => Err(StartError::Locked { directory: path.to_owned() }),
         Err(error) => Err(StartError::file("lock", file, error.into())),
     }
