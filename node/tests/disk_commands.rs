@@ -1,6 +1,5 @@
 //! What each disk command does to real files.
 
-use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::sync::{Arc, mpsc};
@@ -298,19 +297,16 @@ proptest! {
         let mut disk = executor(&scratch);
         let file = file(kind, 1);
         disk.run(DiskCommand::Allocate { file, len: LEN }).expect("space");
-        let mut model = BTreeMap::new();
+        let mut model = vec![0; LEN as usize];
         for (page, shifted, durable, pieces) in writes {
             let at = page * 4096 + u64::from(shifted) * 17;
-            for (position, byte) in (at..).zip(pieces.concat()) {
-                model.insert(position, byte);
-            }
+            let bytes = pieces.concat();
+            model[at as usize..][..bytes.len()].copy_from_slice(&bytes);
             let pieces = pieces.into_iter().map(Bytes::from).collect();
             prop_assert_eq!(disk.run(write(file, at, pieces, durable)), Ok(DiskOutput::Done));
             let whole = read(&mut disk, file, 0, LEN);
             prop_assert_eq!(whole.len() as u64, LEN);
-            for (position, byte) in (0..).zip(&whole) {
-                prop_assert_eq!(*byte, model.get(&position).copied().unwrap_or(0), "at {}", position);
-            }
+            prop_assert!(whole == model, "at {:?}", whole.iter().zip(&model).position(|(a, b)| a != b));
         }
     }
 }

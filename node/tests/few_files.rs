@@ -80,28 +80,21 @@ fn create(client: &mut Client, partitions: i32) {
 
 /// Has a record acknowledged by every partition.
 fn produce(client: &mut Client, partitions: i32) {
-    for partition in 0..partitions {
-        loop {
-            let mut batch = Builder::new();
-            batch.push(Timestamp(1), None, Some(b"wave"), &[]);
-            let data = PartitionProduceData { index: partition, records: Some(batch.build().into()) };
-            let request = RequestBody::Produce(ProduceRequest {
-                acks: -1,
-                timeout_ms: 30_000,
-                topic_data: vec![TopicProduceData {
-                    name: "tides".to_owned(),
-                    partition_data: vec![data],
-                    ..TopicProduceData::default()
-                }],
-                ..ProduceRequest::default()
-            });
-            let ResponseBody::Produce(answer) = client.call(9, &request) else { panic!("another answer") };
-            // It may have no leader yet.
-            if answer.responses[0].partition_responses[0].error_code == 0 {
-                break;
-            }
-        }
-    }
+    let mut batch = Builder::new();
+    batch.push(Timestamp(1), None, Some(b"wave"), &[]);
+    let records = Some(batch.build().into());
+    let data = |index| PartitionProduceData { index, records: records.clone() };
+    let mut pending: Vec<_> = (0..partitions).map(data).collect();
+    // A partition may have no leader yet.
+    wait_until(|| {
+        let topic =
+            TopicProduceData { name: "tides".to_owned(), partition_data: pending.clone(), ..Default::default() };
+        let request = ProduceRequest { acks: -1, timeout_ms: 30_000, topic_data: vec![topic], ..Default::default() };
+        let ResponseBody::Produce(response) = client.call(9, &request.into()) else { panic!("another response") };
+        let failed = response.responses[0].partition_responses.iter().filter(|partition| partition.error_code != 0);
+        pending = failed.map(|partition| data(partition.index)).collect();
+        pending.is_empty()
+    });
 }
 
 #[test]
