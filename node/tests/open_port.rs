@@ -16,7 +16,7 @@ use tidelog_core::halt::Halt;
 use tidelog_core::kafka::messages::MetadataRequest;
 use tidelog_core::kafka::{RequestBody, ResponseBody};
 use tidelog_core::time::{Duration, Now};
-use tidelog_testkit::{Scratch, connect, exchange, free_address};
+use tidelog_testkit::{Scratch, connect, exchange, free_address, wait_until};
 
 use crate::common::{Client, api_versions, api_versions_response, options, tidelog};
 
@@ -149,8 +149,11 @@ fn the_next_life_has_the_same_port() {
         options.listen = server.address().to_string();
         let mut client = Client::connect(server.address());
         client.call(3, &api_versions());
+        let address = server.address();
         server.kill();
         client.expect_end();
+        // A child that another test is starting holds a copy of the listening socket until it calls `exec`.
+        wait_until(|| is_refused(address));
     }
 }
 

@@ -18,7 +18,6 @@ use tidelog_core::kafka::{
     ApiKey, RequestBody, RequestHeader, Response, ResponseBody, decode_response, encode_request, messages,
 };
 use tidelog_core::time::Now;
-pub(crate) use tidelog_testkit::Scratch;
 use tidelog_testkit::{Command, Process, connect};
 
 /// The binary under test.

@@ -47,7 +47,7 @@ fn environment_and_providers_configure_a_node_without_revealing_secrets() {
          KAFKA_SASL_MECHANISM_CONTROLLER_PROTOCOL=PLAIN
          KAFKA_LISTENER_NAME_SASL_SSL_SASL_ENABLED_MECHANISMS=PLAIN
          KAFKA_LISTENER_NAME_SASL__SSL_PLAIN_SASL_JAAS_CONFIG={PLAIN} user_alice=\"${{file:values:alice}}\";
-         KAFKA_SSL_KEYSTORE_FILENAME={}/src/tls/certificates/openssl.p12
+         KAFKA_SSL_KEYSTORE_FILENAME={}/service/src/tls/certificates/openssl.p12
          KAFKA_SSL_KEYSTORE_CREDENTIALS={}
          KAFKA_HEAP_OPTS=-Xmx1g
          KAFKA_PORT=tcp://127.0.0.1:9092

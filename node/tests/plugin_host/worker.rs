@@ -90,6 +90,12 @@ fn source_resumes_from_its_offsets_after_its_own_crash_and_that_of_the_worker() 
     worker.write("in", "a\nb\ncrash\n");
     assert!(worker.logged("ended unexpectedly").contains("SIGKILL"));
     await_offsets(&worker, "in", &[json!({ "line": 3 })]);
+    // The REST API shows an offset before it is on the disk.
+    eventually(|| {
+        let stored = fs::read(worker.path("data/connect.offsets")).unwrap_or_default();
+        let stored = String::from_utf8_lossy(&stored).into_owned();
+        if stored.contains(r#""line":3"#) { Ok(()) } else { Err(stored) }
+    });
     worker.kill();
     worker.write("in", "a\nb\ncrash\nc\n");
     worker.start(&["source.json"]);

@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
-use std::process::Command;
 use std::{fs, thread};
 
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tidelog_core::kafka::messages::{DescribeProducersRequest, InitProducerIdRequest, TopicRequest};
 use tidelog_core::kafka::{RequestBody, ResponseBody};
+use tidelog_testkit::{Command, Scratch, eventually, free_address};
 
-use super::process::{AUTHORIZER_FLAGS, BrokerProcess, eventually, free_address};
-use crate::common::{Client, Scratch};
+use super::process::{AUTHORIZER_FLAGS, BrokerProcess};
+use crate::common::Client;
 
 /// Committed offsets must not expire as the archives age. Retention and compaction run often, so that they get the
 /// chance to delete records if a topic's configuration was misread.
@@ -50,8 +50,8 @@ struct Topic {
 fn unpack(release: &str) -> (Scratch, Expected) {
     let scratch = Scratch::new();
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/{release}.tar.gz"));
-    let status = Command::new("tar").arg("-xzf").arg(archive).current_dir(scratch.path()).status();
-    assert!(status.expect("tar is installed").success());
+    let output = Command::new("tar").arg("-xzf").arg(archive).current_dir(scratch.path()).output();
+    assert!(output.status.success(), "{output:?}");
     let expected = fs::read(scratch.join("expected.json")).expect("the archive has this file");
     (scratch, serde_json::from_slice(&expected).expect("valid JSON"))
 }

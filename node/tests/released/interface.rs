@@ -2,14 +2,13 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::{self, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 
 use serde_json::Value;
+use tidelog_testkit::{Scratch, eventually, exchange, free_address};
 
-use super::process::{AUTHORIZER_FLAGS, BrokerProcess, binary, eventually, free_address};
+use super::process::{AUTHORIZER_FLAGS, BrokerProcess, binary};
 use super::snapshot::{assert_flags, assert_version, check_keys, content_lines, steps};
-use crate::common::Scratch;
 
 #[test]
 fn released_flags_are_accepted() {
@@ -25,16 +24,9 @@ fn version_names_the_commit() {
 fn http(address: SocketAddr, request: &str) -> Result<String, String> {
     let mut parts = request.splitn(4, ' ');
     let [method, path, status, body] = [(); 4].map(|()| parts.next().unwrap_or_default());
-    let exchange = || -> io::Result<String> {
-        let mut stream = TcpStream::connect(address)?;
-        let headers = format!("Host: {address}\r\nConnection: close\r\nContent-Type: application/json");
-        let request = format!("{method} {path} HTTP/1.1\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-        stream.write_all(request.as_bytes())?;
-        let mut response = String::new();
-        stream.read_to_string(&mut response)?;
-        Ok(response)
-    };
-    let response = exchange().map_err(|error| error.to_string())?;
+    let headers = format!("Host: {address}\r\nConnection: close\r\nContent-Type: application/json");
+    let request = format!("{method} {path} HTTP/1.1\r\n{headers}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+    let response = exchange(address, &request).map_err(|error| error.to_string())?;
     match response.split_once("\r\n\r\n") {
         Some((head, body)) if head.split(' ').nth(1) == Some(status) => Ok(body.to_owned()),
         _ => Err(format!("unexpected response: {response}")),

@@ -2,7 +2,7 @@
 
 mod data_dir;
 mod interface;
-pub(crate) mod process;
+mod process;
 mod snapshot;
 
 #[test]

@@ -5,9 +5,9 @@
 #![allow(dead_code, reason = "each package uses a part")]
 
 use std::collections::BTreeSet;
-use std::process::Command;
 
 use serde_json::Value;
+use tidelog_testkit::Command;
 
 pub(crate) fn content_lines(snapshot: &str) -> impl Iterator<Item = &str> {
     snapshot.lines().filter(|line| !line.is_empty() && !line.starts_with('#'))
@@ -18,7 +18,7 @@ pub(crate) fn assert_flags(binary: &str, snapshot: &str) {
     let accepts = |command: &[&str], flag: &str| {
         // A flag that takes a value may consume the first `--help`.
         let args = [flag.trim_end_matches('='), "--help", "--help"];
-        let output = Command::new(binary).args(command).args(args).output().expect("the binary starts");
+        let output = Command::new(binary).args(command).args(args).output();
         match flag.ends_with('=') {
             true => String::from_utf8_lossy(&output.stderr).contains("a value is required"),
             false => output.status.success(),
@@ -42,7 +42,7 @@ pub(crate) fn assert_flags(binary: &str, snapshot: &str) {
 
 /// Asserts that `--version` prints the name, the package version and the commit.
 pub(crate) fn assert_version(binary: &str, name: &str) {
-    let output = Command::new(binary).arg("--version").output().expect("the binary starts");
+    let output = Command::new(binary).arg("--version").output();
     let text = String::from_utf8_lossy(&output.stdout);
     let prefix = format!("{name} {} (", env!("CARGO_PKG_VERSION"));
     let commit = text.strip_prefix(&prefix).and_then(|rest| rest.strip_suffix(")\n"));

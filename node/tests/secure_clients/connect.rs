@@ -7,8 +7,12 @@ const WORKER: &str = "key.converter=StringConverter\nvalue.converter=StringConve
 const SOURCE: &str = "name=source\nconnector.class=FileStreamSource\nfile=in\ntopic=t\n";
 const SINK: &str = "name=sink\nconnector.class=FileStreamSink\nfile=out\ntopics=t\n";
 
-fn await_text(node: &Node, file: &str, text: &str) {
-    eventually(|| node.read(file).contains(text).then_some(()).ok_or_else(|| format!("{text}: {}", node.log())));
+fn await_log(node: &Node, text: &str) {
+    eventually(|| node.log().contains(text).then_some(()).ok_or_else(|| format!("the log lacks {text:?}")));
+}
+
+fn await_output(node: &Node, text: &str) {
+    eventually(|| node.read("out").contains(text).then_some(()).ok_or_else(|| format!("the output lacks {text:?}")));
 }
 
 #[test]
@@ -30,9 +34,9 @@ fn embedded_worker_has_only_the_rights_of_its_logins_and_connectors_override_onl
         node.run("admin", &format!("connector apply connector --url http://{rest}"), "")
     };
     let _ = apply(SOURCE);
-    await_text(&node, "log", "topic t: TOPIC_AUTHORIZATION_FAILED");
+    await_log(&node, "topic t: TOPIC_AUTHORIZATION_FAILED");
     let _ = apply(&format!("{SOURCE}producer.override.sasl.jaas.config={}", jaas("stranger")));
-    await_text(&node, "log", "Authentication failed");
+    await_log(&node, "Authentication failed");
     for (setting, error) in [
         ("bootstrap.servers=127.0.0.1:1", "is not allowed"),
         ("ssl.keystore.location=broker.pem", "is not allowed"),
@@ -46,7 +50,7 @@ fn embedded_worker_has_only_the_rights_of_its_logins_and_connectors_override_onl
     }
     apply(&format!("{SOURCE}producer.override.sasl.jaas.config={}", jaas("writer"))).expect("a valid source");
     apply(SINK).expect("a valid sink");
-    await_text(&node, "out", "one\n");
+    await_output(&node, "one\n");
     eventually(|| request(rest, "GET /connectors/sink/offsets", "", "").check(200, "\"kafka_offset\":1"));
     let shown = request(rest, "GET /connectors?expand=info&expand=status", "", "").shows(200, "[hidden]");
     assert!(!(shown.text + &node.log()).contains("-secret"));
@@ -77,5 +81,5 @@ fn distributed_worker_runs_with_the_documented_acls_behind_mutual_tls() {
     eventually(|| node.run("rest", &list, ""));
     assert!(node.run("alice", &list, "").is_err(), "the listener requires a client certificate");
     node.ok("rest", &format!("apply -f source.properties sink.properties --url https://{rest}"), "");
-    await_text(&node, "out", "one\n");
+    await_output(&node, "one\n");
 }

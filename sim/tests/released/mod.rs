@@ -5,7 +5,8 @@ mod snapshot;
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
+
+use tidelog_testkit::Command;
 
 const BINARY: &str = env!("CARGO_BIN_EXE_tidelog-sim");
 
@@ -37,7 +38,7 @@ fn assert_outputs(directory: &str, snapshot: &str) {
                 let mut command = Command::new(BINARY);
                 // The simulator remembers the last failed seed in the target directory.
                 command.args(args.split(' ')).current_dir(&directory).env("CARGO_TARGET_DIR", &directory);
-                command.output().expect("the simulator starts").stdout
+                command.output().stdout
             }
             Some(("file", name)) => fs::read(directory.join(name)).expect("an earlier step wrote the file"),
             _ => panic!("unknown kind of step: {step}"),
