@@ -1,4 +1,5 @@
-//! Data directories that earlier releases wrote open with all their contents. `write_data_dir.py` creates the archives.
+//! Data directories that earlier releases wrote open with all their contents.
+//! `node/e2e/write_data_dir.py` creates the archives.
 
 use std::collections::BTreeMap;
 use std::io::Write;

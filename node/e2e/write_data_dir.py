@@ -1,29 +1,26 @@
 #!/usr/bin/env python3
-"""Writes a data directory with a released tidelog, for the tests in data_dir.rs.
+"""Writes a data directory with a released tidelog, for node/tests/released/data_dir.rs.
 
-    write_data_dir.py path/to/tidelog node/tests/released/COMMIT.tar.gz
+    .ci/e2e node/e2e/write_data_dir.py path/to/tidelog node/tests/released/COMMIT.tar.gz
 
 The archive holds the data directory, the files of the connectors, and expected.json. The expected records come from the
 producers' acknowledgements, not from reading the log back. The broker runs twice: the first run ends with checkpoints
 and a clean shutdown, the second with SIGKILL, so its writes must be recovered from the journal.
 
-Needs confluent-kafka, GNU tar, fallocate, and 1 GB of temporary disk space. Never regenerate an existing archive with a
-later version.
+Needs GNU tar, fallocate, and 1 GB of temporary disk space. Never regenerate an existing archive with a later version.
 """
 
 import json
 import os
-import socket
-import subprocess
 import sys
-import tempfile
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
+from harness import Broker, Program, attempt, free_address, run, stop_all, wait_until
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 # The year 2001: a version that loses `retention.ms=-1` deletes these records at once.
@@ -57,32 +54,18 @@ def sample_records(count: int, partitions: int = 1) -> Iterator[Record]:
         yield Record(n % partitions, key, value, (("n", b"%d" % n), ("null", None)) if n % 3 == 0 else ())
 
 
-def free_address() -> str:
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        return f"127.0.0.1:{listener.getsockname()[1]}"
-
-
-def wait_for(description: str, condition: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 180
-    while not condition():
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"timed out waiting for {description}")
-        time.sleep(0.1)
-
-
 class Writer:
-    """Drives one broker in the current directory and tracks the state that it must keep."""
+    """Drives one broker, whose directory must be the current one, and tracks the state that it must keep."""
 
     def __init__(self, binary: Path) -> None:
         self.binary = binary
-        self.address = free_address()
-        self.processes: list[subprocess.Popen[bytes]] = []
+        self.broker = Broker(program=binary)
+        self.address = self.broker.address
+        self.run = self.broker.cli
         # The first release has no consumer groups, compaction, topic changes or Connect.
-        group_help = subprocess.run([binary, "group", "--help"], check=False, capture_output=True)
-        self.full_featured = group_help.returncode == 0
+        self.full_featured = attempt(binary, "group", "--help").returncode == 0
         # Release 0.2.0 added transactions, users, ACLs, quotas, bulk files and distributed workers.
-        txn_help = subprocess.run([binary, "txn", "--help"], check=False, capture_output=True)
-        self.has_transactions = txn_help.returncode == 0
+        self.has_transactions = attempt(binary, "txn", "--help").returncode == 0
         self.topics: dict[str, dict[str, Any]] = {}
         self.groups: dict[str, dict[int, int]] = {}
         self.producers: list[dict[str, int]] = []
@@ -90,20 +73,11 @@ class Writer:
         # A producer aborts nothing while it exists, so its transaction stays open.
         self.open_transactions: dict[str, Producer] = {}
 
-    def spawn(self, *args: str) -> subprocess.Popen[bytes]:
-        self.processes.append(subprocess.Popen([self.binary, "--log", "error", *args], stdout=subprocess.PIPE))
-        return self.processes[-1]
-
-    def start_broker(self, *settings: str) -> subprocess.Popen[bytes]:
+    def start_broker(self, *settings: str) -> None:
         if self.has_transactions:
             settings = (*settings, *AUTHORIZER, "transaction.state.log.num.partitions=2")
-        flags = [f"--config={setting}" for setting in settings if self.full_featured]
-        broker = self.spawn("node", "--listen", self.address, "--data-dir", "data", *flags)
-        assert broker.stdout and broker.stdout.readline(), "the broker did not start"
-        return broker
-
-    def run(self, *args: str) -> str:
-        return subprocess.check_output([self.binary, *args, "--bootstrap-server", self.address], text=True)
+        self.broker.flags = tuple(f"--config={setting}" for setting in settings if self.full_featured)
+        self.broker.start()
 
     def json_lines(self, command: str) -> list[Any]:
         return [json.loads(line) for line in self.run(*command.split(), "--json").splitlines()]
@@ -162,7 +136,7 @@ class Writer:
                 on_delivery=partial(on_delivery, record),
             )
         assert producer.flush(60) == 0
-        wait_for("the producer id", lambda: producer.poll(0) >= 0 and identity)
+        wait_until(lambda: producer.poll(0) >= 0 and identity, "the producer id")
         return identity
 
     def produce_everywhere(self) -> None:
@@ -177,7 +151,7 @@ class Writer:
         """Joins a consumer group and commits offsets for the topic `orders`."""
         consumer = Consumer({"bootstrap.servers": self.address, "group.id": group, "enable.auto.commit": False})
         consumer.subscribe(["orders"])
-        wait_for("an assignment", lambda: (consumer.poll(0.1), consumer.assignment())[1])
+        wait_until(lambda: (consumer.poll(0.1), consumer.assignment())[1], "an assignment")
         consumer.commit(offsets=[TopicPartition("orders", *entry) for entry in offsets.items()], asynchronous=False)
         consumer.close()
         self.groups.setdefault(group, {}).update(offsets)
@@ -200,7 +174,7 @@ class Writer:
         topic = self.topics["compacted"]
         topic["records"] = list({record["key"]: record for record in topic["records"]}.values())
         read = ("consume", "compacted", "--from-beginning", "--exit-at-end", "--json")
-        wait_for("compaction", lambda: len(self.run(*read).splitlines()) == len(topic["records"]))
+        wait_until(lambda: len(self.run(*read).splitlines()) == len(topic["records"]), "compaction")
         self.run("topic", "alter", "compacted", "--delete-config=segment.ms")
         del topic["configs"]["segment.ms"]
 
@@ -219,10 +193,10 @@ class Writer:
         }
         for name, settings in files.items():
             Path(f"{name}.properties").write_text(settings.replace(" ", "\n") + "\n")
-        worker = self.spawn("connect", "standalone", *(f"{name}.properties" for name in files))
-        wait_for("the sink", lambda: sink.exists() and sink.read_text() == source.read_text())
-        worker.terminate()
-        assert worker.wait() == 0
+        worker = Program(self.binary, "connect", "standalone", *(f"{name}.properties" for name in files))
+        worker.start()
+        wait_until(lambda: sink.exists() and sink.read_text() == source.read_text(), "the sink")
+        stop_all([worker])
         Path("worker.properties").unlink()
         self.topics["lines"]["records"] = [
             {"partition": 0, "offset": offset, "value": line} for offset, line in enumerate(self.lines)
@@ -319,17 +293,16 @@ class Writer:
         files = [Path(f"{name}.properties") for name in connectors]
         for path in files:
             path.write_text(f"name={path.stem} {connectors[path.stem]} ".replace(" ", "\n"))
-        worker = self.spawn("connect", "distributed", "worker.properties")
+        worker = Program(self.binary, "connect", "distributed", "worker.properties")
+        worker.start()
 
         def connector(*args: str | Path) -> bool:
-            command = [self.binary, "connector", *args, f"--url={url}"]
-            return subprocess.run(command, check=False, capture_output=True).returncode == 0
+            return attempt(self.binary, "connector", *args, f"--url={url}").returncode == 0
 
-        wait_for("the connectors", lambda: connector("apply", *files))
-        wait_for("the pause", lambda: connector("pause", f"paused-{run}"))
-        wait_for("the sink", lambda: sink.exists() and sink.read_text() == source.read_text())
-        worker.terminate()
-        assert worker.wait() == 0
+        wait_until(lambda: connector("apply", *files), "the connectors")
+        wait_until(lambda: connector("pause", f"paused-{run}"), "the pause")
+        wait_until(lambda: sink.exists() and sink.read_text() == source.read_text(), "the sink")
+        stop_all([worker])
         for path in *files, Path("worker.properties"):
             path.unlink()
 
@@ -352,7 +325,7 @@ class Writer:
         time.sleep(30)
 
     def first_run(self) -> None:
-        broker = self.start_broker("log.retention.check.interval.ms=200", "offsets.topic.num.partitions=2")
+        self.start_broker("log.retention.check.interval.ms=200", "offsets.topic.num.partitions=2")
         self.create("orders", 2, {"max.message.bytes": "200000"})
         self.create("append-time", configs={"message.timestamp.type": "LogAppendTime"})
         for topic in ["empty", "idempotent", "deleted", "recreated", *(f"codec-{codec}" for codec in CODECS)]:
@@ -380,12 +353,11 @@ class Writer:
             self.use_features_of_0_2(1)
             self.delete_records("bulk", 35)
         self.force_checkpoints()
-        broker.terminate()
-        assert broker.wait() == 0
+        stop_all([self.broker])
         assert len(list(Path("data").glob("state-*"))) >= 10, "too few checkpoints: write more padding"
 
     def second_run(self) -> None:
-        broker = self.start_broker()
+        self.start_broker()
         if self.full_featured:
             self.run("topic", "alter", "orders", "--partitions=3", "--config=max.message.bytes=300000")
             self.topics["orders"]["partitions"] = 3
@@ -414,28 +386,23 @@ class Writer:
             "open_transactions": list(self.open_transactions),
         }
         Path("expected.json").write_text(json.dumps(expected, indent=1))
-        broker.kill()
+        self.broker.kill()
 
 
 def main() -> None:
     if len(sys.argv) != 3:
         sys.exit(__doc__)
     binary, archive = (Path(arg).resolve() for arg in sys.argv[1:])
-    with tempfile.TemporaryDirectory() as directory:
-        os.chdir(directory)
-        writer = Writer(binary)
-        try:
-            writer.first_run()
-            writer.second_run()
-        finally:
-            for process in writer.processes:
-                process.kill()
-                process.wait()
-        for path in Path("data").iterdir():
-            if path.stat().st_size > 2**20:
-                subprocess.run(["fallocate", "--dig-holes", path], check=True)
-        options = ["--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner"]
-        subprocess.run(["tar", *options, "-I", "gzip -9n", "-cf", archive, "."], check=True)
+    writer = Writer(binary)
+    os.chdir(writer.broker.directory)
+    writer.first_run()
+    writer.second_run()
+    writer.broker.log_path.unlink()
+    for path in Path("data").iterdir():
+        if path.stat().st_size > 2**20:
+            run("fallocate", "--dig-holes", path)
+    options = ["--sparse", "--sort=name", "--owner=0", "--group=0", "--numeric-owner"]
+    run("tar", *options, "-I", "gzip -9n", "-cf", archive, ".")
     print(f"wrote {archive} ({archive.stat().st_size} bytes)")
 
 
