@@ -17,6 +17,8 @@ pub fn free_address() -> SocketAddr {
         let address = listener.local_addr()?;
         let _client = TcpStream::connect(address)?;
         listener.accept()?.0.shutdown(Shutdown::Both)?;
+        // Closing is not enough: a child that another test is starting holds a copy until it calls `exec`.
+        rustix::net::shutdown(&listener, rustix::net::Shutdown::Both)?;
         io::Result::Ok(address)
     };
     reserve().expect("reserve a port")
