@@ -16,6 +16,8 @@ mod few_files;
 mod file_rotation;
 mod flags;
 mod health;
+mod http_ports;
+mod http_server;
 mod listeners;
 mod log_format;
 mod metrics;

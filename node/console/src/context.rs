@@ -4,13 +4,13 @@ use std::rc::Rc;
 
 use tidelog_client::call;
 use tidelog_protocol::security::AclOperation;
+use tidelog_service::http::Guard;
 
 use super::kafka::Client;
 use super::params::Params;
 use super::problem::Problem;
 use super::sessions::{Session, Sessions};
 use super::worker::Worker;
-use crate::http_guard::Guard;
 
 pub(super) struct Console {
     pub(super) guard: Guard,

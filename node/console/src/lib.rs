@@ -24,14 +24,13 @@ mod worker;
 
 use std::io;
 use std::rc::Rc;
-use std::sync::Arc;
 
 use tidelog_server::listeners;
 use tidelog_server::server::Server;
-use tidelog_service::http_guard::Guard;
-use tidelog_service::{client, cluster_status, datetime, host, http_guard, limits, record_json, tls, web};
+use tidelog_service::http::Guard;
+use tidelog_service::{client, cluster_status, datetime, host, limits, record_json, tls, web};
 use tidelog_worker::connect;
-use tokio::sync::{Semaphore, mpsc};
+use tokio::sync::mpsc;
 use tokio::task::{LocalSet, spawn_local};
 
 use context::Console;
@@ -53,7 +52,7 @@ pub fn start(settings: Settings, server: &Server) -> io::Result<()> {
     // The other half is for connections to brokers and to the Connect worker.
     let connections_max = server.console_fd_budget() / 2;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (sender, mut connections) = mpsc::unbounded_channel();
+    let (sender, mut requests) = mpsc::unbounded_channel();
     std::thread::Builder::new().name("console".to_owned()).spawn(move || {
         let Settings { guard, is_read_only, worker, has_authorizer, target } = settings;
         LocalSet::new().block_on(&runtime, async {
@@ -62,17 +61,11 @@ pub fn start(settings: Settings, server: &Server) -> io::Result<()> {
             let console = Rc::new(Console { guard, is_read_only, worker, has_authorizer, sessions });
             let expiring = Rc::clone(&console);
             spawn_local(async move { expiring.sessions.expire_forever().await });
-            while let Some(connection) = connections.recv().await {
-                spawn_local(http::serve(Rc::clone(&console), connection));
+            while let Some(request) = requests.recv().await {
+                spawn_local(http::serve(Rc::clone(&console), request));
             }
         });
     })?;
-    let slots = Arc::new(Semaphore::new(connections_max));
-    server.set_console(Box::new(move |stream, head| {
-        let Ok(slot) = Arc::clone(&slots).try_acquire_owned() else { return Some(stream) };
-        // If the console has stopped, dropping the stream closes the connection.
-        let _ = sender.send(http::Connection { stream, head: head.to_vec(), _slot: slot });
-        None
-    }));
+    server.set_console(http::handler(sender, connections_max));
     Ok(())
 }

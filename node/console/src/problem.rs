@@ -1,8 +1,8 @@
 //! The errors that pages show.
 
-use axum::http::StatusCode;
 use tidelog_client::Failure;
 use tidelog_protocol::kafka::ErrorCode;
+use tidelog_service::http::StatusCode;
 
 #[derive(Clone, Debug)]
 pub(super) struct Problem {

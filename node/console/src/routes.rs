@@ -1,8 +1,6 @@
 //! Maps paths to pages. A form is posted to the path of the page that shows it.
 
-use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
-use axum::response::{IntoResponse, Redirect, Response};
+use tidelog_service::http::{Response, StatusCode};
 
 use super::context::Cx;
 use super::pages::{
@@ -26,7 +24,7 @@ pub(super) async fn get(cx: &Cx, path: &str) -> Response {
         "/topic/download" => return finish(cx, path, export::part(cx).await),
         _ => return finish(cx, path, show(cx, path).await.map(Reply::from)),
     };
-    ([(CONTENT_TYPE, content_type)], content).into_response()
+    Response::new(StatusCode::OK).body(content_type, content)
 }
 
 async fn show(cx: &Cx, path: &str) -> Result<View, Problem> {
@@ -87,7 +85,7 @@ pub(super) async fn post(cx: &Cx, path: &str) -> Response {
 pub(super) fn finish(cx: &Cx, path: &str, result: Result<Reply, Problem>) -> Response {
     match result {
         Ok(Reply::Page(view)) => view.render(cx, path),
-        Ok(Reply::Redirect(url)) => Redirect::to(&url).into_response(),
+        Ok(Reply::Redirect(url)) => Response::new(StatusCode::SEE_OTHER).header("location", &url),
         Ok(Reply::Download(response)) => response,
         Err(problem) => View::of_problem(problem).render(cx, path),
     }

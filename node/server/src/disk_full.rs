@@ -3,74 +3,81 @@
 //! Meanwhile the node logs warnings and responds to health checks. The broker does not exist yet, so connections from
 //! clients and other brokers are not accepted.
 
-use std::io::{Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::time::{Duration, Instant};
+use std::io;
+use std::net::TcpListener;
+use std::time::Instant;
 
-use rustls::{ServerConnection, StreamOwned};
+use tidelog_service::http::{Handler, Method, Request, Response, StatusCode};
 use tidelog_service::warn;
+use tokio::runtime::{self, Runtime};
+use tokio::sync::watch;
 
+use crate::admin;
 use crate::data_dir::DiskFull;
-use crate::limits::{DISK_FULL_LOG_INTERVAL, DISK_FULL_POLL_INTERVAL, HEALTH_REQUEST_BYTES_MAX};
+use crate::limits::{DISK_FULL_LOG_INTERVAL, DISK_FULL_POLL_INTERVAL};
 use crate::tls::ServerTls;
 
-/// The read and write timeout of a health check connection.
-const HEALTH_CHECK_TIMEOUT: Duration = Duration::from_millis(200);
-const ACCEPT_POLL_INTERVAL: Duration = Duration::from_millis(20);
-
-/// Waits between attempts to open the data directory, and rate-limits the warnings.
-#[derive(Debug)]
-pub(crate) struct DiskFullWaiter {
-    last_warning: Option<Instant>,
-    admin_tls: Option<ServerTls>,
-}
-
-impl DiskFullWaiter {
-    pub(crate) fn new(admin_tls: Option<ServerTls>) -> Self {
-        Self { last_warning: None, admin_tls }
-    }
-
-    /// Blocks for one retry interval, and serves health checks on `admin`, which must be non-blocking.
-    pub(crate) fn wait(&mut self, admin: Option<&TcpListener>, disk_full: &DiskFull) {
-        if self.last_warning.is_none_or(|last_warning| last_warning.elapsed() >= DISK_FULL_LOG_INTERVAL) {
-            self.last_warning = Some(Instant::now());
+/// Returns a function that blocks for one retry interval and serves health checks on the non-blocking `socket`.
+pub(crate) fn waiter(socket: Option<&TcpListener>, tls: Option<&ServerTls>, slots: usize) -> impl FnMut(&DiskFull) {
+    let reason = watch::Sender::new(String::new());
+    let mut last_warning: Option<Instant> = None;
+    let mut runtime = None;
+    move |disk_full: &DiskFull| {
+        if last_warning.is_none_or(|at| at.elapsed() >= DISK_FULL_LOG_INTERVAL) {
+            last_warning = Some(Instant::now());
             warn!("{disk_full}");
         }
-        let until = Instant::now() + DISK_FULL_POLL_INTERVAL;
-        while Instant::now() < until {
-            match admin.map(TcpListener::accept) {
-                // A failed health check connection does not affect startup.
-                Some(Ok((stream, _))) => drop(serve(stream, self.admin_tls.as_ref(), disk_full)),
-                Some(Err(_)) | None => std::thread::sleep(ACCEPT_POLL_INTERVAL),
-            }
+        reason.send_replace(format!("waiting for disk space: {disk_full}"));
+        if runtime.is_none() {
+            // Startup does not depend on health checks, and the next call tries again.
+            runtime = socket.and_then(|socket| serve(socket, tls.cloned(), slots, reason.subscribe()).ok());
+        }
+        match &runtime {
+            Some(runtime) => runtime.block_on(async { tokio::time::sleep(DISK_FULL_POLL_INTERVAL).await }),
+            None => std::thread::sleep(DISK_FULL_POLL_INTERVAL),
         }
     }
 }
 
-fn serve(stream: TcpStream, tls: Option<&ServerTls>, disk_full: &DiskFull) -> std::io::Result<()> {
-    stream.set_nonblocking(false)?;
-    stream.set_read_timeout(Some(HEALTH_CHECK_TIMEOUT))?;
-    stream.set_write_timeout(Some(HEALTH_CHECK_TIMEOUT))?;
-    let Some(tls) = tls else { return respond(stream, disk_full) };
-    respond(StreamOwned::new(ServerConnection::new(tls.config()).map_err(std::io::Error::other)?, stream), disk_full)
+/// Returns a runtime that serves health checks while it runs.
+fn serve(
+    socket: &TcpListener,
+    tls: Option<ServerTls>,
+    slots: usize,
+    reason: watch::Receiver<String>,
+) -> io::Result<Runtime> {
+    let handler: Handler = Box::new(move |Request { head, .. }| {
+        Box::pin(std::future::ready(match (head.method, head.uri.path()) {
+            (Method::GET, "/livez") => Response::text(StatusCode::OK, "ok"),
+            _ => Response::text(StatusCode::SERVICE_UNAVAILABLE, &*reason.borrow()),
+        }))
+    });
+    let runtime = runtime::Builder::new_current_thread().enable_all().build()?;
+    let socket = runtime.block_on(async { tokio::net::TcpListener::from_std(socket.try_clone()?) })?;
+    runtime.spawn(admin::serve(socket, tls, slots, handler));
+    Ok(runtime)
 }
 
-fn respond(mut stream: impl Read + Write, disk_full: &DiskFull) -> std::io::Result<()> {
-    let mut request = [0; HEALTH_REQUEST_BYTES_MAX];
-    let mut read = 0;
-    while read < request.len() && !request[..read].windows(4).any(|window| window == b"\r\n\r\n") {
-        match stream.read(&mut request[read..])? {
-            0 => break,
-            more => read += more,
+#[cfg(test)]
+mod tests {
+    use tidelog_testkit::exchange;
+
+    use super::*;
+
+    #[test]
+    fn node_is_alive_and_not_ready_although_idle_connections_fill_the_port() {
+        let socket = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        socket.set_nonblocking(true).expect("the socket is open");
+        let address = socket.local_addr().expect("an address");
+        let _idle = [(); 4].map(|()| tidelog_testkit::connect(address).expect("the port listens"));
+        let get = move |path| exchange(address, &format!("GET {path} HTTP/1.0\r\n\r\n")).expect("a response");
+        let client = std::thread::spawn(move || ["/livez", "/readyz"].map(get));
+        let mut wait = waiter(Some(&socket), None, 2);
+        while !client.is_finished() {
+            wait(&DiskFull { directory: "data".into(), needed: 1, free: None });
         }
+        let [live, ready] = client.join().expect("both requests succeed");
+        assert!(live.starts_with("HTTP/1.1 200 OK") && live.ends_with("\r\n\r\nok\n"), "{live}");
+        assert!(ready.starts_with("HTTP/1.1 503") && ready.contains("waiting for disk space"), "{ready}");
     }
-    let (code, text) = if request.starts_with(b"GET /livez") {
-        ("200 OK", "ok".to_owned())
-    } else {
-        ("503 Service Unavailable", format!("waiting for disk space: {disk_full}"))
-    };
-    let length = text.len() + 1;
-    let head = "Content-Type: text/plain; charset=utf-8\r\nConnection: close";
-    stream.write_all(format!("HTTP/1.1 {code}\r\n{head}\r\nContent-Length: {length}\r\n\r\n{text}\n").as_bytes())?;
-    stream.flush()
 }

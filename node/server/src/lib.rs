@@ -54,4 +54,4 @@ mod thread;
 use simulated as host;
 #[cfg(not(madsim))]
 use tidelog_service::web;
-use tidelog_service::{advertise, client, clock, config_providers, http_guard, jaas, limits, text_file, tls};
+use tidelog_service::{advertise, client, clock, config_providers, jaas, limits, text_file, tls};

@@ -13,6 +13,8 @@ pub struct NetworkOptions {
     /// [`Options`](crate::options::Options). If there are none, those addresses describe a plaintext listener.
     pub listeners: Vec<ListenerOptions>,
     pub access: AccessSettings,
+    /// Whether a Connect worker in this process needs open files for its REST API.
+    pub has_worker: bool,
     pub(crate) peer_tls: Option<PeerTls>,
     pub(crate) admin_tls: Option<ServerTls>,
 }

@@ -17,6 +17,7 @@ use std::time::Duration;
 use rustix::process::Resource;
 use tidelog_core::broker::{self, Broker, Config, Status};
 use tidelog_core::halt::Halt;
+use tidelog_service::http::Handler;
 use tidelog_service::info;
 use tidelog_service::metrics::Exporter;
 use tokio::runtime::{self, Runtime};
@@ -25,12 +26,11 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use crate::access::{ClientAccess, endpoints};
-use crate::admin::Fallback;
 use crate::advertise::Advertise;
 use crate::audit::AuditFile;
 use crate::compute::Compute;
 use crate::data_dir::DataDir;
-use crate::disk_full::DiskFullWaiter;
+use crate::disk_full;
 use crate::disk_monitor::{TimedReport, report_disk_space};
 use crate::driver::{Driver, Machine};
 use crate::error::StartError;
@@ -151,16 +151,15 @@ fn start_machine<M: Machine>(
     access: ClientAccess,
     machine: impl FnOnce(Config, broker::Options, &DataDir) -> M,
 ) -> Result<Server, StartError> {
-    let fd_budget = FdBudget::of(raise_fd_limit())?;
+    let fd_budget = FdBudget::of(raise_fd_limit(FdBudget::wanted(network.has_worker) as u64), network.has_worker)?;
     let (listeners, clients) = access.bind(options)?;
     broker.listeners = endpoints(&listeners);
     let admin = options.admin_listen.as_deref().map(|listen| bind("--admin-listen", listen)).transpose()?;
     let admin_address = admin.as_ref().map(local_address);
     let peer_socket = options.listen_for_peers()?.map(|listen| bind("--peer-listen", &listen)).transpose()?;
     let peer_address = peer_socket.as_ref().map(local_address);
-    let mut waiter = DiskFullWaiter::new(network.admin_tls.clone());
-    let directory =
-        DataDir::open_waiting_for_space(&options.data_dir, options.node, |why| waiter.wait(admin.as_ref(), why))?;
+    let waiter = disk_full::waiter(admin.as_ref(), network.admin_tls.as_ref(), fd_budget.health);
+    let directory = DataDir::open_waiting_for_space(&options.data_dir, options.node, waiter)?;
 
     let thread_error = |error| StartError::file("start threads for", directory.path(), error);
     let (inbox, messages) = Inbox::new(options.record.is_some());
@@ -276,7 +275,7 @@ impl Server {
 
     /// Serves the web console on the admin port until the node stops.
     #[doc(hidden)]
-    pub fn set_console(&self, console: Fallback) {
+    pub fn set_console(&self, console: Handler) {
         self.tasks().console.get_or_init(|| console);
     }
 
@@ -458,7 +457,8 @@ fn bounds(fd_budget: &FdBudget) -> Bounds {
     Bounds {
         connections: u32::try_from(fd_budget.clients).expect("the client budget is at most CONNECTIONS_MAX"),
         peers: fd_budget.peers,
-        health: fd_budget.health,
+        // The console limits its own requests to this half of its share, so the rest is left for health checks.
+        admin: fd_budget.health + fd_budget.console / 2,
         frames_bytes: FRAMES_BYTES_MAX,
         inbox_bytes: INBOX_BYTES_MAX,
         peer_inbox_bytes: PEER_INBOX_BYTES_MAX,
@@ -466,8 +466,7 @@ fn bounds(fd_budget: &FdBudget) -> Bounds {
 }
 
 /// Raises the soft limit on open files as far as the node needs and the hard limit allows. Returns the resulting limit.
-fn raise_fd_limit() -> u64 {
-    let wanted = FdBudget::WANTED as u64;
+fn raise_fd_limit(wanted: u64) -> u64 {
     let mut limit = rustix::process::getrlimit(Resource::Nofile);
     let reachable = limit.maximum.map_or(wanted, |maximum| maximum.min(wanted));
     if limit.current.is_some_and(|current| current < reachable) {

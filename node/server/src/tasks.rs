@@ -6,11 +6,12 @@
 
 use std::sync::{Arc, OnceLock};
 
+use tidelog_service::http::{Guard, Handler};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::admin;
+use crate::admin::{self, Admin};
 use crate::host::TcpListener;
 use crate::inbox::Inbox;
 use crate::limits::{DRAIN_TIMEOUT, PEER_DRAIN_TIMEOUT};
@@ -37,8 +38,8 @@ pub(crate) struct Bounds {
     pub(crate) connections: u32,
     /// The most inbound broker connections.
     pub(crate) peers: usize,
-    /// The most concurrent health checks.
-    pub(crate) health: usize,
+    /// The most connections to the admin port.
+    pub(crate) admin: usize,
     /// See [`FRAMES_BYTES_MAX`](crate::limits::FRAMES_BYTES_MAX).
     pub(crate) frames_bytes: u32,
     /// See [`INBOX_BYTES_MAX`](crate::limits::INBOX_BYTES_MAX).
@@ -57,7 +58,7 @@ pub(crate) struct NetworkTasks {
     shutdown: Arc<Notify>,
     port: watch::Receiver<Port>,
     /// The web console, once it has been started.
-    pub(crate) console: Arc<OnceLock<admin::Fallback>>,
+    pub(crate) console: Arc<OnceLock<Handler>>,
 }
 
 /// A cloneable handle that starts a node's graceful shutdown.
@@ -105,18 +106,13 @@ impl NetworkTasks {
             (bounds.peer_inbox_bytes, pool),
             &counters,
         );
-        let console = Arc::default();
-        if let Some(admin) = sockets.admin {
+        let console = Arc::new(OnceLock::new());
+        if let Some(socket) = sockets.admin {
             let scraper = Scraper::new(inbox.clone(), counters, slots.capacity);
-            tokio::spawn(admin::serve(
-                admin,
-                sockets.admin_tls,
-                bounds.health,
-                inbox.clone(),
-                port.clone(),
-                scraper,
-                Arc::clone(&console),
-            ));
+            let guard = Guard::new(socket.local_addr().ok(), Vec::new(), Vec::new());
+            let console = Arc::clone(&console);
+            let handler = Admin { inbox: inbox.clone(), port: port.clone(), scraper, console, guard }.into_handler();
+            tokio::spawn(admin::serve(socket, sockets.admin_tls, bounds.admin, handler));
         }
         Self { listener, links, slots, shutdown, port, console }
     }

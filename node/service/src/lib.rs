@@ -12,7 +12,7 @@ pub mod clock;
 pub mod config_providers;
 #[cfg_attr(madsim, path = "simulated/mod.rs")]
 pub mod host;
-pub mod http_guard;
+pub mod http;
 pub mod jaas;
 pub mod limits;
 pub mod log;

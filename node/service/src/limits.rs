@@ -46,7 +46,7 @@ pub const METRICS_SCAN_MAX: Duration = Duration::from_secs(7);
 /// The driver interrupts a scan of the metrics after this long, to handle other messages.
 #[doc(hidden)]
 pub const METRICS_SLICE_MAX: tidelog_protocol::time::Duration = tidelog_protocol::time::Duration::from_millis(2);
-/// The maximum size of a request to the admin port.
+/// The maximum size of the request line of a hand-written health check.
 pub const HEALTH_REQUEST_BYTES_MAX: usize = 8 * 1024;
 /// The maximum number of connections to the admin port. A low open file limit reduces it.
 pub const HEALTH_CONNECTIONS_MAX: usize = 64;
@@ -55,6 +55,9 @@ pub const HEALTH_CONNECTIONS_MAX: usize = 64;
 #[cfg(not(madsim))]
 #[doc(hidden)]
 pub const CONSOLE_CONNECTIONS_MAX: usize = 256;
+/// The maximum number of connections to the Connect REST API. A low open file limit reduces it.
+#[doc(hidden)]
+pub const REST_CONNECTIONS_MAX: usize = 256;
 /// The capacity of a command's queues for network events and for lines of stdin.
 pub const CLIENT_INPUTS_MAX: usize = 64;
 /// How long a command waits for a broker to accept connections.

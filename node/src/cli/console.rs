@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
+use tidelog_service::http::Guard;
 use tracing::info;
 
 use super::connector::rest;
 use crate::client::ClientProperties;
 use crate::connect::RestApi;
 use crate::console::{self, Settings, Target, Worker};
-use crate::http_guard::Guard;
 use crate::server::Server;
 use crate::text_file;
 use tidelog_service::net::reachable;

@@ -183,7 +183,8 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     let mut connectors =
         args.connect.split_first().map(|(worker, connectors)| Plan::read(worker, connectors)).transpose()?;
     let (console, accounts, mut hosts) = (args.console.clone(), args.console.accounts()?, args.http_hosts.clone());
-    let (options, broker, network) = args.into_options()?;
+    let (options, broker, mut network) = args.into_options()?;
+    network.has_worker = connectors.is_some();
     let wants_admin_port = console.is_enabled() && connectors.as_ref().is_none_or(|it| it.rest_port() != DEFAULT_PORT);
     let has_authorizer = broker.security.authorizer;
     let server = start(&options, broker, network, wants_admin_port).map_err(|error| error.to_string())?;

@@ -8,6 +8,4 @@ pub mod connect;
 pub mod metrics;
 pub mod plugins;
 
-use tidelog_service::{
-    client, clock, config_providers, host, http_guard, limits, log_levels, net, text_file, tls, web,
-};
+use tidelog_service::{client, clock, config_providers, host, limits, log_levels, net, text_file, tls, web};

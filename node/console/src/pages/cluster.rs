@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use axum::http::StatusCode;
 use maud::{Markup, html};
 use tidelog_client::Topic;
 use tidelog_client::call::{self, Cluster};
 use tidelog_html::escape;
 use tidelog_protocol::security::AclOperation;
+use tidelog_service::http::StatusCode;
 
 use crate::cluster_status::{ClusterState, awaits_admission, no_leader_hint, partition_counts, role};
 use crate::context::Cx;

@@ -1,11 +1,11 @@
 //! The connectors of a Connect worker: their list, the state of each, and the buttons that change it.
 
-use axum::http::StatusCode;
 use maud::{Markup, html};
 use serde_json::Value as Json;
 use tidelog_connect::encoded;
 use tidelog_html::{escape, escape_block};
 use tidelog_protocol::security::AclOperation;
+use tidelog_service::http::StatusCode;
 
 use crate::context::Cx;
 use crate::params::{named, url};

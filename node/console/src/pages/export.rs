@@ -4,11 +4,10 @@ use std::io;
 use std::ops::Range;
 use std::rc::Rc;
 
-use axum::body::Body;
-use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
-use axum::response::IntoResponse;
+use bytes::Bytes;
 use tidelog_client::scan::PARTITIONS_MAX;
 use tidelog_connect::encoded;
+use tidelog_service::http::{Response, StatusCode};
 use tokio::sync::mpsc;
 
 use crate::context::Cx;
@@ -20,18 +19,19 @@ use crate::sessions::Session;
 use crate::view::layout::Reply;
 
 const CHUNK_RECORDS: usize = 1_000;
+const CONTENT_TYPE: &str = "application/octet-stream";
 
-fn attachment(file_name: &str, body: Body) -> Reply {
+fn attachment(file_name: &str) -> Response {
     let disposition = format!("attachment; filename=\"{}\"", encoded(file_name));
-    let headers = [(CONTENT_TYPE, "application/octet-stream"), (CONTENT_DISPOSITION, &disposition)];
-    Reply::Download((headers, body).into_response())
+    Response::new(StatusCode::OK).header("content-disposition", &disposition)
 }
 
 pub(crate) async fn part(cx: &Cx) -> Result<Reply, Problem> {
     let record = read_one(&mut cx.client().await?, &cx.query).await?;
     let (part, data) = if cx.query.text("part") == "key" { ("key", record.key) } else { ("value", record.value) };
     let data = data.ok_or_else(|| Problem::not_found(format!("The {part} of this message is null.")))?;
-    Ok(attachment(&format!("{}-{}-{}-{part}.bin", record.topic, record.partition, record.offset.0), data.into()))
+    let file_name = format!("{}-{}-{}-{part}.bin", record.topic, record.partition, record.offset.0);
+    Ok(Reply::Download(attachment(&file_name).body(CONTENT_TYPE, data)))
 }
 
 /// A search over any number of partitions, as a series of scans.
@@ -66,16 +66,15 @@ pub(crate) async fn messages(cx: &Cx) -> Result<Reply, Problem> {
     let mut export = Export { session: Rc::clone(&cx.session), query: cx.query.clone(), partitions, search };
     let mut next = export.next().await?.map(Ok);
     export.search.require_partition(&cx.query, export.partitions.start)?;
-    let (sender, mut chunks) = mpsc::channel(1);
+    let (sender, chunks) = mpsc::channel(1);
     tokio::task::spawn_local(async move {
         while let Some(chunk) = next {
             let has_failed = chunk.is_err();
-            if sender.send(chunk).await.is_err() || has_failed {
+            if sender.send(chunk.map(Bytes::from)).await.is_err() || has_failed {
                 return;
             }
             next = export.next().await.map_err(|problem| io::Error::other(problem.message)).transpose();
         }
     });
-    let body = Body::from_stream(futures_util::stream::poll_fn(move |task| chunks.poll_recv(task)));
-    Ok(attachment(&format!("{}.jsonl", cx.name()?), body))
+    Ok(Reply::Download(attachment(&format!("{}.jsonl", cx.name()?)).stream(CONTENT_TYPE, chunks)))
 }

@@ -5,10 +5,10 @@
 
 use std::ops::Range;
 
-use axum::http::StatusCode;
 use maud::{Markup, html};
 use tidelog_client::Consumed;
 use tidelog_client::scan::PARTITIONS_MAX;
+use tidelog_service::http::StatusCode;
 
 use super::message::{preview, record_url};
 use crate::context::Cx;

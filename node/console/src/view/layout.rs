@@ -1,9 +1,8 @@
 //! The frame around every page: navigation, heading and notices.
 
-use axum::http::StatusCode;
-use axum::response::{Html, IntoResponse, Response};
 use maud::{Markup, html};
 use tidelog_html::{Asset, Page, escape, escape_block};
+use tidelog_service::http::{Response, StatusCode};
 
 use crate::context::Cx;
 use crate::params::{named, url};
@@ -115,7 +114,8 @@ impl View {
         let title = format!("{} · tidelog", self.title);
         let page = Page::new(&title).icon("/assets/logo.svg").script(Asset::Link("/assets/console.js"));
         let page = page.style(Asset::Link("/assets/base.css")).style(Asset::Link("/assets/console.css"));
-        (self.problem.map_or(StatusCode::OK, |problem| problem.status), Html(page.render(body))).into_response()
+        let status = self.problem.map_or(StatusCode::OK, |problem| problem.status);
+        Response::new(status).body("text/html; charset=utf-8", page.render(body))
     }
 }
 

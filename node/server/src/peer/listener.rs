@@ -148,7 +148,7 @@ impl Fault {
 impl PeerListener {
     /// Accepts connections forever, at most `connections_max` at a time.
     pub(super) async fn run(self, socket: TcpListener, connections_max: usize) {
-        let mut slots = PortSlots::new(connections_max);
+        let slots = PortSlots::new(connections_max);
         let mut acceptor = Acceptor::new(socket, "brokers");
         let _panic_guard = self.inbox.report_panics("peer-listener");
         loop {
@@ -211,7 +211,7 @@ impl PeerListener {
     }
 
     async fn serve(&self, stream: TcpStream, peer: &str, slot: PortSlot) {
-        let Some((_slot, (mut stream, caller))) = slot.handshake(self.handshake(stream, peer)).await else { return };
+        let Some(Some((mut stream, caller))) = slot.evictable(self.handshake(stream, peer)).await else { return };
         let PeerIdentity { node: from, directory } = caller;
         debug!(%from, peer, "accepted a broker connection");
         let (current, mut replaced) = oneshot::channel();

@@ -24,7 +24,7 @@ use crate::tasks::{Bounds, NetworkTasks, Sockets};
 const BOUNDS: Bounds = Bounds {
     connections: 64,
     peers: 64,
-    health: 64,
+    admin: 64,
     frames_bytes: 1024 * 1024,
     inbox_bytes: 512 * 1024,
     peer_inbox_bytes: 4 * 1024 * 1024,

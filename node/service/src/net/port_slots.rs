@@ -1,78 +1,97 @@
 //! Limits the connections of the peer port or an HTTP port, so that idle sockets cannot keep other clients out.
 
 use std::net::IpAddr;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use crate::debug;
 use tidelog_protocol::id::ConnId;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, sleep_until, timeout};
 
 use super::pending_logins::PendingLogins;
 
-/// A younger connection is not evicted, so a burst of clients that send at once waits in the backlog instead.
+/// A shorter wait is not ended by eviction, so a burst of clients that send at once waits in the backlog instead.
 const GRACE: Duration = Duration::from_millis(100);
+
+/// The connections that wait for their clients. Each wait has an ID of its own, in the order of their start.
+#[derive(Default)]
+struct Waits {
+    pending: Mutex<PendingLogins>,
+    next_id: AtomicU64,
+}
 
 pub struct PortSlots {
     permits: Arc<Semaphore>,
-    pending: Arc<Mutex<PendingLogins>>,
-    last_id: u64,
+    waits: Arc<Waits>,
 }
 
 /// Counts one connection, until this value is dropped.
 pub struct PortSlot {
     address: IpAddr,
-    conn: ConnId,
-    pending: Arc<Mutex<PendingLogins>>,
-    evicted: oneshot::Receiver<()>,
-    _permit: OwnedSemaphorePermit,
+    waits: Arc<Waits>,
+    permit: OwnedSemaphorePermit,
 }
 
 impl PortSlots {
     pub fn new(capacity: usize) -> Self {
-        Self { permits: Arc::new(Semaphore::new(capacity)), pending: Arc::default(), last_id: 0 }
+        Self { permits: Arc::new(Semaphore::new(capacity)), waits: Arc::default() }
     }
 
-    /// Waits for a slot. If none is free, this evicts a connection that has not finished its handshake.
-    pub async fn take(&mut self, address: IpAddr) -> PortSlot {
-        let permit = loop {
+    /// Waits for a slot. If none is free, this evicts a connection that waits for its client.
+    pub async fn take(&self, address: IpAddr) -> PortSlot {
+        loop {
             if self.permits.available_permits() == 0 {
-                lock(&self.pending).evict();
+                self.waits.lock().evict();
             }
-            // The chosen connection keeps its slot if it finishes within its grace period.
+            // The chosen connection keeps its slot if its wait ends within the grace period.
             if let Ok(permit) = timeout(2 * GRACE, Arc::clone(&self.permits).acquire_owned()).await {
-                break permit.expect("the semaphore is never closed");
+                let permit = permit.expect("the semaphore is never closed");
+                return PortSlot { address, waits: Arc::clone(&self.waits), permit };
             }
-        };
-        self.last_id += 1;
-        let conn = ConnId(self.last_id);
-        let evicted = lock(&self.pending).insert(address, conn, usize::MAX);
-        PortSlot { address, conn, pending: Arc::clone(&self.pending), evicted, _permit: permit }
+        }
     }
 }
 
 impl PortSlot {
-    /// Runs the connection's handshake. Returns `None` if it fails or is evicted. Afterwards no eviction is possible.
-    pub async fn handshake<T>(mut self, handshake: impl Future<Output = Option<T>>) -> Option<(Self, T)> {
-        let (address, protected_until) = (self.address, Instant::now() + GRACE);
+    /// Runs `wait`, during which the connection can be evicted. Returns `None` if it is, and the caller must close it.
+    pub async fn evictable<T>(&self, wait: impl Future<Output = T>) -> Option<T> {
+        let protected_until = Instant::now() + GRACE;
+        let entry = Wait { slot: self, id: ConnId(self.waits.next_id.fetch_add(1, Ordering::Relaxed)) };
+        let eviction = self.waits.lock().insert(self.address, entry.id, usize::MAX);
         let evicted = async {
-            let _ = (&mut self.evicted).await;
+            let _ = eviction.await;
             sleep_until(protected_until).await;
-            debug!(%address, "closed a connection with an unfinished handshake, because the port is at its limit");
+            debug!(address = %self.address, "closed a waiting connection, because the port is at its limit");
         };
-        let result = tokio::select! {
+        tokio::select! {
             biased;
-            result = handshake => result,
+            result = wait => Some(result),
             () = evicted => None,
-        };
-        lock(&self.pending).remove(address, self.conn);
-        result.map(|result| (self, result))
+        }
+    }
+
+    pub(crate) fn is_port_full(&self) -> bool {
+        self.permit.semaphore().available_permits() == 0
     }
 }
 
-fn lock(pending: &Mutex<PendingLogins>) -> MutexGuard<'_, PendingLogins> {
-    pending.lock().expect("the lock is not poisoned")
+impl Waits {
+    fn lock(&self) -> MutexGuard<'_, PendingLogins> {
+        self.pending.lock().expect("the lock is not poisoned")
+    }
+}
+
+struct Wait<'a> {
+    slot: &'a PortSlot,
+    id: ConnId,
+}
+
+impl Drop for Wait<'_> {
+    fn drop(&mut self) {
+        self.slot.waits.lock().remove(self.slot.address, self.id);
+    }
 }
 
 #[cfg(all(test, not(madsim)))]
@@ -82,12 +101,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn new_connection_evicts_only_the_oldest_unfinished_handshake() {
-        let (mut slots, address) = (PortSlots::new(3), IpAddr::from([127, 0, 0, 1]));
-        let _established = slots.take(address).await.handshake(ready(Some(()))).await.expect("it finished");
-        let older = slots.take(address).await.handshake(pending::<Option<()>>());
-        let mut newer = slots.take(address).await;
-        let (older, _newest) = tokio::join!(biased; older, slots.take(address));
-        assert!(older.is_none() && newer.evicted.try_recv().is_err());
+    async fn new_connection_evicts_only_the_longest_wait() {
+        let slots = PortSlots::new(3);
+        let take = || slots.take(IpAddr::from([127, 0, 0, 1]));
+        let (established, newer, older) = (take().await, take().await, take().await);
+        assert_eq!(established.evictable(ready(())).await, Some(()));
+        let older = async move { older.evictable(pending::<()>()).await };
+        let (older, newer) = tokio::join!(biased; older, newer.evictable(take()));
+        assert!(older.is_none() && newer.is_some());
     }
 }

@@ -1,29 +1,22 @@
-//! The HTTP server of the Connect REST API. It applies the HTTP guard and forwards requests to the worker.
+//! The port of the Connect REST API. It applies the HTTP guard and forwards requests to the worker.
 
 use std::io;
 use std::net::{TcpListener as Bound, ToSocketAddrs as _};
 use std::sync::Arc;
 
-use axum::Router;
-use axum::body::Bytes;
-use axum::extract::rejection::BytesRejection;
-use axum::extract::{DefaultBodyLimit, Request, State};
-use axum::http::header::{CONTENT_TYPE, LOCATION, WWW_AUTHENTICATE};
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
-use axum::middleware::{Next, from_fn_with_state};
-use axum::response::{IntoResponse, Response};
-use axum::routing::get;
+use rustix::process::{Resource, getrlimit};
 use tidelog_connect::{BODY_BYTES_MAX, RestRequest, RestResponse};
+use tidelog_service::http::{BodyError, Guard, HttpServer, Method, Refusal, Request, Response, StatusCode};
 use tidelog_service::metrics::Exporter;
 use tidelog_service::{debug, info};
 use tokio::sync::{mpsc, oneshot};
 
-use super::https::RestListener;
 use super::loggers;
 use super::plugin::Checker;
-use crate::http_guard::{Guard, RESPONSE_HEADERS, Refusal};
+use crate::limits::REST_CONNECTIONS_MAX;
 use crate::metrics::WorkerScraper;
-use crate::tls::ServerTls;
+use crate::net::{Acceptor, file_share};
+use crate::tls::{HttpHandshaker, ServerTls};
 
 /// Marks a response that may be out of date.
 const STALE_HEADER: &str = "tidelog-stale";
@@ -37,9 +30,6 @@ pub(super) struct WorkerResponse {
     pub(super) is_stale: bool,
 }
 
-/// The channel to the worker, and the plugins' checks that come before it.
-type Backend = (mpsc::UnboundedSender<PendingRequest>, Checker);
-
 /// Binds a non-blocking listener.
 pub(super) fn bind(host: &str, port: u16) -> io::Result<Bound> {
     let addresses: Vec<_> = (host, port).to_socket_addrs()?.collect();
@@ -48,130 +38,120 @@ pub(super) fn bind(host: &str, port: u16) -> io::Result<Bound> {
     Ok(bound)
 }
 
-/// Serves the requests that `guard` admits, until the task is aborted.
-pub(super) async fn serve(
-    bound: Bound,
-    tls: Option<ServerTls>,
-    backend: Backend,
-    scraper: WorkerScraper,
-    guard: Guard,
-) {
-    let router = Router::new().route("/metrics", get(metrics).with_state(scraper));
-    let router = router.fallback(handle).layer(DefaultBodyLimit::max(BODY_BYTES_MAX));
-    let router = router.layer(from_fn_with_state(Arc::new(guard), apply_guard)).with_state(backend);
-    let served = match RestListener::new(bound, tls) {
-        Ok(listener) => axum::serve(listener, router).await,
-        Err(error) => Err(error),
-    };
-    if let Err(error) = served {
-        info!(%error, "the REST API stopped");
-    }
+pub(super) struct Api {
+    pub(super) guard: Guard,
+    pub(super) requests: mpsc::UnboundedSender<PendingRequest>,
+    /// The plugins' checks, which come before the worker.
+    pub(super) checker: Checker,
+    pub(super) scraper: WorkerScraper,
 }
 
-/// Refuses a request before its body is read, and adds the guard's headers to every response.
-async fn apply_guard(State(guard): State<Arc<Guard>>, request: Request, next: Next) -> Response {
-    let (method, uri) = (request.method().clone(), request.uri().clone());
-    let mut response = match admit(&guard, &request) {
-        Ok(()) => next.run(request).await,
-        Err(refusal) => refuse(&refusal),
-    };
-    for (name, value) in RESPONSE_HEADERS {
-        response.headers_mut().insert(name, HeaderValue::from_static(value));
+impl Api {
+    /// Serves requests until the task is aborted.
+    pub(super) async fn serve(self, bound: Bound, tls: Option<ServerTls>) {
+        let file_limit = getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok());
+        let api = Arc::new(self);
+        let server = HttpServer {
+            handshaker: HttpHandshaker::new(tls),
+            connections_max: file_share(file_limit.unwrap_or(usize::MAX), REST_CONNECTIONS_MAX),
+            is_probe: None,
+            handler: Box::new(move |request| Box::pin(Arc::clone(&api).respond(request))),
+            log_failure: |peer, error| debug!(%peer, %error, "a connection to the REST API ended"),
+        };
+        match tokio::net::TcpListener::from_std(bound) {
+            Ok(socket) => server.serve(Acceptor::new(socket, "REST API")).await,
+            Err(error) => info!(%error, "the REST API stopped"),
+        }
     }
-    debug!("{method} {} returned {}", uri.path(), response.status());
-    response
-}
 
-fn admit(guard: &Guard, request: &Request) -> Result<(), Refusal> {
-    let header = |name: &str| request.headers().get(name).map(HeaderValue::as_bytes);
-    // Monitoring systems reach the worker under any name.
-    let is_probe = request.method().is_safe() && matches!(request.uri().path(), "/health" | "/metrics");
-    if is_probe { guard.authenticate(header("authorization")) } else { guard.admit(header) }
+    async fn respond(self: Arc<Self>, mut request: Request) -> Response {
+        let response = match self.admit(&request) {
+            Ok(()) if request.head.uri.path() == "/metrics" => self.metrics(&request.head.method).await,
+            Ok(()) => self.forward(&mut request).await.unwrap_or_else(convert),
+            Err(refusal) => refuse(&refusal),
+        };
+        debug!("{} {} returned {}", request.head.method, request.head.uri.path(), response.status);
+        response
+    }
+
+    fn admit(&self, request: &Request) -> Result<(), Refusal> {
+        let header = |name: &str| request.header(name);
+        // Monitoring systems reach the worker under any name.
+        let is_probe = request.head.method.is_safe() && matches!(request.head.uri.path(), "/health" | "/metrics");
+        if is_probe { self.guard.authenticate(header("authorization")) } else { self.guard.admit(header) }
+    }
+
+    async fn metrics(&self, method: &Method) -> Response {
+        if !matches!(*method, Method::GET | Method::HEAD) {
+            return Response::new(StatusCode::METHOD_NOT_ALLOWED).header("allow", "GET,HEAD");
+        }
+        match self.scraper.scrape().await {
+            Some(text) => Response::new(StatusCode::OK).body("text/plain; version=0.0.4; charset=utf-8", text),
+            None => convert(RestResponse::error(503, "the worker is not responding")),
+        }
+    }
+
+    async fn forward(&self, request: &mut Request) -> Result<Response, RestResponse> {
+        let request = read(request).await?;
+        if let Some(response) = loggers::handle(&request) {
+            return Ok(convert(response));
+        }
+        let mut is_stale = false;
+        let stale = &mut is_stale;
+        let submit = move |request| async move {
+            let (sender, receiver) = oneshot::channel();
+            let _ = self.requests.send((request, sender));
+            let Ok(response) = receiver.await else { return RestResponse::error(503, "the worker is stopping") };
+            *stale = response.is_stale;
+            response.answer
+        };
+        let response = convert(self.checker.handle(request, submit).await);
+        Ok(if is_stale { response.header(STALE_HEADER, "true") } else { response })
+    }
 }
 
 fn refuse(refusal: &Refusal) -> Response {
-    let error = |code, hint: &str| respond(RestResponse::error(code, format!("{refusal}{hint}")));
+    let message = refusal.with_hint("send the user and password from the worker's tidelog.rest.auth setting");
+    let response = convert(RestResponse::error(refusal.status().as_u16(), message));
     match refusal {
-        Refusal::Unauthorized => {
-            let response = error(401, ": send the user and password from the worker's tidelog.rest.auth setting");
-            ([(WWW_AUTHENTICATE, "Basic realm=\"connect\"")], response).into_response()
-        }
-        Refusal::ForeignHost(name) => error(403, &format!("; use localhost, or start tidelog with --http-host {name}")),
-        Refusal::CrossOrigin => error(403, ""),
+        Refusal::Unauthorized => response.header("www-authenticate", "Basic realm=\"connect\""),
+        _ => response,
     }
 }
 
-async fn metrics(State(scraper): State<WorkerScraper>) -> Response {
-    match scraper.scrape().await {
-        Some(text) => ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text).into_response(),
-        None => respond(RestResponse::error(503, "the worker is not responding")),
-    }
-}
-
-async fn handle(
-    State((requests, checker)): State<Backend>,
-    method: Method,
-    uri: Uri,
-    headers: HeaderMap,
-    body: Result<Bytes, BytesRejection>,
-) -> Response {
-    let body = match body {
-        Ok(body) => body,
-        Err(rejection) if rejection.status() == StatusCode::PAYLOAD_TOO_LARGE => {
+async fn read(request: &mut Request) -> Result<RestRequest, RestResponse> {
+    let body = request.read_body(BODY_BYTES_MAX).await.map_err(|error| match error {
+        BodyError::TooLarge => {
             let why = format!("HTTP 413 Content Too Large: the request body exceeds {BODY_BYTES_MAX} bytes");
-            return respond(RestResponse::error(413, why));
+            RestResponse::error(413, why)
         }
-        Err(rejection) => return respond(RestResponse::error(rejection.status().as_u16(), rejection.body_text())),
-    };
+        _ => RestResponse::error(400, format!("Failed to buffer the request body: {error}")),
+    })?;
     // CSRF protection: a web page cannot send JSON to another origin without a CORS preflight.
-    let content_type =
-        headers.get(CONTENT_TYPE).and_then(|content_type| content_type.to_str().ok()).unwrap_or_default();
-    if !body.is_empty() && !content_type.trim().to_lowercase().starts_with("application/json") {
-        return respond(RestResponse::error(
-            415,
-            "HTTP 415 Unsupported Media Type: send Content-Type: application/json",
-        ));
+    let content_type = request.header("content-type").unwrap_or_default().to_ascii_lowercase();
+    if !body.is_empty() && !content_type.starts_with(b"application/json") {
+        return Err(RestResponse::error(415, "HTTP 415 Unsupported Media Type: send Content-Type: application/json"));
     }
     // `curl --data-binary @FILE` sends a file as its editor saved it.
-    let body = match tidelog_text::decode(&body) {
-        Ok(text) => text.into(),
-        Err(error) => return respond(RestResponse::error(400, format!("the request body is not JSON: {error}"))),
-    };
-    let request = RestRequest {
-        // The worker handles HEAD as GET, and axum strips the body.
-        method: if method == Method::HEAD { "GET".to_owned() } else { method.as_str().to_owned() },
-        path: uri.path().to_owned(),
-        query: uri.query().unwrap_or_default().to_owned(),
-        body,
-    };
-    if let Some(response) = loggers::handle(&request) {
-        return respond(response);
-    }
-    let mut is_stale = false;
-    let stale = &mut is_stale;
-    let submit = move |request| async move {
-        let (sender, receiver) = oneshot::channel();
-        let _ = requests.send((request, sender));
-        let Ok(response) = receiver.await else { return RestResponse::error(503, "the worker is stopping") };
-        *stale = response.is_stale;
-        response.answer
-    };
-    let mut response = respond(checker.handle(request, submit).await);
-    if is_stale {
-        response.headers_mut().insert(STALE_HEADER, HeaderValue::from_static("true"));
-    }
-    response
+    let body = tidelog_text::decode(&body)
+        .map_err(|error| RestResponse::error(400, format!("the request body is not JSON: {error}")))?;
+    let head = &request.head;
+    Ok(RestRequest {
+        // The worker handles HEAD as GET, and the server strips the body.
+        method: if head.method == Method::HEAD { "GET".to_owned() } else { head.method.as_str().to_owned() },
+        path: head.uri.path().to_owned(),
+        query: head.uri.query().unwrap_or_default().to_owned(),
+        body: body.into(),
+    })
 }
 
-fn respond(answer: RestResponse) -> Response {
-    let RestResponse { code, location, body } = answer;
-    let mut response = match body {
-        Some(body) => ([(CONTENT_TYPE, "application/json")], body.to_string()).into_response(),
-        None => ().into_response(),
-    };
-    *response.status_mut() = StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    if let Some(location) = location.and_then(|location| HeaderValue::from_str(&location).ok()) {
-        response.headers_mut().insert(LOCATION, location);
+fn convert(RestResponse { code, location, body }: RestResponse) -> Response {
+    let mut response = Response::new(StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR));
+    if let Some(body) = body {
+        response = response.body("application/json", body.to_string());
+    }
+    if let Some(location) = location {
+        response = response.header("location", &location);
     }
     response
 }

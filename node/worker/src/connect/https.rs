@@ -1,21 +1,13 @@
 //! TLS for the REST API (KIP-208).
 
 use std::collections::BTreeMap;
-use std::io;
-use std::net::SocketAddr;
-use std::sync::Arc;
 
 use tidelog_connect::Settings;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::task::JoinSet;
 
-use crate::net::{Acceptor, PortSlots};
-use crate::tls::{self, HttpHandshaker, ServerTls, Stream, TlsSettings};
+use crate::tls::{self, ServerTls, TlsSettings};
 
 /// The prefix of the REST API's own `ssl.*` settings.
 pub(super) const PREFIX: &str = "listeners.https.";
-/// A further connection evicts one of these.
-const HANDSHAKES_MAX: usize = 256;
 
 /// Loads the stores of an `https://` listener. As in Kafka, plain `ssl.*` applies only if no key has [`PREFIX`].
 pub(super) fn load(settings: &Settings) -> Result<Option<ServerTls>, String> {
@@ -40,51 +32,4 @@ pub(super) fn load(settings: &Settings) -> Result<Option<ServerTls>, String> {
     }
     let properties: BTreeMap<_, _> = settings.all().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
     ServerTls::load("https", &TlsSettings::parse(&properties, &[prefix])?).map(Some)
-}
-
-/// Accepts connections for `axum`. Handshakes run concurrently, so a slow client delays no other.
-pub(super) struct RestListener {
-    acceptor: Acceptor,
-    slots: PortSlots,
-    address: SocketAddr,
-    handshaker: Arc<HttpHandshaker>,
-    handshakes: JoinSet<Option<(Stream<TcpStream>, SocketAddr)>>,
-}
-
-impl RestListener {
-    pub(super) fn new(bound: std::net::TcpListener, tls: Option<ServerTls>) -> io::Result<Self> {
-        Ok(Self {
-            address: bound.local_addr()?,
-            acceptor: Acceptor::new(TcpListener::from_std(bound)?, "REST API"),
-            handshaker: Arc::new(HttpHandshaker::new(tls)),
-            slots: PortSlots::new(HANDSHAKES_MAX),
-            handshakes: JoinSet::new(),
-        })
-    }
-}
-
-impl axum::serve::Listener for RestListener {
-    type Io = Stream<TcpStream>;
-    type Addr = SocketAddr;
-
-    async fn accept(&mut self) -> (Self::Io, SocketAddr) {
-        loop {
-            tokio::select! {
-                Some(finished) = self.handshakes.join_next() => if let Ok(Some(accepted)) = finished {
-                    return accepted;
-                },
-                (stream, peer) = self.acceptor.accept() => {
-                    let slot = self.slots.take(peer.ip()).await;
-                    let handshaker = Arc::clone(&self.handshaker);
-                    self.handshakes.spawn(async move {
-                        slot.handshake(handshaker.accept(stream, peer)).await.map(|(_, stream)| (stream, peer))
-                    });
-                }
-            }
-        }
-    }
-
-    fn local_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.address)
-    }
 }

@@ -26,6 +26,7 @@ use tidelog_connect::{
     ConnectorConfig, FromTask, Listener, TargetState, TaskId, TaskInput, Worker, WorkerConfig, WorkerEffect,
     WorkerInput,
 };
+use tidelog_service::http::Guard;
 use tidelog_service::{error, info, warn};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::{mpsc, oneshot};
@@ -39,7 +40,6 @@ use crate::client::{Connections, Security, sleep};
 use crate::clock::Clock;
 use crate::config_providers;
 use crate::host::random;
-use crate::http_guard::Guard;
 use crate::metrics::{Scrapes, WorkerScraper};
 use crate::tls::ServerTls;
 
@@ -267,7 +267,8 @@ impl Prepared {
         let (request_sender, requests) = mpsc::unbounded_channel();
         let (checker, check_queries) = plugin::Checker::new();
         let serve = |(bound, guard, tls)| {
-            tokio::spawn(http::serve(bound, tls, (request_sender.clone(), checker), self.scraper, guard))
+            let api = http::Api { guard, requests: request_sender.clone(), checker, scraper: self.scraper };
+            tokio::spawn(api.serve(bound, tls))
         };
         let rest = self.rest.map(serve);
         let host = Host {

@@ -1,4 +1,4 @@
-//! Decides which requests an HTTP port serves. All of the node's HTTP servers share these rules.
+//! Decides which requests an HTTP port serves. All ports share these rules.
 //!
 //! A loopback port without a password trusts the programs on this machine, and a browser runs pages from anywhere. The
 //! guard therefore refuses requests that a page from another origin makes (CSRF), and requests under a foreign host
@@ -7,11 +7,12 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 
+use hyper::StatusCode;
 use subtle::{Choice, ConstantTimeEq as _};
 use tidelog_spi::json::base64;
 
 /// The headers of every response. They keep a browser from caching, embedding or executing it.
-pub const RESPONSE_HEADERS: [(&str, &str); 4] = [
+pub(super) const RESPONSE_HEADERS: [(&str, &str); 4] = [
     ("cache-control", "no-store"),
     ("content-security-policy", "default-src 'none'; base-uri 'none'; frame-ancestors 'none'"),
     ("referrer-policy", "same-origin"),
@@ -27,6 +28,21 @@ pub enum Refusal {
     ForeignHost(String),
     #[error("HTTP 403 Forbidden: a web page of another origin sent this request; use a client such as curl instead")]
     CrossOrigin,
+}
+
+impl Refusal {
+    pub fn status(&self) -> StatusCode {
+        if *self == Self::Unauthorized { StatusCode::UNAUTHORIZED } else { StatusCode::FORBIDDEN }
+    }
+
+    /// Returns the message with the next step, which is `login_hint` if the request needs a login.
+    pub fn with_hint(&self, login_hint: &str) -> String {
+        match self {
+            Self::Unauthorized => format!("{self}: {login_hint}"),
+            Self::ForeignHost(name) => format!("{self}; use localhost, or start tidelog with --http-host {name}"),
+            Self::CrossOrigin => self.to_string(),
+        }
+    }
 }
 
 /// The access rules of one listener.

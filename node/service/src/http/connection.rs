@@ -1,0 +1,139 @@
+//! Tracks whether a connection waits for its client, and ends such a wait by timeout or eviction.
+
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
+
+use hyper::rt::ReadBufCursor;
+use tokio::io::{AsyncBufRead, AsyncWrite, WriteHalf};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+
+use crate::host::TcpStream;
+use crate::net::PortSlot;
+use crate::tls::Stream;
+
+/// How long a client may stay idle between requests, take to send a body, or stop reading a response.
+pub(super) const TRANSFER_MAX: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Phase {
+    /// The server waits for the head of a request.
+    Head,
+    /// The server waits for a TLS handshake or a request body. Each has a timeout of its own.
+    Transfer,
+    /// The client waits for the handler.
+    Handler,
+    Evicted,
+}
+
+#[derive(Clone, Copy)]
+struct State {
+    phase: Phase,
+    is_write_blocked: bool,
+    since: Instant,
+}
+
+/// A handle to a client's connection. It does not keep the connection open.
+#[derive(Clone)]
+pub struct Connection {
+    pub peer: SocketAddr,
+    state: watch::Sender<State>,
+}
+
+impl Connection {
+    pub(super) fn new(peer: SocketAddr) -> (Self, Watchdog) {
+        let state = State { phase: Phase::Transfer, is_write_blocked: false, since: Instant::now() };
+        let (state, changes) = watch::channel(state);
+        (Self { peer, state }, Watchdog(changes))
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.state.is_closed()
+    }
+
+    /// Closes the connection if it has waited for its client for `limit`, and returns whether it did.
+    pub fn evict_if_stalled(&self, limit: Duration) -> bool {
+        let State { phase, is_write_blocked, since } = *self.state.borrow();
+        let is_stalled = (phase != Phase::Handler || is_write_blocked) && since.elapsed() >= limit;
+        if is_stalled {
+            self.enter(Phase::Evicted);
+        }
+        is_stalled
+    }
+
+    pub(super) fn enter(&self, phase: Phase) {
+        self.state.send_modify(|state| *state = State { phase, since: Instant::now(), ..*state });
+    }
+
+    fn track_write<T>(&self, poll: Poll<T>) -> Poll<T> {
+        let is_write_blocked = poll.is_pending();
+        if self.state.borrow().is_write_blocked != is_write_blocked {
+            self.state.send_modify(|state| *state = State { is_write_blocked, since: Instant::now(), ..*state });
+        }
+        poll
+    }
+}
+
+/// Follows the state of a connection, which counts as open until this is dropped.
+pub(super) struct Watchdog(watch::Receiver<State>);
+
+impl Watchdog {
+    /// Completes when the connection must be closed.
+    pub(super) async fn expire(mut self, slot: &PortSlot, head_max: Duration) -> io::Error {
+        loop {
+            let state = *self.0.borrow_and_update();
+            let limit = match state.phase {
+                Phase::Evicted => break,
+                _ if state.is_write_blocked => TRANSFER_MAX,
+                Phase::Head => head_max,
+                Phase::Transfer => 2 * TRANSFER_MAX,
+                Phase::Handler => {
+                    let _ = self.0.changed().await;
+                    continue;
+                }
+            };
+            match timeout(limit, slot.evictable(self.0.changed())).await {
+                Ok(Some(_)) => {}
+                Ok(None) => break,
+                Err(_) => return io::ErrorKind::TimedOut.into(),
+            }
+        }
+        io::Error::other("evicted in favor of a new connection")
+    }
+}
+
+/// Adapts a stream to hyper, and reports when the client stops reading.
+pub(super) struct Socket {
+    pub(super) reader: Pin<Box<dyn AsyncBufRead + Send>>,
+    pub(super) writer: WriteHalf<Stream<TcpStream>>,
+    pub(super) connection: Connection,
+}
+
+impl hyper::rt::Read for Socket {
+    fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, mut out: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
+        let bytes = ready!(self.reader.as_mut().poll_fill_buf(cx))?;
+        let count = bytes.len().min(out.remaining());
+        out.put_slice(&bytes[..count]);
+        self.reader.as_mut().consume(count);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl hyper::rt::Write for Socket {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let Self { writer, connection, .. } = self.get_mut();
+        connection.track_write(Pin::new(writer).poll_write(cx, bytes))
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Self { writer, connection, .. } = self.get_mut();
+        connection.track_write(Pin::new(writer).poll_flush(cx))
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.writer).poll_shutdown(cx)
+    }
+}

@@ -1,0 +1,148 @@
+//! The requests that handlers receive, and the responses that they return.
+
+use std::fmt::Display;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+use std::{io, mem};
+
+use bytes::Bytes;
+use hyper::body::{Body as _, Frame, Incoming, SizeHint};
+use hyper::header::HeaderValue;
+use hyper::http::request::Parts;
+use hyper::{HeaderMap, StatusCode};
+use tokio::sync::mpsc;
+use tokio::time::timeout;
+
+use super::connection::{Connection, Phase, TRANSFER_MAX};
+use super::guard::RESPONSE_HEADERS;
+
+/// A request whose body has not been read yet.
+pub struct Request {
+    pub head: Parts,
+    pub connection: Connection,
+    body: Incoming,
+}
+
+/// The reason that the body of a request could not be read.
+#[derive(Debug, thiserror::Error)]
+pub enum BodyError {
+    #[error("length limit exceeded")]
+    TooLarge,
+    #[error("it did not arrive in time")]
+    TimedOut,
+    #[error(transparent)]
+    Broken(#[from] hyper::Error),
+}
+
+impl Request {
+    pub(super) fn new(request: hyper::Request<Incoming>, connection: Connection) -> Self {
+        connection.enter(Phase::Handler);
+        let (head, body) = request.into_parts();
+        Self { head, connection, body }
+    }
+
+    pub fn header(&self, name: &str) -> Option<&[u8]> {
+        self.head.headers.get(name).map(HeaderValue::as_bytes)
+    }
+
+    /// The announced length of the body, or 0 if it is chunked.
+    pub fn content_length(&self) -> u64 {
+        self.body.size_hint().lower()
+    }
+
+    /// Reads the body, which may have at most `bytes_max` bytes.
+    pub async fn read_body(&mut self, bytes_max: usize) -> Result<Vec<u8>, BodyError> {
+        let read = async {
+            let mut bytes = Vec::new();
+            while let Some(frame) = poll_fn(|cx| Pin::new(&mut self.body).poll_frame(cx)).await {
+                bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
+                if bytes.len() > bytes_max {
+                    return Err(BodyError::TooLarge);
+                }
+            }
+            Ok(bytes)
+        };
+        self.connection.enter(Phase::Transfer);
+        let result = timeout(TRANSFER_MAX, read).await.unwrap_or(Err(BodyError::TimedOut));
+        self.connection.enter(Phase::Handler);
+        result
+    }
+}
+
+/// A response. It starts with the headers that keep a browser from caching, embedding or executing it.
+pub struct Response {
+    pub status: StatusCode,
+    headers: HeaderMap,
+    bytes: Bytes,
+    chunks: Option<mpsc::Receiver<io::Result<Bytes>>>,
+}
+
+impl Response {
+    pub fn new(status: StatusCode) -> Self {
+        let empty = Self { status, headers: HeaderMap::new(), bytes: Bytes::new(), chunks: None };
+        RESPONSE_HEADERS.into_iter().fold(empty, |response, (name, value)| response.header(name, value))
+    }
+
+    /// Returns a response with plain text and a final line break.
+    pub fn text(status: StatusCode, text: impl Display) -> Self {
+        Self::new(status).body("text/plain; charset=utf-8", format!("{text}\n"))
+    }
+
+    /// Sets a header with a lower-case name, unless the value has characters that HTTP forbids.
+    pub fn header(mut self, name: &'static str, value: &str) -> Self {
+        if let Ok(value) = HeaderValue::from_str(value) {
+            self.headers.insert(name, value);
+        }
+        self
+    }
+
+    pub fn body(self, content_type: &str, bytes: impl Into<Bytes>) -> Self {
+        Self { bytes: bytes.into(), ..self.header("content-type", content_type) }
+    }
+
+    /// Streams the body until the channel closes. An error breaks off the response, so that the client notices it.
+    pub fn stream(self, content_type: &str, chunks: mpsc::Receiver<io::Result<Bytes>>) -> Self {
+        Self { chunks: Some(chunks), ..self.header("content-type", content_type) }
+    }
+
+    pub(super) fn finish(self, connection: Connection) -> hyper::Response<Body> {
+        let mut response = hyper::Response::new(Body { bytes: self.bytes, chunks: self.chunks, connection });
+        *response.status_mut() = self.status;
+        *response.headers_mut() = self.headers;
+        response
+    }
+}
+
+/// The body of a response. hyper drops it at the end of the response, which starts the wait for the next request.
+pub(super) struct Body {
+    bytes: Bytes,
+    chunks: Option<mpsc::Receiver<io::Result<Bytes>>>,
+    connection: Connection,
+}
+
+impl Drop for Body {
+    fn drop(&mut self) {
+        self.connection.enter(Phase::Head);
+    }
+}
+
+impl hyper::body::Body for Body {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        match &mut self.chunks {
+            Some(chunks) => chunks.poll_recv(cx).map_ok(Frame::data),
+            None => Poll::Ready((!self.bytes.is_empty()).then(|| Ok(Frame::data(mem::take(&mut self.bytes))))),
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.chunks.is_none() && self.bytes.is_empty()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        if self.chunks.is_some() { SizeHint::default() } else { SizeHint::with_exact(self.bytes.len() as u64) }
+    }
+}
