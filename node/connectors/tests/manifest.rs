@@ -3,7 +3,7 @@
 use std::{env, fs};
 
 use tidelog_sdk::protocol::{DESCRIBE_FLAG, MANIFEST_FILE, Manifest};
-use tidelog_testkit::{Command};
+use tidelog_testkit::Command;
 
 #[test]
 fn manifest_lists_the_classes_of_the_program() {

@@ -1,25 +1,29 @@
 //! Defines and reads the settings of a connector that takes over the configs of a Java connector.
 //!
-//! A connector has one function that reads its settings. `validate` passes the result to [`errors`], and `open` converts
-//! its error with [`invalid`].
+//! A connector has one function that reads its settings with a [`reader`]. `validate` passes the result to [`errors`],
+//! and `open` converts its errors with [`invalid`].
 
-use std::fmt::Display;
-use std::ops::RangeInclusive;
-use std::str::FromStr;
+pub use tidelog_config::{ConfigError, ConfigErrors, Reader};
+use tidelog_sdk::{Config, Descriptor, Error, Importance, Key, KeyType};
 
-use tidelog_sdk::{Config, ConfigError, Descriptor, Error, Importance, Key, KeyType};
+/// A value, or the settings that are invalid.
+pub type Checked<T> = Result<T, ConfigErrors>;
 
-/// A value, or the setting that is invalid.
-pub type Checked<T> = Result<T, ConfigError>;
+/// Returns a reader of a config, which includes the defaults of its keys.
+pub fn reader(config: &Config) -> Reader<'_> {
+    Reader::new(config.iter())
+}
 
 /// Returns the result of `validate`.
-pub fn errors<T>(checked: Checked<T>) -> Vec<ConfigError> {
-    checked.err().into_iter().collect()
+pub fn errors<T>(checked: Checked<T>) -> Vec<tidelog_sdk::ConfigError> {
+    let errors = checked.err().unwrap_or_default();
+    errors.iter().map(|error| tidelog_sdk::ConfigError::new(error.key(), error.to_string())).collect()
 }
 
 /// Returns the error of `open`.
-pub fn invalid(error: ConfigError) -> Error {
-    Error::config(format!("{}: {}", error.key, error.message))
+pub fn invalid(errors: ConfigErrors) -> Error {
+    let messages: Vec<_> = errors.iter().map(|error| ConfigError::named(error.key(), &error.to_string())).collect();
+    Error::config(messages.join("; "))
 }
 
 /// Adds keys to a descriptor.
@@ -50,51 +54,6 @@ pub fn boolean(name: &str, default: bool, doc: &str) -> Key {
 /// Defines an integer.
 pub fn long(name: &str, default: i64, doc: &str) -> Key {
     Key::new(name, doc).of_type(KeyType::Long).default_value(default.to_string())
-}
-
-/// Typed readers. A value is trimmed, and an empty one counts as not set. Errors quote the value, except in `text` and
-/// `required`.
-pub trait Read {
-    /// Returns a value, if it is set.
-    fn text(&self, key: &str) -> Option<&str>;
-
-    /// Returns a value that must be set.
-    fn required(&self, key: &str) -> Checked<&str> {
-        self.text(key).ok_or_else(|| ConfigError::new(key, "a value is required"))
-    }
-
-    /// Returns a comma-separated list that must have an item.
-    fn required_list(&self, key: &str) -> Checked<Vec<&str>> {
-        let items: Vec<_> = self.required(key)?.split(',').map(str::trim).filter(|item| !item.is_empty()).collect();
-        if items.is_empty() { Err(ConfigError::new(key, "a value is required")) } else { Ok(items) }
-    }
-
-    /// Returns the choice that the value names, in any case.
-    fn choice<T: Copy>(&self, key: &str, choices: &[(&str, T)]) -> Checked<T> {
-        let value = self.required(key)?;
-        choices.iter().find(|(name, _)| name.eq_ignore_ascii_case(value)).map(|(_, choice)| *choice).ok_or_else(|| {
-            let names: Vec<&str> = choices.iter().map(|(name, _)| *name).collect();
-            ConfigError::new(key, format!("{value:?} is not supported: use one of {}", names.join(", ")))
-        })
-    }
-
-    /// Returns a boolean.
-    fn flag(&self, key: &str) -> Checked<bool> {
-        self.choice(key, &[("true", true), ("false", false)])
-    }
-
-    /// Returns a number within `range`.
-    fn number<T: FromStr + PartialOrd + Display>(&self, key: &str, range: RangeInclusive<T>) -> Checked<T> {
-        let (value, min, max) = (self.required(key)?, range.start(), range.end());
-        let error = || ConfigError::new(key, format!("invalid value {value:?}: must be a number from {min} to {max}"));
-        value.parse().ok().filter(|number| range.contains(number)).ok_or_else(error)
-    }
-}
-
-impl Read for Config {
-    fn text(&self, key: &str) -> Option<&str> {
-        self.optional(key).map(str::trim).filter(|value| !value.is_empty())
-    }
 }
 
 /// The settings of the original connector that are not implemented.
@@ -130,17 +89,16 @@ impl Compatibility {
     }
 
     /// Checks all settings that have a value. The error does not quote it, because it may be a password.
-    pub fn check(&self, config: &Config) -> Checked<()> {
+    pub fn check(&self, config: &Reader<'_>) {
         for (key, value) in config.iter().filter(|(key, value)| !value.trim().is_empty() && !self.ignored.contains(key))
         {
             if let Some((_, supported)) = self.fixed.iter().find(|(name, _)| *name == key) {
                 if !value.trim().eq_ignore_ascii_case(supported) {
-                    return Err(ConfigError::new(key, format!("only {supported:?} is supported: remove the setting")));
+                    config.fail(key, format!("only {supported:?} is supported: remove the setting"));
                 }
             } else if let Some((_, hint)) = self.refused.iter().find(|(prefix, _)| key.starts_with(prefix)) {
-                return Err(ConfigError::new(key, format!("this setting is not supported: {hint}")));
+                config.fail(key, format!("this setting is not supported: {hint}"));
             }
         }
-        Ok(())
     }
 }

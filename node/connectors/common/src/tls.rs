@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use rustls::{ClientConfig, ServerConfig};
-use tidelog_sdk::{Config, ConfigError, Error, Key, Result};
+use tidelog_sdk::{Error, Key, Result};
 pub use tidelog_tls::{ClientAuth, TlsSettings, Verification, provider};
 
-use crate::settings::{Checked, Read as _, password, string};
+use crate::settings::{Reader, password, string};
 
 /// Defines the usual `ssl.*` settings under a prefix, such as `mqtt.`.
 pub fn keys(prefix: &str) -> Vec<Key> {
@@ -27,18 +27,18 @@ pub fn keys(prefix: &str) -> Vec<Key> {
 }
 
 /// Parses the `ssl.*` settings under a prefix. It reads no file.
-pub fn read(config: &Config, prefix: &str) -> Checked<TlsSettings> {
+pub fn read(config: &Reader<'_>, prefix: &str) -> TlsSettings {
     read_with_aliases(config, prefix, &[])
 }
 
 /// Like [`read`]. Each alias is a pair of a connector's own key and the `ssl.*` setting that it replaces if it is set.
-pub fn read_with_aliases(config: &Config, prefix: &str, aliases: &[(&str, &str)]) -> Checked<TlsSettings> {
-    let renamed = aliases.iter().filter_map(|(key, name)| Some((format!("{prefix}{name}"), config.text(key)?.into())));
-    let properties = config.iter().map(|(key, value)| (key.to_owned(), value.to_owned())).chain(renamed).collect();
-    TlsSettings::parse(&properties, &[prefix]).map_err(|message| {
-        let named = config.iter().map(|(key, _)| key).find(|key| key.contains("ssl.") && message.contains(key));
-        ConfigError::new(named.unwrap_or("connector.class"), message)
-    })
+pub fn read_with_aliases(config: &Reader<'_>, prefix: &str, aliases: &[(&str, &str)]) -> TlsSettings {
+    let renamed: Vec<_> =
+        aliases.iter().filter_map(|(key, name)| Some((format!("{prefix}{name}"), config.get(key)?))).collect();
+    let settings = Reader::new(config.iter().chain(renamed.iter().map(|(key, value)| (key.as_str(), *value))));
+    let tls = TlsSettings::read(&settings, &[prefix]);
+    config.ok(settings.finish(()));
+    tls
 }
 
 /// Loads the stores of a client.

@@ -5,6 +5,7 @@
 
 mod client;
 mod config;
+mod exchange;
 mod json;
 mod oauth;
 mod page;

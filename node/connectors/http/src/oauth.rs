@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use tidelog_http::http::HeaderValue;
 
-use crate::client::{Failure, StatusCodes, send};
+use crate::exchange::{Failure, StatusCodes, send};
 use crate::json::Pointer;
 use crate::request::{Request, header_value};
 

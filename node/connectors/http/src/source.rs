@@ -7,8 +7,9 @@ use jiff::Timestamp;
 use tidelog_connectors_common::settings::{errors, invalid};
 use tidelog_sdk::{Batch, Config, ConfigError, Descriptor, Error, ErrorClass, Json, Offsets, Result, Source};
 
-use crate::client::{Client, Failure, Retry};
-use crate::config::{Dialect, Endpoint, Polling, Settings, TIMEOUT_MAX};
+use crate::client::Client;
+use crate::config::{self, Dialect, Endpoint, Polling, Settings, TIMEOUT_MAX};
+use crate::exchange::{Failure, Retry};
 use crate::page::Page;
 use crate::record;
 use crate::request::{Request, next_link};
@@ -41,11 +42,11 @@ impl<D: Dialect> Source for HttpSource<D> {
     }
 
     fn validate(config: &Config) -> Vec<ConfigError> {
-        errors(D::read(config))
+        errors(config::read::<D>(config))
     }
 
     fn check_offset(config: &Config, source: &Json, offset: Json) -> Result<Json> {
-        let Settings { endpoints, polling, .. } = D::read(config).map_err(invalid)?;
+        let Settings { endpoints, polling, .. } = config::read::<D>(config).map_err(invalid)?;
         let Some(endpoint) = endpoints.iter().find(|endpoint| endpoint.partition == *source) else {
             let known: Json = endpoints.into_iter().map(|endpoint| endpoint.partition).collect();
             return Err(Error::config(format!("the partition must be one of {known}")));
@@ -55,7 +56,7 @@ impl<D: Dialect> Source for HttpSource<D> {
     }
 
     fn open(config: &Config, offsets: &Offsets) -> Result<Self> {
-        let Settings { connection, endpoints, polling } = D::read(config).map_err(invalid)?;
+        let Settings { connection, endpoints, polling } = config::read::<D>(config).map_err(invalid)?;
         let (task, now, mut pollers) = (config.task(), Instant::now(), Vec::new());
         for endpoint in endpoints.into_iter().skip(task.index as usize).step_by(task.count.max(1) as usize) {
             let scanner = Scanner::new(polling.rules, resume(&polling, offsets.get(&endpoint.partition))?, now);

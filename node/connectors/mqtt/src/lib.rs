@@ -5,6 +5,7 @@
 
 mod connection;
 mod incoming;
+mod names;
 mod outgoing;
 mod reason;
 mod settings;

@@ -72,12 +72,6 @@ pub(crate) fn publish(version: Version, publish: v4::Publish) -> Result<BytesMut
     encode(|bytes| v5::Publish { dup, qos, retain, topic, pkid, payload, properties: None }.write(bytes))
 }
 
-/// Returns whether every server accepts the text as a string. It may disconnect for others (MQTT 5, section 1.5.4).
-pub(crate) fn is_valid_string(text: &str) -> bool {
-    let is_noncharacter = |c: char| matches!(c, '\u{fdd0}'..='\u{fdef}') || u32::from(c) & 0xfffe == 0xfffe;
-    (1..=usize::from(u16::MAX)).contains(&text.len()) && !text.chars().any(|c| c.is_control() || is_noncharacter(c))
-}
-
 fn to_v5(qos: QoS) -> rumqttc::v5::mqttbytes::QoS {
     rumqttc::v5::mqttbytes::qos(qos as u8).unwrap_or_default()
 }

@@ -5,15 +5,15 @@ use std::time::Duration;
 use rumqttc::QoS;
 use tidelog_connectors_common::duplex::Endpoint;
 use tidelog_connectors_common::settings::{
-    CONFLUENT_LICENSE, Checked, Compatibility, Read, boolean, list, long, password, string, with_keys,
+    CONFLUENT_LICENSE, Checked, Compatibility, ConfigError, Reader, boolean, list, long, password, reader, string,
+    with_keys,
 };
 use tidelog_connectors_common::tls::{self, TlsSettings};
 use tidelog_connectors_common::topic;
-use tidelog_sdk::{Config, ConfigError, Descriptor};
+use tidelog_sdk::{Config, Descriptor};
 use url::Url;
 
-use crate::outgoing::is_valid_string;
-use crate::subscriptions::is_valid_filter;
+use crate::names::{is_valid_filter, is_valid_string};
 
 const URI: &str = "mqtt.server.uri";
 /// A longer timeout is shortened to this, so that it ends before the call timeout.
@@ -68,13 +68,29 @@ impl ServerSettings {
         let keys = [
             list(URI, "The servers to try in order, as tcp://HOST:PORT or ssl://HOST:PORT.").required(),
             string("mqtt.username", "The user name."),
-            password("mqtt.password", "The password."),
+            password("mqtt.password", "The password. It is sent only with a user name."),
             long("mqtt.qos", 1, "The quality of service: 0, 1 or 2."),
-            string("mqtt.protocol.version", "5, 3.1.1, or auto to try them in this order.").default_value("auto"),
-            string("mqtt.client.id", "The client id of the first task. The default is tidelog-NAME."),
+            string(
+                "mqtt.protocol.version",
+                "5 or 3.1.1. auto uses 3.1.1, with a warning, if the server refuses MQTT 5 or disconnects.",
+            )
+            .default_value("auto"),
+            string(
+                "mqtt.client.id",
+                "The client id, which must be unique on the server. The default is tidelog-NAME. Further tasks append \
+             -task1, -task2 and so on.",
+            ),
             boolean("mqtt.clean.session.enabled", false, "Whether a source's session ends when it disconnects."),
-            long("mqtt.connect.timeout.seconds", 30, "The timeout for connecting, and for each response."),
-            long("mqtt.keepalive.interval.seconds", 60, "The keep-alive interval."),
+            long(
+                "mqtt.connect.timeout.seconds",
+                30,
+                "The timeout for connecting, and for each response. Values above 120 mean 120.",
+            ),
+            long(
+                "mqtt.keepalive.interval.seconds",
+                60,
+                "The keep-alive interval. A task restarts if the server is silent for two intervals.",
+            ),
         ];
         let tls = tls::keys("mqtt.").into_iter().map(|mut key| {
             if let Some((alias, _)) = TLS_ALIASES.iter().find(|(_, name)| key.name.ends_with(name)) {
@@ -86,21 +102,21 @@ impl ServerSettings {
         with_keys(descriptor, keys).call_timeout(TIMEOUT_MAX * 3)
     }
 
-    fn parse(config: &Config) -> Checked<Self> {
-        COMPATIBILITY.check(config)?;
-        let tls = tls::read_with_aliases(config, "mqtt.", TLS_ALIASES)?;
+    fn parse(config: &Reader<'_>, task: u32) -> Self {
+        COMPATIBILITY.check(config);
+        let tls = tls::read_with_aliases(config, "mqtt.", TLS_ALIASES);
         let versions = [("auto", None), ("5", Some(Version::V5)), ("3.1.1", Some(Version::V3))];
         let levels = [("0", QoS::AtMostOnce), ("1", QoS::AtLeastOnce), ("2", QoS::ExactlyOnce)];
-        let timeout = config.number("mqtt.connect.timeout.seconds", 1..=u32::MAX)?;
-        Ok(Self {
-            endpoints: config.required_list(URI)?.into_iter().map(|uri| endpoint(uri, &tls)).collect::<Checked<_>>()?,
-            version: config.choice("mqtt.protocol.version", &versions)?,
-            client_id: client_id(config)?,
-            login: login(config)?,
-            qos: config.choice("mqtt.qos", &levels)?,
+        let timeout = config.number("mqtt.connect.timeout.seconds", 1..=u32::MAX);
+        Self {
+            endpoints: config.required_list(URI).into_iter().filter_map(|uri| config.ok(endpoint(uri, &tls))).collect(),
+            version: config.choice("mqtt.protocol.version", &versions),
+            client_id: client_id(config, task),
+            login: login(config),
+            qos: config.choice("mqtt.qos", &levels),
             timeout: Duration::from_secs(timeout.into()).min(TIMEOUT_MAX),
-            keep_alive_seconds: config.number("mqtt.keepalive.interval.seconds", 1..=u16::MAX)?,
-        })
+            keep_alive_seconds: config.number("mqtt.keepalive.interval.seconds", 1..=u16::MAX),
+        }
     }
 }
 
@@ -122,34 +138,49 @@ pub(crate) struct SourceSettings {
 impl SourceSettings {
     pub(crate) fn describe(descriptor: Descriptor) -> Descriptor {
         let keys = [
-            list("mqtt.topics", "The topic filters to subscribe to.").required(),
+            list(
+                "mqtt.topics",
+                "Up to 10000 topic filters to subscribe to. The source unsubscribes from one that is removed.",
+            )
+            .required(),
             string("kafka.topic", "The topic to write to.").default_value("mqtt"),
             boolean("mqtt.retained.skip", false, "Whether to skip the retained messages that a subscription gets."),
-            long("mqtt.session.expiry.seconds", u32::MAX.into(), "MQTT 5: how long a disconnected session lasts."),
-            long("mqtt.receive.maximum", 10_000, "MQTT 5: the most unacknowledged messages."),
+            long(
+                "mqtt.session.expiry.seconds",
+                u32::MAX.into(),
+                "MQTT 5: how long a disconnected session lasts. The default is forever, but the server may set a \
+                 limit.",
+            ),
+            long(
+                "mqtt.receive.maximum",
+                10_000,
+                "MQTT 5: the most unacknowledged messages. A task also stops reading when it has buffered 16 MiB.",
+            ),
         ];
         ServerSettings::describe(with_keys(descriptor, keys)).max_tasks(None)
     }
 
     pub(crate) fn parse(config: &Config) -> Checked<Self> {
-        let (filters, topic) = (config.required_list("mqtt.topics")?, config.required("kafka.topic")?);
+        let task = config.task().index;
+        let config = &reader(config);
+        let (filters, topic) = (config.required_list("mqtt.topics"), config.required("kafka.topic"));
         if let Some(filter) = filters.iter().find(|filter| !is_valid_filter(filter)) {
-            return Err(ConfigError::new("mqtt.topics", format!("{filter:?} is not a valid topic filter")));
+            config.fail("mqtt.topics", format!("{filter:?} is not a valid topic filter"));
         }
         if filters.len() > FILTERS_MAX {
-            return Err(ConfigError::new("mqtt.topics", format!("more than {FILTERS_MAX} filters: use wildcards")));
+            config.fail("mqtt.topics", format!("more than {FILTERS_MAX} filters: use wildcards"));
         }
-        topic::validate(topic).map_err(|message| ConfigError::new("kafka.topic", message))?;
-        Ok(Self {
-            server: ServerSettings::parse(config)?,
+        config.ok_at("kafka.topic", topic::validate(topic));
+        config.finish(Self {
+            server: ServerSettings::parse(config, task),
             session: Session {
-                is_clean: config.flag("mqtt.clean.session.enabled")?,
-                expiry_seconds: config.number("mqtt.session.expiry.seconds", 0..=u32::MAX)?,
-                receive_maximum: config.number("mqtt.receive.maximum", 1..=u16::MAX)?,
+                is_clean: config.flag("mqtt.clean.session.enabled"),
+                expiry_seconds: config.number("mqtt.session.expiry.seconds", 0..=u32::MAX),
+                receive_maximum: config.number("mqtt.receive.maximum", 1..=u16::MAX),
             },
             filters: filters.into_iter().map(str::to_owned).collect(),
             topic: topic.to_owned(),
-            skips_retained: config.flag("mqtt.retained.skip")?,
+            skips_retained: config.flag("mqtt.retained.skip"),
         })
     }
 }
@@ -164,30 +195,41 @@ pub(crate) struct SinkSettings {
 impl SinkSettings {
     pub(crate) fn describe(descriptor: Descriptor) -> Descriptor {
         let keys = [
-            string("mqtt.topic", "The MQTT topic, in which ${topic} is the record's topic.").default_value("${topic}"),
-            boolean("mqtt.retained.enabled", true, "Whether the server keeps each topic's last message."),
-            long("mqtt.max.packet.bytes", PACKET_BYTES_MAX as i64, "The server's limit, if it does not announce it."),
+            string("mqtt.topic", "The MQTT topic, in which ${topic} is the record's topic after transforms.")
+                .default_value("${topic}"),
+            boolean(
+                "mqtt.retained.enabled",
+                true,
+                "Whether the server keeps each topic's last message. A tombstone then deletes it.",
+            ),
+            long(
+                "mqtt.max.packet.bytes",
+                PACKET_BYTES_MAX as i64,
+                "The server's limit, if it does not announce it, as in MQTT 3.1.1. A larger packet is a bad record.",
+            ),
         ];
         ServerSettings::describe(with_keys(descriptor, keys))
     }
 
     pub(crate) fn parse(config: &Config) -> Checked<Self> {
-        let topic = mqtt_string("mqtt.topic", config.required("mqtt.topic")?)?;
+        let task = config.task().index;
+        let config = &reader(config);
+        let topic = mqtt_string(config, "mqtt.topic", config.required("mqtt.topic"));
         if !rumqttc::valid_topic(&topic) || topic.replace("${topic}", "").contains("${") {
             let message = format!("{topic:?} must have no wildcard, and no variable other than ${{topic}}");
-            return Err(ConfigError::new("mqtt.topic", message));
+            config.fail("mqtt.topic", message);
         }
-        Ok(Self {
-            server: ServerSettings::parse(config)?,
+        config.finish(Self {
+            server: ServerSettings::parse(config, task),
             topic,
-            retains: config.flag("mqtt.retained.enabled")?,
-            packet_bytes_max: config.number("mqtt.max.packet.bytes", 1..=PACKET_BYTES_MAX)?,
+            retains: config.flag("mqtt.retained.enabled"),
+            packet_bytes_max: config.number("mqtt.max.packet.bytes", 1..=PACKET_BYTES_MAX),
         })
     }
 }
 
 /// The errors do not quote the URI, because it may contain a password.
-fn endpoint(uri: &str, tls: &TlsSettings) -> Checked<Endpoint> {
+fn endpoint(uri: &str, tls: &TlsSettings) -> Result<Endpoint, ConfigError> {
     let invalid = || ConfigError::new(URI, "must be tcp://HOST:PORT or ssl://HOST:PORT");
     let url = Url::parse(uri).map_err(|_| invalid())?;
     let (tls, default_port) = match url.scheme() {
@@ -204,27 +246,29 @@ fn endpoint(uri: &str, tls: &TlsSettings) -> Checked<Endpoint> {
 }
 
 /// The id does not depend on the number of tasks, so that adding tasks keeps the existing sessions.
-fn client_id(config: &Config) -> Checked<String> {
-    let default = format!("tidelog-{}", config.text("name").unwrap_or_default());
-    let id = config.text("mqtt.client.id").unwrap_or(&default);
-    match config.task().index {
-        0 => mqtt_string("mqtt.client.id", id),
-        task => mqtt_string("mqtt.client.id", &format!("{id}-task{task}")),
+fn client_id(config: &Reader<'_>, task: u32) -> String {
+    let default = format!("tidelog-{}", config.get("name").unwrap_or_default());
+    let id = config.get("mqtt.client.id").unwrap_or(&default);
+    match task {
+        0 => mqtt_string(config, "mqtt.client.id", id),
+        task => mqtt_string(config, "mqtt.client.id", &format!("{id}-task{task}")),
     }
 }
 
-fn login(config: &Config) -> Checked<Option<(String, String)>> {
-    let Some(username) = config.text("mqtt.username") else { return Ok(None) };
-    let password = config.optional("mqtt.password").unwrap_or_default();
+fn login(config: &Reader<'_>) -> Option<(String, String)> {
+    let username = config.get("mqtt.username")?;
+    let password = config.exact("mqtt.password").unwrap_or_default();
     if password.len() > usize::from(u16::MAX) {
-        return Err(ConfigError::new("mqtt.password", "must have at most 65535 bytes"));
+        config.fail("mqtt.password", "must have at most 65535 bytes");
     }
-    Ok(Some((mqtt_string("mqtt.username", username)?, password.to_owned())))
+    Some((mqtt_string(config, "mqtt.username", username), password.to_owned()))
 }
 
-fn mqtt_string(key: &str, text: &str) -> Checked<String> {
-    let error = || ConfigError::new(key, "must have at most 65535 bytes, and no control characters");
-    is_valid_string(text).then(|| text.to_owned()).ok_or_else(error)
+fn mqtt_string(config: &Reader<'_>, key: &str, text: &str) -> String {
+    if !is_valid_string(text) {
+        config.fail(key, "must have at most 65535 bytes, and no control characters");
+    }
+    text.to_owned()
 }
 
 #[cfg(test)]

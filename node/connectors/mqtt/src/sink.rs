@@ -12,6 +12,7 @@ use tidelog_sdk::{Config, ConfigError, Descriptor, Error, Result, Sink, SinkReco
 
 use crate::connection::Connection;
 use crate::incoming::Packet;
+use crate::names::is_valid_string;
 use crate::outgoing::{self, Ack};
 use crate::reason::{Fault, Reason};
 use crate::settings::{Session, SinkSettings, Version};
@@ -144,7 +145,7 @@ impl MqttSink {
     fn encode(&self, pkid: u16, record: &SinkRecord) -> Result<BytesMut> {
         let topic = self.topic(record);
         // Topics that start with `$` control the server, so only the config may choose them.
-        if !outgoing::is_valid_string(&topic) || !rumqttc::valid_topic(&topic) || record.topic.starts_with('$') {
+        if !is_valid_string(&topic) || !rumqttc::valid_topic(&topic) || record.topic.starts_with('$') {
             return Err(Error::data(format!("{topic:?} is not a valid MQTT topic name")));
         }
         let payload = if record.value == Value::Null { Vec::new() } else { record.value.to_bytes().into_owned() };

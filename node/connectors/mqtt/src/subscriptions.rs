@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use rumqttc::QoS;
 use tidelog_sdk::{Error, Json, Result, json};
 
+use crate::names::is_valid_filter;
 use crate::outgoing;
 use crate::reason::Reason;
 use crate::settings::Version;
@@ -76,17 +77,6 @@ impl Subscriptions {
             filters => format!("subscribed to {filters}"),
         }
     }
-}
-
-pub(crate) fn is_valid_filter(filter: &str) -> bool {
-    outgoing::is_valid_string(filter)
-        && match filter.strip_prefix("$share/").map(|rest| rest.split_once('/')) {
-            None => rumqttc::valid_filter(filter),
-            Some(Some((group, rest))) => {
-                !group.is_empty() && rumqttc::valid_topic(group) && rumqttc::valid_filter(rest)
-            }
-            Some(None) => false,
-        }
 }
 
 #[cfg(test)]

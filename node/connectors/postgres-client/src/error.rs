@@ -2,8 +2,6 @@
 
 use std::fmt;
 
-use crate::reader::Reader;
-
 /// The result of talking to the server.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
@@ -35,8 +33,10 @@ impl Error {
 
     /// Parses the body of an ErrorResponse.
     pub(crate) fn response(body: &[u8]) -> Self {
-        let (mut reader, mut parts, mut code) = (Reader(body), Vec::new(), String::new());
-        while let (Ok(field), Ok(text)) = (reader.u8(), reader.string()) {
+        let (mut parts, mut code) = (Vec::new(), String::new());
+        // Each field is a type and a text that ends with a zero byte.
+        for (field, text) in body.split(|byte| *byte == 0).map_while(<[u8]>::split_first) {
+            let text = String::from_utf8_lossy(text).into_owned();
             match field {
                 b'C' => code = text,
                 b'M' | b'D' | b'H' => parts.push(text.trim_end_matches('.').to_owned()),

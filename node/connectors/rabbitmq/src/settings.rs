@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use tidelog_connectors_common::duplex::Endpoint;
 use tidelog_connectors_common::settings::{
-    CONFLUENT_LICENSE, Checked, Compatibility, Read, boolean, list, long, password, string, with_keys,
+    CONFLUENT_LICENSE, Checked, Compatibility, Reader, boolean, list, long, password, reader, string, with_keys,
 };
 use tidelog_connectors_common::{tls, topic};
-use tidelog_sdk::{Config, ConfigError, Descriptor};
+use tidelog_sdk::{Config, Descriptor};
 
 /// The limit of an AMQP short string.
 pub(crate) const NAME_BYTES_MAX: usize = 255;
@@ -60,39 +60,51 @@ impl ServerSettings {
             password("rabbitmq.password", "The password. The default is that of RabbitMQ's guest account."),
             string("rabbitmq.sasl.mechanism", "PLAIN, or EXTERNAL for a client certificate.").default_value("PLAIN"),
             string("rabbitmq.security.protocol", "PLAINTEXT or SSL.").default_value("PLAINTEXT"),
-            long("rabbitmq.connection.timeout.ms", 60_000, "The timeout for TCP and TLS to connect."),
-            long("rabbitmq.handshake.timeout.ms", 10_000, "The timeout for each step of the login."),
-            long("rabbitmq.requested.heartbeat.seconds", 60, "The heartbeat timeout, or 0 for the server's."),
+            long(
+                "rabbitmq.connection.timeout.ms",
+                60_000,
+                "The timeout for TCP and TLS to connect. 0 and values above 60000 mean 60000.",
+            ),
+            long(
+                "rabbitmq.handshake.timeout.ms",
+                10_000,
+                "The timeout for each step of the login. 0 and values above 60000 mean 60000.",
+            ),
+            long(
+                "rabbitmq.requested.heartbeat.seconds",
+                60,
+                "The heartbeat timeout, or 0 for the server's. The server may lower it.",
+            ),
         ];
         let keys = keys.into_iter().chain(tls::keys(TLS_PREFIX)).chain(COMPATIBILITY.keys());
         with_keys(descriptor, keys.chain(CONFLUENT_LICENSE.keys())).call_timeout(CONNECT_TIMEOUT_MAX * 3)
     }
 
-    fn parse(config: &Config) -> Checked<Self> {
-        COMPATIBILITY.check(config)?;
-        let is_secure = config.choice("rabbitmq.security.protocol", &[("PLAINTEXT", false), ("SSL", true)])?;
-        let tls = is_secure.then(|| tls::read(config, TLS_PREFIX)).transpose()?;
-        let port = match config.text("rabbitmq.port") {
-            Some(_) => config.number("rabbitmq.port", 1..=u16::MAX)?,
+    fn parse(config: &Reader<'_>, task: u32) -> Self {
+        COMPATIBILITY.check(config);
+        let is_secure = config.choice("rabbitmq.security.protocol", &[("PLAINTEXT", false), ("SSL", true)]);
+        let tls = is_secure.then(|| tls::read(config, TLS_PREFIX));
+        let port = match config.get("rabbitmq.port") {
+            Some(_) => config.number("rabbitmq.port", 1..=u16::MAX),
             None if is_secure => 5671,
             None => 5672,
         };
         let endpoint = |host: &str| Endpoint { host: host.trim_matches(['[', ']']).to_owned(), port, tls: tls.clone() };
-        let hosts = config.required_list("rabbitmq.host")?;
+        let hosts = config.required_list("rabbitmq.host");
         if hosts.iter().any(|host| host.contains(['/', '@']) || host.matches(':').count() == 1) {
-            return Err(ConfigError::new("rabbitmq.host", "must be a name or an address, without a scheme or a port"));
+            config.fail("rabbitmq.host", "must be a name or an address, without a scheme or a port");
         }
-        Ok(Self {
+        Self {
             endpoints: hosts.into_iter().map(endpoint).collect(),
-            virtual_host: name("rabbitmq.virtual.host", config.required("rabbitmq.virtual.host")?)?,
-            mechanism: config.choice("rabbitmq.sasl.mechanism", &[("PLAIN", "PLAIN"), ("EXTERNAL", "EXTERNAL")])?,
-            username: config.text("rabbitmq.username").unwrap_or_default().to_owned(),
-            password: config.optional("rabbitmq.password").unwrap_or("guest").to_owned(),
-            client_name: format!("{}-{}", config.text("name").unwrap_or("tidelog"), config.task().index),
-            connect_timeout: timeout(config, "rabbitmq.connection.timeout.ms")?.min(CONNECT_TIMEOUT_MAX),
-            handshake_timeout: timeout(config, "rabbitmq.handshake.timeout.ms")?.min(CONNECT_TIMEOUT_MAX),
-            heartbeat_seconds: config.number("rabbitmq.requested.heartbeat.seconds", 0..=u16::MAX)?,
-        })
+            virtual_host: name(config, "rabbitmq.virtual.host", config.required("rabbitmq.virtual.host")),
+            mechanism: config.choice("rabbitmq.sasl.mechanism", &[("PLAIN", "PLAIN"), ("EXTERNAL", "EXTERNAL")]),
+            username: config.get("rabbitmq.username").unwrap_or_default().to_owned(),
+            password: config.exact("rabbitmq.password").unwrap_or("guest").to_owned(),
+            client_name: format!("{}-{}", config.get("name").unwrap_or("tidelog"), task),
+            connect_timeout: timeout(config, "rabbitmq.connection.timeout.ms").min(CONNECT_TIMEOUT_MAX),
+            handshake_timeout: timeout(config, "rabbitmq.handshake.timeout.ms").min(CONNECT_TIMEOUT_MAX),
+            heartbeat_seconds: config.number("rabbitmq.requested.heartbeat.seconds", 0..=u16::MAX),
+        }
     }
 }
 
@@ -107,34 +119,46 @@ pub(crate) struct SourceSettings {
 impl SourceSettings {
     pub(crate) fn describe(descriptor: Descriptor) -> Descriptor {
         let keys = [
-            list("rabbitmq.queue", "The queues to consume.").required(),
+            list("rabbitmq.queue", "The classic or quorum queues to consume.").required(),
             string("kafka.topic", "The topic for the queues that rabbitmq.queue.topic.map does not list."),
             string("rabbitmq.queue.topic.map", "A JSON object that maps queues to topics."),
-            long("rabbitmq.prefetch.count", 1000, "The most unacknowledged messages of a queue, or 0 for no limit."),
-            boolean("rabbitmq.prefetch.global", false, "Whether a task's queues share the prefetch count."),
+            long(
+                "rabbitmq.prefetch.count",
+                1000,
+                "The most unacknowledged messages of a queue, or 0 for no limit. A task also stops reading when it has \
+             buffered 16 MiB.",
+            ),
+            boolean(
+                "rabbitmq.prefetch.global",
+                false,
+                "Whether a task's queues share the prefetch count. Quorum queues refuse true.",
+            ),
         ];
         ServerSettings::describe(with_keys(descriptor, keys)).max_tasks(None)
     }
 
     pub(crate) fn parse(config: &Config) -> Checked<Self> {
+        let task = config.task().index;
+        let config = &reader(config);
         const MAP: &str = "rabbitmq.queue.topic.map";
-        let (mapped, mut topics) = (name_map(config, MAP)?, BTreeMap::new());
-        for queue in config.required_list("rabbitmq.queue")? {
+        let (mapped, mut topics) = (name_map(config, MAP), BTreeMap::new());
+        for queue in config.required_list("rabbitmq.queue") {
             let (key, topic) = match mapped.get(queue) {
                 Some(topic) => (MAP, topic.as_str()),
-                None => ("kafka.topic", config.required("kafka.topic")?),
+                None if !config.is_valid(&[MAP]) => continue,
+                None => ("kafka.topic", config.required("kafka.topic")),
             };
-            topic::validate(topic).map_err(|message| ConfigError::new(key, message))?;
-            topics.insert(name("rabbitmq.queue", queue)?, topic.to_owned());
+            config.ok_at(key, topic::validate(topic));
+            topics.insert(name(config, "rabbitmq.queue", queue), topic.to_owned());
         }
         if let Some(queue) = mapped.keys().find(|queue| !topics.contains_key(*queue)) {
-            return Err(ConfigError::new(MAP, format!("queue {queue:?} is not in rabbitmq.queue")));
+            config.fail(MAP, format!("queue {queue:?} is not in rabbitmq.queue"));
         }
-        Ok(Self {
-            server: ServerSettings::parse(config)?,
+        config.finish(Self {
+            server: ServerSettings::parse(config, task),
             topics,
-            prefetch_count: config.number("rabbitmq.prefetch.count", 0..=u16::MAX)?,
-            is_prefetch_global: config.flag("rabbitmq.prefetch.global")?,
+            prefetch_count: config.number("rabbitmq.prefetch.count", 0..=u16::MAX),
+            is_prefetch_global: config.flag("rabbitmq.prefetch.global"),
         })
     }
 }
@@ -161,52 +185,70 @@ impl SinkSettings {
             string("rabbitmq.topic.queue.map", "A JSON object that maps topics to queues, bypassing the exchange."),
             string("rabbitmq.delivery.mode", "PERSISTENT or TRANSIENT.").default_value("PERSISTENT"),
             boolean("rabbitmq.forward.kafka.key", false, "Whether the key becomes the correlation id."),
-            boolean("rabbitmq.forward.kafka.headers", false, "Whether the message gets the record's headers."),
-            boolean("rabbitmq.forward.kafka.metadata", false, "Whether headers give the topic, partition and offset."),
-            long("rabbitmq.publish.max.batch.size", 500, "The most unconfirmed messages. More than 500 has no effect."),
-            long("rabbitmq.publish.ack.timeout", 30_000, "The timeout for a publisher confirm, in milliseconds."),
+            boolean(
+                "rabbitmq.forward.kafka.headers",
+                false,
+                "Whether the message gets the record's headers, as strings. The last of duplicate names wins.",
+            ),
+            boolean(
+                "rabbitmq.forward.kafka.metadata",
+                false,
+                "Whether to add the headers KAFKA_TOPIC, KAFKA_PARTITION and KAFKA_OFFSET.",
+            ),
+            long(
+                "rabbitmq.publish.max.batch.size",
+                500,
+                "The most unconfirmed messages. More than 500 has no effect. With 1, retries keep the order.",
+            ),
+            long(
+                "rabbitmq.publish.ack.timeout",
+                30_000,
+                "The task restarts after this many milliseconds without a publisher confirm or an alarm.",
+            ),
         ];
         ServerSettings::describe(with_keys(descriptor, keys))
     }
 
     pub(crate) fn parse(config: &Config) -> Checked<Self> {
+        let task = config.task().index;
+        let config = &reader(config);
         const KEY: &str = "rabbitmq.routing.key";
-        let (exchange, queues) = (config.text("rabbitmq.exchange"), name_map(config, "rabbitmq.topic.queue.map")?);
+        let (exchange, queues) = (config.get("rabbitmq.exchange"), name_map(config, "rabbitmq.topic.queue.map"));
         // A fanout exchange needs no routing key.
-        let routing_key = config.text(KEY).or(exchange.map(|_| ""));
-        if routing_key.is_none() && queues.is_empty() {
-            return Err(ConfigError::new(KEY, "set it, rabbitmq.exchange or rabbitmq.topic.queue.map"));
+        let routing_key = config.get(KEY).or(exchange.map(|_| ""));
+        if routing_key.is_none() && queues.is_empty() && config.is_valid(&["rabbitmq.topic.queue.map"]) {
+            config.fail(KEY, "set it, rabbitmq.exchange or rabbitmq.topic.queue.map");
         }
-        Ok(Self {
-            server: ServerSettings::parse(config)?,
-            exchange: name("rabbitmq.exchange", exchange.unwrap_or_default())?,
-            routing_key: routing_key.map(|key| name(KEY, key)).transpose()?,
+        config.finish(Self {
+            server: ServerSettings::parse(config, task),
+            exchange: name(config, "rabbitmq.exchange", exchange.unwrap_or_default()),
+            routing_key: routing_key.map(|key| name(config, KEY, key)),
             queues,
-            delivery_mode: config.choice("rabbitmq.delivery.mode", &[("PERSISTENT", 2), ("TRANSIENT", 1)])?,
-            forwards_key: config.flag("rabbitmq.forward.kafka.key")?,
-            forwards_headers: config.flag("rabbitmq.forward.kafka.headers")?,
-            forwards_metadata: config.flag("rabbitmq.forward.kafka.metadata")?,
-            batch_size: config.number("rabbitmq.publish.max.batch.size", 1..=i32::MAX as usize)?,
-            confirm_timeout: timeout(config, "rabbitmq.publish.ack.timeout")?,
+            delivery_mode: config.choice("rabbitmq.delivery.mode", &[("PERSISTENT", 2), ("TRANSIENT", 1)]),
+            forwards_key: config.flag("rabbitmq.forward.kafka.key"),
+            forwards_headers: config.flag("rabbitmq.forward.kafka.headers"),
+            forwards_metadata: config.flag("rabbitmq.forward.kafka.metadata"),
+            batch_size: config.number("rabbitmq.publish.max.batch.size", 1..=i32::MAX as usize),
+            confirm_timeout: timeout(config, "rabbitmq.publish.ack.timeout"),
         })
     }
 }
 
-fn name(key: &str, name: &str) -> Checked<String> {
-    match name.len() {
-        ..=NAME_BYTES_MAX => Ok(name.to_owned()),
-        size => Err(ConfigError::new(key, format!("a name has {size} bytes, and the limit is {NAME_BYTES_MAX}"))),
+fn name(config: &Reader<'_>, key: &str, name: &str) -> String {
+    if name.len() > NAME_BYTES_MAX {
+        config.fail(key, format!("a name has {} bytes, and the limit is {NAME_BYTES_MAX}", name.len()));
     }
+    name.to_owned()
 }
 
-fn name_map(config: &Config, key: &str) -> Checked<BTreeMap<String, String>> {
-    let map: BTreeMap<String, String> = serde_json::from_str(config.text(key).unwrap_or("{}"))
-        .map_err(|error| ConfigError::new(key, format!("must be a JSON object of strings: {error}")))?;
-    map.into_iter().map(|(from, to)| Ok((from, name(key, &to)?))).collect()
+fn name_map(config: &Reader<'_>, key: &str) -> BTreeMap<String, String> {
+    let parse = |text| serde_json::from_str(text).map_err(|error| format!("must be a JSON object of strings: {error}"));
+    let map: BTreeMap<String, String> = config.ok_at(key, parse(config.get(key).unwrap_or("{}"))).unwrap_or_default();
+    map.into_iter().map(|(from, to)| (from, name(config, key, &to))).collect()
 }
 
 /// As in RabbitMQ's Java client, 0 means no limit.
-fn timeout(config: &Config, key: &str) -> Checked<Duration> {
-    let millis = config.number(key, 0..=u32::MAX)?;
-    Ok(if millis == 0 { Duration::MAX } else { Duration::from_millis(millis.into()) })
+fn timeout(config: &Reader<'_>, key: &str) -> Duration {
+    let millis = config.number(key, 0..=u32::MAX);
+    if millis == 0 { Duration::MAX } else { Duration::from_millis(millis.into()) }
 }

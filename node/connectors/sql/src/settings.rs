@@ -1,8 +1,8 @@
 //! The settings that the source and the sink share.
 
 use jiff::tz::TimeZone;
-use tidelog_connectors_common::settings::{Checked, Compatibility, Read as _, boolean, password, string};
-use tidelog_sdk::{Config, ConfigError, Key};
+use tidelog_connectors_common::settings::{Compatibility, Reader, boolean, password, string};
+use tidelog_sdk::Key;
 
 use crate::database::Endpoint;
 
@@ -17,13 +17,24 @@ const COMPATIBILITY: Compatibility = Compatibility {
 
 pub(crate) fn keys() -> impl Iterator<Item = Key> {
     let keys = [
-        string("connection.url", "The JDBC URL of a Postgres, MySQL, MariaDB or SQLite database.").required(),
+        string(
+            "connection.url",
+            "jdbc:postgresql://HOST[:PORT]/DATABASE, the same with mysql or mariadb, or jdbc:sqlite:FILE.",
+        )
+        .required(),
         string("connection.user", "The user to log in as."),
         password("connection.password", "The user's password."),
         password("connection.sslpassword", "The password of the client key for Postgres."),
-        string("db.timezone", "The time zone of timestamp columns that have none.").default_value("UTC"),
-        string("quote.sql.identifiers", "With never, the sink uses lower-case names in Postgres.")
-            .default_value("always"),
+        string(
+            "db.timezone",
+            "The time zone of timestamp columns that have none. It never applies to dates and times of day.",
+        )
+        .default_value("UTC"),
+        string(
+            "quote.sql.identifiers",
+            "Names are always quoted. With never, the sink uses lower-case names in Postgres.",
+        )
+        .default_value("always"),
         boolean("sql.quote.identifiers", true, "If false, the same as quote.sql.identifiers=never."),
     ];
     keys.into_iter().chain(COMPATIBILITY.keys())
@@ -37,21 +48,20 @@ pub(crate) struct DatabaseSettings {
 }
 
 impl DatabaseSettings {
-    pub(crate) fn read(config: &Config) -> Checked<Self> {
-        COMPATIBILITY.check(config)?;
+    pub(crate) fn read(config: &Reader<'_>) -> Self {
+        COMPATIBILITY.check(config);
         let properties = config.iter().filter(|(key, value)| {
             !value.is_empty() && *key != "connection.url" && !COMPATIBILITY.ignored.contains(key)
         });
         let properties = properties.filter_map(|(key, value)| Some((key.strip_prefix("connection.")?, value)));
-        let endpoint = Endpoint::parse(config.required("connection.url")?, properties)
-            .map_err(|message| ConfigError::new("connection.url", message))?;
-        let name = config.required("db.timezone")?;
-        let zone = time_zone(name).ok_or_else(|| {
-            ConfigError::new("db.timezone", format!("unknown time zone {name:?}: use a name such as Europe/Berlin"))
-        })?;
-        let is_quoted = config.choice("quote.sql.identifiers", &[("always", true), ("never", false)])?
-            && config.flag("sql.quote.identifiers")?;
-        Ok(Self { lowercases_names: !is_quoted && matches!(endpoint, Endpoint::Postgres(_)), endpoint, zone })
+        let endpoint = Endpoint::parse(config.required("connection.url"), properties);
+        let endpoint = config.ok_at("connection.url", endpoint).unwrap_or_else(Endpoint::placeholder);
+        config.required("db.timezone");
+        let why = "is an unknown time zone: use a name such as Europe/Berlin";
+        let zone = config.parse("db.timezone", |name| time_zone(name).ok_or(why)).unwrap_or(TimeZone::UTC);
+        let is_quoted = config.choice("quote.sql.identifiers", &[("always", true), ("never", false)])
+            && config.flag("sql.quote.identifiers");
+        Self { lowercases_names: !is_quoted && matches!(endpoint, Endpoint::Postgres(_)), endpoint, zone }
     }
 }
 
@@ -66,11 +76,13 @@ fn time_zone(name: &str) -> Option<TimeZone> {
     }
 }
 
-pub(crate) fn strings(config: &Config, key: &str) -> Vec<String> {
+pub(crate) fn strings(config: &Reader<'_>, key: &str) -> Vec<String> {
     config.list(key).into_iter().map(str::to_owned).collect()
 }
 
-/// Fails with a message for `key` unless the condition holds.
-pub(crate) fn require(condition: bool, key: &str, message: &str) -> Checked<()> {
-    if condition { Ok(()) } else { Err(ConfigError::new(key, message)) }
+/// Records a message for `key` unless the condition holds.
+pub(crate) fn require(config: &Reader<'_>, condition: bool, key: &str, message: &str) {
+    if !condition {
+        config.fail(key, message);
+    }
 }

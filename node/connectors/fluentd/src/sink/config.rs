@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use rustls::pki_types::ServerName;
 use tidelog_connectors_common::settings::{
-    Checked, Compatibility, Read as _, boolean, list, long, password, string, with_keys,
+    Checked, Compatibility, boolean, list, long, password, reader, string, with_keys,
 };
 use tidelog_connectors_common::tls::TlsSettings;
-use tidelog_sdk::{Config, ConfigError, Descriptor};
+use tidelog_sdk::{Config, Descriptor};
 
 use super::chunk::Mode;
 use crate::handshake::Security;
@@ -40,17 +40,25 @@ const COMPATIBILITY: Compatibility = Compatibility {
 
 pub(super) fn descriptor() -> Descriptor {
     let keys = [
-        list("fluentd.connect", "The receivers as HOST:PORT, in order of preference.").default_value("localhost:24224"),
-        string("fluentd.client.mode", "Message, Forward, PackedForward or CompressedPackedForward.")
-            .default_value("PackedForward"),
+        list("fluentd.connect", "The receivers as HOST:PORT. Each new connection tries them in order.")
+            .default_value("localhost:24224"),
+        string(
+            "fluentd.client.mode",
+            "PackedForward, Forward, CompressedPackedForward, or Message, which waits for each event.",
+        )
+        .default_value("PackedForward"),
         long(
             "fluentd.client.buffer.chunk.retention.bytes",
             4 << 20,
             "The largest chunk. A larger event is sent alone.",
         ),
         boolean("fluentd.client.timestamp.integer", false, "Whether to send whole seconds instead of EventTime."),
-        long("fluentd.client.timeout.ms", 60_000, "How long to wait for a write or for an acknowledgement."),
-        string("fluentd.username", "The user name for the handshake."),
+        long(
+            "fluentd.client.timeout.ms",
+            60_000,
+            "How long to wait for a write or for an acknowledgement, up to 300000.",
+        ),
+        string("fluentd.username", "The user name for the handshake, if the server has users."),
         password("fluentd.password", "The password for the handshake."),
     ];
     let keys = keys.into_iter().chain(security::keys("tidelog-sink")).chain(COMPATIBILITY.keys());
@@ -86,20 +94,21 @@ pub(super) struct SinkConfig {
 
 impl SinkConfig {
     pub(super) fn read(config: &Config) -> Checked<Self> {
+        let config = &reader(config);
         let servers: Option<Vec<_>> = config.list("fluentd.connect").into_iter().map(Address::parse).collect();
         let servers = servers.filter(|servers| !servers.is_empty());
         let mut users = Vec::new();
-        if config.text("fluentd.username").or(config.text("fluentd.password")).is_some() {
-            users.push((config.required("fluentd.username")?.into(), config.required("fluentd.password")?.into()));
+        if config.get("fluentd.username").or(config.get("fluentd.password")).is_some() {
+            users.push((config.required("fluentd.username").into(), config.required("fluentd.password").into()));
         }
-        Ok(Self {
-            servers: servers.ok_or_else(|| ConfigError::new("fluentd.connect", "must be a list of HOST:PORT"))?,
-            mode: config.choice("fluentd.client.mode", MODES)?,
-            chunk_bytes: config.number("fluentd.client.buffer.chunk.retention.bytes", 1..=i32::MAX as usize)?,
-            is_integer_time: config.flag("fluentd.client.timestamp.integer")?,
-            timeout: Duration::from_millis(config.number("fluentd.client.timeout.ms", 1..=TIMEOUT_MS_MAX)?),
-            tls: security::read_tls(config)?,
-            security: security::read_handshake(config, users)?,
+        config.finish(Self {
+            servers: config.ok_at("fluentd.connect", servers.ok_or("must be a list of HOST:PORT")).unwrap_or_default(),
+            mode: config.choice("fluentd.client.mode", MODES),
+            chunk_bytes: config.number("fluentd.client.buffer.chunk.retention.bytes", 1..=i32::MAX as usize),
+            is_integer_time: config.flag("fluentd.client.timestamp.integer"),
+            timeout: Duration::from_millis(config.number("fluentd.client.timeout.ms", 1..=TIMEOUT_MS_MAX)),
+            tls: security::read_tls(config),
+            security: security::read_handshake(config, users),
         })
     }
 }

@@ -1,11 +1,11 @@
 //! The settings of the source.
 
 use tidelog_connectors_common::settings::{
-    Checked, Compatibility, Read as _, boolean, list, long, password, string, with_keys,
+    Checked, Compatibility, ConfigError, boolean, list, long, password, reader, string, with_keys,
 };
 use tidelog_connectors_common::tls::TlsSettings;
 use tidelog_connectors_common::topic;
-use tidelog_sdk::{Config, ConfigError, Descriptor};
+use tidelog_sdk::{Config, Descriptor};
 
 use super::schema::Schemas;
 use crate::handshake::Security;
@@ -20,18 +20,27 @@ pub(super) fn descriptor() -> Descriptor {
     let keys = [
         long("fluentd.port", 24224, "The port to listen on."),
         string("fluentd.bind", "The address to listen on.").default_value("0.0.0.0"),
-        string("kafka.topic", "The topic for all events. By default, the tag is the topic."),
+        string(
+            "kafka.topic",
+            "The topic for all events. By default it is the tag, in which characters that a topic cannot have become \
+             _.",
+        ),
         string("fluentd.static.topic", "Another name for kafka.topic."),
         string("fluentd.tag.header", "The name of a header that receives the tag."),
         boolean(
             "fluentd.schemas.enable",
             true,
-            "Whether to infer a schema for each event, and use its tag as the key.",
+            "Whether to infer a schema for each event, and use its tag as the key. With false, records have no \
+             schema and no key.",
         ),
         list("fluentd.schemas.map_field", "The fields whose schema is a map instead of a struct."),
-        long("fluentd.chunk.size.limit", 64 << 20, "The largest message in bytes, before and after decompression."),
+        long(
+            "fluentd.chunk.size.limit",
+            64 << 20,
+            "The largest message in bytes, before and after decompression. Values above 1 GiB mean 1 GiB.",
+        ),
         password("fluentd.users", "The users that may send, as NAME:PASSWORD,NAME:PASSWORD."),
-        string("fluentd.ssl.client.auth", "Whether senders need a certificate: none, requested or required."),
+        string("fluentd.ssl.client.auth", "Whether senders need a trusted certificate: none, requested or required."),
         long("fluentd.backlog", 0, "The most connections that wait to be accepted. 0 means 4096."),
         long("fluentd.send.buffer.bytes", 0, "SO_SNDBUF, or 0 for the system's default."),
         // The Java connector has this spelling.
@@ -58,23 +67,24 @@ pub(super) struct ListenerConfig {
 
 impl ListenerConfig {
     pub(super) fn read(config: &Config) -> Checked<Self> {
+        let config = &reader(config);
         let user = |entry: &str| match entry.split_once(':') {
             Some((name, password)) if !name.is_empty() && !password.is_empty() => Ok((name.into(), password.into())),
             _ => Err(ConfigError::new("fluentd.users", "each entry must have the form NAME:PASSWORD")),
         };
-        let users = config.list("fluentd.users").into_iter().map(user).collect::<Checked<_>>()?;
+        let users = config.list("fluentd.users").into_iter().filter_map(|entry| config.ok(user(entry))).collect();
         let size = |key| config.number(key, 0..=i32::MAX as u32);
-        Ok(Self {
-            host: config.required("fluentd.bind")?.trim_matches(['[', ']']).to_owned(),
-            port: config.number("fluentd.port", 1..=u16::MAX)?,
-            backlog: size("fluentd.backlog")?,
-            send_buffer: size("fluentd.send.buffer.bytes")?,
-            receive_buffer: size("fluentd.receve.buffer.bytes")?,
-            keep_alive: config.flag("fluentd.keep.alive.enabled")?,
-            no_delay: config.flag("fluentd.tcp.no.delay.enabled")?,
-            chunk_bytes_max: config.number("fluentd.chunk.size.limit", 1..=u64::MAX)?.min(CHUNK_BYTES_MAX) as usize,
-            tls: security::read_tls(config)?,
-            security: security::read_handshake(config, users)?,
+        config.finish(Self {
+            host: config.required("fluentd.bind").trim_matches(['[', ']']).to_owned(),
+            port: config.number("fluentd.port", 1..=u16::MAX),
+            backlog: size("fluentd.backlog"),
+            send_buffer: size("fluentd.send.buffer.bytes"),
+            receive_buffer: size("fluentd.receve.buffer.bytes"),
+            keep_alive: config.flag("fluentd.keep.alive.enabled"),
+            no_delay: config.flag("fluentd.tcp.no.delay.enabled"),
+            chunk_bytes_max: config.number("fluentd.chunk.size.limit", 1..=u64::MAX).min(CHUNK_BYTES_MAX) as usize,
+            tls: security::read_tls(config),
+            security: security::read_handshake(config, users),
         })
     }
 }
@@ -88,13 +98,14 @@ pub(super) struct Mapping {
 
 impl Mapping {
     pub(super) fn read(config: &Config) -> Checked<Self> {
-        let key = if config.text("kafka.topic").is_some() { "kafka.topic" } else { "fluentd.static.topic" };
-        config.text(key).map_or(Ok(()), topic::validate).map_err(|message| ConfigError::new(key, message))?;
+        let config = &reader(config);
+        let key = if config.get("kafka.topic").is_some() { "kafka.topic" } else { "fluentd.static.topic" };
+        config.ok_at(key, config.get(key).map_or(Ok(()), topic::validate));
         let map_fields = config.list("fluentd.schemas.map_field").into_iter().map(str::to_owned).collect();
-        Ok(Self {
-            topic: config.text(key).map(str::to_owned),
-            tag_header: config.text("fluentd.tag.header").map(str::to_owned),
-            schemas: config.flag("fluentd.schemas.enable")?.then(|| Schemas::new(map_fields)),
+        config.finish(Self {
+            topic: config.get(key).map(str::to_owned),
+            tag_header: config.get("fluentd.tag.header").map(str::to_owned),
+            schemas: config.flag("fluentd.schemas.enable").then(|| Schemas::new(map_fields)),
         })
     }
 }

@@ -40,7 +40,7 @@ impl Source for FluentdSource {
     }
 
     fn validate(config: &Config) -> Vec<ConfigError> {
-        errors(ListenerConfig::read(config).and(Mapping::read(config)))
+        [errors(ListenerConfig::read(config)), errors(Mapping::read(config))].concat()
     }
 
     fn open(config: &Config, _: &Offsets) -> Result<Self> {

@@ -4,13 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use jiff::tz::TimeZone;
-use tidelog_connectors_common::settings::{Checked, Read as _};
+use tidelog_connectors_common::settings::{ConfigError, Reader};
 use tidelog_connectors_common::topic;
-use tidelog_sdk::{Config, ConfigError, Descriptor, json};
+use tidelog_sdk::{Descriptor, json};
 
 use super::castorm_keys::{self, COMPATIBILITY, CONNECTION, FIXED_CLASSES};
 use super::request::RequestKeys;
-use super::{Dialect, Endpoint, Polling, Settings, at, millis, paging, pointer, status_codes};
+use super::{Dialect, Endpoint, Polling, Settings, millis, paging, pointer, status_codes};
 use crate::json::Pointer;
 use crate::page::Layout;
 use crate::record::Format;
@@ -44,13 +44,12 @@ const TIME_PARSERS: &[(&str, Option<i64>)] = &[
 
 pub(crate) struct Castorm;
 
-/// Reads settings that name a class, without its package.
-struct ClassNames<'a>(&'a Config);
-
-impl tidelog_connectors_common::settings::Read for ClassNames<'_> {
-    fn text(&self, key: &str) -> Option<&str> {
-        self.0.text(key)?.rsplit('.').next()
-    }
+/// Reads a setting that names one of the classes in `choices`. The package is ignored.
+fn class<T: Copy>(config: &Reader<'_>, key: &str, choices: &[(&str, T)]) -> T {
+    let simple = Reader::new([(key, config.required(key).rsplit('.').next().unwrap_or_default())]);
+    let choice = simple.choice(key, choices);
+    config.ok(simple.finish(()));
+    choice
 }
 
 impl Dialect for Castorm {
@@ -58,14 +57,13 @@ impl Dialect for Castorm {
         castorm_keys::descriptor()
     }
 
-    fn read(config: &Config) -> Checked<Settings> {
-        COMPATIBILITY.check(config)?;
-        let classes = ClassNames(config);
+    fn read(config: &Reader<'_>) -> Settings {
+        COMPATIBILITY.check(config);
         for (key, names) in FIXED_CLASSES {
-            classes.choice(key, &names.iter().map(|name| (*name, ())).collect::<Vec<_>>())?;
+            class(config, key, &names.iter().map(|name| (*name, ())).collect::<Vec<_>>());
         }
-        let zone = time::zone(config.required(ZONE)?).map_err(at(ZONE))?;
-        let (layout, initial) = (layout(config, &zone)?, pairs(config, "http.offset.initial")?);
+        let zone = config.ok_at(ZONE, time::zone(config.required(ZONE))).unwrap_or(TimeZone::UTC);
+        let (layout, initial) = (layout(config, &zone), pairs(config, "http.offset.initial"));
         let properties: BTreeSet<&str> = layout.offset.iter().map(|it| &*it.0).chain(initial.keys().copied()).collect();
         let keys = RequestKeys {
             url: "http.request.url",
@@ -77,83 +75,88 @@ impl Dialect for Castorm {
             entity: None,
             zone: &zone,
         };
-        let request = keys.read(config)?;
-        let rules = rules(config, &layout, |name| request.uses(name) && !properties.contains(name))?;
+        let request = keys.read(config);
+        let rules = rules(config, &layout, |name| {
+            request.as_ref().is_some_and(|it| it.uses(name)) && !properties.contains(name)
+        });
         let initial = json!(initial);
-        Position::parse(&initial, rules.tracking).map_err(at("http.offset.initial"))?;
+        config.ok_at("http.offset.initial", Position::parse(&initial, rules.tracking));
         let mut polling = Polling {
-            format: classes.choice("http.response.record.mapper", MAPPERS)?,
-            processed: status_codes(config, "http.response.policy.codes.process")?,
-            skipped: status_codes(config, "http.response.policy.codes.skip")?,
-            ..Polling::read(config, rules, layout, initial, timer(config, "interval.millis")?)?
+            format: class(config, "http.response.record.mapper", MAPPERS),
+            processed: status_codes(config, "http.response.policy.codes.process"),
+            skipped: status_codes(config, "http.response.policy.codes.skip"),
+            ..Polling::read(config, rules, layout, initial, timer(config, "interval.millis"))
         };
-        if classes.choice("http.timer", &[("AdaptableIntervalTimer", true), ("FixedIntervalTimer", false)])? {
-            polling.catchup_interval = timer(config, "catchup.interval.millis")?.min(polling.interval);
+        if class(config, "http.timer", &[("AdaptableIntervalTimer", true), ("FixedIntervalTimer", false)]) {
+            polling.catchup_interval = timer(config, "catchup.interval.millis").min(polling.interval);
         }
-        let topic = config.required("kafka.topic")?.to_owned();
-        topic::validate(&topic).map_err(at("kafka.topic"))?;
-        let endpoints = vec![Endpoint { partition: json!({}), topic, request }];
-        Ok(Settings { connection: CONNECTION.read(config)?, endpoints, polling })
+        let topic = config.required("kafka.topic").to_owned();
+        config.ok_at("kafka.topic", topic::validate(&topic));
+        let endpoints = Vec::from_iter(request.map(|request| Endpoint { partition: json!({}), topic, request }));
+        Settings { connection: CONNECTION.read(config), endpoints, polling }
     }
 }
 
-fn timer(config: &Config, name: &str) -> Checked<Duration> {
+fn timer(config: &Reader<'_>, name: &str) -> Duration {
     let older = format!("http.throttler.{name}");
-    millis(config, &if config.text(&older).is_some() { older } else { format!("http.timer.{name}") })
+    millis(config, &if config.get(&older).is_some() { older } else { format!("http.timer.{name}") })
 }
 
-fn pairs<'a>(config: &'a Config, key: &str) -> Checked<BTreeMap<&'a str, &'a str>> {
+fn pairs<'a>(config: &Reader<'a>, key: &str) -> BTreeMap<&'a str, &'a str> {
     let pair = |item: &'a str| match item.split_once('=') {
         Some((name, value)) => Ok((name.trim(), value.trim())),
         None => Err(ConfigError::new(key, format!("{item:?} must have the form NAME=VALUE"))),
     };
-    config.list(key).into_iter().map(pair).collect()
+    config.list(key).into_iter().filter_map(|item| config.ok(pair(item))).collect()
 }
 
-fn layout(config: &Config, zone: &TimeZone) -> Checked<Layout> {
+fn layout(config: &Reader<'_>, zone: &TimeZone) -> Layout {
     let mut offset = BTreeMap::new();
-    for (name, text) in pairs(config, OFFSET_POINTERS)? {
-        offset.insert(name.to_owned(), Pointer::parse(text).map_err(at(OFFSET_POINTERS))?);
+    for (name, text) in pairs(config, OFFSET_POINTERS) {
+        offset.insert(name.to_owned(), config.ok_at(OFFSET_POINTERS, Pointer::parse(text)).unwrap_or_default());
     }
     for name in ["key", "timestamp"] {
         let key = format!("http.response.record.{name}.pointer");
         if config.list(&key).len() > 1 {
-            return Err(ConfigError::new(key, "only one pointer is supported"));
+            config.fail(&key, "only one pointer is supported");
         }
-        offset.extend(pointer(config, &key)?.map(|pointer| (name.to_owned(), pointer)));
+        offset.extend(pointer(config, &key).map(|pointer| (name.to_owned(), pointer)));
     }
-    let deleted = pointer(config, DELETED_POINTER)?;
+    let deleted = pointer(config, DELETED_POINTER);
     if deleted.is_some() && !offset.contains_key("key") {
-        return Err(ConfigError::new(DELETED_POINTER, format!("a tombstone needs a key in {OFFSET_POINTERS}")));
+        config.fail(DELETED_POINTER, format!("a tombstone needs a key in {OFFSET_POINTERS}"));
     }
     let parser = TimeParser {
-        epoch_unit: ClassNames(config).choice("http.response.record.timestamp.parser", TIME_PARSERS)?,
-        pattern: config.text(PATTERN).map_or(Ok(None), |it| Pattern::for_parsing(it, zone)).map_err(at(PATTERN))?,
+        epoch_unit: class(config, "http.response.record.timestamp.parser", TIME_PARSERS),
+        pattern: config.get(PATTERN).and_then(|it| config.ok_at(PATTERN, Pattern::for_parsing(it, zone))?),
         zone: zone.clone(),
     };
-    Ok(Layout {
-        list: pointer(config, "http.response.list.pointer")?.unwrap_or_default(),
+    Layout {
+        list: pointer(config, "http.response.list.pointer").unwrap_or_default(),
         next: None,
-        value: pointer(config, "http.response.record.pointer")?.unwrap_or_default(),
+        value: pointer(config, "http.response.record.pointer").unwrap_or_default(),
         deleted,
         time: offset.contains_key("timestamp").then_some(parser),
         offset: offset.into_iter().collect(),
-    })
+    }
 }
 
 /// `uses` returns whether the request has a paging variable.
-fn rules(config: &Config, layout: &Layout, uses: impl Fn(&str) -> bool) -> Checked<Rules> {
-    let lookback = millis(config, LOOKBACK)?;
-    let drops_known = ClassNames(config).choice("http.record.filter.factory", FILTERS)?;
+fn rules(config: &Reader<'_>, layout: &Layout, uses: impl Fn(&str) -> bool) -> Rules {
+    let lookback = millis(config, LOOKBACK);
+    let drops_known = class(config, "http.record.filter.factory", FILTERS);
     let tracking = match layout.time {
         Some(_) => Tracking::Timestamp { lookback, drops_known },
         None if lookback.is_zero() => Tracking::LastRow,
-        None => return Err(ConfigError::new(LOOKBACK, format!("a lookback needs a timestamp in {OFFSET_POINTERS}"))),
+        None => {
+            config.fail(LOOKBACK, format!("a lookback needs a timestamp in {OFFSET_POINTERS}"));
+            Tracking::LastRow
+        }
     };
-    let paging = match paging(config, uses("cursor"))? {
+    let paging = match paging(config, uses("cursor")) {
         Paging::None if uses("page") || uses("skip") => Paging::Numbers,
         Paging::None if !lookback.is_zero() => Paging::LastRow,
         paging => paging,
     };
-    Ok(Rules { tracking, paging, order: config.choice("http.response.list.order.direction", ORDERS)? })
+    Rules { tracking, paging, order: config.choice("http.response.list.order.direction", ORDERS) }
 }

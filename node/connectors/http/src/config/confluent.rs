@@ -3,14 +3,13 @@
 use std::collections::BTreeSet;
 
 use jiff::tz::TimeZone;
-use tidelog_connectors_common::settings::{Checked, Compatibility, Read as _, list, long, password, string, with_keys};
+use tidelog_connectors_common::settings::{Compatibility, Reader, list, long, password, string, with_keys};
 use tidelog_connectors_common::topic;
-use tidelog_sdk::{Config, ConfigError, Descriptor, json};
+use tidelog_sdk::{Descriptor, json};
 
 use super::connection::ConnectionKeys;
 use super::request::RequestKeys;
-use super::{Dialect, Endpoint, NEXT_POINTER, Polling, Settings, at, millis, paging, pointer, shared_keys};
-use crate::json::Pointer;
+use super::{Dialect, Endpoint, NEXT_POINTER, Polling, Settings, millis, paging, pointer, shared_keys};
 use crate::page::Layout;
 use crate::scan::{Order, Paging, Position, Rules, Tracking};
 
@@ -65,59 +64,68 @@ impl Dialect for Confluent {
             password("http.request.headers", "The templates of headers, as NAME: VALUE."),
             password("http.request.sensitive.headers", "More headers."),
             string("http.request.headers.separator", "The separator of the headers.").default_value("|"),
-            string("http.offset.mode", "SIMPLE_INCREMENTING, CHAINING or CURSOR_PAGINATION.")
+            string("http.offset.mode", "How ${offset} advances: SIMPLE_INCREMENTING, CHAINING or CURSOR_PAGINATION.")
                 .default_value("SIMPLE_INCREMENTING"),
             string("http.initial.offset", "The value of ${offset} in the first request."),
             string("http.offset.json.pointer", "For CHAINING, the JSON pointer to the offset in a row."),
-            string("http.response.data.json.pointer", "The JSON pointer to an array of rows, or to one row."),
+            string(
+                "http.response.data.json.pointer",
+                "The JSON pointer to an array of rows, or to one row. The default is /.",
+            ),
             long("request.interval.ms", 60_000, "The pause after the last page."),
         ];
         let keys = keys.into_iter().chain(CONNECTION.keys()).chain(shared_keys()).chain(COMPATIBILITY.keys());
         with_keys(Descriptor::source("io.confluent.connect.http.HttpSourceConnector").max_tasks(None), keys)
     }
 
-    fn read(config: &Config) -> Checked<Settings> {
-        COMPATIBILITY.check(config)?;
+    fn read(config: &Reader<'_>) -> Settings {
+        COMPATIBILITY.check(config);
         let mut entities: BTreeSet<_> = config.list("entity.names").into_iter().map(Some).collect();
         if entities.is_empty() {
             entities.insert(None);
         }
-        let endpoints: Vec<_> = entities.into_iter().map(|entity| endpoint(config, entity)).collect::<Checked<_>>()?;
-        let tracking = config.choice("http.offset.mode", MODES)?;
+        let endpoints: Vec<_> = entities.into_iter().filter_map(|entity| endpoint(config, entity)).collect();
+        let tracking = config.choice("http.offset.mode", MODES);
         let is_cursor = tracking == Tracking::Cursor;
-        let paging = match paging(config, is_cursor && endpoints.iter().any(|it| it.request.uses("offset")))? {
-            Paging::None if is_cursor => return Err(ConfigError::new(NEXT_POINTER, "CURSOR_PAGINATION needs a value")),
+        let paging = match paging(config, is_cursor && endpoints.iter().any(|it| it.request.uses("offset"))) {
+            Paging::None if is_cursor => {
+                config.fail(NEXT_POINTER, "CURSOR_PAGINATION needs a value");
+                Paging::None
+            }
             // The cursor is the position, so each page is a scan of its own.
             Paging::Cursor => Paging::None,
             paging => paging,
         };
-        let list = pointer(config, "http.response.data.json.pointer")?.unwrap_or_default();
+        let list = pointer(config, "http.response.data.json.pointer").unwrap_or_default();
         let mut layout = Layout { list, ..Layout::default() };
         if tracking == Tracking::LastRow {
             let key = "http.offset.json.pointer";
-            layout.offset.push(("offset".to_owned(), Pointer::parse(config.required(key)?).map_err(at(key))?));
+            config.required(key);
+            layout.offset.extend(pointer(config, key).map(|pointer| ("offset".to_owned(), pointer)));
         }
         let default = if tracking == Tracking::Count { "0" } else { "" };
-        let initial = json!({"offset": config.text("http.initial.offset").unwrap_or(default)});
-        Position::parse(&initial, tracking).map_err(at("http.initial.offset"))?;
+        let initial = json!({"offset": config.get("http.initial.offset").unwrap_or(default)});
+        if config.is_valid(&["http.offset.mode"]) {
+            config.ok_at("http.initial.offset", Position::parse(&initial, tracking));
+        }
         let rules = Rules { tracking, paging, order: if is_cursor { Order::Unknown } else { Order::Ascending } };
-        let polling = Polling::read(config, rules, layout, initial, millis(config, "request.interval.ms")?)?;
-        Ok(Settings { connection: CONNECTION.read(config)?, endpoints, polling })
+        let polling = Polling::read(config, rules, layout, initial, millis(config, "request.interval.ms"));
+        Settings { connection: CONNECTION.read(config), endpoints, polling }
     }
 }
 
-fn endpoint(config: &Config, entity: Option<&str>) -> Checked<Endpoint> {
+fn endpoint(config: &Reader<'_>, entity: Option<&str>) -> Option<Endpoint> {
     let keys = RequestKeys {
         url: "url",
         parameters: "http.request.parameters",
-        parameter_separator: config.required("http.request.parameters.separator")?,
+        parameter_separator: config.required("http.request.parameters.separator"),
         headers: &["http.request.headers", "http.request.sensitive.headers"],
-        header_separator: config.required("http.request.headers.separator")?,
+        header_separator: config.required("http.request.headers.separator"),
         variables: &["offset"],
         entity,
         zone: &TimeZone::UTC,
     };
-    let topic = keys.with_entity(config.required("topic.name.pattern")?);
-    topic::validate(&topic).map_err(at("topic.name.pattern"))?;
-    Ok(Endpoint { partition: json!({"entity": entity.unwrap_or_default()}), topic, request: keys.read(config)? })
+    let topic = keys.with_entity(config.required("topic.name.pattern"));
+    config.ok_at("topic.name.pattern", topic::validate(&topic));
+    Some(Endpoint { partition: json!({"entity": entity.unwrap_or_default()}), topic, request: keys.read(config)? })
 }

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use tidelog_connectors_common::settings::{Checked, Read as _, boolean, long, password, string};
+use tidelog_connectors_common::settings::{Reader, boolean, long, password, string};
 use tidelog_connectors_common::tls::{self, TlsSettings, Verification};
 use tidelog_http::Proxies;
 use tidelog_http::http::{HeaderMap, Method, header};
-use tidelog_sdk::{Config, ConfigError, Key, Result};
+use tidelog_sdk::{Key, Result};
 
-use super::{TIMEOUT_MAX, at, request};
+use super::{TIMEOUT_MAX, request};
 use crate::client::{Auth, Client, basic};
 use crate::oauth::OAuth;
 use crate::request::{Request, header_value, parse_url};
@@ -50,7 +50,10 @@ const AUTH_TYPES: &[(&str, AuthType)] =
 pub(super) fn keys() -> impl Iterator<Item = Key> {
     let keys = [
         password("bearer.token", "The token for Bearer authentication."),
-        string("oauth2.token.url", "The URL of the token endpoint."),
+        string(
+            "oauth2.token.url",
+            "The URL of the token endpoint. A token is renewed before it expires, and after status 401.",
+        ),
         string("oauth2.client.id", "The OAuth client id."),
         password("oauth2.client.secret", "The OAuth client secret."),
         string("oauth2.client.scope", "The scopes to request, separated by spaces."),
@@ -83,65 +86,62 @@ impl ConnectionKeys {
         ]
     }
 
-    pub(super) fn read(&self, config: &Config) -> Checked<Connection> {
-        let text = |key| config.text(key).unwrap_or_default();
-        let header = |key, value: String| header_value(&value).map(Auth::Header).map_err(at(key));
-        let auth = match config.choice(self.auth_type, AUTH_TYPES)? {
+    pub(super) fn read(&self, config: &Reader<'_>) -> Connection {
+        let text = |key| config.get(key).unwrap_or_default();
+        let header = |key, value: String| config.ok_at(key, header_value(&value)).map_or(Auth::None, Auth::Header);
+        let auth = match config.choice(self.auth_type, AUTH_TYPES) {
             AuthType::None => Auth::None,
-            AuthType::Basic => header(self.user, basic(text(self.user), text(self.password)))?,
-            AuthType::Bearer => header("bearer.token", format!("Bearer {}", config.required("bearer.token")?))?,
-            AuthType::OAuth => Auth::ClientCredentials(Box::new(oauth(config)?)),
+            AuthType::Basic => header(self.user, basic(text(self.user), text(self.password))),
+            AuthType::Bearer => header("bearer.token", format!("Bearer {}", config.required("bearer.token"))),
+            AuthType::OAuth => oauth(config).map_or(Auth::None, |oauth| Auth::ClientCredentials(Box::new(oauth))),
         };
-        let mut tls = tls::read_with_aliases(config, "https.", self.tls_aliases)?;
-        if !config.flag("https.host.verifier.enabled")? {
+        let mut tls = tls::read_with_aliases(config, "https.", self.tls_aliases);
+        if !config.flag("https.host.verifier.enabled") {
             tls.verification = Verification::Chain;
         }
         // In the Java clients, 0 means no timeout.
         let limited = |millis| if millis == 0 { TIMEOUT_MAX } else { Duration::from_millis(millis).min(TIMEOUT_MAX) };
-        let timeout = |key| config.number(key, 0..=u64::MAX).map(limited);
-        let (connect_timeout, response_timeout) = (timeout(self.connect_timeout)?, timeout(self.response_timeout)?);
-        Ok(Connection { auth, tls, proxies: self.proxies(config)?, connect_timeout, response_timeout })
+        let timeout = |key| limited(config.number(key, 0..=u64::MAX));
+        let (connect_timeout, response_timeout) = (timeout(self.connect_timeout), timeout(self.response_timeout));
+        Connection { auth, tls, proxies: self.proxies(config), connect_timeout, response_timeout }
     }
 
-    fn proxies(&self, config: &Config) -> Checked<Proxies> {
-        let Some(host) = config.text(self.proxy_host) else { return Ok(Proxies::from_env()) };
-        let password = url_encode(config.text(self.proxy_password).unwrap_or_default());
-        let login = config.text(self.proxy_user).map(|user| format!("{}:{password}@", url_encode(user)));
-        let port = config.number(self.proxy_port, 1..=u16::MAX)?;
+    fn proxies(&self, config: &Reader<'_>) -> Proxies {
+        let Some(host) = config.get(self.proxy_host) else { return Proxies::from_env() };
+        let password = url_encode(config.get(self.proxy_password).unwrap_or_default());
+        let login = config.get(self.proxy_user).map(|user| format!("{}:{password}@", url_encode(user)));
+        let port = config.number(self.proxy_port, 1..=u16::MAX);
         let proxies = Proxies::all(&format!("http://{}{host}:{port}", login.unwrap_or_default()));
-        proxies.filter(|_| !host.contains('/')).ok_or_else(|| ConfigError::new(self.proxy_host, "must be a host name"))
+        let proxies = proxies.filter(|_| !host.contains('/')).ok_or("must be a host name");
+        config.ok_at(self.proxy_host, proxies).unwrap_or_else(Proxies::from_env)
     }
 }
 
-fn oauth(config: &Config) -> Checked<OAuth> {
-    let url = parse_url(config.required("oauth2.token.url")?).map_err(at("oauth2.token.url"))?;
+fn oauth(config: &Reader<'_>) -> Option<OAuth> {
+    let url = config.ok_at("oauth2.token.url", parse_url(config.required("oauth2.token.url")));
     // Both are form-encoded in the header too (RFC 6749, section 2.3.1).
-    let id = url_encode(config.required("oauth2.client.id")?);
-    let secret = url_encode(config.required("oauth2.client.secret")?);
+    let id = url_encode(config.required("oauth2.client.id"));
+    let secret = url_encode(config.required("oauth2.client.secret"));
     let mut body = "grant_type=client_credentials".to_owned();
     let mut pairs = vec![
         (header::ACCEPT, "application/json".to_owned()),
         (header::CONTENT_TYPE, "application/x-www-form-urlencoded".to_owned()),
     ];
-    if config.choice("oauth2.client.auth.mode", &[("header", true), ("url", false)])? {
+    if config.choice("oauth2.client.auth.mode", &[("header", true), ("url", false)]) {
         pairs.push((header::AUTHORIZATION, basic(&id, &secret)));
     } else {
         body += &format!("&client_id={id}&client_secret={secret}");
     }
     for name in ["scope", "audience"] {
-        body.extend(config.text(&format!("oauth2.client.{name}")).map(|it| format!("&{name}={}", url_encode(it))));
+        body.extend(config.get(&format!("oauth2.client.{name}")).map(|it| format!("&{name}={}", url_encode(it))));
     }
-    pairs.extend(request::headers(
-        config,
-        "oauth2.client.headers",
-        config.required("oauth2.client.header.separator")?,
-    )?);
+    pairs.extend(request::headers(config, "oauth2.client.headers", config.required("oauth2.client.header.separator")));
+    let property = config.required("oauth2.token.property").to_owned();
     let mut headers = HeaderMap::new();
     for (name, value) in pairs {
-        headers.insert(name, header_value(&value).map_err(at("oauth2.client.headers"))?);
+        headers.insert(name, config.ok_at("oauth2.client.headers", header_value(&value))?);
     }
-    let request = Request { method: Method::POST, url, headers, body };
-    Ok(OAuth::new(request, config.required("oauth2.token.property")?.to_owned()))
+    Some(OAuth::new(Request { method: Method::POST, url: url?, headers, body }, property))
 }
 
 impl Connection {

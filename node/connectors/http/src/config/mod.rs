@@ -8,10 +8,10 @@ mod request;
 
 use std::time::Duration;
 
-use tidelog_connectors_common::settings::{Checked, Read as _, boolean, list, long, string};
-use tidelog_sdk::{Config, ConfigError, Descriptor, Json, Key};
+use tidelog_connectors_common::settings::{Checked, Reader, boolean, list, long, reader, string};
+use tidelog_sdk::{Config, Descriptor, Json, Key};
 
-use crate::client::StatusCodes;
+use crate::exchange::StatusCodes;
 use crate::json::Pointer;
 use crate::page::Layout;
 use crate::record::Format;
@@ -29,7 +29,12 @@ const LINK_HEADER: &str = "http.next.page.link.header";
 /// The setting names of one Java connector.
 pub(crate) trait Dialect {
     fn descriptor() -> Descriptor;
-    fn read(config: &Config) -> Checked<Settings>;
+    fn read(config: &Reader<'_>) -> Settings;
+}
+
+pub(crate) fn read<D: Dialect>(config: &Config) -> Checked<Settings> {
+    let config = &reader(config);
+    config.finish(D::read(config))
 }
 
 pub(crate) struct Settings {
@@ -62,28 +67,28 @@ pub(crate) struct Polling {
 
 impl Polling {
     /// Reads the settings that both classes have.
-    fn read(config: &Config, rules: Rules, layout: Layout, initial_offset: Json, interval: Duration) -> Checked<Self> {
-        Ok(Self {
+    fn read(config: &Reader<'_>, rules: Rules, layout: Layout, initial_offset: Json, interval: Duration) -> Self {
+        Self {
             rules,
-            layout: Layout { next: pointer(config, NEXT_POINTER)?, ..layout },
-            follows_link_header: config.flag(LINK_HEADER)?,
+            layout: Layout { next: pointer(config, NEXT_POINTER), ..layout },
+            follows_link_header: config.flag(LINK_HEADER),
             initial_offset,
             format: Format::Json,
             interval,
             catchup_interval: interval,
             processed: StatusCodes(vec![200..=299]),
             skipped: StatusCodes(vec![304..=304]),
-            retried: status_codes(config, "retry.on.status.codes")?,
-            max_retries: config.number("max.retries", 0..=u32::MAX)?,
-            backoff: millis(config, "retry.backoff.ms")?,
-        })
+            retried: status_codes(config, "retry.on.status.codes"),
+            max_retries: config.number("max.retries", 0..=u32::MAX),
+            backoff: millis(config, "retry.backoff.ms"),
+        }
     }
 }
 
 fn shared_keys() -> impl Iterator<Item = Key> {
     let keys = [
         string("http.request.method", "GET, POST, PUT or PATCH.").default_value("GET"),
-        string("http.request.body", "The template of the request's body."),
+        string("http.request.body", "The template of the body of POST, PUT or PATCH: JSON or a form."),
         string(NEXT_POINTER, "The JSON pointer to the link or the cursor of the next page."),
         boolean(LINK_HEADER, false, "Whether to follow the Link header to the next page."),
         long("max.retries", 10, "The number of retries before the task restarts."),
@@ -94,36 +99,32 @@ fn shared_keys() -> impl Iterator<Item = Key> {
 }
 
 /// The value at the next page's pointer is a cursor if the request has a place for one, and otherwise a link.
-fn paging(config: &Config, uses_cursor: bool) -> Checked<Paging> {
-    match (config.text(NEXT_POINTER).is_some(), config.flag(LINK_HEADER)?, uses_cursor) {
-        (true, true, _) => Err(ConfigError::new(LINK_HEADER, format!("cannot be combined with {NEXT_POINTER}"))),
-        (true, _, true) => Ok(Paging::Cursor),
-        (false, _, true) => Err(ConfigError::new(NEXT_POINTER, "a value is required if the request has a cursor")),
-        (false, false, false) => Ok(Paging::None),
-        _ => Ok(Paging::Link),
+fn paging(config: &Reader<'_>, uses_cursor: bool) -> Paging {
+    match (config.is_set(NEXT_POINTER), config.flag(LINK_HEADER), uses_cursor) {
+        (true, true, _) => config.fail(LINK_HEADER, format!("cannot be combined with {NEXT_POINTER}")),
+        (false, _, true) => config.fail(NEXT_POINTER, "a value is required if the request has a cursor"),
+        (true, _, true) => return Paging::Cursor,
+        (false, false, false) => return Paging::None,
+        _ => {}
     }
+    Paging::Link
 }
 
-/// Attributes a message to a setting.
-fn at(key: &str) -> impl Fn(String) -> ConfigError {
-    move |message| ConfigError::new(key, message)
+fn millis(config: &Reader<'_>, key: &str) -> Duration {
+    Duration::from_millis(config.number(key, 0..=INTERVAL_MS_MAX))
 }
 
-fn millis(config: &Config, key: &str) -> Checked<Duration> {
-    config.number(key, 0..=INTERVAL_MS_MAX).map(Duration::from_millis)
-}
-
-fn pointer(config: &Config, key: &str) -> Checked<Option<Pointer>> {
-    config.text(key).map(Pointer::parse).transpose().map_err(at(key))
+fn pointer(config: &Reader<'_>, key: &str) -> Option<Pointer> {
+    config.ok_at(key, Pointer::parse(config.get(key)?))
 }
 
 /// Parses a list of codes and ranges, such as `200..299`, `409-412` or `400-`.
-fn status_codes(config: &Config, key: &str) -> Checked<StatusCodes> {
+fn status_codes(config: &Reader<'_>, key: &str) -> StatusCodes {
     let range = |item: &str| {
         let (first, last) = item.split_once("..").or(item.split_once('-')).unwrap_or((item, item));
         let range = first.trim().parse().ok()?..=if last.is_empty() { u16::MAX } else { last.trim().parse().ok()? };
         (!range.is_empty()).then_some(range)
     };
     let checked = |item| range(item).ok_or_else(|| format!("{item:?} is not a status code or a range of them"));
-    config.list(key).into_iter().map(checked).collect::<Result<_, _>>().map(StatusCodes).map_err(at(key))
+    StatusCodes(config.list(key).into_iter().filter_map(|item| config.ok_at(key, checked(item))).collect())
 }

@@ -5,7 +5,7 @@ use tidelog_sdk::{Error, Result};
 
 use crate::json::{WriteJson, required, with};
 use crate::pgoutput::Cell;
-use crate::settings::{Format, Mask};
+use crate::settings::{Format, Mask, Patterns};
 use crate::types::{SqlType, Type};
 
 /// A longer text cannot fit into a record, even if it is the hexadecimal form of bytes.
@@ -74,7 +74,7 @@ impl Field {
 
     /// Applies the mask that the settings have for the column, if any.
     pub(super) fn masked(mut self, format: &Format, name: &str, sql_type: &SqlType) -> Result<Self> {
-        let Some((_, mask)) = format.masks.iter().find(|(columns, _)| columns.matches(name)) else { return Ok(self) };
+        let Some(mask) = Patterns::select(&format.masks, name).next().transpose()? else { return Ok(self) };
         let (mask, parameter, value) = match *mask {
             // The text of bytes is `\x` and two digits for each.
             Mask::Truncate(length) if matches!(self.kind, Type::Bytes(_)) => {
@@ -120,7 +120,12 @@ impl Field {
 }
 
 /// Adds the SQL type to the schema of a field of the value, if the settings request that.
-pub(super) fn describe_source_type(format: &Format, table: &str, column: &ColumnDefinition, schema: &mut Json) {
+pub(super) fn describe_source_type(
+    format: &Format,
+    table: &str,
+    column: &ColumnDefinition,
+    schema: &mut Json,
+) -> Result<()> {
     let is_serial = column.default.as_ref().is_some_and(|sql| sql.starts_with("nextval("));
     let name = match &*column.sql_type.declared {
         "int2" if is_serial => "smallserial",
@@ -128,8 +133,8 @@ pub(super) fn describe_source_type(format: &Format, table: &str, column: &Column
         "int8" if is_serial => "bigserial",
         name => name,
     };
-    if format.described_columns.matches(&format!("{table}.{}", column.name))
-        || format.described_types.matches(&format!("{table}.{name}"))
+    if format.described_columns.matches(&format!("{table}.{}", column.name))?
+        || format.described_types.matches(&format!("{table}.{name}"))?
     {
         let (length, scale) = column.sql_type.size();
         let parameters = [("type", name.to_uppercase()), ("length", length.to_string()), ("name", column.name.clone())];
@@ -137,4 +142,5 @@ pub(super) fn describe_source_type(format: &Format, table: &str, column: &Column
             schema["parameters"][format!("__debezium.source.column.{parameter}")] = value.into();
         }
     }
+    Ok(())
 }

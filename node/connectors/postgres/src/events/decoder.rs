@@ -109,7 +109,9 @@ impl<'a> Decoder<'a> {
                     (context.micros, context.last_commit) = (context.now_nanos / 1000, Some(lsn));
                     self.offset.resume = self.offset.resume.max(lsn);
                 }
-                self.encoder.message(&prefix, content);
+                if self.encoder.format.message_prefixes.accepts(&prefix)? {
+                    self.encoder.message(&prefix, content);
+                }
             }
         }
         Ok(())

@@ -41,7 +41,7 @@ struct Counts {
 pub(crate) struct Encoder<'a> {
     pub context: Context,
     pub chunk: Chunk,
-    format: &'a Format,
+    pub(super) format: &'a Format,
     /// The constant parts of the `source` block.
     source_start: String,
     database: String,
@@ -157,9 +157,6 @@ impl<'a> Encoder<'a> {
     }
 
     pub(super) fn message(&mut self, prefix: &str, content: &[u8]) {
-        if !self.format.message_prefixes.accepts(prefix) {
-            return;
-        }
         let mut out = Vec::new();
         out.raw(r#"{"op":"m","ts_ms":"#).int(self.context.now_nanos / 1_000_000);
         self.write_source(r#""schema":"","table":"""#, &mut out);

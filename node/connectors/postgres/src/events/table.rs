@@ -10,7 +10,7 @@ use super::column::{ColumnDefinition, Field, describe_source_type};
 use super::{Topic, schemas};
 use crate::json::WriteJson;
 use crate::pgoutput::Cell;
-use crate::settings::{Format, OnFailure};
+use crate::settings::{Format, OnFailure, Patterns};
 use crate::types::Type;
 
 /// The limit on the values in a dead letter.
@@ -49,11 +49,11 @@ impl Table {
             let kind = Type::of(&column.sql_type, &format.modes).unwrap_or(Type::Unknown(format.modes.binary));
             Field::new(format, index, column, kind)
         };
-        let key: Vec<Field> = key_columns(&definition, &name, format).into_iter().map(key_field).collect();
+        let key: Vec<Field> = key_columns(&definition, &name, format)?.into_iter().map(key_field).collect();
         let (mut value, mut labels) = (Vec::new(), BTreeSet::new());
         for (index, column) in definition.columns.iter().enumerate() {
             let qualified = format!("{name}.{}", column.name);
-            if !format.columns.accepts(&qualified) {
+            if !format.columns.accepts(&qualified)? {
                 continue;
             }
             let Some(kind) = Type::of(&column.sql_type, &format.modes) else {
@@ -62,7 +62,7 @@ impl Table {
                 continue;
             };
             let mut field = Field::new(format, index, column, kind).masked(format, &qualified, &column.sql_type)?;
-            describe_source_type(format, &name, column, &mut field.schema);
+            describe_source_type(format, &name, column, &mut field.schema)?;
             if column.has_nulls && format.keeps_nulls {
                 field.hide_default();
             }
@@ -189,10 +189,13 @@ impl Table {
     }
 }
 
-fn key_columns(definition: &Definition, name: &str, format: &Format) -> Vec<usize> {
-    let rules: Vec<_> = format.key_columns.iter().filter(|(tables, _)| tables.matches(name)).collect();
-    let rank = |index: &usize| rules.iter().find_map(|(_, columns)| columns.position(&definition.columns[*index].name));
-    let mut key: Vec<usize> = (0..definition.columns.len()).filter(|index| rank(index).is_some()).collect();
-    key.sort_by_key(rank);
-    if key.is_empty() { definition.key.clone() } else { key }
+fn key_columns(definition: &Definition, name: &str, format: &Format) -> Result<Vec<usize>> {
+    let rules: Vec<_> = Patterns::select(&format.key_columns, name).collect::<Result<_>>()?;
+    let mut ranked = Vec::new();
+    for (index, column) in definition.columns.iter().enumerate() {
+        let rank = rules.iter().find_map(|columns| columns.position(&column.name).transpose()).transpose()?;
+        ranked.extend(rank.map(|rank| (rank, index)));
+    }
+    ranked.sort_unstable();
+    Ok(if ranked.is_empty() { definition.key.clone() } else { ranked.into_iter().map(|(_, index)| index).collect() })
 }

@@ -11,7 +11,7 @@ use tidelog_sdk::{Error, Result};
 
 use super::session::{execute, select};
 use super::tables::{self, TableRow};
-use crate::settings::{PublicationMode, Settings};
+use crate::settings::{Patterns, PublicationMode, Settings};
 
 /// The comment on a publication that the connector may extend by default.
 const COMMENT: &str = "Managed by tidelog";
@@ -95,7 +95,7 @@ fn set_identities(connection: &mut Connection, settings: &Settings) -> Result<()
     }
     for table in tables::list(connection, settings)?.iter().filter(|table| table.is_wanted(settings)) {
         let name = table.qualified();
-        if let Some((_, identity)) = rules.iter().find(|(tables, _)| tables.matches(&name))
+        if let Some(identity) = Patterns::select(rules, &name).next().transpose()?
             && table.identity.as_ref() != Some(identity)
         {
             let sql = format!("{LOCK_TIMEOUT}; ALTER TABLE {} REPLICA IDENTITY {identity}", table.sql());

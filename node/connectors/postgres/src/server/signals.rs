@@ -39,6 +39,6 @@ impl Signals {
         }
         let tables = data["data-collections"].as_array().ok_or("data-collections must be a list of tables")?;
         let list = tables.iter().filter_map(Json::as_str).collect::<Vec<_>>().join(",").replace('"', "");
-        Patterns::parse("data-collections", &list).map_err(|error| error.message)
+        Patterns::compile(&list)
     }
 }

@@ -58,9 +58,13 @@ impl<'a> Snapshot<'a> {
         Ok(Self { settings, connection, queue, offset, tick, encoder, catalog, previous: None, sent: 0 })
     }
 
-    pub(super) fn run(mut self, is_selected: impl Fn(&str) -> bool) -> Result<()> {
-        let mut tables = tables::readable(tables::list(self.connection, self.settings)?, self.settings);
-        tables.retain(|table| is_selected(&table.qualified()));
+    pub(super) fn run(mut self, is_selected: impl Fn(&str) -> Result<bool>) -> Result<()> {
+        let mut tables = Vec::new();
+        for table in tables::readable(tables::list(self.connection, self.settings)?, self.settings) {
+            if is_selected(&table.qualified())? {
+                tables.push(table);
+            }
+        }
         if let Some(timeout) = self.settings.snapshot.lock_timeout.filter(|_| !tables.is_empty()) {
             let list = tables.iter().map(TableRow::sql).collect::<Vec<_>>().join(", ");
             let sql = format!("SET LOCAL lock_timeout = {}; LOCK {list} IN ACCESS SHARE MODE", timeout.as_millis());

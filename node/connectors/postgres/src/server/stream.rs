@@ -166,7 +166,8 @@ impl Stream<'_> {
                     self.visibility.wait(&mut self.sql, self.decoder.xid())?;
                     self.catalog.streamed(&mut self.sql, relation, self.decoder.definition(relation.oid))
                 };
-                let definition = self.settings.captures(&relation.schema, &relation.name).then(describe).transpose()?;
+                let definition =
+                    self.settings.captures(&relation.schema, &relation.name)?.then(describe).transpose()?;
                 self.decoder.define(relation.oid, definition)?;
             }
             Message::Change(ref mut change) if change.is_update && self.settings.reselects => {
@@ -247,7 +248,7 @@ impl Stream<'_> {
         }
         self.sql.query(snapshot::BEGIN)?;
         Snapshot::new(self.settings, &mut self.sql, self.queue, offset, &mut || self.link.tick())?
-            .run(|name| requests.iter().any(|tables| tables.matches(name)))?;
+            .run(|name| requests.iter().try_fold(false, |found, tables| Ok(found || tables.matches(name)?)))?;
         self.status = None;
         Ok(self.sql.query("COMMIT").map(drop)?)
     }

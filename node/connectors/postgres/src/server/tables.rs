@@ -29,6 +29,9 @@ pub(super) struct TableRow {
     pub is_listed: bool,
     pub row_filter: Option<String>,
     pub column_list: Option<Vec<String>>,
+    /// Whether the connector's lists select the table.
+    #[serde(skip)]
+    pub is_captured: bool,
 }
 
 impl TableRow {
@@ -43,7 +46,7 @@ impl TableRow {
     }
 
     pub(super) fn is_wanted(&self, settings: &Settings) -> bool {
-        settings.captures(&self.schema, &self.name) || settings.is_signal_table(&self.schema, &self.name)
+        self.is_captured || settings.is_signal_table(&self.schema, &self.name)
     }
 }
 
@@ -73,7 +76,11 @@ pub(super) fn list(connection: &mut Connection, settings: &Settings) -> Result<V
         WHERE relkind IN ('r', 'p') AND nspname !~ '^(pg_|information_schema$)' AND relname <> 'spatial_ref_sys'
         ORDER BY nspname, relname"#
     );
-    select(connection, &sql)
+    let mut tables: Vec<TableRow> = select(connection, &sql)?;
+    for table in &mut tables {
+        table.is_captured = settings.captures(&table.schema, &table.name)?;
+    }
+    Ok(tables)
 }
 
 /// Returns the selected tables that are not published, either directly or through a selected parent or partition.
@@ -88,7 +95,7 @@ pub(super) fn unpublished<'a>(tables: &'a [TableRow], settings: &Settings) -> Ve
 
 /// Returns the tables that a snapshot may read, under the same names as in the stream.
 pub(super) fn readable(mut tables: Vec<TableRow>, settings: &Settings) -> Vec<TableRow> {
-    tables.retain(|table| settings.captures(&table.schema, &table.name));
+    tables.retain(|table| table.is_captured);
     let oids: BTreeSet<u32> = tables.iter().map(|table| table.oid).collect();
     tables.retain(|table| match (settings.snapshot.mode, settings.publication.is_via_root) {
         (SnapshotMode::InitialOnly, true) => table.lineage.iter().all(|oid| *oid == table.oid || !oids.contains(oid)),

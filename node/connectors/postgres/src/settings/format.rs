@@ -1,8 +1,7 @@
 //! The settings that decide the topics, keys and values of records.
 
-use tidelog_connectors_common::settings::{Checked, Read};
+use tidelog_connectors_common::settings::Reader;
 use tidelog_connectors_common::topic;
-use tidelog_sdk::{Config, ConfigError};
 
 use super::{Filter, Mask, Patterns, masks};
 use crate::types::{BinaryMode, DecimalMode, Modes, TimeFormat, from_hex};
@@ -48,53 +47,53 @@ pub(crate) enum Naming {
 }
 
 impl Format {
-    pub(super) fn read(config: &Config) -> Checked<Self> {
+    pub(super) fn read(config: &Reader<'_>) -> Self {
         use OnFailure::{Reject, Skip, Warn};
         let name = |key| {
-            let part = config.required(key)?;
+            let part = config.required(key);
             // A dot is not a topic's name, but may be a part of one.
             if part != "." {
-                topic::validate(part).map_err(|message| ConfigError::new(key, message))?;
+                config.ok_at(key, topic::validate(part));
             }
-            Ok::<_, ConfigError>(part)
+            part
         };
-        let (prefix, delimiter) = (name("topic.prefix")?, name("topic.delimiter")?);
-        let heartbeat_topic = match (config.text("topic.heartbeat.name"), config.text("topic.heartbeat.prefix")) {
-            (Some(_), _) => name("topic.heartbeat.name")?.to_owned(),
-            (None, Some(_)) => [name("topic.heartbeat.prefix")?, prefix].join(delimiter),
-            (None, None) => [name("heartbeat.topics.prefix")?, prefix].join(delimiter),
+        let (prefix, delimiter) = (name("topic.prefix"), name("topic.delimiter"));
+        let heartbeat_topic = match (config.get("topic.heartbeat.name"), config.get("topic.heartbeat.prefix")) {
+            (Some(_), _) => name("topic.heartbeat.name").to_owned(),
+            (None, Some(_)) => [name("topic.heartbeat.prefix"), prefix].join(delimiter),
+            (None, None) => [name("heartbeat.topics.prefix"), prefix].join(delimiter),
         };
-        let transaction_topic = [prefix, name("topic.transaction")?].join(delimiter);
+        let transaction_topic = [prefix, name("topic.transaction")].join(delimiter);
         let skipped = config.list("skipped.operations");
         if let Some(other) = skipped.iter().find(|it| !["c", "u", "d", "t", "none"].contains(it)) {
             let message = format!("unknown operation {other:?}: use c, u, d and t, or none");
-            return Err(ConfigError::new("skipped.operations", message));
+            config.fail("skipped.operations", message);
         }
         let namings = [("none", Naming::Unchanged), ("avro", Naming::Avro), ("avro_unicode", Naming::AvroUnicode)];
         let reactions = [("fail", Reject), ("warn", Warn), ("skip", Skip), ("ignore", Skip)];
-        Ok(Self {
+        Self {
             prefix: prefix.to_owned(),
             delimiter: delimiter.to_owned(),
             heartbeat_topic,
-            transaction_topic: config.flag("provide.transaction.metadata")?.then_some(transaction_topic),
-            columns: Filter::read(config, "column")?,
-            message_prefixes: Filter::read(config, "message.prefix")?,
-            key_columns: key_columns(config)?,
-            masks: masks::read(config)?,
-            described_columns: Patterns::read(config, "column.propagate.source.type")?,
-            described_types: Patterns::read(config, "datatype.propagate.source.type")?,
+            transaction_topic: config.flag("provide.transaction.metadata").then_some(transaction_topic),
+            columns: Filter::read(config, "column"),
+            message_prefixes: Filter::read(config, "message.prefix"),
+            key_columns: key_columns(config),
+            masks: masks::read(config),
+            described_columns: Patterns::read(config, "column.propagate.source.type"),
+            described_types: Patterns::read(config, "datatype.propagate.source.type"),
             skipped_operations: skipped.into_iter().map(str::to_owned).collect(),
-            skips_unchanged: config.flag("skip.messages.without.change")?,
-            has_tombstones: config.flag("tombstones.on.delete")?,
-            has_context_headers: config.flag("extended.headers.enabled")?,
-            keeps_nulls: config.text("value.converter.replace.null.with.default").is_none(),
-            modes: modes(config)?,
-            placeholder: placeholder(config)?,
-            schema_names: config.choice("schema.name.adjustment.mode", &namings)?,
-            field_names: config.choice("field.name.adjustment.mode", &namings)?,
-            on_invalid_value: config.choice("event.converting.failure.handling.mode", &reactions)?,
-            on_invalid_row: config.choice("event.processing.failure.handling.mode", &reactions)?,
-        })
+            skips_unchanged: config.flag("skip.messages.without.change"),
+            has_tombstones: config.flag("tombstones.on.delete"),
+            has_context_headers: config.flag("extended.headers.enabled"),
+            keeps_nulls: config.get("value.converter.replace.null.with.default").is_none(),
+            modes: modes(config),
+            placeholder: placeholder(config),
+            schema_names: config.choice("schema.name.adjustment.mode", &namings),
+            field_names: config.choice("field.name.adjustment.mode", &namings),
+            on_invalid_value: config.choice("event.converting.failure.handling.mode", &reactions),
+            on_invalid_row: config.choice("event.processing.failure.handling.mode", &reactions),
+        }
     }
 
     pub(crate) fn table_topic(&self, schema: &str, table: &str) -> String {
@@ -127,23 +126,24 @@ impl Naming {
     }
 }
 
-fn key_columns(config: &Config) -> Checked<Vec<(Patterns, Patterns)>> {
+fn key_columns(config: &Reader<'_>) -> Vec<(Patterns, Patterns)> {
     const KEY: &str = "message.key.columns";
-    let parse = |entry: &str| match entry.rsplit_once(':') {
-        Some((tables, columns)) => Ok((Patterns::parse(KEY, tables)?, Patterns::parse(KEY, columns)?)),
-        None => Err(ConfigError::new(KEY, format!("invalid entry {entry:?}: use SCHEMA.TABLE:COLUMN,COLUMN"))),
+    let parse = |entry: &str| {
+        let invalid = || format!("invalid entry {entry:?}: use SCHEMA.TABLE:COLUMN,COLUMN");
+        let (tables, columns) = config.ok_at(KEY, entry.rsplit_once(':').ok_or_else(invalid))?;
+        Some((Patterns::parse(config, KEY, tables), Patterns::parse(config, KEY, columns)))
     };
-    config.text(KEY).unwrap_or_default().split_terminator(';').map(parse).collect()
+    config.get(KEY).unwrap_or_default().split_terminator(';').filter_map(parse).collect()
 }
 
-fn placeholder(config: &Config) -> Checked<Vec<u8>> {
+fn placeholder(config: &Reader<'_>) -> Vec<u8> {
     const KEY: &str = "unavailable.value.placeholder";
-    let text = config.optional(KEY).unwrap_or_default();
+    let text = config.exact(KEY).unwrap_or_default();
     let bytes = text.strip_prefix("hex:").map_or(Some(text.into()), from_hex);
-    bytes.ok_or_else(|| ConfigError::new(KEY, "\"hex:\" must be followed by pairs of hexadecimal digits"))
+    config.ok_at(KEY, bytes.ok_or("\"hex:\" must be followed by pairs of hexadecimal digits")).unwrap_or_default()
 }
 
-fn modes(config: &Config) -> Checked<Modes> {
+fn modes(config: &Reader<'_>) -> Modes {
     use BinaryMode::{Base64, Base64Url, Bytes, Hex};
     use TimeFormat::{Connect, Iso, Micros, Millis, Nanos};
     let times = [
@@ -154,18 +154,18 @@ fn modes(config: &Config) -> Checked<Modes> {
         ("microseconds", (Micros, Micros, Micros)),
         ("nanoseconds", (Nanos, Nanos, Nanos)),
     ];
-    let (coarse_time, coarse_timestamp, time) = config.choice("time.precision.mode", &times)?;
+    let (coarse_time, coarse_timestamp, time) = config.choice("time.precision.mode", &times);
     let decimals = [("precise", DecimalMode::Precise), ("double", DecimalMode::Double), ("string", DecimalMode::Text)];
     let binaries = [("bytes", Bytes), ("base64", Base64), ("base64-url-safe", Base64Url), ("hex", Hex)];
-    Ok(Modes {
-        decimal: config.choice("decimal.handling.mode", &decimals)?,
-        money_scale: config.number("money.fraction.digits", 0..=18)?,
-        binary: config.choice("binary.handling.mode", &binaries)?,
+    Modes {
+        decimal: config.choice("decimal.handling.mode", &decimals),
+        money_scale: config.number("money.fraction.digits", 0..=18),
+        binary: config.choice("binary.handling.mode", &binaries),
         time,
         coarse_time,
         coarse_timestamp,
-        is_interval_text: config.choice("interval.handling.mode", &[("numeric", false), ("string", true)])?,
-        is_hstore_map: config.choice("hstore.handling.mode", &[("json", false), ("map", true)])?,
-        includes_unknown: config.flag("include.unknown.datatypes")?,
-    })
+        is_interval_text: config.choice("interval.handling.mode", &[("numeric", false), ("string", true)]),
+        is_hstore_map: config.choice("hstore.handling.mode", &[("json", false), ("map", true)]),
+        includes_unknown: config.flag("include.unknown.datatypes"),
+    }
 }

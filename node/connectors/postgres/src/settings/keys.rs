@@ -89,16 +89,21 @@ fn server() -> Vec<Key> {
         string("database.hostname", "The server's name or address.").required(),
         long("database.port", 5432, "The server's port."),
         string("database.user", "A role with the REPLICATION attribute.").required(),
-        password("database.password", "The role's password."),
+        password("database.password", "The role's password, for SCRAM, MD5 or plain authentication."),
         string("database.dbname", "The database to capture.").required(),
-        text("database.sslmode", "prefer", "disable, allow, prefer, require, verify-ca or verify-full."),
+        text("database.sslmode", "prefer", "As in libpq: disable, allow, prefer, require, verify-ca or verify-full."),
         string("database.sslrootcert", "A file of trusted certificates, instead of the system's."),
         string("database.sslcert", "The file of the client's certificate."),
         string("database.sslkey", "The file of the client's key."),
         password("database.sslpassword", "The password of the client's key."),
         long("database.query.timeout.ms", 600_000, "How long the server may be silent. 0 means one day."),
         string("database.initial.statements", "SQL to run on each new connection."),
-        text("slot.name", "debezium", "The replication slot, which only this connector may use."),
+        text(
+            "slot.name",
+            "debezium",
+            "The replication slot. Each connector needs its own: if two share a slot, one consumes the other's \
+             changes.",
+        ),
         boolean(
             "slot.drop.on.stop",
             false,
@@ -110,11 +115,15 @@ fn server() -> Vec<Key> {
         text("lsn.flush.mode", "connector", "manual never advances the slot."),
         boolean("flush.lsn.source", true, "false is the same as lsn.flush.mode=manual."),
         long("status.update.interval.ms", 10_000, "The longest interval between status updates to the server."),
-        text("publication.name", "dbz_publication", "The publication to read."),
+        text(
+            "publication.name",
+            "dbz_publication",
+            "The publication to read. Its row filters and column lists apply to snapshots too.",
+        ),
         string("publication.autocreate.mode", "filtered, all_tables, no_tables or disabled."),
         boolean("publish.via.partition.root", true, "Whether a new publication reports partitions as their table."),
         string("replica.identity.autoset.values", "PATTERN:IDENTITY pairs to apply to the captured tables."),
-        long("heartbeat.interval.ms", 0, "The interval between heartbeat records. 0 sends none."),
+        long("heartbeat.interval.ms", 0, "The interval between records in __debezium-heartbeat.PREFIX. 0 sends none."),
         string("heartbeat.action.query", "SQL to run with each heartbeat."),
     ]
 }
@@ -127,20 +136,37 @@ fn selection() -> Vec<Key> {
         string("table.exclude.list", "Patterns of the SCHEMA.TABLE names to omit."),
         string("column.include.list", "Patterns of the SCHEMA.TABLE.COLUMN names to put into values."),
         string("column.exclude.list", "Patterns of the SCHEMA.TABLE.COLUMN names to omit from values."),
-        string("column.mask.*", "Patterns of the columns to replace with asterisks or with a hash."),
-        string("column.truncate.*", "Patterns of the columns to truncate."),
+        string(
+            "column.mask.*",
+            "Patterns of the columns to mask in values, under column.mask.with.N.chars or \
+             column.mask.hash.v2.SHA-256.with.salt.SALT. Keys are not changed.",
+        ),
+        string("column.truncate.*", "Patterns of the columns to truncate in values, under column.truncate.to.N.chars."),
         string("message.prefix.include.list", "Patterns of the prefixes of logical messages to capture."),
         string("message.prefix.exclude.list", "Patterns of the prefixes of logical messages to omit."),
-        list("skipped.operations", "The operations to omit: c, u, d and t, or none.").default_value("t"),
+        list(
+            "skipped.operations",
+            "The operations to omit: c (create), u (update), d (delete) and t (truncate), or none.",
+        )
+        .default_value("t"),
         boolean("skip.messages.without.change", false, "Omit updates that change no captured column."),
-        text("snapshot.mode", "initial", "initial, initial_only, always, when_needed or no_data."),
+        text(
+            "snapshot.mode",
+            "initial",
+            "initial, no_data, always, when_needed, or initial_only, which needs no slot.",
+        ),
         string("snapshot.include.collection.list", "Patterns of the captured tables that the snapshot reads."),
         list(
             "snapshot.select.statement.overrides",
-            "Tables with a query in snapshot.select.statement.overrides.TABLE.",
+            "Tables with a query in snapshot.select.statement.overrides.SCHEMA.TABLE.",
         ),
         string("snapshot.select.statement.overrides.*", "The query for the snapshot of a table."),
-        text("snapshot.locking.mode", "none", "shared blocks schema changes of all tables from the snapshot's start."),
+        text(
+            "snapshot.locking.mode",
+            "none",
+            "With none, a rewrite of an unread table restarts the snapshot. shared blocks schema changes of all \
+             tables instead.",
+        ),
         long("snapshot.lock.timeout.ms", 10_000, "How long to wait for those locks."),
         string("signal.data.collection", "A table whose execute-snapshot rows request further snapshots."),
     ]
@@ -154,9 +180,16 @@ fn records() -> Vec<Key> {
         string("topic.heartbeat.prefix", "The start of the name of the heartbeat topic."),
         text("heartbeat.topics.prefix", "__debezium-heartbeat", "The default of topic.heartbeat.prefix."),
         string("topic.heartbeat.name", "The whole name of the heartbeat topic."),
-        string("message.key.columns", "TABLE:COLUMN,COLUMN entries, separated by ';', that replace primary keys."),
+        string(
+            "message.key.columns",
+            "Entries such as public.orders:shop,number, separated by ';', that replace primary keys.",
+        ),
         boolean("tombstones.on.delete", true, "Send a tombstone after each delete."),
-        boolean("provide.transaction.metadata", false, "Send BEGIN and END records, and number the changes."),
+        boolean(
+            "provide.transaction.metadata",
+            false,
+            "Send BEGIN and END records to PREFIX.transaction, and number the changes.",
+        ),
         boolean("extended.headers.enabled", true, "Add the __debezium.context headers."),
         text("decimal.handling.mode", "precise", "precise, double or string."),
         long("money.fraction.digits", 2, "The decimal places of the database's currency."),

@@ -2,8 +2,7 @@
 
 use md5::{Digest, Md5};
 use ring::digest;
-use tidelog_connectors_common::settings::Checked;
-use tidelog_sdk::{Config, ConfigError};
+use tidelog_connectors_common::settings::Reader;
 
 use super::Patterns;
 use crate::types::to_hex;
@@ -18,13 +17,13 @@ pub(crate) enum Mask {
 }
 
 /// Returns the masks in the order of their keys, so a mask takes precedence over a truncation.
-pub(super) fn read(config: &Config) -> Checked<Vec<(Patterns, Mask)>> {
+pub(super) fn read(config: &Reader<'_>) -> Vec<(Patterns, Mask)> {
     let expected = "use column.truncate.to.N.chars, column.mask.with.N.chars or \
                     column.mask.hash.v2.ALGORITHM.with.salt.SALT with MD5, SHA-1, SHA-256, SHA-384 or SHA-512";
     let entries =
         config.iter().filter(|(key, _)| key.starts_with("column.mask.") || key.starts_with("column.truncate."));
-    let mask = |key| Mask::parse(key).ok_or_else(|| ConfigError::new(key, expected));
-    entries.map(|(key, list)| Ok((Patterns::parse(key, list)?, mask(key)?))).collect()
+    let mask = |key| config.ok_at(key, Mask::parse(key).ok_or(expected));
+    entries.filter_map(|(key, list)| Some((Patterns::parse(config, key, list), mask(key)?))).collect()
 }
 
 impl Mask {

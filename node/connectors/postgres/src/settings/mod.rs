@@ -13,9 +13,9 @@ pub(crate) use keys::keys;
 pub(crate) use masks::Mask;
 use patterns::Filter;
 pub(crate) use patterns::Patterns;
-use tidelog_connectors_common::settings::{Checked, Read};
-use tidelog_postgres_client::{Options, quote_identifier};
-use tidelog_sdk::{Config, ConfigError};
+use tidelog_connectors_common::settings::{Checked, Reader, reader};
+use tidelog_postgres_client::{Options, SslMode, quote_identifier};
+use tidelog_sdk::Config;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
 const DAY: Duration = Duration::from_secs(86_400);
@@ -86,34 +86,35 @@ pub(crate) enum SnapshotMode {
 
 impl Settings {
     pub(crate) fn read(config: &Config) -> Checked<Self> {
-        keys::COMPATIBILITY.check(config)?;
-        let is = |key, value: &str| config.text(key).is_some_and(|text| text.eq_ignore_ascii_case(value));
+        let config = &reader(config);
+        keys::COMPATIBILITY.check(config);
+        let is = |key, value: &str| config.get(key).is_some_and(|text| text.eq_ignore_ascii_case(value));
         let settings = Self {
-            connection: connection(config)?,
+            connection: connection(config),
             initial_statements: owned(config, "database.initial.statements").map(|sql| sql.replace(";;", ";")),
-            slot: slot(config)?,
-            publication: publication(config)?,
-            snapshot: snapshot(config)?,
-            schemas: Filter::read(config, "schema")?,
-            tables: Filter::read(config, "table")?,
+            slot: slot(config),
+            publication: publication(config),
+            snapshot: snapshot(config),
+            schemas: Filter::read(config, "schema"),
+            tables: Filter::read(config, "table"),
             signal_table: owned(config, "signal.data.collection"),
-            heartbeat_interval: duration(config, "heartbeat.interval.ms")?,
+            heartbeat_interval: duration(config, "heartbeat.interval.ms"),
             heartbeat_query: owned(config, "heartbeat.action.query"),
             defines_transactions: is("transaction.boundary", "connector"),
-            reselects: config.flag("tidelog.reselect.on.key.change")?,
-            format: Format::read(config)?,
+            reselects: config.flag("tidelog.reselect.on.key.change"),
+            format: Format::read(config),
         };
         let has_snapshots = settings.snapshot.mode != SnapshotMode::NoData || settings.signal_table.is_some();
-        if has_snapshots && is("exactly.once.support", "required") {
+        if has_snapshots && config.is_valid(&["snapshot.mode"]) && is("exactly.once.support", "required") {
             let message = "an interrupted snapshot is repeated: use \"requested\", which delivers streamed changes \
                            exactly once, or snapshot.mode=no_data without signal.data.collection";
-            return Err(ConfigError::new("exactly.once.support", message));
+            config.fail("exactly.once.support", message);
         }
-        Ok(settings)
+        config.finish(settings)
     }
 
-    pub(crate) fn captures(&self, schema: &str, table: &str) -> bool {
-        self.schemas.accepts(schema) && self.tables.accepts(&format!("{schema}.{table}"))
+    pub(crate) fn captures(&self, schema: &str, table: &str) -> tidelog_sdk::Result<bool> {
+        Ok(self.schemas.accepts(schema)? && self.tables.accepts(&format!("{schema}.{table}"))?)
     }
 
     pub(crate) fn is_signal_table(&self, schema: &str, table: &str) -> bool {
@@ -122,75 +123,71 @@ impl Settings {
 
     #[cfg(test)]
     pub(crate) fn for_test(values: &[(&str, &str)]) -> Self {
-        use tidelog_sdk::Source as _;
         let required = ["database.hostname", "database.user", "database.dbname", "topic.prefix"].map(|key| (key, "x"));
-        let descriptor = crate::source::PostgresSource::descriptor();
+        let descriptor = keys().fold(tidelog_sdk::Descriptor::source("Postgres"), tidelog_sdk::Descriptor::key);
         Self::read(&tidelog_sdk::testing::config(&descriptor, &[&required, values].concat())).unwrap()
     }
 }
 
-fn owned(config: &Config, key: &str) -> Option<String> {
-    config.text(key).map(str::to_owned)
+fn owned(config: &Reader<'_>, key: &str) -> Option<String> {
+    config.get(key).map(str::to_owned)
 }
 
 /// Reads milliseconds. Zero is `None`.
-fn duration(config: &Config, key: &str) -> Checked<Option<Duration>> {
-    let millis = config.number(key, 0..=i32::MAX as u64)?;
-    Ok((millis > 0).then(|| Duration::from_millis(millis)))
+fn duration(config: &Reader<'_>, key: &str) -> Option<Duration> {
+    let millis = config.number(key, 0..=i32::MAX as u64);
+    (millis > 0).then(|| Duration::from_millis(millis))
 }
 
-fn connection(config: &Config) -> Checked<Options> {
+fn connection(config: &Reader<'_>) -> Options {
     // Debezium passes other keys to its JDBC driver, where they may enforce security.
     let is_unknown = |key: &&str| {
         key.starts_with("database.") && !key.starts_with("database.history") && !keys().any(|it| it.name == *key)
     };
-    if let Some(key) = config.iter().map(|(key, _)| key).find(is_unknown) {
-        return Err(ConfigError::new(
-            key,
-            "this setting is unknown: check its spelling. JDBC driver properties are not supported",
-        ));
+    for key in config.iter().map(|(key, _)| key).filter(is_unknown) {
+        config.fail(key, "this setting is unknown: check its spelling. JDBC driver properties are not supported");
     }
-    let secret = |key| config.optional(key).filter(|value| !value.is_empty()).map(str::to_owned);
-    let ssl_mode = config.required("database.sslmode")?.parse();
-    Ok(Options {
-        host: config.required("database.hostname")?.to_owned(),
-        port: config.number("database.port", 1..=u16::MAX)?,
-        user: config.required("database.user")?.to_owned(),
+    let secret = |key| config.exact(key).filter(|value| !value.is_empty()).map(str::to_owned);
+    let ssl_mode = config.ok_at("database.sslmode", config.required("database.sslmode").parse());
+    Options {
+        host: config.required("database.hostname").to_owned(),
+        port: config.number("database.port", 1..=u16::MAX),
+        user: config.required("database.user").to_owned(),
         password: secret("database.password"),
-        database: config.required("database.dbname")?.to_owned(),
-        ssl_mode: ssl_mode.map_err(|message: String| ConfigError::new("database.sslmode", message))?,
+        database: config.required("database.dbname").to_owned(),
+        ssl_mode: ssl_mode.unwrap_or(SslMode::Require),
         ssl_root_cert: owned(config, "database.sslrootcert"),
         ssl_cert: owned(config, "database.sslcert"),
         ssl_key: owned(config, "database.sslkey"),
         ssl_password: secret("database.sslpassword"),
         parameters: vec![("application_name".to_owned(), "tidelog".to_owned())],
         connect_timeout: CONNECT_TIMEOUT,
-        timeout: duration(config, "database.query.timeout.ms")?.unwrap_or(DAY),
-    })
+        timeout: duration(config, "database.query.timeout.ms").unwrap_or(DAY),
+    }
 }
 
-fn slot(config: &Config) -> Checked<Slot> {
-    let name = config.required("slot.name")?;
+fn slot(config: &Reader<'_>) -> Slot {
+    let name = config.required("slot.name");
     if name.len() > NAME_BYTES_MAX || !name.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_')) {
         let message = format!("invalid name {name:?}: use up to {NAME_BYTES_MAX} lower-case letters, digits and '_'");
-        return Err(ConfigError::new("slot.name", message));
+        config.fail("slot.name", message);
     }
     let strategies =
         [("trust_offset", false), ("trust_slot", true), ("trust_greater_lsn", true), ("no_validation", true)];
     let flush_modes = [("connector", true), ("connector_and_driver", true), ("manual", false)];
-    Ok(Slot {
+    Slot {
         name: name.to_owned(),
-        drops_on_stop: config.flag("slot.drop.on.stop")?,
-        has_failover: config.flag("slot.failover")?,
-        omits_replicated_changes: config.text("slot.stream.params").is_some()
-            && config.choice("slot.stream.params", &[("origin=none", true), ("origin=any", false)])?,
-        may_be_ahead: config.choice("offset.mismatch.strategy", &strategies)?,
-        is_advanced: config.choice("lsn.flush.mode", &flush_modes)? && config.flag("flush.lsn.source")?,
-        status_interval: duration(config, "status.update.interval.ms")?.unwrap_or(DAY),
-    })
+        drops_on_stop: config.flag("slot.drop.on.stop"),
+        has_failover: config.flag("slot.failover"),
+        omits_replicated_changes: config.get("slot.stream.params").is_some()
+            && config.choice("slot.stream.params", &[("origin=none", true), ("origin=any", false)]),
+        may_be_ahead: config.choice("offset.mismatch.strategy", &strategies),
+        is_advanced: config.choice("lsn.flush.mode", &flush_modes) && config.flag("flush.lsn.source"),
+        status_interval: duration(config, "status.update.interval.ms").unwrap_or(DAY),
+    }
 }
 
-fn publication(config: &Config) -> Checked<Publication> {
+fn publication(config: &Reader<'_>) -> Publication {
     use PublicationMode::{AllTables, Disabled, Filtered, NoTables};
     const MODE: &str = "publication.autocreate.mode";
     const IDENTITIES: &str = "replica.identity.autoset.values";
@@ -203,22 +200,21 @@ fn publication(config: &Config) -> Checked<Publication> {
             ("INDEX", index) if !index.is_empty() => format!("USING INDEX {}", quote_identifier(index)),
             _ => {
                 let message = format!("invalid entry {entry:?}: end it with :DEFAULT, :FULL, :NOTHING or :INDEX NAME");
-                return Err(ConfigError::new(IDENTITIES, message));
+                config.fail(IDENTITIES, message);
+                return None;
             }
         };
-        Ok((Patterns::parse(IDENTITIES, tables)?, sql))
+        Some((Patterns::parse(config, IDENTITIES, tables), sql))
     };
-    Ok(Publication {
-        name: config.required("publication.name")?.to_owned(),
-        mode: config.text(MODE).map(|_| config.choice(MODE, &modes)).transpose()?,
-        is_via_root: config.flag("publish.via.partition.root")?,
-        identities: patterns::split(config.text(IDENTITIES).unwrap_or_default())
-            .map(identity)
-            .collect::<Checked<_>>()?,
-    })
+    Publication {
+        name: config.required("publication.name").to_owned(),
+        mode: config.optional_choice(MODE, &modes),
+        is_via_root: config.flag("publish.via.partition.root"),
+        identities: patterns::split(config.get(IDENTITIES).unwrap_or_default()).filter_map(identity).collect(),
+    }
 }
 
-fn snapshot(config: &Config) -> Checked<Snapshot> {
+fn snapshot(config: &Reader<'_>) -> Snapshot {
     use SnapshotMode::{Always, Initial, InitialOnly, NoData, WhenNeeded};
     const QUERIES: &str = "snapshot.select.statement.overrides";
     let modes = [
@@ -229,12 +225,33 @@ fn snapshot(config: &Config) -> Checked<Snapshot> {
         ("no_data", NoData),
         ("never", NoData),
     ];
-    let query = |table: &str| Ok((table.replace('"', ""), config.required(&format!("{QUERIES}.{table}"))?.to_owned()));
-    let locks = config.choice("snapshot.locking.mode", &[("none", false), ("shared", true)])?;
-    Ok(Snapshot {
-        mode: config.choice("snapshot.mode", &modes)?,
-        tables: Patterns::read(config, "snapshot.include.collection.list")?,
-        queries: config.list(QUERIES).into_iter().map(query).collect::<Checked<_>>()?,
-        lock_timeout: locks.then_some(duration(config, "snapshot.lock.timeout.ms")?.unwrap_or(DAY)),
-    })
+    let query = |table: &str| (table.replace('"', ""), config.required(&format!("{QUERIES}.{table}")).to_owned());
+    let locks = config.choice("snapshot.locking.mode", &[("none", false), ("shared", true)]);
+    Snapshot {
+        mode: config.choice("snapshot.mode", &modes),
+        tables: Patterns::read(config, "snapshot.include.collection.list"),
+        queries: config.list(QUERIES).into_iter().map(query).collect(),
+        lock_timeout: locks.then_some(duration(config, "snapshot.lock.timeout.ms").unwrap_or(DAY)),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_mistakes_are_reported_together() {
+        let mistakes = [
+            ("database.port", "0"),
+            ("database.sslmode", "maybe"),
+            ("decimal.handling.mode", "round"),
+            ("slot.name", "A"),
+            ("table.include.list", "("),
+        ];
+        let descriptor = keys().fold(tidelog_sdk::Descriptor::source("Postgres"), tidelog_sdk::Descriptor::key);
+        let given = [&mistakes[..], &[("database.hostname", "h"), ("database.dbname", "d"), ("topic.prefix", "p")]];
+        let errors = Settings::read(&tidelog_sdk::testing::config(&descriptor, &given.concat())).err().unwrap();
+        assert_eq!(errors.iter().count(), mistakes.len() + 1, "{errors}");
+        assert!(mistakes.iter().all(|(key, _)| errors.get(key).is_some()) && errors.get("database.user").is_some());
+    }
 }

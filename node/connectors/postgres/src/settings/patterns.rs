@@ -1,52 +1,57 @@
 //! Lists of regular expressions that match whole names in any case.
 
-use fancy_regex::Regex;
-use tidelog_connectors_common::settings::{Checked, Read};
-use tidelog_sdk::{Config, ConfigError};
+use tidelog_connectors_common::settings::Reader;
+use tidelog_pattern::{Mode, Pattern};
+use tidelog_sdk::{Error, Result};
 
-pub(crate) struct Patterns(Vec<Regex>);
+const MODE: Mode = Mode::UnicodeAnyCase;
+
+/// The methods that match a name fail if a pattern exceeds the backtracking limit.
+#[derive(Default)]
+pub(crate) struct Patterns(Vec<Pattern>);
 
 impl Patterns {
-    pub(crate) fn parse(key: &str, list: &str) -> Checked<Self> {
-        let compile = |pattern| {
-            let invalid = |error| ConfigError::new(key, format!("invalid pattern {pattern:?}: {error}"));
-            Regex::new(&format!("(?i)^(?:{pattern})$")).map_err(invalid)
-        };
-        split(list).map(compile).collect::<Checked<_>>().map(Self)
+    pub(crate) fn compile(list: &str) -> Result<Self, String> {
+        let compile =
+            |text| Pattern::with_mode(text, MODE).map_err(|why| format!("invalid pattern {text:?}: it {why}"));
+        split(list).map(compile).collect::<Result<_, _>>().map(Self)
     }
 
-    pub(super) fn read(config: &Config, key: &str) -> Checked<Self> {
-        Self::parse(key, config.text(key).unwrap_or_default())
+    /// Compiles a list that is a part of the setting `key`.
+    pub(super) fn parse(config: &Reader<'_>, key: &str, list: &str) -> Self {
+        config.ok_at(key, Self::compile(list)).unwrap_or_default()
+    }
+
+    pub(super) fn read(config: &Reader<'_>, key: &str) -> Self {
+        Self::parse(config, key, config.get(key).unwrap_or_default())
     }
 
     /// Returns the index of the first pattern that matches.
-    pub(crate) fn position(&self, name: &str) -> Option<usize> {
-        self.0.iter().position(|pattern| pattern.is_match(name).unwrap_or(false))
+    pub(crate) fn position(&self, name: &str) -> Result<Option<usize>> {
+        for (index, pattern) in self.0.iter().enumerate() {
+            if pattern.is_full_match(name).map_err(Error::config)? {
+                return Ok(Some(index));
+            }
+        }
+        Ok(None)
     }
 
-    pub(crate) fn matches(&self, name: &str) -> bool {
-        self.position(name).is_some()
+    pub(crate) fn matches(&self, name: &str) -> Result<bool> {
+        Ok(self.position(name)?.is_some())
     }
 
-    pub(crate) fn is_empty_or_matches(&self, name: &str) -> bool {
-        self.0.is_empty() || self.matches(name)
+    pub(crate) fn is_empty_or_matches(&self, name: &str) -> Result<bool> {
+        Ok(self.0.is_empty() || self.matches(name)?)
+    }
+
+    /// Returns the values of the rules whose patterns match, in order.
+    pub(crate) fn select<'a, T>(rules: &'a [(Self, T)], name: &'a str) -> impl Iterator<Item = Result<&'a T>> {
+        rules.iter().filter_map(|(patterns, value)| patterns.matches(name).map(|it| it.then_some(value)).transpose())
     }
 }
 
-/// Splits at the commas that are neither escaped nor in brackets.
 pub(super) fn split(list: &str) -> impl Iterator<Item = &str> {
-    let (mut depth, mut is_escaped) = (0_usize, false);
-    let is_separator = move |character| {
-        match character {
-            _ if is_escaped => is_escaped = false,
-            '\\' => is_escaped = true,
-            '(' | '[' | '{' => depth += 1,
-            ')' | ']' | '}' => depth = depth.saturating_sub(1),
-            _ => return character == ',' && depth == 0,
-        }
-        false
-    };
-    list.split(is_separator).map(str::trim).filter(|item| !item.is_empty())
+    tidelog_pattern::split(list, MODE)
 }
 
 /// An include list or an exclude list.
@@ -56,16 +61,16 @@ pub(crate) struct Filter {
 }
 
 impl Filter {
-    pub(super) fn read(config: &Config, subject: &str) -> Checked<Self> {
+    pub(super) fn read(config: &Reader<'_>, subject: &str) -> Self {
         let (include, exclude) = (format!("{subject}.include.list"), format!("{subject}.exclude.list"));
-        if config.text(&include).and(config.text(&exclude)).is_some() {
-            return Err(ConfigError::new(exclude, format!("cannot be combined with {include}: remove one of them")));
+        if config.is_set(&include) && config.is_set(&exclude) {
+            config.fail(&exclude, format!("cannot be combined with {include}: remove one of them"));
         }
-        Ok(Self { include: Patterns::read(config, &include)?, exclude: Patterns::read(config, &exclude)? })
+        Self { include: Patterns::read(config, &include), exclude: Patterns::read(config, &exclude) }
     }
 
-    pub(crate) fn accepts(&self, name: &str) -> bool {
-        self.include.is_empty_or_matches(name) && !self.exclude.matches(name)
+    pub(crate) fn accepts(&self, name: &str) -> Result<bool> {
+        Ok(self.include.is_empty_or_matches(name)? && !self.exclude.matches(name)?)
     }
 }
 
@@ -75,8 +80,13 @@ mod tests {
 
     #[test]
     fn patterns_match_whole_names_and_may_contain_commas() {
-        let patterns = Patterns::parse("key", r"a{1,2}, b\,c ,s\.(?!tmp).*,").unwrap();
-        let positions = ["AA", "aaa", "b,c", "s.t", "s.tmp1"].map(|name| patterns.position(name));
-        assert_eq!(positions, [Some(0), None, Some(1), Some(2), None]);
+        let patterns = Patterns::compile(r"a{1,2}, b\,c ,s\.(?!tmp).*,é\w").unwrap();
+        let positions = ["AA", "aaa", "b,c", "s.t", "s.tmp1", "Éü"].map(|name| patterns.position(name).unwrap());
+        assert_eq!(positions, [Some(0), None, Some(1), Some(2), None, Some(3)]);
+    }
+
+    #[test]
+    fn exceeded_backtracking_limit_is_an_error() {
+        assert!(Patterns::compile(r"(a|aa)+\1(?=b)c").unwrap().matches(&"a".repeat(60)).is_err());
     }
 }

@@ -1,7 +1,6 @@
 //! Cases that the comparison with Debezium does not cover.
 
 use super::*;
-use crate::settings::Settings;
 
 fn sql(name: &str, modifier: i32) -> SqlType {
     let element = name.strip_prefix('_').map(|element| sql(element, modifier).into());
@@ -9,7 +8,18 @@ fn sql(name: &str, modifier: i32) -> SqlType {
 }
 
 fn of(sql: &SqlType) -> Type {
-    Type::of(sql, &Settings::for_test(&[]).format.modes).unwrap()
+    let modes = Modes {
+        decimal: DecimalMode::Precise,
+        money_scale: 2,
+        binary: BinaryMode::Bytes,
+        time: TimeFormat::Micros,
+        coarse_time: TimeFormat::Millis,
+        coarse_timestamp: TimeFormat::Millis,
+        is_interval_text: false,
+        is_hstore_map: false,
+        includes_unknown: false,
+    };
+    Type::of(sql, &modes).unwrap()
 }
 
 fn convert(kind: &Type, text: &str) -> Option<String> {

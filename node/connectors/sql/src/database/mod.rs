@@ -4,6 +4,7 @@
 //! connection is still usable, `Retriable` is an outage, and `Config` needs an operator.
 
 mod dialect;
+mod endpoint;
 mod mysql;
 mod mysql_options;
 mod postgres;
@@ -20,8 +21,8 @@ use std::time::Duration;
 use tidelog_sdk::{Error, Result};
 
 pub(crate) use self::dialect::{Dialect, Statement};
+pub(crate) use self::endpoint::Endpoint;
 pub(crate) use self::types::{Cell, ColumnType, hex};
-pub(crate) use self::url::Endpoint;
 use crate::time::Nanos;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);

@@ -8,10 +8,8 @@ use tidelog_sdk::{SinkRecord, Value, json};
 
 use super::json::{Item, Members, member, members};
 use super::schema::Schema;
-use super::settings::{KeyMode, Operation, Settings};
+use super::settings::{KeyMode, Operation, PLACEHOLDER, Settings};
 
-/// What Debezium sends in place of a large value that an update did not change.
-pub(super) const PLACEHOLDER: &str = "__debezium_unavailable_value";
 /// The placeholder in columns of text, bytes, `hstore`, and arrays of text, bytes, numbers and UUIDs.
 static PLACEHOLDERS: LazyLock<[String; 8]> = LazyLock::new(|| {
     let base64 = BASE64_STANDARD.encode(PLACEHOLDER);

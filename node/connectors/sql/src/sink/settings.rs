@@ -2,14 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_connectors_common::settings::{Checked, Compatibility, Read as _, boolean, list, long, string};
-use tidelog_sdk::{Config, ConfigError, Error, Key, Result};
+use tidelog_connectors_common::settings::{
+    Checked, Compatibility, ConfigError, Reader, boolean, list, long, reader, string,
+};
+use tidelog_sdk::{Config, Error, Key, Result};
 
-use super::change::PLACEHOLDER;
 use super::units::TimeUnit;
 use crate::database::{Endpoint, TableName};
 use crate::settings::{DatabaseSettings, require, strings};
 use crate::time::{MICROSECOND, Nanos};
+
+/// What Debezium sends in place of a large value that an update did not change.
+pub(super) const PLACEHOLDER: &str = "__debezium_unavailable_value";
 
 const COMPATIBILITY: Compatibility = Compatibility {
     ignored: &["max.retries", "retry.backoff.ms", "table.types", "mssql.use.merge.holdlock"],
@@ -23,27 +27,68 @@ const COMPATIBILITY: Compatibility = Compatibility {
 
 pub(super) fn keys() -> impl Iterator<Item = Key> {
     let keys = [
-        string("insert.mode", "How rows are written: insert, upsert or update.").default_value("insert"),
-        string("pk.mode", "The source of the key: none, kafka, record_key or record_value.").default_value("none"),
-        list("pk.fields", "The names of the key's fields."),
+        string("insert.mode", "insert, upsert, or update, which skips a record whose row does not exist.")
+            .default_value("insert"),
+        string(
+            "pk.mode",
+            "The source of the key: none, record_key, record_value, or kafka for topic, partition and offset.",
+        )
+        .default_value("none"),
+        list("pk.fields", "The key's fields, or the column for a key that is not a struct. The default is all fields."),
         list("fields.whitelist", "The fields of the value to write. The default is all."),
-        boolean("delete.enabled", false, "Whether tombstones and delete events delete rows."),
-        boolean("truncate.enabled", false, "Whether truncate events delete all rows."),
+        boolean(
+            "delete.enabled",
+            false,
+            "Whether tombstones and delete events delete rows. Otherwise they are bad records.",
+        ),
+        boolean(
+            "truncate.enabled",
+            false,
+            "Whether truncate events delete all rows. Otherwise they are bad records. Use a topic with one \
+             partition.",
+        ),
         boolean("auto.create", false, "Whether to create missing tables."),
-        boolean("auto.evolve", false, "Whether to add missing columns."),
-        string("table.name.format", "The table's name, in which ${topic} is replaced.").default_value("${topic}"),
+        boolean(
+            "auto.evolve",
+            false,
+            "Whether to add missing columns, which allow NULL. Otherwise such a record is bad. Columns are never \
+             changed or dropped.",
+        ),
+        string(
+            "table.name.format",
+            "TABLE or SCHEMA.TABLE, in which ${topic} is replaced. Except in SQLite, a dot in the topic's name also \
+             selects a schema, so a topic such as shop.public.orders needs this setting, table.name.normalize or \
+             topics.to.tables.mapping.",
+        )
+        .default_value("${topic}"),
         boolean("table.name.normalize", false, "Whether '.' and '-' in a topic's name become '_'."),
         list("topics.to.tables.mapping", "Pairs of TOPIC:TABLE that override table.name.format."),
         long("batch.size", 3000, "The most records in one transaction."),
-        boolean("replace.null.with.default", false, "Whether null becomes the default of the field's schema."),
+        boolean(
+            "replace.null.with.default",
+            false,
+            "Whether null becomes the default of the field's schema. The converter has a setting of the same name, \
+             which is on by default.",
+        ),
         string("string.output.value.column.name", "The column for a value that is a string.")
             .default_value("record_value"),
-        list("timestamp.fields.list", "Number and string fields that are timestamps."),
-        string("timestamp.precision.mode", "Their unit: microseconds or nanoseconds.").default_value("microseconds"),
-        string("tidelog.decimal.strings", "The encoding of decimal strings without a schema: auto, base64 or text.")
-            .default_value("auto"),
-        string("tidelog.time.unit", "The unit of times without a schema, such as auto, column or microseconds.")
-            .default_value("auto"),
+        list(
+            "timestamp.fields.list",
+            "Fields that are timestamps, as text or as numbers in the unit timestamp.precision.mode.",
+        ),
+        string("timestamp.precision.mode", "The unit of timestamp.fields.list: microseconds or nanoseconds.")
+            .default_value("microseconds"),
+        string(
+            "tidelog.decimal.strings",
+            "Whether decimal strings without a schema are base64 or text. auto reads text, and rejects a string in a \
+             change event that could be base64.",
+        )
+        .default_value("auto"),
+        string(
+            "tidelog.time.unit",
+            "The unit of times without a schema: auto, column, milliseconds, microseconds or nanoseconds.",
+        )
+        .default_value("auto"),
     ];
     crate::settings::keys().chain(keys).chain(COMPATIBILITY.keys())
 }
@@ -101,52 +146,59 @@ pub(super) struct Settings {
 
 impl Settings {
     pub(super) fn read(config: &Config) -> Checked<Self> {
+        let config = &reader(config);
         use DecimalStrings::{Auto, Base64, Text};
         use Operation::{Insert, Update, Upsert};
-        COMPATIBILITY.check(config)?;
+        COMPATIBILITY.check(config);
         let modes = [("insert", Insert), ("multi", Insert), ("upsert", Upsert), ("update", Update)];
-        let mode = config.choice("insert.mode", &modes)?;
-        let (key_mode, key_fields) = read_key(config)?;
-        let may_delete = config.flag("delete.enabled")?;
+        let mode = config.choice("insert.mode", &modes);
+        let (key_mode, key_fields) = read_key(config);
+        let may_delete = config.flag("delete.enabled");
         require(
+            config,
             mode == Insert || key_mode != KeyMode::None,
             "pk.mode",
             "upsert and update need a mode other than none",
-        )?;
-        require(!may_delete || key_mode == KeyMode::RecordKey, "pk.mode", "delete.enabled needs record_key")?;
+        );
+        require(config, !may_delete || key_mode == KeyMode::RecordKey, "pk.mode", "delete.enabled needs record_key");
         let pair = |entry: &str| match entry.split_once(':') {
             Some((topic, table)) => Ok((topic.trim().to_owned(), table.trim().to_owned())),
             None => Err(ConfigError::new("topics.to.tables.mapping", format!("{entry:?} is not TOPIC:TABLE"))),
         };
-        let table_format = config.required("table.name.format")?.to_owned();
+        let table_format = config.required("table.name.format").to_owned();
         require(
+            config,
             !table_format.replace("${topic}", "").contains("${"),
             "table.name.format",
             "only ${topic} is replaced",
-        )?;
+        );
         let units = [("microseconds", MICROSECOND), ("nanoseconds", 1)];
         let encodings = [("auto", Auto), ("base64", Base64), ("text", Text)];
-        Ok(Self {
-            database: DatabaseSettings::read(config)?,
+        config.finish(Self {
+            database: DatabaseSettings::read(config),
             mode,
             key_mode,
             key_fields,
             value_fields: strings(config, "fields.whitelist"),
             may_delete,
-            may_truncate: config.flag("truncate.enabled")?,
-            may_create: config.flag("auto.create")?,
-            may_evolve: config.flag("auto.evolve")?,
-            batch_size: config.number("batch.size", 0..=i32::MAX as usize)?.max(1),
-            replaces_nulls: config.flag("replace.null.with.default")?,
-            string_column: config.required("string.output.value.column.name")?.to_owned(),
+            may_truncate: config.flag("truncate.enabled"),
+            may_create: config.flag("auto.create"),
+            may_evolve: config.flag("auto.evolve"),
+            batch_size: config.number("batch.size", 0..=i32::MAX as usize).max(1),
+            replaces_nulls: config.flag("replace.null.with.default"),
+            string_column: config.required("string.output.value.column.name").to_owned(),
             timestamp_fields: strings(config, "timestamp.fields.list"),
-            timestamp_unit: config.choice("timestamp.precision.mode", &units)?,
-            time_unit: config.choice("tidelog.time.unit", TimeUnit::NAMES)?,
-            decimal_strings: config.choice("tidelog.decimal.strings", &encodings)?,
-            tolerates_errors: config.text("errors.tolerance").is_some_and(|value| value.eq_ignore_ascii_case("all")),
+            timestamp_unit: config.choice("timestamp.precision.mode", &units),
+            time_unit: config.choice("tidelog.time.unit", TimeUnit::NAMES),
+            decimal_strings: config.choice("tidelog.decimal.strings", &encodings),
+            tolerates_errors: config.get("errors.tolerance").is_some_and(|value| value.eq_ignore_ascii_case("all")),
             table_format,
-            normalizes_topics: config.flag("table.name.normalize")?,
-            tables_by_topic: config.list("topics.to.tables.mapping").into_iter().map(pair).collect::<Checked<_>>()?,
+            normalizes_topics: config.flag("table.name.normalize"),
+            tables_by_topic: config
+                .list("topics.to.tables.mapping")
+                .into_iter()
+                .filter_map(|entry| config.ok(pair(entry)))
+                .collect(),
         })
     }
 
@@ -174,13 +226,18 @@ impl Settings {
     }
 }
 
-fn read_key(config: &Config) -> Checked<(KeyMode, Vec<String>)> {
+fn read_key(config: &Reader<'_>) -> (KeyMode, Vec<String>) {
     use KeyMode::{Kafka, RecordKey, RecordValue};
     let modes = [("none", KeyMode::None), ("kafka", Kafka), ("record_key", RecordKey), ("record_value", RecordValue)];
-    let (mode, mut fields) = (config.choice("pk.mode", &modes)?, strings(config, "pk.fields"));
+    let (mode, mut fields) = (config.choice("pk.mode", &modes), strings(config, "pk.fields"));
     if mode == Kafka && fields.is_empty() {
         fields = ["topic", "partition", "offset"].map(|part| format!("__connect_{part}")).into();
     }
-    require(mode != Kafka || fields.len() == 3, "pk.fields", "must name the topic, partition and offset columns")?;
-    Ok((mode, fields))
+    require(
+        config,
+        mode != Kafka || fields.len() == 3,
+        "pk.fields",
+        "must name the topic, partition and offset columns",
+    );
+    (mode, fields)
 }

@@ -37,7 +37,7 @@ impl Cursor {
         };
         let mut cursor = Self { dialect, timestamp: None, id: None, zone: settings.database.zone.clone() };
         if let Some(rules) = &settings.timestamp {
-            let found = rules.columns(names).iter().map(find).collect::<Result<Vec<_>, _>>()?;
+            let found = rules.columns(names)?.iter().map(find).collect::<Result<Vec<_>, _>>()?;
             cursor.timestamp = Some(timestamp_expression(dialect, &found)?);
             validate_not_null(settings, &found)?;
             if found.iter().any(|column| column.kind == ColumnType::ZonedTimestamp) {
@@ -49,7 +49,7 @@ impl Cursor {
         }
         if let Some(rules) = &settings.incrementing {
             let is_automatic = |it: &&Column| matches!(it.generation, Generation::AutoIncrement | Generation::Identity);
-            let column = match (rules.columns(names), columns.iter().find(is_automatic)) {
+            let column = match (rules.columns(names)?, columns.iter().find(is_automatic)) {
                 ([name], _) => find(name)?,
                 ([], Some(column)) => column,
                 _ => return Err("set incrementing.column.name to one column of increasing integers".to_owned()),

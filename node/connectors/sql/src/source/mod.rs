@@ -7,6 +7,7 @@ mod encode;
 mod follower;
 mod offset;
 mod reader;
+mod representation;
 mod selection;
 mod settings;
 

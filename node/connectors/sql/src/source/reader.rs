@@ -53,7 +53,7 @@ fn find_tables(settings: &Settings, database: &mut dyn Database) -> Result<Vec<T
     let (selection, mut tables, mut all_names) = (&settings.selection, BTreeMap::new(), Vec::new());
     for (table, kind) in database.tables(selection.schema_pattern(database.dialect()))? {
         let names = Names::new(settings.database.endpoint.catalog(), &table);
-        if selection.includes(&names, kind) {
+        if selection.includes(&names, kind).map_err(Error::config)? {
             if let Some(other) = tables.insert(table.name.clone(), table.clone()) {
                 let hint = "list only one of them, with its schema";
                 return Err(Error::config(format!("the tables {other} and {table} would share a topic: {hint}")));

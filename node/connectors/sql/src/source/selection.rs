@@ -1,8 +1,8 @@
 //! Selects tables, and the columns by which to follow each, by names and patterns.
 
-use regex_lite::Regex;
-use tidelog_connectors_common::settings::{Checked, Read as _};
-use tidelog_sdk::{Config, ConfigError, Task};
+use tidelog_connectors_common::settings::{ConfigError, Reader};
+use tidelog_pattern::{Mode, Pattern, TooExpensive};
+use tidelog_sdk::Task;
 
 use crate::database::{Dialect, TableKind, TableName};
 use crate::settings::strings;
@@ -16,8 +16,16 @@ impl Names {
         Self(full.into_iter().chain([table.to_string(), table.name.clone()]).collect())
     }
 
-    fn matches(&self, pattern: &Regex) -> bool {
-        self.0.iter().any(|name| pattern.is_match(name))
+    /// Returns the first of `rules` whose pattern matches one of the names.
+    fn find<'a, T>(&self, rules: &'a [(T, Pattern)]) -> Result<Option<&'a T>, TooExpensive> {
+        for (found, pattern) in rules {
+            for name in &self.0 {
+                if pattern.is_full_match(name)? {
+                    return Ok(Some(found));
+                }
+            }
+        }
+        Ok(None)
     }
 }
 
@@ -27,30 +35,32 @@ pub(super) fn is_assigned(name: &str, task: Task) -> bool {
         == task.index
 }
 
-fn pattern(key: &str, text: &str) -> Checked<Regex> {
-    Regex::new(&format!("^(?:{text})$"))
-        .map_err(|error| ConfigError::new(key, format!("invalid pattern {text:?}: {error}")))
+fn pattern(config: &Reader<'_>, key: &str, text: &str) -> Option<Pattern> {
+    let pattern = Pattern::with_mode(text, Mode::Ascii);
+    config.ok_at(key, pattern.map_err(|error| format!("invalid pattern {text:?}: it {error}")))
 }
 
-fn patterns(config: &Config, names_key: &str, patterns_key: &str) -> Checked<Vec<(String, Regex)>> {
-    let literal = |name: &str| [name, &name.replace(['"', '`'], "")].map(regex_lite::escape).join("|");
-    let names =
-        config.list(names_key).into_iter().map(|name| Ok((name.to_owned(), pattern(names_key, &literal(name))?)));
-    names
-        .chain(config.list(patterns_key).into_iter().map(|text| Ok((text.to_owned(), pattern(patterns_key, text)?))))
-        .collect()
+fn items<'a>(config: &Reader<'a>, key: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+    tidelog_pattern::split(config.get(key).unwrap_or_default(), Mode::Ascii)
+}
+
+fn patterns(config: &Reader<'_>, names_key: &str, patterns_key: &str) -> Vec<(String, Pattern)> {
+    let literal = |name: &str| [name, &name.replace(['"', '`'], "")].map(tidelog_pattern::escape).join("|");
+    let names = config.list(names_key).into_iter().map(|name| (name, pattern(config, names_key, &literal(name))));
+    let all = names.chain(items(config, patterns_key).map(|text| (text, pattern(config, patterns_key, text))));
+    all.filter_map(|(text, pattern)| Some((text.to_owned(), pattern?))).collect()
 }
 
 pub(super) struct Selection {
-    included: Vec<(String, Regex)>,
-    excluded: Vec<(String, Regex)>,
+    included: Vec<(String, Pattern)>,
+    excluded: Vec<(String, Pattern)>,
     kinds: Vec<TableKind>,
     schema_pattern: Option<String>,
     catalog_pattern: Option<String>,
 }
 
 impl Selection {
-    pub(super) fn read(config: &Config) -> Checked<Self> {
+    pub(super) fn read(config: &Reader<'_>) -> Self {
         let kind = |name: &str| match name.to_uppercase().as_str() {
             "TABLE" => Ok(TableKind::Table),
             "VIEW" => Ok(TableKind::View),
@@ -62,13 +72,13 @@ impl Selection {
                 Err(ConfigError::new("table.types", format!("{name:?} is not supported: use {known}")))
             }
         };
-        Ok(Self {
-            included: patterns(config, "table.whitelist", "table.include.list")?,
-            excluded: patterns(config, "table.blacklist", "table.exclude.list")?,
-            kinds: config.list("table.types").into_iter().map(kind).collect::<Checked<_>>()?,
-            schema_pattern: config.text("schema.pattern").map(str::to_owned),
-            catalog_pattern: config.text("catalog.pattern").map(str::to_owned),
-        })
+        Self {
+            included: patterns(config, "table.whitelist", "table.include.list"),
+            excluded: patterns(config, "table.blacklist", "table.exclude.list"),
+            kinds: config.list("table.types").into_iter().filter_map(|name| config.ok(kind(name))).collect(),
+            schema_pattern: config.get("schema.pattern").map(str::to_owned),
+            catalog_pattern: config.get("catalog.pattern").map(str::to_owned),
+        }
     }
 
     pub(super) fn has_lists(&self) -> bool {
@@ -80,41 +90,62 @@ impl Selection {
         self.catalog_pattern.as_deref().filter(|_| dialect.is_mysql()).or(self.schema_pattern.as_deref())
     }
 
-    pub(super) fn includes(&self, names: &Names, kind: TableKind) -> bool {
-        let is_in = |list: &[(String, Regex)]| list.iter().any(|(_, pattern)| names.matches(pattern));
-        self.kinds.contains(&kind) && (self.included.is_empty() || is_in(&self.included)) && !is_in(&self.excluded)
+    pub(super) fn includes(&self, names: &Names, kind: TableKind) -> Result<bool, TooExpensive> {
+        Ok(self.kinds.contains(&kind)
+            && (self.included.is_empty() || names.find(&self.included)?.is_some())
+            && names.find(&self.excluded)?.is_none())
     }
 
     /// Returns the included names and patterns that match none of the tables.
     pub(super) fn unmatched(&self, tables: &[Names]) -> Vec<&str> {
-        let unmatched = self.included.iter().filter(|(_, pattern)| !tables.iter().any(|names| names.matches(pattern)));
+        let unmatched =
+            self.included.iter().filter(|rule| tables.iter().all(|it| it.find(std::slice::from_ref(rule)) == Ok(None)));
         unmatched.map(|(text, _)| text.as_str()).collect()
     }
 }
 
 /// The columns for the tables that match each pattern, and for all others.
 pub(super) struct ColumnRules {
-    rules: Vec<(Regex, Vec<String>)>,
+    rules: Vec<(Vec<String>, Pattern)>,
     default: Vec<String>,
 }
 
 impl ColumnRules {
-    pub(super) fn read(config: &Config, default_key: &str, rules_key: &str) -> Checked<Self> {
+    pub(super) fn read(config: &Reader<'_>, default_key: &str, rules_key: &str) -> Self {
         let rule = |entry: &str| {
-            let invalid = || ConfigError::new(rules_key, format!("{entry:?} is not PATTERN:COLUMN"));
-            let (tables, columns) = entry.rsplit_once(':').ok_or_else(invalid)?;
+            let parts = entry.rsplit_once(':').ok_or_else(|| format!("{entry:?} is not PATTERN:COLUMN"));
+            let (tables, columns) = config.ok_at(rules_key, parts)?;
             let columns = columns.trim_matches(['[', ']', ' ']).split('|').map(|name| name.trim().to_owned());
-            Ok((pattern(rules_key, tables.trim())?, columns.collect()))
+            Some((columns.collect(), pattern(config, rules_key, tables.trim())?))
         };
-        let rules = config.list(rules_key).into_iter().map(rule).collect::<Checked<_>>()?;
-        Ok(Self { rules, default: strings(config, default_key) })
+        let rules = items(config, rules_key).filter_map(rule).collect();
+        Self { rules, default: strings(config, default_key) }
     }
 
     pub(super) fn is_empty(&self) -> bool {
         self.rules.is_empty() && self.default.is_empty()
     }
 
-    pub(super) fn columns(&self, names: &Names) -> &[String] {
-        self.rules.iter().find(|(pattern, _)| names.matches(pattern)).map_or(&self.default, |(_, columns)| columns)
+    pub(super) fn columns(&self, names: &Names) -> Result<&[String], TooExpensive> {
+        Ok(names.find(&self.rules)?.unwrap_or(&self.default))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn includes(list: &str, name: &str) -> Result<bool, TooExpensive> {
+        let config = Reader::new([("table.include.list", list), ("table.types", "TABLE")]);
+        config.finish(Selection::read(&config)).unwrap().includes(&Names(vec![name.to_owned()]), TableKind::Table)
+    }
+
+    #[test]
+    fn table_patterns_have_javas_syntax_with_ascii_classes_and_exact_case() {
+        let list = r"t\w, x{1,2}, (?!tmp)\p{Lower}+_y";
+        let included = ["t1", "xx", "a_y"].map(|name| includes(list, name));
+        let excluded = ["té", "T1", "t12", "tmp_y"].map(|name| includes(list, name));
+        assert_eq!((included.to_vec(), excluded.to_vec()), (vec![Ok(true); 3], vec![Ok(false); 4]));
+        assert!(includes(r"(a|aa)+\1(?=b)c", &"a".repeat(60)).is_err());
     }
 }

@@ -5,6 +5,7 @@
 pub(crate) mod headers;
 pub(crate) mod lines;
 mod parquet;
+mod part;
 
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ use tidelog_spi::size::Budget;
 use tidelog_spi::{Schema, Value as Data};
 
 use self::parquet::{Cell, Columns, Table};
-use crate::log::Part;
+pub(crate) use self::part::Part;
 use crate::store::OBJECT_BYTES_MAX;
 
 /// The form of JSON between the worker and the plugin.

@@ -5,7 +5,7 @@ use std::io::{self, Read as _, Write as _};
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::format::Layout;
+use crate::format::{Layout, Part};
 use crate::names;
 use crate::store::OBJECT_BYTES_MAX;
 
@@ -57,38 +57,6 @@ pub(crate) struct ObjectEntry {
     /// Whether the content is staged as an object of its own, and not in the commit's bundle.
     #[serde(default)]
     pub(crate) is_staged_alone: bool,
-}
-
-/// The part of its records that an object holds.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum Part {
-    Value,
-    Key,
-    Headers,
-    Timestamp,
-}
-
-impl Part {
-    /// Returns the text before the extension of an object's name.
-    pub(crate) fn suffix(self) -> &'static str {
-        match self {
-            Self::Value => "",
-            Self::Key => ".keys",
-            Self::Headers => ".headers",
-            Self::Timestamp => ".timestamps",
-        }
-    }
-
-    /// Returns the name of the part in messages, and as a Parquet column.
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::Value => "value",
-            Self::Key => "key",
-            Self::Headers => "headers",
-            Self::Timestamp => "timestamp",
-        }
-    }
 }
 
 impl ObjectEntry {

@@ -20,7 +20,7 @@ mod probe;
 mod writer;
 
 use bytes::Bytes;
-pub(crate) use commit::{Commit, FileEntry, Generation, ObjectEntry, Part};
+pub(crate) use commit::{Commit, FileEntry, Generation, ObjectEntry};
 pub(crate) use probe::probe;
 use tidelog_sdk::{Error, Result};
 pub(crate) use writer::{Author, LogWriter};

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 use object_store::CredentialProvider;
 use object_store::aws::{AwsAuthorizer, AwsCredential, AwsCredentialProvider};
 use object_store::client::HttpService as _;
-use tidelog_connectors_common::settings::{Checked, Read as _, password, string};
+use tidelog_connectors_common::settings::{Reader, password, string};
 use tidelog_http::http::Request;
-use tidelog_sdk::{Config, ConfigError, Key};
+use tidelog_sdk::Key;
 use tokio::sync::Mutex;
 
 use super::network::parse_url;
@@ -40,27 +40,25 @@ impl Role {
         ]
     }
 
-    pub(super) fn read(config: &Config) -> Checked<Option<Self>> {
+    pub(super) fn read(config: &Reader<'_>) -> Option<Self> {
         let known = ["s3.credentials.provider.class", ARN, SESSION, EXTERNAL_ID];
         let is_unknown = |key: &str| key.starts_with("s3.credentials.provider.") && !known.contains(&key);
-        if let Some((key, _)) = config.iter().find(|(key, _)| is_unknown(key) && config.text(key).is_some()) {
-            return Err(ConfigError::new(
-                key,
-                format!("this setting is not supported: use aws.access.key.id or {ARN}"),
-            ));
+        for (key, _) in config.iter().filter(|(key, _)| is_unknown(key) && config.get(key).is_some()) {
+            config.fail(key, format!("this setting is not supported: use aws.access.key.id or {ARN}"));
         }
-        let is_required = config.text("s3.credentials.provider.class").is_some_and(|it| it.contains("AwsAssumeRole"));
-        if !is_required && config.text(ARN).is_none() {
-            return Ok(None);
+        let is_required = config.get("s3.credentials.provider.class").is_some_and(|it| it.contains("AwsAssumeRole"));
+        if !is_required && config.get(ARN).is_none() {
+            return None;
         }
-        let region = url_name(config, "s3.region")?;
-        let url = parse_url(URL, config.text(URL).unwrap_or(&format!("https://sts.{region}.amazonaws.com")))?.into();
+        let region = url_name(config, "s3.region");
+        let default = format!("https://sts.{region}.amazonaws.com");
+        let url = config.ok(parse_url(URL, config.get(URL).unwrap_or(&default)));
         let form = url::form_urlencoded::Serializer::new(String::new())
             .extend_pairs([("Action", "AssumeRole"), ("Version", "2011-06-15")])
-            .extend_pairs([("RoleArn", config.required(ARN)?), ("RoleSessionName", config.required(SESSION)?)])
-            .extend_pairs(config.text(EXTERNAL_ID).map(|id| ("ExternalId", id)))
+            .extend_pairs([("RoleArn", config.required(ARN)), ("RoleSessionName", config.required(SESSION))])
+            .extend_pairs(config.get(EXTERNAL_ID).map(|id| ("ExternalId", id)))
             .finish();
-        Ok(Some(Self { url, region, form }))
+        Some(Self { url: url?.into(), region, form })
     }
 
     pub(super) fn provider(self, caller: AwsCredentialProvider, transport: Transport) -> AwsCredentialProvider {

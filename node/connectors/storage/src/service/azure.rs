@@ -1,8 +1,8 @@
 //! Azure Blob Storage.
 
 use object_store::azure::{AzureAccessKey, AzureConfigKey, MicrosoftAzureBuilder};
-use tidelog_connectors_common::settings::{Checked, Compatibility, Read as _, password, string};
-use tidelog_sdk::{Config, ConfigError, Error, Key, Result};
+use tidelog_connectors_common::settings::{Compatibility, Reader, password, string};
+use tidelog_sdk::{Error, Key, Result};
 use url::Url;
 
 use super::network::{self, Network};
@@ -49,22 +49,25 @@ impl Service for Azure {
         Network::keys("azblob.", keys)
     }
 
-    fn read(config: &Config) -> Checked<Self> {
-        let invalid = |message| Err(ConfigError::new("azblob.account.key", message));
-        let login = match (config.text("azblob.account.key"), config.text("azblob.sas.token")) {
+    fn read(config: &Reader<'_>) -> Self {
+        let invalid = |message| {
+            config.fail("azblob.account.key", message);
+            None
+        };
+        let login = match (config.get("azblob.account.key"), config.get("azblob.sas.token")) {
             (None, None) => None,
-            (Some(key), None) if AzureAccessKey::try_new(key).is_err() => return invalid("the key must be base64"),
+            (Some(key), None) if AzureAccessKey::try_new(key).is_err() => invalid("the key must be base64"),
             (Some(key), None) => Some(MicrosoftAzureBuilder::new().with_access_key(key)),
             (None, Some(token)) => Some(MicrosoftAzureBuilder::new().with_config(AzureConfigKey::SasKey, token)),
-            (Some(_), Some(_)) => return invalid("set either this or azblob.sas.token"),
+            (Some(_), Some(_)) => invalid("set either this or azblob.sas.token"),
         };
-        Ok(Self {
-            network: Network::read(config, "azblob.")?,
-            endpoint: network::endpoint(config)?,
-            account: url_name(config, "azblob.account.name")?,
-            container: url_name(config, "azblob.container.name")?,
+        Self {
+            network: Network::read(config, "azblob."),
+            endpoint: network::endpoint(config),
+            account: url_name(config, "azblob.account.name"),
+            container: url_name(config, "azblob.container.name"),
             login,
-        })
+        }
     }
 
     fn open(self) -> Result<Box<dyn Store>> {

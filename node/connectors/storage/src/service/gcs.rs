@@ -1,8 +1,8 @@
 //! Google Cloud Storage, through its XML API.
 
 use object_store::gcp::GoogleCloudStorageBuilder;
-use tidelog_connectors_common::settings::{Checked, Compatibility, Read as _, password, string};
-use tidelog_sdk::{Config, ConfigError, Error, Json, Key, Result};
+use tidelog_connectors_common::settings::{Compatibility, Reader, password, string};
+use tidelog_sdk::{Error, Json, Key, Result};
 use url::Url;
 
 use super::network::{self, Network};
@@ -37,19 +37,22 @@ impl Service for Gcs {
         Network::keys("gcs.", keys)
     }
 
-    fn read(config: &Config) -> Checked<Self> {
-        let invalid = |message| Err(ConfigError::new("gcs.credentials.json", message));
-        let login = match (config.text("gcs.credentials.path"), config.text("gcs.credentials.json")) {
+    fn read(config: &Reader<'_>) -> Self {
+        let invalid = |message| {
+            config.fail("gcs.credentials.json", message);
+            None
+        };
+        let login = match (config.get("gcs.credentials.path"), config.get("gcs.credentials.json")) {
             (None, None) => None,
             (Some(path), None) => Some(GoogleCloudStorageBuilder::new().with_service_account_path(path)),
             (None, Some(key)) if key.parse::<Json>().is_ok_and(|key| key["private_key"].is_string()) => {
                 Some(GoogleCloudStorageBuilder::new().with_service_account_key(key))
             }
-            (None, Some(_)) => return invalid("the value must be the JSON key of a service account"),
-            (Some(_), Some(_)) => return invalid("set either this or gcs.credentials.path"),
+            (None, Some(_)) => invalid("the value must be the JSON key of a service account"),
+            (Some(_), Some(_)) => invalid("set either this or gcs.credentials.path"),
         };
-        let (network, endpoint) = (Network::read(config, "gcs.")?, network::endpoint(config)?);
-        Ok(Self { network, endpoint, bucket: url_name(config, "gcs.bucket.name")?, login })
+        let (network, endpoint) = (Network::read(config, "gcs."), network::endpoint(config));
+        Self { network, endpoint, bucket: url_name(config, "gcs.bucket.name"), login }
     }
 
     fn open(self) -> Result<Box<dyn Store>> {

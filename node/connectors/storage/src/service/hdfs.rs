@@ -1,8 +1,8 @@
 //! HDFS, through WebHDFS.
 
 use percent_encoding::percent_decode_str;
-use tidelog_connectors_common::settings::{Checked, Compatibility, Read as _, list, password, string};
-use tidelog_sdk::{Config, ConfigError, Key, Result};
+use tidelog_connectors_common::settings::{Compatibility, ConfigError, Reader, list, password, string};
+use tidelog_sdk::{Key, Result};
 use url::Url;
 
 use super::Service;
@@ -52,25 +52,25 @@ impl Service for Hdfs {
         Network::keys("hdfs.", keys)
     }
 
-    fn read(config: &Config) -> Checked<Self> {
-        let key = if config.text("store.url").is_some() { "store.url" } else { "hdfs.url" };
-        let urls: Vec<Url> = config.list(key).into_iter().map(|text| name_node(key, text)).collect::<Checked<_>>()?;
+    fn read(config: &Reader<'_>) -> Self {
+        let key = if config.get("store.url").is_some() { "store.url" } else { "hdfs.url" };
+        let urls: Vec<Url> = config.list(key).into_iter().filter_map(|text| config.ok(name_node(key, text))).collect();
         let first = urls.first().filter(|first| urls.iter().all(|url| url.path() == first.path()));
-        let first = first.ok_or_else(|| ConfigError::new(key, "list the NameNodes, all with the same directory"))?;
-        let root = percent_decode_str(first.path().trim_matches('/')).decode_utf8_lossy().into_owned();
-        if config.text("topics.dir").is_some_and(|directory| directory.contains("${")) {
-            return Err(ConfigError::new("topics.dir", "variables are not supported: name one directory"));
+        let first = config.ok_at(key, first.ok_or("list the NameNodes, all with the same directory"));
+        let root = percent_decode_str(first.map_or("", Url::path).trim_matches('/')).decode_utf8_lossy().into_owned();
+        if config.get("topics.dir").is_some_and(|directory| directory.contains("${")) {
+            config.fail("topics.dir", "variables are not supported: name one directory");
         }
         // A commit with such a name could never be published.
         let in_names =
             ["topics.dir", "path.format", "file.delim", "tombstone.encoded.partition", "format.bytearray.extension"];
-        if let Some(key) = in_names.into_iter().find(|key| config.text(key).is_some_and(|text| text.contains(':'))) {
-            return Err(ConfigError::new(key, "HDFS allows no colon in a name"));
+        for key in in_names.into_iter().filter(|key| config.get(key).is_some_and(|text| text.contains(':'))) {
+            config.fail(key, "HDFS allows no colon in a name");
         }
-        let parameter = |name, key| Some(format!("&{name}={}", names::escape(config.text(key)?)));
+        let parameter = |name, key| Some(format!("&{name}={}", names::escape(config.get(key)?)));
         let login = parameter("delegation", "hdfs.delegation.token").or(parameter("user.name", "hdfs.user"));
         let name_nodes = urls.iter().map(|url| url.origin().ascii_serialization()).collect();
-        Ok(Self { network: Network::read(config, "hdfs.")?, name_nodes, root, login: login.unwrap_or_default() })
+        Self { network: Network::read(config, "hdfs."), name_nodes, root, login: login.unwrap_or_default() }
     }
 
     fn open(self) -> Result<Box<dyn Store>> {
@@ -79,7 +79,7 @@ impl Service for Hdfs {
     }
 }
 
-fn name_node(key: &str, text: &str) -> Checked<Url> {
+fn name_node(key: &str, text: &str) -> Result<Url, ConfigError> {
     let has_port = Url::parse(text).is_ok_and(|url| url.port().is_some());
     match text.split_once("://") {
         Some(("webhdfs", rest)) if has_port => parse_url(key, &format!("http://{rest}")),

@@ -1,7 +1,7 @@
 //! A folder on the worker's machine.
 
-use tidelog_connectors_common::settings::{Checked, Compatibility, Read as _, string};
-use tidelog_sdk::{Config, Key, Result};
+use tidelog_connectors_common::settings::{Compatibility, Reader, string};
+use tidelog_sdk::{Key, Result};
 
 use super::Service;
 use crate::store::Store;
@@ -19,8 +19,8 @@ impl Service for Local {
         vec![string("folder.path", "The folder. All workers must see the same one.").required()]
     }
 
-    fn read(config: &Config) -> Checked<Self> {
-        Ok(Self(config.required("folder.path")?.to_owned()))
+    fn read(config: &Reader<'_>) -> Self {
+        Self(config.required("folder.path").to_owned())
     }
 
     fn open(self) -> Result<Box<dyn Store>> {

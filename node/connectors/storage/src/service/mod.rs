@@ -15,8 +15,8 @@ pub(crate) use gcs::Gcs;
 pub(crate) use hdfs::Hdfs;
 pub(crate) use local::Local;
 pub(crate) use s3::S3;
-use tidelog_connectors_common::settings::{Checked, Compatibility, Read as _, string, with_keys};
-use tidelog_sdk::{Config, ConfigError, Descriptor, Key, Result};
+use tidelog_connectors_common::settings::{Checked, Compatibility, Reader, reader, string, with_keys};
+use tidelog_sdk::{Config, Descriptor, Key, Result};
 
 use crate::names;
 use crate::store::Store;
@@ -58,7 +58,7 @@ pub(crate) trait Service: Sized + 'static {
     fn keys() -> Vec<Key>;
 
     /// Checks the settings, without using the network, files or the environment.
-    fn read(config: &Config) -> Checked<Self>;
+    fn read(config: &Reader<'_>) -> Self;
 
     fn open(self) -> Result<Box<dyn Store>>;
 }
@@ -71,49 +71,49 @@ pub(crate) fn describe<S: Service>(descriptor: Descriptor, aliases: &[&str], key
     with_keys(descriptor, keys).max_tasks(None).call_timeout(CALL_TIMEOUT)
 }
 
-pub(crate) fn validate<S: Service>(config: &Config) -> Vec<ConfigError> {
-    [SHARED.check(config).err(), S::COMPATIBILITY.check(config).err(), S::read(config).err()]
-        .into_iter()
-        .flatten()
-        .collect()
+/// Reads the settings of the store, and with `own` those of the connector.
+pub(crate) fn read<S: Service, T>(config: &Config, own: impl FnOnce(&Reader<'_>) -> T) -> Checked<(S, T)> {
+    let config = &reader(config);
+    SHARED.check(config);
+    S::COMPATIBILITY.check(config);
+    config.finish((S::read(config), own(config)))
 }
 
-pub(crate) fn topics_dir(config: &Config) -> Checked<String> {
-    let directory = config.text("topics.dir").unwrap_or_default().trim_matches('/');
-    names::validate(&names::join(directory, "TOPIC")).map_err(|cause| ConfigError::new("topics.dir", cause))?;
-    Ok(directory.to_owned())
+pub(crate) fn topics_dir(config: &Reader<'_>) -> String {
+    let directory = config.get("topics.dir").unwrap_or_default().trim_matches('/');
+    config.ok_at("topics.dir", names::validate(&names::join(directory, "TOPIC")));
+    directory.to_owned()
 }
 
 /// Returns the name of a Java class without its package.
-pub(crate) fn class<'a>(config: &'a Config, key: &str) -> Checked<&'a str> {
-    Ok(config.required(key)?.rsplit(['.', '$']).next().unwrap_or_default())
+pub(crate) fn class<'a>(config: &Reader<'a>, key: &str) -> &'a str {
+    config.required(key).rsplit(['.', '$']).next().unwrap_or_default()
 }
 
-pub(crate) fn unsupported<T>(key: &str, value: &str, choices: &str) -> Checked<T> {
-    Err(ConfigError::new(key, format!("{value:?} is not supported: use {choices}")))
+pub(crate) fn unsupported(config: &Reader<'_>, key: &str, choices: &str) {
+    config.reject(key, &format!("is not supported: use {choices}"));
 }
 
 /// Reads the separator of `ByteArrayFormat`. It may have escapes, because Kafka Connect would trim a line break.
-pub(crate) fn separator(config: &Config) -> String {
-    let text = config.optional("format.bytearray.separator").unwrap_or("\n");
+pub(crate) fn separator(config: &Reader<'_>) -> String {
+    let text = config.exact("format.bytearray.separator").unwrap_or("\n");
     serde_json::from_str(&format!("\"{text}\"")).unwrap_or_else(|_| text.to_owned())
 }
 
 /// Reads a name that becomes part of a URL.
-fn url_name(config: &Config, key: &str) -> Checked<String> {
-    let name = config.required(key)?;
+fn url_name(config: &Reader<'_>, key: &str) -> String {
+    let name = config.required(key);
     if names::escape(name) != name || name.len() > 255 {
-        return Err(ConfigError::new(key, format!("invalid value {name:?}: use letters, digits, '.', '-' and '_'")));
+        config.fail(key, format!("invalid value {name:?}: use letters, digits, '.', '-' and '_'"));
     }
-    Ok(name.to_owned())
+    name.to_owned()
 }
 
 /// Reads a value that becomes part of a header. The error does not quote it.
-fn header_text(config: &Config, key: &str) -> Checked<Option<String>> {
-    match config.text(key) {
-        Some(text) if !text.chars().all(|it| it.is_ascii_graphic()) => {
-            Err(ConfigError::new(key, "the value must be ASCII without spaces or control characters"))
-        }
-        text => Ok(text.map(str::to_owned)),
+fn header_text(config: &Reader<'_>, key: &str) -> Option<String> {
+    let text = config.get(key)?;
+    if !text.chars().all(|it| it.is_ascii_graphic()) {
+        config.fail(key, "the value must be ASCII without spaces or control characters");
     }
+    Some(text.to_owned())
 }

@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use object_store::RetryConfig;
-use tidelog_connectors_common::settings::{Checked, Read as _, password, string};
+use tidelog_connectors_common::settings::{ConfigError, Reader, password, string};
 use tidelog_connectors_common::tls::{self, TlsSettings};
 use tidelog_http::Proxies;
-use tidelog_sdk::{Config, ConfigError, Key, Result};
+use tidelog_sdk::{Key, Result};
 use url::Url;
 
 use crate::names;
@@ -18,7 +18,7 @@ pub(super) struct Network {
 }
 
 /// Parses an HTTP URL. The error does not quote it, because it may contain a secret.
-pub(super) fn parse_url(key: &str, text: &str) -> Checked<Url> {
+pub(super) fn parse_url(key: &str, text: &str) -> Result<Url, ConfigError> {
     let is_plain = |url: &Url| {
         matches!(url.scheme(), "http" | "https")
             && !url.authority().contains('@')
@@ -29,8 +29,8 @@ pub(super) fn parse_url(key: &str, text: &str) -> Checked<Url> {
     Url::parse(text).ok().filter(is_plain).ok_or_else(invalid)
 }
 
-pub(super) fn endpoint(config: &Config) -> Checked<Option<Url>> {
-    config.text("store.url").map(|text| parse_url("store.url", text)).transpose()
+pub(super) fn endpoint(config: &Reader<'_>) -> Option<Url> {
+    config.get("store.url").and_then(|text| config.ok(parse_url("store.url", text)))
 }
 
 /// A few quick retries hide a throttled request. After them the task restarts, and its status shows the cause.
@@ -42,7 +42,7 @@ impl Network {
     /// Returns a store's own keys, followed by those of its connection.
     pub(super) fn keys(prefix: &str, mut keys: Vec<Key>) -> Vec<Key> {
         keys.extend([
-            string("store.url", "The address of the store, if it is not the default."),
+            string("store.url", "The address of the store if it is not the default, such as http://127.0.0.1:8333."),
             string(&format!("{prefix}proxy.url"), "An HTTP proxy, instead of the one in the environment."),
             string(&format!("{prefix}proxy.user"), "The user for the proxy."),
             password(&format!("{prefix}proxy.password"), "The password for the proxy."),
@@ -51,8 +51,8 @@ impl Network {
         keys
     }
 
-    pub(super) fn read(config: &Config, prefix: &str) -> Checked<Self> {
-        let setting = |name| config.text(&format!("{prefix}proxy.{name}"));
+    pub(super) fn read(config: &Reader<'_>, prefix: &str) -> Self {
+        let setting = |name| config.get(&format!("{prefix}proxy.{name}"));
         let proxy = |text| {
             let mut url = Url::parse(text).ok()?;
             if let Some(user) = setting("user") {
@@ -63,8 +63,8 @@ impl Network {
             Proxies::all(&format!("{}://{login}{}:{}", url.scheme(), url.host()?, url.port_or_known_default()?))
         };
         let invalid = || ConfigError::new(format!("{prefix}proxy.url"), "use the form http://HOST:PORT");
-        let proxies = setting("url").map(|text| proxy(text).ok_or_else(invalid)).transpose()?;
-        Ok(Self { tls: tls::read(config, "store.")?, proxies })
+        let proxies = setting("url").and_then(|text| config.ok(proxy(text).ok_or_else(invalid)));
+        Self { tls: tls::read(config, "store."), proxies }
     }
 
     pub(super) fn open(self, endpoint: Option<&Url>) -> Result<Transport> {

@@ -2,9 +2,9 @@
 
 use object_store::ClientOptions;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum, S3CopyIfNotExists};
-use tidelog_connectors_common::settings::{Checked, Compatibility, Read as _, boolean, list, password, string};
+use tidelog_connectors_common::settings::{Compatibility, Reader, boolean, list, password, string};
 use tidelog_http::http::{HeaderMap, HeaderValue};
-use tidelog_sdk::{Config, ConfigError, Error, Key, Result};
+use tidelog_sdk::{Error, Key, Result};
 use url::Url;
 
 use super::aws_role::Role;
@@ -83,35 +83,41 @@ impl Service for S3 {
             boolean("s3.send.digest", false, "Whether to send a SHA-256 checksum, which Object Lock requires."),
             boolean("s3.object.tagging", false, "Whether to tag objects with their offsets and their record count."),
             list("s3.object.tagging.key.value.pairs", "More tags, each as KEY:VALUE."),
-            boolean("enable.conditional.writes", true, "Turn this off only for a store that lacks If-None-Match."),
+            boolean(
+                "enable.conditional.writes",
+                true,
+                "The sink refuses a server that ignores If-None-Match. With false it accepts one, but a \
+                 former task that \
+             is still running can then duplicate or overwrite records.",
+            ),
         ];
         keys.extend(Role::keys());
         Network::keys("s3.", keys)
     }
 
-    fn read(config: &Config) -> Checked<Self> {
-        let (bucket, mut endpoint) = (url_name(config, "s3.bucket.name")?, network::endpoint(config)?);
-        let is_in_host = !config.flag("s3.path.style.access.enabled")?;
+    fn read(config: &Reader<'_>) -> Self {
+        let (bucket, mut endpoint) = (url_name(config, "s3.bucket.name"), network::endpoint(config));
+        let is_in_host = !config.flag("s3.path.style.access.enabled");
         if let Some(url) = endpoint.as_mut().filter(|_| is_in_host) {
             let host = url.domain().map(|domain| format!("{bucket}.{domain}"));
-            let invalid = |_| ConfigError::new("s3.path.style.access.enabled", "false needs a host name in store.url");
-            url.set_host(host.as_deref()).map_err(invalid)?;
+            if url.set_host(host.as_deref()).is_err() && config.is_valid(&["s3.bucket.name"]) {
+                config.fail("s3.path.style.access.enabled", "false needs a host name in store.url");
+            }
         }
-        let mut options = encryption(config)?;
-        options.extend([("bucket", bucket), ("region", url_name(config, "s3.region")?)]);
+        let mut options = encryption(config);
+        options.extend([("bucket", bucket), ("region", url_name(config, "s3.region"))]);
         options.push(("virtual_hosted_style_request", is_in_host.to_string()));
-        options.extend(config.flag("s3.send.digest")?.then(|| ("checksum_algorithm", Checksum::SHA256.to_string())));
-        let acl = config.text("s3.acl.canned").map(|_| config.choice("s3.acl.canned", &ACLS.map(|acl| (acl, acl))));
-        Ok(Self {
-            network: Network::read(config, "s3.")?,
+        options.extend(config.flag("s3.send.digest").then(|| ("checksum_algorithm", Checksum::SHA256.to_string())));
+        Self {
+            network: Network::read(config, "s3."),
             endpoint,
-            credentials: credentials(config)?,
-            role: Role::read(config)?,
+            credentials: credentials(config),
+            role: Role::read(config),
             options,
-            acl: acl.transpose()?,
-            is_conditional: config.flag("enable.conditional.writes")?,
-            tags: config.flag("s3.object.tagging")?.then(|| tags(config)).transpose()?,
-        })
+            acl: config.optional_choice("s3.acl.canned", &ACLS.map(|acl| (acl, acl))),
+            is_conditional: config.flag("enable.conditional.writes"),
+            tags: config.flag("s3.object.tagging").then(|| tags(config)),
+        }
     }
 
     fn open(self) -> Result<Box<dyn Store>> {
@@ -143,26 +149,26 @@ impl Service for S3 {
     }
 }
 
-fn credentials(config: &Config) -> Checked<Options> {
-    let provider = config.text("s3.credentials.provider.class").and_then(|class| class.rsplit('.').next());
+fn credentials(config: &Reader<'_>) -> Options {
+    let provider = config.get("s3.credentials.provider.class").and_then(|class| class.rsplit('.').next());
     if let Some(class) = provider.filter(|class| !PROVIDERS.iter().any(|known| class.starts_with(known))) {
         let message = format!("{class} is not supported: give a role to the worker, or set aws.access.key.id");
-        return Err(ConfigError::new("s3.credentials.provider.class", message));
+        config.fail("s3.credentials.provider.class", message);
     }
     let mut options = Options::new();
-    options.extend(header_text(config, "aws.access.key.id")?.map(|id| ("access_key_id", id)));
-    options.extend(header_text(config, "aws.session.token")?.map(|token| ("token", token)));
-    if !options.is_empty() || config.text("aws.secret.access.key").is_some() {
-        config.required("aws.access.key.id")?;
-        options.push(("secret_access_key", config.required("aws.secret.access.key")?.to_owned()));
+    options.extend(header_text(config, "aws.access.key.id").map(|id| ("access_key_id", id)));
+    options.extend(header_text(config, "aws.session.token").map(|token| ("token", token)));
+    if !options.is_empty() || config.get("aws.secret.access.key").is_some() {
+        config.required("aws.access.key.id");
+        options.push(("secret_access_key", config.required("aws.secret.access.key").to_owned()));
     }
-    Ok(options)
+    options
 }
 
-fn encryption(config: &Config) -> Checked<Options> {
-    let (kms_key, own_key) = (header_text(config, "s3.sse.kms.key.id")?, header_text(config, "s3.sse.customer.key")?);
-    let (kind, key) = match (config.text("s3.ssea.name"), kms_key, own_key) {
-        (None, None, None) => return Ok(Options::new()),
+fn encryption(config: &Reader<'_>) -> Options {
+    let (kms_key, own_key) = (header_text(config, "s3.sse.kms.key.id"), header_text(config, "s3.sse.customer.key"));
+    let (kind, key) = match (config.get("s3.ssea.name"), kms_key, own_key) {
+        (None, None, None) => return Options::new(),
         (Some(kind @ "AES256"), None, None) => (kind, None),
         (None | Some("AES256"), None, Some(key)) => ("sse-c", Some(("sse_customer_key_base64", key))),
         (kind @ (None | Some("aws:kms" | "aws:kms:dsse")), key, None) => {
@@ -170,16 +176,18 @@ fn encryption(config: &Config) -> Checked<Options> {
         }
         _ => {
             let message = "use AES256 with an optional customer key, or aws:kms[:dsse] with an optional KMS key";
-            return Err(ConfigError::new("s3.ssea.name", message));
+            config.fail("s3.ssea.name", message);
+            return Options::new();
         }
     };
-    Ok(key.into_iter().chain([("server_side_encryption", kind.to_owned())]).collect())
+    key.into_iter().chain([("server_side_encryption", kind.to_owned())]).collect()
 }
 
-fn tags(config: &Config) -> Checked<Vec<(String, String)>> {
+fn tags(config: &Reader<'_>) -> Vec<(String, String)> {
     const KEY: &str = "s3.object.tagging.key.value.pairs";
     let pair = |text: &str| text.split_once(':').map(|(key, value)| (key.to_owned(), value.to_owned()));
     let tags: Option<Vec<_>> = config.list(KEY).into_iter().map(pair).collect();
     // S3 allows ten tags, and the sink sets three.
-    tags.filter(|tags| tags.len() <= 7).ok_or_else(|| ConfigError::new(KEY, "list at most 7 tags, each as KEY:VALUE"))
+    let tags = tags.filter(|tags| tags.len() <= 7).ok_or("list at most 7 tags, each as KEY:VALUE");
+    config.ok_at(KEY, tags).unwrap_or_default()
 }

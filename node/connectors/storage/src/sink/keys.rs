@@ -21,39 +21,79 @@ pub(super) fn keys(prefix: &str) -> Vec<Key> {
         string("format.class", "JsonFormat, ParquetFormat, ByteArrayFormat or StringFormat.").required(),
         text(&format!("{prefix}compression.type"), "none", "none or gzip, for formats other than Parquet."),
         long(&format!("{prefix}compression.level"), -1, "The level of gzip, from 0 to 9. -1 is its default."),
-        text("parquet.codec", "snappy", "none, snappy, gzip, lz4 or zstd."),
+        text("parquet.codec", "snappy", "none, snappy, gzip, zstd, or lz4, which is written as LZ4_RAW."),
         text("json.decimal.format", "BASE64", "BASE64 or NUMERIC."),
         text("format.bytearray.extension", ".bin", "The extension of ByteArrayFormat's objects."),
         string("format.bytearray.separator", "The text after each record of ByteArrayFormat. The default is \\n."),
         long("flush.size", 100_000, "The number of a partition's records after which its files are written."),
-        long("rotate.interval.ms", -1, "The longest span of extracted timestamps in a file."),
+        long("rotate.interval.ms", -1, "The longest span of extracted timestamps in a file, from its first record."),
         long("rotate.schedule.interval.ms", -1, "Writes the files at multiples of this interval after midnight."),
-        long("tidelog.file.age.max.ms", -1, "How long a file may be open. -1 is a rotate interval, or ten minutes."),
-        long("tidelog.buffer.bytes", 64 << 20, "The size of all open files of a task."),
+        long(
+            "tidelog.file.age.max.ms",
+            -1,
+            "How long a file may be open, by the wall clock. -1 is rotate.schedule.interval.ms, else \
+             rotate.interval.ms, else ten minutes.",
+        ),
+        long(
+            "tidelog.buffer.bytes",
+            64 << 20,
+            "The size of a task's open files before compression, up to 256 MiB. At the limit, the task writes its \
+             largest partition, and briefly needs several times this memory.",
+        ),
         long("partitioner.max.open.files", -1, "A partition with more open files writes them. -1 is 1000."),
         text("partitioner.class", "DefaultPartitioner", "The Default, Field, TimeBased, Daily or HourlyPartitioner."),
-        list("partition.field.name", "The fields of FieldPartitioner."),
-        string("path.format", "The directory of TimeBasedPartitioner, such as 'day'=YYYY-MM-dd."),
+        list(
+            "partition.field.name",
+            "The string, integer or boolean fields of FieldPartitioner. a.b is a nested field. Values are \
+             percent-encoded.",
+        ),
+        string(
+            "path.format",
+            "The directory of TimeBasedPartitioner, as a Joda-Time pattern such as 'day'=YYYY-MM-dd.",
+        ),
         long("partition.duration.ms", -1, "The period of TimeBasedPartitioner."),
         text("timezone", "UTC", "The time zone of directories and of the schedule."),
         text("locale", "en", "The language of the names of months and days. Only English has them."),
         text("timestamp.extractor", "Wallclock", "Wallclock, Record or RecordField."),
-        text("timestamp.field", "timestamp", "The field of RecordField."),
+        text(
+            "timestamp.field",
+            "timestamp",
+            "The field of RecordField: milliseconds, ISO 8601, or a logical date or timestamp.",
+        ),
         text("file.delim", "+", "The text between the topic, the partition and the offset in a name."),
         long("filename.offset.zero.pad.width", 10, "The minimum number of digits of the offset in a name."),
-        string("behavior.on.null.values", "write, ignore or fail. The default is write with keys, and else ignore."),
-        boolean("report.null.values.to.dlq", false, "Whether ignored tombstones go to the dead letter topic."),
+        string(
+            "behavior.on.null.values",
+            "write puts the keys of tombstones into their own directory, and fail makes them bad records. The \
+             default is write with store.kafka.keys, and else ignore.",
+        ),
+        boolean(
+            "report.null.values.to.dlq",
+            false,
+            "Whether ignored tombstones go to the dead letter queue, with errors.tolerance=all.",
+        ),
         text("tombstone.encoded.partition", "tombstone", "The directory of tombstones."),
         string("tidelog.owner", "The name under which commits are written. The default is the connector's."),
     ];
+    keys.extend(part_keys());
+    keys.extend(COMPATIBILITY.keys());
+    keys
+}
+
+fn part_keys() -> Vec<Key> {
+    let mut keys = Vec::new();
     for part in ["keys", "headers", "timestamps"] {
         keys.push(boolean(
             &format!("store.kafka.{part}"),
             false,
-            &format!("Whether to store {part}, in other objects."),
+            &format!(
+                "Whether to store the {part} in objects such as orders+0+0000000000.{part}.json, with a row for each \
+                 record. They share the directory of the values, so queries must filter by name."
+            ),
         ));
-        keys.push(text(&format!("{part}.format.class"), "JsonFormat", &format!("The format of the {part}.")));
+        keys.push(
+            string(&format!("{part}.format.class"), &format!("The format of the {part}.")).default_value("JsonFormat"),
+        );
     }
-    keys.extend(COMPATIBILITY.keys());
     keys
 }

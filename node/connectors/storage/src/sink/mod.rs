@@ -14,7 +14,7 @@ mod time_pattern;
 use std::hash::{BuildHasher as _, RandomState};
 use std::marker::PhantomData;
 
-use tidelog_connectors_common::settings::invalid;
+use tidelog_connectors_common::settings::{errors, invalid};
 use tidelog_sdk::{Capability, Config, ConfigError, Descriptor, Position, Result, Sink, SinkRecord, TopicPartition};
 
 use crate::log::{self, Author};
@@ -37,14 +37,12 @@ impl<S: Service> Sink for StoreSink<S> {
     }
 
     fn validate(config: &Config) -> Vec<ConfigError> {
-        let mut errors = service::validate::<S>(config);
-        errors.extend(Settings::read(config, S::PREFIX).err());
-        errors
+        errors(service::read::<S, _>(config, |config| Settings::read(config, S::PREFIX)))
     }
 
     fn open(config: &Config) -> Result<Self> {
-        let settings = Settings::read(config, S::PREFIX).map_err(invalid)?;
-        let (store, attempt) = (S::read(config).map_err(invalid)?.open()?, RandomState::new().hash_one(now()));
+        let (service, settings) = service::read::<S, _>(config, |it| Settings::read(it, S::PREFIX)).map_err(invalid)?;
+        let (store, attempt) = (service.open()?, RandomState::new().hash_one(now()));
         let can_copy = log::probe(&*store, &settings.topics_dir, attempt)?;
         let (topics_dir, owner) = (settings.topics_dir.clone(), settings.owner.clone());
         let author = Author { store, topics_dir, owner, attempt, can_copy };

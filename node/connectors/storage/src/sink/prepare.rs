@@ -7,8 +7,7 @@ use tidelog_sdk::{Json, SinkRecord, Value, json};
 
 use super::partitioner::{Partitioner, TimestampExtractor, field_time};
 use super::settings::Settings;
-use crate::format::{Encoder, Format, Row, headers};
-use crate::log::Part;
+use crate::format::{Encoder, Format, Part, Row, headers};
 
 /// The schema text that the encoders of one part may hold. Forgetting an encoder only starts new files early.
 const CACHE_BYTES_MAX: usize = 4 << 20;

@@ -4,16 +4,7 @@ use jiff::tz::TimeZone;
 
 use super::buffer::Buffer;
 use super::partitioner::local_millis;
-
-pub(super) const DAY_MS: i64 = 86_400_000;
-
-pub(super) struct Rotation {
-    pub(super) records: u64,
-    pub(super) files: usize,
-    pub(super) interval_ms: Option<i64>,
-    pub(super) schedule_ms: Option<i64>,
-    pub(super) age_ms: i64,
-}
+use super::settings::{DAY_MS, Rotation};
 
 impl Rotation {
     pub(super) fn is_full(&self, buffer: &Buffer) -> bool {

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 pub(crate) use settings::Settings;
 pub(crate) use task::Task;
-use tidelog_connectors_common::settings::invalid;
+use tidelog_connectors_common::settings::{Checked, errors, invalid};
 use tidelog_sdk::{Batch, Capability, Config, ConfigError, Descriptor, Error, Json, Offsets, Result, Source};
 
 use crate::service::{self, Service};
@@ -34,6 +34,12 @@ pub(crate) struct StoreSource<S> {
     service: PhantomData<S>,
 }
 
+impl<S: Service> StoreSource<S> {
+    fn read(config: &Config) -> Checked<(S, (Settings, Option<generic::Selection>))> {
+        service::read(config, |it| (Settings::read(it, S::SOURCE_PREFIX, config.task()), generic::Selection::read(it)))
+    }
+}
+
 impl<S: Service> Source for StoreSource<S> {
     fn descriptor() -> Descriptor {
         let descriptor = Descriptor::source(S::SOURCE[0]).capability(Capability::Replay);
@@ -41,8 +47,7 @@ impl<S: Service> Source for StoreSource<S> {
     }
 
     fn validate(config: &Config) -> Vec<ConfigError> {
-        let errors = [Settings::read(config, S::SOURCE_PREFIX).err(), generic::Selection::read(config).err()];
-        service::validate::<S>(config).into_iter().chain(errors.into_iter().flatten()).collect()
+        errors(Self::read(config))
     }
 
     fn check_offset(_: &Config, source: &Json, offset: Json) -> Result<Json> {
@@ -58,9 +63,9 @@ impl<S: Service> Source for StoreSource<S> {
     }
 
     fn open(config: &Config, offsets: &Offsets) -> Result<Self> {
-        let settings = Settings::read(config, S::SOURCE_PREFIX).map_err(invalid)?;
-        let (store, poll_interval) = (S::read(config).map_err(invalid)?.open()?, settings.poll_interval);
-        let task: Box<dyn Mode> = match generic::Selection::read(config).map_err(invalid)? {
+        let (service, (settings, selection)) = Self::read(config).map_err(invalid)?;
+        let (store, poll_interval) = (service.open()?, settings.poll_interval);
+        let task: Box<dyn Mode> = match selection {
             Some(selection) => Box::new(generic::Task::new(settings, selection, store, offsets)?),
             None => Box::new(Task::new(settings, store, offsets.clone())),
         };

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use tidelog_sdk::{Json, Result, Value};
 
 use crate::format::headers::{self, Header};
-use crate::format::{self, Values};
-use crate::log::{Commit, CommitLog, ObjectEntry, Part};
+use crate::format::{self, Part, Values};
+use crate::log::{Commit, CommitLog, ObjectEntry};
 use crate::names;
 use crate::store::Store;
 

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use tidelog_connectors_common::settings::{Checked, Compatibility, Read as _, boolean, list, long, string};
+use tidelog_connectors_common::settings::{Compatibility, Reader, boolean, list, long, string};
 use tidelog_connectors_common::topic;
-use tidelog_sdk::{Config, ConfigError, Key};
+use tidelog_sdk::Key;
 
 use crate::log::ObjectEntry;
 use crate::service;
@@ -37,12 +37,32 @@ pub(crate) fn keys(prefix: &str) -> Vec<Key> {
     let keys = [
         string("mode", "RESTORE_BACKUP follows the commits of tidelog's sink. GENERIC reads any program's objects.")
             .default_value("RESTORE_BACKUP"),
-        string("format.class", "In GENERIC mode: JsonFormat, StringFormat or ByteArrayFormat."),
-        string("format.bytearray.separator", "In GENERIC mode: the text after each record. The default is \\n."),
-        list("topic.regex.list", "In GENERIC mode: the objects of each topic, as TOPIC:REGEX."),
+        string(
+            "format.class",
+            "In GENERIC mode: JsonFormat or StringFormat for one record per line, or ByteArrayFormat. Objects whose \
+             names end in .gz are decompressed.",
+        ),
+        string(
+            "format.bytearray.separator",
+            "In GENERIC mode: the text after each record. The default is \\n. If it is empty, each object is one \
+             record.",
+        ),
+        list(
+            "topic.regex.list",
+            "In GENERIC mode: items such as orders:.*\\.json. The first pattern that matches an object's whole name, \
+             including topics.dir, chooses its topic.",
+        ),
         string("file.delim", "In GENERIC mode: the text between topic, partition and offset.").default_value("+"),
-        list("tidelog.topics", "The topics to restore, by the names that the sink consumed. The default is all."),
-        string("tidelog.topic.format", "The topic to write to.").default_value("${topic}"),
+        list(
+            "tidelog.topics",
+            "The topics to restore, by the names that the sink consumed. The default is all. The tasks share their \
+             partitions.",
+        ),
+        string(
+            "tidelog.topic.format",
+            "The topic to write to. Change it, or stop the sink, if the sink still reads that topic.",
+        )
+        .default_value("${topic}"),
         boolean(
             "tidelog.keep.partitions",
             true,
@@ -63,20 +83,20 @@ pub(crate) struct Settings {
 }
 
 impl Settings {
-    pub(crate) fn read(config: &Config, prefix: &str) -> Checked<Self> {
-        COMPATIBILITY.check(config)?;
+    pub(crate) fn read(config: &Reader<'_>, prefix: &str, task: tidelog_sdk::Task) -> Self {
+        COMPATIBILITY.check(config);
         let settings = Self {
-            topics_dir: service::topics_dir(config)?,
+            topics_dir: service::topics_dir(config),
             topics: config.list("tidelog.topics").into_iter().map(str::to_owned).collect(),
-            keeps_partitions: config.flag("tidelog.keep.partitions")?,
-            poll_interval: Duration::from_millis(config.number(&format!("{prefix}poll.interval.ms"), 1..=1 << 40)?),
-            topic_format: config.required("tidelog.topic.format")?.to_owned(),
-            task: config.task(),
+            keeps_partitions: config.flag("tidelog.keep.partitions"),
+            poll_interval: Duration::from_millis(config.number(&format!("{prefix}poll.interval.ms"), 1..=1 << 40)),
+            topic_format: config.required("tidelog.topic.format").to_owned(),
+            task,
         };
-        let check = |key, name: &str| topic::validate(name).map_err(|cause| ConfigError::new(key, cause));
-        settings.topics.iter().try_for_each(|name| check("tidelog.topics", name))?;
-        check("tidelog.topic.format", &settings.topic_format.replace("${topic}", "TOPIC"))?;
-        Ok(settings)
+        let check = |key, name: &str| _ = config.ok_at(key, topic::validate(name));
+        settings.topics.iter().for_each(|name| check("tidelog.topics", name));
+        check("tidelog.topic.format", &settings.topic_format.replace("${topic}", "TOPIC"));
+        settings
     }
 
     /// A sink's transform may have chosen a name that Kafka does not accept.

@@ -19,7 +19,7 @@ use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::types::TypePtr;
 use tidelog_spi::{Schema, Value};
 
-use crate::log::Part;
+use crate::format::Part;
 
 /// The Parquet form of one Connect schema.
 pub(super) struct Table {

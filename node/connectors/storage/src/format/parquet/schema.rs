@@ -8,7 +8,7 @@ use parquet::errors::Result;
 use parquet::schema::types::{Type, TypePtr};
 use tidelog_spi::{Kind, Schema, decimal};
 
-use crate::log::Part;
+use crate::format::Part;
 
 /// The precision of a decimal that declares none. It is the highest that Spark, Trino and DuckDB support.
 const DEFAULT_PRECISION: i32 = 38;

@@ -12,7 +12,7 @@ use tidelog_sdk::{Batch, Descriptor, Json, Offsets, Result, Sink as _, SinkRecor
 
 use super::{Settings, StoreSink, Task};
 use crate::log::Author;
-use crate::service::Local;
+use crate::service::{Local, read};
 use crate::source::{self, Mode as _};
 use crate::store::{Entry, NewObject, Store};
 
@@ -32,7 +32,7 @@ impl Memory {
 
     fn restore(&self, offsets: Offsets) -> Vec<Polled> {
         let config = testing::config(&source::StoreSource::<Local>::descriptor(), &[]);
-        let settings = source::Settings::read(&config, "folder.").unwrap();
+        let settings = read::<Local, _>(&config, |it| source::Settings::read(it, "folder.", config.task())).unwrap().1;
         let (mut task, mut batch) = (source::Task::new(settings, Box::new(self.clone()), offsets), Batch::default());
         task.scan().unwrap();
         while !task.is_idle() {
@@ -78,7 +78,7 @@ impl Store for Memory {
 fn start(store: impl Store + 'static, attempt: u64, values: &[(&str, &str)]) -> Result<Task> {
     static DESCRIPTOR: LazyLock<Descriptor> = LazyLock::new(StoreSink::<Local>::descriptor);
     let config = testing::config(&DESCRIPTOR, &[&[("format.class", "JsonFormat")], values].concat());
-    let settings = Settings::read(&config, "folder.").unwrap();
+    let settings = read::<Local, _>(&config, |it| Settings::read(it, "folder.")).unwrap().1;
     let author = Author {
         store: Box::new(store),
         topics_dir: "topics".into(),

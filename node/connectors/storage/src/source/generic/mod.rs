@@ -91,7 +91,7 @@ impl Mode for Task {
                     directories.push(name);
                     continue;
                 };
-                let route = self.selection.route(topics_dir, &name);
+                let route = self.selection.route(topics_dir, &name).map_err(Error::config)?;
                 let Some(route) = route.filter(|it| topics.is_empty() || topics.contains(&it.topic)) else { continue };
                 has_match = true;
                 let (key, partition) = route.partition.map_or((&name, 0), |partition| (&route.topic, partition));

@@ -1,9 +1,10 @@
 //! Decides which objects are read, to which topic, and how they are split into records.
 
 use regex_lite::Regex;
-use tidelog_connectors_common::settings::{Checked, Read as _};
+use tidelog_connectors_common::settings::Reader;
 use tidelog_connectors_common::topic;
-use tidelog_sdk::{Config, ConfigError, Value};
+use tidelog_pattern::{Mode, Pattern, TooExpensive};
+use tidelog_sdk::Value;
 
 use crate::service::{self, class, unsupported};
 
@@ -27,49 +28,54 @@ pub(crate) struct Selection {
     format: Format,
     /// If this is empty, each object is one record.
     pub(super) separator: String,
-    patterns: Vec<(String, Regex)>,
+    patterns: Vec<(String, Pattern)>,
     /// Matches what follows the topic in a name that Confluent's sinks give to an object of values.
     name_ending: Regex,
 }
 
 impl Selection {
     /// Returns `None` unless the mode is `GENERIC`.
-    pub(crate) fn read(config: &Config) -> Checked<Option<Self>> {
-        if !config.choice("mode", &[("RESTORE_BACKUP", false), ("GENERIC", true)])? {
-            return config
-                .text(PATTERNS)
-                .map_or(Ok(None), |_| Err(ConfigError::new(PATTERNS, "it needs mode=GENERIC")));
+    pub(crate) fn read(config: &Reader<'_>) -> Option<Self> {
+        if !config.choice("mode", &[("RESTORE_BACKUP", false), ("GENERIC", true)]) {
+            if config.is_set(PATTERNS) && config.is_valid(&["mode"]) {
+                config.fail(PATTERNS, "it needs mode=GENERIC");
+            }
+            return None;
         }
-        let (format, separator) = match class(config, "format.class")?.trim_start_matches("CloudStorage") {
+        let (format, separator) = match class(config, "format.class").trim_start_matches("CloudStorage") {
             "JsonFormat" => (Format::Json, "\n".to_owned()),
             "StringFormat" => (Format::Text, "\n".to_owned()),
-            "ByteArrayFormat" => (Format::Bytes, service::separator(config)),
-            other => return unsupported("format.class", other, "JsonFormat, StringFormat or ByteArrayFormat"),
+            name => {
+                if name != "ByteArrayFormat" {
+                    unsupported(config, "format.class", "JsonFormat, StringFormat or ByteArrayFormat");
+                }
+                (Format::Bytes, service::separator(config))
+            }
         };
-        let pattern = |item: &str| {
-            let (name, pattern) = item.split_once(':').ok_or("each item must have the form TOPIC:REGEX")?;
+        let pattern = |item: &str| -> Result<_, String> {
+            let (name, text) = item.split_once(':').ok_or("each item must have the form TOPIC:REGEX")?;
             topic::validate(name)?;
-            let regex = Regex::new(&format!("^(?:{pattern})$")).map_err(|error| format!("{pattern:?}: {error}"))?;
-            Ok((name.to_owned(), regex))
+            Ok((name.to_owned(), Pattern::with_mode(text, Mode::Ascii).map_err(|error| format!("{text:?} {error}"))?))
         };
-        let patterns: Result<_, String> = config.list(PATTERNS).into_iter().map(pattern).collect();
-        let delimiter = regex_lite::escape(config.required("file.delim")?);
+        let items = tidelog_pattern::split(config.get(PATTERNS).unwrap_or_default(), Mode::Ascii);
+        let patterns = items.filter_map(|item| config.ok_at(PATTERNS, pattern(item))).collect();
+        let delimiter = regex_lite::escape(config.required("file.delim"));
         // Names in HDFS have the last offset too.
         let name_ending = Regex::new(&format!(r"^{delimiter}(\d+){delimiter}(\d+)({delimiter}\d+)?\.\w+(\.gz)?$"));
-        Ok(Some(Self {
-            format,
-            separator,
-            patterns: patterns.map_err(|cause| ConfigError::new(PATTERNS, cause))?,
-            name_ending: name_ending.map_err(|error| ConfigError::new("file.delim", error.to_string()))?,
-        }))
+        Some(Self { format, separator, patterns, name_ending: config.ok_at("file.delim", name_ending)? })
     }
 
     /// Returns `None` for an object that is not selected.
-    pub(super) fn route(&self, topics_dir: &str, name: &str) -> Option<Route> {
-        if !self.patterns.is_empty() {
-            let (topic, _) = self.patterns.iter().find(|(_, regex)| regex.is_match(name))?;
-            return Some(Route { topic: topic.clone(), partition: None, first_offset: 0 });
+    pub(super) fn route(&self, topics_dir: &str, name: &str) -> Result<Option<Route>, TooExpensive> {
+        for (topic, pattern) in &self.patterns {
+            if pattern.is_full_match(name)? {
+                return Ok(Some(Route { topic: topic.clone(), partition: None, first_offset: 0 }));
+            }
         }
+        Ok(if self.patterns.is_empty() { self.route_by_name(topics_dir, name) } else { None })
+    }
+
+    fn route_by_name(&self, topics_dir: &str, name: &str) -> Option<Route> {
         let (topic, path) = name.strip_prefix(topics_dir)?.trim_start_matches('/').split_once('/')?;
         let numbers = self.name_ending.captures(path.rsplit('/').next()?.strip_prefix(topic)?)?;
         let (partition, first_offset) = (Some(numbers[1].parse().ok()?), numbers[2].parse().ok()?);
