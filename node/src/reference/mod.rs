@@ -5,6 +5,7 @@
 
 mod cli;
 mod commands;
+mod connectors;
 mod metrics;
 mod page;
 mod settings;
