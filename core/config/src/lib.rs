@@ -18,6 +18,7 @@ mod error;
 pub mod properties;
 pub mod providers;
 mod reader;
+pub mod rule;
 pub mod secret;
 pub mod value;
 

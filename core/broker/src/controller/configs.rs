@@ -18,7 +18,8 @@ mod values;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub(crate) use defaults::{Source, TopicDefaults, changed_defaults};
-use values::{Rule, fixed_point, items, trim};
+use tidelog_config::rule::Rule;
+use values::{fixed_point, items, syntax, trim};
 
 use super::CONFIG_VALUE_BYTES_MAX;
 use super::command::Change;
@@ -419,8 +420,8 @@ pub fn validate(name: &str, value: &str, level: FeatureLevel) -> Result<(), Conf
     if value.len() > bytes_max {
         return Err(invalid(format!("Value must be no longer than {bytes_max} bytes")));
     }
-    definition.rule.validate(value, level).map_err(invalid)?;
-    match definition.only(level).filter(|only| !definition.rule.equivalent(value, only, level)) {
+    definition.rule.validate(value, syntax(level)).map_err(invalid)?;
+    match definition.only(level).filter(|only| !definition.rule.equivalent(value, only, syntax(level))) {
         Some(only) if is_legacy => Err(ConfigError::NoEffect { name: definition.name, value: truncated(value), only }),
         Some(only) => Err(invalid(format!("tidelog does not support this feature, so the value must be {only}"))),
         None => Ok(()),

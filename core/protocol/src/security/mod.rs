@@ -2,11 +2,10 @@
 
 mod acl;
 mod scram;
-mod secret;
 
 pub use acl::{AclOperation, AclPermission, CLUSTER_RESOURCE, PatternType, ResourceType};
 pub use scram::{SCRAM_ITERATIONS, ScramCredential, ScramCredentials, ScramMechanism};
-pub use secret::Secret;
+pub use tidelog_config::Secret;
 
 /// The principal of a client that has not authenticated.
 pub const ANONYMOUS: &str = "User:ANONYMOUS";
