@@ -60,7 +60,7 @@ fn validation_tells_all_that_is_wrong_each_under_its_key() {
         &json!({ "connector.class": "FileStreamSource", "fil": "f", "tasks.max": "many" }),
     );
     let keys: Vec<String> = errors(&answer).into_iter().map(|(key, _)| key).collect();
-    assert_eq!(keys, ["name", "tasks.max", "topic"]);
+    assert_eq!(keys, ["name", "tasks.max", "file", "topic"]);
     assert_eq!(answer["notes"], json!(["fil is unknown and will be ignored; did you mean file?"]));
     // What no table knows.
     let sink = json!({ "connector.class": "FileStreamSink", "name": "a" });

@@ -70,6 +70,16 @@ fn a_pattern_is_held_against_topics_that_come_later_too() {
 }
 
 #[test]
+fn pattern_that_exceeds_the_backtracking_limit_fails_the_task() {
+    let mut world = World::of(&json!({ "topics.regex": "t|((?!b)a|aa)+c" }));
+    world.states = Some(Vec::new());
+    let conn = world.cluster.open(NODE, 0);
+    assert_eq!(world.cluster.create(NODE, conn, (&"a".repeat(60), 1, 1), &[]), 0);
+    world.start(0);
+    assert!(format!("{:?}", world.states).contains("topics.regex: the pattern is too expensive"), "{:?}", world.states);
+}
+
+#[test]
 fn who_comes_back_to_read_another_topic_does() {
     let mut world = World::new();
     world.start(0);

@@ -44,6 +44,15 @@ fn new_topics_and_partitions_are_discovered_and_copied_once() {
 }
 
 #[test]
+fn pattern_that_exceeds_the_backtracking_limit_fails_the_task() {
+    let mut world = World::new(0);
+    world.create(SOURCE, &"a".repeat(60), 1, &[]);
+    world.mirror.start("topics=((?!b)a|aa)+c");
+    world.pass(3_000);
+    assert!(world.mirror.log.contains("topics: the pattern is too expensive"), "{}", world.mirror.log);
+}
+
+#[test]
 fn discovery_can_be_disabled() {
     let mut world = mirrored("refresh.topics.enabled=false");
     world.create(SOURCE, "u", 1, &[]);
