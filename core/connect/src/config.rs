@@ -137,8 +137,8 @@ impl WorkerConfig {
     ///
     /// # Errors
     ///
-    /// Returns a one-line message with all settings that are invalid or unsupported. That includes a `security.protocol` other
-    /// than `PLAINTEXT`, and an `https://` listener.
+    /// Returns a one-line message with all settings that are invalid or unsupported. That includes a
+    /// `security.protocol` other than `PLAINTEXT`, and an `https://` listener.
     pub fn read(settings: &Settings) -> Result<(Self, Vec<String>), String> {
         let reader = settings.reader();
         for key in ["security.protocol", "producer.security.protocol", "consumer.security.protocol"] {

@@ -94,7 +94,12 @@ pub async fn ask(
     let (class, config) = (&connector.declared().class, &*connector.config);
     let text = |text: String| clip(connector.redact(text));
     let Some(offsets) = offsets else {
-        connection.send(&ToPlugin::Validate { class: class.clone(), config: config.clone() }, &[]);
+        let mut config = config.clone();
+        // The worker reports a missing key itself. An SDK would report only that, and not the other mistakes.
+        for key in connector.declared().keys.iter().filter(|key| key.required && key.default.is_none()) {
+            config.entry(key.name.clone()).or_default();
+        }
+        connection.send(&ToPlugin::Validate { class: class.clone(), config }, &[]);
         return match reply(&mut connection, &mut log).await? {
             FromPlugin::Validated { errors } => {
                 let errors = errors.into_iter().take(ERRORS_MAX).map(|error| (text(error.key), text(error.message)));

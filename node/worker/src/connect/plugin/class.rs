@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tidelog_config::ConfigErrors;
 use tidelog_connect::Settings;
 use tidelog_connect::builtin::connector::{Connector, TaskIdentity};
 use tidelog_connect::builtin::{Builtin, ConnectorClass, NameTaken, Registry};
@@ -97,6 +98,11 @@ impl ConnectorClass for PluginClass {
     }
 
     fn configure(&self, settings: &Settings) -> Result<Builtin, String> {
+        Ok(self.read(settings)?)
+    }
+
+    /// Accepts all settings, so that the plugin is asked for its errors even if the worker has found some.
+    fn read(&self, settings: &Settings) -> Result<Builtin, ConfigErrors> {
         let config = settings.all().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
         Ok(Builtin::new(PluginConnector { class: *self, config: Arc::new(config), task: protocol::Task::default() }))
     }
