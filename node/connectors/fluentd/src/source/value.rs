@@ -63,7 +63,7 @@ fn write(reader: &mut Reader<'_>, depth: usize, out: &mut Vec<u8>) -> Result<(),
         Item::Float(value) => serde_json::to_writer(out, &value),
         Item::Text(text) => serde_json::to_writer(out, &text),
         Item::Bytes(bytes) => serde_json::to_writer(out, &base64(bytes)),
-        item @ (Item::Array(length) | Item::Map(length)) => {
+        ref item @ (Item::Array(length) | Item::Map(length)) => {
             let is_map = matches!(item, Item::Map(_));
             out.push(if is_map { b'{' } else { b'[' });
             for index in 0..length {
