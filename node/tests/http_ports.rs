@@ -91,10 +91,18 @@ fn stalled_clients_keep_nobody_from_the_rest_port_the_admin_port_or_the_broker()
 #[test]
 fn slow_forms_give_way_to_other_console_requests() {
     let node = Node::start();
-    let stalled = flood(node.admin, SLOW_BODY);
+    let hold = |()| {
+        let mut stream = connect(node.admin).unwrap();
+        stream.write_all(b"POST / HTTP/1.1\r\nExpect: 100-continue\r\nContent-Length: 1\r\n\r\n").unwrap();
+        let mut response = *b"HTTP/1.1 ... Continue\r\n\r\n";
+        stream.read_exact(&mut response).unwrap();
+        assert!(response.starts_with(b"HTTP/1.1 100"));
+        stream
+    };
+    let [oldest, _others @ ..] = [(); SHARE / 2].map(hold);
     eventually(|| get(node.admin, "/assets/logo.svg"));
-    // The other forms are still awaited, so the request did not have to wait for their timeout.
-    assert!((1..=SHARE / 2).contains(&count_open(&stalled)));
+    // A form that times out gets an error page, and one that is evicted gets no response.
+    assert_eq!(std::io::read_to_string(oldest).unwrap(), "");
 }
 
 #[test]
