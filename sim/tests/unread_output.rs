@@ -25,8 +25,8 @@ fn closed_stdout_exits_silently_and_full_stdout_prints_one_error() {
     let commands: [&[&str]; 8] = [
         &["--help"],
         &["run", "--help"],
-        &["run", "--seed", SHORT, "--seeds", "1"],
-        &["run", "--seed", SHORT, "--seeds", "1", "--json"],
+        &["run", "--seed", SHORT, "--seeds", "1", "--brokers=1", "--workload=basic"],
+        &["run", "--seed", SHORT, "--seeds", "1", "--brokers=1", "--workload=basic", "--json"],
         &["replay", SHORT, "--until", "2000", "--trace"],
         &["replay", SHORT, "--until", "2000", "--state"],
         &["replay", SHORT, "--until", "2000", "--story"],

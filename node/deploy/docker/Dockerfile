@@ -12,7 +12,7 @@ FROM ${RUST_IMAGE} AS compiled
 ARG TIDELOG_COMMIT
 WORKDIR /src
 COPY . .
-RUN CARGO_PROFILE_RELEASE_DEBUG=0 cargo build --locked --release --package tidelog --bin tidelog \
+RUN cargo build --locked --release --package tidelog --bin tidelog \
     && cp target/release/tidelog /tidelog \
     && /tidelog plugin install node/connectors --plugin-dir /bundled
 

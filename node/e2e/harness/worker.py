@@ -11,7 +11,7 @@ from .broker import TIDELOG
 from .install import ROOT
 from .process import Server, Settings, as_text, http_request, run, scratch_directory, wait_until
 
-PLUGIN = Path(os.environ.get("TIDELOG_CONNECTORS", ROOT / "node/connectors/target/debug/tidelog-connectors")).absolute()
+PLUGIN = Path(os.environ.get("TIDELOG_CONNECTORS", ROOT / "target/debug/tidelog-connectors")).absolute()
 LARGE_ROWS = int(os.environ.get("TIDELOG_LARGE_ROWS", "10000000"))
 
 #: Converter settings for a connector. The worker's default is JSON with schemas.

@@ -2,7 +2,7 @@
 //! of all threads can only be changed while there is one thread.
 #![allow(unsafe_code, reason = "the standard library has no safe interface for any of this")]
 
-use std::{env, mem, ptr};
+use std::{env, mem, ptr, thread};
 
 /// The prefixes of the variables that the product reads, apart from those for proxies.
 const PRODUCT_VARIABLES: [&str; 3] = ["TIDELOG_", "KAFKA_", "SSL_CERT_"];
@@ -16,6 +16,7 @@ static BEFORE_MAIN: extern "C" fn() = before_main;
 extern "C" fn before_main() {
     remove_product_variables();
     reset_signals();
+    set_default_test_threads();
 }
 
 fn remove_product_variables() {
@@ -26,6 +27,16 @@ fn remove_product_variables() {
             // SAFETY: there is no other thread yet.
             unsafe { env::remove_var(name) };
         }
+    }
+}
+
+/// Tests that start processes mostly wait, so more of them can run at once than there are cores.
+fn set_default_test_threads() {
+    const THREADS_MIN: usize = 8;
+    let has_few_cores = thread::available_parallelism().is_ok_and(|cores| cores.get() < THREADS_MIN);
+    if has_few_cores && env::var_os("RUST_TEST_THREADS").is_none() {
+        // SAFETY: there is no other thread yet.
+        unsafe { env::set_var("RUST_TEST_THREADS", THREADS_MIN.to_string()) };
     }
 }
 
