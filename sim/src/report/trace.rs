@@ -37,6 +37,16 @@ impl std::fmt::Display for Line {
     }
 }
 
+/// Hashes the bytes that a client sends. The client's version, which ends an ApiVersions request, is hashed as a fixed
+/// one. A new version number then changes only the hashes of runs in which Connect workers store it.
+pub(crate) fn client_bytes(digest: &mut Digest, bytes: &[u8]) {
+    const VERSION_AND_TAG_COUNT: &str = concat!(env!("CARGO_PKG_VERSION"), "\0");
+    match bytes.strip_suffix(VERSION_AND_TAG_COUNT.as_bytes()) {
+        Some(start) => digest.bytes(&[start, b"0.2.0\0"].concat()),
+        None => digest.bytes(bytes),
+    }
+}
+
 /// Hashes an input. For a message, only its arrival is hashed, because its content was hashed when it was sent.
 pub(crate) fn input(digest: &mut Digest, input: &Input) {
     let mut hash = |numbers: &[u64]| numbers.iter().for_each(|number| digest.word(*number));

@@ -17,7 +17,7 @@ use crate::network::CLIENTS;
 use crate::network::connection::{ClientConnection, Direction, Stream};
 use crate::random::distribution;
 use crate::random::streams;
-use crate::report::trace::clipped;
+use crate::report::trace::{self, clipped};
 use crate::scenario::ClientTurn;
 use crate::scenario::security::SASL_PORT;
 use crate::workload::history::ConnectEvent;
@@ -165,7 +165,7 @@ impl World {
         let Some(id) = state.wires.get(&name).copied() else {
             return;
         };
-        self.digest.bytes(&bytes);
+        trace::client_bytes(&mut self.digest, &bytes);
         if let Some(wire) = self.wires.get_mut(&id) {
             let node = wire.broker + 1;
             wire.up.send(self.now, bytes.clone(), &mut state.rng);
