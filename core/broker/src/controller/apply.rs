@@ -366,7 +366,13 @@ impl Image {
         let configs = complete(if alter.replaces { Overrides::new() } else { topic.configs.clone() })
             .and_then(|before| configs::changed(&before, &alter.changes, self.level))
             .and_then(complete)
-            .map_err(|error| Rejection::new(ErrorCode::InvalidConfig, error.to_string()))?;
+            .map_err(|error| {
+                let values = alter.changes.iter().filter_map(|(name, change)| match change {
+                    super::command::Change::Set(value) => Some((name, value)),
+                    _ => None,
+                });
+                Rejection::new(ErrorCode::InvalidConfig, configs::all_mistakes(&error, values, self.level))
+            })?;
         Ok((topic.id, configs))
     }
 
@@ -548,8 +554,9 @@ impl Image {
                 Rejection::new(ErrorCode::InvalidTopicException, message)
             });
         }
-        configs::validate_all(&create.configs, self.level)
-            .map_err(|error| Rejection::new(ErrorCode::InvalidConfig, error.to_string()))?;
+        configs::validate_all(&create.configs, self.level).map_err(|error| {
+            Rejection::new(ErrorCode::InvalidConfig, configs::all_mistakes(&error, create.configs.iter(), self.level))
+        })?;
         let layout = if create.assignment.is_empty() { self.automatic(create)? } else { self.manual(create)? };
         let partitions = match &layout {
             Layout::Automatic { partitions, .. } => u64::from(*partitions),

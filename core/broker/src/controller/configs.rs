@@ -356,6 +356,26 @@ pub fn validate_all(configs: &Overrides, level: FeatureLevel) -> Result<(), Conf
     }
 }
 
+/// Returns the message of `first`, followed by those of the other invalid values among `configs`.
+pub(crate) fn all_mistakes<'a>(
+    first: &ConfigError,
+    configs: impl Iterator<Item = (&'a String, &'a String)>,
+    level: FeatureLevel,
+) -> String {
+    /// A request may name any number of unknown configs, but a message must fit into a Kafka string.
+    const MESSAGE_BYTES_MAX: usize = 16 * 1024;
+    let mut message = first.to_string();
+    for error in configs.filter_map(|(name, value)| validate(name, value, level).err()) {
+        if message.len() > MESSAGE_BYTES_MAX {
+            return message + "; and more";
+        }
+        if error != *first {
+            message = message + "; " + &error.to_string();
+        }
+    }
+    message
+}
+
 /// Returns the overrides that result from applying `changes` to `configs` (KIP-339).
 ///
 /// # Errors

@@ -221,3 +221,16 @@ fn long_names_and_values_are_rejected_and_truncated_in_errors() {
     let padded = format!("{}7", "0".repeat(CONFIG_VALUE_BYTES_MAX));
     assert!(validate("max.message.bytes", &padded, NEWEST).is_err());
 }
+
+#[test]
+fn every_mistake_is_reported_once_in_a_message_of_limited_size() {
+    let message = |configs: Overrides| {
+        let first = validate_all(&configs, NEWEST).expect_err("a config is invalid");
+        all_mistakes(&first, configs.iter(), NEWEST)
+    };
+    let configs = [("cleanup.policy", "foo"), ("retention.bytes", "1"), ("retention.ms", "x")];
+    let configs = configs.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    assert_eq!(message(configs.into()), format!("{}; {}", text("cleanup.policy", "foo"), text("retention.ms", "x")));
+    let unknown = message((0..10_000).map(|nth| (format!("unknown.{nth}"), String::new())).collect());
+    assert!(unknown.len() < 20_000 && unknown.ends_with("; and more"));
+}

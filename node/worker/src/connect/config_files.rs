@@ -24,7 +24,12 @@ pub(super) fn read_worker(file: &Path) -> Result<(WorkerConfig, Settings), Strin
         let mut known = Providers::read(&settings)?;
         known.set_values(config_providers::look_up(settings.references(&known)));
         settings.resolve(&known)?;
-        let (mut config, unused) = WorkerConfig::read_with_security(&settings)?;
+        let (mut config, unused) = WorkerConfig::read_with_security(&settings).map_err(|mistakes| {
+            match security::WorkerSecurity::load(&settings) {
+                Err(more) if !mistakes.contains(&more) => format!("{mistakes}; {more}"),
+                _ => mistakes,
+            }
+        })?;
         tidelog_mirror::register(config.registry_mut()).map_err(|error| error.to_string())?;
         plugin::load(&settings, &mut config)?;
         Ok((config, unused, settings))
