@@ -111,7 +111,8 @@ impl Api {
 }
 
 fn refuse(refusal: &Refusal) -> Response {
-    let message = refusal.with_hint("send the user and password from the worker's tidelog.rest.auth setting");
+    let message =
+        refusal.with_hint("send the user and password from the worker's tidelog.rest.auth setting or from --http-auth");
     let response = convert(RestResponse::error(refusal.status().as_u16(), message));
     match refusal {
         Refusal::Unauthorized => response.header("www-authenticate", "Basic realm=\"connect\""),
