@@ -5,7 +5,7 @@
 //! With `--cfg madsim`, the `simulated` module replaces `server` and the operating system interface.
 
 #![allow(missing_docs, reason = "most public items are for the other parts of `tidelog`")]
-#![cfg_attr(madsim, allow(dead_code, unused_imports, reason = "simulated nodes have no settings and no security"))]
+#![cfg_attr(madsim, allow(dead_code, unused_imports, unreachable_pub, reason = "simulated nodes use only a part"))]
 
 pub mod admin;
 pub mod cluster;

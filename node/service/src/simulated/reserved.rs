@@ -11,13 +11,13 @@ pub struct Reserved(SocketAddr);
 
 impl Reserved {
     /// Panics if the port is 0.
-    pub(crate) fn bind(address: SocketAddr) -> Self {
+    pub fn bind(address: SocketAddr) -> Self {
         assert_ne!(address.port(), 0, "a simulated node needs an explicit port");
         Self(address)
     }
 
     /// Starts listening.
-    pub(crate) async fn listen(self) -> io::Result<TcpListener> {
+    pub async fn listen(self) -> io::Result<TcpListener> {
         TcpListener::bind(self.0).await
     }
 }

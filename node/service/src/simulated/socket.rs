@@ -105,28 +105,28 @@ pub fn cut(one: IpAddr, other: IpAddr) -> usize {
 }
 
 /// No-op socket options. Packets are never lost here, so keepalives are not needed.
-pub(crate) mod sockopt {
+pub mod sockopt {
     use super::{TcpStream, io};
     use std::time::Duration;
 
-    pub(crate) fn set_socket_keepalive(_: &TcpStream, _: bool) -> io::Result<()> {
+    pub fn set_socket_keepalive(_: &TcpStream, _: bool) -> io::Result<()> {
         Ok(())
     }
 
-    pub(crate) fn set_tcp_keepidle(_: &TcpStream, _: Duration) -> io::Result<()> {
+    pub fn set_tcp_keepidle(_: &TcpStream, _: Duration) -> io::Result<()> {
         Ok(())
     }
 
-    pub(crate) fn set_tcp_keepintvl(_: &TcpStream, _: Duration) -> io::Result<()> {
+    pub fn set_tcp_keepintvl(_: &TcpStream, _: Duration) -> io::Result<()> {
         Ok(())
     }
 
-    pub(crate) fn set_tcp_keepcnt(_: &TcpStream, _: u32) -> io::Result<()> {
+    pub fn set_tcp_keepcnt(_: &TcpStream, _: u32) -> io::Result<()> {
         Ok(())
     }
 
     #[cfg(target_os = "linux")]
-    pub(crate) fn set_tcp_user_timeout(_: &TcpStream, _: u32) -> io::Result<()> {
+    pub fn set_tcp_user_timeout(_: &TcpStream, _: u32) -> io::Result<()> {
         Ok(())
     }
 }

@@ -10,27 +10,27 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 pub enum ServerTls {}
 
 impl ServerTls {
-    pub(crate) fn load(_: &str, settings: &tidelog_tls::TlsSettings) -> Result<Self, String> {
+    pub fn load(_: &str, settings: &tidelog_tls::TlsSettings) -> Result<Self, String> {
         ClientTls::load(settings).map(|never| match never {})
     }
 
-    pub(crate) fn test_handshake(&self, _: &ClientTls, _: &str) -> Result<Option<String>, HandshakeError> {
+    pub fn test_handshake(&self, _: &ClientTls, _: &str) -> Result<Option<String>, HandshakeError> {
         match *self {}
     }
 
-    pub(crate) fn listener(&self) -> &str {
+    pub fn listener(&self) -> &str {
         match *self {}
     }
 
-    pub(crate) fn expiry(&self) -> u64 {
+    pub fn expiry(&self) -> u64 {
         match *self {}
     }
 
-    pub(crate) async fn accept<S>(&self, _: S) -> Result<(Stream<S>, Option<String>), HandshakeError> {
+    pub async fn accept<S>(&self, _: S) -> Result<(Stream<S>, Option<String>), HandshakeError> {
         match *self {}
     }
 
-    pub(crate) fn peer_principal<S>(&self, _: &Stream<S>) -> Result<Option<String>, HandshakeError> {
+    pub fn peer_principal<S>(&self, _: &Stream<S>) -> Result<Option<String>, HandshakeError> {
         match *self {}
     }
 }
@@ -39,11 +39,11 @@ impl ServerTls {
 pub enum ClientTls {}
 
 impl ClientTls {
-    pub(crate) fn load(_: &tidelog_tls::TlsSettings) -> Result<Self, String> {
+    pub fn load(_: &tidelog_tls::TlsSettings) -> Result<Self, String> {
         Err("simulated machines have no TLS".to_owned())
     }
 
-    pub(crate) async fn connect<S>(&self, _: &str, _: S) -> Result<Stream<S>, HandshakeError> {
+    pub async fn connect<S>(&self, _: &str, _: S) -> Result<Stream<S>, HandshakeError> {
         match *self {}
     }
 }
@@ -53,7 +53,7 @@ impl ClientTls {
 pub struct HandshakeError(String);
 
 impl HandshakeError {
-    pub(crate) fn is_definite(&self) -> bool {
+    pub fn is_definite(&self) -> bool {
         false
     }
 }
@@ -70,12 +70,12 @@ pub enum Stream<S> {
 }
 
 impl<S> Stream<S> {
-    pub(crate) fn get_ref(&self) -> &S {
+    pub fn get_ref(&self) -> &S {
         let Self::Plain(stream) = self;
         stream
     }
 
-    pub(crate) fn is_tls(&self) -> bool {
+    pub fn is_tls(&self) -> bool {
         false
     }
 }

@@ -26,7 +26,7 @@ pub use tidelog_tls::{ClientAuth, TlsSettings, is_setting};
 pub use self::https::HttpHandshaker;
 pub use self::peer::PeerTls;
 #[cfg(madsim)]
-pub(crate) use self::simulated::{ClientTls, HandshakeError, ServerTls, Stream};
+pub use self::simulated::{ClientTls, HandshakeError, ServerTls, Stream};
 pub use self::watched::Watched;
 #[cfg(not(madsim))]
 pub use self::{
@@ -36,6 +36,7 @@ pub use self::{
 };
 
 /// Returns whether the first bytes from a peer start a TLS handshake or alert record.
+#[cfg(not(madsim))]
 pub(crate) fn looks_like_tls(first_bytes: &[u8]) -> bool {
     matches!(first_bytes, [0x15 | 0x16, 3, 0..=4, ..])
 }
