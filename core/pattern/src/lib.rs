@@ -132,13 +132,23 @@ pub fn escape(text: &str) -> String {
 /// Splits a list of patterns at the commas that are neither escaped nor in brackets, and drops the empty items. The
 /// brackets inside a character class count too, except in [`Mode::Ascii`].
 pub fn split(list: &str, mode: Mode) -> impl Iterator<Item = &str> {
-    let (mut depth, mut is_escaped, mut in_class) = (0_usize, false, false);
+    let mut depth = 0_usize;
+    let mut class_depth = 0_usize;
+    let mut is_escaped = false;
+    // The last unescaped `[` and what has followed it, while that is at most a `^`. A `]` there is a literal.
+    let mut class_start = "";
     let is_separator = move |character| {
+        let previous = std::mem::take(&mut class_start);
         match character {
             _ if is_escaped => is_escaped = false,
             '\\' => is_escaped = true,
-            _ if in_class => in_class = character != ']',
-            '[' if mode == Mode::Ascii => in_class = true,
+            '[' if mode == Mode::Ascii => {
+                class_depth += 1;
+                class_start = "[";
+            }
+            '^' if previous == "[" => class_start = "[^",
+            ']' if class_depth > 0 && previous.is_empty() => class_depth -= 1,
+            _ if class_depth > 0 => {}
             '(' | '[' | '{' => depth += 1,
             ')' | ']' | '}' => depth = depth.saturating_sub(1),
             _ => return character == ',' && depth == 0,

@@ -120,7 +120,9 @@ impl Rewrite {
             let groups = self.part.captures_from_pos(text, from).map_err(|cause| TooExpensive::new(text, &cause))?;
             let Some((found, groups)) = groups.and_then(|groups| Some((groups.get(0)?.range(), groups))) else { break };
             // `\K` in a look-behind can move the start of a match into the previous one.
-            let Some(before) = text.get(copied..found.start) else { return Ok(None) };
+            let Some(before) = text.get(copied..found.start) else {
+                return Err(TooExpensive { text: text.to_owned(), cause: "its matches overlap".to_owned() });
+            };
             out.push_str(before);
             for part in &self.replacement {
                 match part {

@@ -85,5 +85,7 @@ fn list_is_split_only_between_patterns() {
     for mode in MODES {
         assert_eq!(Vec::from_iter(split(r"a{1,2}, b\,c ,[,](,),", mode)), ["a{1,2}", r"b\,c", "[,](,)"]);
     }
-    assert_eq!(Vec::from_iter(split("[^(]+,b", Mode::Ascii)), ["[^(]+", "b"]);
+    for class in ["[^(]+", "[[:alpha:](]+", "[](]x", "[^](]x"] {
+        assert_eq!(Vec::from_iter(split(&format!("{class},b"), Mode::Ascii)), [class, "b"]);
+    }
 }
