@@ -5,7 +5,7 @@
 extern crate tidelog_protocol as tidelog_core;
 
 #[allow(dead_code, reason = "the node uses the rest")]
-#[path = "../../src/peer/hello.rs"]
+#[path = "../../server/src/peer/hello.rs"]
 mod hello;
 
 use std::pin::pin;
