@@ -121,7 +121,7 @@ def kafka_python(topic: str, count: int, settings: dict[str, str]) -> None:
 
 
 async def aiokafka(topic: str, count: int, settings: dict[str, str]) -> None:
-    from aiokafka import AIOKafkaConsumer, AIOKafkaProducer  # type: ignore[import-not-found]
+    from aiokafka import AIOKafkaConsumer, AIOKafkaProducer  # type: ignore[import-untyped]
 
     async with AIOKafkaProducer(**keywords(settings)) as producer:
         await asyncio.gather(*[await producer.send(topic, b"%d" % number) for number in range(count)])

@@ -7,7 +7,7 @@ import time
 import traceback
 from collections.abc import Iterable
 
-import aiokafka  # type: ignore[import-not-found]
+import aiokafka  # type: ignore[import-untyped]
 import confluent_kafka
 
 PARTITIONS = 3
