@@ -31,7 +31,7 @@ impl Memory {
     }
 
     fn restore(&self, offsets: Offsets) -> Vec<Polled> {
-        let config = testing::config(&source::StoreSource::<Local>::descriptor(), &[]);
+        let config = testing::config(&source::StoreSource::<Local>::descriptor(), &[("folder.path", "unused")]);
         let settings = read::<Local, _>(&config, |it| source::Settings::read(it, "folder.", config.task())).unwrap().1;
         let (mut task, mut batch) = (source::Task::new(settings, Box::new(self.clone()), offsets), Batch::default());
         task.scan().unwrap();
@@ -77,7 +77,8 @@ impl Store for Memory {
 /// Starts a task with partition 0 of the topic `t`.
 fn start(store: impl Store + 'static, attempt: u64, values: &[(&str, &str)]) -> Result<Task> {
     static DESCRIPTOR: LazyLock<Descriptor> = LazyLock::new(StoreSink::<Local>::descriptor);
-    let config = testing::config(&DESCRIPTOR, &[&[("format.class", "JsonFormat")], values].concat());
+    let config =
+        testing::config(&DESCRIPTOR, &[&[("format.class", "JsonFormat"), ("folder.path", "unused")], values].concat());
     let settings = read::<Local, _>(&config, |it| Settings::read(it, "folder.")).unwrap().1;
     let author = Author {
         store: Box::new(store),
