@@ -31,11 +31,15 @@ async function consume(options, topic, count, messages) {
 const requests = {
   version: () => [require("kafkajs/package.json").version],
 
-  async init(transactionalId, timeoutMs) {
+  async connect(transactionalId, timeoutMs) {
     await producer?.disconnect();
     const transactionTimeout = Number(timeoutMs);
     producer = kafka.producer({ transactionalId, transactionTimeout, idempotent: true, maxInFlightRequests: 1, retry });
     await producer.connect();
+  },
+
+  async init(transactionalId, timeoutMs) {
+    await requests.connect(transactionalId, timeoutMs);
     // kafkajs sends InitProducerId when the first transaction begins.
     await (await producer.transaction()).abort();
   },

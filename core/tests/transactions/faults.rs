@@ -1,12 +1,12 @@
 //! Failovers, lost messages, delayed requests, deleted topics and full disks.
 
-use tidelog_core::id::NodeId;
+use tidelog_core::id::{ConnId, NodeId};
 use tidelog_core::kafka::ErrorCode::*;
-use tidelog_core::kafka::messages::DeleteTopicsRequest;
+use tidelog_core::kafka::messages::{AddOffsetsToTxnRequest, DeleteTopicsRequest};
 use tidelog_core::peer::TxnMessage;
 
 use super::offsets::commit_request;
-use super::support::{Fixture, OK, Producer, STATE, TIMEOUT_MS, code, init_request, unwrap};
+use super::support::{Fixture, OK, Producer, STATE, TIMEOUT_MS, build, code, init_request, unwrap};
 use crate::support::requests::{batch, produce};
 
 /// Three brokers, and a producer that has written to a topic whose leader is not the coordinator.
@@ -84,11 +84,63 @@ fn deposed_coordinator_does_not_confirm_a_commit() {
     assert!([NotCoordinator, CoordinatorNotAvailable].contains(&code(response.error_code)), "{response:?}");
 }
 
+/// Sends TxnOffsetCommit on a connection to broker 1.
+fn commit_on(fixture: &mut Fixture, conn: ConnId, version: i16, producer: Producer, offset: i64) -> ErrorCode {
+    let response = fixture.cluster.ask(NodeId(1), conn, version, commit_request(producer, offset));
+    code(unwrap!(TxnOffsetCommit, response).topics[0].partitions[0].error_code)
+}
+
+/// Sends InitProducerId for the id `a` on a connection to broker 1.
+fn init_on(fixture: &mut Fixture, conn: ConnId) -> Result<Producer, ErrorCode> {
+    let response =
+        unwrap!(InitProducerId, fixture.cluster.ask(NodeId(1), conn, 1, init_request("a", None, TIMEOUT_MS)));
+    let producer = Producer { name: "a", id: response.producer_id, epoch: response.producer_epoch, v2: false };
+    if response.error_code == 0 { Ok(producer) } else { Err(code(response.error_code)) }
+}
+
+#[test]
+fn standby_takes_over_on_its_older_connection() {
+    let mut fixture = Fixture::single();
+    let node = NodeId(1);
+    let [standby_conn, abandoned] = [(); 2].map(|()| fixture.connect(node));
+    let active = fixture.init("a", false);
+    fixture.add_offsets(active);
+    assert_eq!(fixture.send_offsets(1, commit_request(active, 1)), OK);
+    fixture.end(active, true).unwrap();
+
+    assert_eq!(init_on(&mut fixture, standby_conn).err(), Some(ConcurrentTransactions));
+    let standby = init_on(&mut fixture, standby_conn).unwrap();
+    assert_eq!(init_on(&mut fixture, abandoned).err(), Some(ConcurrentTransactions), "it does not fence the standby");
+    let add = build::<AddOffsetsToTxnRequest>(|it| {
+        (it.transactional_id, it.group_id) = ("a".into(), "g".into());
+        (it.producer_id, it.producer_epoch) = (standby.id, standby.epoch);
+    });
+    assert_eq!(unwrap!(AddOffsetsToTxn, fixture.cluster.ask(node, standby_conn, 1, add)).error_code, 0);
+    assert_eq!(commit_on(&mut fixture, standby_conn, 1, standby, 2), UnknownTopicOrPartition);
+    assert_eq!(commit_on(&mut fixture, standby_conn, 1, standby, 2), OK);
+    assert_eq!(unwrap!(EndTxn, fixture.cluster.ask(node, standby_conn, 1, standby.end_request(true))).error_code, 0);
+    fixture.pass(100);
+    assert_eq!(fixture.committed(true), Ok(2));
+}
+
+#[test]
+fn delayed_retry_is_refused_once_the_client_has_used_another_connection() {
+    let mut fixture = Fixture::single();
+    let old = fixture.connect(NodeId(1));
+    fixture.init("a", false);
+    assert_eq!(init_on(&mut fixture, old).err(), Some(ConcurrentTransactions));
+    let producer = fixture.init("a", false);
+    fixture.write(producer, "t", 0, "x");
+    assert_eq!(init_on(&mut fixture, old).err(), Some(ConcurrentTransactions));
+    fixture.end(producer, true).unwrap();
+    assert_eq!(fixture.log("t"), "x commit");
+}
+
 #[test]
 fn delayed_requests_do_not_affect_a_later_transaction() {
     let mut fixture = Fixture::single();
     let (node, producer) = (NodeId(1), fixture.init("a", false));
-    let (first, second) = (fixture.connect(node), fixture.connect(node));
+    let [first, second, third] = [(); 3].map(|()| fixture.connect(node));
     for (sequence, offset) in [(0, 1), (1, 2)] {
         fixture.write(producer, "t", sequence, "x");
         fixture.add_offsets(producer);
@@ -98,8 +150,9 @@ fn delayed_requests_do_not_affect_a_later_transaction() {
         }
     }
     fixture.cluster.send(node, first, 3, &producer.end_request(true).into());
-    fixture.cluster.send(node, second, 3, &commit_request(producer, 1).into());
-    assert!(fixture.cluster.answers.is_empty(), "both connections are closed");
+    assert!(fixture.cluster.answers.is_empty(), "the connection is closed");
+    assert_eq!(commit_on(&mut fixture, second, 3, producer, 1), CoordinatorLoadInProgress);
+    assert_eq!(init_on(&mut fixture, third).err(), Some(ConcurrentTransactions));
     assert_eq!(fixture.log("t"), "x commit | x");
     fixture.end(producer, true).unwrap();
     assert_eq!(fixture.committed(true), Ok(2));

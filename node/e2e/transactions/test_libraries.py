@@ -219,6 +219,27 @@ def test_new_producer_aborts_the_transaction_of_a_zombie_and_fences_it(fixture: 
     fixture.first.expect_records(fixture.topic, UNCOMMITTED, tens(0, 1, 2, 4))
 
 
+def test_standby_that_connected_first_takes_over(library: str) -> None:
+    if library != "kafkajs":
+        pytest.skip("only kafkajs sends its first transaction on the connection that it opened at the start")
+    # With one broker, the standby's first connection leads to both coordinators.
+    with Broker("--config=group.initial.rebalance.delay.ms=0") as broker:
+        observer = Observer(broker.address)
+        source, target = observer.create("source", 1), observer.create("target")
+        producer = observer.producer({})
+        for value in tens(0, 1):
+            producer.produce(source, str(value))
+        assert producer.flush(TIMEOUT) == 0
+        command = [*COMMANDS[library](), observer.bootstrap]
+        with Client(*command) as active, Client(*command) as standby:
+            standby.request("connect", "shared", LONG_TIMEOUT_MS)
+            active.init("shared")
+            for client in (active, standby):
+                client.request("copy", "group", source, target, 10)
+                client.request("commit")
+            active.expect_records(target, COMMITTED, tens(0, 1))
+
+
 def test_transaction_times_out_and_its_timeout_has_a_maximum(fixture: Fixture) -> None:
     fixture.first.expect_error("timeout", "init", fixture.topic, 3_600_000)
     fixture.first.init(fixture.topic, SHORT_TIMEOUT_MS)

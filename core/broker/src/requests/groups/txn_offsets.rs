@@ -12,6 +12,7 @@ use crate::kafka::messages::{
     TxnOffsetCommitRequest, TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic, TxnOffsetCommitResponse,
 };
 use crate::peer::TxnMessage;
+use crate::requests::coordinator::stale_connections::Admission;
 use crate::requests::transactions::{partition_result, topic_result, validate_id};
 use crate::requests::unsupported::build;
 use crate::requests::verification::{Claim, Verified};
@@ -62,27 +63,29 @@ impl GroupCoordinator {
         for (TxnCommit { key, caller, request }, result) in verified {
             let (producer, epoch) = (ProducerId(request.producer_id), request.producer_epoch);
             let partition = result.ok().and_then(|_| served(cx.view, TopicKind::Offsets, &request.group_id).ok());
-            if partition.is_some_and(|partition| self.is_stale(cx, &caller, partition, &request)) {
-                continue;
-            }
+            let result = match partition.map(|partition| self.admit_commit(cx, &caller, partition, &request)) {
+                Some(Admission::Closed) => continue,
+                Some(Admission::Retry(error)) => Err(error),
+                Some(Admission::Execute) | None => result,
+            };
             let writer = result.map(|sequence: TxnSequence| TxnWriter { producer, epoch, sequence });
             self.commit(cx, key, caller, as_offset_commit(request), Some(writer));
         }
     }
 
-    /// Closes the request's connection if the request may belong to an earlier transaction. A producer that the
-    /// partition has never seen has had none here.
-    fn is_stale(
+    /// Decides whether the request may belong to an earlier transaction. A producer that the partition has never seen
+    /// has had none here.
+    fn admit_commit(
         &mut self,
         cx: &mut Cx<'_>,
         caller: &Caller,
         partition: RaftGroupId,
         request: &TxnOffsetCommitRequest,
-    ) -> bool {
+    ) -> Admission {
         let known = cx.view.producers(partition).and_then(|it| it.transaction(ProducerId(request.producer_id)));
         let may_have_moved = known.is_some() && caller.header.api_version < ADDS_FROM;
-        let shard = self.shards.get_mut(&partition);
-        shard.is_some_and(|shard| !shard.connections.admit(cx, caller, &request.transactional_id, may_have_moved))
+        let Some(shard) = self.shards.get_mut(&partition) else { return Admission::Execute };
+        shard.connections.admit(cx, caller, &request.transactional_id, may_have_moved)
     }
 }
 

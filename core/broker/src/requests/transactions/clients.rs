@@ -13,6 +13,7 @@ use crate::kafka::messages::{
 use crate::kafka::{ApiKey, ErrorCode, ResponseBody};
 use crate::level::FeatureLevel;
 use crate::requests::coordinator::served;
+use crate::requests::coordinator::stale_connections::Admission;
 use crate::requests::unsupported::build;
 use crate::requests::{Caller, Cx, Key};
 
@@ -209,17 +210,20 @@ impl TransactionCoordinator {
                 cx.view.transactions(partition).and_then(|table| table.get(&id)).map(|it| it.metadata.producer);
             let is_current = from_producer && operation.producer().is_none_or(|producer| Some(producer) == current);
             let may_have_moved = matches!(operation, Operation::End { bumps_epoch: false, .. });
-            let mut is_stale = false;
+            let mut admission = Admission::Execute;
             let is_leader = self.with_shard(cx, partition, |shard, cx, shared| {
-                is_stale = is_current && !shard.connections.admit(cx, &caller, &id, may_have_moved);
-                if !is_stale {
+                if is_current {
+                    admission = shard.connections.admit(cx, &caller, &id, may_have_moved);
+                }
+                if admission == Admission::Execute {
                     shard.submit(cx, shared, &id, operation, Recipient::Client(key, slot));
                 }
             });
-            if is_stale {
-                self.requests.remove(&key);
-            } else if !is_leader {
-                self.finish(cx, key, slot, Err(ErrorCode::NotCoordinator));
+            match admission {
+                Admission::Closed => _ = self.requests.remove(&key),
+                Admission::Retry(error) => self.finish(cx, key, slot, Err(error)),
+                Admission::Execute if !is_leader => self.finish(cx, key, slot, Err(ErrorCode::NotCoordinator)),
+                Admission::Execute => {}
             }
         }
     }
