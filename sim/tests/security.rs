@@ -28,3 +28,19 @@ fn traces_and_recordings_hold_no_password_or_token() {
         assert!(!text.contains("marked-secret") && !text.contains(as_numbers.trim_matches(['[', ']'])));
     }
 }
+
+#[test]
+fn bursts_far_above_a_quota_are_delayed_and_not_rejected() {
+    let reached = (1..=6).any(|seed| {
+        let mut scenario = Shape::new(Some(1), &["security".to_owned()]).unwrap().draw(seed);
+        scenario.chaos = 30 * SECOND;
+        scenario.variations.quota_bursts = true;
+        let plan = Plan::draw(&scenario);
+        let mut world = World::new(scenario, plan, Options::default());
+        world.run();
+        let outcome = world.outcome();
+        assert_eq!(outcome.verdict, Verdict::Pass, "seed {seed}: {:?}", outcome.findings);
+        world.tally().marks.contains_key("write_far_above_quota")
+    });
+    assert!(reached);
+}

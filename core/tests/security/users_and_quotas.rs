@@ -69,16 +69,65 @@ fn client_above_its_quota_is_muted_for_the_reported_time() {
     assert!(cluster.muted.is_empty());
 }
 
-#[test]
-fn reconnecting_does_not_evade_a_quota() {
-    let mut cluster = secured(1, |_| {});
+/// A cluster in which each user may produce 1,000 bytes per second.
+fn with_produce_quota() -> TestCluster {
+    let mut cluster = secured(1, |cluster| cluster.options.security.authorizer = false);
     assert_eq!(administer(&mut cluster, default_user_quota("producer_byte_rate", 1_000.0)), []);
-    let write = |cluster: &mut TestCluster, conn| {
-        let conn = cluster.open(ONE, conn);
-        errors(cluster, conn, 11, produce("hidden", batch(None, &[&"x".repeat(27_000)], 1)))
+    cluster.answers.clear();
+    cluster
+}
+
+/// Sends about `seconds` of that quota on a new connection.
+fn burst(cluster: &mut TestCluster, conn: u64, seconds: usize, acks: i16) {
+    let conn = cluster.open(ONE, conn);
+    let mut request = produce("hidden", batch(None, &[&"x".repeat(seconds * 1_000)], 1));
+    if let RequestBody::Produce(request) = &mut request {
+        request.acks = acks;
+        request.timeout_ms = 30_000;
+    }
+    cluster.send(ONE, conn, 11, &request);
+    cluster.pass(Duration::from_millis(100));
+}
+
+/// Takes the offset and the throttle time, in seconds, of each Produce response.
+fn take_produced(cluster: &mut TestCluster) -> Vec<(i64, i32)> {
+    let produced = |body| {
+        let response = expect!(Produce, body);
+        let partition = &response.responses[0].partition_responses[0];
+        assert_eq!(partition.error_code, 0);
+        (partition.base_offset, (response.throttle_time_ms + 500) / 1_000)
     };
-    assert_eq!(write(&mut cluster, 3), []);
-    assert_eq!(write(&mut cluster, 4), [ErrorCode::RequestTimedOut]);
+    cluster.answers.drain(..).map(|(.., response)| produced(response.body)).collect()
+}
+
+#[test]
+fn writes_far_above_a_quota_are_stored_and_muted_for_their_whole_cost() {
+    let mut cluster = with_produce_quota();
+    burst(&mut cluster, 3, 41, 1);
+    let [(first, 40)] = take_produced(&mut cluster)[..] else { panic!("the first response comes at once") };
+    burst(&mut cluster, 4, 20, 0);
+    burst(&mut cluster, 5, 20, 1);
+
+    // The new connection waits for half of its timeout, which counts towards its throttle time.
+    cluster.pass(Duration::from_secs(14));
+    assert_eq!(take_produced(&mut cluster), []);
     cluster.pass(Duration::from_secs(2));
-    assert_eq!(write(&mut cluster, 5), []);
+    assert_eq!(take_produced(&mut cluster), [(first + 2, 65)]);
+    for (seconds, muted) in [(22, 3), (4, 2), (20, 1), (20, 0)] {
+        cluster.pass(Duration::from_secs(seconds));
+        assert_eq!(cluster.muted.len(), muted);
+    }
+}
+
+#[test]
+fn changing_a_quota_ends_its_mutes_and_other_changes_do_not() {
+    let mut cluster = with_produce_quota();
+    burst(&mut cluster, 3, 100, 0);
+    burst(&mut cluster, 4, 100, 1);
+    for (key, muted, responses) in [("consumer_byte_rate", 2, 0), ("producer_byte_rate", 0, 1)] {
+        cluster.send(ONE, ADMIN, 1, &default_user_quota(key, 1e9).into());
+        cluster.pass(Duration::from_secs(2));
+        cluster.answers.retain(|(.., response)| matches!(response.body, ResponseBody::Produce(_)));
+        assert_eq!((cluster.muted.len(), take_produced(&mut cluster).len()), (muted, responses));
+    }
 }

@@ -21,9 +21,12 @@ use crate::scenario::security::{
 };
 use crate::scenario::{SECOND, Scenario};
 
-/// The documented burst and the longest mute, in microseconds.
+/// The documented burst and the longest mutes, in microseconds.
 const BURST: u64 = SECOND;
-const MUTE_MAX: u64 = 25 * SECOND;
+const PRODUCE_MUTE_MAX: u64 = 300 * SECOND;
+const FETCH_MUTE_MAX: u64 = 25 * SECOND;
+const PRODUCE_QUOTA: &str = "producer_byte_rate";
+const FETCH_QUOTA: &str = "consumer_byte_rate";
 
 struct Violation {
     rule: &'static str,
@@ -43,6 +46,8 @@ struct Session {
     is_stored: bool,
     expires: Instant,
     muted_until: Instant,
+    /// The index that the broker had applied when the mute began.
+    muted_at: Index,
     pending: BTreeMap<RequestId, Pending>,
 }
 
@@ -51,6 +56,8 @@ struct Pending {
     applied: Index,
     /// No earlier request can hold up the response, so it is sent in the step that builds it.
     is_first: bool,
+    /// When a Produce request of a user with a quota arrived.
+    throttled_write: Option<Instant>,
 }
 
 /// The oracle's state for a broker's current process.
@@ -98,13 +105,35 @@ fn contains_secret(request: &Request) -> bool {
 }
 
 impl BrokerState {
-    fn charge(&mut self, conn: ConnId, model: &AccessModel, quota: &'static str, bytes: u64, now: Instant) {
+    fn charge(
+        &mut self,
+        conn: ConnId,
+        (applied, model): (Index, &AccessModel),
+        quota: &'static str,
+        bytes: u64,
+        now: Instant,
+    ) {
         let Some(session) = self.sessions.get_mut(&conn) else { return };
         let Some(rate) = model.quota(&session.user, quota) else { return };
         let earned_at = self.earned_at.entry((session.user.clone(), quota, rate)).or_default();
-        // A broker rejects requests, and does not count them, once the debt exceeds the longest mute.
-        *earned_at = (now.0.max(*earned_at) + bytes * SECOND / rate).min(now.0 + MUTE_MAX);
+        let mute_max = if quota == PRODUCE_QUOTA { PRODUCE_MUTE_MAX } else { FETCH_MUTE_MAX };
+        *earned_at = (now.0.max(*earned_at) + bytes * SECOND / rate).min(now.0 + mute_max);
+        if session.muted_until <= now {
+            session.muted_at = applied;
+        }
         session.muted_until = session.muted_until.max(Instant(earned_at.saturating_sub(BURST)));
+    }
+
+    /// Forgets the mute of a connection if its user's quotas have changed since it began, because that may end it.
+    fn excuse_mute(&mut self, conn: ConnId, models: &BTreeMap<Index, AccessModel>, applied: Index) {
+        let Some(session) = self.sessions.get_mut(&conn) else { return };
+        if session.muted_until == Instant::default() {
+            return;
+        }
+        let quotas = |model: &&AccessModel| [PRODUCE_QUOTA, FETCH_QUOTA].map(|quota| model.quota(&session.user, quota));
+        if states(models, session.muted_at, applied).iter().map(quotas).collect::<BTreeSet<_>>().len() > 1 {
+            session.muted_until = Instant::default();
+        }
     }
 
     fn admitted(&self, conn: ConnId, now: Instant) -> Result<(), Violation> {
@@ -154,7 +183,8 @@ impl AccessOracle {
         })?;
         let topics: Topics = image.topics().values().map(|topic| (topic.id, topic.name.clone())).collect();
         let errors = model.expected_errors(user, request, &topics, self.auto_create);
-        session.pending.insert(id, Pending { errors, applied, is_first: session.pending.is_empty() });
+        let throttled_write = (api == ApiKey::Produce && model.quota(user, PRODUCE_QUOTA).is_some()).then_some(now);
+        session.pending.insert(id, Pending { errors, applied, is_first: session.pending.is_empty(), throttled_write });
         if let RequestBody::Produce(produce) = &request.body {
             let targets = produce.topic_data.iter().flat_map(|it| it.partition_data.iter().map(move |_| it));
             for (topic, batch) in targets.zip(&request.batches) {
@@ -163,7 +193,7 @@ impl AccessOracle {
                     *self.permitted_records.entry(name.clone()).or_default() += i64::from(batch.record_count());
                 }
             }
-            state.charge(conn, model, "producer_byte_rate", request.bytes.into(), now);
+            state.charge(conn, (applied, model), PRODUCE_QUOTA, request.bytes.into(), now);
         }
         Ok(())
     }
@@ -204,9 +234,19 @@ impl AccessOracle {
                     format!("sends {user} the brokers {:?}", it.brokers)
                 })?;
             }
+            (ResponseBody::Produce(it), _) => {
+                if it.throttle_time_ms.unsigned_abs() > (FETCH_MUTE_MAX / 1_000) as u32 {
+                    cx.findings.situations.insert("write_far_above_quota");
+                }
+                let mut partitions = it.responses.iter().flat_map(|topic| &topic.partition_responses);
+                let timed_out = partitions.any(|it| it.error_code == ErrorCode::RequestTimedOut.code());
+                require(!timed_out || pending.throttled_write != Some(now), "over-quota", "a delayed write", || {
+                    format!("rejects a write of {user}, who has a quota, as timed out when it arrives")
+                })?;
+            }
             (ResponseBody::Fetch(it), [model]) if pending.is_first => {
                 let records = it.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.records);
-                state.charge(conn, model, "consumer_byte_rate", records.map(|it| it.len() as u64).sum(), now);
+                state.charge(conn, (applied, model), FETCH_QUOTA, records.map(|it| it.len() as u64).sum(), now);
             }
             _ => {}
         }
@@ -296,7 +336,10 @@ impl Oracle for AccessOracle {
                 (session.is_stored, session.expires) = (identity.login == Login::Stored, now + SESSION_LIFETIME);
                 Ok(())
             }
-            Access::Admitted => state.admitted(conn, now),
+            Access::Admitted => {
+                state.excuse_mute(conn, &self.models, applied(&process.broker));
+                state.admitted(conn, now)
+            }
             Access::Request(id, request) => self.request(cx.node, &process.broker, (conn, id), request, now),
             Access::Response(id, response) => self.response(cx, &process.broker, (conn, id), response, now),
         };

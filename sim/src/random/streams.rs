@@ -113,7 +113,8 @@ pub(crate) const TRANSACTIONS: u64 = 82;
 pub(crate) const CONNECT_CLUSTER: u64 = 86;
 /// The streams of a run after `World::branch_after`: `[BRANCH, branch]`.
 pub(crate) const BRANCH: u64 = 95;
-/// Whether a run has SASL, ACLs and quotas: `[SECURITY]`. Their clients: `[SECURITY, client]`.
+/// Whether a run has SASL, ACLs and quotas: `[SECURITY]`. Whether it has bursts: `[SECURITY, 0]`. Its
+/// clients: `[SECURITY, client]`.
 pub(crate) const SECURITY: u64 = 96;
 /// Whether a run has bulk files: `[BULK_FILES]`.
 pub(crate) const BULK_FILES: u64 = 97;

@@ -76,8 +76,8 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
     ("stale-acls", Some("A restarted broker served a client with outdated ACLs."), "A revoked right would work again."),
     (
         "over-quota",
-        Some("A broker kept reading from a client that was above its quota."),
-        "One tenant could slow down all others.",
+        Some("A broker kept reading from a client that was above its quota, or rejected its write."),
+        "One tenant could slow down all others, or lose records.",
     ),
     (
         "secret-in-broker",

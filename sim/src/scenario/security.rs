@@ -48,6 +48,7 @@ impl Scenario {
         self.variations.security = !self.older && shape.has(Workload::Security, drawn);
         if self.variations.security {
             self.ending.retain(LivenessCheck::suits_security);
+            self.variations.quota_bursts = Rng::stream(self.seed, &[streams::SECURITY, 0]).per_mille(400);
         }
     }
 

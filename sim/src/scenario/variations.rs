@@ -54,6 +54,9 @@ pub struct Variations {
     /// Whether the brokers have a SASL listener and enforce ACLs and quotas.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub security: bool,
+    /// Whether the guest of a run with security sends bursts far above its quota, and reconnects while it is muted.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub quota_bursts: bool,
     /// The use of bulk files, if the brokers may write any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bulk_files: Option<BulkFileSpec>,
@@ -85,6 +88,7 @@ impl Scenario {
             transactions: None,
             connect_cluster: None,
             security: false,
+            quota_bursts: false,
             bulk_files: None,
         };
         // The deadlines of these checks leave no time for cleanup that the configs postpone.

@@ -244,6 +244,7 @@ impl Broker {
             Input::Identified { conn, identity } => self.identified(conn, identity, out),
             Input::Closed { conn } => {
                 self.connections.closed(conn);
+                self.buckets.closed(conn);
                 self.requests.closed(conn);
             }
             Input::Request { conn, id, request } => self.request(conn, id, request, out),

@@ -86,8 +86,10 @@ impl Broker {
             self.cluster.preferred.transfer(now, stopping, &self.cluster.peers, &mut self.replicas, &self.config, out);
             self.storage.seal_if_idle(now, &self.config);
             self.renew_replicas();
-            self.connections.unmute_due(now, out);
-            self.buckets.sweep(now);
+            if let Some(image) = self.replicas.image() {
+                self.buckets.sweep(now, &image.security().quotas);
+            }
+            self.buckets.resume_due(now, stopping, &mut self.connections, self.config.mutants, out);
             self.submit_due(out);
             self.requests.changed = true;
             if !self.caught_up && self.waits_for().is_empty() {

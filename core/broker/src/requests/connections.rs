@@ -17,7 +17,6 @@ use crate::limits::{CONNECTION_BYTES_MAX, CONNECTION_REQUESTS_MAX, TURNED_AWAY_M
 use crate::mutants::{Mutant, Mutants};
 use crate::security::Identity;
 use crate::security::authorizer::Session;
-use crate::time::Instant;
 
 /// How a request is completed.
 #[derive(Debug)]
@@ -37,6 +36,14 @@ struct InFlight {
     id: RequestId,
     bytes: u64,
     reply: Option<Reply>,
+    /// The reply waits because of a quota.
+    is_held: bool,
+}
+
+impl InFlight {
+    fn is_due(&self) -> bool {
+        self.reply.is_some() && !self.is_held
+    }
 }
 
 #[derive(Debug, Default)]
@@ -53,6 +60,8 @@ struct Connection {
     throttled: bool,
     /// Muted because the client exceeded a quota.
     over_quota: bool,
+    /// The connection has been muted for a quota at some time.
+    has_exceeded_quota: bool,
     /// A flush notification from the host is outstanding.
     flushing: bool,
     closing: bool,
@@ -77,6 +86,28 @@ impl Connection {
         out.push(Effect::Close { conn, reason });
     }
 
+    /// Sends the responses at the head of the queue.
+    fn send_due(&mut self, conn: ConnId, mutants: Mutants, out: &mut Effects) {
+        while self.in_flight.front().is_some_and(InFlight::is_due) {
+            let Some(InFlight { id, bytes, reply: Some(reply), .. }) = self.in_flight.pop_front() else {
+                break;
+            };
+            self.bytes -= bytes;
+            match reply {
+                Reply::Respond(response) => out.push(Effect::Respond { conn, id, response }),
+                Reply::Flush(response) => {
+                    out.push(Effect::Respond { conn, id, response });
+                    out.push(Effect::Flush { conn });
+                }
+                Reply::NoResponse => {}
+                Reply::Close(reason) => return self.close(conn, reason, out),
+            }
+        }
+        if self.muted && self.is_below_low_watermark() && !mutants.planted(Mutant::FullStaysMuted) {
+            self.change_mute(conn, out, |it| it.muted = false);
+        }
+    }
+
     /// Whether both the request count and the bytes in flight are below half their limits, so that reading may resume.
     fn is_below_low_watermark(&self) -> bool {
         self.in_flight.len() < CONNECTION_REQUESTS_MAX / 2 && self.bytes < CONNECTION_BYTES_MAX / 2
@@ -92,8 +123,6 @@ impl Connection {
 pub(crate) struct Connections {
     open: BTreeMap<ConnId, Connection>,
     throttled: BTreeSet<ConnId>,
-    /// The connections that exceeded a quota, and when to read from them again.
-    over_quota: BTreeMap<ConnId, Instant>,
     /// The number of rejected batches tracked over all connections.
     gaps: usize,
     next_number: u64,
@@ -135,28 +164,30 @@ impl Connections {
         }
     }
 
-    /// Stops reading from a connection that exceeded a quota, until the first [`Self::unmute_due`] after `until`.
-    pub(super) fn mute_until(&mut self, conn: ConnId, until: Instant, out: &mut Effects) {
+    /// Stops or resumes reading from a connection because of a quota.
+    pub(super) fn set_over_quota(&mut self, conn: ConnId, is_over: bool, out: &mut Effects) {
         if let Some(connection) = self.open.get_mut(&conn) {
-            connection.change_mute(conn, out, |it| it.over_quota = true);
-            self.over_quota.entry(conn).and_modify(|end| *end = until.max(*end)).or_insert(until);
+            connection.has_exceeded_quota |= is_over;
+            connection.change_mute(conn, out, |it| it.over_quota = is_over);
         }
     }
 
-    pub(super) fn muted_until(&self, conn: ConnId) -> Option<Instant> {
-        self.over_quota.get(&conn).copied()
+    pub(super) fn has_exceeded_quota(&self, conn: ConnId) -> bool {
+        self.open.get(&conn).is_some_and(|connection| connection.has_exceeded_quota)
     }
 
-    pub(crate) fn unmute_due(&mut self, now: Instant, out: &mut Effects) {
-        if self.mutants.planted(Mutant::QuotaMuteNeverEnds) {
-            return;
+    /// Keeps the response to the latest request, and to later ones, until [`Self::send_held_responses`].
+    pub(super) fn hold_responses(&mut self, conn: ConnId) {
+        if let Some(latest) = self.open.get_mut(&conn).and_then(|connection| connection.in_flight.back_mut()) {
+            latest.is_held = true;
         }
-        self.over_quota.retain(|conn, until| {
-            if let Some(connection) = self.open.get_mut(conn).filter(|_| *until <= now) {
-                connection.change_mute(*conn, out, |it| it.over_quota = false);
-            }
-            *until > now
-        });
+    }
+
+    pub(super) fn send_held_responses(&mut self, conn: ConnId, out: &mut Effects) {
+        if let Some(connection) = self.open.get_mut(&conn) {
+            connection.in_flight.iter_mut().for_each(|in_flight| in_flight.is_held = false);
+            connection.send_due(conn, self.mutants, out);
+        }
     }
 
     /// The position of an open connection in the order of opening.
@@ -178,7 +209,6 @@ impl Connections {
         let connection = self.open.remove(&conn);
         self.gaps -= connection.map_or(0, |connection| connection.gaps.len());
         self.throttled.remove(&conn);
-        self.over_quota.remove(&conn);
     }
 
     /// Stops reading from the connection until [`Connections::release`]. Returns false if it is already throttled,
@@ -222,7 +252,7 @@ impl Connections {
             return false;
         };
         connection.bytes += bytes;
-        connection.in_flight.push_back(InFlight { id, bytes, reply: None });
+        connection.in_flight.push_back(InFlight { id, bytes, reply: None, is_held: false });
         let full = connection.in_flight.len() >= CONNECTION_REQUESTS_MAX || connection.bytes >= CONNECTION_BYTES_MAX;
         connection.change_mute(conn, out, |it| it.muted |= full);
         true
@@ -240,27 +270,7 @@ impl Connections {
         assert!(in_flight.reply.is_none(), "request {id:?} was completed twice");
         connection.flushing |= matches!(reply, Reply::Flush(_));
         in_flight.reply = Some(reply);
-        while connection.in_flight.front().is_some_and(|in_flight| in_flight.reply.is_some()) {
-            let Some(InFlight { id, bytes, reply: Some(reply) }) = connection.in_flight.pop_front() else {
-                break;
-            };
-            connection.bytes -= bytes;
-            match reply {
-                Reply::Respond(response) => out.push(Effect::Respond { conn, id, response }),
-                Reply::Flush(response) => {
-                    out.push(Effect::Respond { conn, id, response });
-                    out.push(Effect::Flush { conn });
-                }
-                Reply::NoResponse => {}
-                Reply::Close(reason) => return connection.close(conn, reason, out),
-            }
-        }
-        if self.mutants.planted(Mutant::FullStaysMuted) {
-            return;
-        }
-        if connection.muted && connection.is_below_low_watermark() {
-            connection.change_mute(conn, out, |it| it.muted = false);
-        }
+        connection.send_due(conn, self.mutants, out);
     }
 
     /// Records that the host has reported the outstanding flush.
@@ -329,7 +339,7 @@ impl Connections {
             );
             let bytes: u64 = connection.in_flight.iter().map(|in_flight| in_flight.bytes).sum();
             assert_eq!(connection.bytes, bytes, "a connection's byte count must match its requests in flight");
-            let due = connection.in_flight.front().is_some_and(|in_flight| in_flight.reply.is_some());
+            let due = connection.in_flight.front().is_some_and(InFlight::is_due);
             assert!(!due, "a completed request at the head of the queue must have been sent");
             let full = connection.in_flight.len() >= CONNECTION_REQUESTS_MAX || bytes >= CONNECTION_BYTES_MAX;
             assert!(connection.muted || !full, "a connection at its in-flight limit must be muted");

@@ -113,13 +113,11 @@ pub(crate) struct Caller {
     denied: Option<Arc<ResponseBody>>,
     /// Set if the request's results go to the audit log.
     audited: Option<Arc<audit::Details>>,
-    /// Whether the batches of a Produce request must be rejected because of a quota.
-    is_over_quota: bool,
 }
 
 impl Caller {
     pub(crate) fn new(conn: ConnId, id: RequestId, header: RequestHeader, session: Arc<Session>) -> Self {
-        Self { conn, id, header, session, denied: None, audited: None, is_over_quota: false }
+        Self { conn, id, header, session, denied: None, audited: None }
     }
 }
 
@@ -357,7 +355,7 @@ impl Requests {
         batches: Vec<Result<Batch, ErrorCode>>,
     ) {
         match &mut body {
-            RequestBody::Produce(_) => throttle::charge_produce(cx, &mut caller, bytes),
+            RequestBody::Produce(request) => throttle::charge_produce(cx, &caller, bytes, request.timeout_ms),
             RequestBody::Fetch(request) => throttle::limit_fetch(cx, &caller, request),
             _ => {}
         }

@@ -269,8 +269,6 @@ impl Produces {
         batch: Batch,
         rejected: Option<ErrorCode>,
     ) -> Slot {
-        // Every client retries this error, unlike THROTTLING_QUOTA_EXCEEDED.
-        let rejected = rejected.or(produce.caller.is_over_quota.then_some(ErrorCode::RequestTimedOut));
         let target = rejected.map_or_else(|| Target::of(cx, name, &batch, produce.acks), Err);
         let plan = target.as_ref().map_or_else(|error| Plan::Reject(*error), |target| target.plan(&batch));
         if matches!(plan, Plan::Recompress { .. }) || self.recompressions.has_queue(name) {

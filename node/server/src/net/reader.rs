@@ -123,7 +123,10 @@ impl Reader<'_> {
                     return std::future::pending().await;
                 }
             }
-            self.gate.open().await;
+            // With nothing buffered, a muted connection is read once more, to notice that its client has closed it.
+            if large.is_some() || !frames.buffer().is_empty() {
+                self.gate.open().await;
+            }
             let missing = bytes_missing(frames.buffer());
             if missing > FRAME_BYTES_FREE && frame_permit.is_none() {
                 frame_permit = Some(reserve_memory(&self.memory.frames, missing).await);

@@ -36,6 +36,7 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.transactions = None,
     |it| it.variations.connect_cluster = None,
     |it| it.variations.security = false,
+    |it| it.variations.quota_bursts = false,
     |it| it.variations.bulk_files = None,
     |it| {
         let Variations { transactions, connect_cluster, security, bulk_files, .. } = it.variations;

@@ -17,15 +17,17 @@ pub(super) struct Admin {
     config: Config,
     rng: Rng,
     connections: RawConnections<()>,
+    /// Whether the guest sends bursts. It then starts with a quota, whose removal must end its mutes.
+    has_bursts: bool,
     has_topics: bool,
     is_draining: bool,
     is_done: bool,
 }
 
 impl Admin {
-    pub(super) fn new(brokers: u32, (config, rng): (Config, Rng)) -> Self {
+    pub(super) fn new(brokers: u32, has_bursts: bool, (config, rng): (Config, Rng)) -> Self {
         let connections = RawConnections::named("security-admin");
-        Self { brokers, config, rng, connections, has_topics: false, is_draining: false, is_done: false }
+        Self { brokers, config, rng, connections, has_bursts, has_topics: false, is_draining: false, is_done: false }
     }
 
     fn create_topics(&self) -> RequestBody {
@@ -67,6 +69,9 @@ impl Program for Admin {
             true => changes::restore().to_vec(),
             false => vec![changes::draw(&mut self.rng)],
         };
+        if self.has_bursts && (self.is_draining || !self.has_topics) {
+            requests.insert(0, changes::guest_quota(if self.is_draining { 0 } else { 600 }));
+        }
         requests.extend((!self.has_topics).then(|| self.create_topics()));
         let conn = self.connections.get_or_open(self.rng.between(1, self.brokers.into()) as i32, &mut cx.net_effects);
         for request in requests {

@@ -77,6 +77,11 @@ fn set_quota(user: &str, key: &str, rate: u32) -> RequestBody {
     build::<AlterClientQuotasRequest>(|it| it.entries.push(entry)).into()
 }
 
+/// Sets the guest's produce quota, or removes it if `rate` is zero.
+pub(super) fn guest_quota(rate: u32) -> RequestBody {
+    set_quota(USERS[2].0, "producer_byte_rate", rate)
+}
+
 /// The requests after which each tenant can use its topic.
 pub(super) fn restore() -> [RequestBody; 3] {
     let rights = USERS.iter().zip(TENANT_TOPICS).flat_map(|((user, _), topic)| {

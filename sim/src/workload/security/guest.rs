@@ -19,11 +19,15 @@ use crate::workload::program::{Program, WorkloadContext};
 use crate::workload::raw_connections::RawConnections;
 
 const USER: &str = USERS[2].0;
+const VALUE_BYTES: usize = 300;
+/// Two of these exceed 25 seconds of the lowest quota.
+const BURST_BYTES: usize = 9_000;
 
 #[derive(Debug)]
 pub(super) struct Guest {
     brokers: u32,
     is_intruder: bool,
+    has_bursts: bool,
     config: Config,
     rng: Rng,
     connections: RawConnections<()>,
@@ -51,7 +55,20 @@ fn bearer(token: &str) -> Vec<RequestBody> {
 impl Guest {
     pub(super) fn new(brokers: u32, is_intruder: bool, (config, rng): (Config, Rng)) -> Self {
         let connections = RawConnections::named(if is_intruder { INTRUDER_CLIENT_ID } else { USER }).on_port(SASL_PORT);
-        Self { brokers, is_intruder, config, rng, connections, ids: BTreeMap::new(), is_draining: false }
+        Self {
+            brokers,
+            is_intruder,
+            has_bursts: false,
+            config,
+            rng,
+            connections,
+            ids: BTreeMap::new(),
+            is_draining: false,
+        }
+    }
+
+    pub(super) fn with_bursts(self, has_bursts: bool) -> Self {
+        Self { has_bursts, ..self }
     }
 
     fn login(&mut self, conn: u64) -> Vec<RequestBody> {
@@ -93,6 +110,9 @@ impl Program for Guest {
         let conn = self.connections.get_or_open(self.rng.between(1, self.brokers.into()) as i32, &mut cx.net_effects);
         cx.wake = Some(cx.now + self.rng.between(1, if self.is_intruder { 2 * SECOND } else { SECOND / 5 }));
         if self.connections.pending_on(conn) > usize::from(!self.is_intruder) {
+            if self.has_bursts && self.rng.per_mille(200) {
+                self.connections.close(conn, &mut cx.net_effects);
+            }
             return;
         }
         if !open.contains(&conn) || self.rng.per_mille(50) {
@@ -100,7 +120,8 @@ impl Program for Guest {
                 .iter()
                 .for_each(|request| self.connections.send(conn, 1, request, (), &mut cx.net_effects));
         }
-        let (version, request) = requests::draw(&self.ids, &mut self.rng);
+        let value_bytes = if self.has_bursts && self.rng.per_mille(500) { BURST_BYTES } else { VALUE_BYTES };
+        let (version, request) = requests::draw(&self.ids, value_bytes, &mut self.rng);
         self.connections.send(conn, version, &request, (), &mut cx.net_effects);
     }
 

@@ -23,11 +23,12 @@ pub(super) fn programs(scenario: &Scenario) -> Vec<Box<dyn Program>> {
         let mut rng = Rng::stream(scenario.seed, &[streams::SECURITY, nth]);
         (client_config(scenario, "tenant", &mut rng), rng)
     };
+    let has_bursts = scenario.variations.quota_bursts;
     vec![
-        Box::new(admin::Admin::new(scenario.brokers, client(1))),
+        Box::new(admin::Admin::new(scenario.brokers, has_bursts, client(1))),
         Box::new(tenant::Tenant::new(0, client(2))),
         Box::new(tenant::Tenant::new(1, client(3))),
-        Box::new(guest::Guest::new(scenario.brokers, false, client(4))),
+        Box::new(guest::Guest::new(scenario.brokers, false, client(4)).with_bursts(has_bursts)),
         Box::new(guest::Guest::new(scenario.brokers, true, client(5))),
     ]
 }

@@ -26,14 +26,14 @@ impl Names {
 }
 
 /// Returns a version and a request. The encoding keeps a topic's name or its id, depending on the version.
-pub(super) fn draw(ids: &BTreeMap<String, TopicId>, rng: &mut Rng) -> (i16, RequestBody) {
+pub(super) fn draw(ids: &BTreeMap<String, TopicId>, value_bytes: usize, rng: &mut Rng) -> (i16, RequestBody) {
     let choices = [TENANT_TOPICS[0], TENANT_TOPICS[0], TENANT_TOPICS[1], MISSING_TOPIC, "elsewhere"];
     let mut names: Vec<&str> = (0..rng.between(1, 2)).map(|_| one(rng, &choices)).collect();
     names.dedup();
     let id = |name: &str| ids.get(name).copied().unwrap_or(TopicId([7; 16]));
     let names = Names(names.into_iter().map(|name| (name.to_owned(), id(name))).collect());
     let request = match rng.below(8) {
-        0..=3 => records(&names, rng),
+        0..=3 => records(&names, value_bytes, rng),
         4 | 5 => topics(&names, rng),
         6 => coordinators(&names, rng),
         _ => cluster(rng),
@@ -44,11 +44,11 @@ pub(super) fn draw(ids: &BTreeMap<String, TopicId>, rng: &mut Rng) -> (i16, Requ
     (if rng.per_mille(400) { newest } else { rng.between(oldest as u64, newest as u64) as i16 }, request)
 }
 
-fn records(names: &Names, rng: &mut Rng) -> RequestBody {
+fn records(names: &Names, value_bytes: usize, rng: &mut Rng) -> RequestBody {
     match rng.below(4) {
         0 => {
             let mut batch = Builder::new();
-            batch.push(Timestamp(0), None, Some(&[b'g'; 300][..]), &[]);
+            batch.push(Timestamp(0), None, Some(&vec![b'g'; value_bytes][..]), &[]);
             let partition = PartitionProduceData { index: 0, records: Some(batch.build().into()) };
             let topic_data = names.map(|name, topic_id| TopicProduceData {
                 name,

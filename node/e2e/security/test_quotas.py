@@ -1,0 +1,26 @@
+"""Sends bursts over a produce quota with librdkafka."""
+
+import pytest
+from confluent_kafka import Producer
+from harness import Broker, wait_until
+
+PRODUCERS, RECORDS = 3, 400
+
+
+@pytest.mark.parametrize("settings", [{"acks": 0}, {"retries": 0}], ids=["acks=0", "retries=0"])
+def test_burst_of_producers_that_never_retry_is_stored(settings: dict[str, int]) -> None:
+    with Broker() as broker:
+        broker.create_topic("t")
+        # Each producer's records are worth 40 seconds of the quota.
+        broker.cli("quota", "set", "--client-id=limited", "--producer-byte-rate=10000")
+        producers = []
+        for number in range(1, PRODUCERS + 1):
+            producer = Producer(broker.client_settings() | settings | {"client.id": "limited", "linger.ms": 200})
+            producers.append(producer)
+            for _ in range(RECORDS):
+                producer.produce("t", b"x" * 1000)
+            # The first request of a connection is stored at once, however far ahead of the quota the others are.
+            wait_until(lambda number=number: broker.count("t") > (number - 1) * RECORDS, "a producer's first records")
+        broker.cli("quota", "remove", "--client-id=limited", "--producer-byte-rate")
+        assert [producer.flush(30) for producer in producers] == [0] * PRODUCERS
+        wait_until(lambda: broker.count("t") == PRODUCERS * RECORDS, "all records")
