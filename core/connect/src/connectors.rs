@@ -441,6 +441,11 @@ impl Connectors {
         let connector = &self.all[&task.connector];
         let mut spec = spec(&self.config, &self.client, member, task, config, self.started);
         spec.builtin = spec.builtin.for_task(TaskIdentity { index: task.nth, count: connector.tasks(), epoch });
+        if let Some(cluster) = &self.config.overrides.worker.cluster {
+            let shared = [&cluster.configs, &cluster.offsets, &cluster.statuses].map(|topic| topic.name.as_str());
+            let topics = Vec::from_iter(shared.into_iter().chain(crate::delivery::own_offsets_topic(&config.settings)));
+            spec.builtin = spec.builtin.connector().avoiding_topics(&topics).unwrap_or(spec.builtin);
+        }
         if task.nth == 0 {
             let warnings = settings_without_effect(&spec, &config.settings).into_iter();
             out.extend(warnings.map(|why| WorkerEffect::Warning(format!("connector {}: {why}", task.connector))));

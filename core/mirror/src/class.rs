@@ -39,6 +39,7 @@ impl ConnectorClass for Kind {
             kind: *self,
             settings: settings.clone(),
             task: TaskIdentity::default(),
+            worker_topics: Vec::new(),
             reads_committed: config.clients.isolation == IsolationLevel::ReadCommitted,
             emits_offset_syncs: config.emits_offset_syncs,
         }))
@@ -51,6 +52,7 @@ pub struct MirrorConnector {
     pub(crate) kind: Kind,
     pub(crate) settings: Settings,
     pub(crate) task: TaskIdentity,
+    pub(crate) worker_topics: Vec<String>,
     reads_committed: bool,
     emits_offset_syncs: bool,
 }
@@ -90,5 +92,10 @@ impl Connector for MirrorConnector {
 
     fn for_task(&self, task: TaskIdentity) -> Option<Builtin> {
         Some(Builtin::new(Self { task, ..self.clone() }))
+    }
+
+    fn avoiding_topics(&self, topics: &[&str]) -> Option<Builtin> {
+        let worker_topics = topics.iter().map(|topic| (*topic).to_owned()).collect();
+        Some(Builtin::new(Self { worker_topics, ..self.clone() }))
     }
 }

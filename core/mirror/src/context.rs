@@ -16,6 +16,7 @@ pub(crate) enum Subject {
     Brokers,
     InternalTopic,
     Topics,
+    Retention,
     Groups,
     Acls,
 }

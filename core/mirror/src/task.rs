@@ -67,7 +67,8 @@ impl MirrorTask {
     ///
     /// Returns a one-line message if a setting is invalid.
     pub fn new(connector: &MirrorConnector, worker: &client::Config) -> Result<Self, String> {
-        let config = Config::read(connector.kind, &connector.settings)?;
+        let mut config = Config::read(connector.kind, &connector.settings)?;
+        config.worker_topics.clone_from(&connector.worker_topics);
         let clients = Clients::new(&config.clients, worker);
         let (cx, stall_check) = (Context::new(config, connector.task, clients), Timer::new(Some(STALL_CHECK_INTERVAL)));
         Ok(Self { kind: connector.kind, cx, job: None, stall_check, was_blocked: false, has_ended: false })

@@ -1,5 +1,6 @@
 //! SCRAM users and byte-rate quotas.
 
+use tidelog_core::kafka::ResponseBody;
 use tidelog_core::security::Secret;
 use tidelog_core::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Failovers, lost messages, delayed requests, deleted topics and full disks.
 
 use tidelog_core::id::{ConnId, NodeId};
-use tidelog_core::kafka::ErrorCode::*;
+use tidelog_core::kafka::ErrorCode::{self, *};
 use tidelog_core::kafka::messages::{AddOffsetsToTxnRequest, DeleteTopicsRequest};
 use tidelog_core::peer::TxnMessage;
 
@@ -93,7 +93,7 @@ fn commit_on(fixture: &mut Fixture, conn: ConnId, version: i16, producer: Produc
 /// Sends InitProducerId for the id `a` on a connection to broker 1.
 fn init_on(fixture: &mut Fixture, conn: ConnId) -> Result<Producer, ErrorCode> {
     let response =
-        unwrap!(InitProducerId, fixture.cluster.ask(NodeId(1), conn, 1, init_request("a", None, TIMEOUT_MS)));
+        unwrap!(InitProducerId, fixture.cluster.ask(NodeId(1), conn, 1, init_request("a", Option::None, TIMEOUT_MS)));
     let producer = Producer { name: "a", id: response.producer_id, epoch: response.producer_epoch, v2: false };
     if response.error_code == 0 { Ok(producer) } else { Err(code(response.error_code)) }
 }

@@ -179,3 +179,24 @@ def test_distributed_worker_copies_exactly_once(source, broker):
         assert [int(it.value()) for it in messages] == list(range(50_001))
         assert committed(broker, "t", "t.t", messages[-1].offset()).offset == messages[-1].offset()
         broker.consume("heartbeats", 2)
+
+
+def test_record_that_fits_only_compressed_is_copied(source, broker, worker):
+    source.create_topic("t")
+    large = b"text " * 400_000
+    producer = Producer(source.client_settings() | {"compression.type": "zstd", "message.max.bytes": 5_000_000})
+    for value in (b"before", large, b"after"):
+        producer.produce("t", value)
+        assert producer.flush(60) == 0
+    worker.create("m", config("Source", source.address, "t"))
+    assert [it.value() for it in broker.consume("t.t", 3)] == [b"before", large, b"after"]
+
+
+def test_internal_topics_of_the_worker_are_left_out(source, broker):
+    with Worker(source.address, {"group.id": "workers"}) as old, Worker(broker.address, {"group.id": "workers"}) as new:
+        old.create("old", config("Heartbeat", source.address, "t"))
+        source.produce("t", ["a"])
+        identity = {"replication.policy.class": "IdentityReplicationPolicy", "topics": ".*"}
+        new.create("m", config("Source", source.address, "t", identity))
+        broker.consume("t", 1)
+        assert new.log().count("because its copy would be an internal topic of this worker") == 3

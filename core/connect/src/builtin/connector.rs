@@ -98,6 +98,12 @@ pub trait Connector: Debug + Send + Sync + RefUnwindSafe {
         None
     }
 
+    /// Returns a source that leaves out the worker's internal topics, if it takes the names of its topics from another
+    /// system. `None` means that this one runs.
+    fn avoiding_topics(&self, _topics: &[&str]) -> Option<Builtin> {
+        None
+    }
+
     /// Returns the path that [`ConnectorIo::file`] refers to. `None` means a standard stream.
     fn file(&self) -> Option<&str> {
         None

@@ -108,7 +108,10 @@ const SOURCE: &[Key] = &[
     replicas("offset-syncs.topic.replication.factor"),
     flag("refresh.topics.enabled", "Whether to discover new topics and partitions."),
     seconds("refresh.topics.interval.seconds", "600"),
-    flag("sync.topic.configs.enabled", "Whether to update the configs of existing target topics."),
+    flag(
+        "sync.topic.configs.enabled",
+        "Whether to update the configs of existing target topics, and to raise their limits where a record needs it.",
+    ),
     seconds("sync.topic.configs.interval.seconds", "600"),
     Key::new("config.properties.exclude", Type::List, Medium, "The topic configs to leave out.")
         .or(".*.replication.throttled.replicas,message.timestamp.*,min.insync.replicas,unclean.leader.election.enable"),
@@ -131,7 +134,7 @@ const SOURCE: &[Key] = &[
         "Whether to fail if the source has deleted records before they were copied. false logs a warning and \
              continues at the source's oldest record.",
     ),
-    flag("tidelog.origin.header.enabled", "Whether IdentityReplicationPolicy adds a header that prevents loops."),
+    flag("tidelog.origin.header.enabled", "Whether IdentityReplicationPolicy adds headers that prevent loops."),
     ignored("add.source.alias.to.metrics"),
     ignored("use.incremental.alter.configs"),
 ];

@@ -40,12 +40,16 @@ pub(crate) struct Config {
     pub(crate) uses_source_defaults: bool,
     pub(crate) fails_on_data_loss: bool,
     pub(crate) adds_origin: bool,
+    pub(crate) has_transforms: bool,
+    /// The internal topics of the worker, which are never a target.
+    pub(crate) worker_topics: Vec<String>,
     copies_heartbeats: bool,
 }
 
 impl Config {
     pub(crate) fn read(kind: Kind, settings: &Settings) -> Result<Self, ConfigErrors> {
         let keys = keys::all();
+        let has_transforms = settings.get("transforms").is_some();
         let settings = &Reader::new(settings.all()).with_defaults(&keys);
         check_classes(settings);
         let naming = read_naming(settings);
@@ -76,6 +80,8 @@ impl Config {
             uses_source_defaults: is(settings, "use.defaults.from", "source", "target"),
             fails_on_data_loss: settings.flag("tidelog.fail.on.data.loss"),
             adds_origin: settings.flag("tidelog.origin.header.enabled") && naming.is_identity,
+            has_transforms,
+            worker_topics: Vec::new(),
             copies_heartbeats: settings.flag("heartbeats.replication.enabled"),
             naming,
         };
@@ -93,6 +99,15 @@ impl Config {
 
     /// Returns whether a topic of the source cluster is copied.
     pub(crate) fn mirrors(&self, topic: &str) -> bool {
+        self.selects(topic) && !self.would_overwrite_worker(topic)
+    }
+
+    pub(crate) fn would_overwrite_worker(&self, topic: &str) -> bool {
+        !self.worker_topics.is_empty() && self.worker_topics.contains(&self.naming.target_topic(topic))
+    }
+
+    /// Returns whether the settings ask for a copy of a topic.
+    pub(crate) fn selects(&self, topic: &str) -> bool {
         (self.topics.accepts(topic) || (self.copies_heartbeats && self.naming.is_heartbeats(topic)))
             && !self.naming.is_internal(topic)
             && !self.naming.has_passed_through(topic, &self.naming.target)

@@ -1,13 +1,20 @@
 //! Decides which configs a target topic needs.
+//!
+//! The target follows the source, with two exceptions that protect its records. A limit on records is never lowered. A
+//! retention is shortened only along with that of the source, and never where the target has a longer one of its own.
 
 use std::collections::BTreeSet;
 
 use tidelog_client::ConfigEntry;
 
+use super::limits;
 use crate::config::Config;
 
+const POLICY: &str = "cleanup.policy";
 /// These are also copied if the source's brokers set them, because the target's defaults could drop records.
-const PROTECTIVE: [&str; 4] = ["cleanup.policy", "max.message.bytes", "retention.bytes", "retention.ms"];
+const PROTECTIVE: [&str; 4] = [POLICY, "max.message.bytes", "retention.bytes", "retention.ms"];
+/// A lower value removes records sooner. A negative value is no limit.
+const RETENTIONS: [&str; 4] = ["delete.retention.ms", "min.compaction.lag.ms", "retention.bytes", "retention.ms"];
 
 #[derive(Default)]
 pub(super) struct TopicConfigs {
@@ -16,18 +23,99 @@ pub(super) struct TopicConfigs {
     pub(super) overrides: BTreeSet<String>,
 }
 
-/// Returns the configs to set on the target topic, and with `None` those to reset to their defaults.
-pub(super) fn changes(source: &TopicConfigs, target: &TopicConfigs, config: &Config) -> Vec<(String, Option<String>)> {
-    let copyable = source.entries.iter().filter(|it| it.value.is_some() && config.topic_configs.accepts(&it.name));
-    let change = |ConfigEntry { name, value, is_default }: &ConfigEntry| {
+impl TopicConfigs {
+    fn value(&self, name: &str) -> Option<&str> {
+        self.entries.iter().find(|entry| entry.name == name)?.value.as_deref()
+    }
+
+    pub(super) fn number(&self, name: &str) -> Option<i64> {
+        self.value(name)?.parse().ok()
+    }
+
+    /// Returns whether the topic is known to store the timestamps that producers send.
+    pub(super) fn keeps_timestamps(&self) -> bool {
+        self.value("message.timestamp.type") == Some("CreateTime")
+    }
+
+    /// Returns the part that [`changes`] needs at its next call.
+    pub(super) fn into_retention(mut self) -> Self {
+        self.entries.retain(|entry| is_retention(&entry.name));
+        Self { entries: self.entries, overrides: BTreeSet::new() }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Changes {
+    /// The configs to set on the target topic, and with `None` those to reset to their defaults.
+    pub(super) configs: Vec<(String, Option<String>)>,
+    /// Describes each of those that removes records sooner.
+    pub(super) shortened: Vec<String>,
+    /// Describes each retention of the target that stays longer than that of the source.
+    pub(super) kept: Vec<String>,
+}
+
+fn is_retention(name: &str) -> bool {
+    name == POLICY || RETENTIONS.contains(&name)
+}
+
+/// Returns whether a retention or a limit is lower with `new` than with `old`.
+fn is_lower(name: &str, new: &str, old: &str) -> bool {
+    if name == POLICY {
+        return ["compact", "delete"].iter().any(|policy| new.contains(policy) && !old.contains(policy));
+    }
+    let number = |text: &str| text.parse::<u64>().unwrap_or(u64::MAX);
+    number(new) < number(old)
+}
+
+/// Compares the configs of two topics. `earlier` has those of the source at the last comparison. A target topic that
+/// does not exist has no configs.
+pub(super) fn changes(
+    source: &TopicConfigs,
+    earlier: Option<&TopicConfigs>,
+    target: &TopicConfigs,
+    config: &Config,
+) -> Changes {
+    let mut changes = Changes::default();
+    for ConfigEntry { name, value, is_default } in &source.entries {
+        let Some(value) = value else { continue };
+        if !config.topic_configs.accepts(name) {
+            continue;
+        }
         let is_copied = config.uses_source_defaults
             || source.overrides.contains(name)
             || (!is_default && PROTECTIVE.contains(&name.as_str()));
-        let wanted = value.as_ref().filter(|_| is_copied);
-        let current = target.overrides.get(name).and_then(|_| target.entries.iter().find(|it| it.name == *name));
-        // A value from the source's brokers is no reason to reset that of the target topic.
-        let differs = (is_copied || *is_default) && wanted != current.and_then(|it| it.value.as_ref());
-        differs.then(|| (name.clone(), wanted.cloned()))
-    };
-    copyable.filter_map(change).collect()
+        let current = target.value(name);
+        let has_override = target.overrides.contains(name);
+        let is_needed = match is_copied {
+            true => !has_override || current != Some(value),
+            // A value from the source's brokers is no reason to reset that of the target topic.
+            false => has_override && *is_default,
+        };
+        if !is_needed {
+            continue;
+        }
+        let is_guarded = is_retention(name) || limits::NAMES.contains(&name.as_str());
+        let (Some(current), true) = (current, is_guarded) else {
+            changes.configs.push((name.clone(), is_copied.then(|| value.clone())));
+            continue;
+        };
+        if is_lower(name, value, current) {
+            if !is_retention(name) {
+                continue;
+            }
+            // Without compaction, the copy of a compacted topic would lose its oldest keys.
+            let follows = earlier.and_then(|earlier| earlier.value(name)) == Some(current)
+                || (name == POLICY && !value.contains("delete"));
+            if !follows {
+                changes.kept.push(format!("{name}={current}, although the source has {value}"));
+                continue;
+            }
+            changes.shortened.push(format!("{name} from {current} to {value}"));
+        }
+        // The target's default could be lower still, so a reset becomes the source's value.
+        if is_copied || current != value {
+            changes.configs.push((name.clone(), Some(value.clone())));
+        }
+    }
+    changes
 }

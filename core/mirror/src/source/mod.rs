@@ -2,7 +2,9 @@
 
 mod acls;
 mod configs;
+mod limits;
 pub(crate) mod offsets;
+mod origin;
 mod reader;
 mod syncs;
 mod topics;
@@ -58,6 +60,9 @@ impl Source {
         }
         // A completed poll belongs to the current assignment, so it must be handled before that changes.
         let has_stale_routes = self.reader.receive(&mut self.syncs, cx)?;
+        for (topic, raise) in self.reader.take_raises() {
+            self.topics.raise(topic, raise);
+        }
         if has_stale_routes || self.is_stuck(cx) {
             self.topics.refresh_soon(cx);
         }

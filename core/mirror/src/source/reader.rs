@@ -12,16 +12,16 @@ use tidelog_protocol::id::{Offset, TopicId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_spi::{SourceOffset, SourcePartition, SourceRecord};
 
+use super::limits::Raise;
 use super::offsets::{self, PartitionKey, Position};
+use super::origin::{self, Unchanged};
 use super::syncs::SyncWriter;
 use super::topics::{Route, Routes};
 use crate::clients::{Call, Error, has_code};
-use crate::config::Role;
+use crate::config::{Config, Role};
 use crate::context::Context;
 use crate::formats::datum;
 
-/// Names a topic that the record has been copied from. A record has one for each hop.
-const ORIGIN_HEADER: &str = "tidelog.origin";
 /// A smaller record is assumed to fit into any topic.
 const LARGE_RECORD_BYTES: u64 = 1024;
 
@@ -48,6 +48,8 @@ pub(super) struct Reader {
     poll: Option<Call>,
     /// For each source topic, the route and the number of the last record that was sent to the runtime.
     last_sent: BTreeMap<String, (Arc<Route>, u64)>,
+    /// The source topics whose route was dropped until their target topic accepts their next record.
+    raises: Vec<(String, Raise)>,
 }
 
 impl Reader {
@@ -63,7 +65,11 @@ impl Reader {
             }
         }
         cx.clients.send(Role::Consumer, Operation::SetIsolationLevel { level: cx.config.clients.isolation });
-        Ok(Self { routes: Routes::new(), cursors, poll: None, last_sent: BTreeMap::new() })
+        Ok(Self { routes: Routes::new(), cursors, poll: None, last_sent: BTreeMap::new(), raises: Vec::new() })
+    }
+
+    pub(super) fn take_raises(&mut self) -> Vec<(String, Raise)> {
+        std::mem::take(&mut self.raises)
     }
 
     /// Returns the routes, current or dropped, that have uncommitted records.
@@ -118,7 +124,7 @@ impl Reader {
         }
     }
 
-    /// Handles a completed poll. Returns whether it has dropped the route of a recreated topic.
+    /// Handles a completed poll. Returns whether it has dropped a route, whose topic must then be checked.
     pub(super) fn receive(&mut self, syncs: &mut SyncWriter, cx: &mut Context) -> Result<bool, Error> {
         match cx.clients.take(&mut self.poll) {
             Some(Ok(Outcome::Polled { records, progress })) => {
@@ -152,9 +158,18 @@ impl Reader {
                 continue;
             }
             let (mut start, mut offsets) = (batch.len(), Vec::with_capacity(chunk.len()));
-            for record in chunk.iter_mut().filter(|record| !comes_from_target(record, route)) {
+            let mut raise = None;
+            for record in chunk {
+                if !prepare(record, route, &cx.config) {
+                    continue;
+                }
+                raise =
+                    route.target_configs.limits.raise_for(record, cx.clients.now.wall).map(|it| (it, record.offset));
+                if raise.is_some() {
+                    break;
+                }
                 offsets.push(record.offset.0);
-                batch.push(convert(record, route, cursor, cx.config.adds_origin));
+                batch.push(convert(record, route, cursor));
             }
             let mut remaining = &offsets[..];
             while !remaining.is_empty() {
@@ -166,7 +181,15 @@ impl Reader {
                 (start, remaining) = (start + count, &remaining[count..]);
             }
             if !offsets.is_empty() {
-                self.last_sent.insert(key.0, (Arc::clone(route), cx.outbox.sent() + batch.len() as u64 - 1));
+                self.last_sent.insert(key.0.clone(), (Arc::clone(route), cx.outbox.sent() + batch.len() as u64 - 1));
+            }
+            if let Some((raise, offset)) = raise {
+                // The cursor may still stand for the end of the partition, which has moved since.
+                if offsets.is_empty() && cursor.position.next != OffsetSpec::Offset(offset) {
+                    batch.push(SourceRecord::offset_only(Arc::clone(&cursor.source), cursor.advance(offset)));
+                }
+                self.routes.remove(&key.0);
+                self.raises.push((key.0, raise));
             }
         }
         batch
@@ -221,12 +244,30 @@ fn on_data_loss(cause: &str, cx: &mut Context) -> Result<(), Error> {
     Ok(())
 }
 
-fn comes_from_target(record: &Consumed, route: &Route) -> bool {
-    record.headers.iter().any(|(name, value)| name == ORIGIN_HEADER && value.as_ref() == Some(&route.origins[1]))
+fn has_omitted_headers(record: &Consumed) -> bool {
+    matches!(&record.headers[..], [(name, _)] if name == Consumed::OMITTED_HEADERS)
 }
 
-fn convert(record: &mut Consumed, route: &Route, cursor: &Cursor, adds_origin: bool) -> SourceRecord {
-    let mut copy = SourceRecord {
+/// Gives a record the headers of its copy. Returns false if it has come from the target topic, and is not copied back.
+fn prepare(record: &mut Consumed, route: &Route, config: &Config) -> bool {
+    origin::remove_inherited(record);
+    if origin::has_come_from(record, &route.origins[1]) {
+        return false;
+    }
+    if config.adds_origin && !has_omitted_headers(record) {
+        let unchanged = match (config.has_transforms, route.target_configs.keeps_timestamps) {
+            (true, _) => Unchanged::Nothing,
+            (false, true) => Unchanged::ContentAndTimestamp,
+            (false, false) => Unchanged::Content,
+        };
+        origin::mark(record, &route.origins[0], unchanged);
+    }
+    true
+}
+
+fn convert(record: &mut Consumed, route: &Route, cursor: &Cursor) -> SourceRecord {
+    let is_incomplete = has_omitted_headers(record);
+    let copy = SourceRecord {
         source: Arc::clone(&cursor.source),
         offset: None,
         topic: Arc::clone(&route.target),
@@ -236,12 +277,8 @@ fn convert(record: &mut Consumed, route: &Route, cursor: &Cursor, adds_origin: b
         headers: std::mem::take(&mut record.headers),
         timestamp: Some(record.timestamp.0).filter(|timestamp| *timestamp >= 0),
     };
-    if matches!(&copy.headers[..], [(name, _)] if name == Consumed::OMITTED_HEADERS) {
+    if is_incomplete {
         return copy.rejected(format!("the headers at offset {} are too many or too large", record.offset.0));
-    }
-    if adds_origin {
-        copy.headers.reserve_exact(1);
-        copy.headers.push((ORIGIN_HEADER.to_owned(), Some(route.origins[0].clone())));
     }
     copy
 }

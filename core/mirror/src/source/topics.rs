@@ -4,7 +4,7 @@
 //! target cluster refuses is retried, and does not delay the others. Each task does this for the topics in which it
 //! owns a partition. All changes are idempotent, so the tasks need no coordination.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -13,7 +13,8 @@ use tidelog_protocol::id::TopicId;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time::Duration;
 
-use super::configs::{TopicConfigs, changes};
+use super::configs::{Changes, TopicConfigs, changes};
+use super::limits::{Limits, Raise};
 use crate::clients::{Cluster, Error, Response, Round, clusters, has_code};
 use crate::config::{Config, Role};
 use crate::context::{Context, Subject, Timer};
@@ -22,6 +23,9 @@ use crate::formats::TopicIds;
 /// The range of the delay before a topic that is not ready is checked again.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(10);
+/// The errors with which a cluster refuses a change of configs for good.
+const REFUSALS: [ErrorCode; 3] =
+    [ErrorCode::TopicAuthorizationFailed, ErrorCode::PolicyViolation, ErrorCode::InvalidConfig];
 
 /// A source topic and its target topic.
 #[derive(Clone, PartialEq, Eq)]
@@ -32,6 +36,27 @@ pub(super) struct Route {
     pub(super) ids: TopicIds,
     /// The values of the origin header that stand for the source topic and for the target topic.
     pub(super) origins: [Bytes; 2],
+    pub(super) target_configs: TargetConfigs,
+}
+
+/// What the reader must know about the configs of a target topic.
+#[derive(Clone, Copy, PartialEq, Eq, Default)]
+pub(super) struct TargetConfigs {
+    pub(super) limits: Limits,
+    pub(super) keeps_timestamps: bool,
+}
+
+/// What is remembered about a source topic between passes.
+#[derive(Default)]
+struct History {
+    /// Its retention when the target topic was last brought up to date.
+    retention: Option<TopicConfigs>,
+    /// The retentions of the target topic that stay longer.
+    kept: Vec<String>,
+    /// A limit that the target topic must reach before the topic has a route again.
+    raise: Option<Raise>,
+    /// The target cluster has refused to raise a limit, so the records that exceed one are bad records.
+    has_fixed_limits: bool,
 }
 
 /// The routes by the name of their source topic.
@@ -45,13 +70,14 @@ struct Candidate {
     target_partitions: Option<i32>,
     source_configs: TopicConfigs,
     target_configs: TopicConfigs,
+    changes: Changes,
 }
 
 impl Candidate {
     fn new(route: Route, has_source: bool, copy: Option<&Topic>) -> Self {
         let target_partitions = copy.map(|copy| copy.partitions.len() as i32);
-        let (source_configs, target_configs) = Default::default();
-        Self { route, has_source, target_partitions, source_configs, target_configs }
+        let (source_configs, target_configs, changes) = Default::default();
+        Self { route, has_source, target_partitions, source_configs, target_configs, changes }
     }
 }
 
@@ -74,6 +100,9 @@ pub(super) struct TopicSync {
     candidates: BTreeMap<String, Candidate>,
     /// The topics whose last check has failed, with the reason.
     failed: BTreeMap<String, String>,
+    histories: BTreeMap<String, History>,
+    /// The topics that are left out because of the worker, and have been logged.
+    left_out: BTreeSet<String>,
 }
 
 impl TopicSync {
@@ -88,7 +117,15 @@ impl TopicSync {
             routes: Routes::new(),
             candidates: BTreeMap::new(),
             failed: BTreeMap::new(),
+            histories: BTreeMap::new(),
+            left_out: BTreeSet::new(),
         }
+    }
+
+    /// Withdraws the route of a topic until a limit of its target topic is raised.
+    pub(super) fn raise(&mut self, topic: String, raise: Raise) {
+        self.routes.remove(&topic);
+        self.histories.entry(topic).or_default().raise = Some(raise);
     }
 
     pub(super) fn refresh_soon(&mut self, cx: &Context) {
@@ -113,6 +150,7 @@ impl TopicSync {
                 }
                 Phase::Describing { checks_all_configs } => {
                     let clusters = clusters(responses, &cx.clients)?;
+                    self.log_left_out(&clusters[0], cx);
                     self.select(&clusters, checks_all_configs, cx)?;
                     self.select_deleted(&clusters, uncommitted_routes(cx));
                     self.request_configs(&cx.config);
@@ -134,10 +172,22 @@ impl TopicSync {
         Ok(None)
     }
 
+    fn log_left_out(&mut self, source: &Cluster, cx: &mut Context) {
+        for name in source.topics.keys() {
+            let is_left_out = cx.config.would_overwrite_worker(name) && cx.config.selects(name);
+            if is_left_out && cx.owns(name, 0) && self.left_out.insert(name.clone()) {
+                cx.warn(format!(
+                    "topic {name} is not mirrored, because its copy would be an internal topic of this worker"
+                ));
+            }
+        }
+    }
+
     /// Drops the routes of deleted topics, and finds the topics that need a check.
     fn select(&mut self, [source, target]: &[Cluster; 2], checks_all_configs: bool, cx: &Context) -> Result<(), Error> {
         let (naming, failed) = (&cx.config.naming, std::mem::take(&mut self.failed));
         let mut previous = std::mem::take(&mut self.routes);
+        self.histories.retain(|name, _| source.topics.contains_key(name));
         if cx.config.refresh_topics.is_none() && self.frozen.is_none() {
             self.frozen = Some(source.topics.values().map(|it| (it.name.clone(), it.partitions.len())).collect());
         }
@@ -160,8 +210,10 @@ impl TopicSync {
             let copy = target.topics.get(&target_name);
             let ids = [topic.id, copy.map_or(TopicId::ZERO, |copy| copy.id)];
             let origins = [origin(Some(topic), &naming.source), origin(copy, &naming.target)];
-            let route = Route { source: name.clone(), target: target_name.into(), partitions, ids, origins };
             let current = previous.remove(name).filter(|current| copy.is_some() && current.ids == ids);
+            let target_configs = current.as_ref().map(|current| current.target_configs).unwrap_or_default();
+            let route =
+                Route { source: name.clone(), target: target_name.into(), partitions, ids, origins, target_configs };
             if checks_all_configs || failed.contains_key(name) || current.as_deref() != Some(&route) {
                 self.candidates.insert(name.clone(), Candidate::new(route, true, copy));
             }
@@ -187,16 +239,28 @@ impl TopicSync {
             };
             if *has_source && (target_partitions.is_none() || config.sync_configs.is_some()) {
                 request(Role::SourceAdmin, name);
-                target_partitions.inspect(|_| request(Role::TargetAdmin, &route.target));
+            }
+            if target_partitions.is_some() && (config.sync_configs.is_some() || config.adds_origin) {
+                request(Role::TargetAdmin, &route.target);
             }
         }
     }
 
     fn request_changes(&mut self, config: &Config) {
-        for (label, Candidate { route, target_partitions, source_configs, target_configs, .. }) in &self.candidates {
+        for (label, candidate) in &mut self.candidates {
+            let Candidate { route, target_partitions, source_configs, target_configs, changes: planned, .. } =
+                candidate;
+            let history = self.histories.entry(label.clone()).or_default();
+            *planned = changes(source_configs, history.retention.as_ref(), target_configs, config);
+            let mut configs = planned.configs.clone();
+            if let Some(raise) = history.raise {
+                configs.retain(|(name, _)| name != raise.name);
+                if target_configs.number(raise.name).is_some_and(|limit| limit < raise.value) {
+                    configs.push((raise.name.to_owned(), Some(raise.value.to_string())));
+                }
+            }
             let mut request = |operation| self.round.add(Role::TargetAdmin, label, operation);
             let (name, partitions) = (route.target.to_string(), route.partitions);
-            let configs = changes(source_configs, target_configs, config);
             let Some(existing) = *target_partitions else {
                 let configs = configs.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
                 request(Operation::CreateTopic { name, partitions, replication_factor: config.replicas, configs });
@@ -225,7 +289,17 @@ impl TopicSync {
                 Ok(_) => {}
                 // Another task may have been faster. If so, one of the next passes finds the topic ready.
                 Err(failure) if self.backoff < Duration::from_secs(1) && is_conflict(&failure) => {}
+                // Without config sync, the configs of the target topic only make the checksums of copies stricter.
+                Err(Failure::Definite { .. })
+                    if matches!(self.phase, Phase::ReadingConfigs)
+                        && role == Role::TargetAdmin
+                        && cx.config.sync_configs.is_none() => {}
                 Err(failure) => {
+                    if has_code(&failure, &REFUSALS)
+                        && let Some(history) = self.histories.get_mut(&label)
+                    {
+                        history.has_fixed_limits |= history.raise.take().is_some();
+                    }
                     let why = cx.clients.error(role, action, &failure).why;
                     let state = if self.routes.contains_key(&label) { "is not up to date" } else { "is not mirrored" };
                     self.candidates.remove(&label);
@@ -237,14 +311,36 @@ impl TopicSync {
 
     fn finish(&mut self, cx: &mut Context) {
         let mut is_complete = self.failed.is_empty();
-        for (name, Candidate { route, target_partitions, .. }) in std::mem::take(&mut self.candidates) {
-            // A new topic or partition is used once a later pass has seen it.
-            if target_partitions >= Some(route.partitions) {
+        for (name, candidate) in std::mem::take(&mut self.candidates) {
+            let Candidate { mut route, target_partitions, source_configs, target_configs, changes, .. } = candidate;
+            let history = self.histories.entry(name.clone()).or_default();
+            for change in changes.shortened {
+                cx.warn(format!(
+                    "changed {change} in topic {} to follow its source, which may delete records",
+                    route.target
+                ));
+            }
+            history.retention = Some(source_configs.into_retention());
+            history.kept = changes.kept.iter().map(|kept| format!("topic {} keeps {kept}", route.target)).collect();
+            let is_reached = |raise: &mut Raise| target_configs.number(raise.name).is_none_or(|it| it >= raise.value);
+            if let Some(Raise { name, value }) = history.raise.take_if(is_reached) {
+                cx.warn(format!("topic {} has {name}={value} now, which a record of its source needs", route.target));
+            }
+            // A new topic, partition or limit is used once a later pass has seen it.
+            if target_partitions >= Some(route.partitions) && history.raise.is_none() {
+                let limits = Limits::of(&target_configs, &cx.config);
+                route.target_configs = TargetConfigs {
+                    limits: if history.has_fixed_limits { Limits::default() } else { limits },
+                    keeps_timestamps: target_configs.keeps_timestamps(),
+                };
                 self.routes.insert(name, Arc::new(route));
             } else {
                 is_complete = false;
             }
         }
+        let hint = "to delete its records sooner, change the topic; to hide this, use config.properties.exclude";
+        let kept = self.histories.values().flat_map(|history| &history.kept).map(|kept| format!("{kept}: {hint}"));
+        cx.report(Subject::Retention, &Vec::from_iter(kept));
         if is_complete {
             self.backoff = BACKOFF_MIN;
         } else {

@@ -1,6 +1,7 @@
 //! Discovery, config sync, failover, and the known ways in which mirrors lose data.
 
 use tidelog_client::{GroupConfig, Operation, Outcome, Record};
+use tidelog_protocol::time::Timestamp;
 
 use crate::network::{SOURCE, TARGET};
 use crate::world::World;
@@ -70,6 +71,90 @@ fn configs_are_set_and_reset_unless_excluded() {
     world.pass(2_000);
     assert_eq!(overrides(&mut world), ["retention.ms=999999"]);
     assert!(overrides(&mut mirrored("use.defaults.from=source")).contains(&"cleanup.policy=delete".to_owned()));
+}
+
+fn alter(world: &mut World, cluster: usize, topic: &str, name: &str, value: &str) {
+    let configs = vec![(name.to_owned(), Some(value.to_owned()))];
+    world.run(cluster, Operation::AlterTopic { name: topic.to_owned(), configs });
+    world.pass(3_000);
+}
+
+#[test]
+fn retention_follows_the_source_but_a_longer_one_of_the_target_stays() {
+    let mut world = mirrored("");
+    alter(&mut world, SOURCE, "t", "retention.ms", "999999");
+    assert!(world.mirror.log.contains("changed retention.ms from -1 to 999999 in topic source.t"));
+
+    alter(&mut world, TARGET, "source.t", "retention.ms", "5000000");
+    alter(&mut world, TARGET, "source.t", "cleanup.policy", "compact");
+    alter(&mut world, SOURCE, "t", "retention.ms", "888888");
+    world.mirror.start("");
+    world.pass(3_000);
+    assert_eq!(overrides(&mut world), ["cleanup.policy=compact", "retention.ms=5000000", "segment.ms=777777"]);
+    assert!(world.mirror.log.contains("topic source.t keeps cleanup.policy=compact, although the source has delete"));
+
+    alter(&mut world, SOURCE, "t", "retention.ms", "6000000");
+    assert!(overrides(&mut world).contains(&"retention.ms=6000000".to_owned()));
+}
+
+fn send(world: &mut World, cluster: usize, record: Record) {
+    world.run(cluster, Operation::Produce { topic: "t".to_owned(), partition: Some(0), record });
+}
+
+#[test]
+fn limits_of_the_target_are_raised_for_records_that_the_source_accepted() {
+    let mut world = World::new(0);
+    let limits = [("max.message.bytes", "2000"), ("message.timestamp.after.max.ms", "999999999999")];
+    world.create(SOURCE, "t", 1, &limits);
+    world.mirror.start(IDENTITY);
+    world.produce(SOURCE, "t", 0, 0..2);
+    // The record fits into its topic, but not together with the headers of its copy.
+    send(&mut world, SOURCE, Record { value: Some(format!("{:01900}", 2).into()), ..Record::default() });
+    let timestamp = Some(Timestamp(world.net.now().wall.0 + 86_400_000));
+    send(&mut world, SOURCE, Record { value: Some("3".into()), timestamp, ..Record::default() });
+    world.produce(SOURCE, "t", 0, 4..6);
+    world.pass(8_000);
+    assert_eq!(world.values(TARGET, "t", 0), Vec::from_iter(0..6));
+    assert_eq!(world.mirror.log.matches("has max.message.bytes=4096 now").count(), 1);
+    assert_eq!(Some(world.read(TARGET, "t", 0)[3].timestamp), timestamp);
+}
+
+#[test]
+fn new_record_with_the_headers_of_a_copy_is_copied_once() {
+    for timestamp_type in ["CreateTime", "LogAppendTime"] {
+        let mut world = World::new(0);
+        for cluster in [SOURCE, TARGET] {
+            world.create(cluster, "t", 1, &[("message.timestamp.type", timestamp_type)]);
+        }
+        world.mirror.start(IDENTITY);
+        world.reverse.start(&format!("{IDENTITY} source.cluster.alias=target sync.topic.configs.enabled=false"));
+        send(&mut world, SOURCE, Record { value: Some("1".into()), ..Record::default() });
+        world.pass(4_000);
+        let headers = world.read(TARGET, "t", 0).remove(0).headers;
+        // Only its timestamp tells the second record from the first.
+        let values = if timestamp_type == "CreateTime" { &[1, 1, 2][..] } else { &[1, 2] };
+        for value in &values[1..] {
+            let value = Some(value.to_string().into());
+            send(&mut world, TARGET, Record { value, headers: headers.clone(), ..Record::default() });
+        }
+        world.pass(4_000);
+        for cluster in [SOURCE, TARGET] {
+            assert_eq!(world.values(cluster, "t", 0), values, "{timestamp_type}");
+        }
+    }
+}
+
+#[test]
+fn copy_without_a_checksum_is_not_copied_back() {
+    let mut world = mirrored(IDENTITY);
+    let mut headers = world.read(TARGET, "t", 0).remove(0).headers;
+    // Release 0.2.0 writes only this header.
+    headers.retain(|(name, _)| name == "tidelog.origin");
+    send(&mut world, TARGET, Record { value: Some("20".into()), headers, ..Record::default() });
+    world.reverse.start(&format!("{IDENTITY} source.cluster.alias=target target.cluster.alias=source"));
+    world.produce(TARGET, "t", 0, 21..22);
+    world.pass(4_000);
+    assert_eq!(world.values(SOURCE, "t", 0), Vec::from_iter((10..20).chain([21])));
 }
 
 #[test]
