@@ -84,7 +84,7 @@ pub const CLIENT_BATCH_BYTES: usize = 256 * 1024;
 pub const CLIENT_POLL_RECORDS: usize = 1_000;
 /// The poll timeout of `tidelog consume`, in milliseconds.
 pub const CLIENT_POLL_MS: u64 = 1_000;
-/// How long an exiting command waits for brokers to read its last requests.
+/// The least time that an exiting command waits for brokers to read its last requests.
 pub const CLIENT_DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of connections to the inter-broker port, including those that have not completed the handshake. A
 /// low open file limit reduces it.

@@ -166,8 +166,9 @@ impl<'a> LineProducer<'a> {
         } else {
             self.write_lines().await?;
         }
-        if self.args.acks == Acks::None {
-            self.driver.finish().await;
+        if self.args.acks == Acks::None && !self.driver.drain().await {
+            let why = "a broker has not read the last records, perhaps because of a quota, so they may be lost";
+            return Err(CommandError::Failed(format!("{why}. Raise --timeout, or use --acks all.")));
         }
         match self.stdout_error {
             None => Ok(()),

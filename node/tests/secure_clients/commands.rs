@@ -127,6 +127,17 @@ fn throttled_producer_outlasts_its_timeout_and_its_sessions() {
 }
 
 #[test]
+fn producer_without_acks_fails_if_a_quota_holds_back_its_last_records() {
+    let node = Node::new().start("", "");
+    node.add_user("alice", &["--producer --topic t"]);
+    node.ok("admin", "topic create t", "");
+    node.ok("admin", "quota set --user alice --producer-byte-rate 1000", "");
+    let lines: String = (0..1_000).map(|number| format!("{number:0999}\n")).collect();
+    let error = node.run("alice", "produce t --acks 0 --timeout 2", &lines).unwrap_err();
+    assert!(error.contains("has not read the last records"), "{error}");
+}
+
+#[test]
 fn certificate_has_the_name_of_the_bootstrap_user_only_if_super_users_lists_it() {
     for listed in ["other", "admin"] {
         let settings = format!("ssl.principal.mapping.rules=RULE:^CN=app$/admin/,DEFAULT\nsuper.users=User:{listed}");

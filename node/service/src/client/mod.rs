@@ -116,8 +116,8 @@ impl Connections {
         self.conns.remove(&conn);
     }
 
-    /// See [`Driver::finish`].
-    async fn finish(mut self, write_timeout: Duration) {
+    /// See [`Driver::drain`].
+    async fn drain(mut self, write_timeout: Duration) -> bool {
         for conn in self.conns.values_mut() {
             conn.writes = None;
         }
@@ -133,7 +133,7 @@ impl Connections {
                 let _ = (&mut conn.task).await;
             }
         };
-        let _ = tokio::time::timeout(limits::CLIENT_DRAIN_TIMEOUT, drained).await;
+        tokio::time::timeout(write_timeout.max(limits::CLIENT_DRAIN_TIMEOUT), drained).await.is_ok()
     }
 }
 
@@ -286,8 +286,14 @@ impl Driver {
     ///
     /// Call this after requests that have no response (`acks=0`), which may otherwise be lost on exit.
     pub async fn finish(self) {
+        self.drain().await;
+    }
+
+    /// Like [`Driver::finish`]. Returns false if a broker has not read all requests within the timeout.
+    #[doc(hidden)]
+    pub async fn drain(self) -> bool {
         let timeout = self.timeout();
-        self.connections.finish(timeout).await;
+        self.connections.drain(timeout).await
     }
 
     fn step(&mut self, input: Input) {
