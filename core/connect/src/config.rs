@@ -164,8 +164,9 @@ impl WorkerConfig {
 
     fn parse(all: &Settings) -> Result<(Self, Vec<String>), ConfigErrors> {
         let settings = &all.reader();
-        let (mut overrides, unrecognized) = Overrides::read(settings, "");
+        let (mut overrides, unapplied) = Overrides::read(settings, "");
         overrides.worker = WorkerOptions::read(settings);
+        overrides.worker.warnings.extend(unapplied.warnings());
         let config = Self {
             bootstrap: bootstrap(settings, overrides.worker.protocols != Protocols::default()),
             key: converter_settings::format(settings, "key", Format::default()),
@@ -181,7 +182,10 @@ impl WorkerConfig {
         let topics = if config.is_distributed() { &TOPIC_PREFIXES[..] } else { &[] };
         let mut unknown =
             all.unknown(&WORKER_KEYS, &[&["config.providers.", "producer.", "consumer."], topics].concat());
-        unknown.extend(unrecognized);
+        unknown.retain(|key| !unapplied.ignored.contains(key));
+        unknown.extend(unapplied.unknown.into_iter().chain(unapplied.unsupported.into_iter().map(|(key, _)| key)));
+        unknown.sort();
+        unknown.dedup();
         unknown.retain(|key| !converter_settings::is_checked(key) && WorkerOptions::keys().all(|known| known != key));
         settings.finish((config, unknown))
     }
@@ -199,7 +203,7 @@ impl WorkerConfig {
         let overrides = Overrides::keys("");
         let known: Vec<&str> = WORKER_KEYS.into_iter().chain(WorkerOptions::keys()).collect();
         let known: Vec<&str> = known.into_iter().chain(overrides.iter().map(String::as_str)).collect();
-        nearest(key, &known).map(str::to_owned)
+        nearest(key, &known).filter(|known| *known != key).map(str::to_owned)
     }
 }
 
@@ -380,9 +384,9 @@ impl ConnectorConfig {
         let topics: Vec<String> = settings.list("topics").into_iter().map(str::to_owned).collect();
         let pattern = if is_sink { read_subscription(settings) } else { None };
         // Which client's credentials apply depends on the class.
-        let (overrides, unused_login) = match descriptor {
+        let (overrides, client_warnings) = match descriptor {
             Some(_) => Overrides::of_connector(settings, is_sink, worker),
-            None => (Overrides::read(settings, "override.").0, None),
+            None => (Overrides::read(settings, "override.").0, Vec::new()),
         };
         let errors = Errors::read(settings, builtin);
         if let Some(DeadLetters { topic, .. }) = &errors.letters {
@@ -407,7 +411,7 @@ impl ConnectorConfig {
             format!("{DLQ_TOPIC} has no effect, because the first bad record fails the task: add {TOLERANCE}=all")
         });
         let notes = keys::unknown(descriptor, all).into_iter().chain(unused).chain(keys::ignored(all));
-        let notes = notes.chain(unused_login).map(|note| format!("connector {name}: {note}")).collect();
+        let notes = notes.chain(client_warnings).map(|note| format!("connector {name}: {note}")).collect();
         let transforms = all.all().filter(|(key, _)| key.starts_with("transforms") || key.starts_with("predicates"));
         let config = Self {
             settings: all.clone(),

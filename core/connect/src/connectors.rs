@@ -491,7 +491,7 @@ fn spec(
     let client_id = format!("connector-{task}");
     let overrides = config.overrides.clone().or(&worker.overrides);
     let mut client = client::Config { client_id, seed: client.seed.wrapping_add(nth), ..client.clone() };
-    overrides.apply(&mut client);
+    overrides.apply(&mut client, config.builtin.is_sink());
     let connector = config.builtin.connector();
     client.allow_auto_topic_creation &= !connector.creates_topics();
     let (key, value, default_headers) = match connector.writes_bytes() {

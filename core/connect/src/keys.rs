@@ -11,7 +11,7 @@ use tidelog_transforms::Transforms;
 
 use super::new_topics::{TOPIC_GROUPS, prefixes};
 use super::settings::Settings;
-use super::{converter_settings, delivery};
+use super::{converter_settings, delivery, overrides};
 
 pub(super) const PATTERN: &str = "topics.regex";
 pub(super) const TOLERANCE: &str = "errors.tolerance";
@@ -250,7 +250,7 @@ pub(super) fn unknown(descriptor: &Descriptor, settings: &Settings) -> Vec<Strin
     let reader = settings.reader();
     let topics = prefixes(&reader);
     let mut known_prefixes: Vec<&str> = topics.iter().map(String::as_str).collect();
-    known_prefixes.extend(["producer.override.", "consumer.override."]);
+    known_prefixes.extend(["producer.override.", "consumer.override.", "admin.override."]);
     known_prefixes.extend(descriptor.prefixes);
     let recognized = match reader.finish(Transforms::parse(&reader)) {
         Ok((_, recognized)) => recognized,
@@ -262,7 +262,7 @@ pub(super) fn unknown(descriptor: &Descriptor, settings: &Settings) -> Vec<Strin
     };
     let keys = of(descriptor);
     let known: Vec<&str> = keys.iter().map(|key| key.name).chain(recognized.iter().map(String::as_str)).collect();
-    let note = |key: String| match nearest(&key, &known) {
+    let note = |key: String| match nearest(&key, &known).map(str::to_owned).or_else(|| overrides::with_infix(&key)) {
         Some(suggestion) => format!("{key} is unknown and will be ignored; did you mean {suggestion}?"),
         None => format!("{key} is unknown and will be ignored"),
     };

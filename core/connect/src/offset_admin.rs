@@ -11,6 +11,7 @@ use serde_json::{Value as Json, json};
 use super::api::{RestResponse, WorkerEffect};
 use super::cluster_id::{self, ClusterId};
 use super::connectors::{Connectors, TargetState};
+use super::overrides::sink_group;
 use super::{SourceOffset, SourceOffsets, SourcePartition};
 use crate::client::{self, CallId, Client, Failure, Operation, Outcome};
 use crate::id::Offset;
@@ -55,6 +56,8 @@ struct PendingRequest {
     /// The host's id of the REST request.
     id: u64,
     connector: String,
+    /// The consumer group of a sink, once the request has started.
+    group: String,
     kind: OffsetRequest,
     deadline: Instant,
     /// The remaining consumer group operations, filled in when the request starts. The first one is due at `next_at`,
@@ -100,9 +103,16 @@ impl PendingRequest {
         )
     }
 
+    fn start(&mut self, now: Instant, connectors: &Connectors) {
+        let settings = connectors.resolved_settings(&self.connector, connectors.providers());
+        self.group = sink_group(&self.connector, settings.as_ref());
+        self.started_at = Some(now);
+        self.steps = self.operations();
+    }
+
     /// Returns the consumer group operations that implement the request.
     fn operations(&self) -> VecDeque<Operation> {
-        let group = format!("connect-{}", self.connector);
+        let group = self.group.clone();
         let OffsetRequest::SetSink(partitions) = &self.kind else {
             return [Operation::GroupPositions { group }].into();
         };
@@ -133,14 +143,14 @@ impl PendingRequest {
             }) => {
                 self.next_at = now + GROUP_EMPTY_RETRY;
                 let why = format!(
-                    "consumer group connect-{} still has members: stop this connector on all other workers too",
-                    self.connector
+                    "consumer group {} still has members: stop this connector on all other workers too",
+                    self.group
                 );
                 let timed_out = self.started_at.is_some_and(|started_at| started_at + GROUP_EMPTY_TIMEOUT <= now);
                 timed_out.then(|| RestResponse::error(500, why))
             }
             Err(failure) => {
-                let group = format!("consumer group connect-{}", self.connector);
+                let group = format!("consumer group {}", self.group);
                 Some(RestResponse::error(500, format!("cannot read or modify the offsets of {group}: {failure}")))
             }
         }
@@ -166,6 +176,7 @@ impl OffsetAdmin {
         self.pending.push(PendingRequest {
             id,
             connector,
+            group: String::new(),
             kind,
             deadline,
             steps,
@@ -214,14 +225,14 @@ impl OffsetAdmin {
             }
             let target = connectors.get(&request.connector).map(|connector| connector.target);
             match &request.kind {
-                OffsetRequest::GetSink => (request.started_at, request.steps) = (Some(now), request.operations()),
+                OffsetRequest::GetSink => request.start(now, connectors),
                 _ if target != Some(TargetState::Stopped) => {
                     let response = not_stopped(&request.connector);
                     out.push(WorkerEffect::Answer { id: request.id, answer: response });
                     return false;
                 }
                 _ if has_tasks(&request.connector) => {}
-                OffsetRequest::SetSink(_) => (request.started_at, request.steps) = (Some(now), request.operations()),
+                OffsetRequest::SetSink(_) => request.start(now, connectors),
                 OffsetRequest::SetSource(offsets) => {
                     let (id, deadline, success) = (request.id, request.deadline, request.success_response());
                     let (connector, offsets) = (request.connector.clone(), offsets.clone());

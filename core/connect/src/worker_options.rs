@@ -14,9 +14,8 @@ pub(super) const CREATION: &str = "topic.creation.enable";
 
 /// Settings that must not be ignored, because they change where records go, the delivery guarantee or who has access.
 /// Each has the value that matches the worker's behaviour, or an empty one if only its absence does.
-const FIXED: [(&str, &str); 7] = [
+const FIXED: [(&str, &str); 6] = [
     ("connector.client.config.override.policy", "All"),
-    ("consumer.enable.auto.commit", "false"),
     ("consumer.group.id", ""),
     ("producer.partitioner.class", ""),
     ("producer.partitioner.ignore.keys", "false"),
@@ -37,6 +36,8 @@ pub(super) struct WorkerOptions {
     pub(super) creates_topics: bool,
     /// Warnings about settings that have no effect.
     pub(super) warnings: Vec<String>,
+    /// The value of `bootstrap.servers`.
+    pub(super) servers: String,
     /// The connector classes.
     pub(super) registry: Registry,
     pub(super) protocols: Protocols,
@@ -53,6 +54,7 @@ impl Default for WorkerOptions {
             allows_topic_reset: true,
             creates_topics: true,
             warnings,
+            servers: String::new(),
             registry,
             protocols,
             cluster,
@@ -77,6 +79,7 @@ impl WorkerOptions {
             allows_topic_reset: settings.flag_or(TRACKING_RESET, true),
             creates_topics: settings.flag_or(CREATION, true),
             warnings: converter_settings::without_effect(settings, [format("key"), format("value")]),
+            servers: servers.to_owned(),
             registry: Registry::default(),
             protocols: Protocols::read(settings),
             cluster: ClusterConfig::read(settings).map(Box::new),

@@ -224,6 +224,13 @@ fn source_skips_only_the_record_that_is_too_large_for_its_topic() {
 }
 
 #[test]
+fn topic_that_a_source_creates_accepts_records_up_to_the_request_size() {
+    let mut world = world(&source(), &json!({ "producer.override.max.request.size": 4_000_000 }), &[]);
+    run_source(&mut world, vec![text(&"x".repeat(3_000_000))]);
+    assert_eq!((counts(&world), failure(&world)), ([1, 0, 0], None));
+}
+
+#[test]
 fn source_without_keys_skips_nothing_for_a_compacted_topic() {
     let mut world = world(&source(), &json!({}), &[("out", "cleanup.policy", "compact")]);
     run_source(&mut world, vec![text("a"), text("b")]);

@@ -64,6 +64,38 @@ fn settings_without_effect_cause_a_warning() {
 }
 
 #[test]
+fn client_settings_that_only_tune_are_ignored_with_one_warning() {
+    let settings = [
+        ("producer.", "buffer.memory", "100000000"),
+        ("producer.", "acks", "1"),
+        ("producer.", "enable.idempotence", "false"),
+        ("consumer.", "max.poll.interval.ms", "600000"),
+        ("consumer.", "interceptor.classes", "io.confluent.monitoring.MonitoringConsumerInterceptor"),
+        ("admin.", "request.timeout.ms", "20000"),
+    ];
+    let worker = settings.map(|(side, name, value)| format!("{side}{name}={value}\n")).concat();
+    let connector = settings.iter().map(|(side, name, value)| (format!("{side}override.{name}"), *value)).collect();
+    for (spec, log) in [start(&worker, &json!({})), start("", &connector)] {
+        assert!(matches!(&log[..], [line] if settings.iter().all(|(_, name, _)| line.contains(name))), "{log:?}");
+        assert_eq!((spec.client.acks, spec.client.idempotent), (-1, true));
+    }
+}
+
+#[test]
+fn client_setting_beyond_the_supported_range_gets_the_nearest_value() {
+    let (spec, log) = start("", &json!({ "consumer.override.fetch.max.bytes": i32::MAX }));
+    assert_eq!(spec.client.fetch_max_bytes, 64 << 20);
+    assert!(matches!(&log[..], [line] if line.ends_with("fetch.max.bytes=67108864")), "{log:?}");
+}
+
+#[test]
+fn connector_may_name_its_client_and_repeat_the_brokers_of_the_worker() {
+    let connector = json!({ "consumer.override.client.id": "billing", "consumer.override.bootstrap.servers": "b:1" });
+    let (spec, log) = start("bootstrap.servers=a:1,b:1\nproducer.client.id=other", &connector);
+    assert_eq!((spec.client.client_id.as_str(), log), ("billing", vec![]));
+}
+
+#[test]
 fn harmless_values_are_accepted_without_a_warning() {
     let worker = "bootstrap.servers=b:1\nproducer.bootstrap.servers=b:1\nexactly.once.source.support=disabled\n\
         value.converter=StringConverter\nvalue.converter.schemas.enable=false\n\

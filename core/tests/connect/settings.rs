@@ -236,10 +236,12 @@ fn what_is_wanted_of_clients_is_heeded_or_refused() {
     let cases = [
         ("consumer.override.max.poll.records=0", "must be an integer between 1 and"),
         ("consumer.override.auto.offset.reset=none", "must be earliest or latest"),
-        ("producer.override.acks=1", "the only supported value is all"),
+        ("producer.override.acks=2", "set it to all"),
         ("producer.override.compression.type=brotli", "must be none, gzip, snappy, lz4 or zstd"),
         ("producer.override.compression.lz4.level=18", "must be an integer between 1 and 17"),
-        ("consumer.override.group.id=x", "is not supported yet"),
+        ("producer.override.partitioner.class=com.example.ByRegion", "is not supported"),
+        ("producer.override.interceptor.classes=com.example.Encrypt", "may change records"),
+        ("producer.override.bootstrap.servers=other:1", "is not allowed"),
     ];
     for (more, told) in cases {
         let why = sink(more).expect_err(more);

@@ -106,6 +106,19 @@ fn a_sink_begins_at_the_end_if_somebody_wants_that() {
 }
 
 #[test]
+fn sink_continues_at_the_offsets_of_the_group_that_it_names() {
+    let mut world = World::of(&json!({ "topics": "t", "consumer.override.group.id": "shared" }));
+    world.write();
+    world.start(0);
+    world.pass(Duration::from_secs(61));
+    for (group, expected) in [("shared", 0), ("other", 2 * RECORDS)] {
+        world.tasks = tasks(&json!({ "topics": "t", "consumer.override.group.id": group }));
+        world.start(0);
+        assert_eq!(world.tasks[0].put.len(), expected);
+    }
+}
+
+#[test]
 fn who_comes_back_without_a_topic_reads_it_no_more() {
     let mut world = World::new();
     let conn = world.cluster.open(NODE, 0);

@@ -78,6 +78,8 @@ pub(super) struct Source {
     topics: Vec<Topic>,
     /// `None` if the brokers or the connector create missing topics.
     new_topics: Option<NewTopics>,
+    /// The size limit for new topics whose configs have none.
+    max_message_bytes: Option<u64>,
     bad_records: BadRecords,
     /// The records that are not settled yet. The first one has the number `settled`.
     sent: VecDeque<InFlight>,
@@ -118,6 +120,7 @@ impl Source {
             topics: Vec::new(),
             new_topics: (spec.overrides.worker.creates_topics && !spec.builtin.connector().creates_topics())
                 .then(|| spec.new_topics.clone()),
+            max_message_bytes: spec.overrides.max_message_bytes(),
             bad_records: BadRecords::new(spec),
             sent: VecDeque::new(),
             settled: 0,
@@ -406,6 +409,11 @@ impl Source {
                 self.topics[nth].create_error = None;
                 return;
             }
+            // The cluster may not allow such a limit.
+            Err(failure @ Failure::Definite { error: ErrorCode::InvalidConfig | ErrorCode::PolicyViolation, .. }) => {
+                self.max_message_bytes = None;
+                failure.to_string()
+            }
             Err(failure) => failure.to_string(),
         };
         let topic = &mut self.topics[nth];
@@ -486,13 +494,18 @@ impl Source {
                     topic.create_error = None;
                     continue;
                 }
-                let (partitions, replicas, configs) = match new_topics.try_named(&topic.name) {
+                let (partitions, replicas, mut configs) = match new_topics.try_named(&topic.name) {
                     Ok(settings) => settings,
                     Err(error) => {
                         let end = End::Failed(Class::Config, format!("topic.creation.groups: {error}"));
                         return self.fail_at(self.settled, end);
                     }
                 };
+                if let Some(bytes) = self.max_message_bytes
+                    && configs.iter().all(|(name, _)| name != "max.message.bytes")
+                {
+                    configs.push(("max.message.bytes".to_owned(), bytes.to_string()));
+                }
                 topic.creating = true;
                 let name = topic.name.to_string();
                 let operation = Operation::CreateTopic { name, partitions, replication_factor: replicas, configs };

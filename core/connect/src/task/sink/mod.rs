@@ -21,6 +21,7 @@ use crate::client::{CallId, Consumed, Failure, GroupConfig, IsolationLevel, Offs
 use crate::id::TopicId;
 use crate::kafka::ErrorCode;
 use crate::mutants::{Mutant, Mutants};
+use crate::overrides::sink_group;
 use crate::time::{Duration, Instant};
 use batches::{BATCH_BYTES, Batch, Batches, bad_record, dead_letter, is_in, origin};
 use offsets::{NextOffsets, SinkOffsets, partition_of};
@@ -105,7 +106,7 @@ impl Sink {
                 false => OffsetSpec::Earliest,
             },
             commits: false,
-            ..GroupConfig::new(format!("connect-{}", spec.id.connector))
+            ..GroupConfig::new(sink_group(&spec.id.connector, None))
         };
         spec.overrides.apply_to_group(&mut group);
         Self {

@@ -1,23 +1,29 @@
 //! Settings for the tasks' Kafka clients: `producer.*` and `consumer.*` in the worker configuration, and
 //! `producer.override.*` and `consumer.override.*` in a connector configuration (KIP-458).
 
+mod unapplied;
+
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use tidelog_config::Reader;
 use tidelog_config::definition::nearest;
+use tidelog_config::{Reader, value};
+use tidelog_spi::size::RECORD_BYTES_MAX;
 
 use super::credentials::{self, Credentials};
+use super::settings::{INT_MAX, Settings};
 use super::worker_options::WorkerOptions;
 use crate::client::{self, IsolationLevel, OffsetSpec};
 use crate::kafka::batch::{Compression, Compressor};
 use crate::time::Duration;
+use unapplied::Verdict;
 
-/// The supported numeric settings, with their minimum and maximum.
-const NUMBERS: [(&str, u64, u64); 9] = [
+/// The numeric settings, with the range that the clients support. A value outside it is replaced with the nearest one.
+const NUMBERS: [(&str, u64, u64); 10] = [
     ("producer.batch.size", 1, 8 * 1024 * 1024),
     ("producer.linger.ms", 0, 60_000),
-    ("producer.transaction.timeout.ms", 1_000, i32::MAX as u64),
+    (REQUEST_SIZE, 1, RECORD_BYTES_MAX as u64),
+    ("producer.transaction.timeout.ms", 1_000, INT_MAX),
     ("consumer.fetch.max.bytes", 1024, 64 * 1024 * 1024),
     ("consumer.fetch.max.wait.ms", 0, 20_000),
     ("consumer.fetch.min.bytes", 1, 64 * 1024 * 1024),
@@ -31,9 +37,18 @@ const RESET: &str = "consumer.auto.offset.reset";
 const ISOLATION: &str = "consumer.isolation.level";
 /// The codec of produced batches.
 const COMPRESSION: &str = "producer.compression.type";
-/// Settings that cannot be changed. The listed values are accepted because they match the client's behaviour; others
-/// are rejected.
-const FIXED: [(&str, &[&str]); 2] = [("producer.acks", &["all", "-1"]), ("producer.enable.idempotence", &["true"])];
+const REQUEST_SIZE: &str = "producer.max.request.size";
+/// The default of `max.message.bytes` in Kafka and tidelog.
+const DEFAULT_MESSAGE_BYTES: u64 = 1_048_588;
+/// The numeric settings for which Kafka rejects 0.
+const POSITIVE: [&str; 3] =
+    ["consumer.max.poll.records", "consumer.session.timeout.ms", "producer.transaction.timeout.ms"];
+const SIDES: [&str; 3] = ["producer.", "consumer.", "admin."];
+/// Follows the side in the keys of a connector.
+const INFIX: &str = "override.";
+const GROUP: &str = "consumer.override.group.id";
+/// The maximum length of a client id or a group id.
+const ID_BYTES_MAX: usize = 1_000;
 
 /// Producer and consumer settings that override the defaults of the tasks' Kafka clients.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -44,6 +59,9 @@ pub struct Overrides {
     compression: Option<Compression>,
     /// The codecs whose level is set, by codec name.
     levels: BTreeMap<&'static str, Compressor>,
+    client_ids: BTreeMap<&'static str, String>,
+    /// A sink's consumer group, if it is not the default.
+    group: Option<String>,
     /// Empty for a worker, whose credentials only the host reads.
     pub(super) credentials: Credentials,
     /// The worker's other settings for all tasks. They are here because the public configuration structs cannot gain
@@ -52,18 +70,23 @@ pub struct Overrides {
 }
 
 impl Overrides {
-    /// Parses the settings that start with `producer.` or `consumer.` followed by `infix`. Also returns the keys that
-    /// are not supported.
-    pub(super) fn read(settings: &Reader<'_>, infix: &str) -> (Self, Vec<String>) {
-        let (mut read, mut unknown) = (Self::default(), Vec::new());
+    /// Parses the settings that start with `producer.`, `consumer.` or `admin.` followed by `infix`.
+    pub(super) fn read(settings: &Reader<'_>, infix: &str) -> (Self, Unapplied) {
+        let mut read = Self::default();
+        let mut unapplied = Unapplied::default();
         for (key, value) in settings.iter().filter(|(_, value)| !value.is_empty()) {
-            let side = ["producer.", "consumer."].into_iter().find(|side| key.starts_with(side));
+            let side = SIDES.into_iter().find(|side| key.starts_with(side));
             let Some((side, rest)) = side.and_then(|side| Some((side, key[side.len()..].strip_prefix(infix)?))) else {
                 continue;
             };
             let name = format!("{side}{rest}");
+            let id = |id: &str| (id.len() <= ID_BYTES_MAX).then(|| id.to_owned()).ok_or("is too long: shorten it");
             if let Some((name, min, max)) = NUMBERS.iter().find(|(known, ..)| *known == name) {
-                read.numbers.extend(settings.optional_number(key, *min..=*max).map(|number| (*name, number)));
+                let valid = u64::from(POSITIVE.contains(name))..=INT_MAX;
+                let Some(number) = settings.optional_number(key, valid) else { continue };
+                let supported = number.clamp(*min, *max);
+                unapplied.limited.extend((supported != number).then(|| format!("{key}={supported}")));
+                read.numbers.insert(name, supported);
             } else if name == RESET {
                 let resets = [("earliest", OffsetSpec::Earliest), ("latest", OffsetSpec::Latest)];
                 read.reset = settings.case_sensitive_choice(key, &resets);
@@ -77,48 +100,66 @@ impl Overrides {
             } else if let Some((compressor, levels)) = level_setting(&name) {
                 let leveled = settings.optional_number(key, levels).and_then(|level| compressor.with_level(level));
                 read.levels.extend(leveled.map(|leveled| (compressor.codec().name(), leveled)));
-            } else if let Some((_, allowed)) = FIXED.iter().find(|(known, _)| *known == name) {
-                if !allowed.iter().any(|allowed| allowed.eq_ignore_ascii_case(value)) {
-                    settings.reject(key, &format!("is not supported: the only supported value is {}", allowed[0]));
-                }
+            } else if key == GROUP {
+                read.group = settings.parse(key, id);
+            } else if rest == "client.id" && side != "admin." {
+                read.client_ids.extend(settings.parse(key, id).map(|id| (side, id)));
             } else if credentials::names().all(|known| known != rest) {
-                unknown.push(key.to_owned());
+                match unapplied::check(side, rest, value) {
+                    Verdict::Met => {}
+                    Verdict::Ignored => unapplied.ignored.push(key.to_owned()),
+                    Verdict::Invalid(why) => settings.reject(key, &why),
+                    Verdict::Unsupported(why) => unapplied.unsupported.push((key.to_owned(), why)),
+                    Verdict::Unknown => unapplied.unknown.push(key.to_owned()),
+                }
             }
         }
-        (read, unknown)
+        (read, unapplied)
     }
 
-    /// Parses the overrides of a connector. Also returns a warning about credentials that it does not use.
-    pub(super) fn of_connector(settings: &Reader<'_>, is_sink: bool, worker: &Self) -> (Self, Option<String>) {
-        let (overrides, unrecognized) = Self::read(settings, "override.");
-        for key in unrecognized.iter().take_while(|_| !settings.is_full()) {
-            settings.fail(key, Self::unsupported(key));
+    /// Parses the overrides of a connector. Also returns warnings about those that it does not use.
+    pub(super) fn of_connector(settings: &Reader<'_>, is_sink: bool, worker: &Self) -> (Self, Vec<String>) {
+        let (overrides, unapplied) = Self::read(settings, INFIX);
+        let mut warnings = unapplied.warnings();
+        for (key, why) in &unapplied.unsupported {
+            settings.reject(key, why);
+        }
+        if worker.worker.cluster.as_ref().is_some_and(|cluster| overrides.group.as_ref() == Some(&cluster.group)) {
+            settings.reject(GROUP, "is the group of the workers: use another");
+        }
+        let known = if unapplied.unknown.is_empty() { Vec::new() } else { Self::keys(INFIX) };
+        let known: Vec<&str> = known.iter().map(String::as_str).collect();
+        for key in unapplied.unknown.iter().take_while(|_| !settings.is_full()) {
+            let name = key.split_once(INFIX).map_or("", |(_, name)| name);
+            let is_own_server = |server| value::items(&worker.worker.servers, ',').any(|own| own == server);
+            if name == "bootstrap.servers" && settings.list(key).into_iter().any(is_own_server) {
+                continue;
+            }
+            // A task has no admin client, so nothing is lost with these.
+            let is_admin = key.starts_with("admin.");
+            match nearest(key, &known) {
+                Some(suggestion) => settings.fail(key, format!("{key} is unknown; did you mean {suggestion}?")),
+                None if credentials::is_reserved(name) && !is_admin => {
+                    let why = "a connector may override only credentials, so set it for the worker";
+                    settings.fail(key, format!("{key} is not allowed: {why}"));
+                }
+                None => warnings.push(format!("{key} is not supported and will be ignored")),
+            }
         }
         let (credentials, warning) = credentials::read(settings, is_sink, &worker.worker.protocols);
-        (Self { credentials, ..overrides }, warning)
+        warnings.extend(warning);
+        (Self { credentials, ..overrides }, warnings)
     }
 
-    /// Returns the supported keys, with `infix` after `producer.` or `consumer.`.
+    /// Returns the known keys, with `infix` after `producer.` or `consumer.`.
     pub(super) fn keys(infix: &str) -> Vec<String> {
         let levels = Compression::ALL.map(|codec| format!("producer.compression.{}.level", codec.name()));
-        let levels = levels.iter().map(String::as_str).filter(|name| level_setting(name).is_some());
-        let names = NUMBERS.map(|(name, ..)| name).into_iter().chain(FIXED.map(|(name, _)| name));
-        let names = names.chain([RESET, ISOLATION, COMPRESSION]).chain(levels);
+        let levels = levels.into_iter().filter(|name| level_setting(name).is_some());
+        let names = NUMBERS.map(|(name, ..)| name).into_iter().chain([RESET, ISOLATION, COMPRESSION]);
+        let names = names.map(str::to_owned).chain(levels).chain(unapplied::names());
         let logins =
             credentials::names().flat_map(|name| ["producer", "consumer"].map(|it| format!("{it}.{infix}{name}")));
         names.map(|name| name.replacen('.', &format!(".{infix}"), 1)).chain(logins).collect()
-    }
-
-    /// Returns the error for an override that a connector cannot have.
-    fn unsupported(key: &str) -> String {
-        let known = Self::keys("override.");
-        match nearest(key, &known.iter().map(String::as_str).collect::<Vec<_>>()) {
-            Some(suggestion) => format!("{key} is unknown; did you mean {suggestion}?"),
-            None if key.split_once(".override.").is_some_and(|(_, name)| credentials::is_reserved(name)) => {
-                format!("{key} is not allowed: a connector may override only credentials, so set it for the worker")
-            }
-            None => format!("{key} is not supported yet: remove it"),
-        }
     }
 
     /// Fills in unset values from `defaults`.
@@ -130,6 +171,7 @@ impl Overrides {
         self.reset = self.reset.or(defaults.reset);
         self.isolation = self.isolation.or(defaults.isolation);
         self.compression = self.compression.or(defaults.compression);
+        self.client_ids = defaults.client_ids.clone().into_iter().chain(self.client_ids).collect();
         self.levels = defaults.levels.clone().into_iter().chain(self.levels).collect();
         self
     }
@@ -144,7 +186,10 @@ impl Overrides {
     }
 
     /// Applies the overrides to a client configuration.
-    pub(super) fn apply(&self, client: &mut client::Config) {
+    pub(super) fn apply(&self, client: &mut client::Config, is_sink: bool) {
+        if let Some(id) = self.client_ids.get(SIDES[usize::from(is_sink)]) {
+            client.client_id.clone_from(id);
+        }
         client.allow_auto_topic_creation |= !self.worker.creates_topics;
         self.set("producer.batch.size", &mut client.batch_bytes);
         self.millis("producer.linger.ms", &mut client.linger);
@@ -152,6 +197,12 @@ impl Overrides {
         self.millis("consumer.fetch.max.wait.ms", &mut client.fetch_max_wait);
         self.set("consumer.fetch.min.bytes", &mut client.fetch_min_bytes);
         self.set("consumer.max.partition.fetch.bytes", &mut client.fetch_partition_max_bytes);
+    }
+
+    /// Returns the `max.message.bytes` for the topics that a source creates, if it must be raised. The producer itself
+    /// sends records of any size, so that is all that `max.request.size` has to do.
+    pub(super) fn max_message_bytes(&self) -> Option<u64> {
+        self.numbers.get(REQUEST_SIZE).copied().filter(|bytes| *bytes > DEFAULT_MESSAGE_BYTES)
     }
 
     /// Returns the codec and level for produced batches.
@@ -173,6 +224,7 @@ impl Overrides {
 
     /// Applies the overrides to a consumer group configuration.
     pub(super) fn apply_to_group(&self, group: &mut client::GroupConfig) {
+        self.group.iter().for_each(|id| group.group.clone_from(id));
         self.millis("consumer.session.timeout.ms", &mut group.session);
         group.heartbeat = group.heartbeat.min(Duration(group.session.0 / 3));
         self.reset.into_iter().for_each(|reset| group.reset = reset);
@@ -184,6 +236,41 @@ impl Overrides {
         self.set("consumer.max.poll.records", &mut limit);
         limit.min(connector_max)
     }
+}
+
+/// The settings that [`Overrides::read`] has not applied.
+#[derive(Default, Debug)]
+pub(super) struct Unapplied {
+    /// The keys that only tune Kafka's clients.
+    pub(super) ignored: Vec<String>,
+    /// The keys that would change records, each with the reason to reject it.
+    pub(super) unsupported: Vec<(String, String)>,
+    pub(super) unknown: Vec<String>,
+    /// The settings that were applied with another value, as `KEY=VALUE`.
+    limited: Vec<String>,
+}
+
+impl Unapplied {
+    /// Returns the warnings about the settings that are known.
+    pub(super) fn warnings(&self) -> Vec<String> {
+        let lists = [
+            (&self.ignored, "have no effect, because the tasks tune their clients and never give up on a record"),
+            (&self.limited, "were changed to the nearest supported value"),
+        ];
+        let used = lists.into_iter().filter(|(keys, _)| !keys.is_empty());
+        used.map(|(keys, why)| format!("these client settings {why}: {}", keys.join(", "))).collect()
+    }
+}
+
+/// Returns the consumer group of a sink.
+pub(super) fn sink_group(connector: &str, settings: Option<&Settings>) -> String {
+    settings.and_then(|settings| settings.get(GROUP)).map_or_else(|| format!("connect-{connector}"), str::to_owned)
+}
+
+/// Returns the key that makes a client setting in a connector's configuration take effect.
+pub(super) fn with_infix(key: &str) -> Option<String> {
+    let (side, name) = key.split_once('.')?;
+    Some(format!("{side}.{INFIX}{name}")).filter(|key| Overrides::keys(INFIX).contains(key))
 }
 
 /// Returns the codec whose level `name` sets, such as zstd for `producer.compression.zstd.level`, and its valid levels.
