@@ -2,7 +2,7 @@
 
 use tidelog_sim::{ConnectClusterSpec, Options, Plan, SECOND, Scenario, TransactionBoundary, Verdict, World};
 
-fn assert_passes(exactly_once: Option<TransactionBoundary>) {
+fn assert_passes(exactly_once: Option<TransactionBoundary>, bad_records: bool) {
     let has_cluster = |it: &Scenario| it.variations.connect_cluster.is_some();
     let mut scenario = (1..).map(Scenario::draw).find(has_cluster).expect("some seed has a cluster of workers");
     (scenario.chaos, scenario.late, scenario.ending, scenario.drills) = (20 * SECOND, 0, Vec::new(), false);
@@ -11,6 +11,7 @@ fn assert_passes(exactly_once: Option<TransactionBoundary>) {
     (spec.exactly_once, spec.session, spec.failover) = (exactly_once, 2 * SECOND, true);
     (spec.pipeline_requests, spec.request_bursts) = (2 * SECOND, SECOND);
     (spec.kills, spec.pauses, spec.partitions) = (4 * SECOND, 4 * SECOND, 4 * SECOND);
+    spec.bad_records = bad_records;
     scenario.variations.connect_cluster = Some(spec);
 
     let mut world = World::new(scenario, Plan::default(), Options::default());
@@ -25,10 +26,15 @@ fn assert_passes(exactly_once: Option<TransactionBoundary>) {
 
 #[test]
 fn cluster_delivers_at_least_once_under_worker_faults() {
-    assert_passes(None);
+    assert_passes(None, true);
 }
 
 #[test]
 fn cluster_delivers_exactly_once_under_worker_faults() {
-    assert_passes(Some(TransactionBoundary::Poll));
+    assert_passes(Some(TransactionBoundary::Poll), false);
+}
+
+#[test]
+fn cluster_delivers_exactly_once_around_rejected_records() {
+    assert_passes(Some(TransactionBoundary::Poll), true);
 }

@@ -371,6 +371,11 @@ impl Failure {
         matches!(self, Self::Definite { error, .. } if is_unauthorized(*error))
     }
 
+    /// Whether a record was not appended because of its size, its content, its timestamp or the name of its topic.
+    pub fn is_record_rejection(&self) -> bool {
+        matches!(self, Self::Definite { error, .. } if crate::settle::concerns_records(*error))
+    }
+
     pub(crate) fn definite(error: ErrorCode, message: impl Into<String>) -> Self {
         Self::Definite { error, message: message.into() }
     }

@@ -153,6 +153,15 @@ impl Client {
         self.delivery.producer().set_compressor(compressor);
     }
 
+    /// Makes a [rejected record](Failure::is_record_rejection) fail alone, for a caller that skips such records.
+    ///
+    /// A batch is then also split for an invalid timestamp. A transaction can commit without a rejected record, if that
+    /// was reported before the commit was called. The caller must abort a transaction of which nothing was accepted,
+    /// because the coordinator may not know of it.
+    pub fn isolate_rejected_records(&mut self) {
+        self.delivery.producer().isolates_rejections = true;
+    }
+
     /// Returns the number of pending calls.
     pub fn open_calls(&self) -> usize {
         self.open.len()
@@ -288,6 +297,10 @@ impl Client {
             Operation::Produce { topic, partition, record } => {
                 let timestamp = record.timestamp.unwrap_or(now.wall);
                 producer.take(mono, call, (topic, partition), record, timestamp)?;
+            }
+            Operation::DiscardRecords { topic, reason } => {
+                producer.discard(&topic, &reason, done);
+                done.push((call, Ok(Outcome::RecordsDiscarded)));
             }
             Operation::InitTransactions { config } => self.transactions.init((mono, call), config, producer, done)?,
             Operation::BeginTransaction => done.push((call, self.transactions.begin(producer))),

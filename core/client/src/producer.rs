@@ -23,7 +23,7 @@ use bytes::Bytes;
 use super::api::{CallId, Config, Failure, Outcome, Record, Rejection, RetriableError};
 use super::limits;
 use super::partitioner::Partitioner;
-use super::settle::{Disposition, Reply, classify, depends_on_records};
+use super::settle::{Disposition, Reply, classify, concerns_records, depends_on_records};
 use tidelog_protocol::id::{Offset, ProducerId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::batch::{Builder, Compressor};
@@ -99,6 +99,7 @@ struct Encoding {
 /// - `epoch_acked` is set once a batch of this epoch is acknowledged. From then on the broker rejects sequence gaps, so
 ///   pipelining is safe.
 /// - `split_bytes` lowers the batch size after a batch was too large, until the queue is empty.
+/// - `rewind_to` is set while a transactional producer drains to reuse the sequence numbers of a rejected batch.
 #[derive(Debug, Default)]
 struct Queue {
     batches: VecDeque<Batch>,
@@ -110,6 +111,7 @@ struct Queue {
     draining: bool,
     retry_at: Instant,
     split_bytes: Option<usize>,
+    rewind_to: Option<i32>,
 }
 
 /// An encoded batch that is ready to send.
@@ -143,6 +145,8 @@ pub(super) struct Producer {
     transaction: Option<TransactionScope>,
     /// The end of the latest throttle time. Delivery timeouts count from here at the earliest.
     throttled_until: Instant,
+    /// See [`crate::Client::isolate_rejected_records`].
+    pub(super) isolates_rejections: bool,
 }
 
 impl Producer {
@@ -159,6 +163,7 @@ impl Producer {
             buffered: 0,
             transaction: None,
             throttled_until: Instant(0),
+            isolates_rejections: false,
         }
     }
 
@@ -240,6 +245,20 @@ impl Producer {
             self.buffered -= entry.bytes();
             let message = format!("cannot produce to topic {topic}: {reason}");
             done.push((entry.call, Err(Failure::definite(error, message))));
+        }
+    }
+
+    /// Fails the records for a topic that have never been sent.
+    pub(super) fn discard(&mut self, topic: &str, reason: &str, done: &mut Vec<Completion>) {
+        let error = ErrorCode::InvalidTopicException;
+        self.fail_topic(topic, error, reason, done);
+        let failure = Failure::definite(error, format!("cannot produce to topic {topic}: {reason}"));
+        for (_, queue) in self.queues.iter_mut().filter(|(tp, _)| tp.0 == topic) {
+            while queue.batches.back().is_some_and(|batch| batch.sealed.is_none() && !batch.maybe_appended) {
+                let Some(batch) = queue.batches.pop_back() else { break };
+                self.buffered -= batch.bytes;
+                done.extend(batch.entries.into_iter().map(|entry| (entry.call, Err(failure.clone()))));
+            }
         }
     }
 
@@ -403,6 +422,9 @@ impl Producer {
         // A sequence gap is expected after an unfinished or abandoned batch.
         let disposition = classify(&reply, sequenced, at > 0 || queue.draining);
         let disposition = if encoding.transactional { disposition.in_transaction() } else { disposition };
+        let isolates = self.isolates_rejections;
+        let splits = |error| depends_on_records(error) || (isolates && error == ErrorCode::InvalidTimestamp);
+        let rewinds = |error| isolates && encoding.transactional && concerns_records(error);
         let finished = match disposition {
             Disposition::Appended { base, stamp } => {
                 let partition = tp.1;
@@ -423,11 +445,18 @@ impl Producer {
                 queue.retry_at = now + self.config.retry_backoff;
                 batch.entries.is_empty() || batch.attempts > self.config.retries
             }
-            Disposition::Rejected { error, .. } if batch.entries.len() > 1 && depends_on_records(error) => {
+            Disposition::Rejected { error, .. } if batch.entries.len() > 1 && splits(error) => {
                 queue.split(at, error, &mut self.last_batch, encoding);
                 false
             }
+            // Only the oldest batch can give up its sequence numbers, so this one is sent again when it is its turn.
+            Disposition::Rejected { error, .. } if rewinds(error) && (at > 0 || queue.draining) => {
+                batch.entries.is_empty()
+            }
             Disposition::Rejected { error, message, maybe_appended } => {
+                if rewinds(error) && !batch.maybe_appended {
+                    queue.rewind_to = batch.sequence().map(|(_, first)| first);
+                }
                 batch.maybe_appended |= maybe_appended;
                 batch.last_error = Some((error, message));
                 true
@@ -443,6 +472,8 @@ impl Producer {
         }
         if self.transaction.is_none() {
             freed += queue.settle(tp, done);
+        } else {
+            freed += queue.rewind(tp, done);
         }
         self.buffered -= freed;
         stale
@@ -501,7 +532,7 @@ impl Queue {
     fn split(&mut self, at: usize, error: ErrorCode, last_id: &mut u64, encoding: Encoding) {
         let Some(whole) = self.batches.remove(at) else { return };
         let bytes_max = self.split_bytes.unwrap_or(usize::MAX).min(whole.bytes / 2);
-        if error != ErrorCode::InvalidRecord {
+        if !matches!(error, ErrorCode::InvalidRecord | ErrorCode::InvalidTimestamp) {
             self.split_bytes = Some(bytes_max);
         }
         let (mut sequence, mut parts) = (whole.sequence(), Vec::<Batch>::new());

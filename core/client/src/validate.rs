@@ -59,6 +59,7 @@ pub(super) fn validate(operation: &Operation) -> Option<Failure> {
         | Operation::AbortTransaction
         | Operation::SetIsolationLevel { .. }
         | Operation::DescribeConsumer
+        | Operation::DiscardRecords { .. }
         | Operation::DescribeConfigs { resource: Resource::Broker(_) }
         | Operation::DeleteTopicById { .. }
         | Operation::DescribeSizes { .. }

@@ -3,16 +3,22 @@
 use tidelog_config::Reader;
 use tidelog_pattern::{Pattern, TooExpensive};
 
+use super::cluster_config::topic_name;
 use super::settings::count;
 
 const PREFIX: &str = "topic.creation.";
 pub(super) const TOPIC_GROUPS: &str = "topic.creation.groups";
+
+/// The endings of the keys with which connectors and transforms name topics.
+const NAME_KEYS: [&str; 4] = ["topic", "topic.prefix", "topic.format", "replacement"];
 
 /// The partition count, replication factor and configs of the topics that a source creates.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NewTopics {
     /// The first matching group applies. The last one is the default group, which matches every topic.
     groups: Vec<CreationGroup>,
+    /// The values of the connector's settings that are topic names, or patterns or prefixes for them.
+    names: Vec<String>,
 }
 
 /// A topic creation group.
@@ -42,7 +48,17 @@ impl NewTopics {
             }
         }
         groups.push(default);
-        Self { groups }
+        let is_name = |key: &str| NAME_KEYS.iter().any(|suffix| key.ends_with(suffix));
+        let names = settings.iter().filter(|(key, _)| is_name(key)).map(|(_, value)| value.to_owned());
+        Self { groups, names: names.collect() }
+    }
+
+    /// Returns whether an unusable topic name is the doing of a setting, as opposed to the source's input.
+    pub(crate) fn is_named_by_config(&self, topic: &str) -> bool {
+        self.names.iter().any(|name| {
+            let literal = name.split('$').next().unwrap_or_default();
+            name == topic || (topic.starts_with(literal) && topic_name(&format!("{literal}x")).is_err())
+        })
     }
 
     /// Returns the partition count, replication factor and configs for a new topic. -1 means the broker's default,

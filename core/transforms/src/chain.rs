@@ -7,6 +7,7 @@ use tidelog_config::Reader;
 use tidelog_spi::definition::nearest;
 
 use crate::classes::{self, CLASSES, Make, NEGATE, PREDICATE, TYPE};
+use crate::fields::WITHOUT_FIELDS;
 use crate::predicate::Predicate;
 use crate::settings::distinct;
 use crate::{Record, Transform};
@@ -88,6 +89,16 @@ impl Transforms {
     /// Returns whether the chain has no transforms.
     pub fn is_empty(&self) -> bool {
         self.stages.is_empty()
+    }
+
+    /// Returns whether a failure would recur for every record whose key or value, like this one's, is not a struct or a
+    /// map.
+    pub fn always_needs_fields(&self, failed: &Failed) -> bool {
+        let stages = self.stages.iter().position(|stage| stage.alias == failed.alias).map(|at| &self.stages[..=at]);
+        // A predicate may let other records bypass the transform, unless it only separates the tombstones.
+        let is_unconditional =
+            |stage: &Stage| matches!(stage.predicate, None | Some((Predicate::RecordIsTombstone, _)));
+        failed.why.contains(WITHOUT_FIELDS) && stages.is_some_and(|stages| stages.iter().all(is_unconditional))
     }
 
     /// Applies the transforms in order. Returns `None` if the record is filtered out.

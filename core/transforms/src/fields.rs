@@ -8,6 +8,9 @@ use tidelog_spi::{Datum, Field, Kind, Schema, Text, Value};
 /// The size of each schema cache, the same as in Kafka's transforms.
 const SCHEMAS_MAX: usize = 16;
 
+/// How errors describe a string, a number or another plain value.
+pub(crate) const WITHOUT_FIELDS: &str = "a value without fields";
+
 /// The entries of a map without a schema.
 pub(crate) type Entries = Vec<(Value, Value)>;
 
@@ -45,7 +48,7 @@ pub(crate) fn no_fields(value: &Value) -> String {
         Value::Null => "null",
         Value::Map(_) => "a map with a schema",
         Value::Struct(..) => "a struct without a schema",
-        _ => "a value without fields",
+        _ => WITHOUT_FIELDS,
     };
     format!("expected a struct or a schemaless map, but found {kind}: use a predicate to exclude such records")
 }

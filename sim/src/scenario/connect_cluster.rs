@@ -65,6 +65,8 @@ pub struct ConnectClusterSpec {
     pub delayed_requests: u64,
     /// Whether a worker is killed after the cluster has recovered, to measure how soon its tasks run elsewhere.
     pub failover: bool,
+    /// Whether the source also sends records that the brokers reject, which its tasks must skip.
+    pub bad_records: bool,
 }
 
 /// When an exactly-once source commits.
@@ -107,6 +109,7 @@ impl Default for ConnectClusterSpec {
             aimed: 0,
             delayed_requests: 0,
             failover: false,
+            bad_records: false,
         }
     }
 }
@@ -146,6 +149,7 @@ impl ConnectClusterSpec {
             aimed: some(850, 400, 900),
             delayed_requests: some(400, 5, 30),
             failover: some(500, 1, 1) > 0,
+            bad_records: some(400, 1, 1) > 0,
         }
     }
 }

@@ -249,6 +249,14 @@ pub enum Operation {
         /// The new level.
         level: IsolationLevel,
     },
+    /// Fails the records for a topic that have not been sent yet with `INVALID_TOPIC_EXCEPTION`, because the topic can
+    /// never be created. Returns [`Outcome::RecordsDiscarded`] in the same step.
+    DiscardRecords {
+        /// The topic name.
+        topic: String,
+        /// The reason, for the failures of the records.
+        reason: String,
+    },
     /// Reads the consumer's group metadata and last stable offsets. Returns [`Outcome::Consumer`] in the same step.
     DescribeConsumer,
     /// Like [`Operation::ListOffsets`], but at the given isolation level instead of the client's.

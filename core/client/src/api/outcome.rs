@@ -178,6 +178,8 @@ pub enum Outcome {
     TransactionAborted,
     /// The isolation level was set.
     IsolationLevelSet,
+    /// The unsent records for a topic have failed.
+    RecordsDiscarded,
     /// The state of the consumer.
     Consumer {
         /// The membership under which the latest records were polled, or `None` if no poll has returned records since

@@ -1,11 +1,12 @@
 //! Ties the producer's queues to the open transaction.
 //!
 //! The coordinator owns the epoch of a transactional producer. A partition whose sequence breaks therefore sends nothing
-//! more, and its records fail with the transaction.
+//! more, and its records fail with the transaction. The exception is a batch whose every attempt the broker has
+//! rejected. No copy of it can arrive late, so the following batches may take over its sequence numbers.
 
 use std::collections::BTreeSet;
 
-use super::{Completion, Identity, Producer, TopicPartition};
+use super::{Completion, Identity, Producer, Queue, TopicPartition};
 use crate::api::{Failure, TransactionProtocol};
 use tidelog_protocol::kafka::ErrorCode;
 
@@ -19,6 +20,27 @@ pub(crate) struct TransactionScope {
     added: BTreeSet<TopicPartition>,
     /// Whether a commit is waiting for the records, so that batches do not linger.
     flushing: bool,
+}
+
+impl Queue {
+    /// Continues the sequence where a rejected batch began, once no batch is in flight. If a later batch may still
+    /// arrive with its old numbers, it fails as unknown instead, and so does the transaction. Returns the number of
+    /// buffer bytes freed.
+    pub(super) fn rewind(&mut self, tp: &TopicPartition, done: &mut Vec<Completion>) -> usize {
+        let Some(sequence) = self.rewind_to.take_if(|_| self.batches.iter().all(|batch| !batch.in_flight)) else {
+            return 0;
+        };
+        let in_doubt = self.batches.iter().position(|batch| batch.maybe_appended);
+        if let Some(batch) = in_doubt.and_then(|at| self.batches.remove(at)) {
+            let failure = batch.failure(tp, "an earlier record was rejected");
+            done.extend(batch.entries.into_iter().map(|entry| (entry.call, Err(failure.clone()))));
+            return batch.bytes;
+        }
+        self.batches.iter_mut().for_each(|batch| batch.sealed = None);
+        self.next_sequence = sequence;
+        self.draining = false;
+        0
+    }
 }
 
 impl Producer {

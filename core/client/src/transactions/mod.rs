@@ -1,6 +1,7 @@
 //! The state machine of a transactional producer (KIP-98, KIP-890).
 //!
-//! - A commit is sent only after every record and offset of the transaction was acknowledged.
+//! - A commit is sent only after every record and offset of the transaction was acknowledged, except for the records
+//!   that the caller [knows to be rejected](crate::Client::isolate_rejected_records).
 //! - Once a commit may have reached the coordinator, the transaction can only be committed again.
 //! - After a transaction with a failed or unacknowledged request, the next one has a new epoch, so that the brokers
 //!   reject that request if it arrives late. Only the coordinator assigns epochs.
@@ -241,7 +242,9 @@ impl Transactions {
             return;
         }
         let mut results = done.iter().filter(|(call, _)| self.current.records.remove(call));
-        if let Some(cause) = results.find_map(|(_, result)| result.as_ref().err().map(Failure::to_string)) {
+        let may_omit = producer.isolates_rejections && self.state == State::Open;
+        let is_fatal = |failure: &&Failure| !(may_omit && failure.is_record_rejection());
+        if let Some(cause) = results.find_map(|(_, it)| it.as_ref().err().filter(is_fatal).map(Failure::to_string)) {
             self.fail_transaction(cause, producer, done);
         }
         self.expire(now, producer, done);

@@ -6,7 +6,9 @@
 use tidelog_spi::contract::{FromConnector, ToConnector};
 
 use super::api::{FromTask, Ownership, State, TaskEffect, TaskSpec};
+use super::bad_records::bad_records;
 use super::metrics::TaskMetrics;
+use super::pipeline::clipped;
 use super::sink::Sink;
 use super::source::Source;
 use super::transactions::{self, INIT_CALL};
@@ -21,6 +23,8 @@ use crate::time::{Duration, Instant, Now};
 
 /// The shortest interval between progress reports. A distributed worker writes each one to its status topic.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+/// Leaves room for the number of skipped records in the status.
+const PROGRESS_CHARS_MAX: usize = 440;
 /// The interval between stall checks. A stall is reported when two consecutive checks find it.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// The interval between checks after a stall has been reported.
@@ -65,8 +69,11 @@ pub(super) struct Attempt {
     progress: u64,
     /// The last lag that was reported to the worker.
     lag: Option<u64>,
-    /// The connector's progress if it has not been reported yet, and the earliest time to do so.
-    progress_text: Option<String>,
+    /// The connector's progress and the number of skipped records, which the task's status shows.
+    progress_text: String,
+    skipped: u64,
+    /// Whether those have changed since they were reported, and the earliest time to do so again.
+    is_progress_stale: bool,
     progress_text_at: Instant,
     pub(super) flow: Flow,
 }
@@ -98,6 +105,9 @@ impl Attempt {
         let seed = spec.client.seed.wrapping_add(number.into());
         let mut link = Link::new(number.into(), client::Config { seed, ..spec.client.clone() });
         link.client.set_compressor(spec.overrides.compressor());
+        if !spec.builtin.is_sink() {
+            link.client.isolate_rejected_records();
+        }
         let fence = exactly_once.map(|exactly_once| {
             let mut config = TransactionConfig::new(&exactly_once.transactional_id);
             config.timeout = spec.overrides.transaction_timeout();
@@ -118,7 +128,9 @@ impl Attempt {
             standstill: Stall::No,
             progress: 0,
             lag: None,
-            progress_text: None,
+            progress_text: String::new(),
+            skipped: 0,
+            is_progress_stale: false,
             progress_text_at: now,
             flow,
         };
@@ -170,7 +182,8 @@ impl Attempt {
 
     pub(super) fn on_message(&mut self, now: Now, message: FromConnector, actions: &mut Actions) -> Result<(), End> {
         if let FromConnector::Progress(text) = message {
-            self.progress_text = Some(text);
+            self.progress_text = text;
+            self.is_progress_stale = true;
             return Ok(());
         }
         if matches!(message, FromConnector::Flushed) && self.writes == Writes::Flushing {
@@ -191,10 +204,7 @@ impl Attempt {
         let result = result.and_then(|()| self.advance(now, &mut actions, out));
         self.check_stall(now.mono, &mut actions);
         self.report_activity(&mut actions);
-        if let Some(text) = self.progress_text.take_if(|_| self.progress_text_at <= now.mono) {
-            self.progress_text_at = now.mono + PROGRESS_INTERVAL;
-            actions.worker.push(FromTask::Progress(text));
-        }
+        self.report_progress(now.mono, &mut actions);
         for message in actions.connector {
             match message {
                 ToConnector::Put { .. } => self.writes = Writes::Unflushed,
@@ -246,7 +256,7 @@ impl Attempt {
 
     pub(super) fn deadline(&self) -> Option<Instant> {
         let check = Some(self.check_at).filter(|_| self.standstill != Stall::No);
-        let progress = self.progress_text.as_ref().map(|_| self.progress_text_at);
+        let progress = self.is_progress_stale.then_some(self.progress_text_at);
         [self.link.deadline(), check, progress, self.flow.deadline().filter(|_| self.is_launched())]
             .into_iter()
             .flatten()
@@ -261,6 +271,22 @@ impl Attempt {
             let metrics = TaskMetrics { lag, ..actions.metrics };
             actions.worker.push(FromTask::Activity { metrics, topics: std::mem::take(&mut actions.topics) });
         }
+    }
+
+    fn report_progress(&mut self, now: Instant, actions: &mut Actions) {
+        self.skipped += actions.metrics.skipped;
+        self.is_progress_stale |= actions.metrics.skipped > 0;
+        if !self.is_progress_stale || now < self.progress_text_at {
+            return;
+        }
+        self.is_progress_stale = false;
+        self.progress_text_at = now + PROGRESS_INTERVAL;
+        let text = match (self.skipped, self.progress_text.clone()) {
+            (0, text) => text,
+            (count, text) if text.is_empty() => format!("skipped {}: see the worker's log", bad_records(count)),
+            (count, text) => format!("{}; skipped {}", clipped(text, PROGRESS_CHARS_MAX), bad_records(count)),
+        };
+        actions.worker.push(FromTask::Progress(text));
     }
 
     /// Reports a persistent stall to the worker, and later the recovery from it.

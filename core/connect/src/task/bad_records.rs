@@ -1,6 +1,8 @@
 //! Skips the bad records of a source or a sink: counts them, logs them, and writes them to the dead letter queue
 //! (KIP-298).
 //!
+//! Skipping is never silent: without `errors.log.enable`, a periodic warning has the count and an example.
+//!
 //! A skipped record is done only when its dead letter is acknowledged. If the dead letter is too large for the topic,
 //! a smaller one that says where to find the record takes its place, and the worker logs a warning.
 
@@ -29,6 +31,11 @@ const OMITTED: &str = "record.omitted";
 const ORIGIN_HEADERS: usize = 3;
 /// The maximum length of the error message in a dead letter without its record.
 const SHORT_MESSAGE_CHARS_MAX: usize = 200;
+
+/// The maximum length of the error in a warning about skipped records.
+const SUMMARY_CHARS_MAX: usize = 400;
+/// The shortest interval between two warnings about skipped records.
+const SUMMARY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// Where a record comes from.
 #[derive(Debug)]
@@ -73,6 +80,14 @@ pub(super) struct BadRecords {
     /// The configs to create the topic with. The last one is dropped whenever the broker rejects them.
     configs: Vec<(String, String)>,
     create_error: Option<String>,
+    /// The number of skipped records that have not been logged, and the description and error of the first.
+    unlogged: Option<(u64, String)>,
+    summary_at: Instant,
+}
+
+/// Returns a phrase such as "2 bad records".
+pub(super) fn bad_records(count: u64) -> String {
+    format!("{count} bad record{}", if count == 1 { "" } else { "s" })
 }
 
 impl BadRecords {
@@ -88,6 +103,8 @@ impl BadRecords {
             create_at: Some(Instant(0)),
             configs: configs.map(|(name, value)| (name.to_owned(), value.to_string())).into(),
             create_error: None,
+            unlogged: None,
+            summary_at: Instant(0),
         }
     }
 
@@ -122,6 +139,9 @@ impl BadRecords {
         actions.metrics.skipped += 1;
         if self.errors.tells {
             actions.worker.push(FromTask::Note(format!("skipped {}: {}", origin.description, error.why)));
+        } else {
+            let example = || format!("{}: {}", origin.description, clipped(error.why.clone(), SUMMARY_CHARS_MAX));
+            self.unlogged.get_or_insert_with(|| (0, example())).0 += 1;
         }
         let content = if record.is_some() { Content::Record } else { Content::Context };
         self.produce(DeadLetter { origin, error, record: record.unwrap_or_default(), content }, actions);
@@ -239,8 +259,12 @@ impl BadRecords {
         }
     }
 
-    /// Creates the topic while dead letters are pending.
+    /// Logs the skipped records, and creates the topic while dead letters are pending.
     pub(super) fn drive(&mut self, now: Instant, actions: &mut Actions) {
+        if let Some((count, example)) = self.unlogged.take_if(|_| self.summary_at <= now) {
+            self.summary_at = now + SUMMARY_INTERVAL;
+            actions.worker.push(FromTask::Warning(format!("skipped {}, starting with {example}", bad_records(count))));
+        }
         let Some(queue) = self.errors.letters.as_ref().filter(|_| !self.pending.is_empty()) else { return };
         if self.create_at.take_if(|at| *at <= now).is_some() {
             let (name, replication_factor, configs) = (queue.topic.clone(), queue.replicas, self.configs.clone());
@@ -250,7 +274,8 @@ impl BadRecords {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.create_at.filter(|_| self.are_pending())
+        let summary = self.unlogged.as_ref().map(|_| self.summary_at);
+        self.create_at.filter(|_| self.are_pending()).into_iter().chain(summary).min()
     }
 
     /// Returns the cause of a stall, other than unavailable brokers.

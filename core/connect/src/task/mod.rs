@@ -11,9 +11,12 @@
 mod api;
 mod attempt;
 mod bad_records;
+mod destinations;
 mod metrics;
 mod pending_offsets;
 mod pipeline;
+mod probation;
+mod rejections;
 mod restarts;
 mod sink;
 mod source;
@@ -107,6 +110,8 @@ pub struct Task {
     failed_at: SourceOffsets,
     /// The error of a source's last bad record, which names that record.
     bad_record: Option<String>,
+    /// Whether a topic has accepted a record of an attempt that has ended.
+    has_produced: bool,
     /// `None` on a standalone worker.
     lease: Option<Lease>,
     /// The durable source offsets, keyed by the JSON of the source partition.
@@ -127,6 +132,7 @@ impl Task {
             attempts: 0,
             restarts,
             bad_record: None,
+            has_produced: false,
             failed_at: SourceOffsets::new(),
             lease: None,
             offsets: BTreeMap::new(),
@@ -263,7 +269,10 @@ impl Task {
         self.attempts += 1;
         let offsets = if self.spec.builtin.is_sink() { Vec::new() } else { self.offsets.values().cloned().collect() };
         let ownership = self.lease.as_ref().map(|lease| &lease.ownership);
-        let attempt = Attempt::new((now.mono, self.attempts), &self.spec, ownership, offsets, out);
+        let mut attempt = Attempt::new((now.mono, self.attempts), &self.spec, ownership, offsets, out);
+        if let Flow::Source(source) = &mut attempt.flow {
+            source.probation.is_over = self.has_produced;
+        }
         self.phase = Phase::Active(Box::new(attempt));
     }
 
@@ -305,6 +314,7 @@ impl Task {
     fn end(&mut self, now: Now, out: &mut Vec<TaskEffect>) -> Option<Duration> {
         let Phase::Active(attempt) = std::mem::replace(&mut self.phase, Phase::Idle) else { return None };
         attempt.end(out);
+        self.has_produced |= matches!(&attempt.flow, Flow::Source(source) if source.probation.is_over);
         Some(now.mono.since(attempt.started_at))
     }
 

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidelog_spi::Datum;
 use tidelog_spi::contract::{SinkRecord, SourceRecord, TopicPartition};
 use tidelog_spi::size::{Budget, VALUE_BYTES};
-use tidelog_transforms::{Record, Transforms};
+use tidelog_spi::{Datum, Value};
+use tidelog_transforms::{Failed, Record, Transforms};
 
 use super::TaskSpec;
 use crate::client::Consumed;
@@ -32,6 +32,8 @@ pub(super) struct RecordError {
     /// The class of the exception that Kafka would report.
     pub(super) exception: &'static str,
     pub(super) why: String,
+    /// Whether the connector's configuration may make every record fail like this.
+    pub(super) suggests_config: bool,
 }
 
 /// A source record that is ready to be produced.
@@ -71,8 +73,13 @@ impl Part {
             Self::Headers => ("HEADER_CONVERTER", "header", "headers"),
         };
         let why = format!("{setting}.converter cannot {verb} the {part}: {}", clipped(why, ERROR_CHARS_MAX));
-        RecordError { stage, exception: DATA, why }
+        RecordError { stage, exception: DATA, why, suggests_config: false }
     }
+}
+
+fn transform_error(failed: &Failed, suggests_config: bool) -> RecordError {
+    let why = clipped(failed.to_string(), ERROR_CHARS_MAX);
+    RecordError { stage: "TRANSFORMATION", exception: DATA, why, suggests_config }
 }
 
 /// Shortens a text to `max` characters, and marks the cut.
@@ -124,7 +131,11 @@ impl Pipeline {
         }
         let partition = Some(place.partition);
         let record = Record { topic, partition, offset: Some(offset), key, value, headers, timestamp: Some(timestamp) };
-        let Some(record) = self.transform(record)? else { return Ok(None) };
+        let transformed = self.transforms.apply(record).map_err(|failed| {
+            let converter = if failed.class.ends_with("$Key") { &self.key } else { &self.value };
+            transform_error(&failed, !converter.is_json() && self.transforms.always_needs_fields(&failed))
+        });
+        let Some(record) = transformed? else { return Ok(None) };
         // The chain has checked the size.
         *bytes += record.size().unwrap_or_default().saturating_sub(budget.used());
         let Record { topic, key, value, headers, timestamp: changed, .. } = record;
@@ -182,6 +193,7 @@ impl Pipeline {
                 stage: "TASK_POLL",
                 exception: DATA,
                 why: clipped(why.to_owned(), ERROR_CHARS_MAX),
+                suggests_config: false,
             });
         }
         let SourceRecord { topic, partition, key, value, headers, timestamp, .. } = record;
@@ -191,7 +203,11 @@ impl Pipeline {
         }
         record.headers = self.read_headers(&headers, &mut Budget::record())?;
         record.timestamp.get_or_insert(now.0);
-        let Some(mut record) = self.transform(record)? else { return Ok(None) };
+        // The fields of a schemaless map depend on the input, and those of other values on the connector.
+        let has_fixed_fields =
+            record.value.schema.is_some() || !matches!(record.value.value, Value::Map(_) | Value::Null);
+        let transformed = self.transforms.apply(record).map_err(|failed| transform_error(&failed, has_fixed_fields));
+        let Some(mut record) = transformed? else { return Ok(None) };
         let headers = self.write_headers(std::mem::take(&mut record.headers))?;
         self.convert(record, headers, out).map(Some)
     }
@@ -199,20 +215,15 @@ impl Pipeline {
     fn convert(&mut self, record: Record, headers: Headers, out: &mut Vec<u8>) -> Result<ConvertedRecord, RecordError> {
         let Record { topic, partition, key, value, timestamp, .. } = record;
         let from = out.len();
-        let key = self.key.write(&key, out).map_err(|why| Part::Key.error("write", why));
+        // The other converters fail only for a value of the wrong type.
+        let error =
+            |part: Part, is_json: bool, why| RecordError { suggests_config: !is_json, ..part.error("write", why) };
+        let key = self.key.write(&key, out).map_err(|why| error(Part::Key, self.key.is_json(), why));
         let converted = key.and_then(|key| {
-            let value = self.value.write(&value, out).map_err(|why| Part::Value.error("write", why))?;
+            let value = self.value.write(&value, out).map_err(|why| error(Part::Value, self.value.is_json(), why))?;
             Ok(ConvertedRecord { topic, partition, key, value, headers, timestamp })
         });
         converted.inspect_err(|_| out.truncate(from))
-    }
-
-    fn transform(&mut self, record: Record) -> Result<Option<Record>, RecordError> {
-        self.transforms.apply(record).map_err(|failed| RecordError {
-            stage: "TRANSFORMATION",
-            exception: DATA,
-            why: clipped(failed.to_string(), ERROR_CHARS_MAX),
-        })
     }
 
     fn write_headers(&self, headers: Vec<(String, Datum)>) -> Result<Headers, RecordError> {

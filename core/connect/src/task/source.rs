@@ -17,9 +17,11 @@ use tidelog_spi::contract::{
 use tidelog_spi::{Datum, Value};
 
 use super::bad_records::{BadRecords, Origin};
+use super::destinations::Destinations;
 use super::pending_offsets::PendingOffsets;
-use super::pipeline::{ConvertedRecord, Pipeline, RecordError, serialized_bytes};
-use super::restarts::{class, is_size};
+use super::pipeline::{ConvertedRecord, Pipeline, RecordError, clipped, serialized_bytes};
+use super::probation::Probation;
+use super::rejections::{Fault, has_own_time};
 use super::topics::TOPIC_CHECK_INTERVAL;
 use super::transactions::{self, Transactions};
 use super::{Actions, End, ExactlyOnce, FromTask, TaskSpec};
@@ -35,7 +37,11 @@ use crate::{Format, NewTopics, SourceOffsets};
 const BUDGET: (u64, u64) = (100_000, 16 * 1024 * 1024);
 /// Call ids from here up belong to topic creation. Record numbers and the calls of [`Transactions`] are lower.
 const FIRST_TOPIC_CALL: u64 = 1 << 62;
+/// Call ids from here up discard the records for a topic that cannot be created.
+const FIRST_DISCARD_CALL: u64 = FIRST_TOPIC_CALL + (1 << 61);
 
+/// The maximum length of a topic name in a message. An invalid name may have any length.
+const NAME_CHARS_MAX: usize = 300;
 /// The backoff after a failed topic creation.
 const CREATE_RETRY: Duration = Duration::from_secs(1);
 
@@ -49,6 +55,8 @@ struct InFlight {
     original: Option<Box<SourceRecord>>,
     /// The partition and the offset that the record was written to.
     position: Option<(i32, i64)>,
+    /// Whether its timestamp is not the time at which it arrived.
+    has_own_time: bool,
 }
 
 /// A destination topic, which is created on demand.
@@ -64,6 +72,8 @@ struct Topic {
     settled: Option<u64>,
     /// Whether the topic has accepted a record of this attempt.
     has_accepted: bool,
+    /// Whether the brokers have refused the name. The next record for it asks them again.
+    is_refused: bool,
 }
 
 /// The source side of one attempt.
@@ -76,8 +86,14 @@ pub(super) struct Source {
     /// The converter for dead letters.
     json: Converter,
     topics: Vec<Topic>,
-    /// `None` if the brokers or the connector create missing topics.
+    destinations: Destinations,
+    /// `None` if the connector creates missing topics.
     new_topics: Option<NewTopics>,
+    /// If the brokers create them instead, the task only validates a creation, to find out why records are waiting.
+    creates_topics: bool,
+    pub(super) probation: Probation,
+    /// When the latest records arrived.
+    arrived_at: Timestamp,
     /// The size limit for new topics whose configs have none.
     max_message_bytes: Option<u64>,
     bad_records: BadRecords,
@@ -118,8 +134,11 @@ impl Source {
             pipeline: Pipeline::new(spec),
             json: Converter::new(Format::default()),
             topics: Vec::new(),
-            new_topics: (spec.overrides.worker.creates_topics && !spec.builtin.connector().creates_topics())
-                .then(|| spec.new_topics.clone()),
+            destinations: Destinations::new(spec),
+            new_topics: (!spec.builtin.connector().creates_topics()).then(|| spec.new_topics.clone()),
+            creates_topics: spec.overrides.worker.creates_topics,
+            probation: Probation::default(),
+            arrived_at: Timestamp(0),
             max_message_bytes: spec.overrides.max_message_bytes(),
             bad_records: BadRecords::new(spec),
             sent: VecDeque::new(),
@@ -160,6 +179,7 @@ impl Source {
 
     pub(super) fn set_stored_offsets(&mut self, offsets: StoredOffsets) {
         if let Some(transactions) = &mut self.transactions {
+            transactions.has_offsets = !offsets.to_vec().is_empty();
             transactions.stored = Some(offsets);
         }
     }
@@ -197,21 +217,34 @@ impl Source {
 
     fn send(&mut self, now: Timestamp, records: Vec<SourceRecord>, actions: &mut Actions) {
         let (mut buffer, mut written, first) = (Vec::new(), Vec::with_capacity(records.len()), self.next());
+        self.arrived_at = now;
         for record in records {
             let (number, bytes, offset) = (self.next(), record.bytes(), record.offset.clone());
-            let (source, topic) = (Arc::clone(&record.source), Arc::clone(&record.topic));
+            let (source, mut topic) = (Arc::clone(&record.source), Arc::clone(&record.topic));
             let mut original = self.bad_records.are_kept().then(|| Box::new(record.clone()));
-            let is_pending = match self.pipeline.write(record, now, &mut buffer) {
+            let mut has_time = false;
+            let converted = self.pipeline.write(record, now, &mut buffer).and_then(|converted| {
+                let Some(converted) = converted else { return Ok(None) };
+                has_time = has_own_time(converted.timestamp, now);
+                let checked = self.destinations.check(&converted.topic, converted.partition);
+                checked.inspect_err(|_| topic = Arc::clone(&converted.topic)).map(|()| Some(converted))
+            });
+            let is_pending = match converted {
                 Ok(Some(converted)) => {
                     written.push((number, converted));
                     true
                 }
                 Ok(None) => false,
+                Err(error) if self.bad_records.are_tolerated() && self.probation.applies_to(&error) => {
+                    self.probation.hold(origin(number, &topic, &source, offset.as_deref()), error);
+                    true
+                }
                 Err(error) if self.bad_records.are_tolerated() => {
                     self.skip(origin(number, &topic, &source, offset.as_deref()), error, original.take(), actions)
                 }
                 Err(error) => {
-                    let Origin { description, .. } = origin(number, &topic, &source, offset.as_deref());
+                    let Origin { description, position: [topic, ..], .. } =
+                        origin(number, &topic, &source, offset.as_deref());
                     let why = format!("cannot write {description} to topic {topic}: {}", error.why);
                     actions.metrics.record_errors += 1;
                     self.fail_at(number, End::Failed(Class::Data, why));
@@ -222,7 +255,14 @@ impl Source {
             };
             self.sent_bytes += bytes;
             let acked = !is_pending && !self.mutants.planted(Mutant::DroppedNeverSettles);
-            self.sent.push_back(InFlight { bytes, acked, produced: None, original, position: None });
+            self.sent.push_back(InFlight {
+                bytes,
+                acked,
+                produced: None,
+                original,
+                position: None,
+                has_own_time: has_time,
+            });
             if let Some(offset) = offset {
                 let covers = if self.mutants.planted(Mutant::TieSplit) { first } else { number };
                 self.unsaved.push(covers + 1, source, offset);
@@ -235,6 +275,10 @@ impl Source {
             let (key, value) = (key.bytes(&buffer), value.bytes(&buffer));
             if self.topics.get(index).is_none_or(|previous| previous.name != topic) {
                 index = self.topic_index(&topic);
+            }
+            if std::mem::take(&mut self.topics[index].is_refused) {
+                self.topics[index].create_at = Some(Instant(0));
+                self.topics[index].settled = None;
             }
             let produced = (index, serialized_bytes(key.as_ref(), value.as_ref()));
             self.sent[(number - self.settled) as usize].produced = Some(produced);
@@ -250,10 +294,11 @@ impl Source {
             self.topics.push(Topic {
                 name: Arc::clone(name),
                 create_error: None,
-                create_at: self.new_topics.as_ref().map(|_| Instant(0)),
+                create_at: (self.new_topics.is_some() && self.creates_topics).then_some(Instant(0)),
                 creating: false,
                 settled: None,
                 has_accepted: false,
+                is_refused: false,
             });
             self.topics.len() - 1
         })
@@ -282,6 +327,15 @@ impl Source {
         self.bad_records.are_kept()
     }
 
+    /// Skips a bad record that is in flight.
+    fn skip_in_flight(&mut self, origin: Origin, error: RecordError, actions: &mut Actions) {
+        let number = origin.number;
+        let original = self.in_flight(number).and_then(|sent| sent.original.take());
+        if !self.skip(origin, error, original, actions) {
+            self.ack(number, actions);
+        }
+    }
+
     /// Serializes a key or value for the dead letter queue, without its schema if it does not match that. Returns
     /// `None` if it cannot be written at all.
     fn as_json(&mut self, datum: Datum) -> Option<Option<Bytes>> {
@@ -299,6 +353,18 @@ impl Source {
         }
     }
 
+    /// Like [`Self::fail_at`], for a record in flight that will never be acknowledged.
+    fn give_up(&mut self, number: u64, end: End, actions: &mut Actions) {
+        match self.transactions.as_mut().filter(|transactions| transactions.is_undecided()) {
+            // No record of the transaction is delivered, so there is nothing to wait for.
+            Some(transactions) => {
+                transactions.abort(actions);
+                self.pending_failure = Some((0, end));
+            }
+            None => self.fail_at(number, end),
+        }
+    }
+
     pub(super) fn on_completed(
         &mut self,
         now: Instant,
@@ -308,7 +374,8 @@ impl Source {
     ) -> Result<(), End> {
         let is_transactional = call.0 < FIRST_TOPIC_CALL || BadRecords::is_dead_letter(call);
         if let Some(transactions) = self.transactions.as_mut().filter(|_| is_transactional) {
-            if let Some(failure) = result.as_ref().err().filter(|_| !transactions.is_abandoned()) {
+            let is_fatal = |failure: &&Failure| transactions.owns(call) || !failure.is_record_rejection();
+            if let Some(failure) = result.as_ref().err().filter(is_fatal).filter(|_| !transactions.is_abandoned()) {
                 // No record of the transaction is delivered, so there is nothing to wait for.
                 transactions.abort(actions);
                 (self.pending_failure, self.saving) =
@@ -320,13 +387,16 @@ impl Source {
                 }
                 return Ok(());
             }
+            transactions.on_produced(result.is_ok());
         }
         if BadRecords::owns(call) {
             match self.bad_records.on_completed(now, call, result, actions) {
                 Some((number, Ok(()))) => self.ack(number, actions),
-                Some((number, Err(end))) => self.fail_at(number, end),
+                Some((number, Err(end))) => self.give_up(number, end, actions),
                 None => {}
             }
+        } else if call.0 >= FIRST_DISCARD_CALL {
+            // The discarded records have their own results.
         } else if let Some(nth) = call.0.checked_sub(FIRST_TOPIC_CALL) {
             self.on_create_topic(now, nth as usize, result, actions);
         } else if let Some((topic, bytes)) = self.in_flight(call.0).and_then(|sent| sent.produced) {
@@ -342,6 +412,9 @@ impl Source {
                     actions.metrics.records += 1;
                     actions.metrics.bytes += bytes as u64;
                     self.ack(call.0, actions);
+                    for (origin, error) in self.probation.pass() {
+                        self.skip_in_flight(origin, error, actions);
+                    }
                 }
                 Err(_) if self.pending_failure.as_ref().is_some_and(|(first, _)| *first <= call.0) => {}
                 Err(failure) => self.on_rejected(call.0, topic, failure, actions),
@@ -362,35 +435,28 @@ impl Source {
     /// Handles a record that was not produced. The client splits batches, so an error about the size or the content
     /// concerns this very record.
     fn on_rejected(&mut self, number: u64, topic: usize, failure: Failure, actions: &mut Actions) {
-        let class = class(&failure);
-        let (too_large, why) = match failure {
-            Failure::Definite { error, message } => (is_size(error), message),
-            Failure::Unknown { why } => (false, why),
+        let has_own_time = self.in_flight(number).is_some_and(|sent| sent.has_own_time);
+        let fault = match Fault::of(&failure, has_own_time, self.arrived_at) {
+            Ok(fault) => fault,
+            Err(end) => return self.give_up(number, end, actions),
         };
-        if class != Class::Data {
-            return self.fail_at(number, End::Failed(class, why));
-        }
-        // A compacted topic rejects every record of a source that has no keys, which is not the fault of any of them.
-        if !too_large && !self.topics[topic].has_accepted {
-            let hint = "give the records keys, or write to a topic that accepts them";
-            return self.fail_at(number, End::Failed(Class::Config, format!("{why}; {hint}")));
-        }
+        let (Failure::Definite { message: why, .. } | Failure::Unknown { why }) = failure;
+        let name = &self.topics[topic].name;
         let (source, offset) = self.unsaved.covering(number).unzip();
-        let origin = origin(number, &self.topics[topic].name, &source.unwrap_or_default(), offset);
-        if self.bad_records.are_tolerated() {
-            let exception = match too_large {
-                true => "org.apache.kafka.common.errors.RecordTooLargeException",
-                false => "org.apache.kafka.common.InvalidRecordException",
-            };
-            let original = self.in_flight(number).and_then(|sent| sent.original.take());
-            if !self.skip(origin, RecordError { stage: "KAFKA_PRODUCE", exception, why }, original, actions) {
-                self.ack(number, actions);
-            }
-        } else {
-            let raise = if too_large { "raise the topic's max.message.bytes, or " } else { "" };
-            let why = format!("{}: {why}: {raise}skip such records with errors.tolerance=all", origin.description);
+        let origin = origin(number, name, &source.unwrap_or_default(), offset);
+        let mut error = self.destinations.error(fault, name, why);
+        if !self.bad_records.are_tolerated() {
+            let (description, hint) = (origin.description, fault.hint());
+            let why = format!("{description}: {}: {hint}skip such records with errors.tolerance=all", error.why);
             actions.metrics.record_errors += 1;
-            self.fail_at(number, End::Failed(class, why));
+            self.give_up(number, End::Failed(Class::Data, why), actions);
+        } else if self.probation.applies_to(&error) {
+            if fault == Fault::Content {
+                error.why.push_str("; give the records keys, or write to a topic that accepts them");
+            }
+            self.probation.hold(origin, error);
+        } else {
+            self.skip_in_flight(origin, error, actions);
         }
     }
 
@@ -399,6 +465,15 @@ impl Source {
     fn on_create_topic(&mut self, now: Instant, nth: usize, result: Result<Outcome, Failure>, actions: &mut Actions) {
         self.topics[nth].creating = false;
         let why = match result {
+            // For example, the name collides with that of another topic.
+            Err(Failure::Definite { error: ErrorCode::InvalidTopicException, message }) => {
+                let topic = &mut self.topics[nth];
+                topic.is_refused = true;
+                topic.create_error = None;
+                let discard = Operation::DiscardRecords { topic: topic.name.to_string(), reason: message };
+                return actions.calls.push((CallId(FIRST_DISCARD_CALL + nth as u64), discard));
+            }
+            _ if !self.creates_topics => return,
             // The topic may exist. If it does not, the stall check reports this error.
             Err(failure) if failure.is_unauthorized() => {
                 let topic = &mut self.topics[nth];
@@ -429,7 +504,7 @@ impl Source {
         let create_error = |topic: &Topic| Some((Arc::clone(&topic.name), topic.create_error.clone()?));
         let missing = self.topics.iter().find_map(create_error).filter(|_| !self.sent.is_empty());
         let missing = missing.map(|(name, why)| format!("topic {name} does not exist and cannot be created: {why}"));
-        missing.or_else(|| self.bad_records.stall_reason())
+        missing.or_else(|| self.bad_records.stall_reason()).or_else(|| self.probation.stall_reason())
     }
 
     fn in_flight(&mut self, number: u64) -> Option<&mut InFlight> {
@@ -508,7 +583,10 @@ impl Source {
                 }
                 topic.creating = true;
                 let name = topic.name.to_string();
-                let operation = Operation::CreateTopic { name, partitions, replication_factor: replicas, configs };
+                let mut operation = Operation::CreateTopic { name, partitions, replication_factor: replicas, configs };
+                if !self.creates_topics {
+                    operation = Operation::ValidateOnly { operation: Box::new(operation) };
+                }
                 actions.calls.push((CallId(nth), operation));
             }
         }
@@ -538,17 +616,17 @@ impl Source {
     /// Produces the held records, and commits or aborts the transaction.
     fn drive_transaction(&mut self, now: Instant, actions: &mut Actions) {
         let hurry = self.closing || self.pending_failure.is_some();
+        if let Some(transactions) = self.transactions.as_mut().filter(|_| self.probation.held() > 0) {
+            transactions.reopen(now);
+        }
         while let Some((arrived, records)) = self.transactions.as_mut().and_then(|it| it.release(now, hurry, actions)) {
             self.send(arrived, records, actions);
         }
         let Some(mut transactions) = self.transactions.take() else { return };
         // Records that were filtered out are settled already.
         self.unsaved.settle(self.safe());
-        if transactions.is_flushing()
-            && self.sent.is_empty()
-            && self.saving.is_none()
-            && let Some((through, positions)) = self.unsaved.take()
-        {
+        if transactions.is_flushing() && self.sent.is_empty() && self.saving.is_none() {
+            let (through, positions) = self.unsaved.take().unwrap_or((self.settled, SourceOffsets::new()));
             let none = SourceOffsets::new();
             let omits_offsets = self.mutants.planted(Mutant::OffsetsOutsideTransaction);
             transactions.commit(if omits_offsets { &none } else { &positions }, actions);
@@ -558,12 +636,32 @@ impl Source {
             transactions.abort(actions);
             self.unsaved = PendingOffsets::default();
         }
+        let failure = transactions.check_offsets(now);
         self.transactions = Some(transactions);
+        failure.into_iter().for_each(|end| self.give_up(0, end, actions));
+    }
+
+    /// Ends the attempt at the first record that is held back, if no good record will release it.
+    fn check_probation(&mut self, now: Instant, actions: &mut Actions) {
+        if self.probation.held() == 0 {
+            return;
+        }
+        let unsettled = || self.sent.iter().filter(|sent| !sent.acked).count();
+        let failure = match &self.pending_failure {
+            Some((_, end)) => Some(end.clone()),
+            None => self.probation.check(now, unsettled),
+        };
+        if let Some(end) = failure {
+            let first = self.probation.take().iter().map(|(origin, _)| origin.number).min();
+            actions.metrics.record_errors += 1;
+            self.give_up(first.unwrap_or(self.settled), end, actions);
+        }
     }
 
     pub(super) fn drive(&mut self, now: Instant, actions: &mut Actions) -> Result<(), End> {
         self.unsaved.settle(self.safe());
         self.drive_transaction(now, actions);
+        self.check_probation(now, actions);
         self.bad_records.drive(now, actions);
         self.create_topics(now, actions);
         self.flush(now, actions);
@@ -636,6 +734,7 @@ impl Source {
             .chain(self.bad_records.deadline())
             .chain(self.wants_flush().then_some(self.flush_at))
             .chain(self.fails_at)
+            .chain(self.probation.deadline())
             .chain(self.transactions.as_ref().and_then(Transactions::deadline))
             .min()
     }
@@ -656,5 +755,9 @@ fn origin(number: u64, topic: &str, source: &SourcePartition, offset: Option<&So
     let (source, offset) = (text(source), offset.map(text));
     let before = offset.as_ref().map(|offset| format!(" before offset {offset}")).unwrap_or_default();
     let description = format!("a record from source partition {source}{before}");
-    Origin { position: [topic.to_owned(), source, offset.unwrap_or_default()], description, number }
+    Origin {
+        position: [clipped(topic.to_owned(), NAME_CHARS_MAX), source, offset.unwrap_or_default()],
+        description,
+        number,
+    }
 }

@@ -3,6 +3,8 @@
 //! A transaction ends only at a boundary, where the source offsets cover all its records. Its offsets are produced
 //! last, because they block every reader of the offsets topic until it ends. Batches that arrive during a commit are
 //! held, and share the next transaction.
+//!
+//! A source that cannot replay has nothing to gain from waiting for an offset, so its transactions also end without one.
 
 use std::collections::VecDeque;
 
@@ -20,6 +22,9 @@ use crate::time::{Duration, Instant, Timestamp};
 
 /// The id of the call that initializes the producer. The other calls of this module follow it.
 pub(super) const INIT_CALL: CallId = CallId(1 << 61);
+
+/// How long the records of a source that has never had an offset wait for one.
+const FIRST_OFFSET_WAIT: Duration = Duration::from_millis(500);
 
 #[derive(Debug)]
 enum Held {
@@ -60,6 +65,14 @@ pub(super) struct Transactions {
     /// Whether the last record that arrived has an offset.
     is_covered: bool,
     last_call: CallId,
+    can_replay: bool,
+    /// Whether the connector has stored an offset or has sent one.
+    pub(super) has_offsets: bool,
+    timeout: Duration,
+    /// When the current transaction began, and whether the brokers have accepted or rejected a record of it.
+    began_at: Instant,
+    has_accepted: bool,
+    has_rejected: bool,
 }
 
 impl Transactions {
@@ -76,6 +89,12 @@ impl Transactions {
             held_size: (0, 0),
             is_covered: true,
             last_call: INIT_CALL,
+            can_replay: spec.builtin.connector().can_replay(),
+            has_offsets: false,
+            timeout: spec.overrides.transaction_timeout(),
+            began_at: Instant(0),
+            has_accepted: false,
+            has_rejected: false,
         }
     }
 
@@ -98,6 +117,7 @@ impl Transactions {
     pub(super) fn hold(&mut self, now: Timestamp, mut records: Vec<SourceRecord>) {
         let Some(last) = records.last() else { return };
         self.is_covered = last.offset.is_some();
+        self.has_offsets = self.has_offsets || records.iter().any(|record| record.offset.is_some());
         self.held_size = (self.held_size.0 + records.len() as u64, self.held_size.1 + bytes(&records));
         if let Some(last) = records.iter().rposition(|record| record.offset.is_some()).filter(|_| !self.is_manual) {
             let tail = records.split_off(last + 1);
@@ -136,6 +156,14 @@ impl Transactions {
                     self.phase = Phase::Flushing;
                     return None;
                 }
+                Phase::Open { .. }
+                    if self.held.is_empty()
+                        && !self.can_replay
+                        && self.offset_deadline().is_some_and(|at| at <= now || (hurry && !self.has_offsets)) =>
+                {
+                    self.phase = Phase::Flushing;
+                    return None;
+                }
                 Phase::Open { commit_at, .. } => commit_at,
                 Phase::Idle => now + self.interval,
                 _ => return None,
@@ -150,6 +178,9 @@ impl Transactions {
                 Held::Records(arrived, records) => {
                     if self.phase == Phase::Idle {
                         self.call(Operation::BeginTransaction, actions);
+                        self.began_at = now;
+                        self.has_accepted = false;
+                        self.has_rejected = false;
                     }
                     self.phase = Phase::Open { commit_at, is_at_boundary: false };
                     self.held_size = (self.held_size.0 - records.len() as u64, self.held_size.1 - bytes(&records));
@@ -157,6 +188,39 @@ impl Transactions {
                 }
             }
         }
+    }
+
+    /// Returns when the open transaction stops waiting for a record with an offset.
+    fn offset_deadline(&self) -> Option<Instant> {
+        let Phase::Open { commit_at, is_at_boundary: false } = self.phase else { return None };
+        match (self.can_replay, self.has_offsets) {
+            _ if self.is_manual => None,
+            (true, true) => None,
+            (true, false) => Some(self.began_at + self.timeout),
+            (false, true) => Some(self.began_at + Duration(self.timeout.0 / 2)),
+            (false, false) => Some(commit_at.max(self.began_at + FIRST_OFFSET_WAIT)),
+        }
+    }
+
+    /// Returns the failure of a source that claims to replay, but has sent no offset before its transaction timed out.
+    pub(super) fn check_offsets(&self, now: Instant) -> Option<End> {
+        let why = "the connector sent no source offset within the transaction timeout, so its records cannot be committed \
+                   exactly once: give the records offsets, or raise producer.override.transaction.timeout.ms";
+        let is_overdue = self.can_replay && self.offset_deadline().is_some_and(|at| at <= now);
+        is_overdue.then(|| End::Failed(Class::Config, why.to_owned()))
+    }
+
+    /// Lets a transaction that cannot commit yet take the records that have arrived since its boundary.
+    pub(super) fn reopen(&mut self, now: Instant) {
+        if self.phase == Phase::Flushing && self.held_size.0 > 0 {
+            self.phase = Phase::Open { commit_at: now, is_at_boundary: false };
+        }
+    }
+
+    /// Notes the result of a record or a dead letter that does not end the transaction.
+    pub(super) fn on_produced(&mut self, is_accepted: bool) {
+        self.has_accepted |= is_accepted;
+        self.has_rejected |= !is_accepted;
     }
 
     /// Ends the transaction before a record that cannot be converted, and discards everything after it. `is_covered` is
@@ -188,7 +252,10 @@ impl Transactions {
                 );
             }
         }
-        self.phase = Phase::Committing(self.call(Operation::CommitTransaction, actions));
+        // The coordinator may never have heard of a transaction with only rejected records, and cannot commit it.
+        let is_void = self.has_rejected && !self.has_accepted && records.is_empty();
+        let end = if is_void { Operation::AbortTransaction } else { Operation::CommitTransaction };
+        self.phase = Phase::Committing(self.call(end, actions));
     }
 
     /// Returns whether a transaction has records that no boundary follows.
@@ -200,6 +267,11 @@ impl Transactions {
     pub(super) fn abort(&mut self, actions: &mut Actions) {
         self.truncate(false);
         self.phase = Phase::Aborting(self.call(Operation::AbortTransaction, actions));
+    }
+
+    /// Returns whether a transaction has begun, and neither its commit nor its abort has.
+    pub(super) fn is_undecided(&self) -> bool {
+        self.is_open() || self.is_flushing()
     }
 
     /// Returns whether the transaction has been given up.
@@ -224,7 +296,11 @@ impl Transactions {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        if let Phase::Open { commit_at, is_at_boundary: true } = self.phase { Some(commit_at) } else { None }
+        if let Phase::Open { commit_at, is_at_boundary: true } = self.phase {
+            Some(commit_at)
+        } else {
+            self.offset_deadline()
+        }
     }
 }
 
@@ -248,10 +324,6 @@ pub(super) fn end(action: &str, failure: &Failure) -> End {
                 | ErrorCode::OutOfOrderSequenceNumber,
             ..
         } => End::Fenced(why),
-        _ if class(failure) == Class::Data => End::Failed(
-            Class::Data,
-            format!("{why}; an exactly-once source cannot skip a record that a broker rejects"),
-        ),
         _ => End::Failed(class(failure), why),
     }
 }

@@ -104,6 +104,13 @@ impl Batches {
                     batch.records.push(record);
                 }
                 Ok(None) => {}
+                Err(error) if bad_records.are_tolerated() && error.suggests_config => {
+                    actions.metrics.record_errors += 1;
+                    self.unconverted.clear();
+                    let hint =
+                        "The converter never returns fields, so every record would be skipped: use JsonConverter";
+                    return Err(End::Failed(Class::Config, format!("{}. {hint}", error.why)));
+                }
                 Err(error) if bad_records.are_tolerated() => {
                     batch.bytes += BAD_RECORD_WEIGHT * bytes;
                     bad_records.skip(origin(&place, offset), error, original.map(dead_letter), actions);

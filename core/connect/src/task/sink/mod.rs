@@ -196,7 +196,7 @@ impl Sink {
             for Refused { place, offset, why } in refused {
                 let original = originals.iter().find(|it| it.offset.0 == offset && is_in(it, &place));
                 let exception = "org.apache.kafka.connect.errors.ConnectException";
-                let error = RecordError { stage: "TASK_PUT", exception, why };
+                let error = RecordError { stage: "TASK_PUT", exception, why, suggests_config: false };
                 self.bad_records.skip(origin(&place, offset), error, original.cloned().map(dead_letter), actions);
             }
             return;

@@ -28,6 +28,11 @@ pub(super) const PARTITIONS: u64 = 4;
 /// The settings whose values make up a [`Config`].
 pub(super) const SETTINGS: [&str; 2] = ["first", "second"];
 
+/// The `max.message.bytes` of the rows' topic in a run with bad records.
+pub(super) const ROW_BYTES_MAX: usize = 600;
+/// In such a run, one in this many rows has a bad record before it.
+const ROWS_PER_BAD_RECORD: u64 = 4;
+
 const KEYS: &[Key] = &[
     Key::new(SETTINGS[0], Type::Long, Importance::Low, "Identifies the request that set it."),
     Key::new(SETTINGS[1], Type::Long, Importance::Low, "Identifies the request that set it."),
@@ -120,12 +125,20 @@ pub(super) struct Model {
     pub(super) role: Role,
     pub(super) config: Config,
     pub(super) task: TaskIdentity,
+    /// Whether the source sends records that are too large. It does if they are to be skipped.
+    sends_bad_records: bool,
     systems: Systems,
 }
 
 impl Model {
     pub(super) fn class(role: Role, systems: &Systems) -> Self {
-        Self { role, config: Config::default(), task: TaskIdentity::default(), systems: systems.clone() }
+        Self {
+            role,
+            config: Config::default(),
+            task: TaskIdentity::default(),
+            sends_bad_records: false,
+            systems: systems.clone(),
+        }
     }
 
     /// Returns the source partitions that the task reads.
@@ -147,7 +160,8 @@ impl ConnectorClass for Model {
     fn configure(&self, settings: &Settings) -> Result<Builtin, String> {
         let [first, second] =
             SETTINGS.map(|key| settings.get(key).and_then(|it| it.parse().ok()).ok_or(format!("{key} is missing")));
-        Ok(Builtin::new(Self { config: [first?, second?], ..self.clone() }))
+        let sends_bad_records = settings.get("errors.tolerance") == Some("all");
+        Ok(Builtin::new(Self { config: [first?, second?], sends_bad_records, ..self.clone() }))
     }
 }
 
@@ -205,7 +219,17 @@ impl SourceTask {
             (*next, credit) = (*next + count, credit - count);
         }
         let rows = ranges.into_iter().flat_map(|(partition, range)| range.map(move |number| (partition, number)));
-        rows.map(|(partition, number)| self.record(partition, number, now)).collect()
+        let mut records = Vec::new();
+        for (partition, number) in rows {
+            let record = self.record(partition, number, now);
+            if self.model.sends_bad_records && (partition + number) % ROWS_PER_BAD_RECORD == 0 && credit > 0 {
+                credit -= 1;
+                let value = Datum { schema: None, value: Value::String("x".repeat(ROW_BYTES_MAX).into()) };
+                records.push(SourceRecord { value, offset: None, ..record.clone() });
+            }
+            records.push(record);
+        }
+        records
     }
 
     fn record(&self, partition: u64, number: u64, now: u64) -> SourceRecord {

@@ -9,7 +9,7 @@ use tidelog_core::mutants::Mutants;
 use tidelog_core::time::Duration;
 use tidelog_properties::connect::Config;
 
-use super::connectors::{Model, Role, SETTINGS, Systems};
+use super::connectors::{Model, ROW_BYTES_MAX, Role, SETTINGS, Systems};
 use super::{CONFIG_TOPIC, GROUP, OFFSETS_TOPIC, ROWS_TOPIC, STATUS_TOPIC, TOPIC_PARTITIONS};
 use crate::scenario::{ConnectClusterSpec, Scenario, TransactionBoundary};
 
@@ -127,6 +127,10 @@ impl Setup {
                 let replicas = format!("replication.factor={}", self.brokers.min(3));
                 let topic = [&format!("partitions={TOPIC_PARTITIONS}"), &replicas, ANY_TIMESTAMP];
                 lines.extend(topic.map(|config| format!("topic.creation.default.{config}")));
+                if self.spec.bad_records {
+                    lines.push("errors.tolerance=all".to_owned());
+                    lines.push(format!("topic.creation.default.max.message.bytes={ROW_BYTES_MAX}"));
+                }
                 if let Some(boundary) = self.spec.exactly_once {
                     let boundary = match boundary {
                         TransactionBoundary::Poll => "poll",
