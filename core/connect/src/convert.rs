@@ -60,15 +60,15 @@ pub enum Format {
     Number(Number),
 }
 
-/// A header converter. Headers are converted only if the connector has transforms.
+/// A header converter. It writes the headers that transforms add. Other headers are never converted.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub enum HeaderFormat {
-    /// `org.apache.kafka.connect.storage.SimpleHeaderConverter`: infers the type from the text.
+    /// `org.apache.kafka.connect.storage.SimpleHeaderConverter`: writes values as text.
     #[default]
     Simple,
-    /// `StringConverter`: treats every header as a string.
+    /// `StringConverter`: writes values as Java prints them.
     String,
-    /// `ByteArrayConverter`: treats every header as bytes.
+    /// `ByteArrayConverter`: accepts only bytes.
     ByteArray,
 }
 
@@ -81,16 +81,6 @@ impl HeaderFormat {
             "ByteArrayConverter" => Ok(Self::ByteArray),
             _ => Err("is not supported: use SimpleHeaderConverter, StringConverter or ByteArrayConverter".to_owned()),
         }
-    }
-
-    pub(super) fn read(self, bytes: Option<&Bytes>) -> Datum {
-        let Some(raw) = bytes else { return Datum::default() };
-        let (kind, value) = match self {
-            Self::Simple => return header::read(bytes),
-            Self::String => (Kind::String, Value::String(Text::from(raw.clone()))),
-            Self::ByteArray => (Kind::Bytes, Value::Bytes(raw.clone())),
-        };
-        Datum { schema: Some(Arc::new(Schema::new(kind).optional())), value }
     }
 
     pub(super) fn write(self, datum: &Datum) -> Result<Option<Bytes>, String> {
@@ -122,7 +112,8 @@ impl Format {
         match class.rsplit('.').next().unwrap_or(class) {
             "JsonConverter" => Ok(Self::default()),
             "StringConverter" => Ok(Self::String),
-            "ByteArrayConverter" => Ok(Self::ByteArray),
+            // The other two are Debezium's, for outbox payloads.
+            "ByteArrayConverter" | "BinaryDataConverter" | "ByteBufferConverter" => Ok(Self::ByteArray),
             _ => Number::named(class).map(Self::Number).ok_or_else(|| {
                 "is not supported: use JsonConverter, StringConverter, ByteArrayConverter, or a number \
                      converter such as LongConverter"

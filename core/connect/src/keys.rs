@@ -95,7 +95,7 @@ const COMMON_KEYS: [Key; 23] = [
         "header.converter",
         Type::Class,
         Low,
-        "The converter class for record headers. Defaults to the worker's, and is used only if there are transforms.",
+        "The converter class for the headers that transforms add. Defaults to the worker's header converter.",
     )
     .or("org.apache.kafka.connect.storage.SimpleHeaderConverter")
     .in_group("Common", "Headers"),

@@ -10,7 +10,7 @@ use crate::classes::{self, CLASSES, Make, NEGATE, PREDICATE, TYPE};
 use crate::fields::WITHOUT_FIELDS;
 use crate::predicate::Predicate;
 use crate::settings::distinct;
-use crate::{Record, Transform};
+use crate::{Record, Transform, strays};
 
 const TRANSFORMS: &str = "transforms";
 const PREDICATES: &str = "predicates";
@@ -19,6 +19,7 @@ const PREDICATES: &str = "predicates";
 #[derive(Debug, Default)]
 pub struct Transforms {
     stages: Vec<Stage>,
+    hides_data: bool,
 }
 
 #[derive(Debug)]
@@ -28,6 +29,33 @@ struct Stage {
     /// The predicate that selects records, and whether it is negated.
     predicate: Option<(Predicate, bool)>,
     transform: Box<dyn Transform>,
+    /// Whether the predicate has been true, or has been reported for a near miss.
+    is_predicate_checked: bool,
+    warning: Option<String>,
+}
+
+impl Stage {
+    fn new(alias: String, class: &'static str, predicate: Option<(Predicate, bool)>, transform: Box<dyn Transform>) -> Self {
+        let drops_all = predicate.is_none() && class.ends_with(".Filter");
+        let warning = drops_all.then(|| "drops every record, because it has no predicate".to_owned());
+        Self { alias, class, predicate, transform, is_predicate_checked: false, warning }
+    }
+
+    fn failed(&self, why: String) -> Failed {
+        Failed { alias: self.alias.clone(), class: self.class, why }
+    }
+
+    fn selects(&mut self, record: &Record) -> Result<bool, String> {
+        let Some((predicate, negate)) = &self.predicate else { return Ok(true) };
+        let holds = predicate.holds(record)?;
+        if !holds && !self.is_predicate_checked && predicate.matches_part_of(&record.topic) {
+            let topic = &record.topic;
+            self.warning = Some(format!("its predicate is false for topic {topic}, of which it matches only a part"));
+            self.is_predicate_checked = true;
+        }
+        self.is_predicate_checked |= holds;
+        Ok(holds != *negate)
+    }
 }
 
 /// The error of a transform that failed on a record.
@@ -81,9 +109,27 @@ impl Transforms {
                 Some((class.name, classes::make(class, &settings)?))
             });
             let predicate = predicate(&settings, &predicates);
-            stages.extend(made.map(|(class, transform)| Stage { alias, class, predicate, transform }));
+            stages.extend(made.map(|(class, transform)| Stage::new(alias, class, predicate, transform)));
         }
-        (Self { stages }, recognized)
+        strays::check(settings, &recognized);
+        let hides_data = stages.iter_mut().any(|stage| stage.transform.hides_data());
+        (Self { stages, hides_data }, recognized)
+    }
+
+    /// Returns whether a transform removes or masks fields or headers.
+    pub fn hides_data(&self) -> bool {
+        self.hides_data
+    }
+
+    /// Returns the new messages for the log, such as about a masked field that does not exist.
+    pub fn take_warnings(&mut self) -> Vec<String> {
+        let mut warnings = Vec::new();
+        for stage in &mut self.stages {
+            while let Some(warning) = stage.warning.take().or_else(|| stage.transform.take_warning()) {
+                warnings.push(format!("transform {}: {warning}", stage.alias));
+            }
+        }
+        warnings
     }
 
     /// Returns whether the chain has no transforms.
@@ -108,17 +154,14 @@ impl Transforms {
     /// Returns the first transform that fails or makes the record [too large](Record::size), and the reason.
     pub fn apply(&mut self, mut record: Record) -> Result<Option<Record>, Failed> {
         for stage in &mut self.stages {
-            let failed = |why| Failed { alias: stage.alias.clone(), class: stage.class, why };
-            if let Some((predicate, negate)) = &stage.predicate
-                && predicate.holds(&record).map_err(failed)? == *negate
-            {
+            if !stage.selects(&record).map_err(|why| stage.failed(why))? {
                 continue;
             }
-            match stage.transform.apply(record).map_err(failed)? {
+            match stage.transform.apply(record).map_err(|why| stage.failed(why))? {
                 Some(changed) => record = changed,
                 None => return Ok(None),
             }
-            record.size().map_err(|error| failed(error.into()))?;
+            record.size().map_err(|error| stage.failed(error.into()))?;
         }
         Ok(Some(record))
     }

@@ -5,8 +5,7 @@ use tidelog_spi::definition::Key;
 
 use crate::predicate::{self, Predicate};
 use crate::{
-    Change, Record, Side, Transform, cast, extract, flatten, headers, insert, mask, rename, route, schema, timestamp,
-    unwrap,
+    Change, Record, Side, Transform, cast, extract, flatten, headers, insert, lineage, mask, outbox, rename, route, schema, table_router, timestamp, tombstone, unwrap,
 };
 
 /// The setting that selects the class.
@@ -87,6 +86,23 @@ pub const CLASSES: &[Class] = &[
         keys: unwrap::KEYS,
         make: Make::Transform(unwrap::extract_new_record_state),
     },
+    Class {
+        name: "io.debezium.transforms.ByLogicalTableRouter",
+        keys: table_router::TABLE_KEYS,
+        make: Make::Transform(table_router::table_router),
+    },
+    Class {
+        name: "io.debezium.transforms.ToLogicalTopicRouter",
+        keys: table_router::TOPIC_KEYS,
+        make: Make::Transform(table_router::table_router),
+    },
+    Class { name: "io.debezium.transforms.openlineage.OpenLineage", keys: &[], make: Make::Transform(lineage::open_lineage) },
+    Class { name: "io.debezium.transforms.outbox.EventRouter", keys: outbox::KEYS, make: Make::Transform(outbox::event_router) },
+    Class {
+        name: "io.confluent.connect.transforms.TombstoneHandler",
+        keys: tombstone::KEYS,
+        make: Make::Transform(tombstone::tombstone_handler),
+    },
 ];
 
 /// Instantiates a transform from its settings.
@@ -114,5 +130,13 @@ impl Transform for SideTransform {
         let datum = record.side(self.side);
         *datum = self.change.change(std::mem::take(datum))?;
         Ok(Some(record))
+    }
+
+    fn take_warning(&mut self) -> Option<String> {
+        self.change.hidden()?.take_warning()
+    }
+
+    fn hides_data(&mut self) -> bool {
+        self.change.hidden().is_some()
     }
 }

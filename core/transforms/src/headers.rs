@@ -11,7 +11,7 @@ use tidelog_spi::{Datum, Schema, Value, header};
 
 use crate::fields::{Fields, SchemaCache, fields, get, is, map, position, put, read, structure, with_fields};
 use crate::settings::{DEFAULTS, all_items, non_empty};
-use crate::{Record, Side, Transform};
+use crate::{Notice, Record, Side, Transform};
 
 /// The settings of `DropHeaders`.
 pub(crate) const DROP_KEYS: &[Key] =
@@ -44,18 +44,32 @@ pub(crate) const FROM_KEYS: &[Key] = &[
 ];
 
 pub(crate) fn drop_headers(settings: &Reader<'_>) -> Option<Box<dyn Transform>> {
-    Some(Box::new(DropHeaders { names: non_empty(settings, "headers").into_iter().collect() }))
+    let names = non_empty(settings, "headers").into_iter().collect();
+    Some(Box::new(DropHeaders { names, similar: Notice::default() }))
 }
 
 #[derive(Debug)]
 struct DropHeaders {
     names: BTreeSet<String>,
+    similar: Notice,
 }
 
 impl Transform for DropHeaders {
     fn apply(&mut self, mut record: Record) -> Result<Option<Record>, String> {
         record.headers.retain(|(name, _)| !self.names.contains(name));
+        let is_similar = |name: &&String| self.names.iter().any(|listed| listed.eq_ignore_ascii_case(name));
+        if let Some(name) = record.headers.iter().map(|(name, _)| name).find(is_similar) {
+            self.similar.raise(|| format!("kept the header {name:?}, because headers lists it in another case"));
+        }
         Ok(Some(record))
+    }
+
+    fn take_warning(&mut self) -> Option<String> {
+        self.similar.take()
+    }
+
+    fn hides_data(&mut self) -> bool {
+        true
     }
 }
 

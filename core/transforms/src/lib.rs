@@ -1,8 +1,8 @@
 //! Kafka Connect's single message transforms and predicates (KIP-66, KIP-585).
 //!
 //! [`Transforms::read`] builds a chain from a connector's settings, and [`Transforms::apply`] runs a record through it.
-//! The results match those of Apache Kafka's own classes and of Debezium's `ExtractNewRecordState`. Other third-party
-//! transforms are not supported. The crate performs no I/O and reads no clock.
+//! [`CLASSES`] lists Apache Kafka's own classes and a few of Debezium's and Confluent's. Their results match, except that
+//! a setting that is meant to hide data is never ignored silently. The crate performs no I/O and reads no clock.
 //!
 //! # Example
 //!
@@ -42,8 +42,12 @@ mod extract;
 mod fields;
 mod flatten;
 mod headers;
+mod hidden;
 mod insert;
+mod lineage;
 mod mask;
+mod notice;
+mod outbox;
 mod path;
 mod pattern;
 mod predicate;
@@ -51,7 +55,10 @@ mod rename;
 mod route;
 mod schema;
 mod settings;
+mod strays;
+mod table_router;
 mod timestamp;
+mod tombstone;
 mod unwrap;
 
 use std::sync::Arc;
@@ -61,6 +68,7 @@ use tidelog_spi::size::{Budget, TooLarge};
 
 pub use chain::{Failed, Transforms};
 pub use classes::{CLASSES, Class};
+use notice::Notice;
 pub use pattern::Pattern;
 
 /// A source or sink record as transforms see it.
@@ -120,6 +128,16 @@ trait Transform: std::fmt::Debug + Send {
     ///
     /// Returns a one-line message with the cause and the fix.
     fn apply(&mut self, record: Record) -> Result<Option<Record>, String>;
+
+    /// Returns a message for the log, if there is a new one.
+    fn take_warning(&mut self) -> Option<String> {
+        None
+    }
+
+    /// Returns whether the transform removes or masks parts of a record.
+    fn hides_data(&mut self) -> bool {
+        false
+    }
 }
 
 /// A transform that reads and changes only the key or only the value.
@@ -130,4 +148,9 @@ trait Change: std::fmt::Debug + Send {
     ///
     /// See [`Transform::apply`].
     fn change(&mut self, datum: Datum) -> Result<Datum, String>;
+
+    /// Returns the fields that the transform removes or masks, if it is one of those that do.
+    fn hidden(&mut self) -> Option<&mut hidden::Hidden> {
+        None
+    }
 }

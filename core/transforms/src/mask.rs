@@ -10,6 +10,7 @@ use tidelog_spi::{Datum, Schema, Text, Value, header};
 
 use crate::Change;
 use crate::fields::{Fields, fields, get, map, put, read, set, structure};
+use crate::hidden::{Hidden, change_at};
 use crate::settings::{DEFAULTS, non_empty};
 
 pub(crate) const KEYS: &[Key] = &[
@@ -24,26 +25,35 @@ pub(crate) const KEYS: &[Key] = &[
 ];
 
 pub(crate) fn mask_field(settings: &Reader<'_>) -> Option<Box<dyn Change>> {
-    let names = non_empty(settings, "fields").into_iter().collect();
+    let names: BTreeSet<String> = non_empty(settings, "fields").into_iter().collect();
     let replacement = settings.get("replacement").map(str::to_owned);
     if replacement.as_deref() == Some("") {
         settings.reject("replacement", "is empty: remove it to mask strings with an empty string");
     }
-    Some(Box::new(MaskField { names, replacement, defaults: settings.flag_or(DEFAULTS.name, false) }))
+    Some(Box::new(MaskField { hidden: Hidden::new("fields", &names), names, replacement, defaults: settings.flag_or(DEFAULTS.name, false) }))
 }
 
 #[derive(Debug)]
 struct MaskField {
     names: BTreeSet<String>,
+    hidden: Hidden,
     replacement: Option<String>,
     defaults: bool,
 }
 
 impl Change for MaskField {
-    fn change(&mut self, datum: Datum) -> Result<Datum, String> {
+    fn hidden(&mut self) -> Option<&mut Hidden> {
+        Some(&mut self.hidden)
+    }
+
+    fn change(&mut self, mut datum: Datum) -> Result<Datum, String> {
+        let nested = self.hidden.nested(&datum.value);
+        for (name, path) in &nested {
+            change_at(&mut datum.value, None, path, &|value, schema| self.mask(name, value, schema))?;
+        }
         match Fields::of(datum)? {
             Fields::Map(mut entries) => {
-                for name in &self.names {
+                for name in self.names.iter().filter(|name| nested.iter().all(|(known, _)| known != *name)) {
                     let masked = get(&entries, name).map_or(Ok(Value::Null), |value| self.mask(name, value, None))?;
                     set(&mut entries, name, masked);
                 }

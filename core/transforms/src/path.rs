@@ -54,6 +54,10 @@ impl Path {
         Ok(Self(names))
     }
 
+    pub(crate) fn into_names(self) -> Vec<String> {
+        self.0
+    }
+
     /// Returns the field of `schema` at this path, if it exists.
     pub(crate) fn field<'a>(&self, schema: &'a Schema) -> Option<&'a Field> {
         let mut field: Option<&Field> = None;

@@ -26,7 +26,11 @@ pub(crate) const TOPIC_KEYS: &[Key] = &[Key::new(
 pub(crate) enum Predicate {
     HasHeaderKey(String),
     RecordIsTombstone,
-    TopicNameMatches(Pattern),
+    TopicNameMatches {
+        whole: Pattern,
+        /// Matches the topics that the pattern matches a part of.
+        part: Option<Pattern>,
+    },
 }
 
 impl Predicate {
@@ -39,8 +43,13 @@ impl Predicate {
         match self {
             Self::HasHeaderKey(name) => Ok(record.headers.iter().any(|(known, _)| known == name)),
             Self::RecordIsTombstone => Ok(record.value.value == Value::Null),
-            Self::TopicNameMatches(pattern) => Ok(pattern.is_full_match(&record.topic)?),
+            Self::TopicNameMatches { whole, .. } => Ok(whole.is_full_match(&record.topic)?),
         }
+    }
+
+    /// Returns whether the predicate is a pattern that matches some part of a topic's name.
+    pub(crate) fn matches_part_of(&self, topic: &str) -> bool {
+        matches!(self, Self::TopicNameMatches { part: Some(part), .. } if matches!(part.is_full_match(topic), Ok(true)))
     }
 }
 
@@ -59,7 +68,9 @@ pub(crate) fn topic_name_matches(settings: &Reader<'_>) -> Option<Predicate> {
     if settings.required("pattern").is_empty() {
         settings.reject("pattern", "is empty: use .* to match all topics");
     }
-    settings.parse("pattern", Pattern::new).map(Predicate::TopicNameMatches)
+    let whole = settings.parse("pattern", Pattern::new)?;
+    let part = Pattern::new(&format!(".*(?:{}).*", settings.required("pattern"))).ok();
+    Some(Predicate::TopicNameMatches { whole, part })
 }
 
 pub(crate) fn filter(_: &Reader<'_>) -> Option<Box<dyn Transform>> {

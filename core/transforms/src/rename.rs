@@ -9,6 +9,7 @@ use tidelog_spi::{Datum, Field, Schema, Text, Value};
 
 use crate::Change;
 use crate::fields::{Fields, SchemaCache, fields, map, position, put, read, structure, unique, with_fields};
+use crate::hidden::{Hidden, narrow, remove_at, schema_without};
 use crate::settings::{DEFAULTS, all_items, distinct};
 
 pub(crate) const KEYS: &[Key] = &[
@@ -23,6 +24,8 @@ pub(crate) const KEYS: &[Key] = &[
     )
     .or(""),
     DEFAULTS,
+    Key::new("blacklist", Type::List, Importance::Low, "Deprecated. The former name of exclude."),
+    Key::new("whitelist", Type::List, Importance::Low, "Deprecated. The former name of include."),
 ];
 
 pub(crate) fn replace_field(settings: &Reader<'_>) -> Option<Box<dyn Change>> {
@@ -35,9 +38,17 @@ pub(crate) fn replace_field(settings: &Reader<'_>) -> Option<Box<dyn Change>> {
         };
         renames.insert(old.to_owned(), new.to_owned());
     }
+    let names = |key| distinct(settings, key).into_iter().collect::<BTreeSet<_>>();
+    let exclude = &names("exclude") | &names("blacklist");
+    let (include, whitelist) = (names("include"), names("whitelist"));
+    if !include.is_empty() && !whitelist.is_empty() && include != whitelist {
+        settings.reject("whitelist", "differs from include, which is its new name: remove one of them");
+    }
     Some(Box::new(ReplaceField {
-        exclude: distinct(settings, "exclude").into_iter().collect(),
-        include: distinct(settings, "include").into_iter().collect(),
+        hidden: Hidden::new("exclude", &exclude),
+        narrowed: SchemaCache::default(),
+        exclude,
+        include: &include | &whitelist,
         origins: renames.iter().map(|(old, new)| (new.clone(), old.clone())).collect(),
         renames,
         defaults: settings.flag_or(DEFAULTS.name, false),
@@ -49,6 +60,9 @@ pub(crate) fn replace_field(settings: &Reader<'_>) -> Option<Box<dyn Change>> {
 struct ReplaceField {
     exclude: BTreeSet<String>,
     include: BTreeSet<String>,
+    hidden: Hidden,
+    /// The input schema without the excluded fields that are nested.
+    narrowed: SchemaCache<Arc<Schema>>,
     /// Maps old names to new ones. `origins` is the inverse.
     renames: BTreeMap<String, String>,
     origins: BTreeMap<String, String>,
@@ -58,10 +72,15 @@ struct ReplaceField {
 }
 
 impl Change for ReplaceField {
-    fn change(&mut self, datum: Datum) -> Result<Datum, String> {
+    fn hidden(&mut self) -> Option<&mut Hidden> {
+        (!self.exclude.is_empty() || !self.include.is_empty()).then_some(&mut self.hidden)
+    }
+
+    fn change(&mut self, mut datum: Datum) -> Result<Datum, String> {
         if datum.value == Value::Null {
             return Ok(datum);
         }
+        self.remove_nested(&mut datum)?;
         match Fields::of(datum)? {
             Fields::Map(entries) => {
                 let entry = |(key, value)| {
@@ -89,6 +108,21 @@ impl Change for ReplaceField {
 }
 
 impl ReplaceField {
+    fn remove_nested(&mut self, datum: &mut Datum) -> Result<(), String> {
+        let nested = self.hidden.nested(&datum.value);
+        match &datum.value {
+            _ if nested.is_empty() => {}
+            Value::Struct(schema, _) => {
+                let without = |_: &Schema| Ok(nested.iter().fold(Arc::clone(schema), |it, (_, path)| schema_without(&it, path)));
+                let output = self.narrowed.of(schema, without)?;
+                narrow(&mut datum.value, output);
+                datum.schema = Some(Arc::clone(output));
+            }
+            _ => nested.iter().for_each(|(_, path)| remove_at(&mut datum.value, path)),
+        }
+        Ok(())
+    }
+
     fn is_kept(&self, name: &str) -> bool {
         !self.exclude.contains(name) && (self.include.is_empty() || self.include.contains(name))
     }
@@ -103,7 +137,8 @@ impl ReplaceField {
             })
             .collect();
         let index = |field: &Field| {
-            let old = self.origins.get(&field.name).unwrap_or(&field.name);
+            // Kafka would fill the field from one that is excluded.
+            let old = self.origins.get(&field.name).filter(|old| self.is_kept(old)).unwrap_or(&field.name);
             let taken = || {
                 format!("field {:?} already exists and is the target of renaming {old:?}: rename it too", field.name)
             };

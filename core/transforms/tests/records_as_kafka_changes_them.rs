@@ -19,10 +19,11 @@ macro_rules! golden {
 }
 
 /// The cases, and Kafka's answers.
-pub(crate) const GOLDEN: [(&str, &str, &str); 16] = golden!(
+pub(crate) const GOLDEN: [(&str, &str, &str); 18] = golden!(
     "Cast" "DateFormats" "ExtractField" "Flatten" "Headers" "HoistField" "InsertField" "MaskField" "Predicates" "ReplaceField" "Routers"
     "SetSchemaMetadata" "TimestampConverter" "ValueToKey"
     "debezium-3.1/ExtractNewRecordState" "debezium-3.7/ExtractNewRecordState"
+    "debezium-3.7/ByLogicalTableRouter" "debezium-3.7/EventRouter"
 );
 
 pub(crate) fn lines<'a>(group: &'a str, kind: &'a str) -> impl Iterator<Item = Value> + 'a {

@@ -65,6 +65,8 @@ struct DeadLetter {
     error: RecordError,
     record: Record,
     content: Content,
+    /// Whether the topic has rejected it for its size.
+    was_too_large: bool,
 }
 
 /// The handling of bad records in one attempt.
@@ -133,7 +135,7 @@ impl BadRecords {
         call > CREATE_CALL
     }
 
-    /// Skips a record. `record` is its dead letter, or `None` if the record cannot be written.
+    /// Skips a record. `record` is its dead letter, or `None` if the record cannot or must not be written.
     pub(super) fn skip(&mut self, origin: Origin, error: RecordError, record: Option<Record>, actions: &mut Actions) {
         actions.metrics.record_errors += 1;
         actions.metrics.skipped += 1;
@@ -144,7 +146,7 @@ impl BadRecords {
             self.unlogged.get_or_insert_with(|| (0, example())).0 += 1;
         }
         let content = if record.is_some() { Content::Record } else { Content::Context };
-        self.produce(DeadLetter { origin, error, record: record.unwrap_or_default(), content }, actions);
+        self.produce(DeadLetter { origin, error, record: record.unwrap_or_default(), content, was_too_large: false }, actions);
     }
 
     fn produce(&mut self, letter: DeadLetter, actions: &mut Actions) {
@@ -200,7 +202,7 @@ impl BadRecords {
         let failure = match result {
             Ok(_) => {
                 actions.metrics.dead_letters += 1;
-                if letter.content != Content::Record {
+                if letter.was_too_large {
                     actions.worker.push(FromTask::Warning(format!(
                         "skipped {description}, which is too large for the dead letter queue. Its dead letter has only \
                          headers that say where it came from. To keep such records, raise the topic's max.message.bytes"
@@ -214,6 +216,7 @@ impl BadRecords {
             Failure::Definite { error, .. } if is_size(error) && letter.content != Content::Origin => {
                 letter.content = if letter.content == Content::Record { Content::Context } else { Content::Origin };
                 letter.record = Record::default();
+                letter.was_too_large = true;
             }
             Failure::Definite { error: ErrorCode::InvalidTimestamp, .. } if letter.record.timestamp.is_some() => {
                 letter.record.timestamp = None;

@@ -6,10 +6,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tidelog_spi::contract::{SinkRecord, SourceRecord, TopicPartition};
 use tidelog_spi::size::{Budget, VALUE_BYTES};
-use tidelog_spi::{Datum, Value};
+use tidelog_spi::{Datum, Kind, Schema, Value};
 use tidelog_transforms::{Failed, Record, Transforms};
 
-use super::TaskSpec;
+use super::{Actions, FromTask, TaskSpec};
 use crate::client::Consumed;
 use crate::convert::{Converter, HeaderFormat, Serialized};
 use crate::time::Timestamp;
@@ -17,8 +17,6 @@ use crate::time::Timestamp;
 const DATA: &str = "org.apache.kafka.connect.errors.DataException";
 /// The maximum length of the error of a converter or a transform, which may quote the record.
 const ERROR_CHARS_MAX: usize = 1_000;
-/// The memory that a converted header needs for its schema.
-const HEADER_SCHEMA_BYTES: usize = 256;
 
 type Headers = Vec<(String, Option<Bytes>)>;
 /// A key, a value and headers.
@@ -53,6 +51,8 @@ pub(super) struct Pipeline {
     key: Converter,
     value: Converter,
     headers: HeaderFormat,
+    /// Marks the headers that a record came with. No transform reads their values, so they stay as they are.
+    unconverted: Arc<Schema>,
     transforms: Transforms,
 }
 
@@ -104,6 +104,7 @@ impl Pipeline {
             key: Converter::new(spec.key),
             value: Converter::new(spec.value),
             headers: spec.headers,
+            unconverted: Arc::new(Schema::new(Kind::Bytes).optional()),
             transforms: transforms(&spec.transforms)
                 .expect("the transforms were validated with the connector configuration"),
         }
@@ -143,7 +144,7 @@ impl Pipeline {
         Ok(Some(SinkRecord { place, offset, topic, timestamp: changed.unwrap_or(timestamp), key, value, headers }))
     }
 
-    /// Converts the key and the value, and the headers if there are transforms.
+    /// Converts the key and the value, and wraps the headers if there are transforms.
     fn deserialize(&mut self, record: &Consumed, budget: &mut Budget) -> Result<Deserialized, RecordError> {
         let key = self.key.read(record.key.as_ref(), budget).map_err(|why| {
             let hint =
@@ -154,7 +155,7 @@ impl Pipeline {
         Ok((key, value, self.read_headers(&record.headers, budget)?))
     }
 
-    /// Charges the headers to `budget`, and converts them if there are transforms.
+    /// Charges the headers to `budget`, and wraps them if there are transforms.
     fn read_headers(&self, headers: &Headers, budget: &mut Budget) -> Result<Vec<(String, Datum)>, RecordError> {
         if let [(name, _)] = &headers[..]
             && name == Consumed::OMITTED_HEADERS
@@ -164,14 +165,11 @@ impl Pipeline {
         }
         let mut converted = Vec::new();
         for (name, value) in headers {
-            let charged = if self.transforms.is_empty() {
-                budget.charge(VALUE_BYTES + name.len() + value.as_ref().map_or(0, Bytes::len))
-            } else {
-                let datum = self.headers.read(value.as_ref());
-                let charged = budget.charge_value(&datum.value, None);
-                converted.push((name.clone(), datum));
-                charged.and_then(|()| budget.charge(HEADER_SCHEMA_BYTES + name.len()))
-            };
+            let charged = budget.charge(VALUE_BYTES + name.len() + value.as_ref().map_or(0, Bytes::len));
+            if !self.transforms.is_empty() {
+                let value = value.clone().map_or(Value::Null, Value::Bytes);
+                converted.push((name.clone(), Datum { schema: Some(Arc::clone(&self.unconverted)), value }));
+            }
             charged.map_err(|error| Part::Headers.error("read", error.into()))?;
         }
         Ok(converted)
@@ -212,6 +210,27 @@ impl Pipeline {
         self.convert(record, headers, out).map(Some)
     }
 
+    /// Returns what the dead letter queue may see of a source record. If the transforms hide data, that is their result,
+    /// or `None` if they have none.
+    pub(super) fn without_hidden_data(&mut self, original: SourceRecord) -> Option<SourceRecord> {
+        if !self.transforms.hides_data() {
+            return Some(original);
+        }
+        if original.rejection().is_some() {
+            return None;
+        }
+        let SourceRecord { topic, partition, key, value, headers, timestamp, .. } = original;
+        let headers = self.read_headers(&headers, &mut Budget::record()).ok()?;
+        let record = Record { topic, partition, offset: None, key, value, headers, timestamp: timestamp.or(Some(0)) };
+        let Record { key, value, headers, .. } = self.transforms.apply(record).ok()??;
+        Some(SourceRecord { key, value, headers: self.write_headers(headers).ok()?, timestamp, ..SourceRecord::default() })
+    }
+
+    pub(super) fn log_warnings(&mut self, actions: &mut Actions) {
+        let warnings = self.transforms.take_warnings().into_iter();
+        actions.worker.extend(warnings.map(|warning| FromTask::Warning(clipped(warning, ERROR_CHARS_MAX))));
+    }
+
     fn convert(&mut self, record: Record, headers: Headers, out: &mut Vec<u8>) -> Result<ConvertedRecord, RecordError> {
         let Record { topic, partition, key, value, timestamp, .. } = record;
         let from = out.len();
@@ -227,7 +246,11 @@ impl Pipeline {
     }
 
     fn write_headers(&self, headers: Vec<(String, Datum)>) -> Result<Headers, RecordError> {
-        let written = headers.into_iter().map(|(name, value)| Ok((name, self.headers.write(&value)?)));
+        let written = headers.into_iter().map(|(name, datum)| {
+            let is_unconverted = datum.schema.as_ref().is_some_and(|schema| Arc::ptr_eq(schema, &self.unconverted));
+            let format = if is_unconverted { HeaderFormat::ByteArray } else { self.headers };
+            Ok((name, format.write(&datum)?))
+        });
         written.collect::<Result<_, String>>().map_err(|why| Part::Headers.error("write", why))
     }
 }

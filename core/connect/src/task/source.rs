@@ -268,6 +268,7 @@ impl Source {
                 self.unsaved.push(covers + 1, source, offset);
             }
         }
+        self.pipeline.log_warnings(actions);
         let buffer = Bytes::from(buffer);
         actions.calls.reserve(written.len());
         let mut index = 0;
@@ -313,6 +314,7 @@ impl Source {
         actions: &mut Actions,
     ) -> bool {
         let letter = original.and_then(|record| {
+            let record = self.pipeline.without_hidden_data(*record)?;
             // The value of a rejected record is the raw input, which is kept as it is.
             let value = match (record.rejection().is_some(), record.value) {
                 (true, Datum { value: Value::Bytes(bytes), .. }) => Some(bytes),

@@ -123,6 +123,7 @@ impl Batches {
             }
             offsets.fetched.insert(place, next);
         }
+        self.pipeline.log_warnings(actions);
         if self.unconverted.is_empty() {
             offsets.pass_skipped(&std::mem::take(&mut self.polled_to));
         }
