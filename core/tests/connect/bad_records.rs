@@ -13,7 +13,7 @@ use tidelog_core::time::{Duration, Timestamp};
 use tidelog_spi::contract::{FromConnector, SourceRecord};
 use tidelog_spi::data::{Datum, Value};
 
-use super::with_broker::{NODE, World};
+use super::with_broker::{NODE, World, tasks_on};
 
 const CONN: ConnId = ConnId(1);
 
@@ -59,15 +59,25 @@ fn fill(world: &mut World, records: &[(Option<&str>, &str, usize)]) {
 
 /// Starts a source whose connector sends these values.
 fn run_source(world: &mut World, values: Vec<Value>) {
+    let record = |value| SourceRecord { value: Datum { schema: None, value }, ..record("out", "") };
+    run_records(world, values.into_iter().map(record).collect());
+}
+
+fn record(topic: &str, value: &str) -> SourceRecord {
+    SourceRecord { topic: topic.into(), value: Datum { schema: None, value: text(value) }, ..SourceRecord::default() }
+}
+
+fn run_records(world: &mut World, records: Vec<SourceRecord>) {
     world.start(0);
-    let record = |(value, position): (Value, u64)| SourceRecord {
-        topic: "out".into(),
-        offset: Some(Arc::new([("position".to_owned(), json!(position))].into())),
-        value: Datum { schema: None, value },
-        ..SourceRecord::default()
-    };
-    let records = values.into_iter().zip(1..).map(record).collect();
-    world.step(0, TaskInput::Connector { attempt: 1, said: vec![FromConnector::Batch { first: 0, records }] });
+    send(world, 0, records);
+}
+
+/// Has the connector send records, each with an offset.
+fn send(world: &mut World, first: u64, mut records: Vec<SourceRecord>) {
+    for (record, position) in records.iter_mut().zip(first + 1..) {
+        record.offset = Some(Arc::new([("position".to_owned(), json!(position))].into()));
+    }
+    world.step(0, TaskInput::Connector { attempt: 1, said: vec![FromConnector::Batch { first, records }] });
     world.pass(Duration::from_secs(70));
 }
 
@@ -269,4 +279,122 @@ fn record_that_the_source_rejects_keeps_its_raw_value_in_the_dead_letter_queue()
     let letter = &read(&mut world, "letters")[0];
     assert_eq!(letter.value.as_deref(), Some(&b"{raw"[..]));
     assert_eq!([header(letter, "stage"), header(letter, "exception.message")], ["TASK_POLL", "it is not JSON"]);
+}
+
+#[test]
+fn source_skips_only_the_records_whose_timestamps_are_out_of_range() {
+    let mut world = world(&source(), &json!({}), &[("out", "message.timestamp.before.max.ms", "600000")]);
+    let now = world.cluster.now.wall.0;
+    let at = |value, timestamp| SourceRecord { timestamp, ..record("out", value) };
+    let records = vec![at("ahead", Some(now + 7_200_000)), at("a", None), at("old", Some(1)), at("b", Some(now))];
+    run_records(&mut world, records);
+    assert_eq!((counts(&world), saved_through(&world), failure(&world)), ([2, 2, 2], Some(4), None));
+}
+
+#[test]
+fn source_skips_nothing_if_its_clock_disagrees_with_the_broker() {
+    let mut world = world(&source(), &json!({}), &[]);
+    world.clock_ahead_ms = 7_200_000;
+    let timestamp = Some(world.cluster.now.wall.0 + 7_000_000);
+    run_records(&mut world, vec![SourceRecord { timestamp, ..record("out", "a") }]);
+    assert!(failure(&world).is_some_and(|why| why.contains("INVALID_TIMESTAMP")), "{:?}", world.states);
+    assert_eq!((counts(&world), saved_through(&world)), ([0, 0, 0], None));
+}
+
+#[test]
+fn source_skips_the_records_whose_destination_cannot_exist() {
+    for creates_topics in [true, false] {
+        let mut world = world(&source(), &json!({}), &[("a.b", "retention.ms", "-1")]);
+        let config = json!({ "errors.tolerance": "all", "connector.class": "FileStreamSource", "topic": "out" });
+        world.tasks = tasks_on(&format!("topic.creation.enable={creates_topics}"), &config, |_| {});
+        let in_partition = |topic, partition| SourceRecord { partition: Some(partition), ..record(topic, "x") };
+        let mut records = Vec::from(["a_b", "a/b", "", &"x".repeat(300), "a.b"].map(|topic| record(topic, "x")));
+        records.extend([in_partition("a_b", 0), in_partition("a.b", -2)]);
+        run_records(&mut world, records);
+        send(&mut world, 7, vec![record("a_b", "again"), record("a.b", "good")]);
+        assert_eq!((counts(&world), saved_through(&world), failure(&world)), ([2, 7, 0], Some(9), None));
+    }
+}
+
+#[test]
+fn first_record_without_a_key_waits_for_a_good_one_and_is_then_skipped() {
+    let mut world = world(&source(), &json!({}), &[("out", "cleanup.policy", "compact")]);
+    run_source(&mut world, vec![text("stray")]);
+    let state = world.states.iter().flatten().last();
+    assert!(matches!(state, Some(State::Waiting { why }) if why.contains("give the records keys")), "{state:?}");
+    let key = Datum { schema: None, value: text("key") };
+    send(&mut world, 1, vec![SourceRecord { key, ..record("out", "good") }]);
+    assert_eq!((counts(&world), saved_through(&world), failure(&world)), ([1, 1, 1], Some(2), None));
+}
+
+#[test]
+fn source_fails_if_its_configuration_lets_no_record_succeed() {
+    let router = |to| json!({ "transforms": "t", "transforms.t.type": "RegexRouter", "transforms.t.regex": "(.+)", "transforms.t.replacement": to });
+    for more in [
+        router("a_b"),
+        router("my topic-$1"),
+        json!({ "value.converter": "LongConverter" }),
+        json!({ "transforms": "t", "transforms.t.type": "Flatten$Value" }),
+    ] {
+        let mut world = world(&source(), &more, &[("a.b", "retention.ms", "-1")]);
+        run_source(&mut world, vec![text("a"), text("b")]);
+        assert!(failure(&world).is_some_and(|why| why.contains("No record has been written")), "{more}");
+        assert_eq!((counts(&world), saved_through(&world)), ([0, 0, 0], None));
+    }
+}
+
+#[test]
+fn sink_fails_if_its_converter_never_returns_the_fields_that_a_transform_needs() {
+    let mut world =
+        world(&json!({ "topics": "t" }), &json!({ "transforms": "t", "transforms.t.type": "Flatten$Value" }), &[]);
+    fill(&mut world, &[(None, "{}", 0)]);
+    world.start(0);
+    assert!(failure(&world).is_some_and(|why| why.contains("use JsonConverter")), "{:?}", world.states);
+    assert_eq!(counts(&world), [0, 0, 0]);
+}
+
+#[test]
+fn skipped_records_show_in_the_log_and_the_status() {
+    let mut world = world(&sink(), &json!({ "errors.deadletterqueue.topic.name": "" }), &[]);
+    fill(&mut world, &[(None, "x", 0), (None, "1", 0), (None, "y", 0)]);
+    world.start(0);
+    let messages = &world.tasks[0].messages;
+    let logged = "skipped 2 bad records, starting with the record at offset 0 of t-0: value.converter";
+    assert!(
+        messages.iter().any(|it| matches!(it, FromTask::Warning(text) if text.starts_with(logged))),
+        "{messages:?}"
+    );
+    assert!(
+        messages.iter().any(|it| matches!(it, FromTask::Progress(text) if text.starts_with("skipped 2 bad records")))
+    );
+}
+
+#[test]
+fn dead_letter_of_a_source_does_not_contain_what_a_transform_hides() {
+    let mask = json!({ "transforms": "t", "transforms.t.type": "MaskField$Value", "transforms.t.fields": "card" });
+    let mut world = world(&source(), &mask, &[("out", "max.message.bytes", "500")]);
+    let row = |card, note: &str| Value::Map(vec![(text("card"), card), (text("note"), text(note))]);
+    let unmaskable = Value::Bytes("4111".into());
+    run_source(&mut world, vec![row(text("4111"), &"x".repeat(600)), row(unmaskable, "")]);
+    let letters = read(&mut world, "letters");
+    assert_eq!((&letters[0].value, header(&letters[0], "record.omitted").as_str()), (&None, "true"));
+    let value = String::from_utf8_lossy(letters[1].value.as_deref().expect("a value"));
+    assert!(value.contains(r#"{"card":"","note":"xx"#), "{value}");
+}
+
+#[test]
+fn transform_leaves_the_headers_of_a_record_as_they_are() {
+    let insert = json!({
+        "transforms": "t",
+        "transforms.t.type": "InsertHeader",
+        "transforms.t.header": "new",
+        "transforms.t.value.literal": "text",
+    });
+    let mut world = world(&source(), &insert, &[]);
+    let values: [&'static [u8]; 6] = [b"007", b"1e3", b"null", b"{ \"a\": 1.10 }", b"\xff\x00", b""];
+    let mut headers: Vec<_> = values.map(|value| ("old".to_owned(), Some(Bytes::from(value)))).into();
+    headers.push(("none".to_owned(), None));
+    run_records(&mut world, vec![SourceRecord { headers: headers.clone(), ..record("out", "a") }]);
+    headers.push(("new".to_owned(), Some("text".into())));
+    assert_eq!(read(&mut world, "out")[0].headers, headers);
 }

@@ -49,6 +49,8 @@ pub(super) struct World {
     /// Whether connections fail, and the states of the tasks since they first did.
     away: bool,
     pub(super) states: Option<Vec<State>>,
+    /// How far the tasks' wall clock is ahead of the broker's.
+    pub(super) clock_ahead_ms: i64,
 }
 
 /// Both tasks of a sink with these settings.
@@ -58,7 +60,12 @@ pub(super) fn tasks(more: &Json) -> Vec<Running> {
 
 /// The same, after a change to their specs.
 pub(super) fn tasks_with(more: &Json, change: impl Fn(&mut TaskSpec)) -> Vec<Running> {
-    let mut control = worker::World::new();
+    tasks_on("", more, change)
+}
+
+/// The same, on a worker with these settings.
+pub(super) fn tasks_on(worker: &str, more: &Json, change: impl Fn(&mut TaskSpec)) -> Vec<Running> {
+    let mut control = worker::World::of(worker);
     let mut config = json!({ "connector.class": "FileStreamSink", "file": "out", "tasks.max": 2, "value.converter": "StringConverter" });
     let more = more.as_object().expect("an object").clone();
     config.as_object_mut().expect("an object").extend(more);
@@ -100,14 +107,16 @@ impl World {
         let conn = cluster.open(NODE, 1);
         assert_eq!(cluster.create(NODE, conn, ("t", 2, 1), &[]), 0);
         let tasks = tasks(more);
-        Self { cluster, tasks, conns: 1, asked: BTreeMap::new(), away: false, states: None }
+        Self { cluster, tasks, conns: 1, asked: BTreeMap::new(), away: false, states: None, clock_ahead_ms: 0 }
     }
 
     pub(super) fn step(&mut self, nth: usize, input: TaskInput) {
         let mut inputs = vec![input];
         while let Some(input) = inputs.pop() {
             let mut effects = Vec::new();
-            self.tasks[nth].task.step(self.cluster.now, input, &mut effects);
+            let mut now = self.cluster.now;
+            now.wall.0 += self.clock_ahead_ms;
+            self.tasks[nth].task.step(now, input, &mut effects);
             let more: Vec<TaskInput> = effects.into_iter().filter_map(|effect| self.carry_out(nth, effect)).collect();
             inputs.extend(more.into_iter().rev());
         }

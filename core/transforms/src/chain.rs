@@ -35,7 +35,12 @@ struct Stage {
 }
 
 impl Stage {
-    fn new(alias: String, class: &'static str, predicate: Option<(Predicate, bool)>, transform: Box<dyn Transform>) -> Self {
+    fn new(
+        alias: String,
+        class: &'static str,
+        predicate: Option<(Predicate, bool)>,
+        transform: Box<dyn Transform>,
+    ) -> Self {
         let drops_all = predicate.is_none() && class.ends_with(".Filter");
         let warning = drops_all.then(|| "drops every record, because it has no predicate".to_owned());
         Self { alias, class, predicate, transform, is_predicate_checked: false, warning }

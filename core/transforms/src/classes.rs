@@ -5,7 +5,8 @@ use tidelog_spi::definition::Key;
 
 use crate::predicate::{self, Predicate};
 use crate::{
-    Change, Record, Side, Transform, cast, extract, flatten, headers, insert, lineage, mask, outbox, rename, route, schema, table_router, timestamp, tombstone, unwrap,
+    Change, Record, Side, Transform, cast, extract, flatten, headers, insert, lineage, mask, outbox, rename, route,
+    schema, table_router, timestamp, tombstone, unwrap,
 };
 
 /// The setting that selects the class.
@@ -96,8 +97,16 @@ pub const CLASSES: &[Class] = &[
         keys: table_router::TOPIC_KEYS,
         make: Make::Transform(table_router::table_router),
     },
-    Class { name: "io.debezium.transforms.openlineage.OpenLineage", keys: &[], make: Make::Transform(lineage::open_lineage) },
-    Class { name: "io.debezium.transforms.outbox.EventRouter", keys: outbox::KEYS, make: Make::Transform(outbox::event_router) },
+    Class {
+        name: "io.debezium.transforms.openlineage.OpenLineage",
+        keys: &[],
+        make: Make::Transform(lineage::open_lineage),
+    },
+    Class {
+        name: "io.debezium.transforms.outbox.EventRouter",
+        keys: outbox::KEYS,
+        make: Make::Transform(outbox::event_router),
+    },
     Class {
         name: "io.confluent.connect.transforms.TombstoneHandler",
         keys: tombstone::KEYS,

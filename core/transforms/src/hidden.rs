@@ -49,7 +49,12 @@ impl Hidden {
                 let is_change_event = ["op", "after"].iter().all(|field| has(value, &[(*field).to_owned()]));
                 let candidates = &paths[if is_change_event { 0 } else { 2 }..];
                 let before = found.len();
-                found.extend(candidates.iter().filter(|path| !path.is_empty() && has(value, path)).map(|path| (name.clone(), path.clone())));
+                found.extend(
+                    candidates
+                        .iter()
+                        .filter(|path| !path.is_empty() && has(value, path))
+                        .map(|path| (name.clone(), path.clone())),
+                );
                 is_found = found.len() > before;
             }
             if self.unseen.remove(name) && !is_found {

@@ -30,7 +30,12 @@ pub(crate) fn mask_field(settings: &Reader<'_>) -> Option<Box<dyn Change>> {
     if replacement.as_deref() == Some("") {
         settings.reject("replacement", "is empty: remove it to mask strings with an empty string");
     }
-    Some(Box::new(MaskField { hidden: Hidden::new("fields", &names), names, replacement, defaults: settings.flag_or(DEFAULTS.name, false) }))
+    Some(Box::new(MaskField {
+        hidden: Hidden::new("fields", &names),
+        names,
+        replacement,
+        defaults: settings.flag_or(DEFAULTS.name, false),
+    }))
 }
 
 #[derive(Debug)]

@@ -113,7 +113,8 @@ impl ReplaceField {
         match &datum.value {
             _ if nested.is_empty() => {}
             Value::Struct(schema, _) => {
-                let without = |_: &Schema| Ok(nested.iter().fold(Arc::clone(schema), |it, (_, path)| schema_without(&it, path)));
+                let without =
+                    |_: &Schema| Ok(nested.iter().fold(Arc::clone(schema), |it, (_, path)| schema_without(&it, path)));
                 let output = self.narrowed.of(schema, without)?;
                 narrow(&mut datum.value, output);
                 datum.schema = Some(Arc::clone(output));

@@ -1,5 +1,7 @@
 //! Tests of transforms, through the door that connectors use.
 
+mod hidden_data;
+mod outbox;
 mod records_as_kafka_changes_them;
 mod released;
 #[path = "../../spi/tests/show.rs"]

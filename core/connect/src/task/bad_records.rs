@@ -146,7 +146,10 @@ impl BadRecords {
             self.unlogged.get_or_insert_with(|| (0, example())).0 += 1;
         }
         let content = if record.is_some() { Content::Record } else { Content::Context };
-        self.produce(DeadLetter { origin, error, record: record.unwrap_or_default(), content, was_too_large: false }, actions);
+        self.produce(
+            DeadLetter { origin, error, record: record.unwrap_or_default(), content, was_too_large: false },
+            actions,
+        );
     }
 
     fn produce(&mut self, letter: DeadLetter, actions: &mut Actions) {

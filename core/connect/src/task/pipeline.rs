@@ -223,7 +223,13 @@ impl Pipeline {
         let headers = self.read_headers(&headers, &mut Budget::record()).ok()?;
         let record = Record { topic, partition, offset: None, key, value, headers, timestamp: timestamp.or(Some(0)) };
         let Record { key, value, headers, .. } = self.transforms.apply(record).ok()??;
-        Some(SourceRecord { key, value, headers: self.write_headers(headers).ok()?, timestamp, ..SourceRecord::default() })
+        Some(SourceRecord {
+            key,
+            value,
+            headers: self.write_headers(headers).ok()?,
+            timestamp,
+            ..SourceRecord::default()
+        })
     }
 
     pub(super) fn log_warnings(&mut self, actions: &mut Actions) {

@@ -72,14 +72,47 @@ fn open_transaction_of_a_paused_worker_never_commits() {
 }
 
 #[test]
-fn rejected_record_fails_the_task_even_if_errors_are_tolerated() {
-    let mut workers = running(1, json!({ "errors.tolerance": "all" }));
+fn rejected_record_aborts_its_transaction() {
+    let mut workers = running(1, json!({}));
     workers.create_topic("out", 1, &[("max.message.bytes", "1000")]);
     workers.emit(0, "a-0", &[&"x".repeat(2_000), "1"]);
     (0..20).for_each(|_| workers.tick());
     let task = workers.ok(0, "GET /connectors/a/tasks/0/status");
-    assert!(task["trace"].to_string().contains("cannot skip a record"), "{task}");
+    assert!(task["trace"].to_string().contains("errors.tolerance=all"), "{task}");
     assert!(workers.output().is_empty());
+}
+
+#[test]
+fn transaction_commits_without_its_rejected_records_if_errors_are_tolerated() {
+    let mut workers = running(1, json!({ "errors.tolerance": "all", "errors.deadletterqueue.topic.name": "dead" }));
+    workers.create_topic("out", 1, &[("max.message.bytes", "1000")]);
+    let large = "x".repeat(2_000);
+    workers.emit(0, "a-0", &[&large, "1", "2", &large, "3", &large, &large, "4", "5", "6"]);
+    workers.pass(3);
+    workers.emit(0, "a-0", &["7"]);
+    workers.pass(1);
+    assert_eq!(workers.output(), ["1", "2", "3", "4", "5", "6", "7"]);
+    assert_eq!((workers.read("dead").len(), workers.launches.len()), (4, 1));
+}
+
+#[test]
+fn source_that_cannot_replay_commits_without_offsets() {
+    let mut workers = running(1, json!({ "replays": false, "errors.tolerance": "all" }));
+    workers.create_topic("out", 1, &[("max.message.bytes", "1000")]);
+    // The first transaction has only a rejected record.
+    for value in [&"x".repeat(2_000), "a", "b"] {
+        workers.emit(0, "a-0", &[value]);
+        workers.pass(1);
+    }
+    assert_eq!((workers.output(), workers.launches.len()), (vec!["a".to_owned(), "b".to_owned()], 1));
+}
+
+#[test]
+fn source_that_claims_to_replay_fails_without_offsets() {
+    let mut workers = running(1, json!({ "producer.override.transaction.timeout.ms": 2000 }));
+    workers.emit(0, "a-0", &["a"]);
+    workers.pass(3);
+    assert!(format!("{:?}", workers.processes[0].log).contains("sent no source offset"));
 }
 
 #[test]

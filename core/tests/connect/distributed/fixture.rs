@@ -32,7 +32,10 @@ const SOURCE: Descriptor = Descriptor::source("example.Source", &[]);
 
 /// A source with every capability. The fixture plays the part of its tasks.
 #[derive(Clone, PartialEq, Eq, Debug)]
-struct Source;
+struct Source {
+    /// Set unless the config has `replays=false`.
+    can_replay: bool,
+}
 
 impl ConnectorClass for Source {
     fn descriptor(&self) -> &'static Descriptor {
@@ -43,8 +46,8 @@ impl ConnectorClass for Source {
         "1.0.0"
     }
 
-    fn configure(&self, _: &Settings) -> Result<Builtin, String> {
-        Ok(Builtin::new(Self))
+    fn configure(&self, settings: &Settings) -> Result<Builtin, String> {
+        Ok(Builtin::new(Self { can_replay: settings.get("replays") != Some("false") }))
     }
 }
 
@@ -62,7 +65,7 @@ impl Connector for Source {
     }
 
     fn can_replay(&self) -> bool {
-        true
+        self.can_replay
     }
 
     fn defines_transactions(&self) -> bool {
@@ -160,7 +163,7 @@ impl Workers {
     pub(super) fn start(&mut self, settings: &str) -> usize {
         let (mut config, id, nth) = (worker_config(settings).expect("valid"), self.next_id(), self.processes.len());
         if !settings.contains("test.bare") {
-            config.registry_mut().register(Source).expect("a new class");
+            config.registry_mut().register(Source { can_replay: true }).expect("a new class");
         }
         let name = Settings::read(&format!("test.name=w{nth}\n{settings}")).expect("valid");
         let worker = Worker::new(&config, &[], &[], &config.client(id), name.get("test.name").expect("set"));

@@ -28,7 +28,13 @@ impl Expansion {
         Ok(Datum { value: conform(&value, &schema, &mut Budget::record())?, schema: Some(schema) })
     }
 
-    fn infer(self, name: Option<&str>, value: &Value, depth: usize, budget: &mut Budget) -> Result<Option<Schema>, String> {
+    fn infer(
+        self,
+        name: Option<&str>,
+        value: &Value,
+        depth: usize,
+        budget: &mut Budget,
+    ) -> Result<Option<Schema>, String> {
         if depth > DEPTH_MAX {
             return Err(format!("it has more than {DEPTH_MAX} levels"));
         }
@@ -107,7 +113,8 @@ fn conform(value: &Value, schema: &Arc<Schema>, budget: &mut Budget) -> Result<V
     Ok(match (value, &schema.kind) {
         (Value::Map(entries), Kind::Struct(fields)) => {
             budget.charge(entries.len().saturating_mul(fields.len()) / 4)?;
-            let field = |field: &Field| conform(get(entries, &field.name).unwrap_or(&Value::Null), &field.schema, budget);
+            let field =
+                |field: &Field| conform(get(entries, &field.name).unwrap_or(&Value::Null), &field.schema, budget);
             Value::Struct(Arc::clone(schema), fields.iter().map(field).collect::<Result<_, _>>()?)
         }
         (Value::Array(values), Kind::Array(items)) => {

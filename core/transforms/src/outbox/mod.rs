@@ -154,7 +154,8 @@ impl EventRouter {
 }
 
 fn envelope(parts: Vec<(String, Datum)>, name: String, version: Option<i32>) -> Result<Datum, String> {
-    let parts = parts.into_iter().filter_map(|(name, datum)| Some((Field { name, schema: datum.schema? }, datum.value)));
+    let parts =
+        parts.into_iter().filter_map(|(name, datum)| Some((Field { name, schema: datum.schema? }, datum.value)));
     let (all, values) = parts.unzip();
     let plain = Schema { name: Some(name), version, ..Schema::new(Kind::Struct(Vec::new())) };
     Ok(structure(Arc::new(with_fields(&plain, all)?), values))

@@ -38,7 +38,8 @@ pub(crate) const KEYS: &[Key] = &[
     text(ON_UPDATE, "What to do with an update: warn and error log it, and fatal rejects it.").or("warn"),
     text(ROUTE, "The column from which the topic name is made.").or("aggregatetype"),
     text(REGEX, "A pattern for the value of that column.").or("(?<routedByValue>.*)"),
-    text(REPLACEMENT, "The topic name, with references to the groups of the pattern.").or("outbox.event.${routedByValue}"),
+    text(REPLACEMENT, "The topic name, with references to the groups of the pattern.")
+        .or("outbox.event.${routedByValue}"),
     Key::new(TOMBSTONES, Type::Boolean, Importance::Low, "Whether an empty payload becomes a tombstone.").or("false"),
     Key::new(EXPAND, Type::Boolean, Importance::Low, "Whether a payload of JSON text becomes a struct.").or("false"),
     text(NULLS, "What becomes of a null in such a payload: ignore or optional_bytes.").or("ignore"),
