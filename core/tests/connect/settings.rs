@@ -152,7 +152,7 @@ fn all_mistakes_of_a_worker_are_in_one_message() {
         "key.converter=Avro",
         "offset.flush.interval.ms=soon",
         "listeners=ftp://a:1",
-        "producer.acks=1",
+        "producer.acks=2",
         "topic.tracking.enable=yes",
         "config.providers.a.class=Vault",
         "session.timeout.ms=0",

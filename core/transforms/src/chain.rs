@@ -91,11 +91,19 @@ impl Transforms {
     /// Returns a one-line message that names all missing and invalid settings.
     pub fn read(settings: &BTreeMap<String, String>) -> Result<(Self, Vec<String>), String> {
         let settings = Reader::new(settings.iter().map(|(key, value)| (key.as_str(), value.as_str())));
-        Ok(settings.finish(Self::parse(&settings))?)
+        Ok(settings.finish(Self::build(&settings))?)
     }
 
     /// Like [`Self::read`], but records the errors in `settings`. After an error, the chain is incomplete.
+    ///
+    /// An unknown setting is an error too, if it was probably meant to hide data.
     pub fn parse(settings: &Reader<'_>) -> (Self, Vec<String>) {
+        let (chain, recognized) = Self::build(settings);
+        strays::check(settings, &recognized);
+        (chain, recognized)
+    }
+
+    fn build(settings: &Reader<'_>) -> (Self, Vec<String>) {
         let mut recognized = vec![TRANSFORMS.to_owned(), PREDICATES.to_owned()];
         let mut predicates = BTreeMap::new();
         for (alias, settings) in aliases(settings, PREDICATES) {
@@ -116,7 +124,6 @@ impl Transforms {
             let predicate = predicate(&settings, &predicates);
             stages.extend(made.map(|(class, transform)| Stage::new(alias, class, predicate, transform)));
         }
-        strays::check(settings, &recognized);
         let hides_data = stages.iter_mut().any(|stage| stage.transform.hides_data());
         (Self { stages, hides_data }, recognized)
     }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use tidelog_config::Reader;
 use tidelog_spi::json::{self, Envelope, Style};
 use tidelog_spi::{Datum, Value};
 use tidelog_transforms::{Record, Transforms};
@@ -12,7 +13,8 @@ pub(crate) fn chain(lines: &str) -> Result<Transforms, String> {
     let full = |key: &str| if key.starts_with('.') { format!("transforms.a{key}") } else { key.to_owned() };
     let mut settings = BTreeMap::from([("transforms".to_owned(), "a".to_owned())]);
     settings.extend(entries.map(|(key, value)| (full(key), value.to_owned())));
-    Transforms::read(&settings).map(|(transforms, _)| transforms)
+    let settings = Reader::new(settings.iter().map(|(key, value)| (key.as_str(), value.as_str())));
+    Ok(settings.finish(Transforms::parse(&settings).0)?)
 }
 
 pub(crate) fn as_json(datum: &Datum) -> String {

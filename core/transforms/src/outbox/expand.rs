@@ -68,11 +68,16 @@ impl Expansion {
 
     /// Returns the schema that fits all elements of an array.
     fn items(self, name: Option<&str>, items: &[Value], depth: usize, budget: &mut Budget) -> Result<Schema, String> {
+        let has_nulls = items.contains(&Value::Null);
         let mut common = None;
         for item in items.iter().filter(|item| **item != Value::Null) {
             let name = if matches!(item, Value::Map(_)) { name } else { None };
             common = match (common, self.infer(name, item, depth + 1, budget)?) {
-                (Some(known), Some(other)) => Some(merge(known, &other, budget)?),
+                (Some(known), Some(other)) if known != other => {
+                    // As in Debezium, a struct that stands for different objects is required.
+                    let optional = has_nulls || !matches!(other.kind, Kind::Struct(_));
+                    Some(Schema { optional, ..merge(known, &other, budget)? })
+                }
                 (known, other) => known.or(other),
             };
         }
