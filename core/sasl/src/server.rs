@@ -41,6 +41,22 @@ pub struct ServerConfig {
     pub max_reauth: Option<Duration>,
     /// Passwords for PLAIN, by user name (Kafka: `user_NAME` in `sasl.jaas.config`).
     pub plain_users: BTreeMap<String, Secret>,
+    /// The mechanisms of all listeners of the broker, which decide the credentials that PLAIN uses.
+    pub broker_mechanisms: Vec<Mechanism>,
+}
+
+impl ServerConfig {
+    /// Returns the mechanisms whose stored credentials PLAIN uses: the SCRAM mechanisms of this listener, or else of
+    /// the broker, or else all. An operator does not change or delete the credential of a mechanism that is not in use.
+    fn plain_verifiers(&self) -> Vec<ScramMechanism> {
+        let enabled = [&self.mechanisms, &self.broker_mechanisms].into_iter().find(|it| has_scram(it));
+        let is_used = |it: &ScramMechanism| enabled.is_none_or(|enabled| enabled.contains(&Mechanism::Scram(*it)));
+        ScramMechanism::ALL.iter().copied().filter(is_used).collect()
+    }
+}
+
+fn has_scram(mechanisms: &[Mechanism]) -> bool {
+    mechanisms.iter().any(|mechanism| matches!(mechanism, Mechanism::Scram(_)))
 }
 
 /// The SASL state of one connection.
@@ -199,7 +215,10 @@ impl ServerSession {
             return self.accept(false, None, Secret::default(), now);
         }
         self.state = State::CheckingPassword;
-        Step::CheckPassword(PasswordCheck { password, verifiers: users.verifiers(user) })
+        let verifiers = users.verifiers(user, &self.config.plain_verifiers());
+        // With SCRAM on the same listener, each of these credentials admits a client anyway.
+        let needs_all = !has_scram(&self.config.mechanisms);
+        Step::CheckPassword(PasswordCheck { password, verifiers, needs_all })
     }
 
     /// Accepts a client that matched `verifier`, unless the user was changed or deleted in the meantime.

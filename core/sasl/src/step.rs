@@ -11,6 +11,8 @@ use crate::keys::credential;
 use crate::mechanism::Mechanism;
 
 pub(crate) const WRONG_PASSWORD: &str = "unknown user or wrong password";
+const PASSWORDS_DIFFER: &str =
+    "the user's two SCRAM credentials have different passwords: set both with `tidelog user alter`";
 
 /// The host's next action for a frame.
 #[derive(Debug)]
@@ -114,19 +116,22 @@ pub enum FailureKind {
 pub struct PasswordCheck {
     pub(crate) password: Secret,
     pub(crate) verifiers: BTreeMap<ScramMechanism, ScramCredential>,
+    /// Whether the password must match every verifier. If they differ, it is unknown which one has the old password.
+    pub(crate) needs_all: bool,
 }
 
 impl PasswordCheck {
     /// Runs PBKDF2, which takes milliseconds.
     pub fn run(self) -> Verdict {
-        let matching = self.verifiers.into_iter().find(|(mechanism, verifier)| {
-            credential(*mechanism, &self.password, &verifier.salt, verifier.iterations).stored_key
+        let mut matching = self.verifiers.iter().filter(|(mechanism, verifier)| {
+            credential(**mechanism, &self.password, &verifier.salt, verifier.iterations).stored_key
                 == verifier.stored_key
         });
-        match matching {
-            Some((mechanism, verifier)) => Verdict(Checked::Password(mechanism, verifier)),
-            None => Verdict::rejected(WRONG_PASSWORD),
+        let Some((mechanism, verifier)) = matching.next() else { return Verdict::rejected(WRONG_PASSWORD) };
+        if self.needs_all && 1 + matching.count() < self.verifiers.len() {
+            return Verdict::rejected(PASSWORDS_DIFFER);
         }
+        Verdict(Checked::Password(*mechanism, verifier.clone()))
     }
 }
 

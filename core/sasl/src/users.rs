@@ -68,9 +68,11 @@ impl Users {
         self.find(user, mechanism).unwrap_or(&decoy).clone()
     }
 
-    /// Returns all verifiers of the user, or decoys.
-    pub(crate) fn verifiers(&self, user: &str) -> Verifiers {
-        let mechanisms = self.find_all(user).or(self.model()).into_iter().flat_map(BTreeMap::keys);
+    /// Returns the user's verifiers for these mechanisms, or decoys if there are none.
+    pub(crate) fn verifiers(&self, user: &str, mechanisms: &[ScramMechanism]) -> Verifiers {
+        let usable = |verifiers: &&Verifiers| mechanisms.iter().any(|mechanism| verifiers.contains_key(mechanism));
+        let known = self.find_all(user).filter(usable).or(self.model().filter(usable));
+        let mechanisms = mechanisms.iter().filter(|it| known.is_none_or(|known| known.contains_key(it)));
         mechanisms.map(|&mechanism| (mechanism, self.verifier(user, mechanism))).collect()
     }
 

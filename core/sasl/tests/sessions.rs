@@ -192,6 +192,31 @@ fn user_deleted_during_the_login_is_rejected() {
 }
 
 #[test]
+fn plain_rejects_a_password_that_was_changed_for_the_enabled_mechanism() {
+    use ScramMechanism::{Sha256, Sha512};
+    let accepted = |listener: &[ScramMechanism], broker: &[ScramMechanism], stored: &[(ScramMechanism, &str)]| {
+        let with_plain = |list: &[_]| list.iter().copied().map(Mechanism::Scram).chain([Mechanism::Plain]).collect();
+        let mut config = ServerConfig::default();
+        config.mechanisms = with_plain(listener);
+        config.broker_mechanisms = with_plain(broker);
+        let mut server = Server::new();
+        server.session = ServerSession::new(config.into(), Nonces::new(Secret::new("seed")));
+        let verifier = |&(it, password): &(_, &str)| (it, credential(it, &Secret::new(password), b"salt", 4096));
+        server.users.set_stored(Arc::new([(USER.to_owned(), stored.iter().map(verifier).collect())].into()));
+        ["old", "new"].map(|password| failure(&server.clone().log_in(Mechanism::Plain, USER, password)).is_none())
+    };
+    let changed = [(Sha256, "old"), (Sha512, "new")];
+    assert_eq!(accepted(&[Sha512], &[Sha256, Sha512], &changed), [false, true]);
+    assert_eq!(accepted(&[], &[Sha512], &changed), [false, true]);
+    assert_eq!(accepted(&[Sha256], &[Sha256], &[(Sha256, "new"), (Sha512, "old")]), [false, true]);
+    assert_eq!(accepted(&[Sha512], &[Sha512], &[(Sha256, "old")]), [false, false]);
+    assert_eq!(accepted(&[Sha256, Sha512], &[Sha256, Sha512], &changed), [true, true]);
+    assert_eq!(accepted(&[], &[], &changed), [false, false]);
+    assert_eq!(accepted(&[], &[], &[(Sha256, "new"), (Sha512, "new")]), [false, true]);
+    assert_eq!(accepted(&[], &[], &[(Sha256, "new")]), [false, true]);
+}
+
+#[test]
 fn bootstrap_user_overrides_other_users_of_its_name() {
     for (mechanism, user) in [(SCRAM, USER), (Mechanism::Plain, "static")] {
         let mut server = Server::new();

@@ -41,6 +41,11 @@ impl KafkaSettings {
         }
         let mut listeners: Vec<_> = clients.iter().map(|it| self.listener_options(it, errors)).collect();
         (listeners[0].listen, listeners[0].advertise) = (options.listen.clone(), options.advertise.clone());
+        let mechanisms = listeners.iter().flat_map(|it| &it.sasl).flat_map(|sasl| &sasl.server.mechanisms);
+        let mechanisms: Vec<_> = mechanisms.copied().collect();
+        for sasl in listeners.iter_mut().flat_map(|it| &mut it.sasl) {
+            sasl.server.broker_mechanisms.clone_from(&mechanisms);
+        }
         let needs_stored_user = |sasl: &SaslSettings| sasl.server.plain_users.is_empty() && sasl.oauth.is_none();
         if access.bootstrap.is_none() && listeners.iter().all(|it| it.sasl.as_ref().is_some_and(needs_stored_user)) {
             info!("only users that the cluster stores can log in; if there are none yet, set tidelog.bootstrap.user");
