@@ -55,6 +55,42 @@ fn python_projects_pass_their_tests_and_match_their_manifests() {
 }
 
 #[test]
+fn archive_has_the_imported_modules_and_other_files_are_named() {
+    let scratch = Scratch::new();
+    succeeded(new(&scratch, &["demo", "--python", "--source"]));
+    let project = scratch.join("demo");
+    let connector = fs::read_to_string(project.join("connector.py")).unwrap();
+    for (path, text) in [
+        ("connector.py", &*connector.replace("import zlib", "import zlib, rows as r  # import unused")),
+        ("rows.py", "def load():\n    from shop.tables import NAMES\n"),
+        ("shop/__init__.py", ""),
+        ("shop/tables.py", "from . import columns\nimport limits\nNAMES = []\n"),
+        ("shop/columns.py", ""),
+        ("shop/schema.sql", ""),
+        ("limits.py", ""),
+        ("unused.py", ""),
+        ("data/token.txt", ""),
+    ] {
+        fs::create_dir_all(project.join(path).parent().unwrap()).unwrap();
+        fs::write(project.join(path), text).unwrap();
+    }
+    for line in ["plugin pack demo", "plugin test demo --only handshake"] {
+        let output = tidelog().current_dir(scratch.path()).args(line.split(' ')).output();
+        let log = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success() && log.contains("leaves out data, shop/schema.sql, unused.py: list"), "{log}");
+    }
+    let archive = flate2::read::GzDecoder::new(fs::File::open(scratch.join("demo-0.1.0.tar.gz")).unwrap());
+    let mut archive = tar::Archive::new(archive);
+    let names: Vec<_> =
+        archive.entries().unwrap().map(|it| it.unwrap().path().unwrap().display().to_string()).collect();
+    assert_eq!(
+        names.join(" "),
+        "plugin.json README.md connector.py limits.py rows.py shop/__init__.py shop/columns.py shop/tables.py \
+         tidelog_connect.py"
+    );
+}
+
+#[test]
 fn rust_project_has_the_whole_sdk_and_its_own_names() {
     let scratch = Scratch::new();
     succeeded(new(&scratch, &["sink", "--rust", "--sink"]));

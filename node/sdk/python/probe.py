@@ -82,7 +82,7 @@ class Probe(Source):
         return [Record(f"t{mib}", bytes(mib << 20)) for mib in (9, 8, 16)]
 
     def invalid(self, record: Record) -> list[Record]:
-        return [record, Record("t", {1, 2})]
+        return [record, Record("t", None, offset={"ids": {1, 2}})]
 
     def streams(self, record: Record) -> None:
         os.write(1, f"read {len(sys.stdin.read())} characters\n".encode())

@@ -224,12 +224,12 @@ class SourceTest(PluginTest):
     def test_large_records_get_their_own_frames_up_to_the_limit(self) -> None:
         self.source("large", 9)
         self.assertEqual([self.expect_batch(first, 1)["topics"] for first in (0, 1)], [["t9"], ["t8"]])
-        self.expect_failure("data", "a record for topic t16 exceeds 16 MiB")
+        self.assertIn("a record for topic t16 exceeds 16 MiB", self.expect_batch(2, 1)["schemas"][0]["doc"])
 
     def test_invalid_record_fails_after_the_earlier_ones_are_sent(self) -> None:
         self.source("invalid", 9)
         self.expect_batch(0, 1)
-        self.expect_failure("data", "cannot send a record to topic t: set is not a JSON type")
+        self.expect_failure("data", "topic t: cannot encode the offset['ids']: set is not a JSON type")
 
 
 class SinkTest(PluginTest):

@@ -10,7 +10,7 @@ use crate::batch::into_object;
 use crate::config::{Config, Offsets};
 use crate::error::{Error, Result};
 use crate::link::{self, Inbox, Streams, call};
-use crate::protocol::{ConfigError, DESCRIBE_FLAG, Descriptor, FromPlugin, Object, ToPlugin, VERSION};
+use crate::protocol::{ConfigError, ConnectorType, DESCRIBE_FLAG, Descriptor, FromPlugin, Object, ToPlugin, VERSION};
 use crate::sink::{self, Sink};
 use crate::source::{self, Source};
 
@@ -33,6 +33,8 @@ pub struct Plugin {
 /// The functions of one connector type.
 #[derive(Debug)]
 struct Class {
+    /// The trait that the type implements.
+    kind: ConnectorType,
     descriptor: fn() -> Descriptor,
     validate: fn(&Config) -> Vec<ConfigError>,
     check_offset: fn(&Config, &Json, Json) -> Result<Json>,
@@ -44,7 +46,13 @@ impl Plugin {
     #[must_use]
     pub fn source<S: Source>(mut self) -> Self {
         let (descriptor, validate, check_offset) = (S::descriptor, S::validate, S::check_offset);
-        self.classes.push(Class { descriptor, validate, check_offset, run: source::run::<S> });
+        self.classes.push(Class {
+            kind: ConnectorType::Source,
+            descriptor,
+            validate,
+            check_offset,
+            run: source::run::<S>,
+        });
         self
     }
 
@@ -52,6 +60,7 @@ impl Plugin {
     #[must_use]
     pub fn sink<S: Sink>(mut self) -> Self {
         self.classes.push(Class {
+            kind: ConnectorType::Sink,
             descriptor: sink::descriptor::<S>,
             validate: S::validate,
             check_offset: |_, _, _| Err(Error::bug("a sink has no source offsets")),
@@ -80,6 +89,10 @@ impl Plugin {
         let is_interactive = io::stdin().is_terminal();
         let mut streams = Streams::take()?;
         let descriptors: Vec<Descriptor> = self.classes.iter().map(|class| (class.descriptor)()).collect();
+        if let Some((class, wrong)) = self.classes.iter().zip(&descriptors).find(|(class, it)| class.kind != it.kind) {
+            let (name, kind) = (&wrong.class, class.kind.name());
+            return Err(Error::bug(format!("{name} is a {kind}: start its descriptor from Descriptor::{kind}")));
+        }
         if std::env::args_os().any(|argument| argument == DESCRIBE_FLAG) {
             writeln!(streams.output, "{}", serde_json::to_string_pretty(&descriptors)?)?;
             process::exit(0);

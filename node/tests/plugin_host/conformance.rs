@@ -124,6 +124,28 @@ fn source_that_claims_replay_must_not_repeat_a_committed_record() {
 }
 
 #[test]
+fn source_that_claims_replay_needs_offsets() {
+    assert_fails(&sdk("Lines", source("no-offsets")), &["restart: no record has an offset"]);
+}
+
+#[test]
+fn likely_mistakes_of_a_source_are_warnings() {
+    let mut test = source("");
+    test["files"]["in"] = json!("a\nb\nc\n{\"value\": \"d\", \"timestamp\": 1700000000}\n");
+    let output = run(&sdk("Forgetful", test), &["--only", "records,restart"]);
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let warnings = ["  warning a record has a timestamp in 1970", "the source sends committed records again"];
+    assert!(output.status.success() && warnings.iter().all(|text| stdout.contains(text)), "{output:?}");
+}
+
+#[test]
+fn sink_with_structured_values_must_write_something() {
+    let mut test = sink("forgets");
+    test["values"] = json!([{ "id": 1 }]);
+    assert_fails(&sdk("JsonLines", test), &["flush: its output is empty"]);
+}
+
+#[test]
 fn source_must_close() {
     assert_fails(&sdk("Lines", source("never-closes")), &["close: did not reply to close within 3 s"]);
 }

@@ -52,7 +52,8 @@ class Lines(Source):
             self.next += 1
             if (self.next - 1) % task.count == task.index:
                 arguments = json.loads(line) if line.startswith("{") else {"value": line}
-                yield Record(self.config["topic"], source=self.source, offset={"line": self.next}, **arguments)
+                offset = None if self.config.get("fault") == "no-offsets" else {"line": self.next}
+                yield Record(self.config["topic"], source=self.source, offset=offset, **arguments)
 
     def close(self) -> None:
         if self.config.get("fault") == "never-closes":
@@ -67,6 +68,16 @@ class Receipts(Lines):
 
     def produced(self, record: Record, position: Position | None) -> None:
         print(f"{record.value} is at {position and position.offset}, epoch above zero: {self.config.task.epoch > 0}")
+
+
+class Forgetful(Lines):
+    """Ignores its stored offsets."""
+
+    name = "test.Forgetful"
+    can_replay = False
+
+    def open(self, config: Config, offsets: Offsets) -> None:
+        super().open(config, Offsets())
 
 
 class Hanging(Source):
@@ -125,5 +136,5 @@ class Pairs(JsonLines):
 
 if __name__ == "__main__":
     # An argument selects one class.
-    classes = (Lines, Receipts, Hanging, JsonLines, Pairs)
+    classes = (Lines, Receipts, Forgetful, Hanging, JsonLines, Pairs)
     run(*([it for it in classes if it.__name__ in sys.argv] or classes))

@@ -30,7 +30,9 @@ pub struct PackArgs {
 /// Builds the project in `dir` and selects its files.
 pub(super) fn build(dir: &Path) -> Result<Package, String> {
     let manifest = project::prepare(dir).map_err(|error| error.to_string())?;
-    Package::new(dir, manifest).map_err(|error| error.to_string())
+    let package = Package::new(dir, manifest).map_err(|error| error.to_string())?;
+    package.warn_of_omissions();
+    Ok(package)
 }
 
 pub(super) fn run(args: &PackArgs) -> Result<(), CommandError> {

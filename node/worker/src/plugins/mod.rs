@@ -13,6 +13,7 @@ pub mod pack;
 pub mod project;
 mod replace;
 pub mod store;
+mod unlisted;
 
 pub use discovery::{Installed, installed, roots};
 pub use manifest::read_manifest;

@@ -12,11 +12,13 @@ use std::path::{Component, Path, PathBuf};
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use tidelog_sdk::protocol::{MANIFEST_FILE, Manifest, native_platform};
+use tidelog_service::{info, warn};
 
 use super::archive::{BYTES_MAX, DEPTH_MAX, ENTRIES_MAX};
 use super::checksum::{Checksum, Hashing};
 use super::discovery::entries;
 use super::index::INDEX_FILE;
+use super::unlisted::{imported_modules, omitted_paths};
 
 /// The start of the year 2000. GNU tar warns about a time of 0.
 const MODIFIED: u64 = 946_684_800;
@@ -65,8 +67,26 @@ impl Package {
             package.add_directory(Path::new(""))?;
         }
         listed.iter().try_for_each(|path| package.add(path))?;
+        for module in imported_modules(dir, &package.files) {
+            info!("the archive includes {}, which is imported but not listed under \"files\"", module.display());
+            package.add(&module)?;
+        }
         package.files.remove(Path::new(MANIFEST_FILE));
         Ok(package)
+    }
+
+    /// Names the files of the project that are not in the archive, and that the plugin might need.
+    pub fn warn_of_omissions(&self) {
+        const NAMED_MAX: usize = 20;
+        let omitted = omitted_paths(&self.dir, &self.files);
+        let mut names: Vec<String> = omitted.iter().take(NAMED_MAX).map(|path| path.display().to_string()).collect();
+        if omitted.len() > NAMED_MAX {
+            names.push(format!("and {} more", omitted.len() - NAMED_MAX));
+        }
+        if !names.is_empty() {
+            let names = names.join(", ");
+            warn!("the archive leaves out {names}: list what the plugin needs under \"files\" in {MANIFEST_FILE}");
+        }
     }
 
     /// Adds a file or directory. A symbolic link is replaced by what it leads to.
@@ -91,9 +111,7 @@ impl Package {
         let full = self.dir.join(path);
         for entry in entries(&full).map_err(|error| PackError::Read(full, error))? {
             let name = entry.file_name().unwrap_or_default();
-            let text = name.to_string_lossy();
-            let is_output = path.as_os_str().is_empty() && (NOT_PACKED.contains(&&*text) || text.ends_with(".tar.gz"));
-            if is_output || text == "__pycache__" || text.ends_with('~') {
+            if is_generated(path, &name.to_string_lossy()) {
                 continue;
             }
             if entry.is_symlink() && entry.is_dir() {
@@ -131,6 +149,12 @@ impl Package {
         }
         Ok(tar.into_inner()?.finish()?.finish().1)
     }
+}
+
+/// Whether an entry of the directory `parent` is a cache, a backup or the output of a build.
+pub(super) fn is_generated(parent: &Path, name: &str) -> bool {
+    let is_output = parent.as_os_str().is_empty() && (NOT_PACKED.contains(&name) || name.ends_with(".tar.gz"));
+    is_output || name == "__pycache__" || name.ends_with('~')
 }
 
 fn append(

@@ -50,6 +50,8 @@ pub(super) struct Case<'a> {
     /// The directory that `${tmp}` stands for. It is inside `root`, which only this user can enter.
     pub(super) tmp: PathBuf,
     lines: RefCell<VecDeque<String>>,
+    /// The distinct warnings of the plugin and of the checks, which are shown even if all checks pass.
+    warnings: RefCell<Vec<String>>,
 }
 
 impl<'a> Case<'a> {
@@ -73,7 +75,7 @@ impl<'a> Case<'a> {
         notes.iter().for_each(|note| warn!("{note}"));
         let connector = config.builtin.downcast_ref().cloned().expect("the plugin has registered this class");
         let topic = config.topics.first().map_or("test", String::as_str).to_owned();
-        Ok(Self { test, connector, topic, timeout, root, tmp, lines: RefCell::default() })
+        Ok(Self { test, connector, topic, timeout, root, tmp, lines: RefCell::default(), warnings: RefCell::default() })
     }
 
     /// Empties the temporary directory, and creates the test's files in it.
@@ -111,11 +113,25 @@ impl<'a> Case<'a> {
 
     /// Keeps a [`FromConnector::Note`] or a [`FromConnector::Warning`] for the report.
     pub(super) fn log(&self, line: FromConnector) {
+        if let FromConnector::Warning(text) = &line {
+            self.warn(text.lines().next().unwrap_or_default());
+        }
         let (FromConnector::Note(text) | FromConnector::Warning(text)) = line else { return };
         let mut lines = self.lines.borrow_mut();
         lines.extend(text.lines().map(str::to_owned));
         let excess = lines.len().saturating_sub(LINES_MAX);
         lines.drain(..excess);
+    }
+
+    pub(super) fn warn(&self, text: &str) {
+        let mut warnings = self.warnings.borrow_mut();
+        if warnings.len() < LINES_MAX && !warnings.iter().any(|known| known == text) {
+            warnings.push(text.to_owned());
+        }
+    }
+
+    pub(super) fn take_warnings(&self) -> Vec<String> {
+        self.warnings.take()
     }
 
     pub(super) fn take_lines(&self) -> VecDeque<String> {

@@ -17,6 +17,7 @@ use tidelog_sdk::protocol::{Capability, ConnectorType, MANIFEST_FILE, Manifest};
 use crate::cli::error::CommandError;
 use crate::cli::output;
 use crate::connect::plugin::{self, Program};
+use crate::plugins::pack::Package;
 use crate::plugins::project;
 use harness::{Case, CheckResult};
 
@@ -78,6 +79,10 @@ pub(super) fn run(args: &TestArgs) -> Result<(), CommandError> {
     let manifest = project::prepare(&args.dir).map_err(|error| error.to_string())?;
     let in_manifest = |why: String| format!("{}: {why}", args.dir.join(MANIFEST_FILE).display());
     let classes = tested_classes(&manifest).map_err(in_manifest)?;
+    // A project that only ever runs from its directory need not be fit for an archive.
+    if let Ok(package) = Package::new(&args.dir, manifest.clone()) {
+        package.warn_of_omissions();
+    }
     let (mut worker, _) = WorkerConfig::read(&Settings::default())?;
     let program = Program { dir: args.dir.clone(), manifest: manifest.clone(), timeout: plugin::TIMEOUT };
     for (class, result) in plugin::register(program, worker.registry_mut()) {
@@ -91,6 +96,7 @@ pub(super) fn run(args: &TestArgs) -> Result<(), CommandError> {
             .map_err(|error| in_manifest(format!("test {}: {error}", index + 1)))?;
         writeln!(report.out, "{class} (test {} of {})", index + 1, manifest.tests.len())?;
         runtime.block_on(run_case(&case, &args.only, &mut report))?;
+        case.take_warnings().iter().try_for_each(|text| writeln!(report.out, "  warning {text}"))?;
     }
     writeln!(report.out, "{} passed, {} failed", report.passed, report.failed)?;
     report.out.flush()?;

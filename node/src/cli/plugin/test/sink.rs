@@ -93,12 +93,9 @@ impl<'a> Writer<'a> {
     async fn kill_and_verify(self) -> CheckResult<String> {
         let Self { case, run, accepted, durable } = self;
         run.kill().await?;
-        let Some(path) = case.test.output_in(&case.tmp).filter(|_| case.test.values.is_empty()) else {
-            return Ok(format!(
-                "its output is {}, which needs a test with \"output\" and without \"values\"",
-                super::NOT_CHECKED
-            ));
-        };
+        let unchecked =
+            format!("its output is {}, which needs a test with \"output\" and without \"values\"", super::NOT_CHECKED);
+        let Some(path) = case.test.output_in(&case.tmp) else { return Ok(unchecked) };
         let mut output = String::new();
         match read_all(&path, &mut output) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(CheckError::File(path, error)),
@@ -106,6 +103,16 @@ impl<'a> Writer<'a> {
         }
         let is_durable = |number: &usize| ((number / PARTITIONS) as i64) < durable[number % PARTITIONS];
         let expected: Vec<String> = (0..accepted).filter(is_durable).map(text).collect();
+        if !case.test.values.is_empty() {
+            // The form in which a sink writes structured values is unknown.
+            require(expected.is_empty() || !output.is_empty(), || {
+                format!(
+                    "the sink reported {} records as durable, but after kill -9 its output is empty",
+                    expected.len()
+                )
+            })?;
+            return Ok(unchecked);
+        }
         for text in &expected {
             require(output.contains(text), || {
                 format!("the sink reported the record {text:?} as durable, but after kill -9 it is not in the output")

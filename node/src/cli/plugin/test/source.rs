@@ -1,6 +1,7 @@
 //! The checks for sources.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::time::Duration;
 
 use serde_json::json;
@@ -21,6 +22,8 @@ const RECORDS_DEFAULT: u64 = 100;
 /// Time for a source to act on a commit before it is killed.
 const COMMIT_TIME: Duration = Duration::from_millis(200);
 const UNLIMITED: u64 = 1 << 50;
+/// As seconds, these timestamps are in the years 2001 to 2286. As milliseconds, they are in 1970.
+const SECONDS: Range<i64> = 1_000_000_000..10_000_000_000;
 
 /// An attempt and the records that it has sent.
 struct Reader<'a> {
@@ -156,7 +159,14 @@ pub(super) async fn credit(case: &Case<'_>) -> CheckResult<String> {
 }
 
 pub(super) async fn records(case: &Case<'_>) -> CheckResult<String> {
-    let sent = produced(&Reader::fresh(case).await?.records) as u64;
+    let records = Reader::fresh(case).await?.records;
+    if records.iter().filter_map(|record| record.timestamp).any(|timestamp| SECONDS.contains(&timestamp)) {
+        case.warn("a record has a timestamp in 1970, so retention would delete it: use milliseconds, not seconds");
+    }
+    if records.iter().all(|record| record.offset.is_none()) && !records.is_empty() {
+        case.warn("no record has an offset, so the source cannot resume after a restart: set one, or {} for a queue");
+    }
+    let sent = produced(&records) as u64;
     let expected = case.test.records.unwrap_or(sent);
     require(sent == expected, || format!("the source sent {sent} records or more, but the test expects {expected}"))?;
     Ok(format!("sends {sent} valid records with consecutive numbers"))
@@ -184,6 +194,10 @@ pub(super) async fn offsets(case: &Case<'_>) -> CheckResult<String> {
 pub(super) async fn restart(case: &Case<'_>) -> CheckResult<String> {
     let can_replay = case.connector.declared().has(&Capability::Replay);
     let (mut reader, mut offsets) = (Reader::fresh(case).await?, Vec::new());
+    let has_offsets = reader.records.is_empty() || reader.records.iter().any(|record| record.offset.is_some());
+    require(has_offsets || !can_replay, || {
+        "no record has an offset to resume from: set one, or remove the capability replay".to_owned()
+    })?;
     for halves in 0..=2 {
         let committed = reader.commit((reader.records.len() * halves).div_ceil(2));
         reader.next_batch(COMMIT_TIME).await?;
@@ -197,12 +211,20 @@ pub(super) async fn restart(case: &Case<'_>) -> CheckResult<String> {
         restart.check_nothing_lost(&reader.records)?;
         if can_replay {
             restart.check_replayed(&reader.records)?;
+        } else if starts_over(&records[..committed], &reader.records) {
+            case.warn("after a restart, the source sends committed records again: resume from the offsets in open");
         }
     }
     Ok(format!(
         "{} after kill -9",
         if can_replay { "sends exactly the uncommitted records again" } else { "loses no record" }
     ))
+}
+
+/// Whether a restarted source begins with the first of several committed records.
+fn starts_over(committed: &[SourceRecord], again: &[SourceRecord]) -> bool {
+    let ([first, _, ..], [repeated, ..]) = (committed, again) else { return false };
+    position(first).is_some() && position(first) == position(repeated) && content(first) == content(repeated)
 }
 
 /// What a source owes after a crash.
