@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use tidelog_client::call;
 use tidelog_protocol::security::AclOperation;
+use tidelog_service::caller::{Access, Caller};
 use tidelog_service::http::Guard;
 
 use super::kafka::Client;
@@ -14,6 +15,7 @@ use super::worker::Worker;
 
 pub(super) struct Console {
     pub(super) guard: Guard,
+    pub(super) access: Access,
     pub(super) is_read_only: bool,
     pub(super) worker: Option<Worker>,
     pub(super) has_authorizer: bool,
@@ -23,6 +25,7 @@ pub(super) struct Console {
 /// A request that the guard has admitted.
 pub(super) struct Cx {
     pub(super) console: Rc<Console>,
+    pub(super) caller: Caller,
     pub(super) session: Rc<Session>,
     /// The parameters in the URL. They name the page's subject, because a form would change line breaks in a name.
     pub(super) query: Params,

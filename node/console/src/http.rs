@@ -57,6 +57,7 @@ async fn respond(console: Rc<Console>, request: Request) -> Response {
     let mut response = match admit(&console, &request) {
         Ok(()) => dispatch(console, request).await,
         Err(refusal) => {
+            console.access.refused("console", &request, &refusal).await;
             Response::text(refusal.status(), refusal.with_hint("log in with a user from the --http-auth file"))
         }
     };
@@ -81,12 +82,16 @@ async fn dispatch(console: Rc<Console>, mut request: Request) -> Response {
     let uri = request.head.uri.clone();
     let (path, query) = (uri.path(), Params::of_query(uri.query().unwrap_or_default()));
     let authorization = request.head.headers.get("authorization").and_then(|it| it.to_str().ok()).map(str::to_owned);
-    let session = match console.sessions.find(authorization.as_deref()).await {
+    let mut caller = console.access.caller(&request, &console.guard);
+    let session = match console.sessions.find(caller.address, authorization.as_deref()).await {
         Ok(session) => session,
         Err(problem) => return Response::text(problem.status, problem.message),
     };
+    if let Some(user) = &session.user {
+        caller.principal = format!("User:{user}");
+    }
     let authorization = authorization.filter(|_| session.user.is_none());
-    let cx = Cx { console, session, query, form: Params::default(), authorization };
+    let cx = Cx { console, caller, session, query, form: Params::default(), authorization };
     match request.head.method {
         Method::GET | Method::HEAD => routes::get(&cx, path).await,
         Method::POST => match read_form(&mut request).await {

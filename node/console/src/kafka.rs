@@ -68,12 +68,12 @@ impl Pool {
     }
 
     fn connect(&self) -> Box<Driver> {
-        connect(&self.bootstrap, &self.security)
+        Box::new(Driver::with_security(client_config(&self.bootstrap), self.security.clone()))
     }
 }
 
-pub(super) fn connect(bootstrap: &[(String, u16)], security: &Security) -> Box<Driver> {
-    let config = Config {
+pub(super) fn client_config(bootstrap: &[(String, u16)]) -> Config {
+    Config {
         client_id: "tidelog-console".to_owned(),
         request_timeout: time::Duration::from_secs(10),
         delivery_timeout: time::Duration::from_secs(15),
@@ -81,8 +81,7 @@ pub(super) fn connect(bootstrap: &[(String, u16)], security: &Security) -> Box<D
         buffer_bytes: tidelog_protocol::limits::REQUEST_BYTES_MAX as usize,
         seed: u64::from_ne_bytes(crate::host::random()),
         ..Config::new(bootstrap.to_vec())
-    };
-    Box::new(Driver::with_security(config, security.clone()))
+    }
 }
 
 /// A client of the pool. It returns there when it is dropped, unless an abandoned operation could still be retried.

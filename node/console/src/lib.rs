@@ -49,6 +49,7 @@ pub struct Settings {
 /// Serves the console on the admin port of `server`, on a thread of its own, until the node stops.
 pub fn start(settings: Settings, server: &Server) -> io::Result<()> {
     let broker = server.local_broker();
+    let access = server.access();
     // The other half is for connections to brokers and to the Connect worker.
     let connections_max = server.console_fd_budget() / 2;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -57,8 +58,8 @@ pub fn start(settings: Settings, server: &Server) -> io::Result<()> {
         let Settings { guard, is_read_only, worker, has_authorizer, target } = settings;
         LocalSet::new().block_on(&runtime, async {
             // Each user's client has a connection to every broker, usually three, and one to the bootstrap address.
-            let sessions = sessions::Sessions::new(broker, target, (connections_max / 4).max(1));
-            let console = Rc::new(Console { guard, is_read_only, worker, has_authorizer, sessions });
+            let sessions = sessions::Sessions::new(broker, access.clone(), target, connections_max / 4);
+            let console = Rc::new(Console { guard, access, is_read_only, worker, has_authorizer, sessions });
             let expiring = Rc::clone(&console);
             spawn_local(async move { expiring.sessions.expire_forever().await });
             while let Some(request) = requests.recv().await {

@@ -5,10 +5,11 @@
 
 use tidelog_protocol::security::ScramMechanism;
 use tidelog_sasl::Mechanism;
+use tidelog_service::caller::Identity;
 
 use crate::client::{ClientProperties, Security};
 use crate::listeners::BoundListener;
-use crate::tls::{ClientTls, ServerTls};
+use crate::tls::ServerTls;
 
 /// A user may have a credential for only one of these, so a login tries them in this order.
 const PASSWORD_MECHANISMS: [Mechanism; 3] =
@@ -17,13 +18,6 @@ const PASSWORD_MECHANISMS: [Mechanism; 3] =
 pub struct Target {
     pub(super) bootstrap: Vec<(String, u16)>,
     pub(super) identity: Identity,
-}
-
-pub(super) enum Identity {
-    /// All users of the console share one identity.
-    Shared(Security),
-    /// Each user logs in to the brokers with the password that the browser sends.
-    PerUser { tls: Option<ClientTls>, mechanisms: Vec<Mechanism> },
 }
 
 impl Target {

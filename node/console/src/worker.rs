@@ -6,11 +6,13 @@ use serde_json::Value as Json;
 use tidelog_connect::builtin::{Request, Secret};
 use tidelog_protocol::time::Duration;
 
+use super::context::Cx;
 use super::problem::Problem;
-use crate::connect::RestApi;
+use crate::connect::{RestApi, change_of};
 use crate::host::run_blocking;
 use crate::tls::ClientTls;
 use crate::web::{UreqClient, json_endpoint};
+use tidelog_service::http::StatusCode;
 use tidelog_service::net::reachable;
 
 pub struct Worker {
@@ -41,16 +43,26 @@ impl Worker {
 
     /// Sends a request, and returns the body of a successful response.
     ///
-    /// It passes on the user's `authorization` if the worker requires one.
+    /// It passes on the user's `authorization` if the worker requires one. The worker of this process audits a change
+    /// itself. Another worker cannot know the user, so the console audits the change.
     pub(super) async fn call(
         &self,
+        cx: &Cx,
         method: &'static str,
         path: &str,
         body: Option<&Json>,
-        authorization: Option<String>,
     ) -> Result<Json, Problem> {
         let (url, body) = (format!("{}{path}", self.url), body.map(Json::to_string).unwrap_or_default().into());
         let mut request = Request { method, url, headers: self.headers.clone(), body };
+        let access = &cx.console.access;
+        let mut change = None;
+        if self.is_local {
+            let header = access.forwarding_header(&cx.caller);
+            request.headers.extend(header.map(|(name, value)| (name.to_owned(), Secret(value))));
+        } else if let Some(action) = change_of(method, path, &request.body) {
+            change = Some(access.begin_change(cx.caller.clone(), action));
+        }
+        let authorization = cx.authorization.clone();
         let (http, is_local) = (Arc::clone(&self.http), self.is_local);
         let response = run_blocking(move || {
             let response = http.call(&request, is_local)?;
@@ -64,6 +76,9 @@ impl Worker {
             false => Problem::unknown_outcome(&why),
         };
         let response = response.await.map_err(failed)?;
+        if let Some((change, status)) = change.zip(StatusCode::from_u16(response.code).ok()) {
+            change.finish(status);
+        }
         let body =
             if response.body.is_empty() { Some(Json::Null) } else { serde_json::from_slice(&response.body).ok() };
         let message = body.as_ref().and_then(|body| body["message"].as_str()).map(str::to_owned);

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use tidelog_core::security::Endpoint;
+use tidelog_service::caller::claim::Signer;
 
 use crate::audit::AuditFile;
 use crate::error::StartError;
@@ -11,6 +12,7 @@ use crate::listeners::{BoundListener, ListenerOptions, NetworkOptions};
 use crate::metrics::ClientCounters;
 use crate::net::{ClientSocket, ListenerSecurity, Logins};
 use crate::options::{Options, resolve};
+use crate::peer::NodeKeys;
 use crate::sasl::UserTable;
 
 /// The default has no security settings.
@@ -19,12 +21,15 @@ pub(crate) struct ClientAccess {
     pub(crate) users: Arc<UserTable>,
     pub(crate) audit: Option<AuditFile>,
     pub(crate) counters: Arc<ClientCounters>,
+    /// This and `keys` are `None` if the node has no rule that depends on the address of a client.
+    pub(crate) signer: Option<Signer>,
+    pub(crate) keys: Option<Arc<NodeKeys>>,
     listeners: Vec<(ListenerOptions, Option<Arc<ListenerSecurity>>)>,
 }
 
 impl ClientAccess {
     /// Reads the files that the settings name, and starts the threads that they need.
-    pub(crate) fn start(options: &Options, network: &NetworkOptions) -> Result<Self, String> {
+    pub(crate) fn start(options: &Options, network: &NetworkOptions, has_authorizer: bool) -> Result<Self, String> {
         let settings = &network.access;
         let has_sasl = network.listeners.iter().any(|listener| listener.sasl.is_some());
         if has_sasl && options.record.is_some() && !settings.record_verifiers {
@@ -47,7 +52,11 @@ impl ClientAccess {
             let security = logins.map(|logins| ListenerSecurity::start(listener, logins)).transpose()?;
             listeners.push((listener.clone(), security.map(Arc::new)));
         }
-        Ok(Self { users, audit, counters, listeners })
+        let limits_addresses = settings.limits.per_ip.is_some() || !settings.limits.per_ip_overrides.is_empty();
+        let uses_addresses = has_authorizer || has_sasl || audit.is_some() || limits_addresses;
+        let signer = uses_addresses.then(|| Signer::new(options.node, has_authorizer));
+        let keys = signer.as_ref().map(|it| NodeKeys::new(options.node, it.public_key(), options.cluster.as_ref()));
+        Ok(Self { users, audit, counters, signer, keys: keys.map(Arc::new), listeners })
     }
 
     /// Binds the client ports without listening on them. The default listener comes first.
@@ -65,8 +74,9 @@ impl ClientAccess {
             let (listen, advertise) = (options.listen.clone(), options.advertise.clone());
             let advertised = Options { listen, advertise, ..Options::default() }.advertised(address)?;
             let name = (index > 0 || security.is_some()).then(|| options.name.clone());
+            let keys = self.keys.clone();
             let socket =
-                ClientSocket { socket, address, flag, name, security, max_connections: options.max_connections };
+                ClientSocket { socket, address, flag, name, security, keys, max_connections: options.max_connections };
             Ok((BoundListener { options, address, advertised }, socket))
         });
         bound.collect()

@@ -45,6 +45,8 @@ mod host;
 mod local_listener;
 #[cfg(not(madsim))]
 pub mod server;
+#[cfg(not(madsim))]
+mod services;
 #[cfg(madsim)]
 pub mod simulated;
 #[cfg(not(madsim))]

@@ -17,6 +17,7 @@ use std::time::Duration;
 use rustix::process::Resource;
 use tidelog_core::broker::{self, Broker, Config, Status};
 use tidelog_core::halt::Halt;
+use tidelog_service::caller::Access;
 use tidelog_service::http::Handler;
 use tidelog_service::info;
 use tidelog_service::metrics::Exporter;
@@ -45,6 +46,7 @@ use crate::metrics::Counters;
 use crate::net::Port;
 use crate::options::{Options, resolve};
 use crate::peer;
+use crate::services::ServiceHost;
 use crate::tasks::{Bounds, NetworkTasks, Sockets};
 use crate::thread::drive;
 use crate::tls::ServerTls;
@@ -60,6 +62,7 @@ pub struct Server {
     peer: Option<SocketAddr>,
     inbox: Inbox,
     fd_budget: FdBudget,
+    access: Access,
     /// `None` once the node has stopped.
     running: Option<Running>,
     /// Declared last, so that the directory stays locked until everything else has been dropped.
@@ -111,7 +114,8 @@ pub fn start_with_network(
     broker: broker::Options,
     network: NetworkOptions,
 ) -> Result<Server, NetworkStartError> {
-    let access = ClientAccess::start(options, &network).map_err(NetworkStartError::Security)?;
+    let access =
+        ClientAccess::start(options, &network, broker.security.authorizer).map_err(NetworkStartError::Security)?;
     Ok(start_machine(options, broker, network, access, new_broker)?)
 }
 
@@ -168,20 +172,27 @@ fn start_machine<M: Machine>(
     let disk = Disk::start(directory.path(), fd_budget.data, report).map_err(thread_error)?;
     let disk_space_task = report_disk_space(directory.path(), inbox.clone());
     let tls = network.certificates();
-    let counters =
-        Counters { disk: Arc::clone(disk.counts()), syncs, clients: access.counters, tls, ..Counters::default() };
+    let counters = Counters {
+        disk: Arc::clone(disk.counts()),
+        syncs,
+        clients: Arc::clone(&access.counters),
+        tls,
+        ..Counters::default()
+    };
     let compute = Compute::start(&inbox).map_err(thread_error)?;
     let config = options.config(directory.directory(), &listeners[0].advertised);
     broker.bulk_batch_bytes_min = bulk_batch_bytes_min(broker.bulk_batch_bytes_min, &directory);
     describe_node(options, &mut broker, &listeners, peer_address);
     let recorder = options.recorder(&config, &broker, &directory.boot())?;
     let machine = machine(config, broker, &directory);
-    let (peers, links) = peer::queues(options.node, directory.directory(), options.cluster.as_ref());
+    let (peers, mut links) = peer::queues(options.node, directory.directory(), options.cluster.as_ref());
+    links.keys = access.keys;
     let (port_signal, open_port) = oneshot::channel();
     let (elections, worker) = (Arc::clone(&counters.elections), Arc::clone(&counters.worker));
     let mut driver = Driver::new(options.node, machine, peers, disk, compute, elections, port_signal);
     driver.set_data_dir(directory.path());
-    driver.set_security(access.users, access.audit.as_ref().map(|file| Arc::clone(&file.queue)));
+    let audit = access.audit.as_ref().map(|file| Arc::clone(&file.queue));
+    driver.set_security(Arc::clone(&access.users), audit.clone());
     if let Some(mut recorder) = recorder {
         recorder.forbids_verifiers = !network.access.record_verifiers;
         driver.record(recorder);
@@ -192,6 +203,7 @@ fn start_machine<M: Machine>(
 
     let entered = runtime.enter();
     let register = |socket| TcpListener::from_std(socket).map_err(thread_error);
+    let failed_login_delay = network.access.limits.failed_login_delay;
     let sockets = Sockets {
         clients,
         client_limits: network.access.limits,
@@ -204,6 +216,8 @@ fn start_machine<M: Machine>(
     drop(entered);
     runtime.spawn(disk_space_task);
     info!("{fd_budget}");
+    let host =
+        ServiceHost { port: tasks.port(), users: access.users, failed_login_delay, audit, counters: access.counters };
     Ok(Server {
         listeners,
         admin: admin_address,
@@ -211,6 +225,7 @@ fn start_machine<M: Machine>(
         peer: peer_address,
         inbox,
         fd_budget,
+        access: Access::new(Arc::new(host), access.signer),
         running: Some(Running { driver, tasks, runtime, audit: access.audit }),
         directory,
         worker,
@@ -265,6 +280,12 @@ impl Server {
     #[doc(hidden)]
     pub fn local_broker(&self) -> LocalBroker {
         LocalBroker { inbox: self.inbox.clone(), port: self.tasks().port() }
+    }
+
+    /// Returns the handle with which services in this process act for their callers.
+    #[doc(hidden)]
+    pub fn access(&self) -> Access {
+        self.access.clone()
     }
 
     /// The number of file descriptors that the web console may use.

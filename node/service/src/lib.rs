@@ -7,6 +7,7 @@
 #![allow(missing_docs, reason = "most public items are for the other parts of `tidelog`")]
 
 pub mod advertise;
+pub mod caller;
 pub mod client;
 pub mod clock;
 pub mod config_providers;

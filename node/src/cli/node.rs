@@ -192,6 +192,8 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     if let Some(plan) = &mut connectors {
         plan.allow_http_hosts(hosts.clone());
         plan.set_http_accounts(accounts.clone());
+        let has_login = server.listeners().iter().any(|it| it.options.sasl.is_some() || it.options.tls.is_some());
+        plan.set_node(server.access(), has_authorizer || has_login);
     }
     let (worker, rest_api) = connectors.map(|plan| start_worker(plan, &server)).transpose()?.unzip();
     hosts.extend(options.admin_listen.clone());

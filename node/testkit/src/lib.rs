@@ -14,7 +14,7 @@ mod startup;
 mod wait;
 
 pub use command::Command;
-pub use net::{accept, connect, exchange, free_address};
+pub use net::{accept, connect, exchange, exchange_from, free_address};
 pub use pipe::{Pipe, closed_pipe, full_device};
 pub use process::Process;
 pub use rustix::process::Signal;

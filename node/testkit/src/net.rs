@@ -1,9 +1,10 @@
 //! Loopback sockets with deadlines.
 
 use std::io::{self, Write};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
 
 use rustix::event::PollFlags;
+use rustix::net::{AddressFamily, SocketFlags, SocketType};
 
 use crate::pipe::wait_for;
 use crate::wait::TIMEOUT;
@@ -37,7 +38,18 @@ pub fn accept(listener: &TcpListener) -> TcpStream {
 
 /// Sends `request` on a new connection, and returns all that the server sends until it closes the connection.
 pub fn exchange(address: SocketAddr, request: &str) -> io::Result<String> {
-    let mut stream = connect(address)?;
+    send_and_read(connect(address)?, request)
+}
+
+/// Like [`exchange`], from another IPv4 address of this machine, such as 127.0.0.2.
+pub fn exchange_from(source: IpAddr, address: SocketAddr, request: &str) -> io::Result<String> {
+    let socket = rustix::net::socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)?;
+    rustix::net::bind(&socket, &SocketAddr::new(source, 0))?;
+    rustix::net::connect(&socket, &address)?;
+    send_and_read(configure(socket.into())?, request)
+}
+
+fn send_and_read(mut stream: TcpStream, request: &str) -> io::Result<String> {
     stream.write_all(request.as_bytes())?;
     io::read_to_string(stream)
 }

@@ -1,5 +1,6 @@
 //! Listeners, TLS and their settings, in nodes that run as processes.
 
+mod callers;
 mod certificates;
 mod fixture;
 mod peers;

@@ -5,8 +5,10 @@ use serde_json::Value as Json;
 use tidelog_connect::encoded;
 use tidelog_html::{escape, escape_block};
 use tidelog_protocol::security::AclOperation;
+use tidelog_service::caller::Action;
 use tidelog_service::http::StatusCode;
 
+use crate::connect::change_of;
 use crate::context::Cx;
 use crate::params::{named, url};
 use crate::problem::Problem;
@@ -22,9 +24,18 @@ pub(super) async fn call(cx: &Cx, method: &'static str, path: &str, body: Option
     let worker = cx.console.worker.as_ref().ok_or_else(|| Problem::not_found(NO_WORKER))?;
     // A connector acts with the worker's rights. A user with this ACL could grant itself the same ones.
     if !cx.may(AclOperation::Alter).await? {
+        let action = change_of(method, path, body.map(Json::to_string).unwrap_or_default().as_bytes());
+        let action = action.unwrap_or_else(|| Action {
+            api: "Connect",
+            operation: "Describe",
+            resource_type: "Connector",
+            resource: cx.query.text("name").to_owned(),
+            detail: format!("{method} {path}"),
+        });
+        cx.console.access.denied(&cx.caller, &action);
         return Err(Problem::denied("Connectors require the operation Alter on the cluster"));
     }
-    worker.call(method, path, body, cx.authorization.clone()).await.map_err(|problem| match problem.status {
+    worker.call(cx, method, path, body).await.map_err(|problem| match problem.status {
         // The browser would discard the Kafka login and ask for another.
         StatusCode::UNAUTHORIZED if cx.session.user.is_some() => {
             let message = "The Connect worker requires a login of its own. Put it in --connect-url.";

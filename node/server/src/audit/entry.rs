@@ -1,5 +1,6 @@
 //! The contents of a line of the audit log.
 
+use std::borrow::Cow;
 use std::net::IpAddr;
 
 use serde::Serialize;
@@ -40,19 +41,41 @@ pub(crate) struct Entry {
     resource: String,
     #[serde(skip_serializing_if = "str::is_empty")]
     detail: String,
-    result: &'static str,
+    result: Cow<'static, str>,
 }
 
 impl Entry {
     /// A successful login.
     pub(crate) fn login(listener: &str, address: IpAddr, principal: &str, mechanism: &'static str) -> Self {
         let (listener, address) = (listener.to_owned(), address.to_string());
-        Self { principal: clip(principal), address, listener, mechanism, result: "OK", ..Self::default() }
+        Self { principal: clip(principal), address, listener, mechanism, result: "OK".into(), ..Self::default() }
     }
 
     /// Turns a login into one that failed.
     pub(crate) fn failed(self, reason: &str) -> Self {
-        Self { event: Kind::LoginFailed, detail: clip(reason), result: "AUTHENTICATION_FAILED", ..self }
+        Self { event: Kind::LoginFailed, detail: clip(reason), result: "AUTHENTICATION_FAILED".into(), ..self }
+    }
+
+    /// A change that a service reported.
+    pub(crate) fn change(principal: &str, address: IpAddr, api: &str, result: &str) -> Self {
+        Self {
+            event: Kind::Change,
+            principal: clip(principal),
+            address: address.to_string(),
+            api: api.to_owned(),
+            result: result.to_owned().into(),
+            ..Self::default()
+        }
+    }
+
+    /// Says what a change was.
+    pub(crate) fn of(self, operation: &'static str, resource_type: &'static str, resource: &str, detail: &str) -> Self {
+        Self { operation, resource_type, resource: clip(resource), detail: clip(detail), ..self }
+    }
+
+    /// Turns a change into one that was denied.
+    pub(crate) fn denied(self) -> Self {
+        Self { event: Kind::Denied, ..self }
     }
 
     /// A denial or a change that the broker reported.
@@ -66,7 +89,7 @@ impl Entry {
             resource_type: record.resource_type.name(),
             resource: clip(&record.resource),
             detail: clip(&record.detail),
-            result: if record.result == ErrorCode::None { "OK" } else { record.result.name() },
+            result: if record.result == ErrorCode::None { "OK" } else { record.result.name() }.into(),
             ..Self::default()
         }
     }

@@ -11,15 +11,16 @@ use tidelog_core::kafka::FrameReader;
 use tidelog_core::security::{ANONYMOUS, Identity, Login};
 use tidelog_service::{info, warn};
 use tokio::sync::{Notify, Semaphore, oneshot, watch};
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Acceptor;
+use super::claims::{self, ClaimFailure};
 use super::connection::{Shared, serve};
 use super::log_limit::LogLimit;
 use super::login::{Established, log_in};
 use super::memory::RequestMemory;
 use super::security::ListenerSecurity;
-use super::slots::Slots;
+use super::slots::{Slot, Slots};
 use super::task::OwnedTask;
 use super::transport::Transport;
 use crate::error::StartError;
@@ -27,9 +28,12 @@ use crate::host::{Reserved, TcpStream, sockopt};
 use crate::inbox::{Inbox, Message};
 use crate::limits::KEEPALIVE_AFTER;
 use crate::metrics::ClientCounters;
+use crate::peer::NodeKeys;
 
 /// At shutdown, the time that a newly accepted client gets to send its first request.
 const FIRST_REQUEST_GRACE: Duration = Duration::from_millis(200);
+/// On a listener without SASL, how long a client may take to start the claim of an address, and to finish it.
+const CLAIM_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The state of the client port.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,6 +55,8 @@ pub(crate) struct ClientSocket {
     /// `None` for the default listener, if it is a plaintext one.
     pub(crate) name: Option<String>,
     pub(crate) security: Option<Arc<ListenerSecurity>>,
+    /// `None` if this node accepts no claims of addresses.
+    pub(crate) keys: Option<Arc<NodeKeys>>,
     pub(crate) max_connections: Option<u32>,
 }
 
@@ -87,7 +93,7 @@ impl Listener {
             let shared = Arc::new(Shared { inbox: inbox.clone(), memory, counters, log_limit: LogLimit::default() });
             let (stop, stopped) = watch::channel(());
             let mut tasks = Vec::new();
-            for ClientSocket { socket, address, flag, name, security, max_connections } in sockets {
+            for ClientSocket { socket, address, flag, name, security, keys, max_connections } in sockets {
                 let acceptor = match socket.listen().await {
                     Ok(socket) => Acceptor::new(socket, "clients"),
                     Err(error) => {
@@ -99,13 +105,15 @@ impl Listener {
                 let admission = Admission {
                     name: name.unwrap_or_default(),
                     security,
+                    keys,
+                    stopped: stopped.clone(),
                     permits: max_connections.map(|max| Arc::new(Semaphore::new(max.min(slots.capacity) as usize))),
                     slots: Arc::clone(&slots),
                     shared: Arc::clone(&shared),
                     last_admitted: None,
                     log_limit: LogLimit::default(),
                 };
-                tasks.push(OwnedTask::start(admission.run(acceptor, stopped.clone()), tokio::spawn));
+                tasks.push(OwnedTask::start(admission.run(acceptor), tokio::spawn));
             }
             port.send_replace(Port::Open);
             shutdown.notified().await;
@@ -123,6 +131,8 @@ impl Listener {
 struct Admission {
     name: String,
     security: Option<Arc<ListenerSecurity>>,
+    keys: Option<Arc<NodeKeys>>,
+    stopped: watch::Receiver<()>,
     /// One permit per connection, if this listener has its own limit.
     permits: Option<Arc<Semaphore>>,
     slots: Arc<Slots>,
@@ -132,7 +142,8 @@ struct Admission {
 }
 
 impl Admission {
-    async fn run(mut self, mut acceptor: Acceptor, mut stopped: watch::Receiver<()>) {
+    async fn run(mut self, mut acceptor: Acceptor) {
+        let mut stopped = self.stopped.clone();
         let _panic_guard = self.shared.inbox.report_panics("listener");
         loop {
             let (stream, peer) = tokio::select! {
@@ -158,7 +169,7 @@ impl Admission {
         let peer = SocketAddr::new(peer.ip().to_canonical(), peer.port());
         let permit = self.permits.clone().map(Semaphore::try_acquire_owned).transpose();
         let permit = permit.map_err(|_| "the listener's own max.connections is reached".to_owned());
-        let (slot, permit) = match permit.and_then(|permit| Ok((self.slots.take(peer.ip())?, permit))) {
+        let (slot, permit) = match permit.and_then(|permit| Ok((Arc::new(self.slots.take(peer)?), permit))) {
             Ok(taken) => taken,
             Err(limit) => {
                 self.shared.counters.rejected.fetch_add(1, Ordering::Relaxed);
@@ -171,11 +182,15 @@ impl Admission {
         self.last_admitted = Some(Instant::now());
         let (name, shared) = (self.name.clone(), Arc::clone(&self.shared));
         let login = self.security.clone().map(|security| (security, slot.start_login()));
+        let keys = self.keys.clone();
+        let stopped = self.stopped.clone();
         shared.counters.accepted.fetch_add(1, Ordering::Relaxed);
         shared.counters.open.fetch_add(1, Ordering::Relaxed);
         tokio::spawn(async move {
-            let established = match (prepare(&stream), login) {
-                (Ok(()), Some((security, evicted))) => Box::pin(log_in(stream, peer, &security, &slot, evicted)).await,
+            let mut established = match (prepare(&stream), login) {
+                (Ok(()), Some((security, evicted))) => {
+                    Box::pin(log_in(stream, &security, keys.clone(), &slot, evicted)).await
+                }
                 (Ok(()), None) => Some(Established {
                     transport: Transport::plain(stream),
                     frames: FrameReader::new(),
@@ -187,13 +202,47 @@ impl Admission {
                     None
                 }
             };
+            if let Some(keys) = keys
+                && let Some(without_sasl) = established.take_if(|it| it.authenticator.is_none())
+            {
+                established = Box::pin(accept_claim(without_sasl, &keys, &slot, stopped, &shared)).await;
+            }
             if let Some(established) = established {
-                serve(established, peer.to_string(), slot.conn, &shared).await;
+                serve(established, slot.peer().to_string(), slot.conn, &shared).await;
             }
             shared.counters.open.fetch_sub(1, Ordering::Relaxed);
             drop((slot, permit));
         });
     }
+}
+
+/// Accepts the claim of an address, if the connection starts with one. Returns `None` if it must be closed.
+async fn accept_claim(
+    mut established: Established,
+    keys: &NodeKeys,
+    slot: &Slot,
+    mut stopped: watch::Receiver<()>,
+    shared: &Shared,
+) -> Option<Established> {
+    let Established { transport, frames, .. } = &mut established;
+    // A silent client is served as usual, so that the broker closes its connection when it is idle or at shutdown.
+    let is_claim = tokio::select! {
+        biased;
+        is_claim = timeout(CLAIM_TIMEOUT, claims::is_next(transport, frames)) => is_claim.unwrap_or(false),
+        _ = stopped.changed() => false,
+    };
+    if is_claim
+        && let Err(failure) = timeout(CLAIM_TIMEOUT, claims::accept(transport, frames, keys, slot)).await.ok()?
+    {
+        if !matches!(failure, ClaimFailure::Disconnected) {
+            shared.counters.rejected.fetch_add(1, Ordering::Relaxed);
+            if let Some(count) = shared.log_limit.due(&failure.to_string()) {
+                warn!(peer = %slot.peer(), count, "rejected a client connection: {failure}");
+            }
+        }
+        return None;
+    }
+    Some(established)
 }
 
 /// Disables Nagle's algorithm to send small responses at once, and enables keepalives to detect dead clients.

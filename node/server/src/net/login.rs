@@ -2,7 +2,6 @@
 //!
 //! The work runs on the login threads. The driver learns of the connection only after it has succeeded.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -15,6 +14,7 @@ use tokio::sync::{OwnedSemaphorePermit, oneshot};
 use tokio::time::{sleep, timeout};
 
 use super::authenticator::Authenticator;
+use super::claims::{self, ClaimFailure};
 use super::memory::reserve_memory;
 use super::security::{ListenerSecurity, Logins};
 use super::slots::Slot;
@@ -22,6 +22,7 @@ use super::task::OwnedTask;
 use super::transport::{ReadHalf, Transport};
 use crate::host::TcpStream;
 use crate::limits::{DRAIN_TIMEOUT, FRAME_BYTES_FREE, READ_BYTES_MIN};
+use crate::peer::NodeKeys;
 use crate::sasl::settings::RESERVED_USER;
 
 /// A connection that may send requests to the broker.
@@ -45,14 +46,14 @@ enum LoginError {
 /// Returns `None` if the login failed. The failure has then been reported, and the connection is closed.
 pub(super) async fn log_in(
     stream: TcpStream,
-    peer: SocketAddr,
     security: &Arc<ListenerSecurity>,
-    slot: &Slot,
+    keys: Option<Arc<NodeKeys>>,
+    slot: &Arc<Slot>,
     mut evicted: oneshot::Receiver<()>,
 ) -> Option<Established> {
     let Logins { threads, limits, .. } = &*security.logins;
-    let authenticator = Authenticator::new(security, peer, &slot.password_checks);
-    let task = OwnedTask::start(handshake(stream, Arc::clone(security), authenticator), |task| threads.spawn(task));
+    let handshake = handshake(stream, Arc::clone(security), keys, Arc::clone(slot));
+    let task = OwnedTask::start(handshake, |task| threads.spawn(task));
     let result = tokio::select! {
         biased;
         result = task.join() => result?,
@@ -62,6 +63,7 @@ pub(super) async fn log_in(
         }
         () = sleep(limits.login_timeout) => Err(LoginError::Refused(timed_out(security))),
     };
+    let peer = slot.peer();
     match result {
         Ok((established, mechanism)) => {
             slot.finish_login();
@@ -106,7 +108,8 @@ async fn send_last(mut transport: Transport, response: &[Bytes]) -> std::io::Res
 async fn handshake(
     stream: TcpStream,
     security: Arc<ListenerSecurity>,
-    authenticator: Option<Authenticator>,
+    keys: Option<Arc<NodeKeys>>,
+    slot: Arc<Slot>,
 ) -> Result<(Established, Option<Mechanism>), LoginError> {
     let (mut transport, certified) = match &security.tls {
         Some(tls) => Transport::tls(stream, tls).await.map_err(|error| {
@@ -115,7 +118,17 @@ async fn handshake(
         None => (Transport::plain(stream), None),
     };
     let mut frames = FrameReader::new();
-    let Some(mut authenticator) = authenticator else {
+    // Without SASL, the login does not wait for the client's first bytes, so the listener looks for a claim later.
+    if security.sasl.is_some()
+        && let Some(keys) = keys
+        && claims::is_next(&mut transport, &mut frames).await
+    {
+        claims::accept(&mut transport, &mut frames, &keys, &slot).await.map_err(|failure| match failure {
+            ClaimFailure::Disconnected => LoginError::Disconnected,
+            _ => LoginError::Refused(failure.to_string()),
+        })?;
+    }
+    let Some(mut authenticator) = Authenticator::new(&security, slot.peer(), &slot.password_checks()) else {
         if certified.is_some() && certified == security.reserved_principal {
             return Err(LoginError::Refused(RESERVED_USER.to_owned()));
         }

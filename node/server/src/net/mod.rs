@@ -11,6 +11,7 @@
 //! - For each connection, the driver receives `Opened` first and exactly one `Closed` last, even if a task panics.
 
 mod authenticator;
+mod claims;
 mod connection;
 mod frame_pool;
 mod listener;

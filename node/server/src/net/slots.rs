@@ -1,7 +1,7 @@
 //! Counts the client connections of all listeners: in total, by address, and those that have not logged in.
 
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
@@ -41,9 +41,10 @@ struct Address {
 /// The place of one connection, until this value is dropped.
 pub(super) struct Slot {
     pub(super) conn: ConnId,
-    /// Limits the password checks that this address has queued, so that it cannot keep other addresses waiting.
-    pub(super) password_checks: Arc<Semaphore>,
-    address: IpAddr,
+    /// The other end of the socket.
+    socket: SocketAddr,
+    /// The address that the connection counts for: that of the socket, or the one that a service has claimed.
+    address: Mutex<IpAddr>,
     slots: Arc<Slots>,
     _permit: OwnedSemaphorePermit,
 }
@@ -62,10 +63,18 @@ impl Slots {
     }
 
     /// Returns a slot for a new connection, or describes the limit that is reached.
-    pub(super) fn take(self: &Arc<Self>, address: IpAddr) -> Result<Slot, String> {
+    pub(super) fn take(self: &Arc<Self>, socket: SocketAddr) -> Result<Slot, String> {
         let permit = Arc::clone(&self.permits).try_acquire_owned();
         let permit = permit.map_err(|_| format!("the limit of {} connections is reached", self.capacity))?;
         let table = &mut *self.table();
+        self.count(table, socket.ip())?;
+        table.last_id += 1;
+        let address = Mutex::new(socket.ip());
+        Ok(Slot { conn: ConnId(table.last_id), socket, address, slots: Arc::clone(self), _permit: permit })
+    }
+
+    /// Counts a connection for an address, or describes the limit that is reached.
+    fn count(&self, table: &mut Table, address: IpAddr) -> Result<(), String> {
         if let Some(limit) = self.limits.per_ip_overrides.get(&address).copied().or(self.limits.per_ip)
             && table.addresses.get(&address).map_or(0, |it| it.connections) >= limit
         {
@@ -78,9 +87,7 @@ impl Slots {
             password_checks: Arc::new(Semaphore::new(self.password_checks_per_address)),
         });
         entry.connections += 1;
-        table.last_id += 1;
-        let password_checks = Arc::clone(&entry.password_checks);
-        Ok(Slot { conn: ConnId(table.last_id), password_checks, address, slots: Arc::clone(self), _permit: permit })
+        Ok(())
     }
 
     /// Closes the connections that have not logged in, and waits for the others to close, for at most `limit`.
@@ -95,27 +102,60 @@ impl Slots {
     }
 }
 
+impl Table {
+    fn release(&mut self, address: IpAddr) {
+        let entry = self.addresses.get_mut(&address).expect("every slot is counted");
+        entry.connections -= 1;
+        if entry.connections == 0 {
+            self.addresses.remove(&address);
+        }
+    }
+}
+
 impl Slot {
+    /// The client, as ACLs and logs name it.
+    pub(super) fn peer(&self) -> SocketAddr {
+        SocketAddr::new(*self.address(), self.socket.port())
+    }
+
+    /// Limits the password checks that this address has queued, so that it cannot keep other addresses waiting.
+    pub(super) fn password_checks(&self) -> Arc<Semaphore> {
+        let address = self.address();
+        Arc::clone(&self.slots.table().addresses[&*address].password_checks)
+    }
+
+    /// Counts the connection for another address, or describes the limit that is reached there.
+    pub(super) fn move_to(&self, claimed: IpAddr) -> Result<(), String> {
+        let mut address = self.address();
+        if *address != claimed {
+            let table = &mut *self.slots.table();
+            self.slots.count(table, claimed)?;
+            table.release(std::mem::replace(&mut *address, claimed));
+        }
+        Ok(())
+    }
+
+    fn address(&self) -> MutexGuard<'_, IpAddr> {
+        self.address.lock().expect("the lock is not poisoned")
+    }
+
     /// Counts the connection as not logged in. Such connections share a quarter of the slots. The result fires when
     /// this one must make way for a newer one, and fails when the node stops.
     pub(super) fn start_login(&self) -> oneshot::Receiver<()> {
         let limit = PENDING_MIN.max(self.slots.capacity as usize / 4);
-        self.slots.table().pending.insert(self.address, self.conn, limit)
+        self.slots.table().pending.insert(self.socket.ip(), self.conn, limit)
     }
 
     pub(super) fn finish_login(&self) {
-        self.slots.table().pending.remove(self.address, self.conn);
+        self.slots.table().pending.remove(self.socket.ip(), self.conn);
     }
 }
 
 impl Drop for Slot {
     fn drop(&mut self) {
+        let address = *self.address();
         let table = &mut *self.slots.table();
-        table.pending.remove(self.address, self.conn);
-        let address = table.addresses.get_mut(&self.address).expect("every slot is counted");
-        address.connections -= 1;
-        if address.connections == 0 {
-            table.addresses.remove(&self.address);
-        }
+        table.pending.remove(self.socket.ip(), self.conn);
+        table.release(address);
     }
 }

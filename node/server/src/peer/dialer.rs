@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tidelog_core::id::NodeId;
+use tidelog_service::caller::claim::PublicKey;
 use tidelog_service::warn;
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::lookup_host;
 use tokio::time::timeout;
 
@@ -15,15 +17,38 @@ use crate::host::{TcpStream, sockopt};
 use crate::limits::{PEER_HANDSHAKE_TIMEOUT, PEER_STALLED_MAX};
 use crate::tls::{self, PeerTls, Stream};
 
+#[derive(Clone)]
 pub(super) struct Dialer {
     pub(super) own: PeerIdentity,
     pub(super) to: NodeId,
     /// Resolved again for each attempt.
     pub(super) address: Advertise,
     pub(super) tls: Option<PeerTls>,
+    pub(super) purpose: Purpose,
+}
+
+/// What a connection is opened for.
+#[derive(Clone, Copy)]
+pub(super) enum Purpose {
+    Envelopes,
+    Key,
 }
 
 impl Dialer {
+    /// Returns the key that the broker signs claims with. The purpose must be [`Purpose::Key`].
+    pub(super) async fn request_key(&self) -> Option<PublicKey> {
+        let mut key = PublicKey([0; 32]);
+        in_time(self.connect().await.ok()?.read_exact(&mut key.0)).await.ok()?.ok()?;
+        Some(key)
+    }
+
+    async fn greet(&self, stream: &mut (impl AsyncRead + AsyncWrite + Unpin)) -> Result<(), HandshakeError> {
+        match self.purpose {
+            Purpose::Envelopes => hello::connect(stream, self.own, self.to).await,
+            Purpose::Key => hello::request_key(stream, self.to).await,
+        }
+    }
+
     /// Tries each address of the host name. The error is the reason why the last one failed.
     pub(super) async fn connect(&self) -> Result<Stream<TcpStream>, String> {
         let name = self.address.to_string();
@@ -59,14 +84,14 @@ impl Dialer {
 
     async fn connect_plaintext(&self, address: SocketAddr) -> Result<Stream<TcpStream>, String> {
         let mut stream = open(address).await?;
-        in_time(hello::connect(&mut stream, self.own, self.to)).await?.map_err(|failed| failed.to_string())?;
+        in_time(self.greet(&mut stream)).await?.map_err(|failed| failed.to_string())?;
         Ok(Stream::Plain(stream))
     }
 
     async fn start_tls(&self, stream: TcpStream, tls: &PeerTls) -> Result<Stream<TcpStream>, String> {
         let mut stream = tls.client.connect(&self.address.host, stream).await.map_err(|failed| failed.to_string())?;
         tls.authorize(tls.server.peer_principal(&stream).map_err(|failed| failed.to_string())?.as_deref())?;
-        match hello::connect(&mut stream, self.own, self.to).await {
+        match self.greet(&mut stream).await {
             Ok(()) => Ok(stream),
             Err(HandshakeError::Io(error)) => Err(tls::HandshakeError::from(error).to_string()),
             Err(failed) => Err(failed.to_string()),

@@ -10,6 +10,9 @@
 //! replayed. The directory id distinguishes a restarted broker from another process with the same node id.
 //!
 //! The connecting broker may send a TLS handshake in place of its message. Both sides then start again inside TLS.
+//! In place of its message, it may also send the magic and the version `0x8001`, which requests the key of
+//! `super::keys`. The accepting broker then sends that key (32) and closes the connection.
+//!
 //! Without TLS, any process that can reach the port can claim to be any broker.
 
 use std::fmt;
@@ -22,6 +25,8 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 pub const VERSION: u16 = 1;
 /// The first bytes that each side sends.
 pub const MAGIC: [u8; 8] = *b"tidepeer";
+/// Stands in place of the version in a request for a broker's key.
+const KEY_REQUEST: u16 = 0x8001;
 
 /// The reason why this broker rejects a handshake.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -87,6 +92,8 @@ pub(super) enum HandshakeError {
     WrongNode(NodeId),
     /// The peer rejected this broker with this result code.
     RejectedByPeer(u8),
+    /// The peer wants only this broker's key, and has not been sent a response.
+    KeyRequested,
 }
 
 impl From<io::Error> for HandshakeError {
@@ -103,6 +110,7 @@ impl fmt::Display for HandshakeError {
             }
             Self::Io(error) => error.fmt(f),
             Self::Rejected(rejection) => rejection.fmt(f),
+            Self::KeyRequested => write!(f, "the peer requested this broker's key"),
             Self::WrongNode(node) => {
                 write!(f, "found broker {node} at this address; use the same --cluster on all brokers")
             }
@@ -165,7 +173,7 @@ pub(super) struct PeerIdentity {
     pub(super) directory: DirectoryId,
 }
 
-async fn send(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
+pub(super) async fn send(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
     stream.write_all(bytes).await?;
     stream.flush().await
 }
@@ -206,6 +214,15 @@ pub(super) async fn connect(
     }
 }
 
+/// Requests the key of the accepting broker, which is the next thing that it sends.
+pub(super) async fn request_key(
+    stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
+    to: NodeId,
+) -> Result<(), HandshakeError> {
+    read_opening(stream, to).await?;
+    Ok(send(stream, &[&MAGIC[..], &KEY_REQUEST.to_be_bytes()].concat()).await?)
+}
+
 /// Completes the handshake after [`send_opening`], and returns the peer's identity. `authorize` can reject the peer.
 pub(super) async fn accept(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
@@ -230,6 +247,7 @@ pub(super) async fn accept(
                 authorize(from).map(|()| from)
             }
         }
+        Err(HandshakeError::Rejected(Rejection::Version(KEY_REQUEST))) => return Err(HandshakeError::KeyRequested),
         Err(HandshakeError::Rejected(rejection)) => Err(rejection),
         Err(failed) => return Err(failed),
     };

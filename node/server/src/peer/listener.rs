@@ -17,6 +17,7 @@ use tidelog_core::effect::Input;
 use tidelog_core::id::{DirectoryId, NodeId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::peer::{BadEnvelope, Envelope};
+use tidelog_service::caller::claim::PublicKey;
 use tidelog_service::{debug, warn};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::sync::oneshot::error::TryRecvError;
@@ -60,6 +61,8 @@ pub(super) struct PeerListener {
     pub(super) refused: Arc<AtomicU64>,
     pub(super) connections: Arc<PeerConnections>,
     pub(super) tls: Option<PeerTls>,
+    /// The key that this node signs claims with.
+    pub(super) key: Option<PublicKey>,
 }
 
 /// The state shared by all inbound connections.
@@ -201,6 +204,10 @@ impl PeerListener {
                 self.fault(peer, None, &fault.unwrap_or(Fault::Rejected(rejection)));
                 // A process that keeps sending is cut off.
                 let _ = timeout(PEER_HANDSHAKE_TIMEOUT, linger(&mut stream)).await;
+            }
+            Ok(Ok((mut stream, Err(HandshakeError::KeyRequested), None))) => {
+                // The peer repeats its request if it gets no key.
+                let _ = timeout(PEER_HANDSHAKE_TIMEOUT, hello::send(&mut stream, &self.key?.0)).await;
             }
             Ok(Ok((_, Err(failed), _))) => debug!(peer, reason = %failed, "inbound broker handshake failed"),
             Ok(Err(failed)) if failed.is_definite() => self.fault(peer, None, &Fault::Tls(failed)),

@@ -10,6 +10,7 @@
 mod dialer;
 mod frames;
 pub mod hello;
+mod keys;
 mod link;
 mod listener;
 mod queue;
@@ -30,8 +31,9 @@ use crate::inbox::Inbox;
 use crate::metrics::Counters;
 use crate::net::{FramePool, memory_budget};
 use crate::tls::PeerTls;
-use dialer::Dialer;
+use dialer::{Dialer, Purpose};
 use hello::PeerIdentity;
+pub(crate) use keys::{NodeKeys, UntrustedKey};
 use link::{Backoff, Link};
 use listener::{PeerListener, Shared};
 use queue::{Receiver, Sender};
@@ -50,6 +52,8 @@ pub(crate) struct Links {
     own: PeerIdentity,
     targets: Vec<(NodeId, Advertise, Receiver)>,
     shutdown: watch::Receiver<()>,
+    /// `None` if this node neither makes nor accepts claims of addresses.
+    pub(crate) keys: Option<Arc<NodeKeys>>,
 }
 
 /// Creates a queue to each other broker in `cluster`, and returns the driver's side and the network side.
@@ -62,7 +66,7 @@ pub(crate) fn queues(node: NodeId, directory: DirectoryId, cluster: Option<&Clus
         peers.queues.insert(other, sender);
         targets.push((other, address.clone(), receiver));
     }
-    (peers, Links { own: PeerIdentity { node, directory }, targets, shutdown })
+    (peers, Links { own: PeerIdentity { node, directory }, targets, shutdown, keys: None })
 }
 
 impl Peers {
@@ -103,6 +107,7 @@ impl Links {
                 refused: Arc::clone(&counters.peers_refused),
                 connections: Arc::clone(&counters.peers),
                 tls: tls.cloned(),
+                key: self.keys.as_ref().map(|keys| keys.own),
             };
             tokio::spawn(listener.run(socket, connections_max));
         }
@@ -110,7 +115,11 @@ impl Links {
             let peer_connected = Arc::clone(&peer_connected[&to]);
             let (own, shutdown, backoff) =
                 (self.own, self.shutdown.clone(), Backoff::new(u64::from_ne_bytes(random())));
-            let (dialer, connections) = (Dialer { own, to, address, tls: tls.cloned() }, Arc::clone(&counters.peers));
+            let dialer = Dialer { own, to, address, tls: tls.cloned(), purpose: Purpose::Envelopes };
+            if let Some(keys) = &self.keys {
+                tokio::spawn(Arc::clone(keys).refresh_forever(Dialer { purpose: Purpose::Key, ..dialer.clone() }));
+            }
+            let connections = Arc::clone(&counters.peers);
             let (link, inbox) = (Link { dialer, connections, queue, peer_connected, shutdown, backoff }, inbox.clone());
             tokio::spawn(async move {
                 let _panic_guard = inbox.report_panics("peer-link");

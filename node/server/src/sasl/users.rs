@@ -1,6 +1,7 @@
 //! The current users: those that the cluster stores, and the bootstrap user from its password file.
 
 use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 
 use tidelog_core::id::ClusterId;
@@ -23,6 +24,9 @@ pub(crate) struct UserTable {
     bootstrap: Option<(String, Watched<Secret>)>,
     /// The last bootstrap password and its verifiers. The driver never takes this lock, which is held during PBKDF2.
     derived: Mutex<Option<(Arc<Secret>, Users)>>,
+    revision: AtomicU64,
+    /// The bootstrap password that `revision` has counted.
+    counted: Mutex<Option<Arc<Secret>>>,
 }
 
 impl UserTable {
@@ -46,6 +50,18 @@ impl UserTable {
 
     pub(crate) fn set_stored(&self, stored: Arc<ScramCredentials>) {
         *self.stored.lock().expect("the lock is not poisoned") = stored;
+        self.revision.fetch_add(1, Ordering::SeqCst);
+    }
+
+    /// Returns a number that grows whenever a stored user or the bootstrap password changes.
+    pub(crate) fn revision(&self) -> u64 {
+        let mut counted = self.counted.lock().expect("the lock is not poisoned");
+        let password = self.bootstrap.as_ref().map(|(_, password)| password.get());
+        if *counted != password {
+            *counted = password;
+            self.revision.fetch_add(1, Ordering::SeqCst);
+        }
+        self.revision.load(Ordering::SeqCst)
     }
 
     /// Returns a snapshot. The first call after a change of the bootstrap password runs PBKDF2.

@@ -49,6 +49,7 @@ pub async fn run<M: Machine>(
         flag: "--listen",
         name: None,
         security: None,
+        keys: None,
         max_connections: None,
     }];
     let advertised = options.advertised(address)?;

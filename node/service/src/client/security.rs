@@ -1,11 +1,13 @@
 //! Opens a client's connections with its security protocol, and supplies the credentials of each login.
 
 use std::io;
+use std::net::IpAddr;
 
 use crate::warn;
 use tidelog_client::{Input, Login};
 use tidelog_config::ConfigErrors;
 use tidelog_sasl::{Credentials, Mechanism};
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Notify;
 
 use super::connection::Connection;
@@ -13,6 +15,7 @@ use super::credentials::CredentialSource;
 use super::oauth::TokenError;
 use super::probe;
 use super::properties::{ClientProperties, Protocol};
+use crate::caller::claim::{ClaimError, Signer};
 use crate::host::{random, run_blocking};
 use crate::tls::{ClientTls, HandshakeError, looks_like_tls};
 
@@ -24,6 +27,8 @@ const REQUESTS_BEFORE_CLOSE_MAX: u64 = 8;
 pub struct Security {
     tls: Option<ClientTls>,
     sasl: Option<CredentialSource>,
+    /// The address of the caller for whom a service connects.
+    caller: Option<(Signer, IpAddr)>,
 }
 
 /// The reason that a connection has ended.
@@ -47,7 +52,11 @@ impl From<HandshakeError> for Closed {
 
 impl Security {
     pub fn new(tls: Option<ClientTls>, credentials: Option<Credentials>) -> Self {
-        Self { tls, sasl: credentials.map(CredentialSource::Fixed) }
+        Self { tls, sasl: credentials.map(CredentialSource::Fixed), caller: None }
+    }
+
+    pub(crate) fn claiming(self, signer: Signer, address: IpAddr) -> Self {
+        Self { caller: Some((signer, address)), ..self }
     }
 
     /// Validates the settings and loads the key and trust stores.
@@ -72,7 +81,7 @@ impl Security {
         };
         let sasl = protocol.unwrap_or(implied).has_sasl.then(|| CredentialSource::parse(properties));
         let sasl = sasl.and_then(|sasl| errors.ok(sasl));
-        Ok(errors.or_value(Self { tls, sasl })?)
+        Ok(errors.or_value(Self { tls, sasl, caller: self.caller.clone() })?)
     }
 
     pub fn protocol(&self) -> Protocol {
@@ -120,6 +129,16 @@ impl Security {
         }
     }
 
+    /// Claims the caller's address, if there is a caller.
+    async fn introduce<S: AsyncRead + AsyncWrite + Unpin>(&self, mut stream: S) -> Result<S, Closed> {
+        let Some((signer, address)) = &self.caller else { return Ok(stream) };
+        match signer.claim(&mut stream, *address).await {
+            Ok(()) => Ok(stream),
+            Err(ClaimError::Io(error)) => Err(HandshakeError::from(error).into()),
+            Err(error) => Err(Closed::Rejected(error.to_string())),
+        }
+    }
+
     async fn serve(&self, connection: &mut Connection) -> Result<(), Closed> {
         let rejected = |message: &str| Err(Closed::Rejected(message.to_owned()));
         let opened = self.login(connection.conn).await?;
@@ -128,9 +147,9 @@ impl Security {
         let mut is_tls_record = None;
         let accepts = |bytes: &[u8]| !*is_tls_record.get_or_insert_with(|| looks_like_tls(bytes));
         let result = match &self.tls {
-            None => connection.relay(opened, socket.into_split(), accepts).await,
+            None => connection.relay(opened, self.introduce(socket).await?.into_split(), accepts).await,
             Some(tls) => match tls.connect(&connection.host, socket).await {
-                Ok(stream) => connection.relay(opened, tokio::io::split(stream), accepts).await,
+                Ok(stream) => connection.relay(opened, tokio::io::split(self.introduce(stream).await?), accepts).await,
                 Err(error) if !error.is_definite() && probe::is_plaintext(connection).await => {
                     return rejected(
                         "this listener does not use TLS: set security.protocol to PLAINTEXT or SASL_PLAINTEXT, or use \

@@ -82,9 +82,14 @@ impl Guard {
         self.authenticate(header("authorization"))
     }
 
+    /// Whether requests need a password.
+    pub fn has_accounts(&self) -> bool {
+        !self.credentials.is_empty()
+    }
+
     /// Checks only the `Authorization` header. The time taken does not depend on how much of the password matches.
     pub fn authenticate(&self, authorization: Option<&[u8]>) -> Result<(), Refusal> {
-        if self.credentials.is_empty() {
+        if !self.has_accounts() {
             return Ok(());
         }
         let (scheme, given) = authorization.and_then(|it| it.split_at_checked("Basic ".len())).unwrap_or_default();

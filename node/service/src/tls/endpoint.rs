@@ -48,6 +48,11 @@ impl ServerTls {
         &self.listener
     }
 
+    /// Whether a client must have a trusted certificate.
+    pub fn requires_certificate(&self) -> bool {
+        self.settings.client_auth == super::ClientAuth::Required
+    }
+
     pub fn config(&self) -> Arc<ServerConfig> {
         Arc::clone(&self.current.get().config)
     }

@@ -6,11 +6,13 @@ use std::sync::Arc;
 
 use rustix::process::{Resource, getrlimit};
 use tidelog_connect::{BODY_BYTES_MAX, RestRequest, RestResponse};
+use tidelog_service::caller::Access;
 use tidelog_service::http::{BodyError, Guard, HttpServer, Method, Refusal, Request, Response, StatusCode};
 use tidelog_service::metrics::Exporter;
 use tidelog_service::{debug, info};
 use tokio::sync::{mpsc, oneshot};
 
+use super::audit::change_of;
 use super::loggers;
 use super::plugin::Checker;
 use crate::limits::REST_CONNECTIONS_MAX;
@@ -40,6 +42,7 @@ pub(super) fn bind(host: &str, port: u16) -> io::Result<Bound> {
 
 pub(super) struct Api {
     pub(super) guard: Guard,
+    pub(super) access: Access,
     pub(super) requests: mpsc::UnboundedSender<PendingRequest>,
     /// The plugins' checks, which come before the worker.
     pub(super) checker: Checker,
@@ -68,7 +71,10 @@ impl Api {
         let response = match self.admit(&request) {
             Ok(()) if request.head.uri.path() == "/metrics" => self.metrics(&request.head.method).await,
             Ok(()) => self.forward(&mut request).await.unwrap_or_else(convert),
-            Err(refusal) => refuse(&refusal),
+            Err(refusal) => {
+                self.access.refused("connect", &request, &refusal).await;
+                refuse(&refusal)
+            }
         };
         debug!("{} {} returned {}", request.head.method, request.head.uri.path(), response.status);
         response
@@ -92,9 +98,21 @@ impl Api {
     }
 
     async fn forward(&self, request: &mut Request) -> Result<Response, RestResponse> {
+        let caller = self.access.caller(request, &self.guard);
+        let target = request.head.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
         let request = read(request).await?;
+        let action = change_of(&request.method, &target, &request.body);
+        let change = action.map(|action| self.access.begin_change(caller, action));
+        let response = self.handle(request).await;
+        if let Some(change) = change {
+            change.finish(response.status);
+        }
+        Ok(response)
+    }
+
+    async fn handle(&self, request: RestRequest) -> Response {
         if let Some(response) = loggers::handle(&request) {
-            return Ok(convert(response));
+            return convert(response);
         }
         let mut is_stale = false;
         let stale = &mut is_stale;
@@ -106,7 +124,7 @@ impl Api {
             response.answer
         };
         let response = convert(self.checker.handle(request, submit).await);
-        Ok(if is_stale { response.header(STALE_HEADER, "true") } else { response })
+        if is_stale { response.header(STALE_HEADER, "true") } else { response }
     }
 }
 

@@ -2,6 +2,7 @@
 //!
 //! A connector that blocks on I/O delays only its own task. This module does not interpret task messages or offsets.
 
+mod audit;
 mod config_files;
 mod files;
 mod http;
@@ -26,12 +27,15 @@ use tidelog_connect::{
     ConnectorConfig, FromTask, Listener, TargetState, TaskId, TaskInput, Worker, WorkerConfig, WorkerEffect,
     WorkerInput,
 };
+use tidelog_service::caller::Access;
 use tidelog_service::http::Guard;
 use tidelog_service::{error, info, warn};
 use tokio::runtime::{self, Runtime};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
+#[doc(hidden)]
+pub use self::audit::change_of;
 #[doc(hidden)]
 pub use self::config_files::{ConnectorFile, STATE_KEY, parse_connector, read_connector};
 use self::http::WorkerResponse as Response;
@@ -61,6 +65,9 @@ pub struct Plan {
     /// The host and the port in the worker's ID, if they differ from those of the listener.
     advertised: [Option<String>; 2],
     rest_tls: Option<ServerTls>,
+    access: Access,
+    /// Whether the worker's own settings or those of its node show that the brokers restrict their clients.
+    has_secure_brokers: bool,
 }
 
 impl Plan {
@@ -90,6 +97,8 @@ impl Plan {
         Ok(Self {
             file: file.to_owned(),
             config,
+            has_secure_brokers: !security.representative().is_plaintext(),
+            access: Access::default(),
             security,
             connectors: known,
             http_hosts,
@@ -126,6 +135,13 @@ impl Plan {
     #[doc(hidden)]
     pub fn set_http_accounts(&mut self, accounts: Vec<String>) {
         self.http_accounts = accounts;
+    }
+
+    /// Makes the worker a service of a node: the REST API uses the node's audit log.
+    #[doc(hidden)]
+    pub fn set_node(&mut self, access: Access, is_secure: bool) {
+        self.access = access;
+        self.has_secure_brokers |= is_secure;
     }
 
     /// The configured port of the REST API.
@@ -213,12 +229,33 @@ impl Plan {
         let Listener { host, account, .. } = self.config.listener;
         let accounts = account.map_or(self.http_accounts, |Secret(account)| vec![account]);
         let address = rest.as_ref().and_then(|bound| bound.local_addr().ok());
+        let has_login = !accounts.is_empty() || self.rest_tls.as_ref().is_some_and(ServerTls::requires_certificate);
+        if let Some(address) = address
+            && self.has_secure_brokers
+            && !has_login
+        {
+            warn!(
+                "the REST API on {address} needs no login, so anyone who reaches it can read and write topics and \
+                 files with the worker's rights: add tidelog.rest.auth=USER:PASSWORD to {}",
+                self.file.display()
+            );
+        }
         let (account, tls) = (accounts.first().cloned(), self.rest_tls.clone());
         let rest_api = address.map(|address| RestApi { address, tls, account, is_distributed });
         let hosts = self.http_hosts.into_iter().chain([host]).collect();
         let rest = rest.map(|bound| (bound, Guard::new(address, accounts, hosts), self.rest_tls));
         let (scraper, scrapes) = WorkerScraper::new();
-        Ok(Prepared { worker, security: self.security, file, rest, rest_api, scraper, scrapes, _lock: lock })
+        Ok(Prepared {
+            worker,
+            security: self.security,
+            access: self.access,
+            file,
+            rest,
+            rest_api,
+            scraper,
+            scrapes,
+            _lock: lock,
+        })
     }
 }
 
@@ -240,6 +277,7 @@ pub struct RestApi {
 pub struct Prepared {
     worker: Worker,
     security: Arc<WorkerSecurity>,
+    access: Access,
     file: PathBuf,
     rest: Option<(TcpListener, Guard, Option<ServerTls>)>,
     #[doc(hidden)]
@@ -267,7 +305,13 @@ impl Prepared {
         let (request_sender, requests) = mpsc::unbounded_channel();
         let (checker, check_queries) = plugin::Checker::new();
         let serve = |(bound, guard, tls)| {
-            let api = http::Api { guard, requests: request_sender.clone(), checker, scraper: self.scraper };
+            let api = http::Api {
+                guard,
+                access: self.access,
+                requests: request_sender.clone(),
+                checker,
+                scraper: self.scraper,
+            };
             tokio::spawn(api.serve(bound, tls))
         };
         let rest = self.rest.map(serve);

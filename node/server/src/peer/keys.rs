@@ -1,0 +1,79 @@
+//! The public keys with which the nodes of the cluster sign the addresses of their services' callers.
+//!
+//! A node has a new key after each start. When a claim has an unknown key, this broker requests the node's current one
+//! from its peer port. So a key is as trustworthy as anything else that comes from that port.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidelog_core::id::NodeId;
+use tidelog_service::caller::claim::{Claim, PublicKey};
+use tokio::sync::{Notify, watch};
+use tokio::time::sleep;
+
+use super::dialer::Dialer;
+use crate::cluster::Cluster;
+
+/// The pause between two requests to one node. Any client can cause a request.
+const REQUEST_PAUSE: Duration = Duration::from_millis(500);
+
+/// The reason that the key of a claim is not accepted.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum UntrustedKey {
+    #[error("the claim of an address was not signed by a broker of this cluster")]
+    Foreign,
+    #[error("the claim of an address cannot be verified, because the peer port of broker {0} is not available")]
+    Unavailable(NodeId),
+}
+
+pub(crate) struct NodeKeys {
+    node: NodeId,
+    pub(super) own: PublicKey,
+    others: BTreeMap<NodeId, RemoteKey>,
+}
+
+struct RemoteKey {
+    wanted: Notify,
+    /// The last key that was received, and whether the last request has succeeded.
+    latest: watch::Sender<(Option<PublicKey>, bool)>,
+}
+
+impl NodeKeys {
+    pub(crate) fn new(node: NodeId, own: PublicKey, cluster: Option<&Cluster>) -> Self {
+        let unknown =
+            |(other, _)| (other, RemoteKey { wanted: Notify::new(), latest: watch::channel((None, false)).0 });
+        Self { node, own, others: cluster.into_iter().flat_map(|it| it.others(node)).map(unknown).collect() }
+    }
+
+    /// Succeeds if the claim has the key of the node that it names.
+    pub(crate) async fn check(&self, claim: &Claim) -> Result<(), UntrustedKey> {
+        if claim.node == self.node && claim.key == self.own {
+            return Ok(());
+        }
+        let remote = self.others.get(&claim.node).ok_or(UntrustedKey::Foreign)?;
+        let mut latest = remote.latest.subscribe();
+        if latest.borrow_and_update().0 != Some(claim.key) {
+            remote.wanted.notify_one();
+            // The sender lives as long as `self`.
+            let _ = latest.changed().await;
+        }
+        let (key, is_current) = *latest.borrow();
+        match key == Some(claim.key) {
+            true => Ok(()),
+            false if is_current => Err(UntrustedKey::Foreign),
+            false => Err(UntrustedKey::Unavailable(claim.node)),
+        }
+    }
+
+    /// Requests the key of the dialer's node whenever a claim needs it. The link to that node logs why it is down.
+    pub(super) async fn refresh_forever(self: Arc<Self>, dialer: Dialer) {
+        let Some(remote) = self.others.get(&dialer.to) else { return };
+        loop {
+            remote.wanted.notified().await;
+            let key = dialer.request_key().await;
+            remote.latest.send_modify(|latest| *latest = (key.or(latest.0), key.is_some()));
+            sleep(REQUEST_PAUSE).await;
+        }
+    }
+}
