@@ -173,6 +173,40 @@ fn end_on_a_connection_that_is_older_than_the_coordinator_is_refused() {
 }
 
 #[test]
+fn commit_on_an_older_connection_is_accepted_only_if_that_has_written_to_the_transaction() {
+    for is_delayed in [false, true] {
+        let mut fixture = Fixture::new(3, |_| {});
+        let coordinator = fixture.leader(STATE);
+        let others = Vec::from_iter([1, 2, 3].map(NodeId).into_iter().filter(|node| *node != coordinator));
+        ["v", "w", "x", "y"].into_iter().for_each(|topic| fixture.create(topic));
+        fixture.pass(1_000);
+        let producer = fixture.init("a", false);
+        let mut connections = Vec::new();
+        for node in others {
+            let topic = ["t", "u", "v", "w", "x", "y"].into_iter().find(|it| fixture.leader(it) == node).unwrap();
+            assert_eq!(fixture.add(producer, &[topic]), [OK]);
+            let conn = fixture.connect(node);
+            fixture.cluster.ask(node, conn, 7, producer.produce_request(topic, 0, "1"));
+            connections.push((node, conn, topic));
+        }
+        if is_delayed {
+            fixture.end(producer, true).unwrap();
+            for &(node, conn, topic) in &connections {
+                fixture.write(producer, topic, 1, "2");
+                // A delayed duplicate does not make its connection current.
+                fixture.cluster.ask(node, conn, 7, producer.produce_request(topic, 0, "1"));
+            }
+        }
+        fixture.cluster.stop(coordinator);
+        let successor = fixture.leader(STATE);
+        let (_, conn, topic) = connections.into_iter().find(|(node, ..)| *node == successor).unwrap();
+        fixture.cluster.send(successor, conn, 1, &producer.end_request(true).into());
+        fixture.pass(500);
+        assert_eq!(fixture.log(topic), if is_delayed { "1 commit | 2" } else { "1 commit" });
+    }
+}
+
+#[test]
 fn transaction_completes_although_its_topic_was_recreated() {
     let mut fixture = Fixture::single();
     let producer = fixture.init("a", false);

@@ -2,7 +2,7 @@
 //! flight or has exceeded a quota.
 //!
 //! This module does not interpret requests. It only stores each connection's recently rejected batches for
-//! [`sequence_gaps`].
+//! [`sequence_gaps`], and the last transaction that it has written to.
 //!
 //! [`sequence_gaps`]: super::sequence_gaps
 
@@ -10,8 +10,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::sequence_gaps::{Behind, PartitionName, Sequence, SequenceGaps};
+use crate::coordinator::sequence::TxnSequence;
 use crate::effect::{Effect, Effects};
-use crate::id::{ConnId, RequestId};
+use crate::id::{ConnId, ProducerId, RequestId};
 use crate::kafka::{ErrorCode, Response};
 use crate::limits::{CONNECTION_BYTES_MAX, CONNECTION_REQUESTS_MAX, TURNED_AWAY_MAX};
 use crate::mutants::{Mutant, Mutants};
@@ -66,6 +67,8 @@ struct Connection {
     flushing: bool,
     closing: bool,
     gaps: SequenceGaps,
+    /// The transaction of the last transactional batch that was appended, and was no duplicate.
+    transaction: Option<(ProducerId, TxnSequence)>,
 }
 
 impl Connection {
@@ -193,6 +196,16 @@ impl Connections {
     /// The position of an open connection in the order of opening.
     pub(super) fn number(&self, conn: ConnId) -> Option<u64> {
         self.open.get(&conn).map(|connection| connection.number)
+    }
+
+    pub(super) fn appended_to(&mut self, conn: ConnId, transaction: (ProducerId, TxnSequence)) {
+        if let Some(connection) = self.open.get_mut(&conn) {
+            connection.transaction = Some(transaction);
+        }
+    }
+
+    pub(super) fn has_appended_to(&self, conn: ConnId, transaction: (ProducerId, TxnSequence)) -> bool {
+        self.open.get(&conn).is_some_and(|connection| connection.transaction == Some(transaction))
     }
 
     /// The number that the next connection will get.

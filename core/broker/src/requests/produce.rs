@@ -24,7 +24,7 @@ use crate::compute::Output;
 use crate::controller::command::TopicKind;
 use crate::controller::names;
 use crate::coordinator::sequence::TxnSequence;
-use crate::id::{Index, Offset, RaftGroupId, TopicId};
+use crate::id::{Index, Offset, ProducerId, RaftGroupId, TopicId};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::{Batch, Compressor};
 use crate::kafka::messages::{PartitionProduceResponse, ProduceRequest, ProduceResponse, TopicProduceResponse};
@@ -58,6 +58,7 @@ enum Slot {
         sequence: Option<Sequence>,
         gap_error: Option<ErrorCode>,
         needed: usize,
+        transaction: Option<(ProducerId, TxnSequence)>,
     },
     /// Applied, but fewer than `needed` replicas are known to hold it.
     AwaitingReplicas {
@@ -370,7 +371,7 @@ impl Handler for Produces {
         let Some(produce) = self.requests.get_mut(waiter.key) else { return };
         let (conn, result) = (produce.caller.conn, result.map_err(|error| produce.transaction_error(error)));
         let Some(Part { topic, partition, slot, .. }) = produce.parts.get_mut(waiter.index()) else { return };
-        let Slot::Proposed { group, sequence, gap_error, needed } = *slot else { return };
+        let Slot::Proposed { group, sequence, gap_error, needed, transaction } = *slot else { return };
         let gap_error = if cx.planted(Mutant::RefusalsForgotten) { None } else { gap_error };
         let result = match result {
             Err(ErrorCode::OutOfOrderSequenceNumber) => Err(gap_error.unwrap_or(ErrorCode::OutOfOrderSequenceNumber)),
@@ -378,6 +379,9 @@ impl Handler for Produces {
         };
         if let (Err(error), Some(sequence)) = (&result, sequence) {
             cx.connections.rejected(conn, (topic.as_str(), *partition), sequence, *error);
+        }
+        if let (Ok(AppendInfo { duplicate: false, .. }), Some(transaction)) = (result, transaction) {
+            cx.connections.appended_to(conn, transaction);
         }
         *slot = match result {
             Ok(placed) if placed.duplicate && cx.planted(Mutant::DuplicateSkipsMinIsr) => Slot::Done(Ok(placed)),
@@ -506,8 +510,11 @@ impl Produce {
             Ok(Target { group, partition, needed, transaction, .. }) => {
                 match validate_records(cx, &partition, name, &batch) {
                     Ok(()) => {
+                        let producer = batch.producer_id();
                         cx.actions.push(Action::Propose { group, waiter, batch, transaction });
-                        Slot::Proposed { group, sequence, gap_error: behind.and_then(Behind::gap_error), needed }
+                        let transaction = producer.zip(transaction);
+                        let gap_error = behind.and_then(Behind::gap_error);
+                        Slot::Proposed { group, sequence, gap_error, needed, transaction }
                     }
                     Err(rejected) => Slot::Rejected(rejected),
                 }

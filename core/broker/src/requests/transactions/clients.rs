@@ -4,6 +4,7 @@
 use super::shard::{Operation, Recipient};
 use super::{TransactionCoordinator, validate_id};
 use crate::controller::command::TopicKind;
+use crate::coordinator::sequence::TxnSequence;
 use crate::coordinator::transactions::metadata::{Partitions, ProducerIdAndEpoch};
 use crate::kafka::messages::{
     AddOffsetsToTxnRequest, AddOffsetsToTxnResponse, AddPartitionsToTxnRequest, AddPartitionsToTxnResponse,
@@ -206,10 +207,19 @@ impl TransactionCoordinator {
                 }
             };
             // A fenced producer gets its error on any connection.
-            let current =
-                cx.view.transactions(partition).and_then(|table| table.get(&id)).map(|it| it.metadata.producer);
+            let stored = cx.view.transactions(partition).and_then(|table| table.get(&id));
+            let current = stored.map(|it| it.metadata.producer);
             let is_current = from_producer && operation.producer().is_none_or(|producer| Some(producer) == current);
-            let may_have_moved = matches!(operation, Operation::End { bumps_epoch: false, .. });
+            let may_have_moved = match operation {
+                // A commit follows the acknowledgements of its batches, so a batch of an earlier transaction that is
+                // ahead of it on its connection is a duplicate. A new one therefore shows that it is not delayed.
+                Operation::End { bumps_epoch: false, commit: true, producer } => stored.is_none_or(|stored| {
+                    let transaction = TxnSequence { coordinator: partition, index: stored.sequence };
+                    !cx.connections.has_appended_to(caller.conn, (producer.id, transaction))
+                }),
+                Operation::End { bumps_epoch, .. } => !bumps_epoch,
+                _ => false,
+            };
             let mut admission = Admission::Execute;
             let is_leader = self.with_shard(cx, partition, |shard, cx, shared| {
                 if is_current {
