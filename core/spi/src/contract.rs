@@ -147,6 +147,8 @@ pub enum ToConnector {
         /// Its id.
         id: String,
     },
+    /// The [`ToConnector::Close`] that follows is for a pause. Sent only to a source that asks for it.
+    Pausing,
 }
 
 /// A message from a connector to the runtime.

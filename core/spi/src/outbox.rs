@@ -39,6 +39,7 @@ impl Outbox {
                 ToConnector::Produced { .. } => {}
                 ToConnector::Put { .. }
                 | ToConnector::Flush
+                | ToConnector::Pausing
                 | ToConnector::TopicId { .. }
                 | ToConnector::Assigned { .. }
                 | ToConnector::Revoke { .. } => {

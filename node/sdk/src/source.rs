@@ -60,6 +60,10 @@ pub trait Source: Sized {
         Ok(())
     }
 
+    /// Reports that the next [`Source::close`] is for a pause, after which the task is expected to resume. Called only
+    /// with [`Capability::PauseNotice`].
+    fn pausing(&mut self) {}
+
     /// Releases resources when the task stops. It is not called after an error or a crash.
     fn close(&mut self) -> Result<()> {
         Ok(())
@@ -164,6 +168,7 @@ impl<S: Source> Attempt<S> {
                 call("committed", || self.source.committed(through))?;
             }
             ToPlugin::Committed { .. } => {}
+            ToPlugin::Pausing => self.source.pausing(),
             ToPlugin::Close => self.is_closing = true,
             other => return Err(link::unexpected(&other)),
         }

@@ -82,6 +82,11 @@ pub trait Connector: Debug + Send + Sync + RefUnwindSafe {
         false
     }
 
+    /// Returns whether a source receives [`ToConnector::Pausing`].
+    fn wants_pause_notice(&self) -> bool {
+        false
+    }
+
     /// Returns whether a source's records are serialized already. Its converters then default to `ByteArrayConverter`
     /// instead of the worker's.
     fn writes_bytes(&self) -> bool {

@@ -236,6 +236,13 @@ impl Attempt {
         }
     }
 
+    /// Notifies a source that the attempt is about to close for a pause.
+    pub(super) fn announce_pause(&self, actions: &mut Actions) {
+        if self.is_launched() {
+            actions.connector.push(ToConnector::Pausing);
+        }
+    }
+
     /// Stops taking new records and finishes those in flight.
     pub(super) fn close(&mut self, actions: &mut Actions) {
         if self.is_launched() {

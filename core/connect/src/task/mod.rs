@@ -324,6 +324,9 @@ impl Task {
         if before != goal && self.stop_deadline.is_none() {
             self.stop_deadline = Some(now.mono + self.spec.grace);
             if let Phase::Active(attempt) = &mut self.phase {
+                if goal == Goal::Pause && self.spec.builtin.connector().wants_pause_notice() {
+                    attempt.announce_pause(actions);
+                }
                 attempt.close(actions);
             }
         }

@@ -41,6 +41,8 @@ pub enum Capability {
     RecordMetadata,
     /// The sink flushes on its own schedule.
     OwnFlush,
+    /// The source learns whether it closes for a pause.
+    PauseNotice,
     /// A capability of a later version, which is ignored.
     #[serde(untagged)]
     Unknown(String),

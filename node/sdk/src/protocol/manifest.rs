@@ -328,6 +328,7 @@ fn check_descriptors(descriptors: &[Descriptor]) -> Result<(), ManifestError> {
                 Capability::Replay => ("replay", ConnectorType::Source),
                 Capability::Transactions => ("transactions", ConnectorType::Source),
                 Capability::RecordMetadata => ("record_metadata", ConnectorType::Source),
+                Capability::PauseNotice => ("pause_notice", ConnectorType::Source),
                 Capability::OwnFlush => ("own_flush", ConnectorType::Sink),
                 Capability::Unknown(_) => continue,
             };

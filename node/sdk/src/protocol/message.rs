@@ -110,6 +110,8 @@ pub enum ToPlugin {
     },
     /// Ends the attempt.
     Close,
+    /// The `Close` that follows is for a pause. Sent only to a source that has the capability `pause_notice`.
+    Pausing,
 }
 
 /// A message from a plugin.

@@ -26,7 +26,10 @@ pub(in crate::builtin) fn step(file: &mut dyn File, messages: Vec<ToConnector>, 
                 out.push(FromConnector::Closed);
                 return Next::End;
             }
-            ToConnector::Assigned { .. } | ToConnector::Revoke { .. } | ToConnector::TopicId { .. } => continue,
+            ToConnector::Assigned { .. }
+            | ToConnector::Revoke { .. }
+            | ToConnector::TopicId { .. }
+            | ToConnector::Pausing => continue,
             ToConnector::Credit { .. } | ToConnector::Committed { .. } | ToConnector::Produced { .. } => {
                 Err((Class::Bug, "a sink connector received a message for sources".to_owned()))
             }

@@ -62,7 +62,10 @@ impl<D: Destination> ConnectorTask for Sink<D> {
                     out.push(FromConnector::Closed);
                     return Next::End;
                 }
-                ToConnector::Assigned { .. } | ToConnector::Revoke { .. } | ToConnector::TopicId { .. } => {}
+                ToConnector::Assigned { .. }
+                | ToConnector::Revoke { .. }
+                | ToConnector::TopicId { .. }
+                | ToConnector::Pausing => {}
                 ToConnector::Credit { .. } | ToConnector::Committed { .. } | ToConnector::Produced { .. } => {
                     let why = "a sink connector received a message for sources".to_owned();
                     out.push(FromConnector::Failed { class: Class::Bug, why });

@@ -136,6 +136,7 @@ impl Attempt {
             }
             ToConnector::TopicId { .. } if !self.takes_topic_ids => return,
             ToConnector::TopicId { topic, id } => ToPlugin::TopicId { topic: topic.to_string(), id },
+            ToConnector::Pausing => ToPlugin::Pausing,
             ToConnector::Close => {
                 self.is_closing = true;
                 ToPlugin::Close

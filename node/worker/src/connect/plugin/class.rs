@@ -175,6 +175,10 @@ impl Connector for PluginConnector {
         self.declared().has(&Capability::RecordMetadata)
     }
 
+    fn wants_pause_notice(&self) -> bool {
+        self.declared().has(&Capability::PauseNotice)
+    }
+
     fn for_task(&self, task: TaskIdentity) -> Option<Builtin> {
         Some(Builtin::new(Self { task: protocol::Task::new(task.index, task.count, task.epoch), ..self.clone() }))
     }
