@@ -7,6 +7,12 @@ from harness import SCHEMALESS, Broker, Settings, Worker, wait_until
 from servers.postgres import PASSWORD, USER, Postgres
 
 ITEMS = "CREATE TABLE items (id int PRIMARY KEY, name text)"
+SIGNALS = "CREATE TABLE signals (id serial PRIMARY KEY, type text, data text)"
+PARTITIONED = (
+    f"{ITEMS} PARTITION BY RANGE (id)",
+    "CREATE TABLE low PARTITION OF items FOR VALUES FROM (1) TO (2)",
+    "INSERT INTO items VALUES (1, 'private')",
+)
 
 
 def source_config(postgres: Postgres, database: str) -> dict[str, object]:
@@ -25,6 +31,19 @@ def source_config(postgres: Postgres, database: str) -> dict[str, object]:
 
 def insert(first: int, last: int) -> str:
     return f"INSERT INTO items SELECT n, md5(n::text) FROM generate_series({first}, {last}) n"
+
+
+def signal(kind: str, data: object = None) -> str:
+    """Returns the statement that sends a signal through the table of `SIGNALS`."""
+    text = "NULL" if data is None else f"$json${json.dumps(data)}$json$"
+    return f"INSERT INTO signals (type, data) VALUES ('{kind}', {text})"
+
+
+def waiting_at(table: str) -> Settings:
+    """Returns settings with which the snapshot of a table locks it, and waits while a session holds advisory lock 1."""
+    key = "snapshot.select.statement.overrides"
+    query = f"SELECT 1 AS id FROM pg_advisory_lock_shared(1) LEFT JOIN {table} ON false"
+    return {key: f"public.{table}", f"{key}.public.{table}": query}
 
 
 class Capture:
@@ -64,6 +83,13 @@ class Capture:
 
     def wait_for_progress(self, text: str) -> None:
         wait_until(lambda: text in self.worker.task("shop").get("progress", ""), text)
+
+    def wait_for_warning(self, text: str) -> None:
+        """Waits for a warning in the log, which has those too for which the status has no room."""
+        wait_until(lambda: any(" WARN " in line and text in line for line in self.worker.log().splitlines()), text)
+
+    def offset(self) -> dict[str, Any]:
+        return next((dict(stored["offset"]) for stored in self.worker.offsets("shop")), {})
 
     def values(self, count: int, table: str = "items") -> list[Any]:
         return [json.loads(it.value() or "null") for it in self.broker.consume(f"shop.public.{table}", count)]

@@ -7,14 +7,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness import LARGE_ROWS, Worker, wait_until
-from postgres_capture import ITEMS, Capture, insert
+from postgres_capture import ITEMS, Capture, insert, waiting_at
 from servers.postgres import Postgres
-
-
-def waiting_at(table):
-    """Returns settings with which the snapshot of a table waits while a session holds advisory lock 1."""
-    key = "snapshot.select.statement.overrides"
-    return {key: f"public.{table}", f"{key}.public.{table}": "SELECT 1 AS id FROM pg_advisory_lock_shared(1)"}
 
 
 def copy(connection, first, last):

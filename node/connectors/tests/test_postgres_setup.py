@@ -2,14 +2,8 @@
 
 import pytest
 from harness import Certificates, wait_until
-from postgres_capture import ITEMS, Capture, insert
+from postgres_capture import ITEMS, PARTITIONED, Capture, insert
 from servers.postgres import Postgres
-
-PARTITIONED = (
-    f"{ITEMS} PARTITION BY RANGE (id)",
-    "CREATE TABLE low PARTITION OF items FOR VALUES FROM (1) TO (2)",
-    insert(1, 1),
-)
 
 
 @pytest.mark.parametrize("tables", ["public.items", ""])

@@ -5,10 +5,11 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 
 /// A position in the write-ahead log.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Lsn(pub u64);
 
 impl Lsn {
@@ -47,6 +48,13 @@ impl Partial {
     }
 }
 
+/// The last transaction that was sent. Without a time, only that none was sent after `end` is known.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct LastCommit {
+    pub end: Lsn,
+    pub micros: Option<i64>,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Offset {
     /// All transactions that committed before this position have been sent. Zero stands for the slot's position.
@@ -54,6 +62,7 @@ pub(crate) struct Offset {
     /// How much of the next transaction has been sent.
     pub partial: Option<Partial>,
     pub is_in_snapshot: bool,
+    pub last_commit: LastCommit,
 }
 
 /// An offset from the worker's store.
@@ -65,8 +74,17 @@ pub(crate) struct Stored {
 }
 
 impl Offset {
+    /// Returns the offset of a stream that starts at a position between transactions.
+    pub(crate) fn at(resume: Lsn) -> Self {
+        Self { resume, partial: None, is_in_snapshot: false, last_commit: LastCommit { end: resume, micros: None } }
+    }
+
     pub(crate) fn to_json(self) -> Json {
-        let mut json = json!({ "lsn": self.resume.0, "lsn_commit": self.resume.0 });
+        let mut json =
+            json!({ "lsn": self.resume.0, "lsn_commit": self.resume.0, "last_commit_lsn": self.last_commit.end.0 });
+        if let Some(micros) = self.last_commit.micros {
+            json["last_commit_us"] = micros.into();
+        }
         if let Some(Partial { xid, lsn, changes }) = self.partial {
             json["txId"] = xid.into();
             json["lsn_proc"] = lsn.0.into();
@@ -96,7 +114,11 @@ impl Stored {
         let partial = partial.map(|(xid, lsn)| Partial { xid: xid as u32, lsn: Lsn(lsn), changes });
         let is_complete = json.get("snapshot_completed").unwrap_or(&json["last_snapshot_record"]) == true;
         let is_in_snapshot = (json["snapshot"] == true || json["snapshot"] == "INITIAL") && !is_complete;
-        Ok(Self { offset: Offset { resume, partial, is_in_snapshot }, confirmable: resume.max(Lsn(lsn)) })
+        let end = number("last_commit_lsn")?.map_or(resume, Lsn);
+        // A user who has moved the offset back wants the later transactions again.
+        let last_commit =
+            LastCommit { end: end.min(resume), micros: json["last_commit_us"].as_i64().filter(|_| end <= resume) };
+        Ok(Self { offset: Offset { resume, partial, is_in_snapshot, last_commit }, confirmable: resume.max(Lsn(lsn)) })
     }
 }
 
@@ -107,7 +129,8 @@ mod tests {
     #[test]
     fn offset_survives_the_store() {
         let partial = Some(Partial { xid: 7, lsn: Lsn(90), changes: 3 });
-        let offset = Offset { resume: Lsn(50), partial, is_in_snapshot: true };
+        let last_commit = LastCommit { end: Lsn(40), micros: Some(1) };
+        let offset = Offset { resume: Lsn(50), partial, is_in_snapshot: true, last_commit };
         assert_eq!(Stored::parse(&offset.to_json()), Ok(Stored { offset, confirmable: Lsn(50) }));
         assert!(Stored::parse(&json!({ "lsn": "0/16" })).is_err());
         assert_eq!(Stored::parse(&json!({ "lsn": 5 })).unwrap().offset.resume, Lsn(5));

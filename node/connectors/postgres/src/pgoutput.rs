@@ -5,7 +5,7 @@ use tidelog_postgres_client::{Error, Reader, Result};
 use crate::offset::Lsn;
 
 /// The start of the year 2000, from which the server counts time.
-const EPOCH_MICROS: i64 = 946_684_800_000_000;
+pub(crate) const EPOCH_MICROS: i64 = 946_684_800_000_000;
 
 /// A column's value in a row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -2,11 +2,11 @@
 
 use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tidelog_sdk::{Error, Result};
 
-use crate::events::Chunk;
+use crate::events::{Chunk, Item};
 use crate::offset::Lsn;
 
 /// The longest time for which the capture thread blocks without running its timers.
@@ -22,6 +22,9 @@ pub(crate) struct Queue {
 struct State {
     /// At most one chunk, and then the error that has ended the capture.
     waiting: VecDeque<Result<Chunk>>,
+    /// When the waiting chunk was added.
+    waiting_since: Option<Instant>,
+    has_had_offset: bool,
     stored: Lsn,
     is_closed: bool,
     is_finished: bool,
@@ -44,12 +47,25 @@ impl Queue {
             self.check_open()?;
             let mut state = self.wait_until(TICK, |state| state.waiting.is_empty());
             if state.waiting.is_empty() {
+                state.has_had_offset |= matches!(chunk.items.last(), Some(Item::Offset(_)));
                 state.waiting.push_back(Ok(chunk));
+                state.waiting_since = Some(Instant::now());
                 drop(state);
                 tidelog_sdk::wake();
                 return Ok(());
             }
         }
+    }
+
+    /// Returns for how long a chunk has been waiting to be taken.
+    pub(crate) fn stall(&self) -> Duration {
+        let state = self.lock();
+        state.waiting_since.filter(|_| !state.waiting.is_empty()).map_or(Duration::ZERO, |since| since.elapsed())
+    }
+
+    /// Returns whether the worker may have stored an offset of this attempt.
+    pub(crate) fn has_had_offset(&self) -> bool {
+        self.lock().has_had_offset
     }
 
     pub(crate) fn check_open(&self) -> Result<()> {

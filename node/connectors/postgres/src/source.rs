@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ring::rand::{SystemRandom, generate};
-use serde_json::{Value as Json, json};
+use serde_json::{Map, Value as Json, json};
 use tidelog_connectors_common::settings::{errors, invalid, with_keys};
 use tidelog_sdk::{Batch, Capability, Config, ConfigError, Descriptor, Error, Offsets, Record, Result, Source, Value};
 
@@ -15,6 +15,8 @@ use crate::offset::{Lsn, Stored};
 use crate::queue::Queue;
 use crate::server::{self, Capture};
 use crate::settings::{self, Settings};
+use crate::state::State;
+use crate::status;
 use crate::types::to_uuid;
 
 /// Allows for slow logins and for locks on the tables to publish.
@@ -31,6 +33,9 @@ pub(crate) struct PostgresSource {
     headers: Vec<(&'static str, String)>,
     /// The offsets that are not stored yet, by record number.
     pending: VecDeque<(u64, Lsn)>,
+    /// The fields of the latest [`State`], which each offset has.
+    state: Map<String, Json>,
+    is_pausing: bool,
 }
 
 fn partition(settings: &Settings) -> Json {
@@ -42,6 +47,7 @@ impl Source for PostgresSource {
         with_keys(Descriptor::source("io.debezium.connector.postgresql.PostgresConnector"), settings::keys())
             .capability(Capability::Replay)
             .capability(Capability::Transactions)
+            .capability(Capability::PauseNotice)
             .call_timeout(CALL_TIMEOUT)
     }
 
@@ -54,19 +60,24 @@ impl Source for PostgresSource {
         if *source != expected {
             return Err(Error::config(format!("invalid partition {source}: must be {expected}")));
         }
+        State::parse(&offset)?;
         Stored::parse(&offset).map(|_| offset).map_err(Error::config)
     }
 
     fn open(config: &Config, offsets: &Offsets) -> Result<Self> {
         let settings = Arc::new(Settings::read(config).map_err(invalid)?);
         let partition = partition(&settings);
-        let stored = offsets.get(&partition).map(Stored::parse).transpose().map_err(Error::config)?;
-        let capture = Capture::prepare(Arc::clone(&settings), stored)?;
+        let capture = Capture::prepare(Arc::clone(&settings), offsets.get(&partition))?;
         let queue = Arc::new(Queue::default());
         let sender = Arc::clone(&queue);
         std::thread::Builder::new().name("capture".to_owned()).spawn(move || {
             let result = catch_unwind(AssertUnwindSafe(|| capture.run(&sender)));
-            sender.finish(result.unwrap_or_else(|_| Err(Error::bug("the capture thread panicked"))));
+            let result = result.unwrap_or_else(|_| Err(Error::bug("the capture thread panicked")));
+            // The worker gets the error only after the records before it.
+            if let (Err(error), true) = (&result, sender.stall() >= CLOSE_TIMEOUT && sender.check_open().is_ok()) {
+                status::set_delay(format!("waiting for Kafka to take records, and then restarting: {error}"));
+            }
+            sender.finish(result);
         })?;
         let mut headers = Vec::new();
         if settings.format.has_context_headers {
@@ -78,7 +89,7 @@ impl Source for PostgresSource {
                 ("__debezium.context.runId", to_uuid(random.expose(), 4)),
             ];
         }
-        Ok(Self { settings, queue, partition, headers, pending: VecDeque::new() })
+        Ok(Self { settings, queue, partition, headers, pending: VecDeque::new(), state: Map::new(), is_pausing: false })
     }
 
     fn poll(&mut self, batch: &mut Batch) -> Result<()> {
@@ -86,8 +97,11 @@ impl Source for PostgresSource {
             match item {
                 Item::Event(event) => self.push(event, None, batch)?,
                 Item::Rejected(event, reason) => self.push(event, Some(reason), batch)?,
+                Item::State(fields) => self.state = fields,
                 Item::Offset(offset) => {
-                    self.pending.push_back((batch.push_offset(&self.partition, offset.to_json())?, offset.resume));
+                    let mut json = offset.to_json();
+                    self.state.iter().for_each(|(name, value)| json[name] = value.clone());
+                    self.pending.push_back((batch.push_offset(&self.partition, json)?, offset.resume));
                     if self.settings.defines_transactions && (offset.partial.is_none() || offset.is_in_snapshot) {
                         batch.end_transaction()?;
                     }
@@ -105,9 +119,22 @@ impl Source for PostgresSource {
         Ok(())
     }
 
+    fn pausing(&mut self) {
+        self.is_pausing = true;
+    }
+
     fn close(&mut self) -> Result<()> {
         self.queue.close(CLOSE_TIMEOUT);
-        if self.settings.slot.drops_on_stop { server::drop_slot(&self.settings) } else { Ok(()) }
+        let slot = &self.settings.slot;
+        if slot.drops_on_stop && self.is_pausing {
+            tidelog_sdk::warn(format!(
+                "keeping slot {} during the pause: it is dropped only if a running task stops",
+                slot.name
+            ));
+        } else if slot.drops_on_stop {
+            server::drop_slot(&self.settings)?;
+        }
+        Ok(())
     }
 }
 

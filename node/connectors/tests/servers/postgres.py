@@ -1,17 +1,33 @@
-"""PostgreSQL with logical decoding. Logins need SCRAM, and may use TLS."""
+"""PostgreSQL with logical decoding. Logins need SCRAM, and may use TLS.
+
+The server is Debian's, unless TIDELOG_POSTGRES names a version, which micromamba then installs from conda-forge.
+"""
 
 import contextlib
 import itertools
+import os
 import shutil
+import signal
 import subprocess
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 import psycopg
-from harness import Certificates, Server
+from harness import CACHE, Certificates, Server
 
 USER, PASSWORD = "postgres", "pg-s3cret"
+
+
+def programs() -> Path:
+    if not (version := os.environ.get("TIDELOG_POSTGRES")):
+        return max(Path("/usr/lib/postgresql").glob("*/bin/initdb")).parent
+    # The server does not run as root, and other accounts cannot read root's cache.
+    prefix = (Path("/var/cache") / CACHE.name if os.geteuid() == 0 else CACHE) / f"postgresql-{version}"
+    if not (prefix / "bin/initdb").exists():
+        package = ["--override-channels", "-c", "conda-forge", f"postgresql={version}"]
+        subprocess.run(["micromamba", "create", "-q", "-y", "-p", str(prefix), *package], check=True)
+    return prefix / "bin"
 
 
 class Postgres(Server):
@@ -19,7 +35,7 @@ class Postgres(Server):
 
     def __init__(self, certificates: Certificates | None = None) -> None:
         super().__init__()
-        self.programs = max(Path("/usr/lib/postgresql").glob("*/bin/initdb")).parent
+        self.programs = programs()
         self.data = self.directory / "data"
         self.numbers = itertools.count()
         self.settings: dict[str, object] = {
@@ -32,6 +48,7 @@ class Postgres(Server):
         options = ["-N", "-E", "UTF8", "--no-locale", "-U", USER, "-A", "scram-sha-256", "--pwfile=password", "data"]
         command = [str(self.programs / "initdb"), *options]
         subprocess.run(command, cwd=self.directory, user=self.user, check=True, stdout=subprocess.DEVNULL)
+        self.version = int((self.data / "PG_VERSION").read_text())
         if certificates:
             key = Path(shutil.copy(certificates["server.key"], self.data))
             key.chmod(0o600)
@@ -47,6 +64,16 @@ class Postgres(Server):
         with contextlib.suppress(psycopg.OperationalError), self.connect():
             return True
         return False
+
+    def shut_down(self) -> None:
+        """Requests a fast shutdown, and waits for it."""
+        self.send_signal(signal.SIGINT)
+        assert self.wait() == 0
+
+    def copy_files(self, source: "Postgres") -> None:
+        """Replaces the data with that of another server. Both must be stopped."""
+        shutil.rmtree(self.data)
+        subprocess.run(["cp", "-a", source.data, self.data], check=True)
 
     def connect(self, database: str = "postgres") -> psycopg.Connection[Any]:
         """Returns a superuser's connection in autocommit mode."""

@@ -5,7 +5,7 @@ use tidelog_sdk::{Error, Result};
 
 use crate::json::{WriteJson, required, with};
 use crate::pgoutput::Cell;
-use crate::settings::{Format, Mask, Patterns};
+use crate::settings::{Format, Mask};
 use crate::types::{SqlType, Type};
 
 /// A longer text cannot fit into a record, even if it is the hexadecimal form of bytes.
@@ -72,9 +72,8 @@ impl Field {
         }
     }
 
-    /// Applies the mask that the settings have for the column, if any.
-    pub(super) fn masked(mut self, format: &Format, name: &str, sql_type: &SqlType) -> Result<Self> {
-        let Some(mask) = Patterns::select(&format.masks, name).next().transpose()? else { return Ok(self) };
+    pub(super) fn masked(mut self, mask: Option<&Mask>, name: &str, sql_type: &SqlType) -> Result<Self> {
+        let Some(mask) = mask else { return Ok(self) };
         let (mask, parameter, value) = match *mask {
             // The text of bytes is `\x` and two digits for each.
             Mask::Truncate(length) if matches!(self.kind, Type::Bytes(_)) => {

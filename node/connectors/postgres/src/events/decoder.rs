@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use tidelog_sdk::Result;
 
 use super::{Chunk, Context, Definition, Encoder, Item, Table};
-use crate::offset::{Lsn, Offset, Partial};
+use crate::offset::{LastCommit, Lsn, Offset, Partial};
 use crate::pgoutput::{Cell, Change, Message};
 use crate::settings::Settings;
+use crate::status;
 
 pub(crate) struct Decoder<'a> {
     settings: &'a Settings,
@@ -90,9 +91,10 @@ impl<'a> Decoder<'a> {
             }
             Message::Origin { lsn, name } => context.origin = Some((name, lsn)),
             Message::Commit { end } => {
+                let last_commit = LastCommit { end, micros: Some(context.micros) };
                 self.encoder.end();
                 self.encoder.context = Context { last_commit: Some(end), ..Context::default() };
-                self.offset = Offset { resume: self.offset.resume.max(end), ..Offset::default() };
+                self.offset = Offset { resume: self.offset.resume.max(end), last_commit, ..Offset::default() };
                 self.current = None;
                 if self.settings.defines_transactions && self.has_records() {
                     self.encoder.chunk.push(Item::Offset(self.offset));
@@ -101,6 +103,12 @@ impl<'a> Decoder<'a> {
             Message::Change(change) => self.change(change)?,
             Message::Truncate(oids) => {
                 for table in oids.iter().filter_map(|oid| self.tables.get(oid)) {
+                    if self.encoder.format.skipped_operations.iter().any(|skipped| skipped == "t") {
+                        let name = &table.name;
+                        status::report(format!(
+                            "{name} was truncated, but its topic keeps the rows: see skipped.operations"
+                        ));
+                    }
                     self.encoder.row(table, "t", None, None, None);
                 }
             }
@@ -131,6 +139,16 @@ impl<'a> Decoder<'a> {
             None => self.encoder.row(table, "d", old.as_deref(), None, None),
         }
         Ok(())
+    }
+
+    /// Adds an item that does not come from the stream.
+    pub(crate) fn push(&mut self, item: Item) {
+        self.encoder.chunk.push(item);
+    }
+
+    /// Returns whether every transaction of which a part was sent is complete.
+    pub(crate) fn is_between_transactions(&self) -> bool {
+        self.current.is_none() && self.offset.partial.is_none()
     }
 
     pub(crate) fn heartbeat(&mut self, now_nanos: i64) {

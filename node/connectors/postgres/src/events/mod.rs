@@ -13,8 +13,8 @@ use std::sync::Arc;
 pub(crate) use column::ColumnDefinition;
 pub(crate) use decoder::Decoder;
 pub(crate) use envelope::{Context, Encoder};
-use serde_json::Value as Json;
-pub(crate) use table::{Definition, Table};
+use serde_json::{Map, Value as Json};
+pub(crate) use table::{Definition, Table, generated_key_error};
 
 use crate::offset::Offset;
 
@@ -64,6 +64,8 @@ pub(crate) enum Item {
     Rejected(Event, String),
     /// Where to resume after the earlier items.
     Offset(Offset),
+    /// Further fields for the offsets that follow.
+    State(Map<String, Json>),
 }
 
 #[derive(Debug, Default)]
@@ -79,6 +81,10 @@ impl Chunk {
             self.bytes += event.bytes();
         }
         self.items.push(item);
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.bytes
     }
 
     pub(crate) fn is_full(&self) -> bool {

@@ -10,20 +10,49 @@ use super::column::{ColumnDefinition, Field, describe_source_type};
 use super::{Topic, schemas};
 use crate::json::WriteJson;
 use crate::pgoutput::Cell;
-use crate::settings::{Format, OnFailure, Patterns};
+use crate::settings::{Format, OnFailure};
+use crate::status;
 use crate::types::Type;
 
 /// The limit on the values in a dead letter.
 const RAW_BYTES_MAX: usize = 1 << 20;
 
 /// A table as the database describes it.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Definition {
     pub schema: String,
     pub name: String,
     pub columns: Vec<ColumnDefinition>,
     /// Indexes of columns.
     pub key: Vec<usize>,
+    pub is_key_deferrable: bool,
+    /// A generated column of the table's key that the stream omits.
+    pub omitted_key: Option<String>,
+    /// The qualified names of the table's partitions and ancestors, if settings exclude or mask columns.
+    pub relatives: Vec<String>,
+}
+
+impl Definition {
+    pub(crate) fn key_names(&self) -> impl Iterator<Item = &String> {
+        self.key.iter().map(|index| &self.columns[*index].name)
+    }
+
+    /// Returns whether rows get the same keys under both definitions.
+    pub(crate) fn has_same_key(&self, other: &Self) -> bool {
+        let is_same = |(ours, theirs): (&usize, &usize)| {
+            let (ours, theirs) = (&self.columns[*ours], &other.columns[*theirs]);
+            ours.name == theirs.name && ours.sql_type == theirs.sql_type
+        };
+        self.key.len() == other.key.len() && self.key.iter().zip(&other.key).all(is_same)
+    }
+}
+
+/// The rest of such a key would stand for several rows.
+pub(crate) fn generated_key_error(table: &str, column: &str) -> Error {
+    Error::config(format!(
+        "the key of {table} has the generated column {column}, which the stream omits: exclude the table, choose \
+         other columns in message.key.columns, or publish generated columns with PostgreSQL 18"
+    ))
 }
 
 /// A table with the settings applied. Its methods take rows with a cell for each column of the definition.
@@ -53,15 +82,16 @@ impl Table {
         let (mut value, mut labels) = (Vec::new(), BTreeSet::new());
         for (index, column) in definition.columns.iter().enumerate() {
             let qualified = format!("{name}.{}", column.name);
-            if !format.columns.accepts(&qualified)? {
+            if !format.sends(&name, &definition.relatives, &column.name)? {
                 continue;
             }
             let Some(kind) = Type::of(&column.sql_type, &format.modes) else {
                 let kind = &column.sql_type.declared;
-                tidelog_sdk::warn(format!("omitting {qualified} of type {kind}: see include.unknown.datatypes"));
+                status::report(format!("omitting {qualified} of type {kind}: see include.unknown.datatypes"));
                 continue;
             };
-            let mut field = Field::new(format, index, column, kind).masked(format, &qualified, &column.sql_type)?;
+            let mask = format.mask(&name, &definition.relatives, &column.name)?;
+            let mut field = Field::new(format, index, column, kind).masked(mask, &qualified, &column.sql_type)?;
             describe_source_type(format, &name, column, &mut field.schema)?;
             if column.has_nulls && format.keeps_nulls {
                 field.hide_default();
@@ -122,6 +152,20 @@ impl Table {
 
     pub(super) fn changes_value(&self, old: &[Cell<'_>], new: &[Cell<'_>]) -> bool {
         self.value.iter().any(|field| old[field.index] != new[field.index])
+    }
+
+    /// Returns whether records have the table's own key, which `message.key.columns` can replace.
+    fn has_own_key(&self) -> bool {
+        self.key.iter().map(|field| &field.index).eq(&self.definition.key)
+    }
+
+    pub(crate) fn has_deferrable_key(&self) -> bool {
+        self.definition.is_key_deferrable && !self.key.is_empty() && self.has_own_key()
+    }
+
+    /// Returns the key of a row of the stream, if it is complete and no other row can have it.
+    pub(crate) fn unique_key(&self, row: &[Cell<'_>]) -> Option<Vec<u8>> {
+        if self.has_own_key() && row.len() == self.definition.columns.len() { self.key(row).ok()? } else { None }
     }
 
     pub(super) fn key(&self, row: &[Cell<'_>]) -> Result<Option<Vec<u8>>, String> {
@@ -190,12 +234,10 @@ impl Table {
 }
 
 fn key_columns(definition: &Definition, name: &str, format: &Format) -> Result<Vec<usize>> {
-    let rules: Vec<_> = Patterns::select(&format.key_columns, name).collect::<Result<_>>()?;
-    let mut ranked = Vec::new();
-    for (index, column) in definition.columns.iter().enumerate() {
-        let rank = rules.iter().find_map(|columns| columns.position(&column.name).transpose()).transpose()?;
-        ranked.extend(rank.map(|rank| (rank, index)));
+    let chosen = format.chosen_key(name, definition.columns.iter().map(|column| &column.name))?;
+    match &definition.omitted_key {
+        _ if !chosen.is_empty() => Ok(chosen),
+        Some(column) => Err(generated_key_error(name, column)),
+        None => Ok(definition.key.clone()),
     }
-    ranked.sort_unstable();
-    Ok(if ranked.is_empty() { definition.key.clone() } else { ranked.into_iter().map(|(_, index)| index).collect() })
 }

@@ -16,7 +16,9 @@ fn replay(from: Offset) -> Vec<(Vec<Json>, Offset)> {
     let columns =
         vec![ColumnDefinition { name: "id".into(), sql_type, is_optional: false, default: None, has_nulls: false }];
     let mut decoder = Decoder::new(&settings, from, true);
-    decoder.define(1, Some(Definition { schema: "s".into(), name: "t".into(), columns, key: vec![0] })).unwrap();
+    let definition =
+        Definition { schema: "s".into(), name: "t".into(), columns, key: vec![0], ..Definition::default() };
+    decoder.define(1, Some(definition)).unwrap();
     let mut messages = Vec::new();
     for (xid, rows, end) in LOG.into_iter().filter(|(.., end)| *end > from.resume.0) {
         messages.push((end - 2, Message::Keepalive { wants_reply: false }));

@@ -10,8 +10,10 @@ use tidelog_postgres_client::Connection;
 use tidelog_sdk::Result;
 
 use super::session::select;
+use super::tables::TableRow;
 use crate::events::{ColumnDefinition, Definition};
 use crate::pgoutput::{Attribute, Relation};
+use crate::settings::Format;
 use crate::types::SqlType;
 
 /// Types with a lower object id are built in, and cannot change.
@@ -23,8 +25,10 @@ struct ColumnRow {
     type_oid: u32,
     modifier: i32,
     is_not_null: bool,
+    is_generated: bool,
     default: Option<String>,
     key_position: Option<i32>,
+    is_key_deferrable: bool,
 }
 
 #[derive(Clone, Deserialize)]
@@ -44,19 +48,23 @@ pub(super) struct Catalog {
 }
 
 impl Catalog {
-    /// Describes a table for a snapshot, with all columns or with the `listed` ones.
+    /// Describes a table for a snapshot, with the columns of the publication's list if it has one.
     pub(super) fn current(
         &mut self,
         connection: &mut Connection,
-        mut relation: Relation,
-        listed: Option<&[String]>,
+        table: &TableRow,
+        format: &Format,
     ) -> Result<Definition> {
-        let rows = columns(connection, relation.oid)?;
+        let (schema, name) = (table.schema.clone(), table.name.clone());
+        let mut relation = Relation { oid: table.oid, schema, name, identity: b'n', columns: Vec::new() };
+        let rows = columns(connection, table.oid)?;
+        let listed = table.column_list.as_ref();
         for row in rows.iter().filter(|row| listed.is_none_or(|names| names.contains(&row.name))) {
             let ColumnRow { type_oid, modifier, .. } = *row;
             relation.columns.push(Attribute { is_identity: false, name: row.name.clone(), type_oid, modifier });
         }
-        self.combine(connection, &relation, &rows)
+        let relatives = relatives(connection, table.oid, format)?;
+        Ok(Definition { relatives, ..self.combine(connection, &relation, &rows)? })
     }
 
     /// Describes a table of the stream. If it has been dropped since, the `previous` definition has its constraints.
@@ -65,9 +73,19 @@ impl Catalog {
         connection: &mut Connection,
         relation: &Relation,
         previous: Option<&Definition>,
+        format: &Format,
     ) -> Result<Definition> {
         let rows = columns(connection, relation.oid)?;
         let mut definition = self.combine(connection, relation, &rows)?;
+        // The changes may be of a partition that has been dropped since.
+        definition.relatives = relatives(connection, relation.oid, format)?;
+        definition.relatives.extend(previous.iter().flat_map(|previous| previous.relatives.iter().cloned()));
+        definition.relatives.sort_unstable();
+        definition.relatives.dedup();
+        definition.is_key_deferrable = rows.iter().any(|row| row.is_key_deferrable);
+        let is_omitted = |row: &&ColumnRow| relation.columns.iter().all(|column| column.name != row.name);
+        let omitted = rows.iter().filter(|row| row.is_generated && row.key_position.is_some()).find(is_omitted);
+        definition.omitted_key = omitted.map(|row| row.name.clone());
         if let Some(previous) = previous.filter(|_| rows.is_empty()) {
             let layout = |column: &ColumnDefinition| (column.name.clone(), column.sql_type.clone());
             if previous.columns.iter().map(layout).eq(definition.columns.iter().map(layout)) {
@@ -106,7 +124,13 @@ impl Catalog {
             key = identity;
         }
         key.sort_by_key(|index| positions[*index]);
-        Ok(Definition { schema: relation.schema.clone(), name: relation.name.clone(), columns, key })
+        Ok(Definition {
+            schema: relation.schema.clone(),
+            name: relation.name.clone(),
+            columns,
+            key,
+            ..Definition::default()
+        })
     }
 
     fn resolve(&mut self, connection: &mut Connection, oid: u32, modifier: i32) -> Result<SqlType> {
@@ -141,17 +165,46 @@ impl Catalog {
     }
 }
 
-/// The key is the primary key, or else the index of the replica identity, or else the first unique index.
+/// Returns a query for the `columns` of a table's key. The key is the primary key, or else the index of the replica
+/// identity, or else the first unique index without generated columns, which the stream may omit.
+pub(super) fn key_index(table: &str) -> String {
+    format!(
+        "SELECT (indkey::int2[])[0:indnkeyatts - 1] AS columns, indimmediate FROM pg_index
+        WHERE indrelid = {table} AND indisunique AND indisvalid AND indpred IS NULL AND indexprs IS NULL
+        AND (indisprimary OR indisreplident OR NOT EXISTS (
+            SELECT FROM pg_attribute
+            WHERE attrelid = indrelid AND attnum = ANY((indkey::int2[])[0:indnkeyatts - 1]) AND attgenerated <> ''
+        ))
+        ORDER BY indisprimary DESC, indisreplident DESC, indexrelid::regclass::text LIMIT 1"
+    )
+}
+
+/// Returns the qualified names of a table's ancestors and partitions, if the settings need them. Unlike
+/// `pg_partition_tree`, this locks no table.
+fn relatives(connection: &mut Connection, table: u32, format: &Format) -> Result<Vec<String>> {
+    if !format.hides_columns() {
+        return Ok(Vec::new());
+    }
+    let rows = connection.query(&format!(
+        "WITH RECURSIVE tree(oid) AS (
+            SELECT {table}::oid UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid
+        )
+        SELECT nspname || '.' || relname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+        WHERE c.oid IN (TABLE tree UNION SELECT relid::oid FROM pg_partition_ancestors({table}::oid))
+            AND c.oid <> {table} AND (relispartition OR relkind = 'p')
+        ORDER BY 1"
+    ))?;
+    Ok(rows.into_iter().flatten().flatten().collect())
+}
+
 fn columns(connection: &mut Connection, table: u32) -> Result<Vec<ColumnRow>> {
+    let key = key_index(&table.to_string());
     let sql = format!(
         "SELECT attname AS name, atttypid::int8 AS type_oid, atttypmod AS modifier, attnotnull AS is_not_null,
-            CASE WHEN attgenerated = '' THEN pg_get_expr(adbin, 0) END AS default,
-            array_position((
-                SELECT (indkey::int2[])[0:indnkeyatts - 1] FROM pg_index
-                WHERE indrelid = {table} AND indisunique AND indisvalid AND indpred IS NULL AND indexprs IS NULL
-                ORDER BY indisprimary DESC, indisreplident DESC, indexrelid::regclass::text LIMIT 1
-            ), attnum) AS key_position
+            attgenerated <> '' AS is_generated, CASE WHEN attgenerated = '' THEN pg_get_expr(adbin, 0) END AS default,
+            array_position(k.columns, attnum) AS key_position, k.indimmediate IS FALSE AS is_key_deferrable
         FROM pg_attribute LEFT JOIN pg_attrdef ON adrelid = attrelid AND adnum = attnum
+        LEFT JOIN ({key}) k ON true
         WHERE attrelid = {table} AND attnum > 0 AND NOT attisdropped ORDER BY attnum"
     );
     select(connection, &sql)

@@ -1,6 +1,15 @@
 //! Talks to the database: sets up the publication and the slot, reads the snapshot, and then follows the stream.
 
+mod audit;
+mod backfill;
 mod catalog;
+mod chunks;
+mod coverage;
+mod guard;
+mod link;
+mod monitor;
+mod origin;
+mod overlaps;
 mod plan;
 mod publication;
 mod reselect;
@@ -11,74 +20,144 @@ mod snapshot;
 mod stream;
 mod tables;
 mod visibility;
+mod window;
 
 use std::sync::Arc;
 
+use coverage::Coverage;
+use guard::Guard;
+use origin::History;
 use plan::SlotState;
+use serde_json::Value as Json;
 pub(crate) use slot::drop_slot;
-use snapshot::Snapshot;
+use snapshot::{Selection, Snapshot};
+use tables::Survey;
 use tidelog_postgres_client::Connection;
-use tidelog_sdk::{Error, Result};
+use tidelog_sdk::{Error, ErrorClass, Result};
 
 use crate::events::{Chunk, Item};
 use crate::offset::{Offset, Stored};
 use crate::queue::Queue;
 use crate::settings::{Settings, SnapshotMode};
+use crate::state::{DebeziumRequest, State};
+use crate::status;
 
 /// One attempt to capture a database.
 pub(crate) struct Capture {
     settings: Arc<Settings>,
+    /// The session of the snapshot and of the stream.
     connection: Connection,
+    sql: Connection,
+    survey: Survey,
     stored: Option<Offset>,
     start: Offset,
+    state: State,
     creates_slot: bool,
 }
 
 impl Capture {
     /// Connects, and runs the checks and steps that take little time.
-    pub(crate) fn prepare(settings: Arc<Settings>, stored: Option<Stored>) -> Result<Self> {
-        let mut connection = session::connect(&settings)?;
-        let (end, offset) = (session::end_of_log(&mut connection)?, stored.map(|stored| stored.offset));
+    pub(crate) fn prepare(settings: Arc<Settings>, json: Option<&Json>) -> Result<Self> {
+        let stored = json.map(Stored::parse).transpose().map_err(Error::config)?;
+        let mut state = json.map(State::parse).transpose()?.unwrap_or_default();
+        let mut sql = session::connect(&settings)?;
+        let (end, offset) = (session::end_of_log(&mut sql)?, stored.map(|stored| stored.offset));
         if settings.snapshot.mode == SnapshotMode::InitialOnly {
-            let start = offset.unwrap_or(Offset { resume: end, partial: None, is_in_snapshot: true });
-            return Ok(Self { settings, connection, stored: offset, start, creates_slot: false });
+            let start = offset.unwrap_or(Offset { is_in_snapshot: true, ..Offset::at(end) });
+            origin::check_copy(&mut sql, &mut state, start)?;
+            let (connection, survey) = (session::connect(&settings)?, Survey::read(&mut sql, &settings)?);
+            return Ok(Self { settings, connection, sql, survey, stored: offset, start, state, creates_slot: false });
         }
-        let replication = session::connect_for_replication(&settings)?;
-        let slot = slot::inspect(&mut connection, &settings)?;
-        let start = plan::start(&settings, stored, slot, end).map_err(Error::config)?;
+        let mut connection = session::connect_for_replication(&settings)?;
+        let history = History::read(&mut connection, &settings)?;
+        let slot = slot::inspect(&mut sql, &settings)?;
+        let mut divergence = None;
+        if let Some((origin, offset)) = state.origin.as_ref().zip(offset) {
+            divergence = history.divergence(origin, offset);
+            if let (None, SlotState::At(position), true) = (&divergence, slot, offset.resume <= end) {
+                divergence = history.rewrite(&mut sql, &settings, origin, position, offset)?;
+            }
+        }
+        let start = plan::start(&settings, stored, slot, end, divergence).map_err(Error::config)?;
         let keeps_slot = matches!(slot, SlotState::At(_));
-        publication::prepare(&mut connection, &settings, keeps_slot)?;
+        let mut survey = publication::prepare(&mut sql, &settings, keeps_slot, stored.is_none())?;
         if slot == SlotState::Invalidated {
             drop_slot(&settings)?;
         }
-        Ok(Self { settings, connection: replication, stored: offset, start, creates_slot: !keeps_slot })
+        if state.origin.as_ref().is_some_and(|origin| !origin.has_same_database(&history.origin)) {
+            state = State::default();
+        }
+        state.origin = Some(history.origin);
+        if start.is_in_snapshot {
+            // The monitor retries what fails here, and reports it.
+            let mut run = |sql: &mut Connection, repair: &publication::Repair| Ok(repair.run(sql).is_ok());
+            survey = publication::repair(&mut sql, &settings, survey, &mut run)?;
+            state.tables = None;
+        }
+        signals::adopt(json.map(DebeziumRequest::parse).unwrap_or_default(), &survey, &mut state);
+        Ok(Self { settings, connection, sql, survey, stored: offset, start, state, creates_slot: !keeps_slot })
     }
 
     /// Sends records until the queue closes or an error occurs.
-    pub(crate) fn run(self, queue: &Queue) -> Result<()> {
-        let Self { settings, mut connection, stored, start: mut offset, creates_slot } = self;
-        connection.query(snapshot::BEGIN)?;
-        if creates_slot {
-            offset.resume = slot::create(&mut connection, &settings)?;
-        }
-        let takes_snapshot = offset.is_in_snapshot;
+    pub(crate) fn run(mut self, queue: &Queue) -> Result<()> {
+        let mut chunk = Chunk::default();
+        chunk.push(Item::State(self.state.to_fields()?));
+        queue.send(chunk, &mut || Ok(()))?;
+        let takes_snapshot = self.start.is_in_snapshot;
         if takes_snapshot {
-            let is_selected = |name: &str| settings.snapshot.tables.is_empty_or_matches(name);
-            Snapshot::new(&settings, &mut connection, queue, offset, &mut || Ok(()))?.run(is_selected)?;
-            offset.is_in_snapshot = false;
+            status::set_findings(audit::findings(&self.survey, &self.settings)?);
         }
-        connection.query("COMMIT")?;
+        let offset = self.take_snapshot(queue).inspect_err(|error| {
+            // A failed task would retain the log for a slot that no offset needs. `error` is the one to report.
+            if self.creates_slot && !queue.has_had_offset() && error.class() == ErrorClass::Config {
+                let _ = drop_slot(&self.settings);
+            }
+        })?;
+        let Self { settings, connection, mut sql, survey, stored, mut state, .. } = self;
+        let is_streaming = settings.snapshot.mode != SnapshotMode::InitialOnly;
+        if is_streaming {
+            state.tables.get_or_insert_with(|| Coverage::of(&survey, &settings).encode());
+        }
         if takes_snapshot || stored != Some(offset) {
             let mut chunk = Chunk::default();
+            chunk.push(Item::State(state.to_fields()?));
             chunk.push(Item::Offset(offset));
-            queue.send(chunk, &mut || Ok(()))?;
+            let mut guard = Guard::new(&settings, queue);
+            queue.send(chunk, &mut || guard.check(&mut sql))?;
         } else {
             queue.set_stored(offset.resume);
         }
-        if settings.snapshot.mode == SnapshotMode::InitialOnly {
-            tidelog_sdk::progress("the snapshot is complete");
+        if !is_streaming {
+            status::set_activity("the snapshot is complete");
             return Ok(());
         }
-        stream::run(&settings, connection, queue, offset, stored.is_some())
+        status::set_activity("");
+        let start =
+            stream::Start { replication: connection, sql, survey, offset, state, is_resuming: stored.is_some() };
+        stream::run(&settings, queue, start)
+    }
+
+    /// Creates the slot and takes the snapshot, as far as they are needed. Returns where the stream starts.
+    fn take_snapshot(&mut self, queue: &Queue) -> Result<Offset> {
+        let Self { settings, connection, sql, .. } = self;
+        let mut offset = self.start;
+        let mut guard = Guard::for_snapshot(settings, queue, connection)?;
+        connection.query(snapshot::BEGIN)?;
+        if self.creates_slot {
+            offset =
+                Offset { is_in_snapshot: offset.is_in_snapshot, ..Offset::at(slot::create(connection, settings)?) };
+        }
+        if offset.is_in_snapshot {
+            let survey = Survey::read(connection, settings)?;
+            let mut tables = Vec::new();
+            for table in survey.readable(settings) {
+                if settings.snapshot.tables.is_empty_or_matches(&table.qualified())? {
+                    tables.push(Selection { table, filter: None });
+                }
+            }
+            Snapshot::new(settings, connection, queue, offset, &mut || guard.check(sql))?.run(&tables)?;
+        }
+        connection.query("COMMIT")?;
+        Ok(Offset { is_in_snapshot: false, ..offset })
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::offset::{Lsn, Offset, Stored};
 use crate::settings::{Settings, SnapshotMode};
+use crate::status;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum SlotState {
@@ -12,29 +13,48 @@ pub(super) enum SlotState {
     At(Lsn),
 }
 
-/// Returns the first offset. `resume` is zero if the slot must be created.
+/// Returns the first offset. `resume` is zero if the slot must be created. A `divergence` is the reason why the
+/// offset is no position in this log.
 ///
 /// A repeated snapshot keeps the slot's position, because only the stream has the deletes of rows that the earlier
 /// snapshot has sent.
-pub(super) fn start(settings: &Settings, stored: Option<Stored>, slot: SlotState, end: Lsn) -> Result<Offset, String> {
+pub(super) fn start(
+    settings: &Settings,
+    stored: Option<Stored>,
+    slot: SlotState,
+    end: Lsn,
+    divergence: Option<String>,
+) -> Result<Offset, String> {
     let (mode, name) = (settings.snapshot.mode, &settings.slot.name);
     let position = if let SlotState::At(position) = slot { position } else { Lsn(0) };
-    let fresh = |is_in_snapshot| Ok(Offset { resume: position, partial: None, is_in_snapshot });
+    let fresh = |is_in_snapshot| Ok(Offset { is_in_snapshot, ..Offset::at(position) });
     let Some(Stored { offset, confirmable }) = stored else { return fresh(mode != SnapshotMode::NoData) };
     let is_in_snapshot = mode == SnapshotMode::Always || (offset.is_in_snapshot && mode != SnapshotMode::NoData);
-    let gap = match slot {
-        SlotState::Missing => format!("slot {name} does not exist"),
-        SlotState::Invalidated => format!("the server has invalidated slot {name} (see max_slot_wal_keep_size)"),
-        SlotState::At(_) if offset.resume > end => format!("the server's log ends at {end}"),
-        SlotState::At(_) if position > confirmable && !settings.slot.may_be_ahead => {
+    let trusts_slot = settings.slot.may_be_ahead && divergence.is_some() && matches!(slot, SlotState::At(_));
+    let gap = match (slot, divergence) {
+        (_, Some(divergence)) => divergence,
+        (SlotState::Missing, _) => format!("slot {name} does not exist"),
+        (SlotState::Invalidated, _) => format!("the server has invalidated slot {name} (see max_slot_wal_keep_size)"),
+        _ if offset.resume > end => format!("the server's log ends at {end}"),
+        _ if position > confirmable && !settings.slot.may_be_ahead => {
             format!("slot {name} is already at {position} (offset.mismatch.strategy=trust_slot accepts that)")
         }
-        SlotState::At(_) => return Ok(Offset { resume: offset.resume.max(position), is_in_snapshot, ..offset }),
+        _ if position > offset.resume => {
+            if position > confirmable {
+                status::report(format!(
+                    "slot {name} is ahead of the offset: changes from {confirmable} to {position} are skipped"
+                ));
+            }
+            return Ok(Offset { partial: offset.partial, is_in_snapshot, ..Offset::at(position) });
+        }
+        _ => return Ok(Offset { is_in_snapshot, ..offset }),
     };
     let problem = format!("cannot resume at {confirmable} without losing changes, because {gap}");
     let takes_snapshot = is_in_snapshot || mode == SnapshotMode::WhenNeeded;
-    if takes_snapshot || (slot == SlotState::Missing && settings.slot.drops_on_stop) {
-        tidelog_sdk::warn(format!("starting again: {problem}"));
+    if takes_snapshot || trusts_slot || (slot == SlotState::Missing && settings.slot.drops_on_stop) {
+        let loss =
+            if takes_snapshot { "The topics may keep rows that no longer exist" } else { "Changes may be missing" };
+        status::report(format!("starting again: {problem}. {loss}"));
         return fresh(takes_snapshot);
     }
     Err(format!("{problem}. For a new snapshot, reset the connector's offsets or set snapshot.mode=when_needed"))
@@ -45,8 +65,8 @@ mod tests {
     use super::*;
 
     fn plan(mode: &str, is_in_snapshot: bool, slot: SlotState, end: u64) -> Option<(u64, bool)> {
-        let stored = Stored { offset: Offset { resume: Lsn(50), partial: None, is_in_snapshot }, confirmable: Lsn(50) };
-        let first = start(&Settings::for_test(&[("snapshot.mode", mode)]), Some(stored), slot, Lsn(end));
+        let stored = Stored { offset: Offset { is_in_snapshot, ..Offset::at(Lsn(50)) }, confirmable: Lsn(50) };
+        let first = start(&Settings::for_test(&[("snapshot.mode", mode)]), Some(stored), slot, Lsn(end), None);
         first.ok().map(|offset| (offset.resume.0, offset.is_in_snapshot))
     }
 

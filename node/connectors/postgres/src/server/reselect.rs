@@ -22,13 +22,14 @@ pub(super) fn read(
     let omitted = table.omitted_from_key_change(old, new);
     let Some(sql) = query(&table.definition, &omitted, old, new) else { return Ok(Vec::new()) };
     visibility.wait(connection, decoder.xid())?;
-    let cause = match connection.query(&sql).map(<[_; 1]>::try_from) {
+    let problem = format!("cannot read the large values of a row of {} whose key changed", table.name);
+    match connection.query(&sql).map(<[_; 1]>::try_from) {
         Ok(Ok([row])) => return Ok(omitted.into_iter().zip(row).collect()),
-        Ok(Err(_)) => "the new key no longer identifies a row".to_owned(),
+        // A later change in the stream moves or deletes the row.
+        Ok(Err(_)) => tidelog_sdk::warn(format!("{problem}: the new key no longer identifies a row")),
         Err(error) if error.is_retriable() => return Err(error.into()),
-        Err(error) => error.to_string(),
-    };
-    tidelog_sdk::warn(format!("cannot read the large values of a row of {} whose key changed: {cause}", table.name));
+        Err(error) => crate::status::report(format!("{problem}: {error}")),
+    }
     Ok(Vec::new())
 }
 

@@ -1,12 +1,13 @@
 //! Opens sessions whose text formats do not depend on the server's configuration.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use serde::de::DeserializeOwned;
-use tidelog_postgres_client::{Connection, Options};
+use tidelog_postgres_client::{Connection, Message, Options};
 use tidelog_sdk::{Error, Result};
 
 use crate::offset::Lsn;
+use crate::queue::TICK;
 use crate::settings::Settings;
 
 const VERSION_MIN: u32 = 13;
@@ -46,6 +47,40 @@ pub(super) fn execute(connection: &mut Connection, sql: &str, context: &str) -> 
     connection.query(sql).map(drop).map_err(|error| Error::from(error).context(context))
 }
 
+/// Sends a query that contains a user's text. The extended protocol allows only one statement, so the text cannot end
+/// the read-only transaction. The response is like that to a simple query.
+pub(super) fn send_statement(connection: &mut Connection, sql: &str) -> Result<()> {
+    if sql.contains('\0') {
+        return Err(Error::config("a query cannot contain a zero byte"));
+    }
+    let parse = [b"\0", sql.as_bytes(), b"\0\0\0"].concat();
+    let mut output = Vec::new();
+    // Parse, Bind, Describe, Execute and Sync, for the unnamed statement and portal and without parameters.
+    for (tag, body) in [(b'P', &parse[..]), (b'B', &[0; 8]), (b'D', b"P\0"), (b'E', &[0; 5]), (b'S', &[])] {
+        output.push(tag);
+        output.extend((body.len() as u32 + 4).to_be_bytes());
+        output.extend(body);
+    }
+    Ok(connection.send(&output)?)
+}
+
+/// Returns the next message of a response. Calls `tick` regularly while the server is silent.
+pub(super) fn receive<'a>(
+    connection: &'a mut Connection,
+    settings: &Settings,
+    tick: &mut dyn FnMut() -> Result<()>,
+) -> Result<Message<'a>> {
+    let mut silence = Duration::ZERO;
+    while !connection.wait(TICK)? {
+        silence += TICK;
+        if silence > settings.connection.timeout {
+            return Err(connection.timed_out().into());
+        }
+        tick()?;
+    }
+    Ok(connection.receive()?)
+}
+
 /// Runs a query, and reads each row into a struct by the names of its columns.
 pub(super) fn select<T: DeserializeOwned>(connection: &mut Connection, sql: &str) -> Result<Vec<T>> {
     let rows = connection.query(&format!("SELECT row_to_json(result) FROM ({sql}) result"))?;
@@ -61,8 +96,9 @@ pub(super) fn lsn(text: Option<&str>) -> Result<Lsn> {
     Ok(text.and_then(Lsn::parse).ok_or_else(tidelog_postgres_client::Error::malformed)?)
 }
 
+/// Returns the position that the stream can reach now.
 pub(super) fn end_of_log(connection: &mut Connection) -> Result<Lsn> {
-    let sql = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END";
+    let sql = "SELECT CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END";
     lsn(scalar(connection, sql)?.as_deref())
 }
 

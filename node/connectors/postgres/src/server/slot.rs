@@ -10,6 +10,7 @@ use super::plan::SlotState;
 use super::session::{self, scalar, select};
 use crate::offset::Lsn;
 use crate::settings::Settings;
+use crate::status;
 
 const UNDEFINED_OBJECT: &str = "42704";
 
@@ -55,7 +56,7 @@ pub(super) fn create(connection: &mut Connection, settings: &Settings) -> Result
     let options = if has_failover { "(SNAPSHOT 'use', FAILOVER)" } else { "USE_SNAPSHOT" };
     connection.send_query(&format!("CREATE_REPLICATION_SLOT {name} LOGICAL pgoutput {options}"))?;
     if !connection.wait(Duration::from_secs(1))? {
-        tidelog_sdk::progress(format!("creating slot {name}: waiting for the server's open transactions to end"));
+        status::set_activity(format!("creating slot {name}: waiting for the server's open transactions to end"));
     }
     loop {
         if let Message { tag: b'D', body } = connection.receive()? {
@@ -64,6 +65,25 @@ pub(super) fn create(connection: &mut Connection, settings: &Settings) -> Result
             return position;
         }
     }
+}
+
+/// Returns warnings about the ways in which the slot burdens the server.
+pub(super) fn findings(connection: &mut Connection, settings: &Settings) -> Result<Vec<String>> {
+    let mut findings = Vec::new();
+    let name = quote_literal(&settings.slot.name);
+    let sql = format!("SELECT wal_status FROM pg_replication_slots WHERE slot_name = {name}");
+    if matches!(scalar(connection, &sql)?.as_deref(), Some("extended" | "unreserved")) {
+        findings.push(format!(
+            "slot {name} retains more log than max_wal_size: check for long transactions and for the task's lag, and \
+             limit it with max_slot_wal_keep_size"
+        ));
+    }
+    let standbys = scalar(connection, "SHOW synchronous_standby_names")?.unwrap_or_default();
+    if standbys.split([',', ' ', '(', ')', '"']).any(|name| name == "*" || name.eq_ignore_ascii_case("tidelog")) {
+        let text = "synchronous_standby_names matches the connector, so commits may wait for it: name the standbys";
+        findings.push(text.to_owned());
+    }
+    Ok(findings)
 }
 
 pub(crate) fn drop_slot(settings: &Settings) -> Result<()> {

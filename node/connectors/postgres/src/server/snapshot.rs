@@ -2,17 +2,18 @@
 
 use std::time::{Duration, Instant};
 
-use tidelog_postgres_client::{Connection, Message, Reader, quote_identifier};
+use tidelog_postgres_client::{Connection, Message, Reader, quote_identifier, quote_literal};
 use tidelog_sdk::{Error, Result};
 
 use super::catalog::Catalog;
-use super::session::{execute, now_nanos, scalar};
-use super::tables::{self, TableRow};
+use super::session::{self, execute, now_nanos, scalar};
+use super::tables::TableRow;
 use crate::events::{Context, Encoder, Item, Table};
 use crate::offset::Offset;
-use crate::pgoutput::{Cell, Relation};
-use crate::queue::{Queue, TICK};
+use crate::pgoutput::Cell;
+use crate::queue::Queue;
 use crate::settings::Settings;
+use crate::status;
 
 pub(super) const BEGIN: &str = "BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ";
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
@@ -31,6 +32,12 @@ pub(super) struct Snapshot<'a> {
     /// The last table that had rows. Its last row is not sent yet.
     previous: Option<Scan>,
     sent: u64,
+}
+
+/// A table to read, with the condition or the whole query that a signal has for it.
+pub(super) struct Selection<'a> {
+    pub table: &'a TableRow,
+    pub filter: Option<&'a str>,
 }
 
 /// The result of a table's query.
@@ -58,21 +65,21 @@ impl<'a> Snapshot<'a> {
         Ok(Self { settings, connection, queue, offset, tick, encoder, catalog, previous: None, sent: 0 })
     }
 
-    pub(super) fn run(mut self, is_selected: impl Fn(&str) -> Result<bool>) -> Result<()> {
-        let mut tables = Vec::new();
-        for table in tables::readable(tables::list(self.connection, self.settings)?, self.settings) {
-            if is_selected(&table.qualified())? {
-                tables.push(table);
-            }
-        }
+    pub(super) fn run(mut self, tables: &[Selection<'_>]) -> Result<()> {
         if let Some(timeout) = self.settings.snapshot.lock_timeout.filter(|_| !tables.is_empty()) {
-            let list = tables.iter().map(TableRow::sql).collect::<Vec<_>>().join(", ");
+            let list = tables.iter().map(|it| it.table.sql()).collect::<Vec<_>>().join(", ");
             let sql = format!("SET LOCAL lock_timeout = {}; LOCK {list} IN ACCESS SHARE MODE", timeout.as_millis());
             execute(self.connection, &sql, "cannot lock the tables of the snapshot")?;
         }
-        for (table, nth) in tables.iter().zip(1..) {
-            let title = format!("snapshot of {} (table {nth} of {})", table.qualified(), tables.len());
-            self.read(table, &title).and_then(|()| self.check_not_rewritten(table)).map_err(|it| it.context(title))?;
+        self.connection.query("SAVEPOINT unlocked")?;
+        for (selection, nth) in tables.iter().zip(1..) {
+            let title = format!("snapshot of {} (table {nth} of {})", selection.table.qualified(), tables.len());
+            let result = self.read(selection, &title);
+            result
+                .and_then(|()| check_not_rewritten(self.connection, selection.table))
+                .map_err(|it| it.context(title))?;
+            // This releases the table's lock, so that schema changes need not wait for the other tables.
+            self.connection.query("ROLLBACK TO unlocked")?;
         }
         if let Some(mut last) = self.previous.take() {
             self.send_held(&mut last, "last")?;
@@ -81,13 +88,10 @@ impl<'a> Snapshot<'a> {
         self.flush()
     }
 
-    fn read(&mut self, row: &TableRow, title: &str) -> Result<()> {
-        let report = |rows: u64| match row.estimated_rows as u64 {
-            estimate if estimate > rows => tidelog_sdk::progress(format!("{title}: {rows} of about {estimate} rows")),
-            _ => tidelog_sdk::progress(format!("{title}: {rows} rows")),
-        };
+    fn read(&mut self, selection: &Selection<'_>, title: &str) -> Result<()> {
+        let report = |rows| show_progress(title, selection.table, rows);
         report(0);
-        let (mut scan, mut next, mut reported) = (self.start_query(row)?, Vec::new(), Instant::now());
+        let (mut scan, mut next, mut reported) = (self.start_query(selection)?, Vec::new(), Instant::now());
         loop {
             match self.receive()? {
                 Message { tag: b'T', body } => scan.indexes = column_indexes(body, &scan.table)?,
@@ -119,31 +123,27 @@ impl<'a> Snapshot<'a> {
         (self.tick)()
     }
 
-    fn start_query(&mut self, row: &TableRow) -> Result<Scan> {
-        let (schema, name) = (row.schema.clone(), row.name.clone());
-        let relation = Relation { oid: row.oid, schema, name, identity: b'n', columns: Vec::new() };
-        let definition = self.catalog.current(self.connection, relation, row.column_list.as_deref())?;
+    fn start_query(&mut self, &Selection { table: row, filter }: &Selection<'_>) -> Result<Scan> {
+        let definition = self.catalog.current(self.connection, row, &self.settings.format)?;
         let table = Table::new(definition, &self.settings.format)?;
-        let used = table.definition.columns.iter().enumerate().filter(|(index, _)| table.uses(*index));
-        let columns = used.map(|(_, column)| quote_identifier(&column.name)).collect::<Vec<_>>().join(", ");
-        let query =
-            format!("SELECT {columns} FROM {} WHERE {}", row.sql(), row.row_filter.as_deref().unwrap_or("true"));
-        self.connection.send_query(self.settings.snapshot.queries.get(&table.name).unwrap_or(&query))?;
+        let columns = used_columns(&table).into_iter().map(|(_, name)| name).collect::<Vec<_>>().join(", ");
+        let query = format!("SELECT {columns} FROM {} WHERE {}", row.sql(), condition(row, filter));
+        // In Debezium, the filter of a blocking snapshot is a whole query.
+        let is_query = |sql: &str| sql.split_whitespace().next().is_some_and(|it| it.eq_ignore_ascii_case("select"));
+        match filter {
+            Some(sql) => session::send_statement(self.connection, if is_query(sql) { sql } else { &query })?,
+            None => self.connection.send_query(self.settings.snapshot.queries.get(&table.name).unwrap_or(&query))?,
+        }
         Ok(Scan { table, indexes: Vec::new(), held: Vec::new(), rows: 0 })
     }
 
     fn receive(&mut self) -> Result<Message<'_>> {
-        let mut silence = Duration::ZERO;
-        while !self.connection.wait(TICK)? {
-            silence += TICK;
-            if silence > self.settings.connection.timeout {
-                return Err(self.connection.timed_out().into());
-            }
-            self.flush()?;
-            self.queue.check_open()?;
-            (self.tick)()?;
-        }
-        Ok(self.connection.receive()?)
+        let Self { settings, connection, queue, offset, tick, encoder, .. } = self;
+        session::receive(connection, settings, &mut || {
+            send(encoder, *offset, queue, *tick)?;
+            queue.check_open()?;
+            tick()
+        })
     }
 
     fn send_held(&mut self, scan: &mut Scan, marker: &'static str) -> Result<()> {
@@ -162,27 +162,53 @@ impl<'a> Snapshot<'a> {
     }
 
     fn flush(&mut self) -> Result<()> {
-        if self.encoder.chunk.items.is_empty() {
-            return Ok(());
-        }
-        self.encoder.chunk.push(Item::Offset(self.offset));
-        self.queue.send(std::mem::take(&mut self.encoder.chunk), self.tick)
+        send(&mut self.encoder, self.offset, self.queue, self.tick)
     }
+}
 
-    /// A table that ALTER TABLE has rewritten looks empty to an older snapshot, and the stream does not have its rows.
-    /// `pg_class` shows the table's file as of the snapshot, and the function its current file.
-    fn check_not_rewritten(&mut self, table: &TableRow) -> Result<()> {
-        let oid = table.oid;
-        let sql = format!(
-            "SELECT relname FROM pg_class WHERE relkind = 'r' AND relfilenode IS DISTINCT FROM pg_relation_filenode(oid)
-            AND oid IN (SELECT {oid}::oid UNION SELECT relid::oid FROM pg_partition_tree({oid}::oid))"
-        );
-        match scalar(self.connection, &sql)? {
-            Some(name) => Err(Error::retriable(format!(
-                "{name} was rewritten or truncated during the snapshot, which snapshot.locking.mode=shared prevents"
-            ))),
-            None => Ok(()),
-        }
+fn send(encoder: &mut Encoder<'_>, offset: Offset, queue: &Queue, tick: &mut dyn FnMut() -> Result<()>) -> Result<()> {
+    if encoder.chunk.items.is_empty() {
+        return Ok(());
+    }
+    encoder.chunk.push(Item::Offset(offset));
+    queue.send(std::mem::take(&mut encoder.chunk), tick)
+}
+
+pub(super) fn show_progress(title: &str, table: &TableRow, rows: u64) {
+    status::set_activity(match table.estimated_rows as u64 {
+        estimate if estimate > rows => format!("{title}: {rows} of about {estimate} rows"),
+        _ => format!("{title}: {rows} rows"),
+    });
+}
+
+/// Returns the index and the quoted name of each column that records need.
+pub(super) fn used_columns(table: &Table) -> Vec<(usize, String)> {
+    let used = table.definition.columns.iter().enumerate().filter(|(index, _)| table.uses(*index));
+    used.map(|(index, column)| (index, quote_identifier(&column.name))).collect()
+}
+
+/// Combines the publication's row filter with that of a signal, which may end with a comment.
+pub(super) fn condition(table: &TableRow, filter: Option<&str>) -> String {
+    format!("({}) AND ({}\n)", table.row_filter.as_deref().unwrap_or("true"), filter.unwrap_or("true"))
+}
+
+/// A table that ALTER TABLE has rewritten looks empty to an older snapshot, and the stream does not have its rows.
+/// `pg_class` shows the table's file as of the snapshot, and the function its current file. A query by name would read
+/// another table if this one has been renamed or replaced.
+pub(super) fn check_not_rewritten(connection: &mut Connection, table: &TableRow) -> Result<()> {
+    let oid = table.oid;
+    let name = quote_literal(&format!("{}.{}", quote_identifier(&table.schema), quote_identifier(&table.name)));
+    let sql = format!(
+        "SELECT relname::text FROM pg_class
+        WHERE relkind = 'r' AND relfilenode IS DISTINCT FROM pg_relation_filenode(oid)
+        AND oid IN (SELECT {oid}::oid UNION SELECT relid::oid FROM pg_partition_tree({oid}::oid))
+        UNION ALL SELECT {name} WHERE to_regclass({name})::oid IS DISTINCT FROM {oid}"
+    );
+    match scalar(connection, &sql)? {
+        Some(name) => Err(Error::retriable(format!(
+            "{name} was rewritten or truncated during the snapshot, which snapshot.locking.mode=shared prevents"
+        ))),
+        None => Ok(()),
     }
 }
 

@@ -2,107 +2,73 @@
 
 use std::time::{Duration, Instant};
 
-use tidelog_postgres_client::{Connection, quote_identifier};
+use tidelog_postgres_client::Connection;
 use tidelog_sdk::{Error, Result};
 
+use super::backfill::Backfill;
 use super::catalog::Catalog;
-use super::publication;
+use super::guard::Guard;
+use super::link::{Link, SILENCE_REPORTED};
+use super::monitor::Monitor;
+use super::origin::History;
+use super::overlaps::Overlaps;
 use super::reselect;
 use super::session::{self, execute, now_nanos, scalar};
 use super::signals::Signals;
-use super::snapshot::{self, Snapshot};
+use super::tables::Survey;
 use super::visibility::Visibility;
-use crate::events::Decoder;
-use crate::offset::{Lsn, Offset};
-use crate::pgoutput::{self, Cell, Message};
+use crate::events::{Decoder, Item};
+use crate::offset::Offset;
+use crate::pgoutput::{self, Cell, Message, Relation};
 use crate::queue::{Queue, TICK};
 use crate::settings::Settings;
+use crate::state::State;
+use crate::status;
 
 /// How long a record waits for others to share its chunk.
 const LINGER: Duration = Duration::from_millis(10);
 /// The interval between offsets that follow no record.
 const IDLE_OFFSET_INTERVAL: Duration = Duration::from_secs(1);
-/// The interval between searches for new tables that the publication lacks.
-const PUBLICATION_INTERVAL: Duration = Duration::from_secs(60);
-/// After this time without a response to status updates, the task's status reports the silence.
-const SILENCE_REPORTED: Duration = Duration::from_secs(30);
 
-pub(super) fn run(
-    settings: &Settings,
-    connection: Connection,
-    queue: &Queue,
-    offset: Offset,
-    is_resuming: bool,
-) -> Result<()> {
+/// What the stream takes over from the start of the attempt.
+pub(super) struct Start {
+    pub replication: Connection,
+    pub sql: Connection,
+    pub survey: Survey,
+    pub offset: Offset,
+    pub state: State,
+    pub is_resuming: bool,
+}
+
+pub(super) fn run(settings: &Settings, queue: &Queue, start: Start) -> Result<()> {
+    let Start { replication, mut sql, survey, offset, mut state, is_resuming } = start;
+    let mut monitor = Monitor::new(settings, survey, &state);
+    monitor.check(&mut sql, &mut state)?;
     let now = Instant::now();
     let mut stream = Stream {
         settings,
         queue,
-        sql: session::connect(settings)?,
-        link: Link::start(settings, connection, queue, offset.resume)?,
+        is_standby: scalar(&mut sql, "SELECT pg_is_in_recovery()")?.as_deref() == Some("t"),
+        backfill: Backfill::new(settings, queue, &mut sql, &state)?,
+        link: Link::start(settings, replication, queue, offset.resume)?,
+        sql,
+        guard: Guard::new(settings, queue),
+        monitor,
         catalog: Catalog::default(),
         decoder: Decoder::new(settings, offset, is_resuming),
         signals: Signals::default(),
+        overlaps: Overlaps::default(),
         visibility: Visibility::default(),
-        status: None,
+        state,
+        saved: State::default(),
+        is_silent: false,
         flushed_at: now,
         heartbeat_at: now,
-        publication_at: now,
     };
-    let result = stream.follow();
+    let result = stream.save_state().and_then(|()| stream.follow());
     // If this last confirmation fails, the next attempt sends it.
     let _ = stream.link.send_status(false);
     result
-}
-
-/// The replication connection, which the server closes unless it gets status updates.
-struct Link<'a> {
-    connection: Connection,
-    queue: &'a Queue,
-    advances_slot: bool,
-    interval: Duration,
-    received: Lsn,
-    confirmed: Lsn,
-    reply_requested_at: Instant,
-}
-
-impl<'a> Link<'a> {
-    fn start(settings: &Settings, mut connection: Connection, queue: &'a Queue, from: Lsn) -> Result<Self> {
-        let limit =
-            scalar(&mut connection, "SELECT nullif(setting, '0') FROM pg_settings WHERE name = 'wal_sender_timeout'")?;
-        let limit = limit.and_then(|millis| millis.parse().ok()).map_or(Duration::MAX, Duration::from_millis);
-        let interval =
-            settings.slot.status_interval.min(limit.min(settings.connection.timeout).min(SILENCE_REPORTED) / 3);
-        // The strings of replication commands have no backslash escapes.
-        let publication = quote_identifier(&settings.publication.name).replace('\'', "''");
-        let messages = if connection.server_version() >= 14 { ", messages 'true'" } else { "" };
-        let origin = if settings.slot.omits_replicated_changes { ", origin 'none'" } else { "" };
-        let options = format!("proto_version '1', publication_names '{publication}'{messages}{origin}");
-        let slot = quote_identifier(&settings.slot.name);
-        connection.send_query(&format!("START_REPLICATION SLOT {slot} LOGICAL {from} ({options})"))?;
-        if connection.receive()?.tag != b'W' {
-            return Err(tidelog_postgres_client::Error::malformed().into());
-        }
-        tidelog_sdk::info(format!("streaming from slot {slot} at {from}"));
-        let (advances_slot, reply_requested_at) = (settings.slot.is_advanced, Instant::now());
-        Ok(Self { connection, queue, advances_slot, interval, received: from, confirmed: Lsn(0), reply_requested_at })
-    }
-
-    fn tick(&mut self) -> Result<()> {
-        if self.reply_requested_at.elapsed() >= self.interval {
-            self.reply_requested_at = Instant::now();
-            return self.send_status(true);
-        }
-        if self.advances_slot && self.queue.stored() > self.confirmed { self.send_status(false) } else { Ok(()) }
-    }
-
-    fn send_status(&mut self, wants_reply: bool) -> Result<()> {
-        if self.advances_slot {
-            self.confirmed = self.queue.stored();
-        }
-        let update = pgoutput::status_update(self.received, self.confirmed, now_nanos() / 1000, wants_reply);
-        Ok(self.connection.send(&update)?)
-    }
 }
 
 struct Stream<'a> {
@@ -111,23 +77,43 @@ struct Stream<'a> {
     link: Link<'a>,
     /// A second session, because the first accepts no queries while it streams.
     sql: Connection,
+    guard: Guard<'a>,
+    monitor: Monitor<'a>,
+    backfill: Backfill<'a>,
     catalog: Catalog,
     decoder: Decoder<'a>,
     signals: Signals,
+    overlaps: Overlaps,
     visibility: Visibility,
-    /// The text in the task's status, unless a snapshot has replaced it.
-    status: Option<String>,
+    state: State,
+    /// The state that the offsets have.
+    saved: State,
+    /// Whether the server was a standby at the start, so that its timeline can change.
+    is_standby: bool,
+    is_silent: bool,
     flushed_at: Instant,
-    /// When the next heartbeat and the next check of the publication are due.
+    /// When the next heartbeat is due.
     heartbeat_at: Instant,
-    publication_at: Instant,
 }
 
 impl Stream<'_> {
     fn follow(&mut self) -> Result<()> {
         let (mut silence, mut timers_at) = (Duration::ZERO, Instant::now());
         loop {
-            let timeout = if self.decoder.has_records() { LINGER } else { TICK };
+            let now = Instant::now();
+            if now >= timers_at {
+                self.run_timers(now, silence)?;
+                timers_at = Instant::now() + LINGER;
+            }
+            let has_stepped = self.backfill.is_due(now, &self.decoder);
+            if has_stepped {
+                self.step_backfill()?;
+            }
+            let timeout = match self.decoder.has_records() {
+                _ if has_stepped => Duration::from_millis(1),
+                true => LINGER,
+                false => TICK,
+            };
             if self.link.connection.wait(timeout)? {
                 silence = Duration::ZERO;
                 self.receive()?;
@@ -136,11 +122,6 @@ impl Stream<'_> {
             }
             if self.decoder.is_full() {
                 self.flush()?;
-            }
-            let now = Instant::now();
-            if now >= timers_at {
-                self.run_timers(now, silence)?;
-                timers_at = Instant::now() + LINGER;
             }
         }
     }
@@ -157,31 +138,30 @@ impl Stream<'_> {
         let reselected;
         let (lsn, mut message) = pgoutput::parse(received.body)?;
         self.link.received = self.link.received.max(lsn);
+        if let Some(window) = self.backfill.window() {
+            window.precede(&message, &mut self.decoder);
+        }
         match message {
-            Message::Relation(ref relation) => {
-                if self.settings.is_signal_table(&relation.schema, &relation.name) {
-                    self.signals.table = Some(relation.oid);
-                }
-                let describe = || {
-                    self.visibility.wait(&mut self.sql, self.decoder.xid())?;
-                    self.catalog.streamed(&mut self.sql, relation, self.decoder.definition(relation.oid))
-                };
-                let definition =
-                    self.settings.captures(&relation.schema, &relation.name)?.then(describe).transpose()?;
-                self.decoder.define(relation.oid, definition)?;
+            Message::Begin { xid, .. } => {
+                self.backfill.observe_transaction(xid);
+                self.overlaps.begin();
             }
-            Message::Change(ref mut change) if change.is_update && self.settings.reselects => {
-                reselected = reselect::read(&mut self.visibility, &mut self.sql, &self.decoder, change)?;
-                if let Some(new) = &mut change.new {
-                    for (index, value) in &reselected {
-                        new[*index] = value.as_ref().map_or(Cell::Null, |text| Cell::Text(text.as_bytes()));
+            Message::Relation(relation) => return self.define(&relation),
+            Message::Change(ref mut change) => {
+                self.signals.observe(change);
+                self.overlaps.observe(change);
+                if change.is_update && self.settings.reselects {
+                    reselected = reselect::read(&mut self.visibility, &mut self.sql, &self.decoder, change)?;
+                    if let Some(new) = &mut change.new {
+                        for (index, value) in &reselected {
+                            new[*index] = value.as_ref().map_or(Cell::Null, |text| Cell::Text(text.as_bytes()));
+                        }
                     }
                 }
             }
-            Message::Change(ref change) => self.signals.observe(change),
-            // The offset passes the commit only after the snapshot, so a restart finds the request again.
-            Message::Commit { end } if !self.signals.requests.is_empty() => {
-                self.take_requested_snapshot()?;
+            // The offset that passes the commit is the first to have the requests.
+            Message::Commit { end } if !(self.signals.is_empty() && self.overlaps.is_empty()) => {
+                self.apply_requests()?;
                 return self.decoder.apply(lsn, Message::Commit { end }, now_nanos());
             }
             Message::Keepalive { wants_reply: true } => {
@@ -195,20 +175,57 @@ impl Stream<'_> {
         self.decoder.apply(lsn, message, now_nanos())
     }
 
+    fn define(&mut self, relation: &Relation) -> Result<()> {
+        if self.settings.is_signal_table(&relation.schema, &relation.name) {
+            self.signals.table = Some(relation.oid);
+        }
+        let mut definition = None;
+        let previous = self.decoder.definition(relation.oid);
+        if self.settings.captures(&relation.schema, &relation.name)? {
+            self.visibility.wait(&mut self.sql, self.decoder.xid())?;
+            definition = Some(self.catalog.streamed(&mut self.sql, relation, previous, &self.settings.format)?);
+        }
+        if previous.zip(definition.as_ref()).is_some_and(|(old, new)| !old.key_names().eq(new.key_names())) {
+            let name = format!("{}.{}", relation.schema, relation.name);
+            status::report(format!("the key of {name} has other columns now, so its topic keeps rows under old keys"));
+        }
+        let has_same_key = previous.zip(definition.as_ref()).is_some_and(|(old, new)| old.has_same_key(new));
+        if !has_same_key && let Some(window) = self.backfill.window() {
+            window.precede_redefinition(relation.oid, &mut self.decoder);
+        }
+        self.decoder.define(relation.oid, definition)?;
+        let mut table = self.decoder.table(relation.oid).filter(|table| table.has_deferrable_key());
+        if let Some(name) = table.map(|table| &table.name)
+            && !self.settings.snapshot.allows(name)?
+        {
+            table = None;
+        }
+        self.overlaps.define(relation.oid, table.map(|table| &table.definition));
+        Ok(())
+    }
+
     fn run_timers(&mut self, now: Instant, silence: Duration) -> Result<()> {
         self.queue.check_open()?;
         self.link.tick()?;
         if silence > self.settings.connection.timeout {
             return Err(self.link.connection.timed_out().into());
-        } else if silence > SILENCE_REPORTED {
-            self.show(format!("waiting for {}", self.link.connection.timed_out()));
-            self.publication_at = now;
+        }
+        if self.is_silent != (silence > SILENCE_REPORTED) {
+            self.is_silent = !self.is_silent;
+            let text = format!("waiting for {}", self.link.connection.timed_out());
+            status::set_delay(if self.is_silent { text } else { String::new() });
+        }
+        if self.is_silent {
             return Ok(());
         }
-        if now >= self.publication_at && silence.is_zero() || self.status.is_none() {
-            let warning = publication::warning(&mut self.sql, self.settings)?;
-            self.show(warning);
-            self.publication_at = Instant::now() + PUBLICATION_INTERVAL;
+        self.guard.check(&mut self.sql)?;
+        // A query to a server that has vanished would block until its timeout, so the server must respond first.
+        if now >= self.monitor.due_at && silence <= TICK {
+            self.monitor.check(&mut self.sql, &mut self.state)?;
+            self.follow_timeline();
+            self.save_state()?;
+        } else if now >= self.monitor.due_at || self.backfill.window().is_some() {
+            self.link.send_status(true)?;
         }
         if let Some(interval) = self.settings.heartbeat_interval.filter(|_| now >= self.heartbeat_at) {
             if let Some(query) = &self.settings.heartbeat_query {
@@ -221,35 +238,61 @@ impl Stream<'_> {
         if now >= self.flushed_at + interval { self.flush() } else { Ok(()) }
     }
 
-    fn show(&mut self, warning: String) {
-        if self.status.as_ref() != Some(&warning) {
-            if !warning.is_empty() {
-                tidelog_sdk::warn(&warning);
-            }
-            tidelog_sdk::progress(self.status.insert(warning));
+    /// The stream of a standby continues across a promotion. If the new timeline cannot be read, the next check tries.
+    fn follow_timeline(&mut self) {
+        if self.is_standby
+            && let Ok(mut connection) = session::connect_for_replication(self.settings)
+            && let Ok(History { origin, .. }) = History::read(&mut connection, self.settings)
+            && self.state.origin.as_ref().is_some_and(|known| known.server_start == origin.server_start)
+        {
+            self.state.origin = Some(origin);
         }
     }
 
     fn flush(&mut self) -> Result<()> {
         if let Some(chunk) = self.decoder.take() {
-            self.queue.send(chunk, &mut || self.link.tick())?;
+            self.queue.send(chunk, &mut || self.link.tick().and_then(|()| self.guard.check(&mut self.sql)))?;
             self.flushed_at = Instant::now();
         }
         Ok(())
     }
 
-    fn take_requested_snapshot(&mut self) -> Result<()> {
+    /// Puts the state into the offsets that follow.
+    fn save_state(&mut self) -> Result<()> {
+        if self.state != self.saved {
+            self.decoder.push(Item::State(self.state.to_fields()?));
+            self.saved.clone_from(&self.state);
+            self.backfill.review(&self.state);
+            self.monitor.show(&self.state);
+        }
+        Ok(())
+    }
+
+    fn apply_requests(&mut self) -> Result<()> {
+        if self.signals.requests_snapshot() {
+            // The signal may name a table that its own transaction has created.
+            self.visibility.wait(&mut self.sql, self.decoder.xid())?;
+            self.monitor.check(&mut self.sql, &mut self.state)?;
+        }
+        self.overlaps.apply(&mut self.state.requests);
+        self.signals.apply(&self.monitor.survey, self.settings, &mut self.state);
+        self.save_state()
+    }
+
+    fn step_backfill(&mut self) -> Result<()> {
+        if self.backfill.finish_chunk(&mut self.decoder, &mut self.state) {
+            self.save_state()?;
+        }
         self.flush()?;
-        let (requests, offset) = (std::mem::take(&mut self.signals.requests), self.decoder.offset());
-        while session::is_running(&mut self.sql, self.decoder.xid().unwrap_or(0))? {
+        let mut tick = |guard: Option<&mut Guard<'_>>| {
             self.queue.check_open()?;
             self.link.tick()?;
-            std::thread::sleep(TICK);
-        }
-        self.sql.query(snapshot::BEGIN)?;
-        Snapshot::new(self.settings, &mut self.sql, self.queue, offset, &mut || self.link.tick())?
-            .run(|name| requests.iter().try_fold(false, |found, tables| Ok(found || tables.matches(name)?)))?;
-        self.status = None;
-        Ok(self.sql.query("COMMIT").map(drop)?)
+            match guard {
+                Some(guard) => guard.check(&mut self.sql),
+                None => self.guard.check(&mut self.sql),
+            }
+        };
+        self.backfill.step(&self.monitor.survey, &mut self.state, self.decoder.offset(), &mut tick)?;
+        self.save_state()
     }
 }

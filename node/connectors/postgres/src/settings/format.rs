@@ -2,6 +2,7 @@
 
 use tidelog_connectors_common::settings::Reader;
 use tidelog_connectors_common::topic;
+use tidelog_sdk::Result;
 
 use super::{Filter, Mask, Patterns, masks};
 use crate::types::{BinaryMode, DecimalMode, Modes, TimeFormat, from_hex};
@@ -96,9 +97,60 @@ impl Format {
         }
     }
 
+    pub(crate) fn has_column_rules(&self) -> bool {
+        !self.columns.include.is_empty() || self.hides_columns()
+    }
+
+    pub(crate) fn hides_columns(&self) -> bool {
+        !self.columns.exclude.is_empty() || !self.masks.is_empty()
+    }
+
+    /// Returns whether values have a column. The publication decides whether a row has the name of its partition or of
+    /// an ancestor, so an exclusion under the name of any of these `relatives` counts.
+    pub(crate) fn sends(&self, table: &str, relatives: &[String], column: &str) -> Result<bool> {
+        Ok(self.columns.include.is_empty_or_matches(&format!("{table}.{column}"))?
+            && !matches_column(&self.columns.exclude, table, relatives, column)?)
+    }
+
+    pub(crate) fn mask(&self, table: &str, relatives: &[String], column: &str) -> Result<Option<&Mask>> {
+        for (patterns, mask) in &self.masks {
+            if matches_column(patterns, table, relatives, column)? {
+                return Ok(Some(mask));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns whether a setting names the column in order to keep its values out of the topic.
+    pub(crate) fn hides(&self, table: &str, relatives: &[String], column: &str) -> Result<bool> {
+        Ok(matches_column(&self.columns.exclude, table, relatives, column)?
+            || self.mask(table, relatives, column)?.is_some_and(|mask| !matches!(mask, Mask::Truncate(_))))
+    }
+
+    /// Returns the indexes of the columns that `message.key.columns` chooses for a table, in the key's order.
+    pub(crate) fn chosen_key<'a>(&self, table: &str, columns: impl Iterator<Item = &'a String>) -> Result<Vec<usize>> {
+        let rules: Vec<_> = Patterns::select(&self.key_columns, table).collect::<Result<_>>()?;
+        let mut ranked = Vec::new();
+        for (index, column) in columns.enumerate() {
+            let rank = rules.iter().find_map(|columns| columns.position(column).transpose()).transpose()?;
+            ranked.extend(rank.map(|rank| (rank, index)));
+        }
+        ranked.sort_unstable();
+        Ok(ranked.into_iter().map(|(_, index)| index).collect())
+    }
+
     pub(crate) fn table_topic(&self, schema: &str, table: &str) -> String {
         topic::sanitize(&[&self.prefix, schema, table].join(&self.delimiter))
     }
+}
+
+fn matches_column(patterns: &Patterns, table: &str, relatives: &[String], column: &str) -> Result<bool> {
+    for table in relatives.iter().map(String::as_str).chain([table]) {
+        if patterns.matches(&format!("{table}.{column}"))? {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 impl Naming {

@@ -18,7 +18,6 @@ pub(super) const COMPATIBILITY: Compatibility = Compatibility {
         "guardrail.collections.max",
         "include.schema.changes",
         "incremental.snapshot.allow.schema.changes",
-        "incremental.snapshot.chunk.size",
         "incremental.snapshot.watermarking.strategy",
         "legacy.snapshot.max.threads",
         "lsn.flush.timeout.action",
@@ -107,11 +106,15 @@ fn server() -> Vec<Key> {
         boolean(
             "slot.drop.on.stop",
             false,
-            "Drop the slot when the task stops. Changes until the next start are lost.",
+            "Drop the slot when the running task stops, but not for a pause. Changes until the next start are lost.",
         ),
         boolean("slot.failover", false, "Create a slot that standbys synchronize, on PostgreSQL 17 or later."),
         string("slot.stream.params", "origin=none omits changes that were replicated from another server."),
-        text("offset.mismatch.strategy", "trust_offset", "trust_slot accepts a slot that is ahead of the offset."),
+        text(
+            "offset.mismatch.strategy",
+            "trust_offset",
+            "trust_slot continues at the slot if it is ahead of the offset, or if the offset is of another log.",
+        ),
         text("lsn.flush.mode", "connector", "manual never advances the slot."),
         boolean("flush.lsn.source", true, "false is the same as lsn.flush.mode=manual."),
         long("status.update.interval.ms", 10_000, "The longest interval between status updates to the server."),
@@ -164,11 +167,12 @@ fn selection() -> Vec<Key> {
         text(
             "snapshot.locking.mode",
             "none",
-            "With none, a rewrite of an unread table restarts the snapshot. shared blocks schema changes of all \
-             tables instead.",
+            "With none, the snapshot restarts if it blocks a schema change or if an unread table is rewritten. \
+             shared blocks schema changes of all tables instead.",
         ),
         long("snapshot.lock.timeout.ms", 10_000, "How long to wait for those locks."),
-        string("signal.data.collection", "A table whose execute-snapshot rows request further snapshots."),
+        string("signal.data.collection", "The SCHEMA.TABLE whose rows start, pause and stop further snapshots."),
+        long("incremental.snapshot.chunk.size", 1024, "The most rows that an incremental snapshot reads at once."),
     ]
 }
 

@@ -28,8 +28,8 @@ pub(crate) struct Settings {
     pub slot: Slot,
     pub publication: Publication,
     pub snapshot: Snapshot,
-    schemas: Filter,
-    tables: Filter,
+    pub schemas: Filter,
+    pub tables: Filter,
     pub signal_table: Option<String>,
     pub heartbeat_interval: Option<Duration>,
     pub heartbeat_query: Option<String>,
@@ -73,6 +73,15 @@ pub(crate) struct Snapshot {
     pub queries: BTreeMap<String, String>,
     /// Set if all tables are locked at the start.
     pub lock_timeout: Option<Duration>,
+    /// The most rows in a chunk of an incremental snapshot.
+    pub chunk_rows: usize,
+}
+
+impl Snapshot {
+    /// Returns whether the connector may read a table without a signal.
+    pub(crate) fn allows(&self, table: &str) -> tidelog_sdk::Result<bool> {
+        Ok(self.mode != SnapshotMode::NoData && self.tables.is_empty_or_matches(table)?)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -115,6 +124,17 @@ impl Settings {
 
     pub(crate) fn captures(&self, schema: &str, table: &str) -> tidelog_sdk::Result<bool> {
         Ok(self.schemas.accepts(schema)? && self.tables.accepts(&format!("{schema}.{table}"))?)
+    }
+
+    /// Returns whether an exclude list names the table or its schema.
+    pub(crate) fn excludes(&self, schema: &str, table: &str) -> tidelog_sdk::Result<bool> {
+        Ok(self.schemas.exclude.matches(schema)? || self.tables.exclude.matches(&format!("{schema}.{table}"))?)
+    }
+
+    /// Returns a text that changes with the lists that select tables.
+    pub(crate) fn selection(&self) -> String {
+        let lists = [&self.schemas.include, &self.schemas.exclude, &self.tables.include, &self.tables.exclude];
+        lists.map(|list| list.texts().join(",")).join("\n")
     }
 
     pub(crate) fn is_signal_table(&self, schema: &str, table: &str) -> bool {
@@ -232,6 +252,7 @@ fn snapshot(config: &Reader<'_>) -> Snapshot {
         tables: Patterns::read(config, "snapshot.include.collection.list"),
         queries: config.list(QUERIES).into_iter().map(query).collect(),
         lock_timeout: locks.then_some(duration(config, "snapshot.lock.timeout.ms").unwrap_or(DAY)),
+        chunk_rows: config.number("incremental.snapshot.chunk.size", 1..=i32::MAX as u32) as usize,
     }
 }
 

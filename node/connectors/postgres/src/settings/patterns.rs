@@ -8,27 +8,59 @@ const MODE: Mode = Mode::UnicodeAnyCase;
 
 /// The methods that match a name fail if a pattern exceeds the backtracking limit.
 #[derive(Default)]
-pub(crate) struct Patterns(Vec<Pattern>);
+pub(crate) struct Patterns {
+    /// The setting that has the list.
+    setting: String,
+    patterns: Vec<(String, Pattern)>,
+}
 
 impl Patterns {
     pub(crate) fn compile(list: &str) -> Result<Self, String> {
-        let compile =
-            |text| Pattern::with_mode(text, MODE).map_err(|why| format!("invalid pattern {text:?}: it {why}"));
-        split(list).map(compile).collect::<Result<_, _>>().map(Self)
+        let compile = |text: &str| match Pattern::with_mode(text, MODE) {
+            Ok(pattern) => Ok((text.to_owned(), pattern)),
+            Err(why) => Err(format!("invalid pattern {text:?}: it {why}")),
+        };
+        Ok(Self { setting: String::new(), patterns: split(list).map(compile).collect::<Result<_, _>>()? })
     }
 
     /// Compiles a list that is a part of the setting `key`.
     pub(super) fn parse(config: &Reader<'_>, key: &str, list: &str) -> Self {
-        config.ok_at(key, Self::compile(list)).unwrap_or_default()
+        // The key of a hashing mask ends with its salt, which is a secret.
+        let setting = key.split(".with.salt.").next().unwrap_or(key).to_owned();
+        Self { setting, ..config.ok_at(key, Self::compile(list)).unwrap_or_default() }
     }
 
     pub(super) fn read(config: &Reader<'_>, key: &str) -> Self {
         Self::parse(config, key, config.get(key).unwrap_or_default())
     }
 
+    pub(crate) fn setting(&self) -> &str {
+        &self.setting
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.patterns.is_empty()
+    }
+
+    pub(super) fn texts(&self) -> Vec<&str> {
+        self.patterns.iter().map(|(text, _)| text.as_str()).collect()
+    }
+
+    /// Returns the patterns that match none of the names.
+    pub(crate) fn unmatched(&self, names: &[String]) -> Result<Vec<String>> {
+        let mut unmatched = Vec::new();
+        for (text, pattern) in &self.patterns {
+            let mut results = names.iter().map(|name| pattern.is_full_match(name));
+            if results.find(|result| !matches!(result, Ok(false))).transpose().map_err(Error::config)?.is_none() {
+                unmatched.push(text.clone());
+            }
+        }
+        Ok(unmatched)
+    }
+
     /// Returns the index of the first pattern that matches.
     pub(crate) fn position(&self, name: &str) -> Result<Option<usize>> {
-        for (index, pattern) in self.0.iter().enumerate() {
+        for (index, (_, pattern)) in self.patterns.iter().enumerate() {
             if pattern.is_full_match(name).map_err(Error::config)? {
                 return Ok(Some(index));
             }
@@ -41,7 +73,7 @@ impl Patterns {
     }
 
     pub(crate) fn is_empty_or_matches(&self, name: &str) -> Result<bool> {
-        Ok(self.0.is_empty() || self.matches(name)?)
+        Ok(self.is_empty() || self.matches(name)?)
     }
 
     /// Returns the values of the rules whose patterns match, in order.
@@ -56,8 +88,8 @@ pub(super) fn split(list: &str) -> impl Iterator<Item = &str> {
 
 /// An include list or an exclude list.
 pub(crate) struct Filter {
-    include: Patterns,
-    exclude: Patterns,
+    pub include: Patterns,
+    pub exclude: Patterns,
 }
 
 impl Filter {

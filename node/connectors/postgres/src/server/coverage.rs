@@ -1,0 +1,172 @@
+//! Remembers which tables the stream has covered, to notice rows that the topics lack.
+//!
+//! The stream has no events for the rows that a table has when it is published, selected, renamed or attached, and none
+//! for those that go with a dropped or detached table. The offset therefore has a fingerprint of each captured table
+//! that holds rows, and a difference calls for a snapshot or a warning.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use md5::{Digest, Md5};
+
+use super::tables::{Survey, TableRow};
+use crate::settings::Settings;
+
+/// Limits the size of each offset. With more tables, a start notices only those that are new or newly published.
+const STORED_MAX: usize = 500;
+
+#[derive(PartialEq, Eq, Debug)]
+pub(super) struct Coverage {
+    /// A hash of the settings that select tables.
+    selection: u32,
+    /// The highest object id of a table or of its membership in the publication.
+    oid_max: u32,
+    /// By object id. `None` if there were too many to store.
+    entries: Option<BTreeMap<u32, Entry>>,
+}
+
+/// Hashes of a table's properties.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+struct Entry {
+    /// The name under which it is captured.
+    name: u32,
+    /// How it gets into the stream.
+    route: u32,
+    file: u16,
+    columns: u16,
+}
+
+#[derive(Default)]
+pub(super) struct Differences<'a> {
+    /// The tables with rows that were not sent, each with the table whose topic lacks them.
+    pub unread: Vec<(&'a TableRow, &'a TableRow)>,
+    pub has_new_selection: bool,
+    /// The hashes of the names that were captured before.
+    known: BTreeSet<u32>,
+    pub incidents: Vec<String>,
+}
+
+impl Differences<'_> {
+    pub(super) fn was_captured(&self, table: &TableRow) -> bool {
+        self.known.contains(&hash(&table.qualified()))
+    }
+}
+
+fn hash(text: &str) -> u32 {
+    let digest = Md5::digest(text);
+    u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]])
+}
+
+/// Returns the captured tables that hold rows, each with the table whose topic gets them.
+fn leaves(survey: &Survey) -> impl Iterator<Item = (&TableRow, &TableRow)> {
+    survey.published_leaves().filter_map(|leaf| Some((leaf, survey.captured_as(leaf)?)))
+}
+
+impl Entry {
+    fn of(leaf: &TableRow, target: &TableRow) -> Self {
+        let attachment = if leaf.oid == target.oid { 0 } else { leaf.attachment_version - target.attachment_version };
+        Self {
+            name: hash(&target.qualified()),
+            route: hash(&format!("{} {attachment}", leaf.membership.unwrap_or(0))),
+            file: leaf.file as u16,
+            columns: hash(&leaf.columns_version.to_string()) as u16,
+        }
+    }
+}
+
+impl Coverage {
+    pub(super) fn of(survey: &Survey, settings: &Settings) -> Self {
+        let oids = survey.tables.iter().map(|table| table.oid.max(table.membership.unwrap_or(0)));
+        Self {
+            selection: hash(&settings.selection()),
+            oid_max: oids.max().unwrap_or(0),
+            entries: Some(leaves(survey).map(|(leaf, target)| (leaf.oid, Entry::of(leaf, target))).collect()),
+        }
+    }
+
+    pub(super) fn encode(&self) -> String {
+        let stored = self.entries.as_ref().filter(|entries| entries.len() <= STORED_MAX);
+        let mut words = vec![self.selection, self.oid_max, stored.is_some().into()];
+        for (oid, entry) in stored.into_iter().flatten() {
+            words.extend([*oid, entry.name, entry.route, u32::from(entry.file) << 16 | u32::from(entry.columns)]);
+        }
+        STANDARD.encode(words.into_iter().flat_map(u32::to_be_bytes).collect::<Vec<_>>())
+    }
+
+    pub(super) fn decode(text: &str) -> Option<Self> {
+        let bytes = STANDARD.decode(text).ok()?;
+        let words: Vec<u32> = bytes.as_chunks().0.iter().copied().map(u32::from_be_bytes).collect();
+        let ([selection, oid_max, has_entries], rest) = words.split_first_chunk()?;
+        let entry = |&[oid, name, route, storage]: &[u32; 4]| {
+            (oid, Entry { name, route, file: (storage >> 16) as u16, columns: storage as u16 })
+        };
+        let entries = (*has_entries != 0).then(|| rest.as_chunks().0.iter().map(entry).collect());
+        Some(Self { selection: *selection, oid_max: *oid_max, entries })
+    }
+
+    /// Returns what the stream has missed between this coverage and a later survey.
+    pub(super) fn compare<'a>(&self, survey: &'a Survey, settings: &Settings) -> Differences<'a> {
+        let has_new_selection = self.selection != hash(&settings.selection());
+        let mut differences = Differences { has_new_selection, ..Differences::default() };
+        let mut kept = BTreeSet::new();
+        for (leaf, target) in leaves(survey) {
+            let now = Entry::of(leaf, target);
+            let is_old = leaf.oid.max(leaf.membership.unwrap_or(0)) <= self.oid_max;
+            let before = self.entries.as_ref().map_or(is_old.then_some(&now), |entries| entries.get(&leaf.oid));
+            match before {
+                Some(before) if (before.name, before.route) == (now.name, now.route) => {
+                    kept.insert(leaf.oid);
+                    differences.incidents.extend(rewrite(leaf, target, before, &now));
+                }
+                None if !has_new_selection && self.is_captured_since_creation(leaf) => {}
+                _ => differences.unread.push((leaf, target)),
+            }
+        }
+        let entries = self.entries.iter().flatten();
+        differences.known = entries.clone().map(|(_, entry)| entry.name).collect();
+        let gone: Vec<_> = entries.filter(|(oid, _)| !kept.contains(*oid)).collect();
+        if !gone.is_empty() {
+            let by_name: BTreeMap<u32, _> = survey.tables.iter().map(|it| (hash(&it.qualified()), it)).collect();
+            for (oid, entry) in gone {
+                let table = survey.table(*oid);
+                differences.incidents.extend(match by_name.get(&entry.name) {
+                    Some(named) => named.is_captured.then(|| departure(*oid, table, named)),
+                    None => table.map(|it| format!("{} was renamed, so its old topic gets no changes", it.qualified())),
+                });
+            }
+        }
+        differences
+    }
+
+    fn is_captured_since_creation(&self, leaf: &TableRow) -> bool {
+        let was_published_first = leaf.membership.is_some_and(|membership| membership <= self.oid_max);
+        leaf.oid > self.oid_max && was_published_first && !leaf.has_moved && leaf.file == leaf.oid
+    }
+}
+
+fn rewrite(leaf: &TableRow, target: &TableRow, before: &Entry, now: &Entry) -> Option<String> {
+    if before.file == now.file {
+        return None;
+    }
+    let name = target.qualified();
+    if before.columns != now.columns {
+        return Some(format!("ALTER TABLE has rewritten {name} without events: request a snapshot if values changed"));
+    }
+    // The stream has the truncation of a table, but not that of a single partition.
+    (leaf.oid != target.oid).then(|| {
+        format!("{} was truncated or rewritten: the topic of {name} has no deletes for its rows", leaf.qualified())
+    })
+}
+
+/// Describes that the table with `oid`, which is now `table`, has stopped feeding the topic of `named`.
+fn departure(oid: u32, table: Option<&TableRow>, named: &TableRow) -> String {
+    let name = named.qualified();
+    let event = match table {
+        _ if named.oid == oid => format!("{name} has been out of the publication"),
+        Some(table) if table.lineage.contains(&named.oid) => format!("{} has been out of {name}", table.qualified()),
+        _ if named.is_partitioned => format!("a partition of {name} was dropped or detached"),
+        _ => format!("{name} was replaced by another table"),
+    };
+    format!("{event}, so its topic may keep rows that no longer exist")
+}

@@ -1,0 +1,183 @@
+//! Surveys the database regularly: repairs the publication, schedules snapshots of the rows that the stream has missed,
+//! and keeps the warnings in the task's status current.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use tidelog_postgres_client::Connection;
+use tidelog_sdk::{Error, ErrorClass, Result};
+
+use super::coverage::{Coverage, Differences};
+use super::publication::{self, Repair};
+use super::session::scalar;
+use super::tables::{Survey, TableRow};
+use super::{audit, slot};
+use crate::settings::Settings;
+use crate::state::{Request, State};
+use crate::status;
+
+const INTERVAL_MIN: Duration = Duration::from_secs(5);
+const INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// The stream pauses during a survey, so the interval is this multiple of a survey's duration.
+const INTERVAL_FACTOR: u32 = 25;
+const REPAIR_RETRY_INTERVAL: Duration = Duration::from_secs(30);
+
+pub(super) struct Monitor<'a> {
+    settings: &'a Settings,
+    pub survey: Survey,
+    coverage: Coverage,
+    /// The audit's findings. `None` before the first check.
+    audit: Option<Vec<String>>,
+    server_findings: Vec<String>,
+    /// By statement, the error of each repair that has failed, and when to try it again.
+    failures: BTreeMap<String, (String, Instant)>,
+    pub due_at: Instant,
+}
+
+impl<'a> Monitor<'a> {
+    /// Without a stored coverage, the topics are assumed to have the tables of the survey.
+    pub(super) fn new(settings: &'a Settings, survey: Survey, state: &State) -> Self {
+        let coverage = state.tables.as_deref().and_then(Coverage::decode);
+        Self {
+            settings,
+            coverage: coverage.unwrap_or_else(|| Coverage::of(&survey, settings)),
+            survey,
+            audit: None,
+            server_findings: Vec::new(),
+            failures: BTreeMap::new(),
+            due_at: Instant::now(),
+        }
+    }
+
+    pub(super) fn check(&mut self, connection: &mut Connection, state: &mut State) -> Result<()> {
+        let started = Instant::now();
+        // The catalog's functions wait for a table that a migration has locked. The next check then catches up.
+        connection.query("SET lock_timeout = '200ms'")?;
+        let survey = self.read_and_repair(connection);
+        connection.query("RESET lock_timeout")?;
+        let mut has_changed = self.audit.is_none();
+        match survey {
+            Ok(survey) if survey.publication.is_none() => {
+                return Err(Error::retriable(format!("publication {} was dropped", self.settings.publication.name)));
+            }
+            Ok(survey) => {
+                has_changed |= survey != self.survey;
+                self.survey = survey;
+            }
+            Err(error) if error.class() == ErrorClass::Retriable => {}
+            Err(error) => return Err(error),
+        }
+        if has_changed {
+            self.audit = Some(audit::findings(&self.survey, self.settings)?);
+            self.update_coverage(connection, state)?;
+        }
+        self.server_findings = slot::findings(connection, self.settings)?;
+        self.show(state);
+        self.due_at = Instant::now() + (started.elapsed() * INTERVAL_FACTOR).clamp(INTERVAL_MIN, INTERVAL_MAX);
+        Ok(())
+    }
+
+    fn read_and_repair(&mut self, connection: &mut Connection) -> Result<Survey> {
+        let survey = Survey::read(connection, self.settings)?;
+        let mut earlier = std::mem::take(&mut self.failures);
+        let mut is_blocked = false;
+        let mut run = |connection: &mut Connection, repair: &Repair| {
+            let failure = match earlier.remove(repair.statement()) {
+                Some(failure) if Instant::now() < failure.1 => failure,
+                // The stream waits for at most one lock timeout in each check.
+                _ if is_blocked => return Ok(false),
+                _ => {
+                    let Err(error) = repair.run(connection) else { return Ok(true) };
+                    is_blocked = error.class() == ErrorClass::Retriable;
+                    (error.to_string(), Instant::now() + REPAIR_RETRY_INTERVAL)
+                }
+            };
+            self.failures.insert(repair.statement().to_owned(), failure);
+            Ok(false)
+        };
+        publication::repair(connection, self.settings, survey, &mut run)
+    }
+
+    fn update_coverage(&mut self, connection: &mut Connection, state: &mut State) -> Result<()> {
+        let survey = &self.survey;
+        let mut differences = self.coverage.compare(survey, self.settings);
+        std::mem::take(&mut differences.incidents).into_iter().for_each(status::report);
+        state.requests.retain(|request| survey.table(request.oid).is_some_and(|it| survey.captured_as(it).is_some()));
+        // The change of a table may have removed the cause. A blocking snapshot would repeat its other rows each time.
+        for request in state.requests.iter_mut().filter(|request| !request.is_blocking) {
+            request.error = None;
+        }
+        let mut by_target: BTreeMap<u32, (&TableRow, Vec<&TableRow>)> = BTreeMap::new();
+        for &(leaf, target) in &differences.unread {
+            by_target.entry(target.oid).or_insert((target, Vec::new())).1.push(leaf);
+        }
+        for (target, leaves) in by_target.into_values() {
+            for request in self.requests(connection, &differences, target, leaves)? {
+                state.requests.retain(|other| other.oid != request.oid || other.filter.is_some());
+                state.requests.push(request);
+            }
+        }
+        self.coverage = Coverage::of(survey, self.settings);
+        state.tables = Some(self.coverage.encode());
+        Ok(())
+    }
+
+    /// Returns the snapshots that add the rows of `leaves` to the topic of `target`.
+    fn requests(
+        &self,
+        connection: &mut Connection,
+        differences: &Differences<'_>,
+        target: &TableRow,
+        leaves: Vec<&TableRow>,
+    ) -> Result<Vec<Request>> {
+        let snapshot = &self.settings.snapshot;
+        let name = target.qualified();
+        let is_wanted = snapshot.allows(&name)?;
+        let is_new_topic = !differences.was_captured(target);
+        if !is_wanted && is_new_topic && differences.has_new_selection {
+            return Ok(Vec::new());
+        }
+        let mut oids = Vec::new();
+        for leaf in leaves {
+            if !is_empty(connection, leaf)? {
+                oids.push(leaf.oid);
+            }
+        }
+        if !oids.is_empty() && (is_new_topic || snapshot.queries.contains_key(&name)) {
+            oids = vec![target.oid];
+        }
+        // Without a key, consumers could not tell a snapshot's rows from those that the stream has as well.
+        let needs_signal = !is_wanted || !target.has_ordering_key();
+        Ok(oids.into_iter().map(|oid| Request { oid, is_new: true, needs_signal, ..Request::default() }).collect())
+    }
+
+    /// Shows the latest findings, and the snapshots that cannot proceed.
+    pub(super) fn show(&self, state: &State) {
+        let name = |request: &Request| self.survey.table(request.oid).map(TableRow::qualified);
+        let mut findings = self.audit.clone().unwrap_or_default();
+        findings.extend(self.failures.values().map(|(error, _)| error.clone()));
+        let held = status::list(state.requests.iter().filter(|request| request.needs_signal).filter_map(name));
+        if !held.is_empty() {
+            findings.push(format!(
+                "the topics lack the earlier rows of {held}: send an execute-snapshot signal, or stop-snapshot to \
+                 do without them"
+            ));
+        }
+        for request in &state.requests {
+            if let Some((name, error)) = name(request).zip(request.error.as_ref()) {
+                findings.push(format!("the snapshot of {name} has failed: {error}. Send another signal"));
+            }
+        }
+        findings.extend_from_slice(&self.server_findings);
+        status::set_findings(findings);
+    }
+}
+
+/// Returns whether a table has not even uncommitted rows. One that is locked may have some.
+fn is_empty(connection: &mut Connection, table: &TableRow) -> Result<bool> {
+    let sql = format!("SET LOCAL lock_timeout = '200ms'; SELECT pg_relation_size({}::oid)", table.oid);
+    match scalar(connection, &sql) {
+        Err(error) if error.class() == ErrorClass::Retriable => Ok(false),
+        size => Ok(size?.as_deref() == Some("0")),
+    }
+}

@@ -1,0 +1,200 @@
+"""The Postgres source sends the rows that its stream has missed, and reports what it cannot capture."""
+
+import json
+
+import pytest
+from harness import wait_until
+from postgres_capture import ITEMS, PARTITIONED, SIGNALS, insert, signal
+
+ALL_TABLES = {"publication.autocreate.mode": "all_tables"}
+REPLACE = """CREATE TABLE rebuilt (id int8 PRIMARY KEY, name text); INSERT INTO rebuilt VALUES (2);
+    DROP TABLE items; ALTER TABLE rebuilt RENAME TO items"""
+
+
+@pytest.mark.parametrize("settings, is_stopped", [({}, True), ({}, False), (ALL_TABLES, True)])
+def test_table_that_replaces_a_captured_one_is_read(capture, settings, is_stopped):
+    settings = {"table.include.list": "public.items", **settings}
+    capture.sql(ITEMS, insert(1, 1))
+    capture.start(settings)
+    if is_stopped:
+        capture.stop()
+    capture.sql(REPLACE)
+    if is_stopped:
+        capture.start(settings)
+    assert capture.changes(2) == [("r", 1), ("r", 2)]
+    capture.wait_for_progress("public.items was replaced by another table")
+    capture.sql(insert(3, 3))
+    assert capture.changes(3)[-1] == ("c", 3)
+
+
+@pytest.mark.parametrize("settings", [{}, ALL_TABLES])
+def test_newly_selected_table_is_read(capture, settings):
+    capture.sql(ITEMS, insert(1, 1), "CREATE TABLE first (id int PRIMARY KEY)")
+    capture.start({"table.include.list": "public.first", **settings})
+    capture.create({"table.include.list": "public.first,public.items", **settings})
+    assert capture.changes(1) == [("r", 1)]
+
+
+def test_snapshot_of_a_new_table_waits_for_changes_from_before_its_publication(capture):
+    capture.sql(ITEMS, insert(1, 1), "CREATE TABLE first (id int PRIMARY KEY)")
+    capture.start({"table.include.list": "public.first"})
+    with capture.postgres.connect(capture.database) as earlier, earlier.transaction():
+        earlier.execute(insert(2, 2))
+        capture.create()
+        capture.wait_for_progress("snapshot of public.items: waiting for open transactions")
+    assert capture.changes(2) == [("r", 1), ("r", 2)]
+
+
+def test_missing_rows_are_reported_across_restarts_if_snapshots_are_off(capture):
+    settings = {"snapshot.mode": "no_data", "signal.data.collection": "public.signals"}
+    capture.sql(ITEMS, SIGNALS)
+    capture.start(settings)
+    capture.sql(REPLACE)
+    wait_until(lambda: "snapshots" in capture.offset())
+    capture.stop()
+    capture.start(settings)
+    capture.wait_for_progress("the topics lack the earlier rows of public.items")
+    capture.sql(signal("execute-snapshot", {"data-collections": ["public.items"]}))
+    assert capture.changes(2) == [("r", 2)]
+    wait_until(lambda: not capture.worker.task("shop").get("progress"))
+
+
+def test_attached_partition_is_read_and_a_created_one_is_not(capture):
+    capture.sql(*PARTITIONED)
+    capture.start({"table.include.list": "public.items"})
+    capture.sql(f"CREATE TABLE created PARTITION OF items FOR VALUES FROM (2) TO (3); {insert(2, 2)}")
+    capture.sql("""CREATE TABLE loaded (name text, id int NOT NULL); INSERT INTO loaded VALUES ('a', 3);
+        ALTER TABLE items ATTACH PARTITION loaded DEFAULT""")
+    assert capture.changes(3) == [("r", 1), ("c", 2), ("r", 3)]
+    assert capture.values(3)[2]["after"] == {"id": 3, "name": "a"}
+    assert " WARN " not in capture.worker.log()
+
+
+def test_changes_without_events_are_reported(capture):
+    capture.sql(*PARTITIONED, "CREATE TABLE high PARTITION OF items DEFAULT")
+    capture.sql(*(f"CREATE TABLE {name} AS SELECT 1 AS id; ALTER TABLE {name} ADD PRIMARY KEY (id)" for name in "abc"))
+    capture.start()
+    capture.sql("ALTER TABLE items DETACH PARTITION low", "TRUNCATE high", "TRUNCATE a")
+    capture.sql("ALTER TABLE b ALTER id TYPE int USING id + 1", "ALTER TABLE c RENAME TO d")
+    capture.wait_for_warning("a partition of public.items was dropped or detached")
+    capture.wait_for_warning("public.high was truncated or rewritten")
+    capture.wait_for_warning("public.a was truncated")
+    capture.wait_for_warning("ALTER TABLE has rewritten public.b")
+    capture.wait_for_warning("public.d was renamed")
+    assert capture.changes(1, "d") == [("r", 1)]
+
+
+def test_tables_whose_copy_would_differ_are_reported(capture):
+    capture.sql(
+        *PARTITIONED,
+        "CREATE UNLOGGED TABLE scratch PARTITION OF items DEFAULT",
+        "CREATE TABLE parent (id int PRIMARY KEY); CREATE TABLE child () INHERITS (parent)",
+        "CREATE TABLE shifted (id int PRIMARY KEY DEFERRABLE); ALTER TABLE shifted REPLICA IDENTITY FULL",
+        "CREATE TABLE nullable (id int UNIQUE); ALTER TABLE nullable REPLICA IDENTITY FULL",
+        "CREATE TABLE indexed (id int PRIMARY KEY, code int NOT NULL UNIQUE)",
+        "ALTER TABLE indexed REPLICA IDENTITY USING INDEX indexed_code_key",
+        "CREATE TABLE computed (id int PRIMARY KEY, twice int GENERATED ALWAYS AS (id * 2) STORED)",
+        "CREATE TABLE partial (id int PRIMARY KEY, note text)",
+        'CREATE TABLE "ä" (id int PRIMARY KEY); CREATE TABLE "ö" (id int PRIMARY KEY)',
+        """CREATE PUBLICATION dbz_publication FOR TABLE items, ONLY parent, shifted, nullable, indexed, computed,
+            partial (id) WHERE (id > 0), "ä", "ö" WITH (publish = 'insert, update', publish_via_partition_root)""",
+    )
+    tables = "public.(items|parent|shifted|nullable|indexed|computed|partial|ä|ö)"
+    capture.start({"table.include.list": tables, "snapshot.mode": "no_data"})
+    for text in [
+        "not capturing the unlogged tables public.scratch",
+        "not capturing public.child, which inherit",
+        "the key of public.shifted is deferrable",
+        "the key of public.nullable allows nulls",
+        "the replica identity of public.indexed lacks a part of the key",
+        "only snapshots have the generated columns public.computed.twice",
+        "omits public.partial.note",
+        "only the rows of public.partial that match its row filter",
+        "publication dbz_publication omits delete:",
+        "shop.public._ (public.ä, public.ö)",
+    ]:
+        capture.wait_for_warning(text)
+    capture.wait_for_progress("more in the worker's log")
+
+
+def test_settings_that_match_nothing_are_reported_until_they_do(capture):
+    capture.sql(ITEMS)
+    capture.start(
+        {
+            "schema.exclude.list": "no_schema",
+            "table.include.list": "public.items,public.later",
+            "column.exclude.list": "items.name,public.items.id",
+            "column.mask.hash.v2.SHA-256.with.salt.pepper": "public.items.card",
+            "message.key.columns": "public.items:id,number;public.orders:id",
+            "snapshot.include.collection.list": "public.item",
+            "replica.identity.autoset.values": "items:FULL",
+            "signal.data.collection": "signals",
+        }
+    )
+    for text in [
+        "no_schema in schema.exclude.list",
+        "public.later in table.include.list",
+        "items.name in column.exclude.list",
+        "public.items.card in column.mask.hash.v2.SHA-256 matches",
+        "number in message.key.columns matches no column of public.items",
+        "public.orders in message.key.columns",
+        "public.item in snapshot.include.collection.list",
+        "items in replica.identity.autoset.values",
+        "signals in signal.data.collection",
+        "still have the excluded or masked columns public.items.id",
+    ]:
+        capture.wait_for_warning(text)
+    capture.create({"table.include.list": "public.items,public.later"})
+    capture.wait_for_progress("public.later in table.include.list")
+    capture.sql("CREATE TABLE later (id int PRIMARY KEY); INSERT INTO later VALUES (1)")
+    assert capture.changes(1, "later") == [("r", 1)]
+    wait_until(lambda: not capture.worker.task("shop").get("progress"))
+
+
+@pytest.mark.parametrize("via_root, table, named", [(True, "items", "low"), (False, "low", "items")])
+@pytest.mark.parametrize("key, name", [("column.exclude.list", None), ("column.mask.with.1.chars", "*")])
+def test_column_stays_out_under_the_name_of_a_partition_or_its_table(capture, via_root, table, named, key, name):
+    capture.sql(*PARTITIONED)
+    capture.start({"publish.via.partition.root": via_root, key: f"public.{named}.name"})
+    capture.sql("UPDATE items SET name = 'secret'")
+    assert [value["after"].get("name") for value in capture.values(2, table)] == [name, name]
+
+
+def test_excluded_partition_of_a_captured_table_is_reported(capture):
+    capture.sql(*PARTITIONED)
+    capture.start({"table.exclude.list": "public.low"})
+    capture.wait_for_progress("the excluded partitions public.low are captured with their table")
+
+
+def test_key_with_a_generated_column_is_whole_or_refused(capture):
+    capture.sql("""CREATE TABLE items (id int, name text, folded text GENERATED ALWAYS AS (lower(name)) STORED,
+        PRIMARY KEY (id, folded)); INSERT INTO items VALUES (1, 'A')""")
+    if capture.postgres.version < 18:
+        capture.create()
+        capture.worker.wait_for_trace("shop", "the key of public.items has the generated column folded")
+    else:
+        capture.start()
+        capture.sql("DELETE FROM items")
+        assert {it.key() for it in capture.broker.consume("shop.public.items", 3)} == {b'{"id":1,"folded":"a"}'}
+
+
+@pytest.mark.parametrize("rows", [3, 2000])
+def test_rows_that_have_shared_a_deferrable_key_are_read_again(capture, rows):
+    capture.sql("CREATE TABLE items (id int PRIMARY KEY DEFERRABLE, name text)", insert(1, rows))
+    capture.sql("ALTER TABLE items REPLICA IDENTITY FULL")
+    capture.start()
+    capture.sql("UPDATE items SET id = id + 1")
+    expected = dict(capture.sql("TABLE items"))
+
+    def is_copy(messages):
+        latest = {json.loads(it.key())["id"]: it.value() and json.loads(it.value())["after"] for it in messages}
+        return {id: row["name"] for id, row in latest.items() if row} == expected
+
+    capture.broker.consume("shop.public.items", is_copy)
+
+
+def test_change_of_the_key_columns_is_reported(capture):
+    capture.sql(ITEMS)
+    capture.start()
+    capture.sql(insert(1, 1), f"ALTER TABLE items DROP CONSTRAINT items_pkey, ADD PRIMARY KEY (name); {insert(2, 2)}")
+    capture.wait_for_progress("the key of public.items has other columns now")
