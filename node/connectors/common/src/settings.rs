@@ -26,6 +26,11 @@ pub fn invalid(errors: ConfigErrors) -> Error {
     Error::config(messages.join("; "))
 }
 
+/// Returns whether the worker skips the connector's bad records.
+pub fn tolerates_errors(config: &Reader<'_>) -> bool {
+    config.get("errors.tolerance").is_some_and(|it| it.eq_ignore_ascii_case("all"))
+}
+
 /// Adds keys to a descriptor.
 pub fn with_keys(descriptor: Descriptor, keys: impl IntoIterator<Item = Key>) -> Descriptor {
     keys.into_iter().fold(descriptor, Descriptor::key)

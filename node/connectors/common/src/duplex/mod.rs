@@ -172,7 +172,7 @@ pub fn connect_to_any<T>(endpoints: &[Endpoint], connect: impl Fn(&Endpoint) -> 
         // This also restarts the call timeout for each server.
         tidelog_sdk::progress(format!("connecting to {endpoint}"));
         let result = connect(endpoint);
-        tidelog_sdk::progress("");
+        crate::status::restart_call_timeout();
         match result {
             Ok(connection) => return Ok(connection),
             Err(error) => errors.push(error),
