@@ -3,6 +3,8 @@
 from harness import wait_until
 
 CONVERTERS = {"key.converter": "StringConverter", "value.converter": "ByteArrayConverter"}
+#: How `JsonConverter` writes the bytes `on`.
+ON_AS_JSON = {"schema": {"type": "bytes", "optional": False}, "payload": "b24="}
 
 
 def numbered(*bounds):

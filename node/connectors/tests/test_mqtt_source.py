@@ -1,12 +1,13 @@
 """The MQTT source against Mosquitto."""
 
+import json
 import subprocess
 
 import pytest
 from harness import DEAD_LETTERS, wait_until
 from paho.mqtt.packettypes import PacketTypes
 from paho.mqtt.properties import Properties
-from queues import consume_all, dead_letter_reasons, mqtt_source, numbered, values, wait_for_progress
+from queues import ON_AS_JSON, consume_all, dead_letter_reasons, mqtt_source, numbered, values, wait_for_progress
 from servers.mosquitto import PASSWORD, USER
 
 SUBSCRIBED = "Sending SUBACK to tidelog-source"
@@ -69,6 +70,20 @@ def test_source_subscribes_again_and_warns_when_the_session_is_lost(mosquitto, b
     mosquitto.publish("a", [b"again"])
     consume_all(broker, [b"again"])
     assert "no longer has the session" in worker.log()
+    wait_for_progress(worker, "source", "no longer has the session")
+
+
+def test_status_shows_that_a_new_client_id_leaves_the_old_session_behind(mosquitto, worker):
+    start(mosquitto, worker)
+    wait_until(lambda: worker.offsets("source"))
+    start(mosquitto, worker, {"mqtt.client.id": "other"})
+    wait_for_progress(worker, "source", 'the client id has changed from "tidelog-source"')
+
+
+def test_payload_has_the_schema_of_bytes(mosquitto, broker, worker):
+    start(mosquitto, worker, {"value.converter": "JsonConverter"})
+    mosquitto.publish("a", [b"on"])
+    assert json.loads(broker.consume("in", 1)[0].value()) == ON_AS_JSON
 
 
 def test_source_subscribes_in_an_existing_session_without_subscriptions(mosquitto, broker, worker, mqtt_version):

@@ -5,7 +5,7 @@ from decimal import Decimal
 
 import pytest
 from harness import DEAD_LETTERS, wait_until
-from queues import consume_all, dead_letter_reasons, numbered, rabbit_source, values
+from queues import ON_AS_JSON, consume_all, dead_letter_reasons, numbered, rabbit_source, values, wait_for_progress
 
 
 def start(rabbitmq, worker, queue, *settings):
@@ -116,11 +116,20 @@ def test_stream_is_refused(rabbitmq, worker):
     assert "streams are not supported" in trace and stream in trace
 
 
-def test_missing_queue_does_not_use_up_the_delivery_limit_of_another(rabbitmq, broker, worker):
+def test_missing_queue_does_not_stop_another_or_use_up_its_delivery_limit(rabbitmq, broker, worker):
     queue = rabbitmq.declare({"x-queue-type": "quorum", "x-delivery-limit": 0})
     rabbitmq.publish(queue, numbered(500))
     worker.create("source", rabbit_source(rabbitmq, f"{queue},undeclared"))
-    wait_until(lambda: rabbitmq.server_log().count("no queue 'undeclared'") >= 2, "two attempts")
-    assert rabbitmq.counts(queue) == (500, 0)
-    rabbitmq.declare(name="undeclared")
     assert values(broker.consume("in", 500)) == numbered(500)
+    wait_until(lambda: rabbitmq.server_log().count("no queue 'undeclared'") >= 2, "two checks")
+    wait_for_progress(worker, "source", 'waiting for queue "undeclared"')
+    rabbitmq.publish(rabbitmq.declare(name="undeclared"), [b"500"])
+    assert values(broker.consume("in", 501)) == numbered(501)
+    wait_until(lambda: "progress" not in worker.task("source"), "the end of the warning")
+
+
+def test_body_has_the_schema_of_bytes(rabbitmq, broker, worker):
+    queue = rabbitmq.declare()
+    start(rabbitmq, worker, queue, {"value.converter": "JsonConverter"})
+    rabbitmq.publish(queue, [b"on"])
+    assert json.loads(broker.consume("in", 1)[0].value()) == ON_AS_JSON

@@ -255,6 +255,11 @@ fn client_id(config: &Reader<'_>, task: u32) -> String {
     }
 }
 
+/// Removes the suffix that [`client_id`] adds.
+pub(crate) fn first_task_id(id: &str) -> &str {
+    id.rsplit_once("-task").filter(|(_, number)| number.parse::<u32>().is_ok()).map_or(id, |(first, _)| first)
+}
+
 fn login(config: &Reader<'_>) -> Option<(String, String)> {
     let username = config.get("mqtt.username")?;
     let password = config.exact("mqtt.password").unwrap_or_default();

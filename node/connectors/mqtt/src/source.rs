@@ -4,13 +4,14 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use rumqttc::QoS;
+use tidelog_connectors_common::schema;
 use tidelog_connectors_common::settings::{errors, invalid};
 use tidelog_sdk::{Batch, Config, ConfigError, Descriptor, Json, Offsets, Record, Result, Source, json};
 
 use crate::connection::Connection;
 use crate::incoming::{Message, Packet};
 use crate::outgoing::Ack;
-use crate::settings::SourceSettings;
+use crate::settings::{SourceSettings, first_task_id};
 use crate::subscriptions::Subscriptions;
 
 pub(crate) struct MqttSource {
@@ -22,6 +23,8 @@ pub(crate) struct MqttSource {
     stored: Option<Json>,
     /// Whether the offset and the status must be brought up to date.
     is_report_due: bool,
+    /// The loss of the session, which stays in the status.
+    warning: Option<String>,
     last_received: Instant,
     /// The record number and the acknowledgement of each message. MQTT requires them in the order of arrival.
     unacknowledged: VecDeque<(u64, [u8; 4])>,
@@ -41,10 +44,8 @@ impl Source for MqttSource {
         let connection = Connection::open(&settings.server, &settings.session)?;
         let partition = json!({"client.id": settings.server.client_id});
         let stored = offsets.get(&partition);
-        if stored.is_some() && !connection.has_session && !settings.session.is_clean {
-            let (server, id) = (connection.duplex.server(), &settings.server.client_id);
-            tidelog_sdk::warn(format!("{server} no longer has the session of {id:?}: its queued messages are lost"));
-        }
+        let warning = session_warning(&settings, &connection, offsets, stored.is_some());
+        warning.iter().for_each(tidelog_sdk::warn);
         let subscriptions = Subscriptions::new(&settings.filters, settings.server.qos, config.task().index, stored);
         connection.duplex.send(subscriptions.requests(connection.version)?);
         let (last_received, unacknowledged) = (Instant::now(), VecDeque::new());
@@ -55,6 +56,7 @@ impl Source for MqttSource {
             partition,
             stored: stored.cloned(),
             is_report_due: true,
+            warning,
             last_received,
             unacknowledged,
         })
@@ -98,6 +100,26 @@ impl Source for MqttSource {
     }
 }
 
+/// Returns a warning if messages have been queued for a session that this connection does not continue.
+fn session_warning(
+    settings: &SourceSettings,
+    connection: &Connection,
+    offsets: &Offsets,
+    is_known_id: bool,
+) -> Option<String> {
+    if connection.has_session || settings.session.is_clean {
+        return None;
+    }
+    let server = connection.duplex.server();
+    let id = &settings.server.client_id;
+    if is_known_id {
+        return Some(format!("{server} no longer has the session of {id:?}: its queued messages are lost"));
+    }
+    let mut earlier = offsets.iter().filter_map(|(partition, _)| partition["client.id"].as_str());
+    let other = earlier.find(|other| first_task_id(other) != first_task_id(id))?;
+    Some(format!("the client id has changed from {other:?} to {id:?}: messages queued for the old id are not read"))
+}
+
 impl MqttSource {
     fn report_subscriptions(&mut self, batch: &mut Batch) -> Result<()> {
         if std::mem::take(&mut self.is_report_due) {
@@ -108,7 +130,8 @@ impl MqttSource {
                 self.stored = Some(offset);
             }
             if !self.subscriptions.is_waiting() {
-                tidelog_sdk::progress(self.subscriptions.status());
+                let warning = self.warning.as_ref().map(|text| format!("; warning: {text}")).unwrap_or_default();
+                tidelog_sdk::progress(self.subscriptions.status() + &warning);
             }
         }
         Ok(())
@@ -138,6 +161,7 @@ fn push_record(topic: &str, Message { publish, properties, problem }: &Message, 
         ("mqtt.correlation.data", properties.correlation_data.as_deref()),
     ];
     let mut record = Record::new(topic, &publish.payload[..])
+        .value_schema(schema::bytes())
         .key(publish.topic.as_str())
         .offset(json!({}))
         .header("mqtt.message.id", publish.pkid.to_string())

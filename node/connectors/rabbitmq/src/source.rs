@@ -1,7 +1,7 @@
 //! Consumes queues, and acknowledges each message only after its record is in Kafka.
 
-use std::collections::VecDeque;
-use std::time::Duration;
+use std::collections::{BTreeMap, VecDeque};
+use std::time::{Duration, Instant};
 
 use amq_protocol::protocol::AMQPClass;
 use amq_protocol::protocol::basic::{self, AMQPMethod as Basic};
@@ -9,17 +9,26 @@ use amq_protocol::protocol::queue::{AMQPMethod as Queue, Declare};
 use amq_protocol::types::AMQPValue;
 use tidelog_connectors_common::duplex::MESSAGE_BYTES_MAX;
 use tidelog_connectors_common::settings::{errors, invalid};
-use tidelog_sdk::{Batch, Config, ConfigError, Descriptor, ErrorClass, Offsets, Record, Result, Source, Value, json};
+use tidelog_connectors_common::{schema, status};
+use tidelog_sdk::{
+    Batch, Config, ConfigError, Descriptor, Error, ErrorClass, Offsets, Record, Result, Source, Value, json,
+};
 
 use crate::connection::Connection;
 use crate::frames::{Delivery, Event};
 use crate::properties::Properties;
 use crate::settings::SourceSettings;
 
+/// The pause between two checks of the missing queues.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+
 pub(crate) struct RabbitSource {
     settings: SourceSettings,
     connection: Connection,
     unacknowledged: VecDeque<Unacknowledged>,
+    /// The queues that are not consumed yet, each with the server's reason.
+    missing: BTreeMap<String, Error>,
+    next_check: Instant,
 }
 
 struct Unacknowledged {
@@ -41,21 +50,27 @@ impl Source for RabbitSource {
 
     fn open(config: &Config, _: &Offsets) -> Result<Self> {
         let settings = SourceSettings::parse(config).map_err(invalid)?;
-        let connection = connect(&settings)?;
+        let missing =
+            if settings.topics.len() > 1 { find_missing(&settings, settings.topics.keys())? } else { BTreeMap::new() };
+        if let Some(error) = missing.values().next().filter(|_| missing.len() == settings.topics.len()) {
+            return Err(error.clone());
+        }
+        let connection = Connection::open(&settings.server)?;
         let qos = basic::Qos { prefetch_count: settings.prefetch_count, global: settings.is_prefetch_global };
         connection.call(AMQPClass::Basic(Basic::Qos(qos)))?;
-        // `poll` reads the responses, because the first queue's messages may precede the second response.
-        for queue in settings.topics.keys().map(String::as_str) {
-            let mut consume = basic::Consume { queue: queue.into(), consumer_tag: queue.into(), ..Default::default() };
-            // This is the default priority, but a stream refuses the argument. A consumer of a stream would start at
-            // its end, and so skip messages at every restart.
-            consume.arguments.insert("x-priority".into(), AMQPValue::LongInt(0));
-            connection.send(AMQPClass::Basic(Basic::Consume(consume)))?;
-        }
-        Ok(Self { settings, connection, unacknowledged: VecDeque::new() })
+        let next_check = Instant::now() + CHECK_INTERVAL;
+        let source = Self { settings, connection, unacknowledged: VecDeque::new(), missing, next_check };
+        source.consume(source.settings.topics.keys())?;
+        Ok(source)
     }
 
     fn poll(&mut self, batch: &mut Batch) -> Result<()> {
+        if !self.missing.is_empty() && self.next_check <= Instant::now() {
+            let missing = find_missing(&self.settings, self.missing.keys())?;
+            let waiting = std::mem::replace(&mut self.missing, missing);
+            self.consume(waiting.keys())?;
+            self.next_check = Instant::now() + CHECK_INTERVAL;
+        }
         while !batch.is_full() {
             match self.connection.duplex.receive(Duration::ZERO)? {
                 None => break,
@@ -91,23 +106,45 @@ impl Source for RabbitSource {
     }
 }
 
-/// Checks that all queues exist before the task consumes any. Otherwise each restart for a missing queue would return
-/// the messages of the others, and a quorum queue would drop them at its delivery limit.
-fn connect(settings: &SourceSettings) -> Result<Connection> {
-    let connection = Connection::open(&settings.server)?;
-    for queue in settings.topics.keys().filter(|_| settings.topics.len() > 1) {
+/// Returns the queues that do not exist or whose node is down. The check has connections of its own, because the server
+/// responds by closing the channel. That would return the messages of the other queues, and a quorum queue would drop
+/// them at its delivery limit.
+fn find_missing<'a>(
+    settings: &SourceSettings,
+    queues: impl Iterator<Item = &'a String>,
+) -> Result<BTreeMap<String, Error>> {
+    let mut missing = BTreeMap::new();
+    let mut open = None;
+    for queue in queues {
+        let connection = open.take().map_or_else(|| Connection::open(&settings.server), Ok)?;
         let declare = Declare { queue: queue.as_str().into(), passive: true, ..Default::default() };
         match connection.call(AMQPClass::Queue(Queue::Declare(declare))) {
-            Ok(_) => {}
+            Ok(_) => open = Some(connection),
             // A user who may not run the check may still be allowed to consume.
-            Err(error) if error.class() == ErrorClass::Config => return Connection::open(&settings.server),
-            Err(error) => return Err(error),
+            Err(error) if error.class() == ErrorClass::Config => {}
+            Err(error) => _ = missing.insert(queue.clone(), error),
         }
     }
-    Ok(connection)
+    open.map_or(Ok(()), |connection| connection.close())?;
+    Ok(missing)
 }
 
 impl RabbitSource {
+    /// Starts to consume those of the queues that are not missing, and shows the others in the status.
+    fn consume<'a>(&self, queues: impl Iterator<Item = &'a String>) -> Result<()> {
+        // `poll` reads the responses, because the first queue's messages may precede the second response.
+        for queue in queues.filter(|queue| !self.missing.contains_key(*queue)).map(String::as_str) {
+            let mut consume = basic::Consume { queue: queue.into(), consumer_tag: queue.into(), ..Default::default() };
+            // This is the default priority, but a stream refuses the argument. A consumer of a stream would start at
+            // its end, and so skip messages at every restart.
+            consume.arguments.insert("x-priority".into(), AMQPValue::LongInt(0));
+            self.connection.send(AMQPClass::Basic(Basic::Consume(consume)))?;
+        }
+        let warning = |(queue, error)| format!("waiting for queue {queue:?}: {error}");
+        status::set_warnings(self.missing.iter().map(warning).collect());
+        Ok(())
+    }
+
     fn push(&mut self, delivery: Delivery, batch: &mut Batch) -> Result<()> {
         let (queue, content) = (String::from_utf8_lossy(&delivery.consumer_tag), delivery.content);
         let topic = self.settings.topics.get(&*queue).ok_or_else(|| self.connection.unexpected())?;
@@ -124,6 +161,7 @@ impl RabbitSource {
             None => format!("a message of queue {queue:?}"),
         };
         let mut record = Record::new(topic, content.body.map_or(Value::Null, Value::Bytes))
+            .value_schema(schema::bytes())
             .key(id.as_deref().map_or(Value::Null, Value::from))
             .offset(json!({}))
             .header("rabbitmq.consumer.tag", &*queue);
