@@ -1,5 +1,6 @@
 //! Selects parts of a JSON text without building a tree, so that records keep their field order and their digits.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::de::{Deserializer as _, MapAccess, SeqAccess, Visitor};
@@ -65,6 +66,11 @@ impl<'de> Visitor<'de> for Child<'_> {
         }
         Ok(found)
     }
+}
+
+/// Returns the fields of an object. Any other value has none.
+pub(crate) fn fields(value: &RawValue) -> BTreeMap<String, &RawValue> {
+    serde_json::from_str(value.get()).unwrap_or_default()
 }
 
 /// Removes the white space between tokens.

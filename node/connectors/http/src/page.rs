@@ -8,7 +8,8 @@ use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 use tidelog_sdk::{Error, Result};
 
-use crate::json::{Pointer, compact};
+use crate::json::{Pointer, compact, fields};
+use crate::shape::{Fields, Shape};
 use crate::template::Variables;
 use crate::time::{TimeParser, to_iso};
 
@@ -34,6 +35,8 @@ pub(crate) struct Row {
     pub(crate) json: String,
     pub(crate) offset: Variables,
     pub(crate) time: Option<Timestamp>,
+    /// Whether the time is ahead of the clock. Such a row must not move the position, or it would hide the next rows.
+    pub(crate) is_future: bool,
     pub(crate) is_deleted: bool,
     /// Why this is a bad record.
     pub(crate) problem: Option<String>,
@@ -46,8 +49,31 @@ pub(crate) struct Page {
     pub(crate) rows: Vec<Row>,
     /// The link or the cursor of the next page.
     pub(crate) next: Option<String>,
-    /// Some APIs omit an empty list, but a wrong pointer looks the same.
-    pub(crate) lacks_list: bool,
+    pub(crate) shape: Shape,
+}
+
+impl Page {
+    /// Some APIs omit an empty list, but a wrong pointer or an error message looks the same.
+    pub(crate) fn lacks_list(&self) -> bool {
+        matches!(self.shape, Shape::Missing(_) | Shape::Blank)
+    }
+}
+
+/// Returns the names of an object's fields, without those that are null, false, zero or empty.
+fn fields_with_values(object: &RawValue) -> Fields {
+    let has_value = |value: &RawValue| !matches!(&compact(value)[..], "null" | "false" | "0" | "\"\"" | "[]" | "{}");
+    fields(object).into_iter().filter(|(_, value)| has_value(value)).map(|(name, _)| name).collect()
+}
+
+fn shape(root: &RawValue, list: Option<&RawValue>, first_row: Option<&RawValue>) -> Shape {
+    let names = |object| fields(object).into_keys().collect::<Fields>();
+    match list {
+        None => Shape::Missing(fields_with_values(root)),
+        Some(list) if list.get().starts_with('[') => {
+            Shape::Array { fields: names(root), row_fields: first_row.map(names).unwrap_or_default() }
+        }
+        Some(row) => Shape::Single(names(row)),
+    }
 }
 
 /// A hash that stays the same across releases, because offsets and keys contain it.
@@ -61,29 +87,29 @@ pub(crate) fn hash(parts: &[&[u8]]) -> u128 {
 }
 
 impl Layout {
-    pub(crate) fn parse(&self, body: &[u8]) -> Result<Page> {
+    pub(crate) fn parse(&self, body: &[u8], now: Timestamp) -> Result<Page> {
         let body = body.strip_prefix("\u{feff}".as_bytes()).unwrap_or(body);
         if body.trim_ascii().is_empty() {
-            return Ok(Page::default());
+            return Ok(Page { shape: Shape::Blank, ..Page::default() });
         }
         // A maintenance page may have status 200.
         let not_json = |error| Error::retriable(format!("the response is not JSON: {error}"));
         let root: &RawValue = serde_json::from_slice(body).map_err(not_json)?;
-        let list = self.list.find(root);
-        // Some APIs report errors with status 200. Taking one for the last page would skip the remaining pages.
-        let is_error = |text: String| !matches!(&text[..], "" | "false" | "0" | "[]" | "{}");
-        let has = |field| Pointer::parse(field).is_ok_and(|pointer| pointer.text(root).is_some_and(is_error));
-        if list.is_none() && (has("/error") || has("/errors")) {
-            return Err(Error::retriable(format!("the response has an error instead of rows at {}", self.list)));
-        }
-        let items = match list.map(RawValue::get).filter(|text| text.starts_with('[')) {
+        // Some languages write an empty list as an empty object.
+        let list = self.list.find(root).filter(|list| list.get() != "{}");
+        let items: Vec<&RawValue> = match list.map(RawValue::get).filter(|text| text.starts_with('[')) {
             Some(array) if serde_json::from_str::<Vec<IgnoredAny>>(array).map_err(not_json)?.len() > ROWS_MAX => {
                 return Err(Error::config(format!("the response has over {ROWS_MAX} rows: request smaller pages")));
             }
             Some(array) => serde_json::from_str(array).map_err(not_json)?,
             None => Vec::from_iter(list),
         };
-        let mut rows: Vec<Row> = items.into_iter().map(|item| self.row(item)).collect();
+        // Some APIs report errors with status 200. Taking one for the last page would skip the remaining pages.
+        if items.is_empty() && fields_with_values(root).iter().any(|name| name == "error" || name == "errors") {
+            return Err(Error::retriable(format!("the response has an error instead of rows at {}", self.list)));
+        }
+        let shape = shape(root, list, items.first().copied());
+        let mut rows: Vec<Row> = items.into_iter().map(|item| self.row(item, now)).collect();
         // Equal rows in one page are separate records.
         let mut occurrences = HashMap::new();
         for row in &mut rows {
@@ -93,15 +119,15 @@ impl Layout {
         if next.as_ref().is_some_and(|next| next.len() > VARIABLE_BYTES_MAX) {
             return Err(Error::config(format!("the next page's link or cursor exceeds {VARIABLE_BYTES_MAX} bytes")));
         }
-        Ok(Page { rows, next, lacks_list: list.is_none() })
+        Ok(Page { rows, next, shape })
     }
 
-    fn row(&self, item: &RawValue) -> Row {
+    fn row(&self, item: &RawValue, now: Timestamp) -> Row {
         let bad = |problem| Row { json: compact(item), problem: Some(problem), ..Row::default() };
         let row = self.valid_row(item).unwrap_or_else(bad);
         let mut parts = vec![row.json.as_bytes()];
         parts.extend(row.offset.values().map(String::as_bytes));
-        Row { fingerprint: hash(&parts) as u64, ..row }
+        Row { fingerprint: hash(&parts) as u64, is_future: row.time.is_some_and(|time| time > now), ..row }
     }
 
     fn valid_row(&self, item: &RawValue) -> Result<Row, String> {

@@ -3,6 +3,7 @@
 use tidelog_http::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use url::Url;
 
+use crate::resource::Resource;
 use crate::template::{Template, Variables};
 
 pub(crate) struct RequestTemplate {
@@ -12,6 +13,7 @@ pub(crate) struct RequestTemplate {
     pub(crate) parameters: Vec<Template>,
     pub(crate) headers: Vec<(HeaderName, Template)>,
     pub(crate) body: Template,
+    pub(crate) resource: Resource,
 }
 
 #[derive(Clone)]

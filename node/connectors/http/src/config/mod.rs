@@ -8,7 +8,7 @@ mod request;
 
 use std::time::Duration;
 
-use tidelog_connectors_common::settings::{Checked, Reader, boolean, list, long, reader, string};
+use tidelog_connectors_common::settings::{Checked, Reader, boolean, list, long, reader, string, tolerates_errors};
 use tidelog_sdk::{Config, Descriptor, Json, Key};
 
 use crate::exchange::StatusCodes;
@@ -25,6 +25,7 @@ pub(crate) const TIMEOUT_MAX: Duration = Duration::from_secs(600);
 const INTERVAL_MS_MAX: u64 = 366 * 24 * 3_600_000;
 const NEXT_POINTER: &str = "http.next.page.json.pointer";
 const LINK_HEADER: &str = "http.next.page.link.header";
+const LIST_OPTIONAL: &str = "http.response.list.optional";
 
 /// The setting names of one Java connector.
 pub(crate) trait Dialect {
@@ -54,6 +55,9 @@ pub(crate) struct Polling {
     pub(crate) rules: Rules,
     pub(crate) layout: Layout,
     pub(crate) follows_link_header: bool,
+    /// Whether any response without a list is an empty page.
+    pub(crate) is_list_optional: bool,
+    pub(crate) tolerates_errors: bool,
     pub(crate) initial_offset: Json,
     pub(crate) format: Format,
     pub(crate) interval: Duration,
@@ -72,6 +76,8 @@ impl Polling {
             rules,
             layout: Layout { next: pointer(config, NEXT_POINTER), ..layout },
             follows_link_header: config.flag(LINK_HEADER),
+            is_list_optional: config.flag(LIST_OPTIONAL),
+            tolerates_errors: tolerates_errors(config),
             initial_offset,
             format: Format::Json,
             interval,
@@ -91,6 +97,11 @@ fn shared_keys() -> impl Iterator<Item = Key> {
         string("http.request.body", "The template of the body of POST, PUT or PATCH: JSON or a form."),
         string(NEXT_POINTER, "The JSON pointer to the link or the cursor of the next page."),
         boolean(LINK_HEADER, false, "Whether to follow the Link header to the next page."),
+        boolean(
+            LIST_OPTIONAL,
+            false,
+            "Whether a later page without a list is always empty. If the API reports errors that way, rows are lost.",
+        ),
         long("max.retries", 10, "The number of retries before the task restarts."),
         long("retry.backoff.ms", 3000, "The delay before the first retry. It doubles up to a minute."),
         list("retry.on.status.codes", "Status codes to retry besides 408, 423, 425, 429 and 5xx, such as 403,409-412."),

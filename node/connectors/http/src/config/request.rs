@@ -5,6 +5,7 @@ use tidelog_connectors_common::settings::Reader;
 use tidelog_http::http::{HeaderName, Method, header};
 
 use crate::request::{RequestTemplate, header_value, parse_url};
+use crate::resource::Resource;
 use crate::template::{Syntax, Template};
 
 const HEADERS_MAX: usize = 100;
@@ -68,11 +69,13 @@ impl RequestKeys<'_> {
             let trimmed = item.splitn(2, '=').map(str::trim).collect::<Vec<_>>().join("=");
             self.template(config, self.parameters, &trimmed.replace('&', "%26"), Syntax::Url)
         };
-        let parameters = config.get(self.parameters).unwrap_or_default().split(self.parameter_separator);
+        let parameters = config.get(self.parameters).unwrap_or_default();
+        let resource = Resource::new(&url, parameters, body);
+        let parameters = parameters.split(self.parameter_separator);
         let parameters = parameters.filter(|item| !item.trim().is_empty()).filter_map(parameter).collect();
         let url = self.template(config, self.url, &url, Syntax::Url);
         let body = self.template(config, "http.request.body", body, body_syntax);
-        Some(RequestTemplate { method, url: url?, parameters, headers: templates, body: body? })
+        Some(RequestTemplate { method, url: url?, parameters, headers: templates, body: body?, resource })
     }
 
     pub(super) fn with_entity(&self, text: &str) -> String {

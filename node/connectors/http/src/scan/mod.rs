@@ -116,6 +116,11 @@ impl Scan {
     }
 }
 
+fn page_hash(page: &Page) -> u128 {
+    let content: Vec<u8> = page.rows.iter().flat_map(|row| row.fingerprint.to_be_bytes()).collect();
+    hash(&[&content, page.next.as_deref().unwrap_or_default().as_bytes()])
+}
+
 pub(crate) struct Scanner {
     rules: Rules,
     position: Position,
@@ -143,16 +148,41 @@ impl Scanner {
         self.scan.began.map(|_| (self.scan.pages.len(), self.scan.rows))
     }
 
-    /// Takes the response to a request, with the times at which they were sent and received.
-    pub(crate) fn accept(&mut self, mut page: Page, sent: Instant, received: Instant) -> Result<Step, String> {
+    /// Returns the last offset of a [`Step`], or the one that the scanner started from.
+    pub(crate) fn stored(&self) -> &Json {
+        &self.stored
+    }
+
+    /// Returns whether the next scan would start after the remaining pages, if this one ended now.
+    pub(crate) fn is_end_final(&self) -> bool {
+        let Rules { tracking, paging, order } = self.rules;
+        self.scan.began.is_some()
+            && matches!(tracking, Tracking::Timestamp { .. } | Tracking::LastRow)
+            && paging != Paging::LastRow
+            && !(order == Order::Ascending && self.scan.is_ascending)
+    }
+
+    /// Returns whether the scan has had this page before, so that it would end.
+    pub(crate) fn is_repeated(&self, page: &Page) -> bool {
+        self.scan.pages.contains(&page_hash(page))
+    }
+
+    /// Takes the response to a request, with the times at which they were sent and received. `can_resume` checks that
+    /// variables make a request.
+    pub(crate) fn accept(
+        &mut self,
+        mut page: Page,
+        (sent, received): (Instant, Instant),
+        can_resume: &dyn Fn(&Variables) -> Result<(), String>,
+    ) -> Result<Step, String> {
         let Rules { tracking, paging, order } = self.rules;
         let began = *self.scan.began.get_or_insert(sent);
-        let content: Vec<u8> = page.rows.iter().flat_map(|row| row.fingerprint.to_be_bytes()).collect();
-        if !self.scan.pages.insert(hash(&[&content, page.next.as_deref().unwrap_or_default().as_bytes()])) {
+        if !self.scan.pages.insert(page_hash(&page)) {
             page = Page::default();
         }
         self.check_order(&page.rows);
         self.sort(&mut page.rows)?;
+        self.reject_unusable_positions(&mut page.rows, can_resume);
         let (has_rows, newest) = (!page.rows.is_empty(), self.position.newest);
         let has_more = self.turn_page(&page);
         self.advance(&mut page, self.overlap(received - began))?;
@@ -160,7 +190,7 @@ impl Scanner {
             self.advanced = received;
         }
         // Some APIs always offer another page, so an empty one is followed only after the interval.
-        let pause = if has_more { Pause::None } else { self.finish(began) };
+        let pause = if has_more { Pause::None } else { self.finish(began, page.lacks_list()) };
         let pause = if pause == Pause::None && !has_rows { Pause::Interval } else { pause };
         // In any other order, a restart from the newest row would skip the remaining pages.
         let is_safe =
@@ -206,6 +236,20 @@ impl Scanner {
         Ok(())
     }
 
+    /// Makes a bad record of the row that would become the position, if no request could be made from there.
+    fn reject_unusable_positions(&self, rows: &mut [Row], can_resume: &dyn Fn(&Variables) -> Result<(), String>) {
+        let moves_position = |row: &Row| {
+            self.rules.paging == Paging::LastRow || row.time.is_none_or(|time| time >= self.position.newest)
+        };
+        for row in rows.iter_mut().rev().filter(|row| row.problem.is_none() && moves_position(row)) {
+            let variables = self.scan.variables.clone().into_iter().chain(row.offset.clone()).collect();
+            row.problem = can_resume(&variables).err();
+            if row.problem.is_none() && !row.is_future {
+                break;
+            }
+        }
+    }
+
     /// Prepares the request for the next page, and returns whether there is one.
     fn turn_page(&mut self, page: &Page) -> bool {
         let Scan { variables, rows, pages, .. } = &mut self.scan;
@@ -224,7 +268,8 @@ impl Scanner {
             }
             Paging::LastRow => {
                 let before = variables.clone();
-                variables.extend(page.rows.last().map(|row| row.offset.clone()).unwrap_or_default());
+                let last = page.rows.iter().rfind(|row| row.problem.is_none());
+                variables.extend(last.map(|row| row.offset.clone()).unwrap_or_default());
                 *variables != before
             }
         }
@@ -233,7 +278,7 @@ impl Scanner {
     /// Moves the position past a page, and removes the rows that have been produced before.
     fn advance(&mut self, Page { rows, next, .. }: &mut Page, overlap: Duration) -> Result<(), String> {
         let (position, from) = (&mut self.position, &self.scan.from);
-        let last = rows.iter().rfind(|row| row.problem.is_none());
+        let last = rows.iter().rfind(|row| row.problem.is_none() && !row.is_future);
         let has_first_rows = !rows.is_empty() && self.scan.rows == rows.len();
         match self.rules.tracking {
             Tracking::Timestamp { lookback, drops_known } => {
@@ -276,11 +321,12 @@ impl Scanner {
     }
 
     /// Ends the scan, and returns the pause before the next one.
-    fn finish(&mut self, began: Instant) -> Pause {
+    fn finish(&mut self, began: Instant, lacks_list: bool) -> Pause {
         // A scan that began a whole lookback period after the newest row arrived has found all late rows. Without this
-        // rule, the source would read the last window of an idle API forever.
+        // rule, the source would read the last window of an idle API forever. A response without a list may be an error.
         if let Tracking::Timestamp { lookback, .. } = self.rules.tracking
             && began >= self.advanced + lookback
+            && !lacks_list
         {
             self.position.advance_start(self.position.newest);
         }

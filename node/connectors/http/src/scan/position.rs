@@ -68,6 +68,10 @@ impl Position {
         offset
     }
 
+    pub(crate) fn newest(&self) -> Timestamp {
+        self.newest
+    }
+
     pub(super) fn count(&self) -> Result<i64, String> {
         let count = self.variables.get("offset").and_then(|text| text.parse().ok());
         count.ok_or_else(|| "the offset must be an integer in the mode SIMPLE_INCREMENTING".to_owned())

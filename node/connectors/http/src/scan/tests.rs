@@ -33,8 +33,14 @@ impl Fixture {
             let offset = [("timestamp".to_owned(), time.to_string())].into();
             Row { time: Some(time), offset, fingerprint, ..Row::default() }
         };
-        let page = Page { rows: rows.iter().map(row).collect(), next: next.map(str::to_owned), lacks_list: false };
-        Ok(self.scanner.accept(page, self.now, self.now)?.rows.iter().map(|row| row.fingerprint).collect())
+        let page = Page { rows: rows.iter().map(row).collect(), next: next.map(str::to_owned), ..Page::default() };
+        Ok(self
+            .scanner
+            .accept(page, (self.now, self.now), &|_| Ok(()))?
+            .rows
+            .iter()
+            .map(|row| row.fingerprint)
+            .collect())
     }
 }
 

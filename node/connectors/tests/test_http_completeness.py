@@ -1,0 +1,105 @@
+"""The HTTP source: odd pages, odd rows and changed requests lose nothing without notice."""
+
+import pytest
+from harness import DEAD_LETTERS, wait_until
+from http_configs import TIMESTAMPS, castorm, confluent, rows, values
+from queues import dead_letter_reasons, wait_for_progress
+from servers.http_api import Api, Response
+
+LINKED = TIMESTAMPS | {"http.response.list.pointer": "/items", "http.next.page.json.pointer": "/next"}
+NEWEST_PAGE = Response({"items": [{"id": 3}, {"id": 2}], "next": "/older"})
+YEAR_2100 = 4_102_444_800_000
+
+
+def newest_first(script, older):
+    """Returns an API whose second page is each response of the script, and then `older`."""
+    return Api(lambda request: (script.pop(0) if script else older) if request.path == "/older" else NEWEST_PAGE)
+
+
+def ids(broker, count):
+    return [row["id"] for row in values(broker, count)]
+
+
+@pytest.mark.parametrize("script", [
+    [Response({"message": "busy"})] * 5, [Response()] * 5, [Response({"items": [], "error": "busy"})] * 5,
+    [Response({"items": {"message": "busy"}})] * 5, [Response({})] * 2, [Response(status=204)], [NEWEST_PAGE],
+], ids=["message", "blank", "error", "object", "no fields", "no content", "repeated"])
+def test_odd_later_page_is_requested_again(broker, worker, script):
+    with newest_first(list(script), Response({"items": rows(2)})) as api:
+        worker.create("in", castorm(api.url) | LINKED)
+        assert ids(broker, 4) == [2, 3, 0, 1]
+
+
+@pytest.mark.parametrize(("end", "is_optional"), [({"items": None}, False), ({"syncToken": "a"}, True)])
+def test_last_page_may_omit_its_list(worker, end, is_optional):
+    with newest_first([], Response(end)) as api:
+        worker.create("in", castorm(api.url) | LINKED | {"http.response.list.optional": is_optional})
+        assert wait_until(lambda: worker.offsets("in"))[0]["offset"]["key"] == "3"
+
+
+def test_message_instead_of_an_array_is_not_counted_as_a_row(broker, worker):
+    script = {"2": Response({"message": "busy"})}
+    with Api(lambda it: script.pop(it.query["skip"], Response(rows(4)[int(it.query["skip"]):][:2]))) as api:
+        worker.create("in", confluent(api.url + "?skip=${offset}"))
+        assert values(broker, 4) == rows(4)
+
+
+def test_row_from_the_future_does_not_hide_later_rows(broker, worker):
+    broker.create_topic("rows", configs={"retention.ms": -1, "message.timestamp.after.max.ms": 2**63 - 1})
+    data = [{"id": 1}, {"id": YEAR_2100}]
+    with Api(lambda _: Response(data)) as api:
+        worker.create("in", castorm(api.url) | TIMESTAMPS)
+        wait_for_progress(worker, "in", "a timestamp in the future")
+        data.append({"id": 2})
+        assert ids(broker, 3) == [1, YEAR_2100, 2]
+
+
+def test_row_that_no_request_can_follow_is_a_bad_record(broker, worker):
+    data = [{"id": "a"}, {"id": "b c"}]
+    with Api(lambda it: Response([row for row in data if row["id"] > it.query["q"].removeprefix("id>")])) as api:
+        pointer = {"http.response.record.offset.pointer": "key=/id", "http.request.params": "q=id>${offset.key!}"}
+        worker.create("in", castorm(api.url) | DEAD_LETTERS | pointer)
+        assert "could change the request's meaning" in dead_letter_reasons(broker, 1)[0]
+        data.append({"id": "d"})
+        assert ids(broker, 3) == ["a", "b c", "d"]
+
+
+def test_pointer_that_fits_no_row_ends_the_attempt_until_one_fits(broker, worker):
+    data = [{"name": "a"}, {"name": "b"}]
+    with Api(lambda _: Response(data)) as api:
+        worker.create("in", castorm(api.url) | TIMESTAMPS | DEAD_LETTERS)
+        worker.wait_for_trace("in", "all 2 rows are bad")
+        data.append({"id": 1})
+        assert ids(broker, 1) == [1] and len(broker.consume("dead", 2)) == 2
+
+
+def test_failing_entity_does_not_stop_the_others(broker, worker):
+    with Api(lambda it: Response(status=404) if it.path == "/gone" else Response({"id": int(it.query["n"])})) as api:
+        settings = {"entity.names": "gone,rows", "errors.tolerance": "all"}
+        worker.create("in", confluent(api.url + "/${entityName}?n=${offset}") | settings)
+        wait_for_progress(worker, "in", "404")
+        assert ids(broker, 10)[:10] == list(range(10)) and "will restart" not in worker.log()
+
+
+def test_offset_of_release_0_2_0_resumes_and_then_applies_only_to_its_url(broker, worker):
+    def alter(offset):
+        worker.call("PUT", "/connectors/in/stop")
+        body = {"offsets": [{"partition": {}, "offset": offset}]}
+        wait_until(lambda: worker.request("PATCH", "/connectors/in/offsets", body)[0] == 200)
+
+    def start(path):
+        worker.create("in", castorm(api.url + path) | TIMESTAMPS)
+        worker.call("PUT", "/connectors/in/resume")
+
+    with Api(lambda it: Response([] if it.path == "/empty" else rows(4))) as api:
+        start("/empty")
+        alter({"timestamp": "1970-01-01T00:00:00.002Z", "key": "1"})
+        start("/empty")
+        stored = wait_until(lambda: [it["offset"] for it in worker.offsets("in") if "request.url" in it["offset"]])[0]
+        start("/empty?limit=5")
+        wait_for_progress(worker, "in", "the request has changed")
+        start("/other")
+        assert "belongs to another URL" in worker.wait_for_state("in", "FAILED")["trace"]
+        alter(stored)
+        start("/other")
+        assert ids(broker, 2) == [2, 3]
