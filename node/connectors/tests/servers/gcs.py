@@ -85,6 +85,7 @@ class Gcs(StandIn):
         entries = [
             f"<CommonPrefixes><Prefix>{escape(name)}</Prefix></CommonPrefixes>" if name.endswith("/") else
             f"<Contents><Key>{escape(name)}</Key><Size>{len(self.objects[name])}</Size>"
+            f"<ETag>{hashlib.md5(self.objects[name]).hexdigest()}</ETag>"
             "<LastModified>2024-01-01T00:00:00.000Z</LastModified></Contents>"
             for name in remaining[:3]
         ]

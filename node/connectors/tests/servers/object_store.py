@@ -69,6 +69,8 @@ class Folder(ObjectStore):
 @dataclass
 class Request:
     method: str
+    #: The path and the query as they were sent.
+    target: str
     #: Still percent-encoded.
     path: str
     query: dict[str, str]
@@ -112,7 +114,7 @@ class StandIn(ObjectStore):
         url, headers = urlsplit(handler.path), {name.lower(): value for name, value in handler.headers.items()}
         length = int(headers.get("content-length", 0))
         query = dict(parse_qsl(url.query, keep_blank_values=True))
-        request = Request(handler.command, url.path, query, headers, handler.rfile.read(length))
+        request = Request(handler.command, handler.path, url.path, query, headers, handler.rfile.read(length))
         if len(request.body) < length:
             return
         self.requests.append(request)

@@ -8,9 +8,9 @@ import pytest
 from harness import SCHEMALESS, wait_until
 from servers.azurite import Azurite
 from servers.gcs import Gcs
+from servers.hdfs import Hdfs, HdfsCluster
 from servers.object_store import Folder
 from servers.seaweedfs import OLD_VERSION, SeaweedFs
-from servers.webhdfs import WebHdfs
 
 
 class Lake:
@@ -37,6 +37,15 @@ class Lake:
 
     def wait_for_offsets(self, total, timeout=90):
         wait_until(lambda: self.committed() >= total, f"{total} committed offsets", timeout)
+
+    def wait_for_warning(self, name, text):
+        wait_until(lambda: text in self.worker.task(name).get("progress", ""), text)
+
+    def alter_source_offsets(self, offsets):
+        """Stops the source, and stores pairs of a source partition and an offset."""
+        self.worker.call("PUT", "/connectors/source/stop")
+        body = {"offsets": [{"partition": partition, "offset": offset} for partition, offset in offsets]}
+        wait_until(lambda: self.worker.request("PATCH", "/connectors/source/offsets", body)[0] == 200)
 
     def objects(self):
         prefix = f"{self.directory}/t/"
@@ -89,7 +98,13 @@ def gcs(certificates):
         yield server
 
 
+@pytest.fixture(scope="package")
+def hdfs_cluster():
+    with HdfsCluster() as cluster:
+        yield cluster
+
+
 @pytest.fixture
-def hdfs():
-    with WebHdfs() as server:
+def hdfs(hdfs_cluster):
+    with Hdfs(hdfs_cluster) as server:
         yield server

@@ -6,7 +6,7 @@ from urllib.parse import unquote
 
 import pytest
 from harness import DEAD_LETTERS, LARGE_ROWS, TIMEOUT, Worker, wait_until
-from servers import gcs, webhdfs
+from servers import gcs, hdfs
 
 from . import BY_FIELD, on
 
@@ -88,7 +88,7 @@ def test_file_that_only_a_data_node_misses_is_not_a_bad_record(lake, broker, wor
     lake.produce(range(3))
     lake.sink()
     lake.wait_for_offsets(3)
-    missing = webhdfs.exception(404, "FileNotFoundException")
+    missing = hdfs.exception(404, "FileNotFoundException")
     lake.store.intercept = lambda it: missing if "namenoderpcaddress" in it.query and ".json" in it.path else None
     lake.source(DEAD_LETTERS)
     worker.wait_for_trace("source", "DataNode cannot find")

@@ -4,6 +4,7 @@ import gzip
 
 import pytest
 from harness import BYTES, DEAD_LETTERS, wait_until
+from servers.object_store import Folder
 
 from . import on
 
@@ -40,7 +41,7 @@ def test_source_resumes_within_an_object_and_finds_late_ones(lake, broker, worke
     lake.source(config)
     assert "the row at byte 7" in worker.wait_for_state("source", "FAILED")["trace"]
     lake.source(config | DEAD_LETTERS)
-    wait_until(lambda: [it["offset"] for it in worker.offsets("source")] == [{"done": True}] * 3)
+    wait_until(lambda: [it["offset"].get("done") for it in worker.offsets("source")] == [True] * 3)
     worker.kill()
     write(lake, {"a.json": b"3", "z.json": b"4"})
     worker.start()
@@ -68,3 +69,46 @@ def test_bad_settings_and_a_pattern_without_a_match_are_reported(lake, worker):
         assert key in worker.refusal(valid | {key: value})
     lake.source(ALL_OBJECTS)
     worker.wait_for_trace("source", "no matching objects")
+
+
+@on("s3", "azure", "gcs", "hdfs", "folder")
+def test_replaced_object_is_read_again_and_a_longer_one_is_continued(lake):
+    write(lake, {"a.json": b"1\n"})
+    lake.source(ALL_OBJECTS)
+    assert restored(lake, 1) == [b"1"]
+    write(lake, {"a.json": b"2\n"})
+    assert restored(lake, 2) == [b"1", b"2"]
+    write(lake, {"a.json": b"2\n3\n"})
+    assert restored(lake, 3) == [b"1", b"2", b"3"]
+
+
+def test_offsets_of_release_0_2_0_resume_and_then_apply_only_to_their_content(lake, worker):
+    other = Folder()
+    other.write(f"{lake.directory}/a.json", b"7\n")
+    write(lake, {"a.json": b"1\n", "b.json": b"2\n3\n"})
+    lake.source(ALL_OBJECTS | {"topic.regex.list": "t:nothing"})
+    offsets = {"a.json": {"done": True}, "b.json": {"position": 2}}
+    lake.alter_source_offsets([({"object": f"{lake.directory}/{name}"}, it) for name, it in offsets.items()])
+    lake.source(ALL_OBJECTS)
+    worker.call("PUT", "/connectors/source/resume")
+    wait_until(lambda: all("version" in it["offset"] for it in worker.offsets("source")))
+    lake.source(ALL_OBJECTS | other.connection)
+    assert restored(lake, 2) == [b"3", b"7"]
+
+
+def test_bytes_have_a_schema(lake):
+    write(lake, {"a": b"on"})
+    lake.source(ALL_OBJECTS | {"format.class": "ByteArrayFormat", "value.converter.schemas.enable": True})
+    assert restored(lake, 1) == [b'{"schema":{"type":"bytes","optional":false},"payload":"b24="}']
+
+
+@pytest.mark.parametrize(("settings", "warning"), [
+    ({"topic.regex.list": r"t:.*\.json,u:.*\.jsonl"}, "a pattern for u in topic.regex.list selects no object"),
+    ({"tidelog.topics": "t,typo"}, "tidelog.topics lists typo"),
+    ({}, "t/notes.txt are not read"),
+])
+def test_status_shows_what_is_not_read(lake, settings, warning):
+    write(lake, {"t/0/t+0+0.g1.json": b"2", "t/0/t+0+5.json": b"1", "t/0/t+0+5.keys.jsn": b"0", "t/notes.txt": b"x"})
+    lake.source(GENERIC | settings)
+    assert sorted(restored(lake, 2)) == [b"1", b"2"]
+    lake.wait_for_warning("source", warning)

@@ -7,7 +7,7 @@ from urllib.parse import parse_qsl, quote
 
 import pytest
 from harness import BYTES, wait_until
-from servers import azurite, gcs, seaweedfs, webhdfs
+from servers import azurite, gcs, hdfs, seaweedfs
 from servers.object_store import StandIn, fetch, require
 
 from . import BY_FIELD, EVERYTHING, by_partition, on
@@ -153,18 +153,22 @@ def test_role_is_assumed_once_with_the_configured_key(lake, worker):
 
 
 @on("hdfs")
-def test_hdfs_finds_the_active_name_node_and_waits_for_safe_mode(lake, worker):
-    with webhdfs.WebHdfs() as standby:
-        standby.intercept = lambda _: webhdfs.exception(403, "StandbyException")
-        lake.store.intercept = lambda _: webhdfs.exception(403, "SafeModeException")
+def test_hdfs_finds_the_active_name_node_and_waits_for_safe_mode(lake, broker, worker, hdfs_cluster):
+    direct = {"hdfs.url": f"{hdfs.url(hdfs_cluster.standby)},{hdfs.url(hdfs_cluster.active)}"}
+    hdfs_cluster.control("enter-safe-mode")
+    try:
         lake.produce(range(3))
-        urls = f"{standby.connection['hdfs.url']},{lake.store.connection['hdfs.url']}"
-        lake.sink({"hdfs.url": urls, "hdfs.delegation.token": "token"})
-        worker.wait_for_trace("sink", "SafeModeException")
-        wait_until(lambda: len(lake.store.requests) > 6, "more attempts than a config error gets")
-        lake.store.intercept = lambda _: None
-        lake.wait_for_offsets(3)
-    assert lake.ids() == [0, 1, 2]
+        lake.sink(direct)
+        worker.wait_for_trace("sink", "safe mode")
+        wait_until(lambda: worker.log().count("will restart") > 6, "more attempts than a config error gets")
+    finally:
+        hdfs_cluster.control("leave-safe-mode")
+    lake.wait_for_offsets(3)
+    lake.source(direct)
+    broker.consume("restored-t", 3)
+    hdfs_cluster.control("fail-over")
+    lake.produce(range(3, 6))
+    assert [json.loads(it.value())["id"] for it in broker.consume("restored-t", 6)] == lake.ids() == list(range(6))
 
 
 def test_folder_syncs_a_file_before_it_is_visible_and_then_its_directory(lake, worker, tmp_path):
@@ -197,7 +201,7 @@ def test_validation_refuses_bad_settings_without_a_request(worker):
             "s3.credentials.provider.sts.base.role.arn": "a",
         }.items():
             assert key in worker.refusal(valid | {key: value})
-        hdfs = {"connector.class": "HdfsSinkConnector", "hdfs.url": store.url.replace("http", "hdfs"), "store.url": ""}
-        assert "webhdfs://" in worker.refusal(valid | hdfs)
-        assert "colon" in worker.refusal(valid | hdfs | {"hdfs.url": store.url, "path.format": "HH:mm"})
+        rpc = {"connector.class": "HdfsSinkConnector", "hdfs.url": store.url.replace("http", "hdfs"), "store.url": ""}
+        assert "webhdfs://" in worker.refusal(valid | rpc)
+        assert "colon" in worker.refusal(valid | rpc | {"hdfs.url": store.url, "path.format": "HH:mm"})
         assert store.requests == []

@@ -61,9 +61,7 @@ pub(crate) struct ObjectEntry {
 
 impl ObjectEntry {
     pub(crate) fn checksum(content: &[u8]) -> u32 {
-        let mut crc = flate2::Crc::new();
-        crc.update(content);
-        crc.sum()
+        crc32fast::hash(content)
     }
 
     pub(crate) fn matches(&self, content: &[u8]) -> bool {

@@ -16,11 +16,13 @@
 //! or publishes the same bytes.
 
 mod commit;
+mod history;
 mod probe;
 mod writer;
 
 use bytes::Bytes;
 pub(crate) use commit::{Commit, FileEntry, Generation, ObjectEntry};
+pub(crate) use history::Coverage;
 pub(crate) use probe::probe;
 use tidelog_sdk::{Error, Result};
 pub(crate) use writer::{Author, LogWriter};
@@ -117,6 +119,12 @@ impl CommitLog {
         let name = self.commit_name(number);
         let commit = store.get(&name)?.map(|json| Commit::parse(&json)).transpose();
         commit.map_err(|cause| Error::config(format!("cannot read the commit {name}: {cause}")))
+    }
+
+    /// Reads a commit that a listing has shown.
+    fn read_listed(&self, store: &dyn Store, number: u64) -> Result<Commit> {
+        let vanished = || Error::retriable(format!("{} is listed but absent", self.commit_name(number)));
+        self.read(store, number)?.ok_or_else(vanished)
     }
 
     pub(crate) fn last_number(&self, store: &dyn Store) -> Result<Option<u64>> {

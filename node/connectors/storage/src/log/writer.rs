@@ -1,9 +1,10 @@
 //! Appends to a commit log, and completes the commit that a former task has left.
 
 use bytes::Bytes;
-use tidelog_sdk::{Error, Result};
+use tidelog_sdk::{Error, Result, SinkRecord};
 
-use super::{Commit, CommitLog, FileEntry, Generation};
+use super::history::History;
+use super::{Commit, CommitLog, Coverage, FileEntry, Generation};
 use crate::names;
 use crate::store::{NewObject, Store};
 
@@ -24,6 +25,7 @@ pub(crate) struct LogWriter {
     log: CommitLog,
     next_number: u64,
     generations: Vec<Generation>,
+    history: History,
     /// The staged objects of other attempts. One may be deleted only when the commit of its number is published.
     leftovers: Vec<(u64, String)>,
 }
@@ -32,10 +34,10 @@ impl LogWriter {
     pub(crate) fn open(author: &Author, topic: &str, partition: i32) -> Result<Self> {
         let (log, store) = (CommitLog::new(&author.topics_dir, topic, partition), &*author.store);
         let last = log.last_number(store)?;
-        let mut writer = Self { leftovers: log.list_staged(store)?, log, next_number: 0, generations: Vec::new() };
+        let leftovers = log.list_staged(store)?;
+        let mut writer = Self { log, next_number: 0, generations: Vec::new(), history: History::default(), leftovers };
         let Some(number) = last else { return Ok(writer) };
-        let vanished = || Error::retriable(format!("{} is listed but absent", writer.log.commit_name(number)));
-        let commit = writer.log.read(store, number)?.ok_or_else(vanished)?;
+        let commit = writer.log.read_listed(store, number)?;
         if commit.owner != author.owner {
             return Err(Error::config(format!(
                 "connector {0:?} has written topic {topic} to this topics.dir: choose another topics.dir, or set \
@@ -60,16 +62,22 @@ impl LogWriter {
         self.generations.iter().rposition(is_same).unwrap_or(self.generations.len())
     }
 
-    /// Returns whether a commit covers the record.
-    pub(crate) fn covers(&self, topic_id: Option<&str>, offset: i64, timestamp: i64) -> Result<bool> {
-        match self.generations.get(self.generation(topic_id)).filter(|it| offset < it.end_offset) {
-            Some(generation) if timestamp > generation.max_timestamp => Err(Error::config(format!(
+    /// Returns whether a commit holds the record.
+    pub(crate) fn coverage(&mut self, store: &dyn Store, record: &SinkRecord) -> Result<Coverage> {
+        let generation = self.generation(record.topic_id.as_deref());
+        let offset = record.offset;
+        let Some(known) = self.generations.get(generation).filter(|it| offset < it.end_offset) else {
+            return Ok(Coverage::New);
+        };
+        let coverage = self.history.coverage(store, &self.log, self.next_number - 1, (generation, offset))?;
+        if coverage != Coverage::PassedOver && record.timestamp > known.max_timestamp {
+            return Err(Error::config(format!(
                 "{} covers offset {offset}, but the record at that offset is newer. The partition was truncated, or \
                  recreated on brokers without topic ids: choose another topics.dir",
                 self.log.directory
-            ))),
-            covering => Ok(covering.is_some()),
+            )));
         }
+        Ok(coverage)
     }
 
     /// Writes files that hold the records up to `reached`. `contents` is in the order of their objects.

@@ -1,6 +1,7 @@
 //! The sink connector, which connects a [`Task`] to the worker, the clock and a store.
 
 mod buffer;
+mod converters;
 mod keys;
 mod partitioner;
 mod prepare;
@@ -15,6 +16,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::marker::PhantomData;
 
 use tidelog_connectors_common::settings::{errors, invalid};
+use tidelog_connectors_common::status;
 use tidelog_sdk::{Capability, Config, ConfigError, Descriptor, Position, Result, Sink, SinkRecord, TopicPartition};
 
 use crate::log::{self, Author};
@@ -51,7 +53,9 @@ impl<S: Service> Sink for StoreSink<S> {
 
     fn put(&mut self, records: &[SinkRecord]) -> Result<()> {
         let (now, replayed) = (now(), self.0.replayed);
+        self.0.check_converters(records)?;
         records.iter().try_for_each(|record| self.0.put(record, now))?;
+        status::set_warnings(self.0.warnings.iter().cloned().collect());
         if replayed == 0 && self.0.replayed > 0 {
             tidelog_sdk::info("Skipping offsets that the store already has. To write them again, change topics.dir.");
         }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tidelog_sdk::{Json, SinkRecord, Value, json};
 
-use super::partitioner::{Partitioner, TimestampExtractor, field_time};
+use super::partitioner::{TimestampExtractor, field_time};
 use super::settings::Settings;
 use crate::format::{Encoder, Format, Part, Row, headers};
 
@@ -115,8 +115,6 @@ impl Preparer {
                 Part::Value | Part::Key => {}
             }
         }
-        let needs_fields = matches!(settings.partitioner, Partitioner::Fields(_))
-            || matches!(settings.extractor, TimestampExtractor::Field(_));
         let (is_tombstone, mut rows, mut fields) = (record.value == Value::Null, Vec::new(), tidelog_spi::Value::Null);
         for encoders in &mut self.parts {
             let part = encoders.part;
@@ -130,7 +128,7 @@ impl Preparer {
             let failed = |cause| format!("cannot write its {}: {cause}", part.name());
             let schema = self.implied.schema(value, schema, &encoders.format);
             let encoder = encoders.get(schema).map_err(failed)?;
-            if part == Part::Value && needs_fields {
+            if part == Part::Value && settings.needs_fields() {
                 fields = encoder.parse(value).map_err(failed)?;
             }
             let row = encoder.encode(value).map_err(failed)?;

@@ -2,7 +2,7 @@
 
 use jiff::tz::TimeZone;
 use parquet::basic::Compression;
-use tidelog_connectors_common::settings::Reader;
+use tidelog_connectors_common::settings::{Reader, tolerates_errors};
 
 use super::partitioner::{Partitioner, TimestampExtractor};
 use super::time_pattern::TimePattern;
@@ -43,17 +43,24 @@ pub(super) struct Settings {
     pub(super) nulls: NullPolicy,
     pub(super) tombstone_directory: String,
     pub(super) tolerates_errors: bool,
+    /// The parts for which the connector's own config turns on `schemas.enable`.
+    pub(super) parts_with_schemas: Vec<Part>,
 }
 
 impl Settings {
     pub(super) fn read(config: &Reader<'_>, prefix: &str) -> Self {
         super::keys::COMPATIBILITY.check(config);
-        let tolerates_errors = config.get("errors.tolerance").is_some_and(|it| it.eq_ignore_ascii_case("all"));
+        let tolerates_errors = tolerates_errors(config);
         let why = "is unknown: use a name such as Europe/Berlin";
         let zone =
             config.parse("timezone", |it| jiff::fmt::temporal::DateTimeParser::new().parse_time_zone(it).or(Err(why)));
         let tombstones = config.required("tombstone.encoded.partition");
         config.ok_at("tombstone.encoded.partition", names::validate(tombstones));
+        let has_schemas = |part: &Part| {
+            config
+                .get(&format!("{}.converter.schemas.enable", part.name()))
+                .is_some_and(|it| it.eq_ignore_ascii_case("true"))
+        };
         Self {
             topics_dir: service::topics_dir(config),
             owner: config.get("tidelog.owner").or(config.get("name")).unwrap_or_default().to_owned(),
@@ -68,7 +75,13 @@ impl Settings {
             nulls: null_policy(config, tolerates_errors),
             tombstone_directory: tombstones.to_owned(),
             tolerates_errors,
+            parts_with_schemas: [Part::Key, Part::Value].into_iter().filter(has_schemas).collect(),
         }
+    }
+
+    /// Returns whether the directory or the time of a record depends on a field of its value.
+    pub(super) fn needs_fields(&self) -> bool {
+        matches!(self.partitioner, Partitioner::Fields(_)) || matches!(self.extractor, TimestampExtractor::Field(_))
     }
 }
 

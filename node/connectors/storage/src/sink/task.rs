@@ -1,14 +1,24 @@
 //! The decisions of a sink task. It is given the time and a [`Store`](crate::store::Store), and does no other I/O.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidelog_sdk::{Error, Position, Result, SinkRecord, Value};
 
 use super::buffer::{self, Buffer};
+use super::converters;
 use super::prepare::Preparer;
 use super::settings::{NullPolicy, Settings};
-use crate::log::{Author, Generation, LogWriter};
+use crate::log::{Author, Coverage, Generation, LogWriter};
+
+/// Writing such a record would make the source restore it after newer records, which may have the same key.
+const PASSED_OVER: &str = "the store has later records of its partition, but not this one: write it to another \
+    topics.dir, or move the connector's offsets past it";
+
+fn warning(record: &SinkRecord, problem: &str) -> String {
+    let SinkRecord { original_topic, partition, .. } = record;
+    format!("replayed records of {original_topic}-{partition} {problem}: to write them, choose another topics.dir")
+}
 
 struct Partition {
     log: LogWriter,
@@ -46,12 +56,25 @@ pub(super) struct Task {
     buffered_bytes: usize,
     /// The number of records that were skipped because a commit covers them.
     pub(super) replayed: u64,
+    /// The replayed records that the store may lack, as one line for each partition.
+    pub(super) warnings: BTreeSet<String>,
+    /// Whether a record has shown that the converters suit the settings.
+    has_suitable_record: bool,
 }
 
 impl Task {
     pub(super) fn new(settings: Settings, author: Author) -> Self {
         let preparer = Preparer::new(&settings);
-        Self { settings, author, preparer, partitions: BTreeMap::new(), buffered_bytes: 0, replayed: 0 }
+        Self {
+            settings,
+            author,
+            preparer,
+            partitions: BTreeMap::new(),
+            buffered_bytes: 0,
+            replayed: 0,
+            warnings: BTreeSet::new(),
+            has_suitable_record: false,
+        }
     }
 
     pub(super) fn assign(&mut self, topic: &str, partition: i32) -> Result<()> {
@@ -63,6 +86,22 @@ impl Task {
 
     pub(super) fn revoke(&mut self, topic: &str, partition: i32) {
         self.partitions.remove(&(topic.into(), partition));
+    }
+
+    /// Fails if the records would all be skipped because of their converters.
+    pub(super) fn check_converters(&mut self, records: &[SinkRecord]) -> Result<()> {
+        if self.has_suitable_record || !self.settings.tolerates_errors {
+            return Ok(());
+        }
+        let mut problem = None;
+        for record in records.iter().filter(|record| record.value != Value::Null) {
+            problem = converters::mismatch(&self.settings, record);
+            if problem.is_none() {
+                self.has_suitable_record = true;
+                break;
+            }
+        }
+        problem.map_or(Ok(()), |problem| Err(Error::config(problem)))
     }
 
     pub(super) fn put(&mut self, record: &SinkRecord, now: i64) -> Result<()> {
@@ -77,27 +116,35 @@ impl Task {
             partition.commit(author, now)?;
             partition.topic_id.clone_from(&record.topic_id);
         }
-        let topic_id = record.topic_id.as_deref();
-        let generation = partition.log.generation(topic_id);
+        let generation = partition.log.generation(record.topic_id.as_deref());
         let outcome = match (&record.value, settings.nulls) {
             (Value::Null, NullPolicy::Ignore) => Ok(()),
             (Value::Null, NullPolicy::Reject) => Err("it is a tombstone: see behavior.on.null.values".to_owned()),
             // A replayed record is checked too, because its dead letter may have been lost in the crash.
             _ => match self.preparer.prepare(settings, record, now) {
                 Err(reason) => Err(reason),
-                Ok(prepared) if partition.log.covers(topic_id, record.offset, record.timestamp)? => {
-                    self.replayed += 1;
-                    buffer::stem(settings, record, &prepared, generation).map(drop)
-                }
-                Ok(prepared) => {
-                    if settings.rotation.ends_before(&partition.buffer, prepared.time) {
-                        partition.commit(author, now)?;
+                Ok(prepared) => match partition.log.coverage(&*author.store, record)? {
+                    Coverage::New => {
+                        if settings.rotation.ends_before(&partition.buffer, prepared.time) {
+                            partition.commit(author, now)?;
+                        }
+                        let before = partition.buffer.bytes;
+                        let added = partition.buffer.add((settings, generation), record, prepared, now);
+                        self.buffered_bytes += partition.buffer.bytes - before;
+                        added
                     }
-                    let before = partition.buffer.bytes;
-                    let added = partition.buffer.add((settings, generation), record, prepared, now);
-                    self.buffered_bytes += partition.buffer.bytes - before;
-                    added
-                }
+                    Coverage::Written => {
+                        self.replayed += 1;
+                        Ok(())
+                    }
+                    Coverage::PassedOver => buffer::stem(settings, record, &prepared, generation).and_then(|_| {
+                        self.warnings.insert(warning(record, "are not in the store"));
+                        Err(PASSED_OVER.to_owned())
+                    }),
+                    Coverage::Unknown => buffer::stem(settings, record, &prepared, generation).map(|_| {
+                        self.warnings.insert(warning(record, "may not be in the store, whose old commits are gone"));
+                    }),
+                },
             },
         };
         if let Err(reason) = outcome {

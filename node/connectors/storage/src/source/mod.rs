@@ -1,6 +1,7 @@
 //! The source connector, which restores the topics that the sink has written, and then follows new commits. In
 //! `GENERIC` mode, it reads the objects of other programs instead.
 
+mod cursor;
 mod generic;
 mod reader;
 mod settings;
@@ -9,9 +10,11 @@ mod task;
 use std::marker::PhantomData;
 use std::time::{Duration, Instant};
 
+use cursor::Cursor;
 pub(crate) use settings::Settings;
 pub(crate) use task::Task;
 use tidelog_connectors_common::settings::{Checked, errors, invalid};
+use tidelog_connectors_common::status;
 use tidelog_sdk::{Batch, Capability, Config, ConfigError, Descriptor, Error, Json, Offsets, Result, Source};
 
 use crate::service::{self, Service};
@@ -20,8 +23,8 @@ use crate::service::{self, Service};
 pub(crate) trait Mode {
     fn is_idle(&self) -> bool;
 
-    /// Searches for new records while the task is idle.
-    fn scan(&mut self) -> Result<()>;
+    /// Searches for new records while the task is idle. Returns warnings for the task's status.
+    fn scan(&mut self) -> Result<Vec<String>>;
 
     /// Unless the task is idle, adds at least an offset.
     fn poll(&mut self, batch: &mut Batch) -> Result<()>;
@@ -52,14 +55,15 @@ impl<S: Service> Source for StoreSource<S> {
 
     fn check_offset(_: &Config, source: &Json, offset: Json) -> Result<Json> {
         if source["object"].is_string() {
-            return generic::Progress::parse(&offset).map(|_| offset);
+            return generic::Progress::parse(&offset).map(|progress| progress.for_any_content());
         }
         if !source["topic"].is_string() || !source["partition"].is_u64() {
             return Err(Error::config(
                 r#"a partition must have the form {"topic": "orders", "partition": 0} or {"object": "a.json"}"#,
             ));
         }
-        task::Cursor::parse(&offset).map(|_| offset)
+        // A user's offset applies to whatever log is in the store.
+        Cursor::parse(&offset).map(|cursor| Cursor { writer: None, ..cursor }.to_offset())
     }
 
     fn open(config: &Config, offsets: &Offsets) -> Result<Self> {
@@ -74,7 +78,7 @@ impl<S: Service> Source for StoreSource<S> {
 
     fn poll(&mut self, batch: &mut Batch) -> Result<()> {
         if self.task.is_idle() && self.next_scan <= Instant::now() {
-            self.task.scan()?;
+            status::set_warnings(self.task.scan()?);
             self.next_scan = Instant::now() + self.poll_interval;
         }
         self.task.poll(batch)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tidelog_sdk::{Json, Result, Value};
 
+use super::cursor;
 use crate::format::headers::{self, Header};
 use crate::format::{self, Part, Values};
 use crate::log::{Commit, CommitLog, ObjectEntry};
@@ -70,6 +71,7 @@ pub(crate) struct CommitReader {
     /// Each offset with the index of its file.
     order: std::vec::IntoIter<(i64, usize)>,
     start_offset: i64,
+    pub(super) writer: String,
 }
 
 impl CommitReader {
@@ -99,7 +101,7 @@ impl CommitReader {
             files.push((file.topic.as_str().into(), objects));
         }
         order.sort_unstable();
-        Ok(Some(Self { files, order: order.into_iter(), start_offset }))
+        Ok(Some(Self { files, order: order.into_iter(), start_offset, writer: cursor::writer(&commit) }))
     }
 }
 

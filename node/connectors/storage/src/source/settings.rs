@@ -1,5 +1,6 @@
 //! The settings that the sources of all stores share.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tidelog_connectors_common::settings::{Compatibility, Reader, boolean, list, long, string};
@@ -75,9 +76,9 @@ pub(crate) fn keys(prefix: &str) -> Vec<Key> {
 
 pub(crate) struct Settings {
     pub(super) topics_dir: String,
-    pub(super) topics: Vec<String>,
     pub(super) keeps_partitions: bool,
     pub(super) poll_interval: Duration,
+    topics: Vec<String>,
     topic_format: String,
     task: tidelog_sdk::Task,
 }
@@ -97,6 +98,16 @@ impl Settings {
         settings.topics.iter().for_each(|name| check("tidelog.topics", name));
         check("tidelog.topic.format", &settings.topic_format.replace("${topic}", "TOPIC"));
         settings
+    }
+
+    pub(super) fn selects(&self, topic: &str) -> bool {
+        self.topics.is_empty() || self.topics.iter().any(|listed| listed == topic)
+    }
+
+    /// Returns a warning for each selected topic that the store does not have.
+    pub(super) fn missing_topics(&self, found: &BTreeSet<String>) -> Vec<String> {
+        let missing = self.topics.iter().filter(|topic| !found.contains(*topic));
+        missing.map(|topic| format!("tidelog.topics lists {topic}, which is not in {:?}", self.topics_dir)).collect()
     }
 
     /// A sink's transform may have chosen a name that Kafka does not accept.

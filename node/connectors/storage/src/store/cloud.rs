@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use object_store::path::Path;
-use object_store::{Error as StoreError, ObjectStore, ObjectStoreExt as _, PutMode, PutOptions};
+use object_store::{Error as StoreError, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutMode, PutOptions};
 use tidelog_sdk::{Error, Result};
 use tokio::runtime::Runtime;
 
@@ -69,6 +69,11 @@ fn path(name: &str) -> Result<Path> {
     Path::parse(name).map_err(Error::config)
 }
 
+fn version(object: &ObjectMeta) -> String {
+    let tag = object.e_tag.as_deref().unwrap_or_default().trim_matches('"');
+    format!("{tag}-{}-{}", object.size, object.last_modified.timestamp_millis())
+}
+
 impl Store for Cloud {
     fn create(&self, object: &NewObject<'_>) -> Result<bool> {
         if !self.is_conditional && self.get(object.name)?.is_some() {
@@ -115,9 +120,12 @@ impl Store for Cloud {
     fn entries(&self, directory: &str) -> Result<Vec<Entry>> {
         let listing = self.runtime.block_on(self.client.list_with_delimiter(Some(&path(directory)?)));
         let listing = listing.map_err(|error| self.error("list", directory, &error))?;
-        let objects = listing.objects.iter().map(|object| (&object.location, Some(object.size)));
+        let objects = listing.objects.iter().map(|object| (&object.location, Some(object)));
         let paths = objects.chain(listing.common_prefixes.iter().map(|path| (path, None)));
-        let entry = |(path, size): (&Path, _)| Some(Entry { name: path.filename()?.to_owned(), size });
+        let entry = |(path, object): (&Path, Option<&ObjectMeta>)| {
+            let name = path.filename()?.to_owned();
+            Some(Entry { name, size: object.map(|it| it.size), version: object.map(version).unwrap_or_default() })
+        };
         // Some tools create an empty object with the name of the directory itself.
         Ok(paths.filter(|(path, _)| path.as_ref() != directory).filter_map(entry).collect())
     }

@@ -5,9 +5,11 @@
 
 use std::fs::{self, File};
 use std::io::{self, ErrorKind, Read as _, Write as _};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use tidelog_connectors_common::status;
 use tidelog_sdk::{Error, Result};
 
 use super::{Entry, NewObject, OBJECT_BYTES_MAX, Store};
@@ -47,7 +49,7 @@ impl Folder {
     }
 
     fn report<T>(&self, action: &str, name: &str, result: io::Result<T>) -> Result<T> {
-        super::restart_call_timeout();
+        status::restart_call_timeout();
         result
             .map_err(|error| Error::from(error).context(format!("cannot {action} {}", self.root.join(name).display())))
     }
@@ -81,7 +83,11 @@ impl Store for Folder {
             let entry = entry?;
             let name = entry.file_name().to_string_lossy().into_owned();
             let metadata = if_found(fs::metadata(entry.path()))?.filter(|it| it.is_file() || it.is_dir());
-            Ok(metadata.map(|it| Entry { name, size: it.is_file().then_some(it.len()) }))
+            Ok(metadata.map(|it| Entry {
+                name,
+                size: it.is_file().then_some(it.len()),
+                version: format!("{}-{}-{}.{:09}", it.ino(), it.len(), it.mtime(), it.mtime_nsec()),
+            }))
         };
         let entries = fs::read_dir(self.root.join(directory))
             .and_then(|entries| entries.map(describe).filter_map(io::Result::transpose).collect());

@@ -29,6 +29,8 @@ pub(crate) struct Entry {
     pub(crate) name: String,
     /// `None` for a directory.
     pub(crate) size: Option<u64>,
+    /// Differs between objects that have had this name, also in other stores. It may change while the content does not.
+    pub(crate) version: String,
 }
 
 /// A strongly consistent store of immutable objects. A request that has failed may still take effect, even later.
@@ -58,11 +60,6 @@ pub(crate) trait Store: Send + Sync {
     fn concurrency(&self) -> usize {
         8
     }
-}
-
-/// Called for each request, because one call of a connector may need thousands.
-fn restart_call_timeout() {
-    tidelog_sdk::progress("");
 }
 
 /// Returns the text of the first XML element with this name. Entities are not decoded.

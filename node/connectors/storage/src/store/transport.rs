@@ -9,6 +9,7 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
+use tidelog_connectors_common::status;
 use tidelog_http::http::{Request, Response};
 use tidelog_http::{Client, Proxies, Tls};
 
@@ -30,7 +31,8 @@ impl Transport {
     }
 
     pub(super) fn send(&self, request: Request<&[u8]>, bypass_proxy: bool) -> Result<Response<Bytes>, String> {
-        super::restart_call_timeout();
+        // One call of a connector may need thousands of requests.
+        status::restart_call_timeout();
         self.client.exchange(request, bypass_proxy, |mut response| {
             let content = response.body_mut().with_config().limit(OBJECT_BYTES_MAX).read_to_vec()?;
             Ok(response.map(|_| content.into()))

@@ -64,14 +64,15 @@ impl WebHdfs {
 
     /// Sends an operation to the active NameNode.
     fn call(&self, method: &Method, name: &str, operation: &str) -> Result<Option<Response<Bytes>>> {
+        self.on_active(name, operation, |url| self.send(method, url, &[]))
+    }
+
+    /// Calls `request` with the URL of an operation at each NameNode in turn, until one is available.
+    fn on_active<T>(&self, name: &str, operation: &str, request: impl Fn(&str) -> Result<T>) -> Result<T> {
         let mut failures = Vec::new();
         let in_turn = self.name_nodes.iter().enumerate().cycle().skip(self.active.load(Ordering::Relaxed));
         for (index, origin) in in_turn.take(self.name_nodes.len()) {
-            match self.send(
-                method,
-                &format!("{origin}/webhdfs/v1{}?op={operation}{}", self.path(name), self.login),
-                &[],
-            ) {
+            match request(&format!("{origin}/webhdfs/v1{}?op={operation}{}", self.path(name), self.login)) {
                 Err(error) if error.class() == ErrorClass::Retriable => failures.push(error.to_string()),
                 result => {
                     self.active.store(index, Ordering::Relaxed);
@@ -103,8 +104,11 @@ impl WebHdfs {
     }
 
     fn try_create(&self, NewObject { name, content, temporary_name, .. }: &NewObject<'_>) -> Result<bool> {
-        let redirect = self.call(&Method::PUT, temporary_name, "CREATE&overwrite=false")?.ok_or_else(unexpected)?;
-        self.follow(&Method::PUT, &redirect, content)?.ok_or_else(unexpected)?;
+        // A standby redirects this operation too, and only the DataNode then reports that it is a standby.
+        self.on_active(temporary_name, "CREATE&overwrite=false", |url| {
+            let redirect = self.send(&Method::PUT, url, &[])?.ok_or_else(unexpected)?;
+            self.follow(&Method::PUT, &redirect, content)?.ok_or_else(unexpected)
+        })?;
         let is_renamed = self.rename(temporary_name, name)?;
         if !is_renamed {
             self.delete(temporary_name)?;
@@ -157,7 +161,8 @@ impl Store for WebHdfs {
     fn entries(&self, directory: &str) -> Result<Vec<Entry>> {
         let entry = |status: &Json| {
             let size = (status["type"] != "DIRECTORY").then_some(status["length"].as_u64()?);
-            Some(Entry { name: status["pathSuffix"].as_str()?.to_owned(), size })
+            let version = format!("{}-{}-{}", status["fileId"], status["length"], status["modificationTime"]);
+            Some(Entry { name: status["pathSuffix"].as_str()?.to_owned(), size, version })
         };
         let entries =
             |it: Response<Bytes>| json(&it)["FileStatuses"]["FileStatus"].as_array()?.iter().map(entry).collect();

@@ -136,3 +136,64 @@ fn bytes_that_contain_the_separator_are_restored() {
         assert_eq!(store.restore(Offsets::default()).into_iter().map(|it| it.value).collect::<Vec<_>>(), values);
     }
 }
+
+#[test]
+fn replay_rejects_exactly_the_records_that_were_never_written() {
+    let store = Memory::default();
+    let is_written =
+        |record: &SinkRecord| record.offset >= 5 && !(12..20).contains(&record.offset) && record.offset % 7 != 0;
+    let written: Vec<_> = numbers(40).into_iter().filter(is_written).collect();
+    write(&store, &[("flush.size", "2")], &written).unwrap();
+    let before = store.visible();
+    for start in 0..40 {
+        let replay = numbers(40).split_off(start);
+        write(&store, &[("errors.tolerance", "all")], &replay).unwrap();
+        for record in &replay {
+            assert_eq!(record.rejection().is_none(), is_written(record), "offset {} from {start}", record.offset);
+        }
+    }
+    assert_eq!(store.visible(), before);
+}
+
+#[test]
+fn replay_of_expired_commits_is_a_warning() {
+    let store = Memory::default();
+    write(&store, &[("flush.size", "2")], &numbers(6)).unwrap();
+    store.delete(&crate::log::CommitLog::new("topics", "t", 0).commit_name(0)).unwrap();
+    for (first, warnings) in [(2, 0), (0, 1)] {
+        let mut task = start(store.clone(), 9, &[]).unwrap();
+        let replay = numbers(6).split_off(first);
+        replay.iter().for_each(|record| task.put(record, 0).unwrap());
+        assert!(replay.iter().all(|record| record.rejection().is_none()));
+        assert_eq!(task.warnings.len(), warnings);
+    }
+}
+
+/// Returns a store in which one attempt has written a commit for each record.
+fn log_of(attempt: u64, count: i64) -> Memory {
+    let store = Memory::default();
+    let mut task = start(store.clone(), attempt, &[("flush.size", "1")]).unwrap();
+    numbers(count).iter().for_each(|record| task.put(record, 0).unwrap());
+    store
+}
+
+fn offsets(offset: Json) -> Offsets {
+    [(json!({"topic": "t", "partition": 0}), offset)].into_iter().collect()
+}
+
+#[test]
+fn position_applies_only_to_its_own_log() {
+    let position = log_of(1, 3).restore(Offsets::default()).pop().unwrap().offset.unwrap();
+    assert_eq!(log_of(1, 5).restore(offsets(position.clone())).len(), 2);
+    for count in [1, 3, 5] {
+        assert_eq!(log_of(2, count).restore(offsets(position.clone())).len(), count as usize);
+    }
+}
+
+#[test]
+fn offset_of_release_0_2_0_resumes() {
+    for offset in [json!({"commit": 3, "offset": 0}), json!({"commit": 2, "offset": 3})] {
+        let values: Vec<_> = log_of(1, 5).restore(offsets(offset)).into_iter().map(|it| it.value).collect();
+        assert_eq!(values, [json!(3), json!(4)].map(Value::from));
+    }
+}

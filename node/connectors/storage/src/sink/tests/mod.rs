@@ -65,7 +65,11 @@ impl Store for Memory {
         let below = objects.range(prefix.clone()..).map_while(|(name, _)| name.strip_prefix(&prefix));
         let children: BTreeSet<_> = below.filter_map(|name| name.split('/').next()).collect();
         let size = |name| objects.get(&format!("{prefix}{name}")).map(|content| content.len() as u64);
-        Ok(children.into_iter().rev().map(|name| Entry { name: name.to_owned(), size: size(name) }).collect())
+        Ok(children
+            .into_iter()
+            .rev()
+            .map(|name| Entry { name: name.to_owned(), size: size(name), version: String::new() })
+            .collect())
     }
 
     fn delete(&self, name: &str) -> Result<()> {

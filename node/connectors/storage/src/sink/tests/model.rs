@@ -93,7 +93,9 @@ impl World {
         let end = self.state().topics[*topic].end.min(*position + count);
         for offset in std::mem::replace(position, end)..end {
             if !self.state().topics[*topic].compacted.contains(&offset) {
-                task.put(&record_at(*topic, offset), now)?;
+                let record = record_at(*topic, offset);
+                task.put(&record, now)?;
+                assert_eq!(record.rejection(), None);
             }
         }
         if is_flushed {

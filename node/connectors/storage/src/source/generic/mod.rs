@@ -1,14 +1,16 @@
 //! Reads objects that have no commits. Each is a source partition, so they may appear in any order of names.
 
+mod progress;
 mod selection;
 
 use std::collections::{BTreeSet, HashMap};
 
 use bytes::Bytes;
-use selection::Route;
+pub(super) use progress::Progress;
 pub(super) use selection::Selection;
-use serde::Deserialize;
-use tidelog_sdk::{Batch, Error, Json, Offsets, Record, Result, Value, json};
+use selection::{Matches, Route};
+use tidelog_connectors_common::schema;
+use tidelog_sdk::{Batch, Error, Offsets, Record, Result, Value, json};
 
 use super::{Mode, Settings};
 use crate::format::lines;
@@ -18,27 +20,12 @@ use crate::store::Store;
 /// The limit on an object, before and after decompression. The task holds one in memory.
 const BYTES_MAX: u64 = 256 << 20;
 
-/// The source offset of an object.
-#[derive(Clone, Copy, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(super) struct Progress {
-    /// The number of bytes that have been read, after decompression.
-    position: usize,
-    done: bool,
-}
-
-impl Progress {
-    pub(super) fn parse(json: &Json) -> Result<Self> {
-        let invalid = || Error::config(format!(r#"invalid offset {json}: use {{"position": 0}} or {{"done": true}}"#));
-        Self::deserialize(json).ok().filter(|_| json.is_object()).ok_or_else(invalid)
-    }
-}
-
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Object {
     route: Route,
     name: String,
     size: u64,
+    version: String,
 }
 
 impl Object {
@@ -60,6 +47,8 @@ pub(super) struct Task {
     queue: BTreeSet<Object>,
     /// The content of the first object in the queue, if a poll has read part of it.
     content: Option<Bytes>,
+    /// The finished objects whose offsets have gained a version and must be stored again.
+    completed_offsets: Vec<String>,
 }
 
 impl Task {
@@ -71,18 +60,53 @@ impl Task {
     ) -> Result<Self> {
         let objects = stored.iter().filter_map(|(source, offset)| Some((source["object"].as_str()?, offset)));
         let progress = objects.map(|(name, it)| Ok((name.to_owned(), Progress::parse(it)?))).collect::<Result<_>>()?;
-        Ok(Self { settings, selection, store, progress, queue: BTreeSet::new(), content: None })
+        Ok(Self {
+            settings,
+            selection,
+            store,
+            progress,
+            queue: BTreeSet::new(),
+            content: None,
+            completed_offsets: Vec::new(),
+        })
+    }
+
+    /// Queues an object, unless it has been read and has not changed since.
+    fn enqueue(&mut self, object: Object) {
+        match self.progress.get_mut(&object.name).filter(|it| it.done).map(|it| &mut it.version) {
+            Some(version @ None) => {
+                *version = Some(object.version);
+                self.completed_offsets.push(object.name);
+            }
+            Some(Some(version)) if *version == object.version => {}
+            _ => _ = self.queue.insert(object),
+        }
+    }
+
+    /// Downloads an object, and moves its progress to the first row that has not been read.
+    fn open(&mut self, object: &Object) -> Result<Result<Bytes, String>> {
+        let content = object.download(&*self.store)?;
+        let progress = self.progress.entry(object.name.clone()).or_default();
+        if let Ok(content) = &content {
+            *progress = progress.resume(content, self.selection.separator.as_bytes()).unwrap_or_else(|| {
+                tidelog_sdk::warn(format!("the object {} has new content: reading it from the start", object.name));
+                Progress::default()
+            });
+        }
+        Ok(content)
     }
 }
 
 impl Mode for Task {
     fn is_idle(&self) -> bool {
-        self.queue.is_empty()
+        self.queue.is_empty() && self.completed_offsets.is_empty()
     }
 
-    fn scan(&mut self) -> Result<()> {
-        let Settings { topics_dir, topics, .. } = &self.settings;
-        let (mut directories, mut has_match) = (vec![topics_dir.clone()], false);
+    fn scan(&mut self) -> Result<Vec<String>> {
+        let topics_dir = self.settings.topics_dir.clone();
+        let mut directories = vec![topics_dir.clone()];
+        let mut matches = Matches::default();
+        let mut topics = BTreeSet::new();
         while let Some(directory) = directories.pop() {
             // As in Hadoop, these prefixes mark metadata and files that are still being written.
             for entry in self.store.entries(&directory)?.into_iter().filter(|it| !it.name.starts_with(['.', '_'])) {
@@ -91,28 +115,37 @@ impl Mode for Task {
                     directories.push(name);
                     continue;
                 };
-                let route = self.selection.route(topics_dir, &name).map_err(Error::config)?;
-                let Some(route) = route.filter(|it| topics.is_empty() || topics.contains(&it.topic)) else { continue };
-                has_match = true;
+                let route = self.selection.route(&topics_dir, &name, &mut matches).map_err(Error::config)?;
+                let Some(route) = route.filter(|it| self.settings.selects(&it.topic)) else { continue };
+                topics.insert(route.topic.clone());
                 let (key, partition) = route.partition.map_or((&name, 0), |partition| (&route.topic, partition));
-                if size > 0 && self.settings.owns(key, partition) && !self.progress.get(&name).is_some_and(|it| it.done)
-                {
-                    self.queue.insert(Object { route, name, size });
+                if size > 0 && self.settings.owns(key, partition) {
+                    self.enqueue(Object { route, name, size, version: entry.version });
                 }
             }
         }
-        if !has_match && self.progress.is_empty() {
+        if topics.is_empty() {
             let message = format!("the directory {topics_dir:?} has no matching objects yet: check topic.regex.list");
-            return Err(Error::retriable(message));
+            return if self.progress.is_empty() { Err(Error::retriable(message)) } else { Ok(vec![message]) };
         }
-        Ok(())
+        Ok([self.selection.warnings(&matches), self.settings.missing_topics(&topics)].concat())
     }
 
     fn poll(&mut self, batch: &mut Batch) -> Result<()> {
-        let Some(object @ Object { route, name, .. }) = self.queue.first() else { return Ok(()) };
+        while let Some(name) = self.completed_offsets.pop() {
+            batch.push_offset(&json!({"object": name}), self.progress[&name].to_offset())?;
+            if batch.is_full() {
+                return Ok(());
+            }
+        }
+        let Some(object) = self.queue.pop_first() else { return Ok(()) };
+        let Object { route, name, .. } = &object;
         let (topic, source) = (self.settings.destination(&route.topic), json!({"object": name}));
-        let new_record = |value| Record::new(&topic, value).source(&source);
-        let content = match self.content.take().map_or_else(|| object.download(&*self.store), |it| Ok(Ok(it)))? {
+        let new_record = |value: Value| match value {
+            Value::Bytes(_) => Record::new(&topic, value).source(&source).value_schema(schema::bytes()),
+            _ => Record::new(&topic, value).source(&source),
+        };
+        let content = match self.content.take().map_or_else(|| self.open(&object), |it| Ok(Ok(it)))? {
             Ok(content) => content,
             Err(cause) => {
                 batch.push(new_record(Value::Null).rejected(format_args!("cannot read the object {name}: {cause}")))?;
@@ -125,21 +158,22 @@ impl Mode for Task {
         while let Some(rest @ [_, ..]) = content.get(progress.position..) {
             if batch.is_full() {
                 self.content = Some(content);
+                self.queue.insert(object);
                 return Ok(());
             }
             let row = finder.find(rest).filter(|_| !separator.is_empty()).map_or(rest, |length| &rest[..length]);
             let start = progress.position;
             let origin = || format!("the row at byte {start} of {name}");
-            progress.position += row.len() + separator.len();
+            progress.advance(row, separator.as_bytes());
             let record = match self.selection.decode(row) {
                 Ok(None) => continue,
                 Ok(Some(value)) => partition.into_iter().fold(new_record(value), Record::partition),
                 Err(cause) => new_record(row.into()).rejected(format_args!("cannot read {}: {cause}", origin())),
             };
-            batch.push_or_reject(record.offset(json!({"position": progress.position})), origin)?;
+            batch.push_or_reject(record.offset(progress.to_offset()), origin)?;
         }
         progress.done = true;
-        self.queue.pop_first();
-        batch.push_offset(&source, json!({"done": true})).map(drop)
+        progress.version = Some(object.version.clone());
+        batch.push_offset(&source, progress.to_offset()).map(drop)
     }
 }

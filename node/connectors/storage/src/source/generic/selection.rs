@@ -1,11 +1,14 @@
 //! Decides which objects are read, to which topic, and how they are split into records.
 
+use std::collections::BTreeSet;
+
 use regex_lite::Regex;
 use tidelog_connectors_common::settings::Reader;
 use tidelog_connectors_common::topic;
 use tidelog_pattern::{Mode, Pattern, TooExpensive};
 use tidelog_sdk::Value;
 
+use crate::format::Part;
 use crate::service::{self, class, unsupported};
 
 const PATTERNS: &str = "topic.regex.list";
@@ -21,7 +24,18 @@ enum Format {
 pub(super) struct Route {
     pub(super) topic: String,
     pub(super) partition: Option<i32>,
+    /// tidelog's sink counts how often the topic has been recreated.
+    generation: u64,
     first_offset: u64,
+}
+
+/// What the names of one search have matched.
+#[derive(Default)]
+pub(super) struct Matches {
+    /// The indexes of the patterns that have chosen a topic.
+    patterns: BTreeSet<usize>,
+    /// Without patterns, the first name that gives no topic.
+    unknown_name: Option<String>,
 }
 
 pub(crate) struct Selection {
@@ -61,25 +75,51 @@ impl Selection {
         let patterns = items.filter_map(|item| config.ok_at(PATTERNS, pattern(item))).collect();
         let delimiter = regex_lite::escape(config.required("file.delim"));
         // Names in HDFS have the last offset too.
-        let name_ending = Regex::new(&format!(r"^{delimiter}(\d+){delimiter}(\d+)({delimiter}\d+)?\.\w+(\.gz)?$"));
+        let numbers = format!(r"{delimiter}(\d+){delimiter}(\d+)(?:{delimiter}\d+)?(?:\.g(\d+))?");
+        let name_ending = Regex::new(&format!(r"^{numbers}\.\w+(\.gz)?$"));
         Some(Self { format, separator, patterns, name_ending: config.ok_at("file.delim", name_ending)? })
     }
 
     /// Returns `None` for an object that is not selected.
-    pub(super) fn route(&self, topics_dir: &str, name: &str) -> Result<Option<Route>, TooExpensive> {
-        for (topic, pattern) in &self.patterns {
+    pub(super) fn route(
+        &self,
+        topics_dir: &str,
+        name: &str,
+        matches: &mut Matches,
+    ) -> Result<Option<Route>, TooExpensive> {
+        for (index, (topic, pattern)) in self.patterns.iter().enumerate() {
             if pattern.is_full_match(name)? {
-                return Ok(Some(Route { topic: topic.clone(), partition: None, first_offset: 0 }));
+                matches.patterns.insert(index);
+                return Ok(Some(Route { topic: topic.clone(), partition: None, generation: 0, first_offset: 0 }));
             }
         }
-        Ok(if self.patterns.is_empty() { self.route_by_name(topics_dir, name) } else { None })
+        if !self.patterns.is_empty() {
+            return Ok(None);
+        }
+        let route = self.route_by_name(topics_dir, name);
+        let has_other_part =
+            [Part::Key, Part::Headers, Part::Timestamp].iter().any(|part| name.contains(part.suffix()));
+        if route.is_none() && !has_other_part && matches.unknown_name.as_deref().is_none_or(|first| name < first) {
+            matches.unknown_name = Some(name.to_owned());
+        }
+        Ok(route)
     }
 
     fn route_by_name(&self, topics_dir: &str, name: &str) -> Option<Route> {
         let (topic, path) = name.strip_prefix(topics_dir)?.trim_start_matches('/').split_once('/')?;
         let numbers = self.name_ending.captures(path.rsplit('/').next()?.strip_prefix(topic)?)?;
         let (partition, first_offset) = (Some(numbers[1].parse().ok()?), numbers[2].parse().ok()?);
-        Some(Route { topic: topic.to_owned(), partition, first_offset })
+        let generation = numbers.get(3).map_or(Some(0), |digits| digits.as_str().parse().ok())?;
+        Some(Route { topic: topic.to_owned(), partition, generation, first_offset })
+    }
+
+    pub(super) fn warnings(&self, matches: &Matches) -> Vec<String> {
+        let unused = self.patterns.iter().enumerate().filter(|(index, _)| !matches.patterns.contains(index));
+        let unused = unused.map(|(_, (topic, _))| format!("a pattern for {topic} in {PATTERNS} selects no object"));
+        let unknown = matches.unknown_name.iter().map(|name| {
+            format!("objects such as {name} are not read, because their names give no topic: set {PATTERNS}")
+        });
+        unused.chain(unknown).collect()
     }
 
     /// Returns `None` for a blank line of JSON.
