@@ -106,7 +106,9 @@ impl Source {
                         let last = records.last().expect("a record");
                         let offset = last.offset.as_ref().expect("the last has a position");
                         self.offset = Some((last.source.as_ref().clone(), offset.as_ref().clone()));
-                        lines.extend(records.into_iter().map(|record| match record.value.value {
+                        let records = records.into_iter().filter(|record| !record.is_offset_only());
+                        lines.extend(records.map(|record| match &record.value.value {
+                            _ if record.rejection().is_some() => "(rejected)".to_owned(),
                             Value::String(text) => text.to_str().into_owned(),
                             other => panic!("{other:?}"),
                         }));
@@ -201,6 +203,16 @@ fn source_resumes_from_offsets_of_kafka_and_of_earlier_releases() {
     assert_eq!([resumed("one\ntwo\n", java.clone()), resumed("one\ntwo\n", marked.clone())], [["two"], ["two"]]);
     assert_eq!(resumed("a\n", java), ["a"]);
     assert_eq!(resumed("new\ntwo\n", marked), ["new", "two"]);
+}
+
+#[test]
+fn line_above_the_limit_is_one_bad_record_even_across_a_restart() {
+    let mut source = Source::new(Names::of(&format!("first\n{}", "x".repeat(65 << 20))), None);
+    let credit = || vec![ToConnector::Credit { records: 1_000, bytes: 1 << 30 }];
+    assert_eq!(source.told(credit()), ["first", "(rejected)"]);
+    let mut source = source.again();
+    source.names.now().extend_from_slice(b"rest\r\nlast\n");
+    assert_eq!(source.told(credit()), ["last"]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The documents, mappings and error handling of the Elasticsearch sink.
 
+use tidelog_spi::data::{Kind, Schema};
 use tidelog_spi::json::Envelope;
 
 use super::*;
@@ -224,4 +225,37 @@ fn missing_index_is_created_unless_it_must_exist() {
     let existing = "external.resource.usage=ALIAS_INDEX\ntopic.to.external.resource.mapping=Orders:alias";
     let sink = Sink::new(&[INDEX, existing]).put(documents(1), vec![not_found()]);
     assert!(matches!(sink.failure(), (Class::Config, why) if why.starts_with("alias does not exist")));
+}
+
+#[test]
+fn converter_that_returns_no_objects_fails_instead_of_skipping_everything() {
+    let schema = Some(Arc::new(Schema::new(Kind::String)));
+    let line = SinkRecord { value: Datum { schema, value: text("{}") }, ..document(0, "k") };
+    for skipping in [TOLERANT, "behavior.on.malformed.documents=ignore"] {
+        let sink = Sink::new(&[INDEX, skipping]).put(vec![line.clone()], Vec::new());
+        assert!(matches!(sink.failure(), (Class::Config, why) if why.contains("value.converter")));
+    }
+    let sink =
+        Sink::new(&[INDEX, TOLERANT, "schema.ignore=true"]).put(vec![line, document(1, "k")], vec![bulk(&[created()])]);
+    assert_eq!(sink.refused_offsets(), [0]);
+}
+
+#[test]
+fn records_without_keys_are_skipped_only_if_another_has_one() {
+    let mut records: Vec<_> = (0..3).map(|offset| document(offset, "")).collect();
+    let sink = Sink::new(&[INDEX, TOLERANT]).put(records.clone(), Vec::new());
+    assert!(matches!(sink.failure(), (Class::Retriable, why) if why.contains("key.ignore=true")));
+    records.push(document(3, "k"));
+    assert_eq!(Sink::new(&[INDEX, TOLERANT]).put(records, vec![bulk(&[created()])]).refused_offsets(), [0, 1, 2]);
+}
+
+#[test]
+fn ids_of_a_recreated_topic_are_reported() {
+    let updated = json!({ "status": 200, "result": "updated" });
+    for (settings, offset, is_reported) in [(KEYLESS, 0, true), (KEYLESS, 1, false), ("", 0, false)] {
+        let sink =
+            Sink::new(&[INDEX, settings]).put(vec![document(offset, "k")], vec![bulk(std::slice::from_ref(&updated))]);
+        let is_warning = |it: &FromConnector| matches!(it, FromConnector::Progress(text) if text.contains("recreated"));
+        assert_eq!(sink.output.iter().any(is_warning), is_reported, "{settings} at {offset}");
+    }
 }

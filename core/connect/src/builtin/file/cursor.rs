@@ -41,7 +41,8 @@ impl Cursor {
         let checksum = |key: &str| number(key).and_then(|number| u32::try_from(number).ok());
         let position = number("position").unwrap_or_default();
         let start = number("start").unwrap_or_default().min(position);
-        Self { id: number("inode"), position, start, mark: checksum("mark"), head: checksum("head"), ..Self::default() }
+        let splitter = Splitter { is_skipping: number("skipping").is_some(), ..Splitter::default() };
+        Self { id: number("inode"), position, start, mark: checksum("mark"), head: checksum("head"), splitter }
     }
 
     pub(super) fn to_offset(self) -> SourceOffset {
@@ -51,6 +52,7 @@ impl Cursor {
             ("head", self.head.map(u64::from)),
             ("start", Some(self.start).filter(|start| *start > 0)),
             ("inode", self.id),
+            ("skipping", self.splitter.is_skipping.then_some(1)),
         ];
         fields.into_iter().filter_map(|(key, value)| Some((key.to_owned(), Json::from(value?)))).collect()
     }
@@ -104,7 +106,6 @@ impl Cursor {
             return Ok(Some(self.skip_hole(&chunk)));
         }
         let split = self.splitter.split(chunk, self.is_unread(), has_ended);
-        let split = split.map_err(|(class, why)| (class, format!("at byte {}, {why}", self.position)))?;
         if let Split::Lines(lines) = &split {
             let (end, unhashed) = (known + lines.bytes, HEAD_BYTES as usize - self.head_length());
             self.head = self.head.map(|head| crc32c::crc32c_append(head, &bytes[known..end.min(known + unhashed)]));

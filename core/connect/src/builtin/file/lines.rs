@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use serde_json::Value as Json;
-use tidelog_spi::contract::{Class, FromConnector, SourceOffset, SourcePartition, SourceRecord};
+use tidelog_spi::contract::{FromConnector, SourceOffset, SourcePartition, SourceRecord};
 use tidelog_spi::data::{Datum, Kind, Schema, Text, Value};
 
-use super::FileResult;
 use crate::builtin::Next;
 use crate::time::Duration;
 
@@ -16,6 +15,8 @@ use crate::time::Duration;
 const CHUNK_BYTES: usize = 256 * 1024;
 /// The maximum line length, which is above any record size limit.
 const LINE_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// How much of a longer line its bad record has.
+const EXCERPT_BYTES: usize = 1024;
 /// The bounds of the polling backoff at the end of the input. It starts short, because an active writer is likely to
 /// write again soon.
 const PAUSE_MIN: Duration = Duration::from_millis(20);
@@ -30,6 +31,8 @@ pub(super) struct Lines {
     pub(super) bytes: usize,
     /// Whether the chunk is the start of a UTF-16 file.
     is_utf16: bool,
+    /// Whether the chunk is the start of a line that exceeds the limit.
+    is_too_long: bool,
 }
 
 /// The result of splitting a chunk.
@@ -46,35 +49,42 @@ pub(super) enum Split {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Splitter {
     pub(super) read_size: usize,
+    /// Whether the input continues inside a line that has been rejected for its length.
+    pub(super) is_skipping: bool,
 }
 
 impl Default for Splitter {
     fn default() -> Self {
-        Self { read_size: CHUNK_BYTES }
+        Self { read_size: CHUNK_BYTES, is_skipping: false }
     }
 }
 
 impl Splitter {
     /// Splits the result of a read of `read_size` bytes. The first line of the input loses its byte order mark. Text
     /// without a terminator counts as a line only at the end of an input that `has_ended`.
-    pub(super) fn split(&mut self, chunk: Bytes, is_first: bool, has_ended: bool) -> FileResult<Split> {
+    pub(super) fn split(&mut self, chunk: Bytes, is_first: bool, has_ended: bool) -> Split {
         let is_full = chunk.len() >= self.read_size;
         let from = if is_first && chunk.starts_with(tidelog_text::UTF8_BOM) { tidelog_text::UTF8_BOM.len() } else { 0 };
-        let (ranges, bytes) = find_lines(&chunk, from, has_ended && !is_full);
-        if !ranges.is_empty() {
-            self.read_size = CHUNK_BYTES;
-            let is_utf16 = is_first && tidelog_text::is_utf16(&chunk);
-            return Ok(Split::Lines(Lines { chunk, ranges, bytes, is_utf16 }));
+        let (mut ranges, mut bytes) = find_lines(&chunk, from, has_ended && !is_full);
+        let was_skipping = self.is_skipping;
+        if ranges.is_empty() {
+            if !is_full {
+                return Split::End;
+            }
+            if !was_skipping && self.read_size < LINE_BYTES_MAX {
+                self.read_size *= 2;
+                return Split::Again;
+            }
+            // A carriage return at the end may be half of the terminator.
+            bytes = chunk.len() - usize::from(chunk.ends_with(b"\r"));
         }
-        if !is_full {
-            return Ok(Split::End);
+        self.read_size = CHUNK_BYTES;
+        self.is_skipping = ranges.is_empty();
+        if was_skipping && !self.is_skipping {
+            ranges.remove(0);
         }
-        if self.read_size >= LINE_BYTES_MAX {
-            let why = format!("a line is longer than {LINE_BYTES_MAX} bytes, too large for a record: remove it");
-            return Err((Class::Data, why));
-        }
-        self.read_size *= 2;
-        Ok(Split::Again)
+        let is_utf16 = is_first && tidelog_text::is_utf16(&chunk);
+        Split::Lines(Lines { chunk, ranges, bytes, is_utf16, is_too_long: self.is_skipping && !was_skipping })
     }
 }
 
@@ -141,8 +151,13 @@ impl RecordFactory {
             timestamp: None,
         };
         let mut records: Vec<SourceRecord> = lines.ranges.into_iter().map(record).collect();
-        if let Some(last) = records.last_mut() {
-            last.offset = Some(Arc::new(offset));
+        if lines.is_too_long {
+            let why = format!("the line is longer than {LINE_BYTES_MAX} bytes, too large for a record");
+            records.push(record(0..EXCERPT_BYTES).rejected(why));
+        }
+        match records.last_mut() {
+            Some(last) => last.offset = Some(Arc::new(offset)),
+            None => records.push(SourceRecord::offset_only(Arc::clone(&self.partition), Arc::new(offset))),
         }
         records
     }

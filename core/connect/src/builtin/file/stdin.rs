@@ -45,7 +45,7 @@ impl StdinSource {
 
     fn read(&mut self, file: &mut dyn File, out: &mut Vec<FromConnector>) -> FileResult<Next> {
         let (chunk, has_ended) = file.peek_stdin(self.uncommitted_bytes, self.splitter.read_size)?;
-        match self.splitter.split(chunk, self.outbox.sent() == 0, has_ended)? {
+        match self.splitter.split(chunk, self.outbox.sent() == 0, has_ended) {
             Split::Again => Ok(Next::Work),
             Split::End if has_ended => {
                 self.has_ended = true;

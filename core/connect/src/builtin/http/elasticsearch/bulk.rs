@@ -16,6 +16,7 @@ use super::conflicts::{self, Conflicts};
 use super::error::{Fault, ServerError};
 use super::indexes::{Index, Indexes};
 use super::naming::Timestamp;
+use super::suitability::Suitability;
 use crate::builtin::http::client::Response;
 use crate::builtin::http::destination::{Destination, Failure, OnError, Session, Status, with_cause};
 use crate::builtin::http::endpoint::header;
@@ -26,6 +27,7 @@ pub(in crate::builtin::http) struct BulkWriter {
     config: Elasticsearch,
     indexes: Indexes,
     conflicts: Conflicts,
+    suitability: Suitability,
     /// The records of the current `Put` that overwrite a document, by partition and offset, with its version.
     overwrites: BTreeMap<(TopicPartition, i64), i64>,
 }
@@ -51,6 +53,20 @@ struct Item {
     status: u16,
     #[serde(default)]
     error: Json,
+    #[serde(default)]
+    result: Json,
+}
+
+/// Warns that the id of a partition's first record is taken. A replay cannot be told from a recreated topic, whose
+/// records replace the old documents, or are dropped by a data stream.
+fn warn_of_reused_ids(record: &SinkRecord, index: &str, out: &mut Vec<FromConnector>) {
+    let TopicPartition { topic, partition } = &record.place;
+    let text = format!(
+        "{index} already has a document for offset 0 of {topic}-{partition}: unless the connector is replaying \
+         records, the topic was recreated and its documents get the ids of old ones, so use a new index"
+    );
+    out.push(FromConnector::Progress(format!("warning: {text}")));
+    out.push(FromConnector::Warning(text));
 }
 
 impl Destination for BulkWriter {
@@ -58,10 +74,12 @@ impl Destination for BulkWriter {
         let config = &self.config;
         let keyed = records.iter().filter(|it| config.ids(&it.topic) == Ids::Key && !config.passes_over(it));
         self.conflicts.begin(keyed, records.len() >= config.delivery.max_records, out);
+        self.suitability.update(config, records);
         self.overwrites.clear();
     }
 
     fn send(&mut self, session: &mut Session<'_>, records: &[SinkRecord]) -> Result<Vec<Status>, Failure> {
+        self.suitability.check()?;
         let (mut statuses, mut sent, mut body) = (Vec::new(), Vec::new(), Vec::new());
         for (nth, record) in records.iter().enumerate() {
             let start = body.len();
@@ -99,7 +117,12 @@ impl Destination for BulkWriter {
         let working = written.filter(|(sent, _)| sent.operation != Operation::Delete).map(|(sent, _)| &sent.name);
         let working: BTreeSet<&String> = working.collect();
         for (sent, item) in sent.iter().zip(&items) {
-            statuses[sent.nth] = self.status(&records[sent.nth], sent, item, working.contains(&sent.name));
+            let record = &records[sent.nth];
+            let is_taken = item.result == "updated" || (sent.operation == Operation::Create && item.status == 409);
+            if is_taken && record.offset == 0 && self.config.ids(&record.topic) == Ids::Offset {
+                warn_of_reused_ids(record, &sent.name, session.out);
+            }
+            statuses[sent.nth] = self.status(record, sent, item, working.contains(&sent.name));
         }
         Ok(statuses)
     }
@@ -124,8 +147,8 @@ impl Destination for BulkWriter {
 
 impl BulkWriter {
     pub(in crate::builtin::http) fn new(config: &Elasticsearch) -> Self {
-        let (indexes, conflicts) = Default::default();
-        Self { config: config.clone(), indexes, conflicts, overwrites: BTreeMap::new() }
+        let (indexes, conflicts, suitability) = Default::default();
+        Self { config: config.clone(), indexes, conflicts, suitability, overwrites: BTreeMap::new() }
     }
 
     /// Prepares a record's index and appends its action. Returns the record's status instead if it is not to be sent.

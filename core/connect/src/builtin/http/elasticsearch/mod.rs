@@ -12,6 +12,7 @@ mod error;
 mod indexes;
 mod keys;
 mod naming;
+mod suitability;
 
 pub(super) use bulk::BulkWriter;
 pub(super) use config::{Elasticsearch, Vendor};
