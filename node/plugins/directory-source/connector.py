@@ -1,5 +1,6 @@
 """A source that sends each file of a directory as one record."""
 
+import os
 import zlib
 from collections.abc import Iterator
 from pathlib import Path
@@ -8,7 +9,7 @@ from tidelog_connect import Config, Key, Offsets, Record, Source, run
 
 
 class DirectorySource(Source):
-    """Sends each file once, with its name as the key and its text as the value.
+    """Sends each file with its name as the key and its text as the value, and again when it has changed.
 
     Names that start with a dot are ignored, so a writer can finish a file under such a name and then rename it.
     """
@@ -26,20 +27,26 @@ class DirectorySource(Source):
         self.topic = config["topic"]
         self.task = config.task
         # Each file is a source partition, and has an offset once its record is in Kafka.
-        self.sent = {source.get("path") for source, _ in offsets}
+        self.sent = {source.get("path"): offset.get("version") for source, offset in offsets}
 
     def poll(self) -> Iterator[Record]:
         for file in sorted(self.directory.iterdir()):
-            if str(file) in self.sent or file.name.startswith(".") or not self.is_mine(file) or not file.is_file():
+            if file.name.startswith(".") or not self.is_mine(file) or not file.is_file():
                 continue
-            # With "surrogateescape", bytes that are not UTF-8 reach Kafka unchanged.
-            text = file.read_bytes().decode(errors="surrogateescape")
-            self.sent.add(str(file))
-            yield Record(self.topic, text, key=file.name, source={"path": str(file)}, offset={"sent": True})
+            path = os.fsencode(file).decode(errors="backslashreplace")
+            status = file.stat()
+            version = f"{status.st_size}-{status.st_mtime_ns}"
+            # An offset without a version stands for the file as it is now.
+            is_sent = path in self.sent and self.sent[path] in (version, None)
+            self.sent[path] = version
+            if not is_sent:
+                # With "surrogateescape", bytes that are not UTF-8 reach Kafka unchanged.
+                text = file.read_bytes().decode(errors="surrogateescape")
+                yield Record(self.topic, text, key=file.name, source={"path": path}, offset={"version": version})
 
     def is_mine(self, file: Path) -> bool:
         """Divides the files among the tasks. Unlike `hash`, a checksum is the same in every process."""
-        return zlib.crc32(file.name.encode()) % self.task.count == self.task.index
+        return zlib.crc32(os.fsencode(file.name)) % self.task.count == self.task.index
 
 
 if __name__ == "__main__":

@@ -31,6 +31,12 @@ class DirectorySourceTest(unittest.TestCase):
         restarted = self.open(Offsets([(first.source, first.offset or {})]), Task())
         self.assertEqual([record.key for record in restarted.poll()], ["d"])
 
+    def test_sends_a_replaced_file_again(self) -> None:
+        source = self.open(Offsets([({"path": str(self.directory / "a")}, {"sent": True})]), Task())
+        self.assertEqual([record.key for record in source.poll()], ["d"])
+        (self.directory / "a").write_text("new")
+        self.assertEqual([record.value for record in source.poll()], ["new"])
+
     def test_tasks_share_the_files(self) -> None:
         shares = [[record.key for record in self.open(Offsets(), Task(index, 2)).poll()] for index in (0, 1)]
         self.assertEqual(shares, [["d"], ["a"]])

@@ -1,18 +1,22 @@
 //! A source that sends each line of a file as a record, and follows the file as it grows.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, ErrorKind, Seek, SeekFrom};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Seek, SeekFrom};
 
 use tidelog_sdk::{Batch, Capability, Config, Descriptor, Error, Json, Key, Offsets, Record, Result, Source, json};
 
 /// A poll stops at the first line that ends after this many bytes.
 const POLL_BYTES: u64 = 256 * 1024;
+/// The number of bytes before the position by which the source recognizes its file.
+const MARK_BYTES: u64 = 256;
 
 struct FileSource {
     path: String,
     topic: String,
     /// The start of the first line that has not been sent.
     position: u64,
+    /// A hash of the bytes before the position. A user's offset has none.
+    mark: Option<u64>,
 }
 
 impl Source for FileSource {
@@ -24,34 +28,40 @@ impl Source for FileSource {
     }
 
     fn check_offset(_: &Config, _: &Json, offset: Json) -> Result<Json> {
-        position(&offset)?;
-        Ok(offset)
+        Ok(json!({"position": position(&offset)?}))
     }
 
     fn open(config: &Config, offsets: &Offsets) -> Result<Self> {
         let path = config.get("file")?.to_owned();
-        let position = offsets.get(&json!({"filename": path})).map_or(Ok(0), position)?;
-        Ok(Self { path, topic: config.get("topic")?.to_owned(), position })
+        let stored = offsets.get(&json!({"filename": path}));
+        let position = stored.map_or(Ok(0), position)?;
+        let mark = stored.and_then(|offset| offset["mark"].as_u64());
+        Ok(Self { path, topic: config.get("topic")?.to_owned(), position, mark })
     }
 
     fn poll(&mut self, batch: &mut Batch) -> Result<()> {
         let mut lines = self.read_lines().map_err(|error| error.context(format!("cannot read {}", self.path)))?;
         let Some(last) = lines.pop() else { return Ok(()) };
-        let (source, schema) = (json!({"filename": self.path}), json!({"type": "string", "optional": false}));
-        let record = |line: String| Record::new(&self.topic, line).value_schema(&schema).source(&source);
+        let source = json!({"filename": self.path});
+        let [text, bytes] = ["string", "bytes"].map(|kind| json!({"type": kind, "optional": false}));
+        let record = |line: Vec<u8>| match String::from_utf8(line) {
+            Ok(line) => Record::new(&self.topic, line).value_schema(&text).source(&source),
+            Err(error) => Record::new(&self.topic, error.into_bytes()).value_schema(&bytes).source(&source),
+        };
+        let origin = || format!("a line of {}", self.path);
         // Records without an offset are committed with the next one that has an offset, which is faster than giving
         // one to each.
         for line in lines {
-            batch.push(record(line))?;
+            batch.push_or_reject(record(line), origin)?;
         }
-        batch.push(record(last).offset(json!({"position": self.position})))?;
+        batch.push_or_reject(record(last).offset(json!({"position": self.position, "mark": self.mark})), origin)?;
         Ok(())
     }
 }
 
 impl FileSource {
     /// Reads the next complete lines, and advances the position past them. A missing file has none yet.
-    fn read_lines(&mut self) -> Result<Vec<String>> {
+    fn read_lines(&mut self) -> Result<Vec<Vec<u8>>> {
         let mut file = match File::open(&self.path) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(Vec::new()),
             file => BufReader::new(file?),
@@ -62,18 +72,30 @@ impl FileSource {
                 "it is shorter than position {position}: reset the connector's offsets"
             )));
         }
-        let end = file.seek(SeekFrom::Start(self.position))? + POLL_BYTES;
+        let found = mark(&mut file, self.position)?;
+        if self.mark.is_some_and(|mark| mark != found) {
+            return Err(Error::config("it has been replaced: reset the connector's offsets"));
+        }
+        let end = self.position + POLL_BYTES;
         let (mut lines, mut line) = (Vec::new(), Vec::new());
         while self.position < end {
             line.clear();
             file.read_until(b'\n', &mut line)?;
             let Some(text) = line.strip_suffix(b"\n") else { break };
-            let text = text.strip_suffix(b"\r").unwrap_or(text);
-            lines.push(String::from_utf8(text.to_vec()).unwrap_or_else(|_| String::from_utf8_lossy(text).into_owned()));
+            lines.push(text.strip_suffix(b"\r").unwrap_or(text).to_vec());
             self.position += line.len() as u64;
         }
+        self.mark = Some(mark(&mut file, self.position)?);
         Ok(lines)
     }
+}
+
+/// Hashes the bytes before `position`, and leaves the file there.
+fn mark(file: &mut BufReader<File>, position: u64) -> Result<u64> {
+    let start = file.seek(SeekFrom::Start(position.saturating_sub(MARK_BYTES)))?;
+    let mut bytes = vec![0; (position - start) as usize];
+    file.read_exact(&mut bytes)?;
+    Ok(bytes.into_iter().fold(0_u32, |hash, byte| hash.wrapping_mul(31).wrapping_add(byte.into())).into())
 }
 
 fn position(offset: &Json) -> Result<u64> {
@@ -105,6 +127,9 @@ mod tests {
         let offsets = records.into_iter().filter_map(|record| Some((record.source, record.offset?))).collect();
         let records = testing::poll(&mut FileSource::open(&config, &offsets)?)?;
         assert_eq!(values(&records), [Value::from("three")]);
+
+        std::fs::write(&path, "the lines of another file\n")?;
+        assert!(testing::poll(&mut FileSource::open(&config, &offsets)?).is_err());
         Ok(std::fs::remove_file(&path)?)
     }
 }
