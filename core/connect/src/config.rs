@@ -401,7 +401,7 @@ impl ConnectorConfig {
         }
         converter_settings::check(settings);
         let tasks_max = settings.optional_number("tasks.max", 1..=1_000).unwrap_or(1);
-        let new_topics = NewTopics::read(settings);
+        let new_topics = NewTopics::read(&settings.with_defaults(descriptor.map_or(&[], |class| class.keys)));
         let [key, value] = ["key", "value"].map(|part| converter_settings::own_format(settings, part));
         let headers = converter_settings::header_format(settings).unwrap_or_default();
         Transforms::parse(settings);

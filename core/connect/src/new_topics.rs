@@ -103,6 +103,11 @@ impl CreationGroup {
         let partitions = count(settings, &key("partitions"), i32::MAX);
         let replicas = count(settings, &key("replication.factor"), i16::MAX.into()).map(|replicas| replicas as i16);
         let configs = settings.under(&key("")).filter(|(key, _)| !GROUP_KEYS.contains(key));
+        // A class whose records can be large declares a default for this key, which applies to every group.
+        let size_key = format!("{PREFIX}default.max.message.bytes");
+        let has_size = settings.is_set(&key("max.message.bytes"));
+        let size = if has_size { None } else { settings.default(&size_key).and(settings.get(&size_key)) };
+        let configs = configs.chain(size.map(|size| ("max.message.bytes", size)));
         Self {
             names: default.map(|_| (patterns(&include), patterns(&key("exclude")))),
             partitions: partitions.unwrap_or(default.map_or(-1, |default| default.partitions)),

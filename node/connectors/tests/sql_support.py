@@ -90,6 +90,10 @@ def ids(messages):
     return [row["id"] for row in payloads(messages)]
 
 
+def expect_warning(worker, text):
+    wait_until(lambda: any(text in line and "WARN" in line for line in worker.log().splitlines()), text)
+
+
 def reasons(broker, count):
     """Returns the errors of the dead letters."""
     return [dict(it.headers())["__connect.errors.exception.message"].decode() for it in broker.consume("dead", count)]

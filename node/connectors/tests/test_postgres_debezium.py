@@ -104,6 +104,7 @@ def blank(fields, *names):
 
 def comparable(topic, key, value, headers):
     headers = [(name, len(text) if name.endswith("runId") else text) for name, text in headers]
+    headers = [header for header in headers if header[0] != "__tidelog.exact"]
     if value is None:
         return key, None, headers
     value = json.loads(value)

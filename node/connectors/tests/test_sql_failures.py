@@ -2,6 +2,7 @@
 
 import pytest
 from harness import DEAD_LETTERS, LARGE_ROWS, SCHEMALESS, Certificates, wait_until
+from harness.process import free_address
 from servers.mysql import MariaDb
 from sql_support import AUTOMATIC, DATABASES, SERVERS, UPSERT, Database, ids, keyed, on, reasons
 
@@ -129,3 +130,25 @@ def test_permanent_errors_of_mysql_are_not_outages(db, broker, worker):
     assert len(reasons(broker, 1)) == 1 and db("SELECT * FROM t") == [("a", 1)]
     worker.create("view", config | {"table.name.format": "v"})
     assert "not updatable" in worker.wait_for_state("view", "FAILED")["trace"]
+
+
+@on(*SERVERS)
+def test_the_next_server_of_a_url_is_used_if_the_first_is_down(db, broker, worker):
+    url = db.url.replace("//", f"//{free_address()},")
+    broker.produce("t", [{"id": 1}])
+    worker.create("out", db.sink() | SCHEMALESS | AUTOMATIC | {"connection.url": url})
+    db.expect("SELECT * FROM t", [(1,)])
+
+
+@on("postgres")
+def test_the_type_of_the_server_and_channel_binding_are_enforced(db, broker, worker):
+    db("CREATE TABLE t (id serial)", "INSERT INTO t VALUES (1)")
+    for name, options, problem in [
+        ("standby", "targetServerType=secondary", "is a primary"),
+        ("plain", "channelBinding=require&sslmode=disable", "needs TLS"),
+    ]:
+        worker.create(name, db.source("incrementing") | {"connection.url": f"{db.url}?{options}"})
+        worker.wait_for_trace(name, problem)
+    url = db.url + "?targetServerType=primary&channelBinding=require&sslmode=require"
+    worker.create("in", db.source("incrementing") | {"connection.url": url})
+    assert ids(broker.consume("t", 1)) == [1]

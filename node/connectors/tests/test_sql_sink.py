@@ -3,7 +3,7 @@
 from base64 import b64encode
 
 from harness import DEAD_LETTERS, SCHEMALESS
-from sql_support import AUTOMATIC, DATABASES, UPSERT, keyed, on, reasons, struct
+from sql_support import AUTOMATIC, DATABASES, UPSERT, expect_warning, keyed, on, reasons, struct
 
 INT = {"type": "int32"}
 
@@ -186,3 +186,67 @@ def test_value_with_an_unread_schema_names_the_converter_setting(db, broker, wor
     broker.produce("t", [{"schema": {"type": "struct", "fields": []}, "payload": {}}])
     worker.create("out", db.sink() | SCHEMALESS | {"auto.create": True})
     worker.wait_for_trace("out", "schemas.enable=true")
+
+
+@on("postgres", "mariadb", "mysql")
+def test_each_column_that_rounds_is_named_once(db, broker, worker):
+    db(f"CREATE TABLE t (fits decimal(4,2), n decimal(4,2), f float4, at {db.timestamp.replace('(6)', '')}(0))")
+    broker.produce("t", [{"fits": "1.2300", "n": 1.234, "f": 0.123456789012, "at": 1}] * 200)
+    worker.create("out", db.sink() | SCHEMALESS | AUTOMATIC)
+    db.expect("SELECT count(*) FROM t", [(200,)])
+    expect_warning(worker, "rounds values")
+    named = [line.split('"')[1] for line in worker.log().splitlines() if "rounds values" in line]
+    assert named == ["n", "f", "at"]
+
+
+@on("sqlite")
+def test_a_listed_field_that_matches_nothing_is_reported(db, broker, worker):
+    broker.produce("t", [{"id": 1, "card": "x"}])
+    worker.create("out", db.sink() | SCHEMALESS | AUTOMATIC | {"field.exclude.list": "Card"})
+    expect_warning(worker, '"Card" in field.exclude.list')
+
+
+@on("sqlite")
+def test_a_key_that_no_record_has_fails_the_task_instead_of_skipping_them(db, broker, worker):
+    broker.produce("t", [{"id": 1}, {"id": 2}])
+    config = db.sink() | SCHEMALESS | AUTOMATIC | DEAD_LETTERS | {"pk.mode": "record_value", "pk.fields": "key"}
+    worker.create("out", config)
+    assert "configuration may be at fault" in worker.wait_for_state("out", "FAILED")["trace"]
+    assert broker.count("dead") == 0
+    broker.produce("t", [{"key": 3}])
+    worker.request("POST", "/connectors/out/tasks/0/restart")
+    assert len(reasons(broker, 2)) == 2
+    db.expect("SELECT * FROM t", [(3,)])
+
+
+@on("postgres")
+def test_a_value_with_a_syntax_error_is_one_bad_record(db, broker, worker):
+    db("CREATE TABLE t (words tsvector)")
+    broker.produce("t", [{"words": "'open" if n == 2 else "a"} for n in range(9)])
+    worker.create("out", db.sink() | SCHEMALESS | DEAD_LETTERS)
+    assert "syntax error" in reasons(broker, 1)[0]
+    db.expect("SELECT count(*) FROM t", [(8,)])
+
+
+@on("postgres", "sqlite")
+def test_a_generated_key_identifies_rows_but_is_not_written(db, broker, worker):
+    db("CREATE TABLE t (n int, s text, id int GENERATED ALWAYS AS (n * 2) STORED UNIQUE)")
+    broker.produce_records("t", keyed(*[{"id": 2 * n, "n": n, "s": s} for n, s in [(1, "a"), (2, "b"), (1, "c")]], 4))
+    worker.create("out", db.sink() | SCHEMALESS | UPSERT)
+    db.expect("SELECT * FROM t", [(1, "c", 2)])
+
+
+@on("sqlite")
+def test_the_key_can_be_in_headers(db, broker, worker):
+    broker.produce_records("t", [{"value": {"n": n}, "headers": [("id", b"007"), ("other", b"x")]} for n in (1, 2)])
+    settings = {"insert.mode": "upsert", "primary.key.mode": "record_header", "primary.key.fields": "id"}
+    worker.create("out", db.sink() | SCHEMALESS | AUTOMATIC | settings)
+    db.expect("SELECT * FROM t", [("007", 2)])
+
+
+@on("sqlite")
+def test_debeziums_new_row_without_its_large_value_is_a_bad_record(db, broker, worker):
+    event = {"op": "c", "source": {"version": "3.7.1.Final"}, "after": {"s": "__debezium_unavailable_value"}}
+    broker.produce_records("t", [{"key": {"id": 1}, "value": event}])
+    worker.create("out", db.sink() | SCHEMALESS | UPSERT | AUTOMATIC | DEAD_LETTERS)
+    assert "REPLICA IDENTITY FULL" in reasons(broker, 1)[0]

@@ -3,8 +3,10 @@
 import contextlib
 import json
 
+import pytest
 from harness import DEAD_LETTERS, wait_until
-from sql_support import AUTOMATIC, DATABASES, SERVERS, ids, on, payloads, reasons
+from harness.process import as_text
+from sql_support import AUTOMATIC, DATABASES, SERVERS, Database, expect_warning, ids, on, payloads, reasons
 
 
 def restart_after_commit(worker, **offset):
@@ -54,17 +56,17 @@ def test_timestamp_mode_reads_a_query_from_the_initial_time_up_to_the_delay(db, 
     assert ids(broker.consume("q", 3)) == [2, 3, 1]
 
 
-@on("postgres")
-def test_an_id_that_commits_late_is_not_skipped(db, broker, worker):
-    db("CREATE TABLE t (id serial)")
-    with contextlib.closing(db.connect()) as slow, slow.transaction():
-        slow.execute("INSERT INTO t DEFAULT VALUES")
-        db("INSERT INTO t DEFAULT VALUES")
-        config = db.source("incrementing")
-        del config["timestamp.delay.interval.ms"]
-        worker.create("in", config)
-        activity = "SELECT FROM pg_stat_activity WHERE state = 'idle' AND query LIKE 'SELECT MAX%'"
-        db.expect(f"SELECT EXISTS ({activity} AND datname = current_database())", [(True,)])
+@on(*SERVERS)
+@pytest.mark.parametrize("mode", ["incrementing", "timestamp"])
+def test_a_row_that_commits_late_is_not_skipped(db, broker, worker, mode):
+    db(f"CREATE TABLE t (id {db.serial}, at {db.timestamp} NOT NULL)")
+    with contextlib.closing(db.connect()) as slow:
+        for statement in "BEGIN", "INSERT INTO t (at) VALUES ('2020-01-01')":
+            slow.cursor().execute(statement)
+        db("INSERT INTO t (at) VALUES ('2020-01-02')")
+        worker.create("in", db.source(mode))
+        wait_until(lambda: "open transaction" in worker.task("in").get("progress", ""), "the wait")
+        slow.cursor().execute("COMMIT")
     assert ids(broker.consume("t", 2)) == [1, 2]
 
 
@@ -146,3 +148,75 @@ def test_a_start_at_the_current_time_is_kept_across_a_restart(db, broker, worker
     db("INSERT INTO t VALUES (2)")
     worker.start()
     assert ids(broker.consume("t", 1)) == [2]
+
+
+@on(*DATABASES)
+def test_an_offset_of_release_0_2_0_continues_and_then_does_not_apply_to_another_database(db, broker, worker):
+    other = Database(db.kind, db.server)
+    for database, values in (db, "(1), (2), (3)"), (other, "(-1), (9)"):
+        database(f"CREATE TABLE t (id {db.serial})", f"INSERT INTO t VALUES {values}")
+    config = as_text(db.source("incrementing") | {"table.names.qualify": False})
+    worker.call("POST", "/connectors", {"name": "in", "config": config, "initial_state": "STOPPED"})
+    old = {"partition": {"protocol": "1", "table": "t"}, "offset": {"incrementing": 2}}
+    worker.call("PATCH", "/connectors/in/offsets", {"offsets": [old]})
+    worker.call("PUT", "/connectors/in/resume")
+    wait_until(lambda: worker.offsets("in")[0]["offset"]["incrementing"] == 3)
+    worker.create("in", config | {"connection.url": other.url})
+    assert ids(broker.consume("t", 3)) == [3, -1, 9]
+    expect_warning(worker, "from the start")
+
+
+@on("postgres")
+def test_ids_that_start_again_are_read(db, broker, worker):
+    def fill(count):
+        return f"INSERT INTO t SELECT FROM generate_series(1, {count})"
+
+    db("CREATE TABLE t (id serial)", fill(1))
+    worker.create("in", db.source("incrementing"))
+    broker.consume("t", 1)
+    db("VACUUM FULL t", fill(1))
+    broker.consume("t", 2)
+    db(f"TRUNCATE t RESTART IDENTITY; {fill(3)}")
+    broker.consume("t", 5)
+    db(f"DROP TABLE t; CREATE TABLE t (id serial); {fill(4)}")
+    assert ids(broker.consume("t", lambda all: ids(all)[-1] == 4))[:5] == [1, 2, 1, 2, 3]
+    assert ids(broker.consume("t", 9))[-4:] == [1, 2, 3, 4]
+
+
+@on("sqlite")
+def test_an_id_is_read_again_after_its_row_was_deleted(db, broker, worker):
+    db(f"CREATE TABLE t (id {db.serial})", "INSERT INTO t VALUES (1), (2)")
+    worker.create("in", db.source("incrementing"))
+    broker.consume("t", 2)
+    db("DELETE FROM t WHERE id = 2")
+    expect_warning(worker, "below its offset")
+    db("INSERT INTO t DEFAULT VALUES")
+    assert ids(broker.consume("t", 3)) == [1, 2, 2]
+
+
+@on("mariadb", "mysql")
+def test_the_time_zone_of_the_url_decides_when_local_times_are_due(db, broker, worker):
+    db("CREATE TABLE t (id int, at datetime NOT NULL)", "INSERT INTO t VALUES (1, now() + INTERVAL 5 HOUR)")
+    worker.create("silent", db.source("timestamp") | {"topic.prefix": "silent-"})
+    expect_warning(worker, "time zone is UTC+05")
+    expect_warning(worker, "in the future")
+    worker.create("in", db.source("timestamp") | {"connection.url": db.url + "?serverTimezone=Asia/Karachi"})
+    assert ids(broker.consume("t", 1)) == [1]
+
+
+@on("postgres")
+def test_rows_fractions_and_filters_that_are_left_out_are_reported(db, broker, worker):
+    db(f"ALTER DATABASE {db.name} SET timezone = 'America/Phoenix'")
+    db("CREATE TABLE t (at timestamp)", "INSERT INTO t VALUES (NULL), ('2020-01-01 00:00:00.000001')")
+    worker.create("in", db.source("timestamp") | {"validate.non.null": False, "table.blacklist": "secrets"})
+    for text in "never read", 'cutting the column "at"', 'no table matches "secrets"', "time zone is UTC-07":
+        expect_warning(worker, text)
+
+
+@on(*DATABASES)
+def test_lossless_types_keep_microseconds(db, broker, worker):
+    db(f"CREATE TABLE t (id {db.serial}, n decimal(9,2), d date, tm time(6), at {db.timestamp})")
+    db("INSERT INTO t VALUES (1, 1.25, '2020-01-02', '00:00:01.000001', '2020-01-02 03:04:05.000006')")
+    worker.create("in", db.source("incrementing") | {"table.whitelist": "t", "tidelog.lossless.types": True})
+    worker.create("out", db.sink() | AUTOMATIC | {"table.name.format": "copy"})
+    db.expect("SELECT id, n + 0, d, tm, at FROM copy", db("SELECT * FROM t"))

@@ -1,6 +1,16 @@
 //! Checks topic names that come from settings or from an external system.
 
+use tidelog_sdk::Key;
+use tidelog_sdk::protocol::FRAME_BYTES_MAX;
+
 const LENGTH_MAX: usize = 249;
+
+/// Defines the setting by which the topics that the worker creates for a source accept its largest records. It allows
+/// 1 MiB for what the converters add.
+pub fn size_key() -> Key {
+    let doc = "The max.message.bytes of the topics that the worker creates. The default fits the largest rows.";
+    crate::settings::long("topic.creation.default.max.message.bytes", FRAME_BYTES_MAX as i64 + (1 << 20), doc)
+}
 
 fn is_legal(character: char) -> bool {
     character.is_ascii_alphanumeric() || matches!(character, '.' | '_' | '-')

@@ -8,7 +8,7 @@ use postgres_protocol::message::frontend;
 
 use crate::error::{Error, Result};
 use crate::login::Login;
-use crate::options::{Options, SslMode};
+use crate::options::{Options, ServerType, SslMode};
 use crate::reader::{Reader, data_row};
 use crate::socket::{Socket, failure};
 
@@ -47,8 +47,36 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// Connects and logs in.
+    /// Connects to the first server of the requested type, and logs in.
     pub fn connect(options: &Options) -> Result<Self> {
+        let wants_standby = matches!(options.server_type, ServerType::Standby | ServerType::PreferStandby);
+        let is_strict = matches!(options.server_type, ServerType::Primary | ServerType::Standby);
+        if options.other_servers.is_empty() && !is_strict {
+            return Self::connect_to_one(options);
+        }
+        let mut fallback = None;
+        let mut errors = Vec::new();
+        for (host, port) in [(options.host.clone(), options.port)].into_iter().chain(options.other_servers.clone()) {
+            let attempt = Self::connect_to_one(&Options { host, port, ..options.clone() });
+            match attempt.and_then(|mut connection| Ok((connection.is_standby()?, connection))) {
+                Ok((is_standby, connection)) if is_standby == wants_standby => return Ok(connection),
+                Ok((is_standby, connection)) if is_strict => {
+                    let role = if is_standby { "a standby" } else { "a primary" };
+                    let message = format!("the server is {role}, which targetServerType rules out");
+                    errors.push(Error::retriable(message).at(&connection.address));
+                }
+                Ok((_, connection)) => _ = fallback.get_or_insert(connection),
+                Err(error) => errors.push(error),
+            }
+        }
+        fallback.ok_or_else(|| Error::all(&errors))
+    }
+
+    fn is_standby(&mut self) -> Result<bool> {
+        Ok(self.query("SELECT pg_is_in_recovery()")? == [[Some("t".to_owned())]])
+    }
+
+    fn connect_to_one(options: &Options) -> Result<Self> {
         let requests_tls = !matches!(options.ssl_mode, SslMode::Disable | SslMode::Allow);
         let has_choice = matches!(options.ssl_mode, SslMode::Allow | SslMode::Prefer);
         match Self::log_in(options, requests_tls) {
@@ -63,7 +91,7 @@ impl Connection {
         let socket = Socket::open(options, requests_tls).map_err(|error| error.at(&address))?;
         let mut this =
             Self { socket, address, timeout, read_timeout: timeout, version: 0, input: Vec::new(), start: 0, end: 0 };
-        let (mut login, startup) = Login::start(options)?;
+        let (mut login, startup) = Login::start(options, this.socket.certificate_hash())?;
         this.send(&startup)?;
         loop {
             match this.receive()? {

@@ -47,6 +47,12 @@ impl Error {
         Self { message: format!("{} (SQLSTATE {code})", parts.join(". ")), code: Some(code), is_retriable }
     }
 
+    /// Combines the errors of several servers. A retry can help if it can with one of them.
+    pub(crate) fn all(errors: &[Self]) -> Self {
+        let message = errors.iter().map(|error| error.message.as_str()).collect::<Vec<_>>().join("; ");
+        Self { message, code: None, is_retriable: errors.iter().any(Self::is_retriable) }
+    }
+
     pub(crate) fn at(self, address: &str) -> Self {
         Self { message: format!("PostgreSQL at {address}: {}", self.message), ..self }
     }

@@ -12,7 +12,7 @@ mod socket;
 
 pub use connection::{Connection, Message, Row};
 pub use error::{Error, Result};
-pub use options::{Options, SslMode};
+pub use options::{ChannelBinding, Options, ServerType, SslMode};
 pub use postgres_protocol;
 pub use postgres_protocol::escape::{escape_identifier as quote_identifier, escape_literal as quote_literal};
 pub use reader::{Reader, data_row};

@@ -39,6 +39,54 @@ impl FromStr for SslMode {
     }
 }
 
+/// Which of several servers to use, as in the JDBC driver's `targetServerType`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub enum ServerType {
+    /// Only a server that accepts writes.
+    Primary,
+    /// Only a standby.
+    Standby,
+    /// A standby only if no primary responds.
+    #[default]
+    PreferPrimary,
+    /// A primary only if no standby responds.
+    PreferStandby,
+}
+
+impl ServerType {
+    /// The driver's names. `any` prefers the primary, on which a sink can write and a source does not lag.
+    pub const NAMES: &[(&str, Self)] = &[
+        ("any", Self::PreferPrimary),
+        ("primary", Self::Primary),
+        ("master", Self::Primary),
+        ("secondary", Self::Standby),
+        ("slave", Self::Standby),
+        ("preferPrimary", Self::PreferPrimary),
+        ("preferSecondary", Self::PreferStandby),
+        ("preferSlave", Self::PreferStandby),
+    ];
+}
+
+/// Whether a SCRAM login is bound to the server's certificate, so that a server in the middle cannot relay it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub enum ChannelBinding {
+    /// Never.
+    #[default]
+    Disable,
+    /// If the server supports it.
+    Prefer,
+    /// Any other login is refused.
+    Require,
+}
+
+impl ChannelBinding {
+    /// The names in libpq and in the JDBC driver.
+    pub const NAMES: &[(&str, Self)] =
+        &[("disable", Self::Disable), ("prefer", Self::Prefer), ("require", Self::Require)];
+}
+
 /// How to connect. It has no `Debug` form, because it contains passwords.
 #[derive(Clone, Default)]
 pub struct Options {
@@ -46,6 +94,12 @@ pub struct Options {
     pub host: String,
     /// The TCP port.
     pub port: u16,
+    /// The hosts and ports to try after the first.
+    pub other_servers: Vec<(String, u16)>,
+    /// Which of the servers to use.
+    pub server_type: ServerType,
+    /// Whether to bind the login to the TLS session.
+    pub channel_binding: ChannelBinding,
     /// The role to log in as.
     pub user: String,
     /// The role's password.

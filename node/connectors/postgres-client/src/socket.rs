@@ -5,6 +5,7 @@ use std::net::{TcpStream, ToSocketAddrs};
 
 use bytes::BytesMut;
 use postgres_protocol::message::frontend;
+use ring::digest;
 use rustls::pki_types::ServerName;
 use rustls::{ClientConnection, StreamOwned};
 use tidelog_connectors_common::tls::{self, TlsSettings, Verification};
@@ -40,6 +41,22 @@ impl Socket {
             ([b'N'], _) => Err(Error::config("the server does not offer TLS: set ssl=on there, or change sslmode")),
             _ => Err(Error::malformed()),
         }
+    }
+
+    /// Returns the channel binding `tls-server-end-point` (RFC 5929, section 4.1), if the session has one.
+    pub(crate) fn certificate_hash(&self) -> Option<Vec<u8>> {
+        let Self::Tls(tls) = self else { return None };
+        let certificate = tls.conn.peer_certificates()?.first()?;
+        let (_, parsed) = x509_parser::parse_x509_certificate(certificate).ok()?;
+        // RSA and ECDSA, each with the hash of the certificate's signature. SHA-256 replaces MD5 and SHA-1.
+        let algorithm = match parsed.signature_algorithm.algorithm.to_id_string().as_str() {
+            "1.2.840.113549.1.1.4" | "1.2.840.113549.1.1.5" | "1.2.840.10045.4.1" => &digest::SHA256,
+            "1.2.840.113549.1.1.11" | "1.2.840.10045.4.3.2" => &digest::SHA256,
+            "1.2.840.113549.1.1.12" | "1.2.840.10045.4.3.3" => &digest::SHA384,
+            "1.2.840.113549.1.1.13" | "1.2.840.10045.4.3.4" => &digest::SHA512,
+            _ => return None,
+        };
+        Some(digest::digest(algorithm, certificate).as_ref().to_vec())
     }
 
     pub(crate) fn tcp(&self) -> &TcpStream {

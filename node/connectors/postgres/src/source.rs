@@ -141,7 +141,7 @@ impl Source for PostgresSource {
 impl PostgresSource {
     fn push(&self, event: Event, rejection: Option<String>, batch: &mut Batch) -> Result<()> {
         let origin = if event.bytes() > LARGE_BYTES { event.origin() } else { String::new() };
-        let Event { topic, key, value, header } = event;
+        let Event { topic, key, value, header, exact } = event;
         let mut record = match value {
             Some(value) => Record::new(&topic.name, Value::RawJson(value)).value_schema(&topic.value_schema),
             None => Record::new(&topic.name, Value::Null),
@@ -151,6 +151,9 @@ impl PostgresSource {
         }
         if let Some((name, value)) = header {
             record = record.header(name, value);
+        }
+        if let Some(exact) = exact {
+            record = record.header("__tidelog.exact", exact);
         }
         for (name, value) in self.headers.iter().filter(|_| topic.table.is_some()) {
             record = record.header(name, value.as_bytes());

@@ -5,6 +5,7 @@ mod settings;
 mod sink;
 mod source;
 mod time;
+mod warning;
 
 use tidelog_sdk::Plugin;
 

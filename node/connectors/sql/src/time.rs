@@ -94,6 +94,17 @@ pub(crate) fn format_timestamp(time: DateTime) -> String {
     })
 }
 
+/// Splits a time after the year 9999, where the calendar library ends, into its date and its time of day.
+pub(crate) fn format_distant(nanos: Nanos) -> Option<(String, Time)> {
+    const FOUR_CENTURIES: Nanos = 146_097 * DAY;
+    if nanos < 0 || from_epoch(nanos).is_some() {
+        return None;
+    }
+    let time = from_epoch(nanos % FOUR_CENTURIES)?;
+    let year = Nanos::from(time.year()) + 400 * (nanos / FOUR_CENTURIES);
+    Some((format!("{year}-{:02}-{:02}", time.month(), time.day()), time.time()))
+}
+
 fn with_era(date: Date, append: impl FnOnce(&mut String)) -> String {
     let mut text = String::with_capacity(32);
     let is_bc = date.year() < 1;

@@ -10,6 +10,8 @@ use crate::types::{SqlType, Type};
 
 /// A longer text cannot fit into a record, even if it is the hexadecimal form of bytes.
 const TEXT_BYTES_MAX: usize = 32 << 20;
+/// A longer value is not repeated in a header, where it could make the record too large.
+const EXACT_BYTES_MAX: usize = 1 << 20;
 /// How much of a value an error message quotes.
 const QUOTED_CHARS_MAX: usize = 60;
 
@@ -93,6 +95,19 @@ impl Field {
             }
         }
         Ok(Self { mask: Some(mask), ..self })
+    }
+
+    pub(super) fn may_lose(&self) -> bool {
+        self.mask.is_none() && self.kind.may_lose()
+    }
+
+    /// Returns the JSON of a value and the server's text, if the former does not determine the latter.
+    pub(super) fn exact(&self, cell: Cell<'_>) -> Option<[String; 2]> {
+        let Cell::Text(bytes) = cell else { return None };
+        let text = str::from_utf8(bytes).ok().filter(|text| text.len() <= EXACT_BYTES_MAX && self.kind.loses(text))?;
+        let mut json = Vec::new();
+        self.kind.write(text, &mut json)?;
+        Some([String::from_utf8(json).ok()?, text.to_owned()])
     }
 
     /// Appends the value, or a part of it in the case of an error.

@@ -88,7 +88,8 @@ impl<'a> Encoder<'a> {
         if self.format.skipped_operations.iter().any(|skipped| skipped == operation) {
             return;
         }
-        let event = |key, value, header| Event { topic: Arc::clone(&table.topic), key, value, header };
+        let exact = || table.exact(after.or(before)?, after.is_none());
+        let event = |key, value, header| Event { topic: Arc::clone(&table.topic), key, value, header, exact: exact() };
         let (key, value) = match after.or(before).map_or(Ok(None), |row| table.key(row)) {
             Ok(key) => (key, self.envelope(table, operation, before, after)),
             Err(why) => (None, Err(why)),
@@ -201,5 +202,6 @@ impl Context {
 }
 
 fn keyed(topic: &Arc<Topic>, key: &Json, value: Vec<u8>) -> Item {
-    Item::Event(Event { topic: Arc::clone(topic), key: Some(key.to_string().into()), value: Some(value), header: None })
+    let key = Some(key.to_string().into());
+    Item::Event(Event { topic: Arc::clone(topic), key, value: Some(value), header: None, exact: None })
 }

@@ -40,11 +40,14 @@ pub(crate) struct Event {
     pub key: Option<Vec<u8>>,
     pub value: Option<Vec<u8>>,
     pub header: Option<(&'static str, Vec<u8>)>,
+    /// The result of [`Table::exact`].
+    pub exact: Option<Vec<u8>>,
 }
 
 impl Event {
     pub(crate) fn bytes(&self) -> usize {
-        self.key.iter().chain(&self.value).chain(self.header.iter().map(|(_, key)| key)).map(Vec::len).sum()
+        let headers = self.header.iter().map(|(_, key)| key).chain(&self.exact);
+        self.key.iter().chain(&self.value).chain(headers).map(Vec::len).sum()
     }
 
     /// Identifies the record in an error message.

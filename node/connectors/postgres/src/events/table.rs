@@ -66,6 +66,8 @@ pub(crate) struct Table {
     pub(super) source: String,
     key: Vec<Field>,
     value: Vec<Field>,
+    /// Whether [`Table::exact`] has anything to look for.
+    may_lose: bool,
     on_invalid_value: OnFailure,
 }
 
@@ -106,7 +108,8 @@ impl Table {
         let topic = format.table_topic(&definition.schema, &definition.name);
         let topic = schemas::rows(format, &topic, &name, key_fields, row);
         let source = format!(r#""schema":{},"table":{}"#, json!(definition.schema), json!(definition.name));
-        Ok(Self { definition, name, topic, source, key, value, on_invalid_value: format.on_invalid_value })
+        let may_lose = format.has_exact_header && key.iter().chain(&value).any(Field::may_lose);
+        Ok(Self { definition, name, topic, source, key, value, may_lose, on_invalid_value: format.on_invalid_value })
     }
 
     /// Returns whether a column is in the key or in the value.
@@ -179,6 +182,23 @@ impl Table {
         let mut key = Vec::with_capacity(64);
         self.write(&self.key, row, OnFailure::Reject, &mut key)?;
         Ok(Some(key))
+    }
+
+    /// Returns the header from which the SQL sink restores values such as an interval of one month. For each field
+    /// whose encoding loses something, it has that encoding and the server's text.
+    pub(super) fn exact(&self, row: &[Cell<'_>], is_key_only: bool) -> Option<Vec<u8>> {
+        if !self.may_lose {
+            return None;
+        }
+        let others = self.value.iter().filter(|it| !is_key_only && self.key.iter().all(|key| key.index != it.index));
+        let mut out = Vec::new();
+        for field in self.key.iter().chain(others).filter(|field| field.may_lose()) {
+            if let Some(pair) = field.exact(row[field.index]) {
+                out.push(if out.is_empty() { b'{' } else { b',' });
+                out.raw(&field.label).json(&pair);
+            }
+        }
+        (!out.is_empty()).then(|| [&out[..], b"}"].concat())
     }
 
     pub(super) fn write_row(&self, row: Option<&[Cell<'_>]>, out: &mut Vec<u8>) -> Result<(), String> {

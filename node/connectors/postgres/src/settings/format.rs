@@ -23,6 +23,8 @@ pub(crate) struct Format {
     pub skips_unchanged: bool,
     pub has_tombstones: bool,
     pub has_context_headers: bool,
+    /// Whether a header has the text of the values that their encoding does not determine.
+    pub has_exact_header: bool,
     /// Whether to keep defaults from replacing nulls. A config that has the converter's own setting decides by that.
     pub keeps_nulls: bool,
     pub modes: Modes,
@@ -87,6 +89,7 @@ impl Format {
             skips_unchanged: config.flag("skip.messages.without.change"),
             has_tombstones: config.flag("tombstones.on.delete"),
             has_context_headers: config.flag("extended.headers.enabled"),
+            has_exact_header: config.flag("extended.headers.enabled") && !may_hide_columns(config),
             keeps_nulls: config.get("value.converter.replace.null.with.default").is_none(),
             modes: modes(config),
             placeholder: placeholder(config),
@@ -219,5 +222,14 @@ fn modes(config: &Reader<'_>) -> Modes {
         is_interval_text: config.choice("interval.handling.mode", &[("numeric", false), ("string", true)]),
         is_hstore_map: config.choice("hstore.handling.mode", &[("json", false), ("map", true)]),
         includes_unknown: config.flag("include.unknown.datatypes"),
+        is_lossless: config.flag("tidelog.lossless.types"),
     }
+}
+
+/// Returns whether a transform may remove or mask a column, whose value must then not be in a header either.
+fn may_hide_columns(config: &Reader<'_>) -> bool {
+    config.list("transforms").into_iter().any(|alias| {
+        let class = config.get(&format!("transforms.{alias}.type")).unwrap_or_default();
+        !["RegexRouter", "TimestampRouter", "TableRouter", "NewRecordState"].iter().any(|name| class.ends_with(name))
+    })
 }

@@ -202,6 +202,12 @@ fn records() -> Vec<Key> {
         text("binary.handling.mode", "bytes", "bytes, base64, base64-url-safe or hex."),
         text("hstore.handling.mode", "json", "json or map."),
         boolean("include.unknown.datatypes", false, "Send the text of other types as bytes, instead of omitting it."),
+        boolean(
+            "tidelog.lossless.types",
+            false,
+            "Send the server's text for each type whose usual form cannot hold all its values, and for unknown types.",
+        ),
+        tidelog_connectors_common::topic::size_key(),
         text("unavailable.value.placeholder", "__debezium_unavailable_value", "Stands for an unchanged large value."),
         boolean("tidelog.reselect.on.key.change", true, "Query the unchanged large values of a row whose key changes."),
         text("schema.name.adjustment.mode", "none", "none, avro or avro_unicode."),

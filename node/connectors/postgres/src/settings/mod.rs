@@ -183,6 +183,7 @@ fn connection(config: &Reader<'_>) -> Options {
         parameters: vec![("application_name".to_owned(), "tidelog".to_owned())],
         connect_timeout: CONNECT_TIMEOUT,
         timeout: duration(config, "database.query.timeout.ms").unwrap_or(DAY),
+        ..Options::default()
     }
 }
 

@@ -5,6 +5,7 @@
 mod binary;
 mod decimal;
 mod lists;
+mod lossless;
 mod schema;
 mod substitutes;
 #[cfg(test)]
@@ -67,6 +68,8 @@ pub(crate) struct Modes {
     pub is_interval_text: bool,
     pub is_hstore_map: bool,
     pub includes_unknown: bool,
+    /// Whether [`Type::SqlText`] replaces the representations that lose or refuse some values.
+    pub is_lossless: bool,
 }
 
 /// The representation of a column in records.
@@ -94,6 +97,11 @@ pub(crate) enum Type {
     Bytes(BinaryMode),
     /// The bytes of the value's text.
     Unknown(BinaryMode),
+    /// The server's text, with the name of the type and the scale of a decimal.
+    SqlText {
+        name: String,
+        scale: Option<i32>,
+    },
     Bits {
         length: i32,
     },
@@ -123,6 +131,9 @@ pub(crate) enum Type {
 impl Type {
     /// Returns `None` if columns of the type are omitted.
     pub(crate) fn of(sql: &SqlType, modes: &Modes) -> Option<Self> {
+        if modes.is_lossless {
+            return Some(Self::lossless(sql, modes));
+        }
         if let Some(element) = &sql.element {
             let delimiter = match &*element.base {
                 "box" => ';',
@@ -202,7 +213,7 @@ impl Type {
             Self::VariableDecimal => decimal::write_variable(text, out)?,
             Self::DecimalText => _ = out.json(decimal::as_text(text)),
             Self::Money { scale, number } => number.write(&decimal::from_money(text, (*scale).into()), out)?,
-            Self::Text(_) | Self::Enum(_) => _ = out.json(text),
+            Self::Text(_) | Self::Enum(_) | Self::SqlText { .. } => _ = out.json(text),
             Self::Bytes(mode) => mode.write(&from_hex(text.strip_prefix("\\x")?)?, out),
             Self::Unknown(mode) => mode.write(text.as_bytes(), out),
             Self::Bits { .. } => _ = out.base64(&binary::from_bits(text)),
@@ -238,11 +249,14 @@ impl Type {
     pub(crate) fn limit(&self) -> &'static str {
         match self {
             Self::Decimal { .. } | Self::VariableDecimal | Self::Double => {
-                "NaN, infinite and very long numbers need decimal.handling.mode=string"
+                "NaN, infinite and very long numbers need decimal.handling.mode=string or tidelog.lossless.types=true"
             }
-            Self::Array { .. } => "an array must have one dimension and valid elements",
+            Self::Array { .. } => {
+                "an array must have one dimension and valid elements, unless tidelog.lossless.types=true"
+            }
             Self::Timestamp(_) => "it needs time.precision.mode=isostring",
             Self::Interval { .. } => "it needs interval.handling.mode=string",
+            Self::Boolean => "an empty bit string needs tidelog.lossless.types=true",
             _ => "it does not have the column's type",
         }
     }

@@ -33,6 +33,10 @@ impl Type {
             Self::Bytes(BinaryMode::Bytes) | Self::Unknown(BinaryMode::Bytes) => plain("bytes"),
             Self::DecimalText | Self::Text(None) | Self::Bytes(_) | Self::Unknown(_) => plain("string"),
             Self::Text(Some(name)) => data("string", name),
+            Self::SqlText { name, scale } => {
+                let parameters = [("type", name.clone())].into_iter().chain(scale.map(|it| ("scale", it.to_string())));
+                with(named("string", "tidelog.sql.Text"), "parameters", Json::from_iter(parameters))
+            }
             Self::Enum(labels) => with(data("string", "Enum"), "parameters", json!({ "allowed": labels })),
             Self::Bits { length } => with(data("bytes", "Bits"), "parameters", json!({ "length": length.to_string() })),
             Self::Date(TimeFormat::Micros | TimeFormat::Nanos) => temporal(TimeFormat::Millis, "Date", "int32"),

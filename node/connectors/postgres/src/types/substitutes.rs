@@ -22,6 +22,13 @@ impl Type {
     fn zero_text(&self) -> &'static str {
         match self {
             Self::Text(_) | Self::Enum(_) | Self::Unknown(_) | Self::Hstore { .. } => "",
+            Self::SqlText { name, .. } => match name.as_str() {
+                "numeric" => "0",
+                "timestamp" => "1970-01-01 00:00:00",
+                "time" => "00:00:00",
+                "interval" => "PT0S",
+                _ => "",
+            },
             Self::Bytes(_) => "\\x",
             Self::Date(_) | Self::Timestamp(_) | Self::ZonedTimestamp { .. } => "1970-01-01 00:00:00",
             Self::Time(_) => "00:00:00",

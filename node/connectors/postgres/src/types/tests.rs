@@ -18,6 +18,7 @@ fn of(sql: &SqlType) -> Type {
         is_interval_text: false,
         is_hstore_map: false,
         includes_unknown: false,
+        is_lossless: false,
     };
     Type::of(sql, &modes).unwrap()
 }

@@ -94,7 +94,9 @@ impl Dialect {
             T::Integer(_) => ["BIGINT", "BIGINT", "INTEGER"],
             T::Float32 => ["REAL", "FLOAT", "REAL"],
             T::Float64 => ["DOUBLE PRECISION", "DOUBLE", "REAL"],
-            T::Text | T::Untyped | T::Hstore => ["TEXT", "LONGTEXT", "TEXT"],
+            T::Text | T::Untyped | T::Hstore | T::Geometry | T::Money { .. } | T::Other(_) => {
+                ["TEXT", "LONGTEXT", "TEXT"]
+            }
             T::Json | T::Array(_) => ["JSONB", "JSON", "TEXT"],
             T::Uuid => ["UUID", "CHAR(36)", "TEXT"],
             T::Bytes => ["BYTEA", "LONGBLOB", "BLOB"],

@@ -3,6 +3,9 @@
 use super::url::{Address, Properties, decode};
 use super::{ColumnType, Database, mysql, mysql_options, postgres, postgres_options, sqlite};
 
+/// What may precede the servers of MySQL and MariaDB. A task has one connection, so all mean failover.
+const MYSQL_MODES: [&str; 5] = ["loadbalance:", "replication:", "sequential:", "failover:", "aurora:"];
+
 /// The location of a database, with everything that is needed to connect to it.
 pub(crate) enum Endpoint {
     Postgres(Box<tidelog_postgres_client::Options>),
@@ -24,6 +27,7 @@ impl Endpoint {
                 Self::Postgres(Box::new(postgres_options::parse(Address::parse(rest, 5432)?, &mut properties)?))
             }
             Some(("mysql" | "mariadb", rest)) => {
+                let rest = MYSQL_MODES.iter().find_map(|mode| rest.strip_prefix(mode)).unwrap_or(rest);
                 Self::MySql(mysql_options::Options::parse(Address::parse(rest, 3306)?, &mut properties)?)
             }
             Some(("sqlite", path)) => Self::Sqlite(sqlite::Options::parse(path, &mut properties)?),
@@ -53,6 +57,11 @@ impl Endpoint {
     pub(crate) fn may_read_as_null(&self, kind: &ColumnType) -> bool {
         matches!(self, Self::MySql(options) if options.reads_zero_dates_as_null)
             && matches!(kind, ColumnType::Date | ColumnType::Timestamp(_) | ColumnType::ZonedTimestamp)
+    }
+
+    /// Returns the time zone that the URL states for the server.
+    pub(crate) fn stated_zone(&self) -> Option<&str> {
+        if let Self::MySql(options) = self { options.stated_zone.as_deref() } else { None }
     }
 
     /// Returns the name that may precede `SCHEMA.TABLE`, which only Postgres has.
@@ -85,6 +94,8 @@ mod tests {
             "jdbc:mysql://db/shop?useSSL=false&allowPublicKeyRetrieval=true&serverTimezone=UTC&characterEncoding=utf8",
             "jdbc:mariadb://db:3307/shop?sslMode=verify-full&serverSslCert=/ca.pem",
             "jdbc:sqlite:file:shop.db?journal_mode=WAL",
+            "jdbc:postgresql://a:5433,[::1]/shop?targetServerType=primary&hostRecheckSeconds=2&channelBinding=require",
+            "jdbc:mysql:loadbalance://a,b:3307/shop?connectionTimeZone=UTC&serverTimezone=GMT%2B8&useAffectedRows=true",
         ] {
             assert_eq!(parse(url).err(), None, "{url}");
         }
@@ -95,8 +106,7 @@ mod tests {
         for (url, expected) in [
             ("jdbc:oracle:thin:app/secret@db", "must start with"),
             ("jdbc:mysql://app:secret@db/shop", "connection.user"),
-            ("jdbc:mysql:loadbalance://a/shop", "one server"),
-            ("jdbc:postgresql://a,b/shop", "one server"),
+            ("jdbc:mysql://address=(host=a)/shop", "HOST:PORT"),
             ("jdbc:postgresql://a:secret/shop", "port"),
             ("jdbc:postgresql://a/shop?pasword=secret", "pasword"),
             ("jdbc:mysql://a/shop;user=app;password=secret", "?NAME=VALUE"),

@@ -22,7 +22,7 @@ use tidelog_sdk::{Error, Result};
 
 pub(crate) use self::dialect::{Dialect, Statement};
 pub(crate) use self::endpoint::Endpoint;
-pub(crate) use self::types::{Cell, ColumnType, hex};
+pub(crate) use self::types::{Cell, ColumnType, SQL_TEXT_SCHEMA, hex};
 use crate::time::Nanos;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -74,6 +74,12 @@ pub(crate) struct Column {
     pub(crate) kind: ColumnType,
     pub(crate) is_not_null: bool,
     pub(crate) generation: Generation,
+    /// The number of fractional digits to which the database rounds a time or a timestamp.
+    pub(crate) fraction_digits: Option<u8>,
+    /// The type in which values are compared, if Postgres cannot infer it.
+    pub(crate) compared_as: Option<String>,
+    /// Whether the type is a domain or an array of one.
+    pub(crate) has_domain: bool,
 }
 
 /// Finds a column by its exact name, or else without regard to case.
@@ -140,6 +146,21 @@ pub(crate) trait Database: Send {
 
     /// Returns a table's definition, or `None` if it does not exist.
     fn describe(&mut self, name: &TableName) -> Result<Option<Table>>;
+
+    /// Returns a name for the database and one of its tables, which differs for another table of the same name as far
+    /// as the database can tell. It survives a restart and a failover.
+    fn identity(&mut self, table: Option<&TableName>) -> Result<String>;
+
+    /// Returns the ids of the open transactions that may have written to a table, or without one to any table.
+    /// Only Postgres shows them to every user.
+    fn writers(&mut self, _table: Option<&TableName>) -> Result<Vec<String>> {
+        Ok(Vec::new())
+    }
+
+    /// Returns by how many seconds the time zone of other sessions is east of UTC, if that is known.
+    fn default_utc_offset(&mut self) -> Result<Option<i32>> {
+        Ok(None)
+    }
 }
 
 /// Runs a query that has a small result, and returns the values as text. `NULL` is the empty string.
@@ -157,6 +178,16 @@ pub(crate) fn select<const N: usize>(
         Ok(())
     })?;
     Ok(rows)
+}
+
+/// Runs a query, and returns whether it has a row.
+pub(crate) fn has_row(database: &mut dyn Database, statement: &Statement<'_>) -> Result<bool> {
+    let mut is_found = false;
+    database.query(&statement.sql, &statement.parameters, &mut |output| {
+        is_found |= matches!(output, Output::Row(_));
+        Ok(())
+    })?;
+    Ok(is_found)
 }
 
 /// Reads the database's clock.

@@ -12,6 +12,7 @@ use super::{group_indexes, select};
 use crate::time::{self, MICROSECOND, Nanos, SECOND};
 
 const BINARY_CHARACTER_SET: u16 = 63;
+const SPATIAL_TYPES: [&str; 4] = ["geom", "point", "linestring", "polygon"];
 const TABLES: &str = "SELECT table_schema, table_name, table_type FROM information_schema.tables \
     WHERE IF(? = '', table_schema = COALESCE(DATABASE(), table_schema), table_schema LIKE ?) \
     AND table_schema NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema') AND table_type <> 'SEQUENCE'";
@@ -22,37 +23,61 @@ const COLUMNS: &str = "SELECT column_name, column_type, is_nullable, extra, colu
 const INDEXES: &str = "SELECT index_name, IF(sub_part IS NULL, column_name, '') FROM information_schema.statistics \
     WHERE table_schema = ? AND table_name = ? AND non_unique = 0 \
     ORDER BY index_name <> 'PRIMARY', index_name, seq_in_index";
+const UTC_OFFSET: &str = "SELECT TIMESTAMPDIFF(SECOND, NOW(), CONVERT_TZ(NOW(), '+00:00', @@global.time_zone))";
 
 pub(super) struct MySql {
     connection: Conn,
     dialect: Dialect,
     server: String,
     database: Option<String>,
+    /// The servers and the database of the URL. A server's own id would change at each failover.
+    identity: String,
     packet_bytes_max: usize,
     reads_zero_dates_as_null: bool,
+    is_read_only: bool,
 }
 
 impl MySql {
+    /// Connects to the first server that accepts writes, or else to the first that responds.
     pub(super) fn connect(options: &Options) -> Result<Self> {
-        let Options { driver, is_tls_optional, reads_zero_dates_as_null } = options;
-        let server = format!("MySQL at {}:{}", driver.get_ip_or_hostname(), driver.get_tcp_port());
+        let mut best: Option<Result<Self>> = None;
+        for (host, port) in &options.servers {
+            match Self::connect_to(options, host, *port) {
+                Ok(mysql) if !mysql.is_read_only => return Ok(mysql),
+                _ if matches!(best, Some(Ok(_))) => {}
+                result => best = Some(result),
+            }
+        }
+        best.unwrap_or_else(|| Err(Error::config("connection.url names no server")))
+    }
+
+    fn connect_to(options: &Options, host: &str, port: u16) -> Result<Self> {
+        let server = format!("MySQL at {host}:{port}");
+        let driver = OptsBuilder::from_opts(options.driver.clone()).ip_or_hostname(Some(host)).tcp_port(port);
         let connection = match Conn::new(driver.clone()) {
-            Err(mysql::Error::DriverError(DriverError::TlsNotSupported)) if *is_tls_optional => {
-                Conn::new(OptsBuilder::from_opts(driver.clone()).ssl_opts(None))
+            Err(mysql::Error::DriverError(DriverError::TlsNotSupported)) if options.is_tls_optional => {
+                Conn::new(driver.ssl_opts(None))
             }
             other => other,
         };
+        let database = options.driver.get_db_name();
+        let mut servers: Vec<_> = options.servers.iter().map(|(host, port)| format!("{host}:{port}")).collect();
+        servers.sort();
         let mut mysql = Self {
             connection: connection.map_err(|error| classify(&server, error))?,
             dialect: Dialect::MySql,
             server,
-            database: driver.get_db_name().map(str::to_owned),
+            database: database.map(str::to_owned),
+            identity: format!("{}/{}", servers.join(","), database.unwrap_or_default()),
             packet_bytes_max: usize::MAX,
-            reads_zero_dates_as_null: *reads_zero_dates_as_null,
+            reads_zero_dates_as_null: options.reads_zero_dates_as_null,
+            is_read_only: false,
         };
-        for [version, packet_bytes_max] in select(&mut mysql, "SELECT VERSION(), @@max_allowed_packet", &[])? {
+        let sql = "SELECT VERSION(), @@max_allowed_packet, @@read_only";
+        for [version, packet_bytes_max, read_only] in select(&mut mysql, sql, &[])? {
             mysql.dialect = if version.contains("MariaDB") { Dialect::MariaDb } else { Dialect::MySql };
             mysql.packet_bytes_max = packet_bytes_max.parse()?;
+            mysql.is_read_only = !matches!(read_only.as_str(), "0" | "OFF");
         }
         Ok(mysql)
     }
@@ -114,6 +139,14 @@ impl Database for MySql {
             ignores_rollback: transactions == "NO",
         }))
     }
+
+    fn identity(&mut self, _: Option<&TableName>) -> Result<String> {
+        Ok(self.identity.clone())
+    }
+
+    fn default_utc_offset(&mut self) -> Result<Option<i32>> {
+        Ok(select(self, UTC_OFFSET, &[])?.first().and_then(|[seconds]| seconds.parse().ok()))
+    }
 }
 
 fn classify(server: &str, error: mysql::Error) -> Error {
@@ -130,6 +163,8 @@ fn classify(server: &str, error: mysql::Error) -> Error {
             }
             // A key with characters that the column's character set lacks.
             (1267 | 1270 | 1271, _) => Error::data(error),
+            // An invalid geometry, and one with another reference system than its column.
+            (3037 | 3548 | 3616 | 3617 | 3643, _) => Error::data(error),
             // An unknown session variable, and a view that cannot be written.
             (1193 | 1288 | 1471, _) => Error::config(error),
             (_, "28" | "3D" | "42") => Error::config(error),
@@ -221,6 +256,7 @@ fn table_column([name, declaration, is_nullable, extra, has_no_default]: [String
         "datetime" => ColumnType::Timestamp(size.unwrap_or(0)),
         "timestamp" => ColumnType::ZonedTimestamp,
         "json" => ColumnType::Json,
+        _ if SPATIAL_TYPES.iter().any(|part| word.contains(part)) => ColumnType::Geometry,
         _ if word.ends_with("blob") || word.ends_with("binary") => ColumnType::Bytes,
         _ => ColumnType::Text,
     };
@@ -230,5 +266,6 @@ fn table_column([name, declaration, is_nullable, extra, has_no_default]: [String
         "1" => Generation::None,
         _ => Generation::Default,
     };
-    Column { name, kind, is_not_null: is_nullable == "NO", generation }
+    let fraction_digits = matches!(word, "time" | "datetime" | "timestamp").then(|| size.unwrap_or(0));
+    Column { name, kind, is_not_null: is_nullable == "NO", generation, fraction_digits, ..Column::default() }
 }

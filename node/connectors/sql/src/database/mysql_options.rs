@@ -14,15 +14,28 @@ const IGNORED: &str = "useUnicode characterEncoding characterSetResults connecti
     maxReconnects failOverReadOnly rewriteBatchedStatements useServerPrepStmts cachePrepStmts prepStmtCacheSize \
     prepStmtCacheSqlLimit useCursorFetch defaultFetchSize useCompression useBulkStmts tcpKeepAlive tcpNoDelay \
     allowMultiQueries nullCatalogMeansCurrent nullDatabaseMeansCurrent useInformationSchema permitMysqlScheme \
-    serverTimezone connectionTimeZone useTimezone useLegacyDatetimeCode useJDBCCompliantTimezoneShift tinyInt1isBit \
-    yearIsDateType enabledTLSProtocols tlsVersions";
+    useTimezone useLegacyDatetimeCode useJDBCCompliantTimezoneShift tinyInt1isBit \
+    yearIsDateType enabledTLSProtocols tlsVersions enabledSslProtocolSuites autoReconnectForPools initialTimeout \
+    secondsBeforeRetryMaster secondsBeforeRetrySource queriesBeforeRetryMaster queriesBeforeRetrySource retriesAllDown \
+    loadBalanceStrategy ha.loadBalanceStrategy useLocalSessionState useLocalTransactionState cacheResultSetMetadata \
+    cacheServerConfiguration cacheCallableStmts elideSetAutoCommits maintainTimeStats alwaysSendSetIsolation \
+    useConfigs useAffectedRows jdbcCompliantTruncation sendFractionalSeconds preserveInstants \
+    forceConnectionTimeZoneToSession transformedBitIsBoolean useOldAliasMetadataBehavior noAccessToProcedureBodies \
+    nullNamePatternMatchesAll allowLoadLocalInfile allowLocalInfile allowUrlInLocalInfile autoDeserialize \
+    createDatabaseIfNotExist interactiveClient connectionAttributes netTimeoutForStreamingResults maxAllowedPacket \
+    useBatchMultiSend useBulkStmtsForInserts usePipelineAuth disableMariaDbDriver profileSQL logger logSlowQueries \
+    dumpQueriesOnException charset";
 /// Without strict mode the server would cut values that do not fit, and it would replace a key of 0 with a new one. A
 /// source stops reading its result while the brokers are unavailable.
 const SESSION: &str = "SET NAMES utf8mb4, time_zone = '+00:00', autocommit = 1, net_write_timeout = 3600, \
     sql_mode = CONCAT_WS(',', NULLIF(@@sql_mode, ''), 'STRICT_ALL_TABLES,NO_AUTO_VALUE_ON_ZERO')";
 
 pub(crate) struct Options {
+    /// The options for each of the servers.
     pub(super) driver: Opts,
+    pub(super) servers: Vec<(String, u16)>,
+    /// The server's time zone, as the URL states it.
+    pub(super) stated_zone: Option<String>,
     /// Whether to connect without TLS if the server does not offer it.
     pub(super) is_tls_optional: bool,
     pub(super) reads_zero_dates_as_null: bool,
@@ -43,8 +56,6 @@ impl Options {
             .tcp_connect_timeout(millis("connectTimeout")?.or(Some(CONNECT_TIMEOUT)))
             .read_timeout(timeout)
             .write_timeout(timeout)
-            .ip_or_hostname(Some(address.host))
-            .tcp_port(address.port)
             .prefer_socket(false)
             .db_name(address.database)
             .user(properties.take("user"))
@@ -55,6 +66,8 @@ impl Options {
             .init(variables.into_iter().chain([SESSION.to_owned()]).collect());
         Ok(Self {
             driver: driver.into(),
+            servers: address.servers,
+            stated_zone: properties.take("connectionTimeZone").or(properties.take("serverTimezone")),
             is_tls_optional: mode == "preferred",
             reads_zero_dates_as_null: zero_dates.is_some_and(|behavior| behavior != "exception"),
         })

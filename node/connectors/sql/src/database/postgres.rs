@@ -12,11 +12,12 @@ const COPY_MESSAGE_BYTES: usize = 16 * 1024;
 pub(super) struct Postgres {
     connection: Connection,
     unsent: Vec<u8>,
+    is_copying: bool,
 }
 
 impl Postgres {
     pub(super) fn connect(options: &Options) -> Result<Self> {
-        let mut postgres = Self { connection: Connection::connect(options)?, unsent: Vec::new() };
+        let mut postgres = Self { connection: Connection::connect(options)?, unsent: Vec::new(), is_copying: false };
         // Notices could fill the socket during a COPY, and an asynchronous commit could lose rows after their offsets.
         postgres.run(
             "SET bytea_output = hex; SET extra_float_digits = 3; SET client_min_messages = error; \
@@ -72,10 +73,11 @@ impl Postgres {
     fn exchange(&mut self, visit: Visitor<'_>) -> Result<u64> {
         self.send()?;
         let (mut columns, mut count) = (Vec::new(), 0);
+        let mut reads_values = std::mem::take(&mut self.is_copying);
         loop {
             let message = match self.connection.receive() {
                 Ok(message) => message,
-                Err(error) => return Err(self.recover(error)),
+                Err(error) => return Err(self.recover(error, reads_values)),
             };
             match message.tag {
                 b'T' => {
@@ -91,13 +93,18 @@ impl Postgres {
                     let tag = String::from_utf8_lossy(message.body);
                     count = tag.rsplit([' ', '\0']).find_map(|word| word.parse().ok()).unwrap_or(0);
                 }
-                b'Z' | b'G' => return Ok(count),
+                b'1' | b'2' => reads_values = message.tag == b'1',
+                b'Z' | b'G' => {
+                    self.is_copying = message.tag == b'G';
+                    return Ok(count);
+                }
                 _ => {}
             }
         }
     }
 
-    fn recover(&mut self, error: tidelog_postgres_client::Error) -> Error {
+    /// `reads_values` is whether the server was parsing parameters or the rows of a `COPY`.
+    fn recover(&mut self, error: tidelog_postgres_client::Error, reads_values: bool) -> Error {
         let Some(code) = error.code() else { return error.into() };
         match self.connection.finish() {
             Err(_) => Error::retriable(error),
@@ -105,6 +112,8 @@ impl Postgres {
             // vacuumed, and a sequence that has reached its limit.
             Ok(()) if code == "54000" && error.to_string().contains("wraparound") => Error::retriable(error),
             Ok(()) if code == "2200H" => Error::config(error),
+            // PostGIS reports an invalid value as an internal error, and tsvector, hstore and ltree as a syntax error.
+            Ok(()) if reads_values && matches!(code, "XX000" | "42601") => Error::data(error),
             // Two rows with one key, a bad value, a constraint, a view's check, a size limit, a trigger's exception,
             // and a field with the name of a system column.
             Ok(()) if ["21", "22", "23", "44", "54", "P0", "42701"].iter().any(|class| code.starts_with(class)) => {
@@ -158,6 +167,18 @@ impl Database for Postgres {
 
     fn describe(&mut self, name: &TableName) -> Result<Option<Table>> {
         postgres_catalog::describe(self, name)
+    }
+
+    fn identity(&mut self, table: Option<&TableName>) -> Result<String> {
+        postgres_catalog::identity(self, table)
+    }
+
+    fn writers(&mut self, table: Option<&TableName>) -> Result<Vec<String>> {
+        postgres_catalog::writers(self, table)
+    }
+
+    fn default_utc_offset(&mut self) -> Result<Option<i32>> {
+        postgres_catalog::default_utc_offset(self)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidelog_postgres_client::Options;
+use tidelog_postgres_client::{ChannelBinding, Options, ServerType};
 
 use super::url::{Address, Properties};
 use super::{CONNECT_TIMEOUT, SOCKET_TIMEOUT};
@@ -11,24 +11,29 @@ use super::{CONNECT_TIMEOUT, SOCKET_TIMEOUT};
 const IGNORED: &str = "stringtype reWriteBatchedInserts prepareThreshold preparedStatementCacheQueries \
     preparedStatementCacheSizeMiB defaultRowFetchSize tcpKeepAlive tcpNoDelay binaryTransfer loggerLevel loggerFile \
     autosave cleanupSavepoints preferQueryMode assumeMinServerVersion charSet characterEncoding useUnicode \
-    cancelSignalTimeout adaptiveFetch receiveBufferSize sendBufferSize loadBalanceHosts";
+    cancelSignalTimeout adaptiveFetch receiveBufferSize sendBufferSize loadBalanceHosts hostRecheckSeconds \
+    adaptiveFetchMinimum adaptiveFetchMaximum maxResultBuffer maxSendBufferSize binaryTransferEnable \
+    binaryTransferDisable databaseMetadataCacheFields databaseMetadataCacheFieldsMiB disableColumnSanitiser \
+    logUnclosedConnections logServerErrorDetail unknownLength escapeSyntaxCallMode readOnlyMode protocolVersion \
+    sslResponseTimeout allowEncodingChanges quoteReturningIdentifiers groupStartupParameters loglevel";
 const NON_VALIDATING: &str = "org.postgresql.ssl.NonValidatingFactory";
 
 pub(super) fn parse(address: Address, properties: &mut Properties) -> Result<Options, String> {
     properties.ignore(IGNORED);
     // URLs are often copied from MySQL with these properties, which Postgres's driver ignores.
     properties.ignore("autoReconnect serverTimezone rewriteBatchedStatements allowMultiQueries");
+    properties.ignore("allowPublicKeyRetrieval zeroDateTimeBehavior useLegacyDatetimeCode useTimezone");
     properties.one_of("useSSL", &["false"])?;
-    properties.one_of("targetServerType", &["any", "preferPrimary", "preferSecondary"])?;
+    let server_type = properties.choice("targetServerType", ServerType::NAMES)?.unwrap_or_default();
     properties.one_of("gssEncMode", &["disable", "allow", "prefer"])?;
-    properties.one_of("channelBinding", &["disable", "prefer"])?;
+    let channel_binding = properties.choice("channelBinding", ChannelBinding::NAMES)?.unwrap_or_default();
     let factories = [NON_VALIDATING, "org.postgresql.ssl.LibPQFactory"];
     let default_mode = match (properties.parse("ssl")?, properties.one_of("sslfactory", &factories)?) {
         (Some(true), Some(NON_VALIDATING)) => "require",
         (Some(true), _) => "verify-full",
         _ => "prefer",
     };
-    let ssl_mode = properties.take("sslmode").unwrap_or_else(|| default_mode.to_owned());
+    let ssl_mode = properties.take("sslmode").or(properties.take("sslMode")).unwrap_or_else(|| default_mode.to_owned());
     let user = properties.take("user").ok_or("has no user: set connection.user")?;
     let application = properties.take("ApplicationName").unwrap_or_else(|| "tidelog".to_owned());
     let mut parameters = vec![("application_name".to_owned(), application)];
@@ -41,12 +46,17 @@ pub(super) fn parse(address: Address, properties: &mut Properties) -> Result<Opt
     if properties.parse("readOnly")? == Some(true) {
         parameters.push(("default_transaction_read_only".to_owned(), "on".to_owned()));
     }
+    let mut servers = address.servers.into_iter();
+    let (host, port) = servers.next().ok_or("names no server")?;
     let mut seconds = |name| properties.timeout(name, Duration::from_secs(1));
     Ok(Options {
         connect_timeout: seconds("connectTimeout")?.or(seconds("loginTimeout")?).unwrap_or(CONNECT_TIMEOUT),
         timeout: seconds("socketTimeout")?.unwrap_or(SOCKET_TIMEOUT),
-        host: address.host,
-        port: address.port,
+        host,
+        port,
+        other_servers: servers.collect(),
+        server_type,
+        channel_binding,
         database: address.database.unwrap_or_else(|| user.clone()),
         user,
         password: properties.take("password"),

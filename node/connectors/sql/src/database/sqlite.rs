@@ -148,11 +148,16 @@ impl Database for Sqlite {
                 "" => Generation::None,
                 _ => Generation::Default,
             };
-            Column { name, kind: column_type(&declaration), is_not_null: is_rowid || is_not_null == "1", generation }
+            let is_not_null = is_rowid || is_not_null == "1";
+            Column { name, kind: column_type(&declaration), is_not_null, generation, ..Column::default() }
         };
         let columns: Vec<_> = rows.into_iter().map(column).collect();
         let unique_keys = group_indexes(&select(self, INDEXES, &[&name.name])?);
         Ok((!columns.is_empty()).then(|| Table { name: name.clone(), columns, unique_keys, ..Table::default() }))
+    }
+
+    fn identity(&mut self, _: Option<&TableName>) -> Result<String> {
+        Ok(self.connection.path().unwrap_or(&self.path).to_owned())
     }
 }
 

@@ -57,7 +57,7 @@ pub(crate) enum ColumnType {
     Float64,
     /// The precision and the scale, if they are declared.
     Decimal(Option<(u16, i16)>),
-    /// Text, and every type that has no variant of its own.
+    /// Text. Outside the tables of Postgres, also every type that has no variant of its own.
     #[default]
     Text,
     Json,
@@ -76,6 +76,14 @@ pub(crate) enum ColumnType {
     Interval,
     Point,
     Hstore,
+    /// A spatial type of PostGIS or MySQL.
+    Geometry,
+    /// Postgres's `money`, whose text has the decimal separator of the server's locale.
+    Money {
+        has_decimal_comma: bool,
+    },
+    /// Another type of Postgres, with the character that separates its values in an array.
+    Other(char),
     Array(Box<Self>),
     /// A column of SQLite whose declaration does not determine the type of its values.
     Untyped,
@@ -90,6 +98,10 @@ impl ColumnType {
         }
     }
 }
+
+/// The name of a string's schema if it has a value as SQL writes it. The parameter `type` has Postgres's name for the
+/// type, and `scale` that of a decimal.
+pub(crate) const SQL_TEXT_SCHEMA: &str = "tidelog.sql.Text";
 
 /// Splits a declaration such as `decimal(10, 2) unsigned` into its first word and its two arguments.
 pub(super) fn split_declaration(declaration: &str) -> (&str, Option<u8>, u8) {

@@ -11,15 +11,15 @@ pub(super) fn decode(text: &str) -> Result<String, String> {
 }
 
 pub(super) struct Address {
-    pub(super) host: String,
-    pub(super) port: u16,
+    /// At least one host, each with its port.
+    pub(super) servers: Vec<(String, u16)>,
     pub(super) database: Option<String>,
 }
 
 impl Address {
-    /// Parses `//HOST[:PORT][/DATABASE]` or `DATABASE`.
+    /// Parses `//HOST[:PORT][,HOST[:PORT]]...[/DATABASE]` or `DATABASE`.
     pub(super) fn parse(text: &str, default_port: u16) -> Result<Self, String> {
-        let (server, database) = match text.strip_prefix("//") {
+        let (servers, database) = match text.strip_prefix("//") {
             Some(rest) => rest.split_once('/').unwrap_or((rest, "")),
             None => ("", text.trim_start_matches('/')),
         };
@@ -30,15 +30,20 @@ impl Address {
         if text.contains([';', '&']) && text.contains('=') {
             return Err("has properties in its address: write them as ?NAME=VALUE&NAME=VALUE".to_owned());
         }
-        if server.contains([',', '(']) || database.contains("://") {
-            return Err("must name one server as HOST:PORT: failover and load balancing are not supported".to_owned());
+        if servers.contains('(') || database.contains("://") {
+            return Err("must name its servers as //HOST:PORT,HOST:PORT".to_owned());
         }
-        let (host, port) = match server.rsplit_once(':').filter(|_| !server.ends_with(']')) {
-            Some((host, port)) => (host, port.parse().map_err(|_| "has an invalid port")?),
-            None => (server, default_port),
+        let server = |server: &str| {
+            let (host, port) = match server.rsplit_once(':') {
+                Some((host, port)) if !server.ends_with(']') => {
+                    (host, port.parse().map_err(|_| "has an invalid port")?)
+                }
+                _ => (server, default_port),
+            };
+            Ok((if host.is_empty() { "localhost" } else { host.trim_matches(['[', ']']) }.to_owned(), port))
         };
-        let host = if host.is_empty() { "localhost" } else { host.trim_matches(['[', ']']) }.to_owned();
-        Ok(Self { host, port, database: Some(decode(database)?).filter(|name| !name.is_empty()) })
+        let servers = servers.split(',').map(str::trim).map(server).collect::<Result<_, String>>()?;
+        Ok(Self { servers, database: Some(decode(database)?).filter(|name| !name.is_empty()) })
     }
 }
 
@@ -59,6 +64,12 @@ impl Properties {
         let Some(value) = self.take(name) else { return Ok(None) };
         let found = values.iter().find(|known| known.eq_ignore_ascii_case(&value));
         found.map(|known| Some(*known)).ok_or_else(|| format!("{}: use {}", invalid(name, &value), values.join(", ")))
+    }
+
+    /// Like [`Self::one_of`], but returns what the value stands for.
+    pub(super) fn choice<T: Copy>(&mut self, name: &str, choices: &[(&'static str, T)]) -> Result<Option<T>, String> {
+        let chosen = self.one_of(name, &choices.iter().map(|(value, _)| *value).collect::<Vec<_>>())?;
+        Ok(choices.iter().find(|(value, _)| Some(*value) == chosen).map(|(_, meaning)| *meaning))
     }
 
     /// Reads a timeout. JDBC's 0 for no limit counts as not set.

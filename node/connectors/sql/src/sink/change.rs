@@ -6,18 +6,20 @@ use std::sync::LazyLock;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use tidelog_sdk::{SinkRecord, Value, json};
 
-use super::json::{Item, Members, member, members};
+use super::json::{Item, Members, elements, member, members};
 use super::schema::Schema;
 use super::settings::{KeyMode, Operation, PLACEHOLDER, Settings};
+use crate::warning::warn_once;
 
-/// The placeholder in columns of text, bytes, `hstore`, and arrays of text, bytes, numbers and UUIDs.
-static PLACEHOLDERS: LazyLock<[String; 8]> = LazyLock::new(|| {
+/// The placeholder in columns of text, bytes, `hstore`, and arrays of these, of numbers and of UUIDs.
+static PLACEHOLDERS: LazyLock<[String; 9]> = LazyLock::new(|| {
     let base64 = BASE64_STANDARD.encode(PLACEHOLDER);
     [
         PLACEHOLDER.to_owned(),
         base64.clone(),
         json!({PLACEHOLDER: PLACEHOLDER}).to_string(),
         json!([PLACEHOLDER]).to_string(),
+        json!([json!({PLACEHOLDER: PLACEHOLDER}).to_string()]).to_string(),
         json!([base64]).to_string(),
         json!(PLACEHOLDER.as_bytes()).to_string(),
         json!(PLACEHOLDER.bytes().map(f64::from).collect::<Vec<_>>()).to_string(),
@@ -34,9 +36,15 @@ pub(super) struct Field<'a> {
     pub(super) name: Cow<'a, str>,
     pub(super) item: Item<'a>,
     pub(super) schema: Option<&'a Schema>,
+    /// The text of the value in the source database, if its encoding has lost something.
+    pub(super) exact: Option<Cow<'a, str>>,
 }
 
-impl Field<'_> {
+impl<'a> Field<'a> {
+    pub(super) fn new(name: impl Into<Cow<'a, str>>, item: Item<'a>, schema: Option<&'a Schema>) -> Self {
+        Self { name: name.into(), item, schema, exact: None }
+    }
+
     /// Whether the field has a type, from which a column could be made.
     pub(super) fn is_typed(&self) -> bool {
         self.schema.is_some() || self.item != Item::Null
@@ -45,7 +53,7 @@ impl Field<'_> {
     fn is_placeholder(&self) -> bool {
         let text = match &self.item {
             Item::Text(text) => &**text,
-            Item::Object(json) if json.contains(&*GEOMETRY_PLACEHOLDER) => return true,
+            Item::Array(json) | Item::Object(json) if json.contains(&*GEOMETRY_PLACEHOLDER) => return true,
             Item::Array(json) | Item::Object(json) => json,
             _ => return false,
         };
@@ -53,43 +61,80 @@ impl Field<'_> {
     }
 }
 
+/// Why a record is not a change of a row.
+#[derive(Debug)]
+pub(super) struct Unreadable {
+    pub(super) reason: String,
+    /// Whether a wrong setting would cause this for every record.
+    pub(super) suggests_config: bool,
+}
+
+impl Unreadable {
+    fn by_config(reason: impl Into<String>) -> Self {
+        Self { reason: reason.into(), suggests_config: true }
+    }
+}
+
+impl From<String> for Unreadable {
+    fn from(reason: String) -> Self {
+        Self { reason, suggests_config: false }
+    }
+}
+
+/// The parts of a change event besides its row.
+struct Event<'a> {
+    op: Cow<'a, str>,
+    source: &'a str,
+}
+
 pub(super) struct Change<'a> {
     pub(super) operation: Operation,
     /// The fields of the key, followed by the others.
     pub(super) fields: Vec<Field<'a>>,
     pub(super) key_length: usize,
-    /// Whether the record is one of Debezium's change events.
-    pub(super) is_event: bool,
+    /// The JSON of `source`, if the record is one of Debezium's change events.
+    pub(super) source: Option<&'a str>,
 }
 
 impl<'a> Change<'a> {
+    /// Returns `None` for a record that the settings skip.
     pub(super) fn read(
         record: &'a SinkRecord,
         [key_schema, value_schema]: [Option<&'a Schema>; 2],
         settings: &'a Settings,
-    ) -> Result<Self, String> {
-        let (op, mut values) = read_value(&record.value, value_schema, settings)?;
-        let mut operation = match op.as_deref() {
+    ) -> Result<Option<Self>, Unreadable> {
+        let is_tombstone = record.value == Value::Null;
+        // A tombstone names no table, and the delete event before it has removed the row.
+        if (is_tombstone && settings.routes_by_source)
+            || value_schema.is_some_and(|it| it.is_metadata && settings.is_debezium)
+        {
+            return Ok(None);
+        }
+        let (event, mut values) = read_value(&record.value, value_schema, settings)?;
+        let op = event.as_ref().map(|event| &*event.op);
+        let source = event.as_ref().map(|event| event.source);
+        let mut operation = match op {
             Some("t") if settings.may_truncate => {
-                return Ok(Self { operation: Operation::Truncate, fields: Vec::new(), key_length: 0, is_event: true });
+                return Ok(Some(Self { operation: Operation::Truncate, fields: Vec::new(), key_length: 0, source }));
             }
-            Some("t") => return Err("the record truncates the table, but truncate.enabled is false".to_owned()),
-            op if op != Some("d") && record.value != Value::Null => settings.mode,
+            Some("t") => return not_enabled("truncates the table, but truncate.enabled is false", settings),
+            op if op != Some("d") && !is_tombstone => settings.mode,
             _ if settings.may_delete => Operation::Delete,
-            _ => return Err("the record deletes a row, but delete.enabled is false".to_owned()),
+            _ => return not_enabled("deletes a row, but delete.enabled is false", settings),
         };
-        let key = read_key(record, key_schema, &mut values, settings)?;
-        values.retain(|field| {
-            let is_listed = settings.value_fields.iter().any(|name| *name == field.name);
-            (is_listed || settings.value_fields.is_empty()) && key.iter().all(|part| part.name != field.name)
-        });
+        let mut key = read_key(record, key_schema, &mut values, settings)?;
+        let filter = &settings.value_fields;
+        key.retain(|field| filter.accepts(&record.topic, &field.name, true));
+        values
+            .retain(|it| key.iter().all(|part| part.name != it.name) && filter.accepts(&record.topic, &it.name, false));
         if operation != Operation::Insert
             && let Some(field) = values.iter().find(|field| field.is_placeholder())
         {
-            // An update of the key arrives as a delete and a create, so no row has the value any more.
-            if op.as_deref() == Some("c") {
+            // An update of the key arrives as a delete and a create, so no row has the value any more. tidelog's source
+            // adds the value unless the row has gone from this key, in which case a later event deletes it.
+            if op == Some("c") && !source.is_some_and(is_from_tidelog) {
                 let hint = "set REPLICA IDENTITY FULL on the source table";
-                return Err(format!("the new row lacks the value of {:?}: {hint}", field.name));
+                return Err(format!("the new row lacks the value of {:?}: {hint}", field.name).into());
             }
             values.retain(|field| !field.is_placeholder());
             operation = if operation == Operation::Upsert { Operation::PartialUpsert } else { operation };
@@ -99,7 +144,40 @@ impl<'a> Change<'a> {
         }
         let key_length = key.len();
         values.splice(0..0, key);
-        Ok(Self { operation, fields: values, key_length, is_event: op.is_some() })
+        add_exact_values(record, &mut values);
+        Ok(Some(Self { operation, fields: values, key_length, source }))
+    }
+
+    pub(super) fn is_event(&self) -> bool {
+        self.source.is_some()
+    }
+}
+
+fn not_enabled<'a>(problem: &str, settings: &Settings) -> Result<Option<Change<'a>>, Unreadable> {
+    if !settings.is_debezium {
+        return Err(format!("the record {problem}").into());
+    }
+    warn_once(format!("skipping each record that {problem}"));
+    Ok(None)
+}
+
+fn is_from_tidelog(source: &str) -> bool {
+    let members = members(source).unwrap_or_default();
+    member(&members, "version").is_some_and(|version| version.to_text().starts_with("tidelog-"))
+}
+
+/// Reads the Postgres source's header, which has the encoding and the text of some fields. It does not apply to a field
+/// that a transform has changed.
+fn add_exact_values<'a>(record: &'a SinkRecord, fields: &mut [Field<'a>]) {
+    let Some((_, Some(header))) = record.headers.iter().find(|(name, _)| name == "__tidelog.exact") else { return };
+    for (name, pair) in members(std::str::from_utf8(header).unwrap_or_default()).unwrap_or_default() {
+        if let Item::Array(pair) = pair
+            && let [Item::Text(encoded), Item::Text(text)] = &elements(pair).unwrap_or_default()[..]
+            && let Some(field) = fields.iter_mut().find(|field| field.name == name)
+            && Item::new(encoded).is_ok_and(|item| item == field.item)
+        {
+            field.exact = Some(text.clone());
+        }
     }
 }
 
@@ -109,39 +187,44 @@ fn fields<'a>(members: Members<'a>, schema: Option<&'a Schema>) -> Result<Vec<Fi
     }
     let members = members.into_iter().enumerate();
     Ok(members
-        .map(|(nth, (name, item))| Field { schema: schema.and_then(|it| it.member(nth, &name)), name, item })
+        .map(|(nth, (name, item))| Field {
+            schema: schema.and_then(|it| it.member(nth, &name)),
+            name,
+            item,
+            exact: None,
+        })
         .collect())
 }
 
-/// Returns the `op` of a change event, and the fields of the row.
+/// Returns the fields of the row, and the event if the value is one.
 fn read_value<'a>(
     value: &'a Value,
     schema: Option<&'a Schema>,
     settings: &'a Settings,
-) -> Result<(Option<Cow<'a, str>>, Vec<Field<'a>>), String> {
+) -> Result<(Option<Event<'a>>, Vec<Field<'a>>), Unreadable> {
     let outer = match Item::from_value(value)? {
         Item::Object(object) => members(object)?,
         _ if *value == Value::Null => Vec::new(),
         item @ Item::Text(_) => {
-            return Ok((None, vec![Field { name: (&settings.string_column).into(), item, schema }]));
+            return Ok((None, vec![Field::new(&settings.string_column, item, schema)]));
         }
-        _ => return Err("the value must be a struct, an object or a string".to_owned()),
+        _ => return Err("the value must be a struct, an object or a string".to_owned().into()),
     };
     if let [(first, Item::Object(json)), (second, _)] = &outer[..]
         && (schema.is_none() && first == "schema" && second == "payload" && json.contains("\"fields\""))
     {
-        return Err("the value includes its schema: set value.converter.schemas.enable=true".to_owned());
+        return Err(Unreadable::by_config("the value includes its schema: set value.converter.schemas.enable=true"));
     }
     if let Some(Item::Text(op)) = member(&outer, "op")
-        && let Some(Item::Object(_)) = member(&outer, "source")
+        && let Some(&Item::Object(source)) = member(&outer, "source")
         && let Some(after) = member(&outer, "after").or_else(|| member(&outer, "before").map(|_| &Item::Null))
     {
         let row = match (&**op, after) {
             ("d" | "t", _) => Vec::new(),
             ("r" | "c" | "u", Item::Object(row)) => fields(members(row)?, schema.and_then(|it| it.member(1, "after")))?,
-            _ => return Err("the change event has an unknown op, or its after is not a row".to_owned()),
+            _ => return Err("the change event has an unknown op, or its after is not a row".to_owned().into()),
         };
-        return Ok((Some(op.clone()), row));
+        return Ok((Some(Event { op: op.clone(), source }), row));
     }
     Ok((None, fields(outer, schema)?))
 }
@@ -151,7 +234,7 @@ fn read_key<'a>(
     schema: Option<&'a Schema>,
     values: &mut Vec<Field<'a>>,
     settings: &'a Settings,
-) -> Result<Vec<Field<'a>>, String> {
+) -> Result<Vec<Field<'a>>, Unreadable> {
     let names = &settings.key_fields;
     let key = match settings.key_mode {
         KeyMode::None => return Ok(Vec::new()),
@@ -160,31 +243,55 @@ fn read_key<'a>(
                 [record.partition.into(), record.offset].map(|n| Item::Number(n.to_string().into()));
             // Records of several topics can be routed to one name, and their offsets would then collide.
             let items = [Item::Text((*record.original_topic).into()), partition, offset];
-            names.iter().zip(items).map(|(name, item)| Field { name: name.into(), item, schema: None }).collect()
+            names.iter().zip(items).map(|(name, item)| Field::new(name, item, None)).collect()
         }
         KeyMode::RecordValue => take_fields(values, names)?,
+        KeyMode::RecordHeader => take_fields(&mut header_fields(record), names)?,
         KeyMode::RecordKey => match (Item::from_value(&record.key)?, &names[..]) {
             (Item::Null, _) => Vec::new(),
             (Item::Object(object), _) => take_fields(&mut fields(members(object)?, schema)?, names)?,
-            (item, [name]) => vec![Field { name: name.into(), item, schema }],
-            _ => return Err("the key is not a struct, so pk.fields must name exactly one column".to_owned()),
+            (item, [name]) => vec![Field::new(name, item, schema)],
+            _ => {
+                return Err(Unreadable::by_config(
+                    "the key is not a struct, so pk.fields must name exactly one column",
+                ));
+            }
         },
     };
     match key.iter().find(|field| field.item == Item::Null) {
-        Some(field) => Err(format!("the key field {:?} is null", field.name)),
-        None if key.is_empty() => Err("the record has no key, which pk.mode requires".to_owned()),
+        Some(field) => Err(format!("the key field {:?} is null", field.name).into()),
+        None if key.is_empty() => Err(Unreadable::by_config("the record has no key, which pk.mode requires")),
         None => Ok(key),
     }
 }
 
+/// Returns the headers other than those of change capture. The last one of a name counts.
+fn header_fields(record: &SinkRecord) -> Vec<Field<'_>> {
+    let mut fields: Vec<Field<'_>> = Vec::new();
+    for (name, value) in record.headers.iter().take(FIELDS_MAX) {
+        let item = match value.as_deref().map(String::from_utf8_lossy) {
+            Some(text) if text.parse::<i64>().is_ok_and(|number| number.to_string() == text) => Item::Number(text),
+            Some(text @ Cow::Borrowed(_)) => Item::Text(text),
+            Some(_) => Item::Text(BASE64_STANDARD.encode(value.as_deref().unwrap_or_default()).into()),
+            None => Item::Null,
+        };
+        match fields.iter_mut().find(|field| field.name == *name) {
+            Some(field) => field.item = item,
+            None if name.starts_with("__debezium.") || name.starts_with("__tidelog.") => {}
+            None => fields.push(Field::new(name, item, None)),
+        }
+    }
+    fields
+}
+
 /// Removes and returns the named fields, or all if there are no names.
-fn take_fields<'a>(fields: &mut Vec<Field<'a>>, names: &[String]) -> Result<Vec<Field<'a>>, String> {
+fn take_fields<'a>(fields: &mut Vec<Field<'a>>, names: &[String]) -> Result<Vec<Field<'a>>, Unreadable> {
     if names.is_empty() {
         return Ok(std::mem::take(fields));
     }
     let take = |name: &String| match fields.iter().position(|field| field.name == *name) {
         Some(nth) => Ok(fields.remove(nth)),
-        None => Err(format!("the record lacks the key field {name:?}")),
+        None => Err(Unreadable::by_config(format!("the record lacks the key field {name:?}"))),
     };
     names.iter().map(take).collect()
 }

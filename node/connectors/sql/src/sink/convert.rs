@@ -8,6 +8,7 @@ use tidelog_sdk::Json;
 use tidelog_spi::decimal::Decimal;
 
 use super::change::Field;
+use super::geometry;
 use super::json::{self, Item};
 use super::schema::{Encoding, Schema, variable_decimal};
 use super::settings::{DecimalStrings, Settings};
@@ -34,11 +35,23 @@ pub(super) struct Converter<'s> {
 
 impl Converter<'_> {
     pub(super) fn field<'a>(&self, field: &Field<'a>, column: &ColumnType) -> Converted<'a> {
+        if let Some(exact) = &field.exact
+            && takes_exact_text(&field.item, column)
+        {
+            return Ok(Cell::Text(exact.clone()));
+        }
         let converted = match self.is_listed_timestamp(field) {
             true => self.decode(&field.item, Encoding::Instant(self.settings.timestamp_unit), column),
             false => self.value(&field.item, field.schema, column),
         };
-        converted.map_err(|reason| format!("field {:?}: {reason}", field.name))
+        let cell = converted.map_err(|reason| format!("field {:?}: {reason}", field.name))?;
+        // An array that does not start at 1 has its bounds before the elements.
+        match (column, field.exact.as_ref().and_then(|exact| exact.strip_prefix('[')?.split_once('='))) {
+            (ColumnType::Array(_), Some((bounds, _))) => {
+                Ok(text(format!("[{bounds}={}", cell.as_str().unwrap_or_default())))
+            }
+            _ => Ok(cell),
+        }
     }
 
     pub(super) fn is_listed_timestamp(&self, field: &Field<'_>) -> bool {
@@ -49,6 +62,9 @@ impl Converter<'_> {
     fn value<'a>(&self, item: &Item<'a>, schema: Option<&Schema>, column: &ColumnType) -> Converted<'a> {
         let items = schema.and_then(|schema| schema.items.as_deref());
         match (item, column, items) {
+            (Item::Object(object), ColumnType::Geometry, _) => {
+                Ok(geometry::convert(object, self.dialect).unwrap_or(Cell::Text((*object).into())))
+            }
             (Item::Array(array), ColumnType::Array(kind), _) => self.array(array, items, kind, 1).map(text),
             (Item::Array(array), _, Some(items)) if !matches!(items.encoding, Encoding::Plain | Encoding::Base64) => {
                 let element = |item| Ok(Json::from(self.decode(item, items.encoding, &items.kind)?.as_str()));
@@ -58,7 +74,9 @@ impl Converter<'_> {
                 None | Some(Encoding::Plain) => {
                     self.decode(item, self.encoding(item, schema.is_some(), column)?, column)
                 }
-                Some(encoding) => self.decode(item, encoding, column),
+                Some(encoding) => {
+                    self.decode(item, encoding, column).or_else(|reason| distant(item, encoding).ok_or(reason))
+                }
             },
         }
     }
@@ -102,6 +120,10 @@ impl Converter<'_> {
     fn decode<'a>(&self, item: &Item<'a>, encoding: Encoding, column: &ColumnType) -> Converted<'a> {
         let is_numeric = matches!(column, ColumnType::Integer(_) | ColumnType::Decimal(_) | ColumnType::Float64);
         match (encoding, item) {
+            // Change capture sends the text of an unknown type as bytes.
+            (Encoding::Base64, Item::Text(string)) if matches!(column, ColumnType::Other(_) | ColumnType::Array(_)) => {
+                String::from_utf8(base64(string)?).map(text).map_err(|_| "the bytes are not UTF-8 text".to_owned())
+            }
             (Encoding::Base64, Item::Text(string)) => Ok(Cell::Bytes(base64(string)?.into())),
             (Encoding::Decimal(scale), Item::Text(string)) => self.plain(&decimal(string, scale)?, column),
             (Encoding::VariableDecimal, Item::Object(object)) => {
@@ -115,7 +137,13 @@ impl Converter<'_> {
                 Ok(text(format!("({},{})", x.to_text(), y.to_text())))
             }
             _ if is_numeric => self.plain(item, column),
-            (Encoding::Days | Encoding::Time(_), Item::Text(string)) => Ok(text(string.trim_end_matches('Z').into())),
+            (Encoding::Days, Item::Text(string)) if is_before_christ(string) => {
+                let parsed = Parsed::new(string.trim_end_matches('Z'));
+                Ok(parsed.map_or(Cell::Text(string.clone()), |parsed| text(time::format_date(parsed.local.date()))))
+            }
+            (Encoding::Days | Encoding::Time(_), Item::Text(string)) => {
+                Ok(text(string.trim_end_matches('Z').trim_start_matches('+').into()))
+            }
             (Encoding::Time(unit), Item::Number(digits)) => {
                 Ok(text(time::format_time(unit * Nanos::from(integer(digits)?))))
             }
@@ -146,12 +174,12 @@ impl Converter<'_> {
         let zone = &self.settings.database.zone;
         let is_unambiguous =
             self.dialect == Dialect::Postgres && *column == ColumnType::ZonedTimestamp && *zone == TimeZone::UTC;
-        if *column == ColumnType::Text || (is_unambiguous && !string.starts_with('-')) {
+        if *column == ColumnType::Text || (is_unambiguous && !is_before_christ(string) && !string.starts_with('+')) {
             return Ok(Cell::Text(string.clone()));
         }
         let converted = match (Parsed::new(string), encoding) {
-            // The database may know the format, as with "infinity".
-            (None, _) => return Ok(Cell::Text(string.clone())),
+            // The database may know the format, as with "infinity". It knows no sign before a year of five digits.
+            (None, _) => return Ok(text(string.trim_start_matches('+').into())),
             (Some(parsed), Encoding::Local(_)) => self.timestamp(time::since_epoch(parsed.local), encoding, column),
             (Some(parsed), _) if *column == ColumnType::ZonedTimestamp => {
                 self.timestamp(parsed.instant(zone), encoding, column)
@@ -168,7 +196,15 @@ impl Converter<'_> {
             (Item::Text(string), ColumnType::Json) if !json::is_valid(string) => {
                 text(Json::from(&**string).to_string())
             }
-            (_, ColumnType::Text | ColumnType::Json) => Cell::Text(item.to_text()),
+            (_, ColumnType::Money { has_decimal_comma: true }) if item.to_text().parse::<f64>().is_ok() => {
+                text(item.to_text().replace('.', ","))
+            }
+            (_, ColumnType::Text | ColumnType::Json | ColumnType::Other(_)) => Cell::Text(item.to_text()),
+            (Item::Text(string), ColumnType::Decimal(_) | ColumnType::Float32 | ColumnType::Float64)
+                if matches!(&**string, "POSITIVE_INFINITY" | "NEGATIVE_INFINITY") =>
+            {
+                Cell::Text(if string.starts_with('P') { "Infinity" } else { "-Infinity" }.into())
+            }
             (_, ColumnType::Bytes) => Cell::Bytes(item.to_text().into_owned().into_bytes().into()),
             (_, ColumnType::Hstore) if item.to_text().starts_with('{') => text(hstore(&item.to_text())?),
             (Item::Boolean(value), _) => Cell::boolean(*value),
@@ -199,7 +235,41 @@ impl Converter<'_> {
                 Cell::Number(string) | Cell::Text(string) => quoted(&string),
             }),
         };
-        Ok(format!("{{{}}}", json::elements(array)?.iter().map(element).collect::<Result<Vec<_>, _>>()?.join(",")))
+        let delimiter = match kind {
+            ColumnType::Other(delimiter) => *delimiter,
+            ColumnType::Geometry => ':',
+            _ => ',',
+        };
+        let elements = json::elements(array)?.iter().map(element).collect::<Result<Vec<_>, _>>()?;
+        Ok(format!("{{{}}}", elements.join(delimiter.encode_utf8(&mut [0; 4]))))
+    }
+}
+
+/// Returns whether a column reads the source's text of a value. One of another type needs the encoded value.
+fn takes_exact_text(item: &Item<'_>, column: &ColumnType) -> bool {
+    use ColumnType as T;
+    match (item, column) {
+        (Item::Array(_), T::Array(kind)) if matches!(**kind, T::Interval | T::ZonedTime | T::Bits(_)) => true,
+        // Only decimals of a variable scale are objects.
+        (Item::Array(array), T::Array(kind)) => matches!(**kind, T::Decimal(_)) && array.contains('{'),
+        (Item::Array(_), _) => false,
+        (_, T::Interval | T::ZonedTime | T::Bits(_) | T::Text) | (Item::Object(_), T::Decimal(_)) => true,
+        _ => false,
+    }
+}
+
+/// ISO 8601 has the year 0 and negative years where SQL has an era.
+fn is_before_christ(date: &str) -> bool {
+    date.starts_with('-') || date.starts_with("0000-")
+}
+
+/// Converts a date or one of Debezium's timestamps after the year 9999. Other numbers of that size have a wrong unit.
+fn distant<'a>(item: &Item<'_>, encoding: Encoding) -> Option<Cell<'a>> {
+    let count = Nanos::from(item.to_text().parse::<i64>().ok()?);
+    match encoding {
+        Encoding::Days => time::format_distant(count * DAY).map(|(date, _)| text(date)),
+        Encoding::Local(unit) => time::format_distant(count * unit).map(|(date, time)| text(format!("{date} {time}"))),
+        _ => None,
     }
 }
 

@@ -3,8 +3,12 @@
 use tidelog_sdk::Json;
 
 use super::json::{self, Item};
-use crate::database::ColumnType;
+use crate::database::{ColumnType, SQL_TEXT_SCHEMA};
 use crate::time::{MICROSECOND, MILLISECOND, Nanos};
+
+/// The types that a record may request for a new column of Postgres, with or without `[]`.
+const POSTGRES_TYPES: &str = "bool int2 int4 int8 oid float4 float8 numeric text varchar bpchar bytea varbit date time \
+    timetz timestamp timestamptz interval uuid json jsonb xml inet cidr macaddr macaddr8 point";
 
 /// How a JSON value represents a value of SQL. A `Nanos` is the unit of a number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -34,7 +38,11 @@ pub(super) struct Schema {
     name: String,
     /// The type of a new column for this field.
     pub(super) kind: ColumnType,
+    /// The declaration of that column in Postgres, if the record names it.
+    pub(super) postgres_type: Option<String>,
     pub(super) encoding: Encoding,
+    /// Whether this is the schema of Debezium's heartbeats, schema changes or transaction markers.
+    pub(super) is_metadata: bool,
     pub(super) is_required: bool,
     /// The default, as JSON.
     pub(super) default: Option<String>,
@@ -63,7 +71,11 @@ impl Schema {
             };
             (kind, Encoding::Plain)
         });
+        let name = json["name"].as_str().unwrap_or_default();
+        let metadata = [".Heartbeat", ".SchemaChangeValue", ".TransactionMetadataValue"];
         Self {
+            postgres_type: if name == SQL_TEXT_SCHEMA { postgres_type(json) } else { None },
+            is_metadata: name.starts_with("io.debezium.") && metadata.iter().any(|suffix| name.ends_with(suffix)),
             name: json["field"].as_str().unwrap_or_default().to_owned(),
             kind,
             encoding,
@@ -84,9 +96,28 @@ impl Schema {
     }
 }
 
+fn postgres_type(json: &Json) -> Option<String> {
+    let name = json["parameters"]["type"].as_str()?;
+    let (element, suffix) = name.strip_suffix("[]").map_or((name, ""), |element| (element, "[]"));
+    // BIT without a length has one bit.
+    let element = if element == "bit" { "varbit" } else { element };
+    POSTGRES_TYPES.split_whitespace().find(|known| *known == element).map(|known| format!("{known}{suffix}"))
+}
+
 fn logical_type(json: &Json) -> Option<(ColumnType, Encoding)> {
     use {ColumnType as T, Encoding as E};
     let parameter = |name: &str| json["parameters"][name].as_str().and_then(|text| text.parse::<i32>().ok());
+    if json["name"] == SQL_TEXT_SCHEMA {
+        let kind = match json["parameters"]["type"].as_str()? {
+            "numeric" => T::Decimal(parameter("scale").and_then(|scale| Some((0, scale.try_into().ok()?)))),
+            "date" => T::Date,
+            "time" => T::Time(6),
+            "timestamp" => T::Timestamp(6),
+            "timestamptz" => T::ZonedTimestamp,
+            _ => T::Text,
+        };
+        return Some((kind, E::Plain));
+    }
     Some(match json["name"].as_str()?.rsplit_once('.')? {
         ("org.apache.kafka.connect.data", "Decimal") => {
             let scale = parameter("scale")?;

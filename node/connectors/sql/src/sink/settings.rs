@@ -7,22 +7,23 @@ use tidelog_connectors_common::settings::{
 };
 use tidelog_sdk::{Config, Error, Key, Result};
 
+use super::debezium;
+use super::fields::FieldFilter;
+use super::json;
 use super::units::TimeUnit;
 use crate::database::{Endpoint, TableName};
-use crate::settings::{DatabaseSettings, require, strings};
+use crate::settings::{DatabaseSettings, key_in_use, require, strings};
 use crate::time::{MICROSECOND, Nanos};
 
 /// What Debezium sends in place of a large value that an update did not change.
 pub(super) const PLACEHOLDER: &str = "__debezium_unavailable_value";
 
+const SOURCE_VARIABLE: &str = "${source.";
+
 const COMPATIBILITY: Compatibility = Compatibility {
     ignored: &["max.retries", "retry.backoff.ms", "table.types", "mssql.use.merge.holdlock"],
     fixed: &[("date.timezone", "UTC"), ("trim.sensitive.log", "false"), ("unavailable.value.placeholder", PLACEHOLDER)],
-    refused: &[
-        ("primary.key.", "use pk.mode and pk.fields"),
-        ("schema.evolution", "use auto.create and auto.evolve"),
-        ("collection.name.format", "use table.name.format"),
-    ],
+    refused: &[],
 };
 
 pub(super) fn keys() -> impl Iterator<Item = Key> {
@@ -31,7 +32,8 @@ pub(super) fn keys() -> impl Iterator<Item = Key> {
             .default_value("insert"),
         string(
             "pk.mode",
-            "The source of the key: none, record_key, record_value, or kafka for topic, partition and offset.",
+            "The source of the key: none, record_key, record_value, record_header, or kafka for topic, partition \
+             and offset.",
         )
         .default_value("none"),
         list("pk.fields", "The key's fields, or the column for a key that is not a struct. The default is all fields."),
@@ -51,14 +53,14 @@ pub(super) fn keys() -> impl Iterator<Item = Key> {
         boolean(
             "auto.evolve",
             false,
-            "Whether to add missing columns, which allow NULL. Otherwise such a record is bad. Columns are never \
-             changed or dropped.",
+            "Whether to add missing columns, which allow NULL. Otherwise such a record is bad. In Postgres, also \
+             whether to widen a number column for a change event that does not fit. Columns are never dropped.",
         ),
         string(
             "table.name.format",
-            "TABLE or SCHEMA.TABLE, in which ${topic} is replaced. Except in SQLite, a dot in the topic's name also \
-             selects a schema, so a topic such as shop.public.orders needs this setting, table.name.normalize or \
-             topics.to.tables.mapping.",
+            "TABLE or SCHEMA.TABLE, in which ${topic} and a change event's ${source.FIELD} are replaced. Except in \
+             SQLite and with Debezium's class, a dot in the topic's name also selects a schema, so a topic such as \
+             shop.public.orders needs this setting, table.name.normalize or topics.to.tables.mapping.",
         )
         .default_value("${topic}"),
         boolean("table.name.normalize", false, "Whether '.' and '-' in a topic's name become '_'."),
@@ -90,7 +92,7 @@ pub(super) fn keys() -> impl Iterator<Item = Key> {
         )
         .default_value("auto"),
     ];
-    crate::settings::keys().chain(keys).chain(COMPATIBILITY.keys())
+    crate::settings::keys().chain(keys).chain(COMPATIBILITY.keys()).chain(debezium::keys())
 }
 
 /// What a record does to a table.
@@ -111,6 +113,7 @@ pub(super) enum KeyMode {
     Kafka,
     RecordKey,
     RecordValue,
+    RecordHeader,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -125,7 +128,9 @@ pub(super) struct Settings {
     pub(super) mode: Operation,
     pub(super) key_mode: KeyMode,
     pub(super) key_fields: Vec<String>,
-    pub(super) value_fields: Vec<String>,
+    pub(super) value_fields: FieldFilter,
+    /// Whether deletes and truncates that are not enabled are skipped, and dots in topic names become underscores.
+    pub(super) is_debezium: bool,
     pub(super) may_delete: bool,
     pub(super) may_truncate: bool,
     pub(super) may_create: bool,
@@ -139,6 +144,8 @@ pub(super) struct Settings {
     pub(super) decimal_strings: DecimalStrings,
     /// Whether the task continues after a rejected record.
     pub(super) tolerates_errors: bool,
+    /// Whether the name of a table depends on the `source` of a change event.
+    pub(super) routes_by_source: bool,
     table_format: String,
     normalizes_topics: bool,
     tables_by_topic: BTreeMap<String, String>,
@@ -150,6 +157,10 @@ impl Settings {
         use DecimalStrings::{Auto, Base64, Text};
         use Operation::{Insert, Update, Upsert};
         COMPATIBILITY.check(config);
+        debezium::COMPATIBILITY.check(config);
+        let is_debezium = debezium::is_class(config);
+        let mode_key =
+            if is_debezium { "primary.key.mode" } else { key_in_use(config, &["primary.key.mode"], "pk.mode") };
         let modes = [("insert", Insert), ("multi", Insert), ("upsert", Upsert), ("update", Update)];
         let mode = config.choice("insert.mode", &modes);
         let (key_mode, key_fields) = read_key(config);
@@ -157,33 +168,37 @@ impl Settings {
         require(
             config,
             mode == Insert || key_mode != KeyMode::None,
-            "pk.mode",
+            mode_key,
             "upsert and update need a mode other than none",
         );
-        require(config, !may_delete || key_mode == KeyMode::RecordKey, "pk.mode", "delete.enabled needs record_key");
+        require(config, !may_delete || key_mode == KeyMode::RecordKey, mode_key, "delete.enabled needs record_key");
         let pair = |entry: &str| match entry.split_once(':') {
             Some((topic, table)) => Ok((topic.trim().to_owned(), table.trim().to_owned())),
             None => Err(ConfigError::new("topics.to.tables.mapping", format!("{entry:?} is not TOPIC:TABLE"))),
         };
-        let table_format = config.required("table.name.format").to_owned();
-        require(
-            config,
-            !table_format.replace("${topic}", "").contains("${"),
-            "table.name.format",
-            "only ${topic} is replaced",
-        );
+        let format_key = key_in_use(config, &["collection.name.format"], "table.name.format");
+        let table_format = config.required(format_key).to_owned();
+        let has_unknown = table_format.replace("${topic}", "").replace(SOURCE_VARIABLE, "").contains("${");
+        require(config, !has_unknown, format_key, "only ${topic} and ${source.FIELD} are replaced");
+        let evolutions = [("none", false), ("validate-only", false), ("basic", true)];
+        let evolution = config.optional_choice("schema.evolution", &evolutions);
+        let mut database = DatabaseSettings::read(config, debezium::COMPATIBILITY.ignored);
+        if !config.flag_or("quote.identifiers", !is_debezium) {
+            database.lowercases_names = matches!(database.endpoint, Endpoint::Postgres(_));
+        }
         let units = [("microseconds", MICROSECOND), ("nanoseconds", 1)];
         let encodings = [("auto", Auto), ("base64", Base64), ("text", Text)];
         config.finish(Self {
-            database: DatabaseSettings::read(config),
+            database,
             mode,
             key_mode,
             key_fields,
-            value_fields: strings(config, "fields.whitelist"),
+            value_fields: FieldFilter::read(config),
+            is_debezium,
             may_delete,
             may_truncate: config.flag("truncate.enabled"),
-            may_create: config.flag("auto.create"),
-            may_evolve: config.flag("auto.evolve"),
+            may_create: evolution.unwrap_or(config.flag("auto.create")),
+            may_evolve: evolution.unwrap_or(config.flag("auto.evolve")),
             batch_size: config.number("batch.size", 0..=i32::MAX as usize).max(1),
             replaces_nulls: config.flag("replace.null.with.default"),
             string_column: config.required("string.output.value.column.name").to_owned(),
@@ -192,6 +207,7 @@ impl Settings {
             time_unit: config.choice("tidelog.time.unit", TimeUnit::NAMES),
             decimal_strings: config.choice("tidelog.decimal.strings", &encodings),
             tolerates_errors: config.get("errors.tolerance").is_some_and(|value| value.eq_ignore_ascii_case("all")),
+            routes_by_source: table_format.contains(SOURCE_VARIABLE),
             table_format,
             normalizes_topics: config.flag("table.name.normalize"),
             tables_by_topic: config
@@ -207,10 +223,20 @@ impl Settings {
         if self.database.lowercases_names { name.to_ascii_lowercase() } else { name.to_owned() }
     }
 
-    /// Returns the table for a topic. As in the JDBC connector, a dot separates a schema from a table.
-    pub(super) fn table(&self, topic: &str) -> Result<TableName> {
-        let part = if self.normalizes_topics { &topic.replace(['.', '-'], "_") } else { topic };
-        let formatted = self.table_format.replace("${topic}", part);
+    /// Returns how an error names the destination of a topic's records.
+    pub(super) fn destination(&self, topic: &str) -> Result<String> {
+        Ok(if self.routes_by_source { format!("topic {topic}") } else { format!("table {}", self.table(topic, None)?) })
+    }
+
+    /// Returns the table for a topic and the `source` of a change event. As in the JDBC connector, a dot separates a
+    /// schema from a table.
+    pub(super) fn table(&self, topic: &str, source: Option<&str>) -> Result<TableName> {
+        let replaced: &[char] = match (self.normalizes_topics, self.is_debezium) {
+            (true, _) => &['.', '-'],
+            (false, true) => &['.'],
+            (false, false) => &[],
+        };
+        let formatted = with_source(&self.table_format.replace("${topic}", &topic.replace(replaced, "_")), source)?;
         let full = self.stored_name(self.tables_by_topic.get(topic).unwrap_or(&formatted));
         let (schema, name) = match full.split('.').collect::<Vec<_>>()[..] {
             _ if matches!(self.database.endpoint, Endpoint::Sqlite(_)) => (None, &*full),
@@ -226,17 +252,43 @@ impl Settings {
     }
 }
 
+/// Replaces each `${source.FIELD}`.
+fn with_source(format: &str, source: Option<&str>) -> Result<String> {
+    let mut parts = format.split(SOURCE_VARIABLE);
+    let mut name = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let (field, rest) = part.split_once('}').unwrap_or((part, ""));
+        let members = json::members(source.unwrap_or("{}")).map_err(Error::data)?;
+        let Some(json::Item::Text(value)) = json::member(&members, field) else {
+            return Err(Error::data(format!("the table's name needs a change event with the text source.{field}")));
+        };
+        name.extend([&**value, rest]);
+    }
+    Ok(name)
+}
+
 fn read_key(config: &Reader<'_>) -> (KeyMode, Vec<String>) {
-    use KeyMode::{Kafka, RecordKey, RecordValue};
-    let modes = [("none", KeyMode::None), ("kafka", Kafka), ("record_key", RecordKey), ("record_value", RecordValue)];
-    let (mode, mut fields) = (config.choice("pk.mode", &modes), strings(config, "pk.fields"));
+    use KeyMode::{Kafka, RecordHeader, RecordKey, RecordValue};
+    let modes = [
+        ("none", KeyMode::None),
+        ("kafka", Kafka),
+        ("record_key", RecordKey),
+        ("record_value", RecordValue),
+        ("record_header", RecordHeader),
+    ];
+    let mode = config.choice(key_in_use(config, &["primary.key.mode"], "pk.mode"), &modes);
+    let fields_key = key_in_use(config, &["primary.key.fields"], "pk.fields");
+    let mut fields = strings(config, fields_key);
+    if mode == Kafka && debezium::is_class(config) {
+        fields.clear();
+    }
     if mode == Kafka && fields.is_empty() {
         fields = ["topic", "partition", "offset"].map(|part| format!("__connect_{part}")).into();
     }
     require(
         config,
         mode != Kafka || fields.len() == 3,
-        "pk.fields",
+        fields_key,
         "must name the topic, partition and offset columns",
     );
     (mode, fields)

@@ -4,9 +4,11 @@ use std::rc::Rc;
 
 use tidelog_sdk::{Json, Sink as _, Value, json, testing};
 
-use super::change::Field;
+use super::change::{Change, Field};
+use super::convert::Converter;
 use super::json::Item;
-use super::{Change, Converter, Plan, Schema, Settings, SqlSink};
+use super::plan::Plan;
+use super::{Schema, Settings, SqlSink, Tables, debezium};
 use crate::database::{Column, ColumnType as T, Dialect, Generation, Table};
 
 fn settings(values: &[(&str, &str)]) -> Settings {
@@ -17,7 +19,7 @@ fn settings(values: &[(&str, &str)]) -> Settings {
 fn convert(value: Json, schema: Option<Json>, column: &T, is_event: bool) -> Result<String, String> {
     let (settings, json) = (settings(&[("db.timezone", "GMT-8")]), value.to_string());
     let schema = schema.as_ref().map(Schema::new);
-    let field = Field { name: "f".into(), item: Item::new(&json)?, schema: schema.as_ref() };
+    let field = Field::new("f", Item::new(&json)?, schema.as_ref());
     let cell = Converter { settings: &settings, dialect: Dialect::Postgres, is_event }.field(&field, column)?;
     Ok(cell.as_str().unwrap().to_owned())
 }
@@ -65,23 +67,35 @@ fn values_that_do_not_fit_are_errors() {
 }
 
 #[test]
+fn money_has_the_decimal_separator_of_the_server() {
+    let column = T::Money { has_decimal_comma: true };
+    assert_eq!(convert(json!("1234.56"), None, &column, false).unwrap(), "1234,56");
+    assert_eq!(convert(json!("1.234,56 €"), None, &column, false).unwrap(), "1.234,56 €");
+}
+
+#[test]
 fn dots_separate_the_schema_from_the_table() {
-    let table = |values, topic| settings(values).table(topic).map(|table| (table.schema, table.name));
+    let table = |values, topic| settings(values).table(topic, None).map(|table| (table.schema, table.name));
     assert_eq!(table(&[], "shop.a.B"), Ok((Some("a".into()), "B".into())));
     assert_eq!(table(&[("quote.sql.identifiers", "never")], "B"), Ok((None, "b".into())));
     assert_eq!(table(&[("table.name.normalize", "true")], "x.a-b"), Ok((None, "x_a_b".into())));
     assert_eq!(table(&[("topics.to.tables.mapping", "a:b")], "a"), Ok((None, "b".into())));
+    assert_eq!(table(&[("connector.class", debezium::CLASS)], "x.A-b"), Ok((None, "x_a-b".into())));
     assert!(table(&[], "other.a.b").is_err());
 }
 
 #[test]
-fn copy_is_not_used_for_an_identity_column() {
-    let (settings, records) = (settings(&[]), testing::records([Value::RawJson(br#"{"id":1}"#.into())]));
-    let change = Change::read(&records[0], [None; 2], &settings).unwrap();
-    for (generation, uses_copy) in [(Generation::AutoIncrement, true), (Generation::Identity, false)] {
+fn copy_is_not_used_for_a_generated_key() {
+    let (settings, records) =
+        (settings(&[("pk.mode", "record_value")]), testing::records([Value::RawJson(br#"{"id":1}"#.into())]));
+    let change = Change::read(&records[0], [None; 2], &settings).unwrap().unwrap();
+    for (generation, uses_copy) in [(Generation::Identity, true), (Generation::Computed, false)] {
         let columns = vec![Column { name: "id".into(), generation, ..Column::default() }];
         let table = Rc::new(Table { columns, supports_copy: true, ..Table::default() });
-        assert_eq!(Plan::new(table, &change, Dialect::Postgres).unwrap().copy().is_some(), uses_copy);
+        assert_eq!(
+            Plan::new(table, &change, Dialect::Postgres, &Tables::default()).unwrap().copy().is_some(),
+            uses_copy
+        );
     }
 }
 

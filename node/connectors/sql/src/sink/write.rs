@@ -8,7 +8,7 @@ use tidelog_sdk::{ErrorClass, Result, SinkRecord};
 
 use super::plan::{Cells, Plan};
 use super::settings::Operation;
-use crate::database::{Cell, Database, Statement};
+use crate::database::{Cell, Database, Statement, has_row};
 
 /// SQLite has the lowest limits: 32,766 parameters, and 1,000 conditions.
 const PARAMETERS_MAX: usize = 32_000;
@@ -53,13 +53,14 @@ fn transaction(database: &mut dyn Database, rows: &[Row<'_>]) -> Result<()> {
     database.run(database.dialect().begin())?;
     for run in rows.chunk_by(|a, b| Rc::ptr_eq(&a.plan, &b.plan)) {
         let (plan, cells) = (&run[0].plan, run.iter().map(|row| &row.cells[..]).collect::<Vec<_>>());
-        apply(database, plan, &cells).map_err(|error| error.context(format_args!("table {}", plan.table.name)))?;
+        let result = apply(database, plan, &cells).and_then(|()| correct_identities(database, plan, &cells));
+        result.map_err(|error| error.context(format_args!("table {}", plan.table.name)))?;
     }
     database.run("COMMIT")
 }
 
 fn apply(database: &mut dyn Database, plan: &Plan, rows: &[Cells<'_>]) -> Result<()> {
-    let size = (PARAMETERS_MAX / rows[0].len().max(1)).clamp(1, STATEMENT_ROWS_MAX);
+    let size = rows_per_statement(rows);
     let mut run = |statement| execute(database, &statement).map(drop);
     match plan.operation {
         Operation::Insert => match plan.copy().filter(|_| rows.len() >= COPY_ROWS_MIN) {
@@ -72,10 +73,30 @@ fn apply(database: &mut dyn Database, plan: &Plan, rows: &[Cells<'_>]) -> Result
         Operation::Upsert | Operation::PartialUpsert => {
             rows.iter().try_for_each(|row| update_or_insert(database, plan, row))
         }
-        Operation::Update => rows.iter().try_for_each(|row| run(plan.update(row))),
+        Operation::Update => rows.iter().filter_map(|row| plan.update(row)).try_for_each(run),
         Operation::Delete => rows.chunks(size).try_for_each(|rows| run(plan.delete(rows))),
         Operation::Truncate => database.run(&plan.delete_all()),
     }
+}
+
+fn rows_per_statement(rows: &[Cells<'_>]) -> usize {
+    (PARAMETERS_MAX / rows[0].len().max(1)).clamp(1, STATEMENT_ROWS_MAX)
+}
+
+/// Postgres lets no update assign a column that is `GENERATED ALWAYS AS IDENTITY`. In the rare case that its value has
+/// changed, the column accepts values for a part of the transaction. Replacing the row instead could cascade.
+fn correct_identities(database: &mut dyn Database, plan: &Plan, rows: &[Cells<'_>]) -> Result<()> {
+    if !plan.has_identities() || plan.operation == Operation::Insert {
+        return Ok(());
+    }
+    for rows in last_per_key(rows, plan.key_length).chunks(rows_per_statement(rows)) {
+        if has_row(database, &plan.select_other_identities(rows))? {
+            database.run(&plan.alter_identities("BY DEFAULT"))?;
+            rows.iter().try_for_each(|row| execute(database, &plan.update_identities(row)).map(drop))?;
+            database.run(&plan.alter_identities("ALWAYS"))?;
+        }
+    }
+    Ok(())
 }
 
 fn execute(database: &mut dyn Database, statement: &Statement<'_>) -> Result<u64> {
@@ -91,15 +112,20 @@ fn last_per_key<'a>(rows: &[Cells<'a>], key_length: usize) -> Vec<Cells<'a>> {
 }
 
 fn update_or_insert(database: &mut dyn Database, plan: &Plan, row: Cells<'_>) -> Result<()> {
-    if execute(database, &plan.update(row))? > 0 {
+    let exists = match plan.update(row) {
+        Some(update) => execute(database, &update)? > 0,
+        None => has_row(database, &plan.select(row))?,
+    };
+    if exists {
         return Ok(());
     }
     if plan.operation == Operation::PartialUpsert {
-        // This happens when a restart replays an update of a row that has been deleted since, so it is not an error.
+        // This happens when a restart replays an update of a row that has been deleted since, or when a row had this
+        // key only for a moment, so it is not an error.
         let key: Vec<_> = row[..plan.key_length].iter().map(|cell| String::from_utf8_lossy(cell.as_bytes())).collect();
         let table = &plan.table.name;
         tidelog_sdk::warn(format_args!(
-            "table {table} has no row {key:?}, and its update lacks unchanged large values"
+            "table {table} has no row {key:?}, and its change lacks unchanged large values"
         ));
         if plan.lacks_required_column() {
             return Ok(());

@@ -10,12 +10,14 @@ use super::offset::Offset;
 const CHUNK_BYTES: usize = 256 * 1024;
 
 /// A table or a query, with the destination of its rows.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Origin {
     /// The name in messages, such as "table public.orders".
     pub(super) label: String,
     pub(super) partition: Json,
     pub(super) topic: String,
+    /// What the offsets are positions in: the database, the table and the columns. Bulk mode has no positions.
+    pub(super) scope: Option<String>,
 }
 
 pub(super) struct Row {

@@ -1,5 +1,6 @@
 //! Builds the query for the rows between two offsets, and reads the offset of each row.
 
+use jiff::Timestamp;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 
 use super::offset::Offset;
@@ -18,6 +19,14 @@ pub(super) struct Cursor {
     pub(super) id: Option<String>,
     /// The time zone in which the database reads and writes the values of `timestamp`.
     zone: TimeZone,
+    /// The time zone of the clock that fills the timestamp column, if that is not `zone`.
+    pub(super) clock_zone: Option<TimeZone>,
+    /// Whether the timestamps are local times.
+    pub(super) is_local: bool,
+    /// The expressions that may be null.
+    pub(super) nullable: Vec<String>,
+    /// The names of the columns.
+    names: Vec<String>,
 }
 
 /// The timestamp and the id of an offset, as parameters.
@@ -35,11 +44,17 @@ impl Cursor {
             let index = find_column(columns, name).or_else(|| find_column(columns, name.rsplit_once('.')?.1));
             index.map(|index| &columns[index]).ok_or_else(|| format!("the column {name:?} does not exist"))
         };
-        let mut cursor = Self { dialect, timestamp: None, id: None, zone: settings.database.zone.clone() };
+        let mut cursor = Self::without_columns(dialect, settings.database.zone.clone());
         if let Some(rules) = &settings.timestamp {
             let found = rules.columns(names)?.iter().map(find).collect::<Result<Vec<_>, _>>()?;
             cursor.timestamp = Some(timestamp_expression(dialect, &found)?);
             validate_not_null(settings, &found)?;
+            cursor.names.extend(found.iter().map(|column| column.name.clone()));
+            cursor.is_local = found.iter().all(|column| column.kind != ColumnType::ZonedTimestamp);
+            // SQLite's expression is null for a value that is not a time.
+            if dialect == Dialect::Sqlite || found.iter().all(|column| !column.is_not_null) {
+                cursor.nullable.extend(cursor.timestamp.clone());
+            }
             if found.iter().any(|column| column.kind == ColumnType::ZonedTimestamp) {
                 if cursor.zone != TimeZone::UTC && found.iter().any(|it| it.kind != ColumnType::ZonedTimestamp) {
                     return Err("either all timestamp columns must have a time zone, or none".to_owned());
@@ -62,8 +77,41 @@ impl Cursor {
             }
             validate_not_null(settings, &[column])?;
             cursor.id = Some(format!("t.{}", dialect.quote(&column.name)));
+            cursor.names.push(column.name.clone());
+            if !column.is_not_null {
+                cursor.nullable.extend(cursor.id.clone());
+            }
         }
         Ok(cursor)
+    }
+
+    fn without_columns(dialect: Dialect, zone: TimeZone) -> Self {
+        Self {
+            dialect,
+            timestamp: None,
+            id: None,
+            zone,
+            clock_zone: None,
+            is_local: false,
+            nullable: Vec::new(),
+            names: Vec::new(),
+        }
+    }
+
+    /// Returns the columns and their time zone, without which an offset has no meaning.
+    pub(super) fn describe(&self) -> String {
+        let names = self.names.join(",");
+        if !self.is_local || self.zone == TimeZone::UTC {
+            return names;
+        }
+        let offset = || self.zone.to_offset(Timestamp::UNIX_EPOCH).to_string();
+        format!("{names} in {}", self.zone.iana_name().map_or_else(offset, str::to_owned))
+    }
+
+    /// Returns the timestamp that a row gets if it is written at this instant.
+    pub(super) fn timestamp_at(&self, instant: Nanos) -> Nanos {
+        let local = self.clock_zone.as_ref().and_then(|zone| time::to_local(instant, zone));
+        local.map_or(instant, |local| time::to_instant(local, &self.zone))
     }
 
     /// Returns the expressions, which [`Cursor::select`] puts before the columns of a row.
@@ -75,8 +123,9 @@ impl Cursor {
     /// is none while local times repeat, because rows with earlier timestamps are still to come.
     pub(super) fn end_time(&self, delayed_now: Nanos) -> Option<Nanos> {
         let end = delayed_now - delayed_now.rem_euclid(SECOND);
-        let local = time::to_local(end, &self.zone)?;
-        matches!(self.zone.to_ambiguous_timestamp(local).offset(), AmbiguousOffset::Unambiguous { .. }).then_some(end)
+        let zone = self.clock_zone.as_ref().unwrap_or(&self.zone);
+        let offset = zone.to_ambiguous_timestamp(time::to_local(end, zone)?).offset();
+        matches!(offset, AmbiguousOffset::Unambiguous { .. }).then(|| self.timestamp_at(end))
     }
 
     pub(super) fn bound(&self, offset: Offset) -> Bound {
@@ -92,7 +141,18 @@ impl Cursor {
     /// Selects the rows of the relation `t` after `start`: those before the timestamp of `end`, or else up to its id.
     pub(super) fn select<'a>(&self, relation: &str, start: &'a Bound, end: &'a Bound) -> Statement<'a> {
         let order = self.expressions().join(", ");
-        let mut statement = Statement::new(self.dialect, format!("SELECT {order}, t.* FROM {relation} WHERE "));
+        let mut statement = self.between(&format!("{order}, t.*"), relation, start, end);
+        statement.push(" ORDER BY ").push(&order);
+        statement
+    }
+
+    /// Counts the rows of [`Cursor::select`].
+    pub(super) fn count<'a>(&self, relation: &str, start: &'a Bound, end: &'a Bound) -> Statement<'a> {
+        self.between("COUNT(*)", relation, start, end)
+    }
+
+    fn between<'a>(&self, output: &str, relation: &str, start: &'a Bound, end: &'a Bound) -> Statement<'a> {
+        let mut statement = Statement::new(self.dialect, format!("SELECT {output} FROM {relation} WHERE "));
         let ([start_time, start_id], [end_time, end_id]) = (start, end);
         let after_id = self.id.as_ref().zip(start_id.as_ref());
         if let (Some(time), Some(end)) = (&self.timestamp, end_time) {
@@ -112,7 +172,6 @@ impl Cursor {
                 statement.push(&format!(" AND {id} > ")).bind(start);
             }
         }
-        statement.push(" ORDER BY ").push(&order);
         statement
     }
 
@@ -164,7 +223,7 @@ mod tests {
 
     fn cursor() -> Cursor {
         let zone = TimeZone::get("Europe/Berlin").unwrap();
-        Cursor { dialect: Dialect::Postgres, timestamp: Some("t.at".into()), id: None, zone }
+        Cursor { timestamp: Some("t.at".into()), ..Cursor::without_columns(Dialect::Postgres, zone) }
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! Gives the rows of a result a Connect schema, and writes them as JSON that conforms to it.
 
+use std::borrow::Cow;
 use std::io::Write as _;
 use std::sync::Arc;
 
@@ -10,24 +11,36 @@ use tidelog_spi::decimal::Decimal;
 use super::cursor::SQLITE_SECONDS_MAX;
 use super::representation::Granularity;
 use super::settings::Settings;
-use crate::database::{Cell, Column, ColumnType};
+use crate::database::{Cell, Column, ColumnType, SQL_TEXT_SCHEMA};
 use crate::time::{self, DAY, MILLISECOND, Nanos, Parsed, SECOND};
+use crate::warning::warn_once;
 
 pub(super) struct Encoder<'a> {
     settings: &'a Settings,
+    label: String,
+    /// Whether a lost fraction has been reported.
+    has_warned: std::cell::Cell<bool>,
     pub(super) columns: Vec<Column>,
     pub(super) schema: Arc<Json>,
 }
 
 impl<'a> Encoder<'a> {
-    pub(super) fn new(settings: &'a Settings, name: Option<&str>, mut columns: Vec<Column>) -> Result<Self, String> {
+    pub(super) fn new(
+        settings: &'a Settings,
+        label: &str,
+        name: Option<&str>,
+        mut columns: Vec<Column>,
+    ) -> Result<Self, String> {
         let mut fields: Vec<Json> = Vec::new();
         for column in &mut columns {
             if fields.iter().any(|field| field["field"] == column.name) {
                 return Err(format!("two columns are named {:?}: rename one with AS", column.name));
             }
             column.kind = settings.numeric_mapping.apply(&column.kind);
-            let mut field = field_schema(&column.kind, settings.granularity);
+            let mut field = match text_type(&column.kind, settings) {
+                Some(name) => text_schema(name, &column.kind),
+                None => field_schema(&column.kind, settings.granularity),
+            };
             (field["field"], field["optional"]) = (json!(column.name), json!(!column.is_not_null));
             fields.push(field);
         }
@@ -35,7 +48,7 @@ impl<'a> Encoder<'a> {
         if let Some(name) = name {
             schema["name"] = json!(name);
         }
-        Ok(Self { settings, columns, schema: Arc::new(schema) })
+        Ok(Self { settings, label: label.to_owned(), has_warned: false.into(), columns, schema: Arc::new(schema) })
     }
 
     pub(super) fn row(&self, cells: &[Cell<'_>]) -> Result<Vec<u8>, String> {
@@ -49,7 +62,8 @@ impl<'a> Encoder<'a> {
             out.push(b':');
             self.value(&mut out, column, cell).ok_or_else(|| {
                 let value: String = String::from_utf8_lossy(cell.as_bytes()).chars().take(40).collect();
-                format!("the value {value:?} of the column {:?} does not fit the type of its field", column.name)
+                let hint = if self.settings.is_lossless { "" } else { ": set tidelog.lossless.types=true" };
+                format!("the value {value:?} of the column {:?} does not fit the type of its field{hint}", column.name)
             })?;
         }
         out.push(b'}');
@@ -72,6 +86,9 @@ impl<'a> Encoder<'a> {
             (_, ColumnType::Bytes) => return write_string(out, &BASE64_STANDARD.encode(cell.as_bytes())),
             _ => cell.as_str()?,
         };
+        if text_type(&column.kind, self.settings).is_some() {
+            return write_string(out, &self.sql_text(&column.kind, cell)?);
+        }
         let written = match column.kind {
             ColumnType::Boolean => write!(out, "{}", text.parse().or(text.parse().map(|it: i64| it != 0)).ok()?),
             ColumnType::Integer(bits) => {
@@ -95,25 +112,72 @@ impl<'a> Encoder<'a> {
                 let nanos = epoch_number(cell).or_else(|| Some(time::since_epoch(Parsed::new(text)?.local)))?;
                 write!(out, "{}", nanos.div_euclid(DAY))
             }
-            ColumnType::Time(_) => write!(out, "{}", time::parse_time(text)? / MILLISECOND),
-            ColumnType::Timestamp(_) | ColumnType::ZonedTimestamp => return self.timestamp(out, &column.kind, cell),
+            ColumnType::Time(_) => write!(out, "{}", self.millis(time::parse_time(text)?, column)),
+            ColumnType::Timestamp(_) | ColumnType::ZonedTimestamp => return self.timestamp(out, column, cell),
             _ => return write_string(out, text),
         };
         written.ok()
     }
 
-    fn timestamp(&self, out: &mut Vec<u8>, kind: &ColumnType, cell: &Cell<'_>) -> Option<()> {
+    fn timestamp(&self, out: &mut Vec<u8>, column: &Column, cell: &Cell<'_>) -> Option<()> {
         let (zone, utc) = (&self.settings.database.zone, &jiff::tz::TimeZone::UTC);
-        let column_zone = if *kind == ColumnType::ZonedTimestamp { utc } else { zone };
+        let column_zone = if column.kind == ColumnType::ZonedTimestamp { utc } else { zone };
         let instant = epoch_number(cell).or_else(|| Some(Parsed::new(cell.as_str()?)?.instant(column_zone)))?;
         let written = match self.settings.granularity {
-            Granularity::Logical => write!(out, "{}", instant.div_euclid(MILLISECOND)),
+            Granularity::Logical => write!(out, "{}", self.millis(instant, column)),
             Granularity::Number(unit) => write!(out, "{}", i64::try_from(instant.div_euclid(unit)).ok()?),
             Granularity::Digits(unit) => write!(out, "\"{}\"", instant.div_euclid(unit)),
             Granularity::Iso(digits) => write!(out, "\"{:.digits$}\"", time::to_local(instant, zone)?),
         };
         written.ok()
     }
+
+    /// Converts to the unit of Kafka Connect's types.
+    fn millis(&self, nanos: Nanos, column: &Column) -> Nanos {
+        if !self.has_warned.get() && nanos % MILLISECOND != 0 {
+            self.has_warned.set(true);
+            let Self { label, .. } = self;
+            let hint = "set tidelog.lossless.types=true";
+            warn_once(format!("cutting the column {:?} of {label} to milliseconds: {hint}", column.name));
+        }
+        nanos.div_euclid(MILLISECOND)
+    }
+
+    /// Returns a value in the form that Postgres has for it.
+    fn sql_text<'c>(&self, kind: &ColumnType, cell: &'c Cell<'_>) -> Option<Cow<'c, str>> {
+        let text = cell.as_str()?;
+        Some(match (kind, epoch_number(cell)) {
+            (ColumnType::Date, Some(nanos)) => time::format_date(time::from_epoch(nanos)?.date()).into(),
+            (ColumnType::Timestamp(_), Some(nanos)) => {
+                time::format_timestamp(time::to_local(nanos, &self.settings.database.zone)?).into()
+            }
+            // MySQL's dates arrive with a time, and its instants without a zone.
+            (ColumnType::Date, None) => text.trim_end_matches(" 00:00:00.000000").into(),
+            (ColumnType::ZonedTimestamp, _) if text.contains(':') && !text.contains('+') => format!("{text}+00").into(),
+            _ => text.into(),
+        })
+    }
+}
+
+/// Returns Postgres's name for a type, if its values are sent as text because Kafka Connect's type lacks some.
+fn text_type(kind: &ColumnType, settings: &Settings) -> Option<&'static str> {
+    match (kind, settings.granularity) {
+        _ if !settings.is_lossless => None,
+        (ColumnType::Decimal(_), _) => Some("numeric"),
+        (ColumnType::Date, _) => Some("date"),
+        (ColumnType::Time(_), _) => Some("time"),
+        (ColumnType::Timestamp(_), Granularity::Logical) => Some("timestamp"),
+        (ColumnType::ZonedTimestamp, Granularity::Logical) => Some("timestamptz"),
+        _ => None,
+    }
+}
+
+fn text_schema(name: &str, kind: &ColumnType) -> Json {
+    let mut schema = json!({"type": "string", "name": SQL_TEXT_SCHEMA, "version": 1, "parameters": {"type": name}});
+    if let ColumnType::Decimal(Some((_, scale))) = kind {
+        schema["parameters"]["scale"] = scale.to_string().into();
+    }
+    schema
 }
 
 /// Reads a time that SQLite stores as an integer.

@@ -1,22 +1,25 @@
 //! Follows one table or query.
 //!
 //! Transactions commit in another order than that of their ids and timestamps, so the follower stays behind. It reads a
-//! timestamp once the database's clock has passed it by the delay, and an id once it has been visible for that long.
+//! timestamp once the database's clock has passed it by the delay, and an id once it has been visible for that long. It
+//! also waits for the open transactions that the database shows.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use tidelog_connectors_common::topic;
 use tidelog_sdk::{Error, Json, Offsets, Result, json};
 
+use super::audit::Audit;
 use super::chunk::{self, Chunk, Chunker, Origin, Row, Sender};
 use super::cursor::Cursor;
 use super::encode::Encoder;
-use super::offset::Offset;
+use super::offset::{self, Offset};
 use super::selection::Names;
 use super::settings::Settings;
+use super::writers::{PendingRead, count_committed_and_all};
 use crate::database::{self, Cell, Column, Database, Dialect, Output, Statement, Table, TableName, find_column};
 use crate::time::{MICROSECOND, MILLISECOND, Nanos};
+use crate::warning::warn_once;
 
 /// A smaller row cannot exceed the plugin's frame limit, so its key is not needed for an error.
 const LARGE_ROW_BYTES: usize = 1024 * 1024;
@@ -31,8 +34,10 @@ pub(super) struct Follower<'a> {
     relation: String,
     origin: Arc<Origin>,
     offset: Offset,
-    /// The highest id at the last step, if the rows up to it are yet to be read.
-    visible_id: Option<i128>,
+    /// Whether the table's ids have been seen to reach the offset.
+    has_reached_offset: bool,
+    pending: Option<PendingRead>,
+    audit: Audit,
     pub(super) due_at: Instant,
 }
 
@@ -59,9 +64,22 @@ impl<'a> Follower<'a> {
         };
         let stored = partitions.iter().find_map(|partition| offsets.get(partition));
         let offset = stored.map_or(Ok(Offset { id: settings.initial_id, ..Offset::default() }), Offset::from_json)?;
-        let topic = topic::sanitize(&format!("{}{}", settings.topic_prefix, name.name));
-        let origin = Arc::new(Origin { label, partition: partitions.swap_remove(0), topic });
-        Ok(Self { settings, sender, table, names, relation, origin, offset, visible_id: None, due_at: Instant::now() })
+        let scope = stored.and_then(offset::scope).map(str::to_owned);
+        let topic = settings.topic(&name.name);
+        let origin = Arc::new(Origin { label, partition: partitions.swap_remove(0), topic, scope });
+        Ok(Self {
+            settings,
+            sender,
+            table,
+            names,
+            relation,
+            origin,
+            offset,
+            has_reached_offset: false,
+            pending: None,
+            audit: Audit::new(),
+            due_at: Instant::now(),
+        })
     }
 
     /// Reads the rows that are due, and sets the time of the next step.
@@ -74,25 +92,117 @@ impl<'a> Follower<'a> {
     fn poll(&mut self, database: &mut dyn Database) -> Result<Duration> {
         let Settings { delay, poll_interval, .. } = *self.settings;
         let Some(table) = self.describe(database)? else { return Ok(poll_interval) };
-        let cursor =
+        let mut cursor =
             Cursor::new(self.settings, database.dialect(), &self.names, &table.columns).map_err(Error::config)?;
-        let mut end = Offset::default();
-        if cursor.timestamp.is_some() {
-            let now = database::now(database)?;
-            self.start_at_initial_time(now)?;
-            end.timestamp = cursor.end_time(now - delay.as_nanos() as Nanos);
-            if end.timestamp.is_none() {
-                return Ok(poll_interval);
+        if cursor.expressions().is_empty() {
+            self.read(database, &table, &cursor, Offset::default())?;
+            return Ok(poll_interval);
+        }
+        if cursor.is_local {
+            cursor.clock_zone = self.audit.clock_zone(database, self.settings)?;
+        }
+        self.check_scope(database, &cursor)?;
+        self.audit.run(database, &cursor, &self.relation, &self.origin)?;
+        let Some(mut pending) = self.pending.take() else {
+            let Some(end) = self.next_end(database, &cursor)? else { return Ok(poll_interval) };
+            let mut pending = PendingRead::new(database, self.table.as_ref(), end)?;
+            let pause = match end.id {
+                Some(_) => delay,
+                None if self.try_read(database, &table, &cursor, &mut pending)? => return Ok(poll_interval),
+                None => pending.wait(&self.origin.label),
+            };
+            self.pending = Some(pending);
+            return Ok(pause);
+        };
+        if self.try_read(database, &table, &cursor, &mut pending)? {
+            return Ok(if pending.end.id.is_some() { poll_interval.saturating_sub(delay) } else { poll_interval });
+        }
+        Ok(self.pending.insert(pending).wait(&self.origin.label))
+    }
+
+    /// Starts again if the offset is a position in something else. One that does not say is taken to fit.
+    fn check_scope(&mut self, database: &mut dyn Database, cursor: &Cursor) -> Result<()> {
+        let scope = format!("{} by {}", database.identity(self.table.as_ref())?, cursor.describe());
+        match &self.origin.scope {
+            Some(old) if *old == scope => return Ok(()),
+            Some(old) => {
+                let label = &self.origin.label;
+                tidelog_sdk::warn(format_args!(
+                    "reading {label} from the start, because its offset is a position in {old:?} and not in {scope:?}"
+                ));
+                // To start at the current time again would skip the rows since the offset.
+                let timestamp = if self.settings.initial_millis == Some(-1) { self.offset.timestamp } else { None };
+                self.offset = Offset { id: self.settings.initial_id, timestamp, skipped_local: None };
+                self.pending = None;
             }
-        } else if let Some(id) = &cursor.id {
-            end.id = self.visible_id.take();
-            if end.id.is_none() {
-                self.visible_id = self.highest_id(database, id)?.filter(|id| Some(*id) > self.offset.id);
-                return Ok(if self.visible_id.is_some() { delay } else { poll_interval });
+            None => {}
+        }
+        Arc::make_mut(&mut self.origin).scope = Some(scope);
+        if self.offset == Offset::default() { Ok(()) } else { self.store_offset() }
+    }
+
+    /// Returns how far the next read may go, or `None` if there is nothing to read.
+    fn next_end(&mut self, database: &mut dyn Database, cursor: &Cursor) -> Result<Option<Offset>> {
+        if let (None, Some(id)) = (&cursor.timestamp, &cursor.id) {
+            let highest = self.highest_id(database, id)?;
+            self.has_reached_offset |= highest >= self.offset.id;
+            if highest < self.offset.id {
+                self.return_to(highest)?;
+            }
+            return Ok((highest > self.offset.id).then_some(Offset { id: highest, ..Offset::default() }));
+        }
+        let now = database::now(database)?;
+        self.start_at_initial_time(cursor.timestamp_at(now))?;
+        let timestamp = cursor.end_time(now - self.settings.delay.as_nanos() as Nanos);
+        Ok(timestamp.map(|_| Offset { timestamp, ..Offset::default() }))
+    }
+
+    /// Handles an offset beyond the highest id, as after a `TRUNCATE` or a restore. Its ids may be used again.
+    fn return_to(&mut self, highest: Option<i128>) -> Result<()> {
+        let id = highest.max(self.settings.initial_id);
+        if id == self.offset.id {
+            return Ok(());
+        }
+        let label = &self.origin.label;
+        // Rows may leave the result of a query and return, and a user may have set the offset in order to skip ids.
+        let may_return = self.table.is_some() && self.has_reached_offset;
+        if highest.is_some() {
+            warn_once(format!(
+                "the highest id of {label} is below its offset. If ids have started again, the rows that have them \
+                 are not read: reset the connector's offsets"
+            ));
+        }
+        if !may_return {
+            return Ok(());
+        }
+        self.offset.id = id;
+        self.store_offset()
+    }
+
+    /// Reads the rows up to a pending end. Returns `false` if some may be uncommitted.
+    fn try_read(
+        &mut self,
+        database: &mut dyn Database,
+        table: &Table,
+        cursor: &Cursor,
+        pending: &mut PendingRead,
+    ) -> Result<bool> {
+        if pending.has_writers(database, self.table.as_ref())? {
+            return Ok(false);
+        }
+        if database.dialect().is_mysql() {
+            let [start, end] = [self.offset, pending.end].map(|offset| cursor.bound(offset));
+            let [committed, all] = count_committed_and_all(database, &cursor.count(&self.relation, &start, &end))?;
+            if all > committed || committed == 0 {
+                return Ok(all == 0);
             }
         }
-        self.read(database, &table, &cursor, end)?;
-        Ok(if end.id.is_some() { poll_interval.saturating_sub(delay) } else { poll_interval })
+        self.read(database, table, cursor, pending.end).map(|()| true)
+    }
+
+    fn store_offset(&self) -> Result<()> {
+        let origin = Arc::clone(&self.origin);
+        chunk::send(self.sender, Ok(Chunk { origin, rows: Vec::new(), offset: Some(self.offset) }))
     }
 
     fn describe(&self, database: &mut dyn Database) -> Result<Option<Table>> {
@@ -116,8 +226,7 @@ impl<'a> Follower<'a> {
         let (None, Some(millis)) = (self.offset.timestamp, self.settings.initial_millis) else { return Ok(()) };
         let start = if millis == -1 { now } else { Nanos::from(millis) * MILLISECOND };
         self.offset.timestamp = Some(if self.offset.id.is_some() { start } else { start - MICROSECOND });
-        let origin = Arc::clone(&self.origin);
-        chunk::send(self.sender, Ok(Chunk { origin, rows: Vec::new(), offset: Some(self.offset) }))
+        self.store_offset()
     }
 
     fn highest_id(&self, database: &mut dyn Database, id: &str) -> Result<Option<i128>> {
@@ -161,7 +270,8 @@ impl<'a> Follower<'a> {
             ..column.clone()
         };
         let name = self.table.as_ref().map(|table| table.name.as_str());
-        Encoder::new(self.settings, name, columns.iter().map(with_constraint).collect()).map_err(Error::config)
+        Encoder::new(self.settings, &self.origin.label, name, columns.iter().map(with_constraint).collect())
+            .map_err(Error::config)
     }
 }
 

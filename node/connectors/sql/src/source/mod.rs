@@ -1,6 +1,7 @@
 //! The polling source. A thread streams the results of queries into a short queue, from which `poll` takes them, so
 //! that neither the size of a result nor the duration of a query is limited.
 
+mod audit;
 mod chunk;
 mod cursor;
 mod encode;
@@ -10,6 +11,7 @@ mod reader;
 mod representation;
 mod selection;
 mod settings;
+mod writers;
 
 use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 
@@ -42,7 +44,7 @@ impl Source for SqlSource {
                 r#"the partition must be {"protocol": "1", "table": NAME} or {"query": "query"}"#,
             ));
         }
-        Offset::from_json(&offset).map(Offset::to_json)
+        Ok(Offset::from_json(&offset)?.to_json_in(offset::scope(&offset)))
     }
 
     fn open(config: &Config, offsets: &Offsets) -> Result<Self> {
@@ -64,6 +66,7 @@ impl Source for SqlSource {
                 return Err(Error::bug("the thread that reads the database has panicked"));
             }
         };
+        let to_json = |offset: Offset| offset.to_json_in(origin.scope.as_deref());
         for Row { json, schema, offset, key } in rows {
             let describe = || format!("{}, key {key}", origin.label);
             let record = Record::new(&origin.topic, Value::RawJson(json)).source(&origin.partition);
@@ -72,10 +75,10 @@ impl Source for SqlSource {
                 Err(reason) => record.rejected(format_args!("{}: {reason}", describe())),
             };
             if let Some(offset) = offset {
-                record = record.offset(offset.to_json());
+                record = record.offset(to_json(offset));
             }
             batch.push_or_reject(record, describe)?;
         }
-        offset.map_or(Ok(()), |offset| batch.push_offset(&origin.partition, offset.to_json()).map(drop))
+        offset.map_or(Ok(()), |offset| batch.push_offset(&origin.partition, to_json(offset)).map(drop))
     }
 }

@@ -4,6 +4,14 @@ use tidelog_sdk::{Error, Json, Result, json};
 
 use crate::time::{self, DAY, MILLISECOND, Nanos, SECOND};
 
+/// The field that names what an offset is a position in. Offsets of release 0.2.0 and of other connectors lack it.
+const SCOPE: &str = "scope";
+
+/// Returns what a stored offset is a position in, if it says so.
+pub(super) fn scope(json: &Json) -> Option<&str> {
+    json[SCOPE].as_str()
+}
+
 /// All rows up to this timestamp and id have been read. Without an id, that includes all rows with this timestamp.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(super) struct Offset {
@@ -19,7 +27,7 @@ impl Offset {
         let invalid =
             || Error::config(format!("invalid offset {json}: use the integer fields {}", FIELDS[..3].join(", ")));
         let mut numbers = [None; 4];
-        for (name, value) in json.as_object().ok_or_else(invalid)? {
+        for (name, value) in json.as_object().ok_or_else(invalid)?.iter().filter(|(name, _)| *name != SCOPE) {
             let nth = FIELDS.iter().position(|known| known == name).ok_or_else(invalid)?;
             numbers[nth] = Some(value.to_string().trim_matches('"').parse::<i128>().map_err(|_| invalid())?);
         }
@@ -32,6 +40,14 @@ impl Offset {
         }
         let timestamp = timestamp.map(|time| nanos.map_or(time, |nanos| time - time.rem_euclid(SECOND) + nanos));
         Ok(Self { timestamp, id, skipped_local })
+    }
+
+    pub(super) fn to_json_in(self, scope: Option<&str>) -> Json {
+        let mut json = self.to_json();
+        if let Some(scope) = scope {
+            json[SCOPE] = scope.into();
+        }
+        json
     }
 
     /// A number beyond 64 bits becomes a string, because the worker would round it.

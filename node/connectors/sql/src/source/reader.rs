@@ -11,6 +11,7 @@ use super::follower::Follower;
 use super::selection::{Names, is_assigned};
 use super::settings::Settings;
 use crate::database::{Database, Dialect, TableName};
+use crate::warning::warn_once;
 
 /// Runs until an error occurs or the process ends.
 pub(super) fn run(
@@ -51,6 +52,8 @@ pub(super) fn run(
 
 fn find_tables(settings: &Settings, database: &mut dyn Database) -> Result<Vec<TableName>> {
     let (selection, mut tables, mut all_names) = (&settings.selection, BTreeMap::new(), Vec::new());
+    let mut skipped = Vec::new();
+    let mut topics = BTreeMap::new();
     for (table, kind) in database.tables(selection.schema_pattern(database.dialect()))? {
         let names = Names::new(settings.database.endpoint.catalog(), &table);
         if selection.includes(&names, kind).map_err(Error::config)? {
@@ -58,13 +61,19 @@ fn find_tables(settings: &Settings, database: &mut dyn Database) -> Result<Vec<T
                 let hint = "list only one of them, with its schema";
                 return Err(Error::config(format!("the tables {other} and {table} would share a topic: {hint}")));
             }
+            let topic = settings.topic(&table.name);
+            if let Some(other) = topics.insert(topic.clone(), table.clone()) {
+                warn_once(format!("the tables {other} and {table} share the topic {topic}"));
+            }
             all_names.push(names);
+        } else {
+            skipped.push(names);
         }
     }
     if tables.is_empty() {
         return Err(Error::retriable("no table matches: check the lists of tables, table.types and the privileges"));
     }
-    for entry in selection.unmatched(&all_names) {
+    for entry in selection.unmatched(&all_names, &skipped) {
         tidelog_sdk::warn(format_args!("no table matches {entry:?}"));
     }
     Ok(tables.into_values().collect())

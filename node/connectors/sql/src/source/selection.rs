@@ -96,12 +96,16 @@ impl Selection {
             && names.find(&self.excluded)?.is_none())
     }
 
-    /// Returns the included names and patterns that match none of the tables.
-    pub(super) fn unmatched(&self, tables: &[Names]) -> Vec<&str> {
-        let unmatched =
-            self.included.iter().filter(|rule| tables.iter().all(|it| it.find(std::slice::from_ref(rule)) == Ok(None)));
-        unmatched.map(|(text, _)| text.as_str()).collect()
+    /// Returns the included names and patterns that match no selected table, and the excluded ones that match no table.
+    pub(super) fn unmatched(&self, selected: &[Names], skipped: &[Names]) -> Vec<&str> {
+        let included = self.included.iter().filter(|rule| matches_none(rule, selected));
+        let excluded = self.excluded.iter().filter(|rule| matches_none(rule, skipped));
+        included.chain(excluded).map(|(text, _)| text.as_str()).collect()
     }
+}
+
+fn matches_none(rule: &(String, Pattern), tables: &[Names]) -> bool {
+    tables.iter().all(|names| names.find(std::slice::from_ref(rule)) == Ok(None))
 }
 
 /// The columns for the tables that match each pattern, and for all others.

@@ -33,6 +33,7 @@ pub(super) fn keys() -> impl Iterator<Item = Key> {
         )
         .required(),
         string("topic.prefix", "The start of each table's topic name, or the whole name with a query."),
+        topic::size_key(),
         string("incrementing.column.name", "The column of increasing ids. The default is the auto-increment column."),
         list("timestamp.column.name", "The columns with the time of the last change. The first non-null one counts."),
         list("incrementing.column.mapping", "The incrementing column of each table, as PATTERN:COLUMN."),
@@ -91,6 +92,11 @@ pub(super) fn keys() -> impl Iterator<Item = Key> {
             "connect_logical for milliseconds, or micros_ or nanos_ followed by long, string or iso_datetime_string.",
         )
         .default_value("connect_logical"),
+        boolean(
+            "tidelog.lossless.types",
+            false,
+            "Whether decimals, dates, times and timestamps are text, which holds microseconds, NaN and infinity.",
+        ),
         string("transaction.isolation.mode", "The isolation level of queries, such as READ_COMMITTED.")
             .default_value("DEFAULT"),
     ];
@@ -116,6 +122,7 @@ pub(super) struct Settings {
     pub(super) batch_rows: usize,
     pub(super) numeric_mapping: NumericMapping,
     pub(super) granularity: Granularity,
+    pub(super) is_lossless: bool,
     pub(super) isolation: Option<&'static str>,
 }
 
@@ -149,7 +156,7 @@ impl Settings {
         let initial_millis = first_set(&["timestamp.initial", "timestamp.initial.ms"]).filter(|_| has_timestamp);
         let initial_id = first_set(&["incrementing.initial"]).filter(|_| has_id);
         config.finish(Self {
-            database: DatabaseSettings::read(config),
+            database: DatabaseSettings::read(config, &[]),
             selection,
             query: query.map(|query| query.trim_end_matches(';').to_owned()),
             suffix: suffix.to_owned(),
@@ -170,8 +177,14 @@ impl Settings {
                 None => NumericMapping::None,
             },
             granularity: config.choice("timestamp.granularity", Granularity::NAMES),
+            is_lossless: config.flag("tidelog.lossless.types"),
             isolation: config.choice("transaction.isolation.mode", ISOLATION_LEVELS),
         })
+    }
+
+    /// Returns the topic for a table. The name is empty for a query.
+    pub(super) fn topic(&self, table: &str) -> String {
+        topic::sanitize(&format!("{}{table}", self.topic_prefix))
     }
 }
 
