@@ -1,21 +1,22 @@
 //! Warnings about conditions that recur with each row or each poll.
 
-use std::collections::BTreeSet;
 use std::sync::{Mutex, PoisonError};
 
-/// Beyond this number of different warnings, some are repeated.
-const REMEMBERED_MAX: usize = 10_000;
+use tidelog_connectors_common::status;
 
-/// Logs a warning, unless this attempt of the task has done so already.
+/// Beyond this number of different warnings, the oldest is forgotten.
+const REMEMBERED_MAX: usize = 1_000;
+
+/// Logs a warning unless this attempt of the task has done so already, and keeps it in the task's status.
 pub(crate) fn warn_once(message: String) {
-    static LOGGED: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
-    let mut logged = LOGGED.lock().unwrap_or_else(PoisonError::into_inner);
-    if logged.contains(&message) {
+    static WARNINGS: Mutex<Vec<String>> = Mutex::new(Vec::new());
+    let mut warnings = WARNINGS.lock().unwrap_or_else(PoisonError::into_inner);
+    if warnings.contains(&message) {
         return;
     }
-    tidelog_sdk::warn(&message);
-    if logged.len() == REMEMBERED_MAX {
-        logged.clear();
+    if warnings.len() == REMEMBERED_MAX {
+        warnings.remove(0);
     }
-    logged.insert(message);
+    warnings.push(message);
+    status::set_warnings(warnings.clone());
 }

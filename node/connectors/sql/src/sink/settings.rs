@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use tidelog_connectors_common::settings::{
-    Checked, Compatibility, ConfigError, Reader, boolean, list, long, reader, string,
+    Checked, Compatibility, ConfigError, Reader, boolean, list, long, reader, string, tolerates_errors,
 };
 use tidelog_sdk::{Config, Error, Key, Result};
 
@@ -206,7 +206,7 @@ impl Settings {
             timestamp_unit: config.choice("timestamp.precision.mode", &units),
             time_unit: config.choice("tidelog.time.unit", TimeUnit::NAMES),
             decimal_strings: config.choice("tidelog.decimal.strings", &encodings),
-            tolerates_errors: config.get("errors.tolerance").is_some_and(|value| value.eq_ignore_ascii_case("all")),
+            tolerates_errors: tolerates_errors(config),
             routes_by_source: table_format.contains(SOURCE_VARIABLE),
             table_format,
             normalizes_topics: config.flag("table.name.normalize"),

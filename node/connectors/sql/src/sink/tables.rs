@@ -82,7 +82,7 @@ impl Tables {
     pub(super) fn report_rounding(&mut self, table: &TableName, column: &Column) {
         self.rounding.entry(table.clone()).or_default().insert(column.name.clone());
         let name = &column.name;
-        tidelog_sdk::warn(format_args!("the column {name:?} of table {table} rounds values: give it a wider type"));
+        warn_once(format!("the column {name:?} of table {table} rounds values: give it a wider type"));
     }
 
     /// Gives a column the type of a change event's field, if that is wider. Returns whether the column has changed.

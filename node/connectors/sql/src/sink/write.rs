@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::ops::ControlFlow;
 use std::rc::Rc;
 
+use tidelog_connectors_common::status;
 use tidelog_sdk::{ErrorClass, Result, SinkRecord};
 
 use super::plan::{Cells, Plan};
@@ -33,8 +34,7 @@ pub(super) fn write(database: &mut dyn Database, rows: &[Row<'_>], tolerates_err
                 return Err(error);
             }
             database.rollback()?;
-            // Restarts the call's timeout.
-            tidelog_sdk::progress("");
+            status::restart_call_timeout();
             if let [row] = rows {
                 row.record.reject(error);
                 if tolerates_errors {

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::mpsc::SyncSender;
 
+use tidelog_connectors_common::status;
 use tidelog_sdk::{Error, Json, Result};
 
 use super::offset::Offset;
@@ -77,7 +78,8 @@ impl<'a> Chunker<'a> {
     /// Sends the remaining rows of a query that has ended without an error.
     pub(super) fn finish(mut self) -> Result<()> {
         if self.sent > 0 {
-            tidelog_sdk::progress("");
+            // Only the warnings remain in the status.
+            status::restart_call_timeout();
         }
         if self.rows.is_empty() { Ok(()) } else { self.send() }
     }

@@ -4,6 +4,7 @@
 
 use std::time::{Duration, Instant};
 
+use tidelog_connectors_common::status;
 use tidelog_sdk::Result;
 
 use super::offset::Offset;
@@ -50,7 +51,8 @@ impl PendingRead {
 impl Drop for PendingRead {
     fn drop(&mut self) {
         if self.is_reported {
-            tidelog_sdk::progress("");
+            // Only the warnings remain in the status.
+            status::restart_call_timeout();
         }
     }
 }
