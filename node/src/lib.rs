@@ -70,6 +70,6 @@ pub use {tidelog_server::server, tidelog_worker::connect};
 use {
     tidelog_console as console,
     tidelog_server::listeners,
-    tidelog_service::{cluster_status, datetime, host, log_levels, record_json, text_file, tls, web},
+    tidelog_service::{cluster_status, damage, datetime, host, log_levels, record_json, text_file, tls, web},
     tidelog_worker::plugins,
 };

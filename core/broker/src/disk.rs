@@ -10,9 +10,11 @@ use crate::id::FileId;
 /// A disk operation. File ids are opaque and are never reused.
 ///
 /// A completed `Write` is visible to reads. It is durable if `durable` was set, and otherwise after a `Sync`. A
-/// completed `Allocate` or `Remove` is durable, including the directory entry. Only `Allocate` can fail with a full
-/// disk, because all writes go to allocated space, and a failed `Allocate` leaves the file's length unchanged. The core
-/// never removes or reuses a file while a read is in flight, and never truncates a range that is being read or written.
+/// completed `Allocate` or `Remove` is durable, including the directory entry. The core never removes or reuses a file
+/// while a read is in flight, and never truncates a range that is being read or written.
+///
+/// An `Allocate` that fails with a full disk leaves the file's length unchanged. All writes go to allocated space, but
+/// a file system can still lack the space for one. Any part of it may then have been written, and the core repeats it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DiskCommand {
     /// Lists all files with their lengths.
@@ -133,7 +135,7 @@ pub enum DiskOutput {
 /// Why a disk operation failed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DiskError {
-    /// The disk is full. Only `Allocate` returns this.
+    /// The disk is full. Only `Allocate` and `Write` return this.
     Full,
     /// The file does not exist.
     Missing,

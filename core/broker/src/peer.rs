@@ -575,6 +575,7 @@ mod tests {
                 out_of_sync: vec![(RaftGroupId(4), NodeId(2)), (RaftGroupId(4), NodeId(3))],
                 high_watermarks: Some(vec![(RaftGroupId(4), Offset(17)), (RaftGroupId(6), Offset(1 << 40))]),
                 controller_log_ends: vec![(ReplicaId(1), Index(9)), (ReplicaId(4), Index(0))],
+                deleted_below: vec![(RaftGroupId(4), Offset(12))],
             })),
             copies: [
                 SnapshotBody::Offer(Offer {

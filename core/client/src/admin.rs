@@ -89,6 +89,7 @@ impl AdminRequest {
             }
             Operation::ValidateOnly { operation } => Self::ValidateOnly(Self::of(*operation, may_create, level).into()),
             Operation::DescribeSizes { broker } => Self::Topic(TopicRequest::Sizes { broker }),
+            Operation::DescribeDamage { broker } => Self::Topic(TopicRequest::Damage { broker }),
             Operation::Describe { topics } => Self::Describe { topics, may_create, with_offline: false },
             Operation::DescribeTopics { topics } => Self::Describe { topics, may_create, with_offline: true },
             Operation::ListGroups { broker } => Self::Group(GroupRequest::List { broker }),
@@ -183,7 +184,7 @@ impl AdminRequest {
     pub(super) fn broker(&self) -> Option<i32> {
         match self {
             Self::Group(GroupRequest::List { broker })
-            | Self::Topic(TopicRequest::Sizes { broker })
+            | Self::Topic(TopicRequest::Sizes { broker } | TopicRequest::Damage { broker })
             | Self::Read(
                 ReadRequest::Offsets { broker, .. }
                 | ReadRequest::Watermarks { broker, .. }

@@ -318,6 +318,18 @@ pub struct PartitionSize {
     pub compacted_bytes: i64,
 }
 
+/// A replica with a missing or corrupt file.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct DamagedReplica {
+    /// The topic name.
+    pub topic: String,
+    /// The partition index.
+    pub partition: i32,
+    /// The offset from which no record is known to be damaged. `None` if the whole replica is unusable.
+    pub intact_from: Option<Offset>,
+}
+
 /// A member of a consumer group.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct GroupMember {

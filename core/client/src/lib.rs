@@ -67,12 +67,12 @@ mod validate;
 use std::collections::BTreeSet;
 
 pub use api::{
-    Acl, AclFilter, ActiveProducer, Assignment, Assignor, Broker, CallId, Config, ConfigEntry, Consumed, Effect,
-    Failure, GroupConfig, GroupMember, GroupMetadata, GroupOffset, Input, IsolationLevel, Login, Membership,
-    MembershipConfig, OffsetSpec, OffsetToCommit, Operation, Outcome, Partition, PartitionOffset, PartitionSize,
-    Progress, QuorumMember, QuotaEntity, Quotas, Record, Resource, RetriableError, ScanFetch, ScanFetched,
-    SecurityOperation, Topic, TransactionConfig, TransactionDescription, TransactionFailure, TransactionFilter,
-    TransactionListing, TransactionProtocol,
+    Acl, AclFilter, ActiveProducer, Assignment, Assignor, Broker, CallId, Config, ConfigEntry, Consumed,
+    DamagedReplica, Effect, Failure, GroupConfig, GroupMember, GroupMetadata, GroupOffset, Input, IsolationLevel,
+    Login, Membership, MembershipConfig, OffsetSpec, OffsetToCommit, Operation, Outcome, Partition, PartitionOffset,
+    PartitionSize, Progress, QuorumMember, QuotaEntity, Quotas, Record, Resource, RetriableError, ScanFetch,
+    ScanFetched, SecurityOperation, Topic, TransactionConfig, TransactionDescription, TransactionFailure,
+    TransactionFilter, TransactionListing, TransactionProtocol,
 };
 
 #[doc(hidden)]

@@ -1,6 +1,6 @@
-//! Builds the admin requests that alter an existing topic or report its size, and interprets their responses.
+//! Builds the admin requests that alter an existing topic or report its size and damage, and interprets their responses.
 
-use super::api::{Outcome, PartitionSize};
+use super::api::{DamagedReplica, Outcome, PartitionSize};
 use super::replies::{AdminReply, classify_error, incomplete_response};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::messages::{
@@ -24,11 +24,12 @@ pub(super) enum TopicRequest {
     Grow { name: String, partitions: i32 },
     DeleteRecords { topic: String, partition: i32, before: Option<Offset> },
     Sizes { broker: i32 },
+    Damage { broker: i32 },
 }
 
 impl TopicRequest {
     pub(super) fn is_mutation(&self) -> bool {
-        !matches!(self, Self::Sizes { .. })
+        !matches!(self, Self::Sizes { .. } | Self::Damage { .. })
     }
 }
 
@@ -57,7 +58,7 @@ pub(super) fn to_body(request: &TopicRequest, timeout_ms: i32) -> RequestBody {
             let topics = vec![DeleteRecordsTopic { name: topic.clone(), partitions }];
             DeleteRecordsRequest { topics, timeout_ms }.into()
         }
-        TopicRequest::Sizes { .. } => DescribeLogDirsRequest { topics: None }.into(),
+        TopicRequest::Sizes { .. } | TopicRequest::Damage { .. } => DescribeLogDirsRequest { topics: None }.into(),
     }
 }
 
@@ -108,6 +109,18 @@ pub(super) fn interpret(request: &TopicRequest, body: &ResponseBody) -> AdminRep
             });
             classify_error(response.error_code, None, &format!("broker {broker}"), false)
                 .unwrap_or_else(|| AdminReply::Done(Outcome::Sizes { partitions: sizes.collect() }))
+        }
+        (TopicRequest::Damage { broker }, ResponseBody::DescribeLogDirs(response)) => {
+            let failed = response.results.iter().filter(|it| it.error_code == ErrorCode::KafkaStorageError.code());
+            let replicas = failed.flat_map(|directory| &directory.topics).flat_map(|topic| {
+                topic.partitions.iter().map(|it| DamagedReplica {
+                    topic: topic.name.clone(),
+                    partition: it.partition_index,
+                    intact_from: (it.offset_lag >= 0).then_some(Offset(it.offset_lag)),
+                })
+            });
+            classify_error(response.error_code, None, &format!("broker {broker}"), false)
+                .unwrap_or_else(|| AdminReply::Done(Outcome::Damage { replicas: replicas.collect() }))
         }
         _ => incomplete_response(),
     }

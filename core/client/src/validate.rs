@@ -63,6 +63,7 @@ pub(super) fn validate(operation: &Operation) -> Option<Failure> {
         | Operation::DescribeConfigs { resource: Resource::Broker(_) }
         | Operation::DeleteTopicById { .. }
         | Operation::DescribeSizes { .. }
+        | Operation::DescribeDamage { .. }
         | Operation::DescribeQuorum
         | Operation::DescribeRegisteredBrokers
         | Operation::Admit { .. }

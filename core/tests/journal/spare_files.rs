@@ -273,7 +273,7 @@ fn whenever_the_disk_fills_up_and_power_is_lost_the_next_start_needs_no_room() {
 }
 
 #[test]
-fn no_room_for_wiping_a_header_is_a_failed_write() {
+fn wiping_a_header_is_repeated_if_it_finds_the_disk_full() {
     let mut host = Host::with(roomy()).killed();
     host.disk.full = true;
     let tag = loop {
@@ -283,7 +283,8 @@ fn no_room_for_wiping_a_header_is_a_failed_write() {
             _ => assert!(host.finish_one()),
         }
     };
-    assert!(
-        matches!(&host.journal.done(tag, Err(DiskError::Full))[..], [Done::Failed(text)] if text.contains("failed to prepare"))
-    );
+    let (_, wipe) = host.pending.remove(0);
+    assert!(matches!(host.journal.done(tag, Err(DiskError::Full))[..], [Done::Full { .. }]));
+    host.collect();
+    assert!(matches!(&host.pending[..], [(_, again)] if *again == wipe));
 }

@@ -12,3 +12,5 @@ mod rest;
 mod snapshot_transfer;
 mod support;
 mod take_files;
+mod unrepairable;
+mod volumes;

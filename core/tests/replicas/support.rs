@@ -1,6 +1,6 @@
 //! Three brokers with little memory and short files, and a topic `t` that the first of them leads.
 
-use tidelog_core::broker::{GroupStatus, Settings};
+use tidelog_core::broker::{GroupStatus, Metrics, MetricsScan, Settings};
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::Input;
 use tidelog_core::id::{ConnId, FileId, FileKind, Index, NodeId, RaftGroupId};
@@ -156,6 +156,14 @@ pub(super) fn met(cluster: &TestCluster, node: NodeId, mark: &'static str) -> u3
 /// What a broker has noted with these words in it.
 pub(super) fn noted<'a>(cluster: &'a TestCluster, node: NodeId, words: &str) -> Vec<&'a str> {
     cluster.notes.iter().filter(|(of, text)| *of == node && text.contains(words)).map(|(_, text)| &**text).collect()
+}
+
+pub(super) fn metrics(cluster: &TestCluster, node: NodeId) -> Metrics {
+    let mut scan = MetricsScan::default();
+    while !scan.is_complete() {
+        cluster.nodes[&node].broker.scan_metrics(&mut scan);
+    }
+    scan.finish()
 }
 
 pub(super) fn files(cluster: &TestCluster, node: NodeId, kind: FileKind) -> Vec<FileId> {

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Deref, DerefMut, Range};
 
 use bytes::Bytes;
-use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRange};
+use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, DiskSpace, FileRange};
 use tidelog_core::id::FileId;
 
 pub(crate) const SECTOR: usize = 512;
@@ -109,6 +109,10 @@ pub(crate) struct MemoryDisk {
     pub(crate) grants: Option<u32>,
     /// All files together cannot become longer than this.
     pub(crate) size: Option<usize>,
+    /// The host reports the free space after each command.
+    pub(crate) reports_space: bool,
+    /// Writes fail once the files have reached `size`.
+    pub(crate) overwrites_need_space: bool,
     /// Writes fail.
     pub(crate) fails: bool,
     /// Sectors that cannot be read: file and first byte. A write heals them.
@@ -126,8 +130,18 @@ impl MemoryDisk {
         self.files.values().map(File::allocated).sum()
     }
 
+    /// The report that a host sends about this disk, if any.
+    pub(crate) fn space(&self) -> Option<DiskSpace> {
+        let size = self.size.filter(|_| self.reports_space)?;
+        Some(DiskSpace::new(size as u64, size.saturating_sub(self.taken()) as u64))
+    }
+
     /// Carries a command out at once.
     pub(crate) fn run(&mut self, command: &DiskCommand) -> DiskResult {
+        let is_full = || self.size.is_some_and(|size| size <= self.taken());
+        if matches!(command, DiskCommand::Write { .. }) && self.overwrites_need_space && is_full() {
+            return Err(DiskError::Full);
+        }
         self.begin(command);
         self.finish(command)
     }

@@ -302,6 +302,7 @@ impl TestCluster {
             }
             Effect::Disk { op, command } => {
                 let result = test_node.disk.run(&command);
+                self.inputs.extend(test_node.disk.space().map(|space| (node, Input::DiskSpace(space))));
                 self.inputs.push_back((node, Input::DiskDone { op, result }));
             }
             Effect::Compute { job, job_input } => {

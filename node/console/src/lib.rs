@@ -28,7 +28,7 @@ use std::rc::Rc;
 use tidelog_server::listeners;
 use tidelog_server::server::Server;
 use tidelog_service::http::Guard;
-use tidelog_service::{client, cluster_status, datetime, host, limits, record_json, tls, web};
+use tidelog_service::{client, cluster_status, damage, datetime, host, limits, record_json, tls, web};
 use tidelog_worker::connect;
 use tokio::sync::mpsc;
 use tokio::task::{LocalSet, spawn_local};

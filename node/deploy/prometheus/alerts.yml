@@ -68,6 +68,13 @@ groups:
         annotations:
           summary: The disk of {{ $labels.instance }} is full.
 
+      - alert: TidelogDamagedPartitions
+        expr: tidelog_damaged_partitions > 0
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: Broker {{ $labels.instance }} has {{ $value }} damaged partitions. Run `tidelog cluster status`.
+
       - alert: TidelogDiskSpaceLow
         expr: tidelog_disk_free_bytes / tidelog_disk_size_bytes < 0.15
         for: 5m

@@ -140,6 +140,22 @@ tests:
           - exp_labels: { severity: warning, job: tidelog, error: KAFKA_STORAGE_ERROR }
             exp_annotations: { summary: Writes to cluster tidelog keep failing with KAFKA_STORAGE_ERROR. }
 
+  - name: broker a loses a file until its records are deleted, and broker b repairs one at once
+    interval: 1m
+    input_series:
+      - series: tidelog_damaged_partitions{job="tidelog",instance="a"}
+        values: 0x4 2x9 0x9
+      - series: tidelog_damaged_partitions{job="tidelog",instance="b"}
+        values: 0x7 1 0x15
+    alert_rule_test:
+      - { alertname: TidelogDamagedPartitions, eval_time: 4m }
+      - alertname: TidelogDamagedPartitions
+        eval_time: 8m
+        exp_alerts:
+          - exp_labels: { severity: critical, job: tidelog, instance: a }
+            exp_annotations: { summary: Broker a has 2 damaged partitions. Run `tidelog cluster status`. }
+      - { alertname: TidelogDamagedPartitions, eval_time: 16m }
+
   - name: the disk of broker a is slow, and that of broker b is not
     interval: 1m
     input_series:

@@ -7,8 +7,8 @@
 //! Restarting needs no free disk space. The new counter overwrites `meta.json.new`, which was preallocated during
 //! formatting, and then the two files are swapped.
 //!
-//! [`crate::disk`] manages all other files in the directory. Their contents, including the cluster id, belong to the
-//! core.
+//! [`crate::disk`] manages all other files in the directory. Except for the ballast, their contents belong to the core,
+//! including the cluster id.
 
 use std::fmt;
 use std::fs::{self, File, OpenOptions};
@@ -21,8 +21,9 @@ use rustix::io::Errno;
 use serde::{Deserialize, Serialize};
 use tidelog_core::broker::Boot;
 use tidelog_core::id::{DirectoryId, NodeId};
+use tidelog_service::warn;
 
-use crate::disk::{is_full, punch_hole};
+use crate::disk::{is_full, punch_hole, space};
 use crate::error::{StartError, disk_full_message};
 use crate::host::{free_bytes, random};
 
@@ -110,7 +111,17 @@ impl DataDir {
         let directory =
             DirectoryId(parse_id(&meta.directory).ok_or_else(|| bad("`directory` is not 32 hexadecimal digits"))?);
         let boot = Boot { counter: meta.boots, seed: u64::from_le_bytes(random()) };
+        let copy_on_write = space::disable_copy_on_write(path);
         write(path, &meta)?;
+        if let Err(error) = copy_on_write.and(space::claim_files(path, &[META, META_NEW])) {
+            let directory = path.display();
+            warn!(
+                "cannot reserve the disk space of the files in {directory} ({error}), so deleting data may not work \
+                 on a full disk: free some space, and restart the node"
+            );
+        }
+        // The node tries again while it runs.
+        let _ = space::fill_ballast(path, free_bytes(path).unwrap_or(0));
         Ok(Self { path: path.to_owned(), directory, boot, formatted, lock })
     }
 
@@ -249,7 +260,12 @@ fn write(path: &Path, meta: &Meta) -> Result<(), StartError> {
     let mut text = serde_json::to_vec_pretty(meta).expect("metadata serializes to JSON");
     text.resize(text.len().max(META_BYTES - 1), b' ');
     text.push(b'\n');
-    overwrite(&new, &text).map_err(|error| StartError::file("write", &new, error))?;
+    let mut written = overwrite(&new, &text);
+    let make_space = || space::release_ballast(path, text.len() as u64) || space::remove_unused_journal_file(path);
+    if written.as_ref().is_err_and(is_full) && make_space() {
+        written = overwrite(&new, &text);
+    }
+    written.map_err(|error| StartError::file("write", &new, error))?;
     if !file.exists() {
         // On the first write, also create the spare file that later writes swap with.
         fs::rename(&new, &file).map_err(|error| StartError::file("write", &file, error))?;
@@ -263,6 +279,10 @@ fn write(path: &Path, meta: &Meta) -> Result<(), StartError> {
 /// Overwrites a file in place and syncs it. Creates the file if it is missing.
 fn overwrite(path: &Path, text: &[u8]) -> io::Result<()> {
     let mut file = OpenOptions::new().create(true).truncate(false).write(true).open(path)?;
+    if file.metadata()?.len() == 0 {
+        // Otherwise btrfs stores the text with the inode, where it cannot be overwritten on a full disk.
+        space::preallocate(&file, 0, text.len() as u64, u64::MAX)?;
+    }
     file.write_all(text)?;
     file.set_len(text.len() as u64)?;
     file.sync_all()

@@ -32,7 +32,7 @@ use crate::audit::AuditFile;
 use crate::compute::Compute;
 use crate::data_dir::DataDir;
 use crate::disk_full;
-use crate::disk_monitor::{TimedReport, report_disk_space};
+use crate::disk_monitor::{SpaceMonitor, TimedReport};
 use crate::driver::{Driver, Machine};
 use crate::error::StartError;
 use crate::fd_budget::FdBudget;
@@ -131,6 +131,19 @@ fn bulk_batch_bytes_min(configured: Option<u64>, directory: &DataDir) -> Option<
     Some(bytes)
 }
 
+/// Limits segments to a share of the volume. Only whole segments can be deleted, so one must not fill the disk.
+fn segment_bytes_max(directory: &DataDir) -> u64 {
+    const SEGMENTS_MIN: u64 = 16;
+    const MIB: u64 = 1024 * 1024;
+    let space = crate::host::disk_space(directory.path()).filter(|space| space.total_bytes > 0);
+    space.map_or(u64::MAX, |space| (space.total_bytes / SEGMENTS_MIN).next_multiple_of(MIB))
+}
+
+/// Whether the description of a disk failure includes the system's error for a full disk or an exceeded quota.
+fn names_full_disk(failure: &str) -> bool {
+    [rustix::io::Errno::NOSPC, rustix::io::Errno::DQUOT].iter().any(|error| failure.contains(&error.to_string()))
+}
+
 fn new_broker(config: Config, options: broker::Options, directory: &DataDir) -> Broker {
     Broker::with_options(config, options, directory.boot())
 }
@@ -168,9 +181,9 @@ fn start_machine<M: Machine>(
     let thread_error = |error| StartError::file("start threads for", directory.path(), error);
     let (inbox, messages) = Inbox::new(options.record.is_some());
     let syncs = Arc::default();
-    let report = TimedReport { inbox: inbox.clone(), durations: Arc::clone(&syncs) };
+    let space = SpaceMonitor::new(directory.path(), inbox.clone());
+    let report = TimedReport { inbox: inbox.clone(), durations: Arc::clone(&syncs), space: Arc::clone(&space) };
     let disk = Disk::start(directory.path(), fd_budget.data, report).map_err(thread_error)?;
-    let disk_space_task = report_disk_space(directory.path(), inbox.clone());
     let tls = network.certificates();
     let counters = Counters {
         disk: Arc::clone(disk.counts()),
@@ -180,7 +193,8 @@ fn start_machine<M: Machine>(
         ..Counters::default()
     };
     let compute = Compute::start(&inbox).map_err(thread_error)?;
-    let config = options.config(directory.directory(), &listeners[0].advertised);
+    let mut config = options.config(directory.directory(), &listeners[0].advertised);
+    config.settings.segment_bytes_max = config.settings.segment_bytes_max.min(segment_bytes_max(&directory));
     broker.bulk_batch_bytes_min = bulk_batch_bytes_min(broker.bulk_batch_bytes_min, &directory);
     describe_node(options, &mut broker, &listeners, peer_address);
     let recorder = options.recorder(&config, &broker, &directory.boot())?;
@@ -214,7 +228,7 @@ fn start_machine<M: Machine>(
     };
     let tasks = NetworkTasks::open(sockets, open_port, links, &inbox, counters, bounds(&fd_budget));
     drop(entered);
-    runtime.spawn(disk_space_task);
+    runtime.spawn(space.run());
     info!("{fd_budget}");
     let host =
         ServiceHost { port: tasks.port(), users: access.users, failed_login_delay, audit, counters: access.counters };
@@ -435,6 +449,10 @@ impl Ended {
     pub fn failure(&self) -> Option<String> {
         match self {
             Self::Halted(Halt::Stopped) | Self::Killed => None,
+            // A file system that allocates at writeback can report a full disk in a sync, which cannot be repeated.
+            Self::Halted(Halt::DiskFailed(why)) if names_full_disk(why) => Some(format!(
+                "the disk is full ({why}), so the last writes may be incomplete: free some space, then restart the node"
+            )),
             Self::Halted(Halt::DiskFailed(why)) => Some(format!(
                 "the disk failed ({why}), so the last writes may be incomplete: repair or replace the disk, \
                      then restart the node"

@@ -25,6 +25,8 @@ pub mod tls;
 #[cfg(not(madsim))]
 pub mod cluster_status;
 #[cfg(not(madsim))]
+pub mod damage;
+#[cfg(not(madsim))]
 pub mod datetime;
 #[cfg(not(madsim))]
 pub mod log_levels;

@@ -1,5 +1,7 @@
 //! `tidelog cluster`: shows the cluster's status, admits brokers with an empty disk, and raises the feature level.
 
+mod damage;
+
 use std::io::Write;
 
 use clap::{Args, Subcommand};
@@ -9,6 +11,7 @@ use tidelog_core::id::NodeId;
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::time::Duration;
 
+use self::damage::Damage;
 use super::client::{ClientArgs, operation_error, print_json};
 use super::error::CommandError;
 use super::output;
@@ -74,7 +77,7 @@ async fn fetch_state(driver: &mut Driver) -> Result<ClusterState, CommandError> 
     state.map_err(|(action, failure)| operation_error(action, &failure))
 }
 
-fn status_json(state: &ClusterState) -> serde_json::Value {
+fn status_json(state: &ClusterState, damage: &Damage) -> serde_json::Value {
     let (partitions, under_replicated, offline) = partition_counts(&state.topics);
     let members = state.members.iter().map(|member| {
         json!({
@@ -96,15 +99,17 @@ fn status_json(state: &ClusterState) -> serde_json::Value {
         "feature_level": state.level.0,
         "brokers": brokers.collect::<Vec<_>>(),
         "partitions": {"total": partitions, "under_replicated": under_replicated, "offline": offline},
+        "damage": damage.to_json(),
         "controller": members.collect::<Vec<_>>(),
     })
 }
 
 async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
     let state = fetch_state(driver).await?;
+    let damage = Damage::fetch(driver, &state).await;
     let mut out = output::stdout();
     if json {
-        print_json(&mut out, &status_json(&state))?;
+        print_json(&mut out, &status_json(&state, &damage))?;
         return Ok(out.flush()?);
     }
     let ClusterState { id, brokers, topics, leader, epoch, committed, members, level, newest } = state;
@@ -116,6 +121,7 @@ async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
         writeln!(out, "broker {node}  {address}  {state}{silent}")?;
     }
     writeln!(out, "partitions: {partitions} in total, {under_replicated} under-replicated, {offline} offline")?;
+    damage.write(&mut out)?;
     let leader_text = leader.map_or_else(|| "no leader".to_owned(), |leader| format!("leader is broker {leader}"));
     writeln!(out, "controller: {leader_text}, epoch {epoch}, committed {committed}")?;
     for member in &members {

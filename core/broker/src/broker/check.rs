@@ -250,7 +250,7 @@ impl Broker {
         let files =
             loads.checkpointing > 0 && journal.files_needed() + enabled >= u64::from(settings.journal_files_busy);
         let bytes = loads.unwritten_bytes > settings.unwritten_bytes_max >> enabled;
-        let lags = files || bytes || self.replicas.follower_lag.is_high();
+        let lags = files || bytes || journal.is_backlogged() || self.replicas.follower_lag.is_high();
         assert_eq!(self.throttling, !full && lags, "producers are throttled exactly while the disk or a follower lags");
     }
 

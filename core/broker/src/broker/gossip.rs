@@ -20,9 +20,10 @@ impl Broker {
         let log_ends = members.filter_map(|member| Some((member.replica, controller?.raft.matched(member.replica)?)));
         let mut controller_log_ends: Vec<_> = log_ends.collect();
         controller_log_ends.sort_unstable();
+        let download_waits = self.lacks_space() && self.replicas.download_lacks_space();
         BrokerStatus {
             controller_log_ends,
-            disk_full: self.storage.full.is_some() || self.storage.has_full_journal(),
+            disk_full: self.storage.full.is_some() || self.storage.has_full_journal() || download_waits,
             stopping: self.stopping.map(|_| self.boot.counter),
             ..BrokerStatus::default()
         }
@@ -45,6 +46,7 @@ impl Broker {
         }
         self.cluster.announce(None, &status, &self.replicas, &self.config);
         self.cluster.report_high_watermarks(&self.replicas, &self.config);
+        self.cluster.report_deletions(&self.replicas, &self.config);
         self.cluster.preferred.update(now, &self.replicas);
         let settings = (&self.config, &self.options);
         for fence in self.cluster.fencing.due(now, &self.cluster.peers, &self.replicas, settings) {

@@ -62,6 +62,7 @@
 mod audit;
 mod check;
 mod controller;
+mod disk_alarm;
 mod gossip;
 mod metrics;
 mod readiness;
@@ -259,7 +260,7 @@ impl Broker {
                 JobOwner::Request(waiter) => self.resume(waiter, Outcome::Computed(output), out),
                 JobOwner::Log(job) => self.replicas.computed(job, output),
             },
-            Input::DiskSpace(space) => self.disk_space = Some(space),
+            Input::DiskSpace(space) => self.set_disk_space(space),
             Input::Stop => {
                 self.stopping = self.stopping.or(Some(now.mono + SHUTDOWN_TRANSFER_MAX));
                 if matches!(self.phase, Phase::Running) {
@@ -325,6 +326,22 @@ impl Broker {
         self.storage.begin(owner, command, self.config.mutants, out);
     }
 
+    fn set_disk_space(&mut self, space: DiskSpace) {
+        // Some file systems report no sizes.
+        if space.total_bytes == 0 {
+            return;
+        }
+        self.disk_space = Some(space);
+        if let Some(journal) = &mut self.storage.journal {
+            journal.set_free_space(space.usable_bytes);
+        }
+    }
+
+    /// Returns whether the disk is full or nearly so, and deleted data should be freed without delay.
+    fn lacks_space(&self) -> bool {
+        self.disk_space.is_some() && self.storage.alarm.is_on()
+    }
+
     fn disk_done(&mut self, op: OpId, result: DiskResult, out: &mut Effects) {
         let (owner, result) = self.storage.end(op, result, self.config.mutants);
         self.replicas.reclaimer.lacks_space |= matches!(result, Err(DiskError::Full));
@@ -367,6 +384,7 @@ impl Broker {
             replicas: &self.replicas,
             cluster: &self.cluster,
             journal_full: self.storage.has_full_journal(),
+            journal: self.storage.journal.as_ref(),
         }
     }
 

@@ -109,6 +109,9 @@ impl Broker {
             (Role::Member(_), None) => {
                 let opened = self.cluster.formation().journal_was_opened();
                 self.storage.open_journal(cluster, self.boot.counter, opened, &self.config);
+                if let Some(space) = self.disk_space {
+                    self.set_disk_space(space);
+                }
                 let bytes = self.recovery_bytes();
                 self.storage.journal().limit_recovery(bytes);
                 self.storage.journal().set_large_entry_bytes(self.options.bulk_batch_bytes_min.filter(|min| *min > 0));

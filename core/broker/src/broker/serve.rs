@@ -81,6 +81,7 @@ impl Broker {
             replicas: &self.replicas,
             cluster: &self.cluster,
             journal_full: self.storage.has_full_journal(),
+            journal: self.storage.journal.as_ref(),
         };
         let mut cx = Cx {
             now: self.now,

@@ -10,7 +10,7 @@ use crate::effect::{Effect, Effects};
 use crate::event::{CommandOutcome, Event};
 use crate::halt::Halt;
 use crate::id::{Index, NodeId, RaftGroupId};
-use crate::journal::Ticket;
+use crate::journal::{Journal, Ticket};
 use crate::kafka::ErrorCode;
 use crate::level::FeatureLevel;
 use crate::limits::ENVELOPE_PAYLOAD_BYTES_MAX;
@@ -70,7 +70,7 @@ impl Broker {
             if std::mem::take(&mut self.storage.journal_full) || self.storage.journal().is_full() {
                 self.storage.journal().retry();
             }
-            self.bulk_tick(out);
+            self.space_tick(out);
             self.with_replicas(out, Replicas::release_journal);
             self.with_replicas(out, Replicas::snapshot_tick);
             self.with_replicas(out, Replicas::repair_tick);
@@ -80,7 +80,8 @@ impl Broker {
             }
             self.replicas.scrub_tick(&self.config);
             let (trusted_time, stamp) = (self.clock.trusted(), self.stamp());
-            self.with_replicas(out, |replicas, cx| replicas.retention_tick(trusted_time, stamp, cx));
+            let is_urgent = self.lacks_space() || self.cluster.peers.with_full_disk().next().is_some();
+            self.with_replicas(out, |replicas, cx| replicas.retention_tick(trusted_time, stamp, is_urgent, cx));
             self.replicas.reconfigure();
             let stopping = self.stopping.is_some();
             self.cluster.preferred.transfer(now, stopping, &self.cluster.peers, &mut self.replicas, &self.config, out);
@@ -120,9 +121,12 @@ impl Broker {
         }
     }
 
-    /// Decides whether the journal may use bulk files, and frees the space in those that it has released.
-    fn bulk_tick(&mut self, out: &mut Effects) {
+    /// Notifies the journal of a full disk, decides whether it may use bulk files, and frees the space in those that it
+    /// has released.
+    fn space_tick(&mut self, out: &mut Effects) {
         let disk_full = self.storage.full.is_some();
+        self.storage.alarm.tick(self.disk_space, self.config.settings.journal_file_bytes, self.now.mono);
+        self.storage.journal().set_disk_full(disk_full);
         // Older releases ignore bulk files, so the formation record must lock them out first.
         let supported = self.cluster.formation().durable_level() >= FeatureLevel::BULK_FILES
             || self.config.mutants.planted(Mutant::BulkUngated);
@@ -294,6 +298,9 @@ impl Broker {
             return;
         }
         if part == Part::Download {
+            if result == Err(DiskError::Full) {
+                self.storage.alarm.raise(self.now.mono);
+            }
             let done = self.with_replicas(out, |replicas, cx| replicas.download_done(group, tag, result, cx));
             if let Err(error) = done {
                 self.replica_disk_failed(group, &error, out);
@@ -333,7 +340,10 @@ impl Broker {
                 log::Done::Corrupt(detail) => self.state_lost(group, detail, out),
                 // A full log does not block the start. The running broker reports it.
                 log::Done::Full if !matches!(self.phase, Phase::Running) => {}
-                log::Done::Full => self.note_disk_full(bytes_needed, out),
+                log::Done::Full => {
+                    self.storage.journal().note_shortage();
+                    self.note_disk_full(bytes_needed, out);
+                }
             }
         }
     }
@@ -355,10 +365,11 @@ impl Broker {
         if let Some(command) = self.replicas.reclaim_command(self.config.settings.sector_bytes, out) {
             self.disk(Owner::Reclaimer, command, out);
         }
+        let free_space = self.storage.journal.as_ref().and_then(Journal::free_space);
         let files = &mut self.storage.files;
         let of_formation = self.cluster.disk_commands(files).into_iter();
         let mut commands: Vec<_> = of_formation.map(|(tag, command)| (Owner::Formation(tag), command)).collect();
-        let of_groups = self.replicas.disk_commands(&self.config, files).into_iter();
+        let of_groups = self.replicas.disk_commands(&self.config, free_space, files).into_iter();
         commands.extend(of_groups.map(|(group, part, tag, command)| (Owner::Group(group, part, tag), command)));
         if let Some(journal) = &mut self.storage.journal {
             let mut wanted = Vec::new();
@@ -419,10 +430,11 @@ impl Broker {
         // Throttle for journal files only while a checkpoint is in flight. Otherwise no file would ever be released.
         let files_busy = u64::from(settings.journal_files_busy).saturating_sub(self.throttling.into());
         let checkpoints_lag = loads.checkpointing > 0 && journal.files_needed() >= files_busy;
+        let journal_lags = checkpoints_lag || journal.is_backlogged();
         let (bytes_needed, journal_full) = (journal.refused(), journal.is_full());
         let full = loads.full > 0 || self.storage.journal_full || journal_full;
         let follower_lags = self.replicas.follower_lag.is_high();
-        let behind = (loads.unwritten_bytes > unwritten_max || checkpoints_lag || follower_lags) && !full;
+        let behind = (loads.unwritten_bytes > unwritten_max || journal_lags || follower_lags) && !full;
         if full {
             self.note_disk_full(bytes_needed, out);
         } else {
@@ -488,6 +500,11 @@ impl Broker {
             return;
         }
         self.receive_gossip(from, &envelope.leading, envelope.status.as_deref());
+        if let Some(status) = &envelope.status
+            && self.lacks_space()
+        {
+            self.with_replicas(out, |replicas, cx| replicas.delete_ahead(from, &status.deleted_below, cx));
+        }
         self.replicas.peer_active(from, self.config.mutants);
         if let Some(leads) = envelope.quiescent {
             self.replicas.receive_quiescent_list(from, leads);

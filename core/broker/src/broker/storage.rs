@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::disk_alarm::DiskAlarm;
 use crate::config::Config;
 use crate::disk::{DiskCommand, DiskError, DiskOutput, DiskResult};
 use crate::effect::{Effect, Effects};
@@ -42,6 +43,7 @@ pub(super) struct Storage {
     pub(super) journal_full: bool,
     /// When the disk was last found full. Set from the "disk full" warning until space is reported available again.
     pub(super) full: Option<Instant>,
+    pub(super) alarm: DiskAlarm,
     /// The size in bytes of the last failed allocation.
     pub(super) bytes_needed: u64,
     idle_since: Option<Instant>,
@@ -70,6 +72,7 @@ impl Storage {
             operations: BTreeMap::new(),
             journal_full: false,
             full: None,
+            alarm: DiskAlarm::default(),
             bytes_needed: 0,
             idle_since: None,
         }
@@ -161,6 +164,7 @@ impl Storage {
         if needed > 0 {
             self.bytes_needed = needed;
         }
+        self.alarm.raise(now);
         if self.full.replace(now).is_none() {
             out.event(Event::NoRoom { needed: self.bytes_needed, starting });
         }

@@ -7,11 +7,12 @@ use crate::controller::responses::Leader;
 use crate::coordinator::groups::table::Groups;
 use crate::coordinator::transactions::table::Transactions;
 use crate::id::{DirectoryId, Index, NodeId, Offset, RaftGroupId, ReplicaId};
+use crate::journal::Journal;
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
 use crate::level::FeatureLevel;
 use crate::partition::producers::Producers;
-use crate::replica::Replicas;
+use crate::replica::{Damage, Replicas};
 use crate::requests::view::{ControllerView, PartitionView, View};
 use crate::time::{Instant, Timestamp};
 
@@ -23,6 +24,7 @@ pub(super) struct BrokerView<'a> {
     pub(super) cluster: &'a Cluster,
     /// Whether the journal has no space for more records.
     pub(super) journal_full: bool,
+    pub(super) journal: Option<&'a Journal>,
 }
 
 impl BrokerView<'_> {
@@ -118,6 +120,10 @@ impl View for BrokerView<'_> {
         self.replicas.get(group)?.machine.log.epoch_end(epoch)
     }
 
+    fn has_space_for(&self, bytes: usize) -> bool {
+        self.journal.is_none_or(|journal| journal.has_space_for(bytes as u64))
+    }
+
     fn has_full_journal(&self) -> bool {
         self.journal_full
     }
@@ -140,6 +146,10 @@ impl View for BrokerView<'_> {
 
     fn producers(&self, group: RaftGroupId) -> Option<&Producers> {
         self.replicas.get(group)?.machine.producers()
+    }
+
+    fn damage(&self, group: RaftGroupId) -> Option<Damage> {
+        self.replicas.damage(group)
     }
 
     fn bytes(&self, group: RaftGroupId) -> Option<u64> {

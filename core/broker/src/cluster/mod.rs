@@ -288,6 +288,15 @@ impl Cluster {
         }
     }
 
+    /// Adds [`BrokerStatus::deleted_below`] to the statuses of this gossip round.
+    pub(crate) fn report_deletions(&mut self, replicas: &Replicas, config: &Config) {
+        for to in self.peers.with_full_disk().collect::<Vec<_>>() {
+            if let Some(status) = &mut self.envelope(config, to).status {
+                status.deleted_below = replicas.deleted_below(to);
+            }
+        }
+    }
+
     /// Announces to all other brokers that this one leads `group`, or, for `None`, every Raft group that it leads.
     /// From feature level 5 on, it also sends `status` with the ISR of those Raft groups.
     pub(crate) fn announce(

@@ -354,6 +354,9 @@ impl Formation {
                 let current_len = self.slots.iter().find(|slot| slot.file == file).map_or(0, |slot| slot.len);
                 self.reports.push(Report::NoRoom { needed: len - current_len });
             }
+            (Task::Writing { written, step: Some(Step::Write(_)) }, Err(DiskError::Full)) => {
+                self.reports.push(Report::NoRoom { needed: written.encode().len() as u64 });
+            }
             (Task::Writing { step: None, .. } | Task::Idle | Task::Stopped | Task::Reading { .. }, Ok(_)) => {
                 unreachable!("disk result does not match the pending command")
             }

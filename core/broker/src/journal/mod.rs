@@ -231,9 +231,10 @@ pub enum Done {
     /// A write, sync or read failed, so the contents of the disk are unknown. The journal has stopped, and the host
     /// must halt.
     Failed(String),
-    /// The disk has no space for another file. The allocation is retried after the next append or [`Journal::retry`].
+    /// The disk has no space for another file or for a write. Both are retried after [`Journal::retry`], and an
+    /// allocation also after the next append.
     Full {
-        /// The size of the failed allocation, in bytes.
+        /// The size of the failed allocation or write, in bytes.
         needed: u64,
     },
 }
@@ -242,6 +243,8 @@ pub enum Done {
 #[derive(Debug)]
 pub struct Journal {
     state: State,
+    /// The free space that was reported during recovery.
+    free_space: Option<u64>,
     mutants: Mutants,
 }
 
@@ -266,7 +269,7 @@ impl Journal {
         let sector = settings.sector_bytes;
         assert!(sector >= 512 && sector.is_power_of_two(), "sector size must be a power of two and at least 512");
         let state = State::Recovering(Box::new(Recovery::new(settings, identity, files)));
-        Self { state, mutants: Mutants::default() }
+        Self { state, free_space: None, mutants: Mutants::default() }
     }
 
     /// Sets the journal watermark: a value of [`Journal::opened`] from an earlier incarnation. If recovery finds no
@@ -307,7 +310,44 @@ impl Journal {
         }
     }
 
-    /// Returns the file that reserves disk space for releasing bulk files.
+    /// Reports the free space on the disk. The journal limits its own size to a share of it.
+    pub(crate) fn set_free_space(&mut self, bytes: u64) {
+        match &mut self.state {
+            State::Open { writer, .. } => writer.set_free_space(bytes),
+            State::Recovering(_) | State::Stopped => self.free_space = Some(bytes),
+        }
+    }
+
+    /// Returns the free space that allocations can use, if it is known.
+    pub(crate) fn free_space(&self) -> Option<u64> {
+        self.open_writer()?.free_space()
+    }
+
+    /// Reports that there was no space for a file of a log.
+    pub(crate) fn note_shortage(&mut self) {
+        if let State::Open { writer, .. } = &mut self.state {
+            writer.note_shortage();
+        }
+    }
+
+    /// Sets whether the broker has recently found the disk full. The journal then gives up its reserve.
+    pub(crate) fn set_disk_full(&mut self, is_full: bool) {
+        if let State::Open { writer, recovered: None, .. } = &mut self.state {
+            writer.set_disk_full(is_full);
+        }
+    }
+
+    /// Returns whether the disk has space for a single append of `bytes`.
+    pub(crate) fn has_space_for(&self, bytes: u64) -> bool {
+        self.open_writer().is_none_or(|writer| writer.has_space_for(bytes))
+    }
+
+    /// Returns whether the queued appends are large for the free space, so that producers should wait.
+    pub(crate) fn is_backlogged(&self) -> bool {
+        self.open_writer().is_some_and(Writer::is_backlogged)
+    }
+
+    /// Returns the file that reserves disk space for the checkpoints that release journal files.
     pub(crate) fn reserve(&self) -> Option<FileId> {
         self.open_writer()?.reserve()
     }
@@ -433,6 +473,7 @@ impl Journal {
                 Step::Stopped => self.state = State::Stopped,
                 Step::Found(mut writer, recovered, deferred) => {
                     writer.mutants = self.mutants;
+                    self.free_space.into_iter().for_each(|bytes| writer.set_free_space(bytes));
                     self.state = State::Open { writer, recovered: Some(recovered), deferred: Box::new(deferred) };
                 }
             },

@@ -12,6 +12,9 @@ use crate::disk::{DiskCommand, DiskError, DiskResult};
 use crate::id::FileId;
 use crate::mutants::Mutant;
 
+/// A file grows ahead of its writes by at most the free space divided by this number.
+const FREE_SPACE_SHARE: u64 = 32;
+
 impl Settings {
     /// Returns the file length to allocate for an active segment with `written` bytes.
     pub(super) fn allocation(&self, written: u64) -> u64 {
@@ -39,6 +42,20 @@ impl Settings {
 }
 
 impl Log {
+    /// Limits the space that is allocated ahead of writes to a share of the `free` space on the disk.
+    pub(crate) fn set_free_space(&mut self, free: u64) {
+        self.allocate_ahead_max = free / FREE_SPACE_SHARE;
+    }
+
+    /// Returns the file length to allocate for an active segment that needs `len` bytes.
+    pub(super) fn allocation_ahead(&self, len: u64) -> u64 {
+        let usual = self.settings.allocation(len);
+        if usual - len <= self.allocate_ahead_max {
+            return usual;
+        }
+        self.settings.minimal_allocation(len + self.allocate_ahead_max).min(usual)
+    }
+
     /// Truncates the unused space of oversized segment files, one at a time.
     pub(super) fn poll_trim(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
         while self.trimming.is_none()

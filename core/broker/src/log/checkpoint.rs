@@ -208,7 +208,8 @@ impl Log {
     }
 
     fn has_expired_segment(&self) -> bool {
-        let Some(first) = self.segments.front().filter(|first| first.sealed && first.next <= self.log_start) else {
+        let below = self.log_start.max(self.deleted_below);
+        let Some(first) = self.segments.front().filter(|first| first.sealed && first.next <= below) else {
             return false;
         };
         let resized = [self.allocating, self.trimming].contains(&Some(first.base));
@@ -218,7 +219,7 @@ impl Log {
     }
 
     /// Returns the base offset of the first segment, or the log end offset if there is none.
-    pub(super) fn first_base(&self) -> Offset {
+    pub(crate) fn first_base(&self) -> Offset {
         self.segments.front().map_or(self.next_offset, |first| first.base)
     }
 

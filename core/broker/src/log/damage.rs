@@ -4,17 +4,20 @@
 //! checksums of the segments and indexes that were written when it started, one chunk per call of
 //! [`Log::continue_scrub`].
 //!
+//! The scrub can take hours, so damage that cannot be repaired gets a **marker**: an empty state file with the number
+//! of the damaged file. After a restart, the scrub reads the marked files first and at full speed.
+//!
 //! A file known to be damaged is never reused when receiving a snapshot. Repair happens in [`Log::install`], which
 //! replaces the files with copies from another replica.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::op::{Op, bytes_of};
 use super::plan::ReadError;
 use super::segment::{Companion, Segment};
 use super::{Condition, Log};
 use crate::disk::{DiskCommand, DiskError, DiskResult};
-use crate::id::FileId;
+use crate::id::{FileId, FileKind, Offset};
 use crate::limits::SCRUB_BYTES;
 use crate::mutants::Mutant;
 
@@ -38,10 +41,66 @@ pub(super) struct Scrub {
     out: bool,
 }
 
+/// The files that have a marker.
+#[derive(Default, Debug)]
+pub(super) struct Markers {
+    marked: BTreeSet<FileId>,
+    /// The marked files whose marker has yet to be created.
+    pending: Vec<FileId>,
+}
+
+impl Markers {
+    /// Returns the marker of a file. Files of different kinds never share a number.
+    fn of(file: FileId) -> FileId {
+        let state = FileId::new(FileKind::State, 0, 0).raw();
+        FileId::from_raw(state | (file.raw() & (u64::MAX >> 8))).expect("the kind is valid")
+    }
+
+    pub(super) fn files(&self) -> impl Iterator<Item = FileId> {
+        self.marked.iter().copied().map(Self::of)
+    }
+
+    /// Forgets a file that is being removed, and returns its marker if it has one.
+    pub(super) fn remove(&mut self, file: FileId) -> Option<FileId> {
+        self.pending.retain(|other| *other != file);
+        self.marked.remove(&file).then(|| Self::of(file))
+    }
+}
+
 impl Log {
     /// Returns the first file known to be damaged, and a description of the damage.
     pub fn damage(&self) -> Option<(FileId, &str)> {
         self.damaged.first_key_value().map(|(file, what)| (*file, what.as_str()))
+    }
+
+    /// Returns the end offset of the last live segment that has a damaged file.
+    pub(crate) fn damaged_below(&self) -> Option<Offset> {
+        self.damaged.first_key_value()?;
+        let mut live = self.segments.iter().rev().take_while(|segment| segment.next > self.log_start);
+        live.find(|segment| segment.files().any(|file| self.is_damaged(file))).map(|segment| segment.next)
+    }
+
+    /// Seals the active segment if it is damaged, so that later records do not share its fate.
+    fn roll_if_damaged(&mut self) {
+        if self.active().and_then(|active| active.file).is_some_and(|file| self.is_damaged(file)) {
+            self.roll();
+        }
+    }
+
+    /// Prepares for damage that will not be repaired: it must be possible to delete it, and to find it after a restart.
+    pub(crate) fn isolate_damage(&mut self) {
+        self.roll_if_damaged();
+        for file in self.damaged.keys().filter(|file| file.kind() != FileKind::State) {
+            if self.markers.marked.insert(*file) {
+                self.markers.pending.push(*file);
+            }
+        }
+    }
+
+    pub(super) fn poll_markers(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
+        while let Some(file) = self.markers.pending.pop() {
+            self.issue(Op::Mark, DiskCommand::Allocate { file: Markers::of(file), len: 0 }, out);
+        }
     }
 
     /// Checks a restored log against the file lengths found on disk, and starts a scrub. Files that are missing or too
@@ -56,6 +115,8 @@ impl Log {
             Some(_) => None,
         });
         self.damaged = missing.collect();
+        let files = self.segments.iter().flat_map(Segment::files);
+        self.markers.marked = files.filter(|file| listed.contains_key(&Markers::of(*file))).collect();
         for segment in &mut self.segments {
             // The file may have been extended or truncated since the checkpoint, so use its actual length.
             let actual = segment.file.and_then(|file| listed.get(&file)).copied().unwrap_or(0);
@@ -63,11 +124,7 @@ impl Log {
         }
         let skip_trim = self.mutants.planted(Mutant::StartKeepsRoom);
         self.oversized = self.segments.iter().map(|segment| segment.base).filter(|_| !skip_trim).collect();
-        let active = self.segments.back().filter(|last| !last.sealed).and_then(|last| last.file);
-        if active.is_some_and(|file| self.damaged.contains_key(&file)) {
-            // Do not append to a damaged file.
-            self.roll();
-        }
+        self.roll_if_damaged();
         // Start before the next append, because the scrub skips segments with unwritten data.
         self.begin_scrub();
     }
@@ -109,7 +166,10 @@ impl Log {
                 |companion: &Companion| ScrubTarget { file: companion.file, len: companion.len, crc: companion.crc };
             records.into_iter().chain(segment.companions().map(target))
         });
-        files.collect()
+        let (mut marked, others): (VecDeque<_>, VecDeque<_>) =
+            files.partition(|it| self.markers.marked.contains(&it.file));
+        marked.extend(others);
+        marked
     }
 
     /// Allows the scrub to read up to [`SCRUB_BYTES`] before the next call. Unused budget does not accumulate. Returns
@@ -128,7 +188,11 @@ impl Log {
     }
 
     pub(super) fn poll_scrub(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
-        let Some(mut scrub) = self.scrub.take_if(|scrub| scrub.budget > 0 && !scrub.out) else { return };
+        let is_marked =
+            |scrub: &Scrub| scrub.remaining.front().is_some_and(|it| self.markers.marked.contains(&it.file));
+        let Some(mut scrub) = self.scrub.take_if(|scrub| (scrub.budget > 0 || is_marked(scrub)) && !scrub.out) else {
+            return;
+        };
         // Skip files that have left the log or are known to be damaged.
         while let Some(ScrubTarget { file, .. }) = scrub.remaining.front()
             && (self.is_damaged(*file) || !self.files().any(|own| own == *file))
@@ -141,9 +205,14 @@ impl Log {
             self.mapped_reads.cached = None;
             return;
         };
-        let (at, len) = (scrub.at, scrub.budget.min(len - scrub.at));
+        let budget = if self.markers.marked.contains(&file) { SCRUB_BYTES } else { scrub.budget };
+        if budget == 0 {
+            self.scrub = Some(scrub);
+            return;
+        }
+        let (at, len) = (scrub.at, budget.min(len - scrub.at));
         // An empty file also uses budget.
-        scrub.budget -= len.max(1);
+        scrub.budget = scrub.budget.saturating_sub(len.max(1));
         scrub.out = true;
         self.scrub = Some(scrub);
         self.reads.hold(file);

@@ -12,6 +12,7 @@ use super::receive::Received;
 use super::tail::Tail;
 use super::{Condition, Done, Log};
 use crate::disk::{DiskError, DiskResult};
+use crate::id::Offset;
 use crate::mutants::Mutant;
 
 impl Log {
@@ -42,6 +43,8 @@ impl Log {
         self.appended_bytes = 0;
         self.recorded_bytes = 0;
         self.writing = false;
+        self.write_refused = false;
+        self.deleted_below = Offset(0);
         self.allocating = None;
         self.unindexed = VecDeque::new();
         self.index_job = None;
@@ -104,7 +107,7 @@ impl Log {
                 self.map_read_done(file, stored, result);
                 Vec::new()
             }
-            Op::ReadState | Op::Remove => Vec::new(),
+            Op::ReadState | Op::Remove | Op::Mark => Vec::new(),
             // The snapshot reused the file, and retention removed it before the truncation ran.
             Op::Trim if matches!(result, Err(DiskError::Missing)) => Vec::new(),
             Op::AllocateSegment { .. }

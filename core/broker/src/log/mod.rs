@@ -219,6 +219,7 @@ pub struct Log {
     references: references::References,
     /// Damaged files, each with a description of the damage.
     damaged: BTreeMap<FileId, String>,
+    markers: damage::Markers,
     scrub: Option<damage::Scrub>,
     compacted: Compacted,
     compaction: Option<Compaction>,
@@ -232,6 +233,12 @@ pub struct Log {
     mutants: Mutants,
     /// The size of the last allocation that failed on a full disk. Reset by a successful segment allocation.
     refused: u64,
+    /// Whether a segment write failed on a full disk, and must wait for the next flush.
+    write_refused: bool,
+    /// The most space that a segment file is allocated ahead of its writes.
+    allocate_ahead_max: u64,
+    /// The leader has deleted the segments below this offset, although `log_start` may not have reached it yet.
+    deleted_below: Offset,
     /// The state blob version last used. It never decreases, because an older one may not represent the log.
     version: u32,
 }
@@ -286,6 +293,7 @@ impl Log {
             mapped_reads: mapped_reads::MappedReads::default(),
             references: references::References::default(),
             damaged: BTreeMap::new(),
+            markers: damage::Markers::default(),
             scrub: None,
             compacted: Compacted::default(),
             compaction: None,
@@ -294,6 +302,9 @@ impl Log {
             condition: Condition::Usable,
             mutants: Mutants::default(),
             refused: 0,
+            write_refused: false,
+            allocate_ahead_max: u64::MAX,
+            deleted_below: Offset(0),
             version: 1,
         }
     }
@@ -412,8 +423,8 @@ impl Log {
         self.log_start
     }
 
-    /// Returns the first readable offset. It equals the log start offset, except after a crash: it can then be higher
-    /// until the entries that moved the log start offset are applied again.
+    /// Returns the first readable offset. It equals the log start offset, except after a crash or on a follower
+    /// without disk space: it can then be higher until the entries that moved the log start offset are applied.
     pub fn first_readable(&self) -> Offset {
         self.log_start.max(self.first_base())
     }
@@ -427,6 +438,15 @@ impl Log {
         assert!(to <= self.next_offset, "the log start offset cannot exceed the log end offset");
         self.log_start = self.log_start.max(to);
         self.epochs.cut_below(self.log_start);
+    }
+
+    /// Drops the segments that end at or below `offset`, which a committed entry has made the log start offset. A
+    /// follower whose disk is full may need their space before it can receive that entry.
+    pub(crate) fn delete_ahead(&mut self, offset: Offset) {
+        if self.next_offset <= offset {
+            self.roll();
+        }
+        self.deleted_below = self.deleted_below.max(offset.min(self.next_offset));
     }
 
     /// Returns the largest epoch at or below `epoch`, and its end offset (OffsetForLeaderEpoch, KIP-101, KIP-279).
@@ -468,6 +488,7 @@ impl Log {
     /// Schedules all unwritten batches for writing, and retries allocations that failed on a full disk.
     pub fn flush(&mut self) {
         self.flush_to = self.next_offset;
+        self.write_refused = false;
         if self.condition == Condition::Full {
             self.condition = Condition::Usable;
         }
@@ -568,6 +589,7 @@ impl Log {
             .chain(self.obsolete.iter().copied())
             .chain(self.removable.iter().copied())
             .chain(self.retired.iter().copied())
+            .chain(self.markers.files())
     }
 
     /// Asserts the invariants of [`Log`].

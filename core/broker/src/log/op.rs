@@ -24,6 +24,7 @@ pub(super) enum Op {
     WriteState,
     ReadState,
     Remove,
+    Mark,
     Read { id: ReadId, file: FileId },
     Copy { copy: SnapshotReadId, file: FileId, range: (u64, u64) },
     ReadMap { file: FileId, stored: StoredExtents },

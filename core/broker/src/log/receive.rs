@@ -325,6 +325,17 @@ impl SnapshotReceiver {
         }
     }
 
+    /// Returns whether the transfer waits for disk space.
+    pub(crate) fn lacks_space(&self) -> bool {
+        self.full
+    }
+
+    /// Returns whether the snapshot includes segments that end at or below `offset`.
+    pub(crate) fn has_segment_below(&self, offset: Offset) -> bool {
+        let first = self.state.as_ref().and_then(|state| state.segments.front());
+        first.is_some_and(|first| first.next <= offset)
+    }
+
     /// Returns the number of bytes received, and the total to receive as far as it is known.
     pub fn bytes(&self) -> (u64, u64) {
         (self.copied, self.total)
@@ -483,7 +494,7 @@ impl SnapshotReceiver {
         if let Stage::Files = self.stage {
             if let Some((index, bytes)) = self.chunks.front() {
                 let item = &self.items[*index];
-                if item.allocated {
+                if item.allocated && !self.full {
                     let write = DiskCommand::Write {
                         file: item.file,
                         at: item.at,
@@ -527,7 +538,7 @@ impl SnapshotReceiver {
             }
             Stage::Store { manifest, blob, allocated } => {
                 let (file, len) = (manifest.state, manifest.state_len);
-                if *allocated {
+                if *allocated && !self.full {
                     let write =
                         DiskCommand::Write { file, at: 0, bytes: vec![blob.clone()], durable: true, cold: false };
                     self.issue(Op::WriteState, write, out);
@@ -566,6 +577,11 @@ impl SnapshotReceiver {
             (Op::Stale { reads: Some(file) }, _) => local.unpin(&BTreeSet::from([file])),
             (Op::Remove | Op::Stale { reads: None }, Ok(_) | Err(DiskError::Missing | DiskError::Full)) => {}
             (Op::Allocate(_) | Op::AllocateState, Err(DiskError::Full)) => self.full = true,
+            (Op::Write { item, bytes }, Err(DiskError::Full)) => {
+                self.chunks.push_front((item, bytes));
+                self.full = true;
+            }
+            (Op::WriteState, Err(DiskError::Full)) => self.full = true,
             (Op::ReadLocal { .. }, Err(_)) => self.fail("cannot read a local segment for reuse", local),
             (_, Err(error)) => return Err(error),
             (Op::Allocate(index), Ok(_)) => {

@@ -71,6 +71,7 @@ impl Log {
                 self.poll_map_read(out);
                 out.append(&mut self.mapped_reads.queued);
                 self.poll_removals(out);
+                self.poll_markers(out);
             }
             Condition::Restoring { manifest, issued } => {
                 if !std::mem::replace(issued, true) {
@@ -131,6 +132,8 @@ impl Log {
                 Ok(_) | Err(DiskError::Missing) => Vec::new(),
                 Err(error @ (DiskError::Full | DiskError::Io(_))) => vec![self.failed(error)],
             },
+            // A marker only speeds up the next scrub.
+            Op::Mark => Vec::new(),
             Op::Trim => match self.trimmed(result) {
                 Ok(()) => Vec::new(),
                 Err(error) => vec![self.failed(error)],
@@ -143,18 +146,42 @@ impl Log {
                 Err(DiskError::Full) => {
                     self.refused = self.requested_bytes(&op);
                     self.allocated(&op, false);
-                    self.condition = Condition::Full;
-                    // Free the space used by the compaction's output.
-                    self.abandon_compaction();
-                    vec![Done::Full]
+                    vec![self.found_disk_full()]
                 }
                 Err(error @ (DiskError::Missing | DiskError::Io(_))) => vec![self.failed(error)],
             },
             Op::WriteSegment { .. } | Op::WriteIndex | Op::Sync { .. } | Op::WriteState => match result {
                 Ok(_) => self.stored(op).into_iter().collect(),
+                Err(DiskError::Full) => vec![self.on_write_refused(&op)],
                 Err(error) => vec![self.failed(error)],
             },
         }
+    }
+
+    fn found_disk_full(&mut self) -> Done {
+        self.condition = Condition::Full;
+        // Free the space used by the compaction's output.
+        self.abandon_compaction();
+        Done::Full
+    }
+
+    /// Handles a write that found the disk full. The next flush repeats it.
+    fn on_write_refused(&mut self, op: &Op) -> Done {
+        let allocation = match op {
+            Op::WriteSegment { bytes, .. } => {
+                self.refused = *bytes;
+                self.writing = false;
+                self.write_refused = true;
+                return self.found_disk_full();
+            }
+            Op::WriteIndex => Op::AllocateIndex,
+            Op::WriteState => Op::AllocateState,
+            // After a failed sync, it is unknown which writes are lost.
+            _ => return self.failed(DiskError::Full),
+        };
+        self.refused = self.requested_bytes(&allocation);
+        self.allocated(&allocation, false);
+        self.found_disk_full()
     }
 
     pub(super) fn failed(&mut self, error: DiskError) -> Done {
@@ -183,7 +210,7 @@ impl Log {
 
     fn poll_write(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
         let due = self.flush_to > self.written || self.unwritten_bytes >= self.settings.write_threshold;
-        if self.writing || self.unwritten_bytes == 0 || !due {
+        if self.writing || self.write_refused || self.unwritten_bytes == 0 || !due {
             return;
         }
         let at = self.position_of(self.written).expect("unwritten batches belong to a segment");
@@ -207,7 +234,7 @@ impl Log {
             };
             self.issue(op, command, out);
         }
-        let growth = allocated.min(self.settings.allocate_step);
+        let growth = allocated.min(self.settings.allocate_step).min(self.allocate_ahead_max);
         let needs_space = end > allocated || (may_grow && allocated - end < growth / GROWTH_HEADROOM_DIVISOR);
         let busy = self.allocating.is_some() || self.trimming == Some(base);
         if needs_space && !busy && self.condition != Condition::Full {
@@ -218,7 +245,7 @@ impl Log {
             let len = if self.refused > 0 {
                 self.settings.minimal_allocation(min_len)
             } else {
-                self.settings.allocation(min_len)
+                self.allocation_ahead(min_len)
             };
             self.issue(Op::AllocateSegment { base, file, len }, DiskCommand::Allocate { file, len }, out);
         }
@@ -275,7 +302,9 @@ impl Log {
                 self.issue(Op::Remove, DiskCommand::Remove { file }, out);
             } else {
                 self.damaged.remove(&file);
-                self.issue(Op::Remove, DiskCommand::Remove { file }, out);
+                for file in std::iter::once(file).chain(self.markers.remove(file)) {
+                    self.issue(Op::Remove, DiskCommand::Remove { file }, out);
+                }
             }
         }
     }
@@ -295,6 +324,7 @@ impl Log {
             | Op::ReadState
             | Op::Trim
             | Op::Remove
+            | Op::Mark
             | Op::Copy { .. }
             | Op::Scrub { .. }
             | Op::ReadMap { .. }
@@ -326,6 +356,7 @@ impl Log {
             | Op::WriteState
             | Op::ReadState
             | Op::Remove
+            | Op::Mark
             | Op::Copy { .. }
             | Op::Scrub { .. }
             | Op::ReadMap { .. }
@@ -369,6 +400,7 @@ impl Log {
             | Op::Trim
             | Op::ReadState
             | Op::Remove
+            | Op::Mark
             | Op::Copy { .. }
             | Op::Scrub { .. }
             | Op::ReadMap { .. }

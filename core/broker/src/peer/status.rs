@@ -23,7 +23,14 @@ pub struct BrokerStatus {
     /// The log end of each controller replica in ascending order of id, if the sender is the controller leader. Any
     /// broker may have to respond to DescribeQuorum.
     pub controller_log_ends: Vec<(ReplicaId, Index)>,
+    /// If the receiver's disk is full: the offset below which the sender has deleted all segments, for the partitions
+    /// that it leads and in which the receiver is not in sync, in ascending order of Raft group.
+    pub deleted_below: Vec<(RaftGroupId, Offset)>,
 }
+
+/// Release 0.2.0 rejects unknown fields, but ignores unknown ids in `controller_log_ends`. That map therefore also
+/// carries [`BrokerStatus::deleted_below`], with this bit set in the keys.
+const DELETED_BELOW: u64 = 1 << 63;
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Wire {
@@ -66,12 +73,17 @@ impl BrokerStatus {
             let (groups, offsets) = list.iter().map(|(group, offset)| (group.0, offset.0)).unzip();
             WireOffsets { groups, offsets }
         });
-        let controller_log_ends = self.controller_log_ends.iter().map(|(replica, end)| (replica.0, end.0)).collect();
+        let log_ends = self.controller_log_ends.iter().map(|(replica, end)| (replica.0, end.0));
+        let deleted = self.deleted_below.iter().map(|(group, end)| (group.0 | DELETED_BELOW, end.0.cast_unsigned()));
+        let controller_log_ends = log_ends.chain(deleted).collect();
         let out_of_sync = out_of_sync.collect();
         Wire { disk_full, stopping, lists_all_leaders, out_of_sync, high_watermarks, controller_log_ends }
     }
 
-    pub(super) fn from_wire(wire: Wire) -> Self {
+    pub(super) fn from_wire(mut wire: Wire) -> Self {
+        let deleted = wire.controller_log_ends.split_off(&DELETED_BELOW).into_iter();
+        let deleted_below =
+            deleted.map(|(key, end)| (RaftGroupId(key ^ DELETED_BELOW), Offset(end.cast_signed()))).collect();
         let out_of_sync = wire.out_of_sync.iter().map(|replica| (RaftGroupId(replica.group), NodeId(replica.node)));
         let Wire { disk_full, stopping, lists_all_leaders, .. } = wire;
         let high_watermarks = wire.high_watermarks.map(|WireOffsets { groups, offsets }| {
@@ -79,6 +91,14 @@ impl BrokerStatus {
         });
         let log_ends = wire.controller_log_ends.into_iter().map(|(replica, end)| (ReplicaId(replica), Index(end)));
         let (out_of_sync, controller_log_ends) = (out_of_sync.collect(), log_ends.collect());
-        Self { disk_full, stopping, lists_all_leaders, out_of_sync, high_watermarks, controller_log_ends }
+        Self {
+            disk_full,
+            stopping,
+            lists_all_leaders,
+            out_of_sync,
+            high_watermarks,
+            controller_log_ends,
+            deleted_below,
+        }
     }
 }

@@ -17,7 +17,7 @@
 //! and again when a follower could not use a snapshot.
 //!
 //! A sole replica cannot be repaired. Clients of that partition get a storage error, and other partitions are
-//! unaffected.
+//! unaffected. The operator can delete the records up to the end of the [`Damage`], or the topic.
 
 use std::collections::BTreeMap;
 
@@ -26,13 +26,22 @@ use super::{Cx, Replica, Replicas};
 use crate::config::Config;
 use crate::coverage;
 use crate::event::Event;
-use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
+use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
 use crate::kafka::ErrorCode;
 use crate::limits::{COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LEASE_ELECTIONS, LOST_WINDOWS_MAX};
 use crate::mutants::Mutant;
 use crate::peer::{MessageKind, RaftMessage, SnapshotBody, SnapshotMessage};
 use crate::raft::{Committed, Offered, Token};
 use crate::time::{Duration, Instant};
+
+/// The part of a replica that is known to be unreadable.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Damage {
+    /// Some of the records below this offset.
+    RecordsBelow(Offset),
+    /// Its state file or its journal entries, without which it can serve nothing.
+    Whole,
+}
 
 /// The damage of one replica and the progress of its repair.
 #[derive(Debug, Default)]
@@ -176,7 +185,7 @@ impl Replica {
         };
         let alone = self.raft.conf().is_alone(self.raft.replica());
         let remedy = if alone {
-            "there is no other replica, so the damaged data is unavailable; restore a backup or delete the topic"
+            "there is no other replica, so the damaged data is unavailable; `tidelog cluster status` shows what to do"
         } else {
             "repairing it with a snapshot from the leader; check this broker's disk"
         };
@@ -185,6 +194,15 @@ impl Replica {
 }
 
 impl Replicas {
+    /// Returns the known damage of the local replica of a partition.
+    pub(crate) fn damage(&self, group: RaftGroupId) -> Option<Damage> {
+        match self.get(group) {
+            Some(replica) if replica.is_state_lost() => Some(Damage::Whole),
+            Some(replica) => replica.machine.log.damaged_below().map(Damage::RecordsBelow),
+            None => self.suspended.contains(group).then_some(Damage::Whole),
+        }
+    }
+
     /// Advances the repair of every damaged replica by one tick.
     pub(crate) fn repair_tick(&mut self, cx: &mut Cx<'_>) {
         let ticking = self.ticking.iter().filter_map(|group| self.get(*group));
@@ -238,6 +256,11 @@ impl Replicas {
         }
         let Some(replica) = self.running.get_mut(&group) else { return };
         if replica.raft.leading() {
+            if replica.damaged_members(now, damage_ttl).len() + 1 >= replica.raft.voters() {
+                // No replica can repair this one.
+                replica.machine.log.isolate_damage();
+                self.disk_pending.insert(group);
+            }
             if replica.repair.transfer_retry_ticks > 0 {
                 replica.repair.transfer_retry_ticks -= 1;
             } else if (replica.raft.serving() || replica.is_state_lost()) && !replica.raft.is_transferring_leadership()

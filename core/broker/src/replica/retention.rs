@@ -8,14 +8,17 @@ use bytes::Bytes;
 use super::{Cx, Replica, Replicas};
 use crate::controller::configs::TopicConfig;
 use crate::event::Event;
-use crate::id::{Offset, RaftGroupId};
+use crate::id::{NodeId, Offset, RaftGroupId};
 use crate::level::FeatureLevel;
 use crate::mutants::Mutant;
 use crate::partition::entry::{EntryHead, EntryKind};
 use crate::partition::retention::{Expired, expired};
 use crate::raft::Token;
 use crate::requests::Waiter;
-use crate::time::Timestamp;
+use crate::time::{Duration, Timestamp};
+
+/// The longest check interval while a disk lacks space.
+const URGENT_INTERVAL: Duration = Duration::from_secs(5);
 
 impl Replica {
     /// Proposes a new log start offset, regardless of the retention settings.
@@ -60,6 +63,27 @@ impl Replicas {
         }
     }
 
+    /// Returns where the segments begin in each partition that this broker leads and in which the replica on `node` may
+    /// have missed a deletion.
+    pub(crate) fn deleted_below(&self, node: NodeId) -> Vec<(RaftGroupId, Offset)> {
+        let is_behind = |replica: &Replica| replica.raft.out_of_sync_brokers().any(|other| other == node);
+        let led = self.iter().filter(|(_, replica)| replica.raft.serving() && is_behind(replica));
+        let starts = led.map(|(group, replica)| (group, replica.machine.log.first_base()));
+        starts.filter(|(_, offset)| *offset > Offset(0)).collect()
+    }
+
+    /// Drops the segments that the broker `leader` has deleted. Without disk space, a follower can neither append the
+    /// entry that deletes them nor download a snapshot.
+    pub(crate) fn delete_ahead(&mut self, leader: NodeId, deleted_below: &[(RaftGroupId, Offset)], cx: &mut Cx<'_>) {
+        for &(group, offset) in deleted_below {
+            let follows = |replica: &Replica| replica.raft.leader().is_some_and(|(node, _)| node == leader);
+            let Some(replica) = self.running.get_mut(&group).filter(|replica| follows(replica)) else { continue };
+            replica.machine.log.delete_ahead(offset);
+            self.disk_pending.insert(group);
+            self.abort_outdated_download(group, offset, cx);
+        }
+    }
+
     /// Has a leader expire idle producers, which otherwise expire only when the next batch arrives. Also warns if the
     /// partition has reached its producer limit.
     fn review_producers(&mut self, group: RaftGroupId, now: Option<Timestamp>, cx: &mut Cx<'_>) {
@@ -78,15 +102,24 @@ impl Replicas {
     }
 
     /// Runs on each tick. Checks the next few replicas, and has leaders delete the segments that exceed the time or
-    /// size retention. `now` is `None` while the wall clock is not trusted, which pauses time-based retention.
-    pub(crate) fn retention_tick(&mut self, now: Option<Timestamp>, stamp: Timestamp, cx: &mut Cx<'_>) {
+    /// size retention. `now` is `None` while the wall clock is not trusted, which pauses time-based retention. With
+    /// `is_urgent`, a disk lacks space, and a lowered retention must not wait for the usual interval.
+    pub(crate) fn retention_tick(
+        &mut self,
+        now: Option<Timestamp>,
+        stamp: Timestamp,
+        is_urgent: bool,
+        cx: &mut Cx<'_>,
+    ) {
         if !self.level().formats().retention {
             return;
         }
         self.schedule_offsets_compaction(now, stamp, cx);
         self.compaction_tick(cx.out);
         let settings = &cx.config.settings;
-        let ticks = usize::try_from(settings.retention_look_every.0 / settings.tick.0.max(1)).unwrap_or(usize::MAX);
+        let interval =
+            if is_urgent { settings.retention_look_every.min(URGENT_INTERVAL) } else { settings.retention_look_every };
+        let ticks = usize::try_from(interval.0 / settings.tick.0.max(1)).unwrap_or(usize::MAX);
         let after = (Bound::Excluded(self.retention_cursor), Bound::Unbounded);
         let next = self.running.range(after).take(self.running.len().div_ceil(ticks.max(1)));
         let next: Vec<RaftGroupId> = next.map(|(group, _)| *group).collect();

@@ -301,7 +301,12 @@ impl Replicas {
     }
 
     /// Collects the pending disk commands of all replicas.
-    pub(crate) fn disk_commands(&mut self, config: &Config, files: &mut FileIds) -> Vec<GroupCommand> {
+    pub(crate) fn disk_commands(
+        &mut self,
+        config: &Config,
+        free_space: Option<u64>,
+        files: &mut FileIds,
+    ) -> Vec<GroupCommand> {
         let mut commands = Vec::new();
         let mut wanted = Vec::new();
         let tail_bytes = config.settings.tail_bytes / (self.running.len() as u64).max(1);
@@ -318,6 +323,7 @@ impl Replicas {
             } else {
                 continue;
             };
+            log.set_free_space(free_space.unwrap_or(u64::MAX));
             log.commands(files, &mut wanted);
             // Do this after `commands`, which discards the unwritten data of expired segments.
             log.evict_tail(tail_bytes);

@@ -11,6 +11,7 @@ use crate::kafka::ErrorCode;
 use crate::kafka::messages::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopicResult,
 };
+use crate::replica::Damage;
 use crate::time::Instant;
 
 /// Some clients send a zero timeout, because Kafka completes at once with a single replica. tidelog always has to
@@ -159,7 +160,9 @@ impl Handler for Deletions {
 fn validate(view: &dyn View, (topic, partition): (&str, i32), offset: i64) -> Result<(RaftGroupId, Offset), ErrorCode> {
     let group = view.group_of(topic, partition).ok_or(ErrorCode::UnknownTopicOrPartition)?;
     let image = view.image().ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    if image.topic_named(topic).is_some_and(|topic| topic.kind != TopicKind::Records) {
+    // Deleting damaged records is the only way to get past them, so it is allowed in every kind of topic.
+    let is_damaged = matches!(view.damage(group), Some(Damage::RecordsBelow(end)) if (0..=end.0).contains(&offset));
+    if !is_damaged && image.topic_named(topic).is_some_and(|topic| topic.kind != TopicKind::Records) {
         return Err(ErrorCode::InvalidTopicException);
     }
     if !image.level().formats().retention {
@@ -167,7 +170,7 @@ fn validate(view: &dyn View, (topic, partition): (&str, i32), offset: i64) -> Re
     }
     let partition = view.partition(group)?;
     partition.serving_term?;
-    if partition.config.compacts && !partition.config.deletes {
+    if partition.config.compacts && !partition.config.deletes && !is_damaged {
         return Err(ErrorCode::PolicyViolation);
     }
     match offset {

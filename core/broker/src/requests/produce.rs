@@ -136,7 +136,7 @@ impl Target {
         if partition.in_sync < needed {
             return Err(ErrorCode::NotEnoughReplicas);
         }
-        if partition.full {
+        if partition.full || !cx.view.has_space_for(batch.len()) {
             return Err(ErrorCode::KafkaStorageError);
         }
         let compressor = image.topic_defaults(cx.config.node, &cx.config.settings.topics).compressor(&topic.configs);

@@ -13,9 +13,15 @@ use crate::kafka::messages::{
     TopicResponse,
 };
 use crate::partition::producers::Producers;
+use crate::replica::Damage;
 use crate::time::Timestamp;
 
+type ByTopic<'a> = BTreeMap<&'a str, Vec<DescribeLogDirsPartition>>;
+
 /// Reports the size of the requested local replicas, or of all of them.
+///
+/// Damaged replicas are listed in a second directory with a storage error, which is how Kafka's tools expect a failed
+/// disk. There, `offset_lag` is the offset at which the damage ends, or -1 if the whole replica is unusable.
 pub(super) fn describe_log_dirs(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeLogDirsRequest) {
     let Some(image) = cx.view.image() else {
         return cx.close_as_starting(caller);
@@ -24,37 +30,54 @@ pub(super) fn describe_log_dirs(cx: &mut Cx<'_>, caller: &Caller, request: &Desc
         let partitions = topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (&topic.topic, *index)));
         partitions.filter_map(|(topic, index)| cx.view.group_of(topic, index)).collect()
     });
-    let mut topics: BTreeMap<&str, Vec<DescribeLogDirsPartition>> = BTreeMap::new();
+    let mut intact = ByTopic::new();
+    let mut damaged = ByTopic::new();
     for (group, _) in image.replicas_on(cx.config.node) {
         let Some((topic, partition, _)) = image.partition_of(group) else { continue };
-        let requested = requested.as_ref().is_none_or(|requested| requested.contains(&group));
-        if let (true, Some(bytes), Some((compacted_to, compacted_bytes))) =
-            (requested, cx.view.bytes(group), cx.view.compacted(group))
-        {
-            topics.entry(&topic.name).or_default().push(DescribeLogDirsPartition {
-                partition_index: partition,
-                partition_size: i64::try_from(bytes).unwrap_or(i64::MAX),
-                offset_lag: 0,
-                is_future_key: false,
-                compacted_to: compacted_to.0,
-                compacted_bytes: i64::try_from(compacted_bytes).unwrap_or(i64::MAX),
-            });
-        }
+        let damage = cx.view.damage(group);
+        let bytes = cx.view.bytes(group).or(damage.map(|_| 0));
+        let Some(bytes) = bytes.filter(|_| requested.as_ref().is_none_or(|it| it.contains(&group))) else { continue };
+        let (compacted_to, compacted_bytes) = cx.view.compacted(group).unwrap_or_default();
+        let (topics, offset_lag) = match damage {
+            None => (&mut intact, 0),
+            Some(Damage::RecordsBelow(end)) => (&mut damaged, end.0),
+            Some(Damage::Whole) => (&mut damaged, -1),
+        };
+        topics.entry(&topic.name).or_default().push(DescribeLogDirsPartition {
+            partition_index: partition,
+            partition_size: i64::try_from(bytes).unwrap_or(i64::MAX),
+            offset_lag,
+            is_future_key: false,
+            compacted_to: compacted_to.0,
+            compacted_bytes: i64::try_from(compacted_bytes).unwrap_or(i64::MAX),
+        });
     }
+    let space =
+        |bytes: fn(DiskSpace) -> u64| cx.disk_space.map_or(-1, |it| i64::try_from(bytes(it)).unwrap_or(i64::MAX));
+    let mut results = vec![DescribeLogDirsResult {
+        log_dir: cx.config.log_dir.clone(),
+        topics: sorted(intact),
+        total_bytes: space(|it| it.total_bytes),
+        usable_bytes: space(|it| it.usable_bytes),
+        ..DescribeLogDirsResult::default()
+    }];
+    if !damaged.is_empty() {
+        results.push(DescribeLogDirsResult {
+            error_code: ErrorCode::KafkaStorageError.code(),
+            log_dir: format!("{} (damaged)", cx.config.log_dir),
+            topics: sorted(damaged),
+            ..DescribeLogDirsResult::default()
+        });
+    }
+    cx.respond(caller, DescribeLogDirsResponse { results, ..Default::default() });
+}
+
+fn sorted(topics: ByTopic<'_>) -> Vec<DescribeLogDirsTopic> {
     let topics = topics.into_iter().map(|(name, mut partitions)| {
         partitions.sort_unstable_by_key(|partition| partition.partition_index);
         DescribeLogDirsTopic { name: name.to_owned(), partitions }
     });
-    let space =
-        |bytes: fn(DiskSpace) -> u64| cx.disk_space.map_or(-1, |it| i64::try_from(bytes(it)).unwrap_or(i64::MAX));
-    let directory = DescribeLogDirsResult {
-        log_dir: cx.config.log_dir.clone(),
-        topics: topics.collect(),
-        total_bytes: space(|it| it.total_bytes),
-        usable_bytes: space(|it| it.usable_bytes),
-        ..DescribeLogDirsResult::default()
-    };
-    cx.respond(caller, DescribeLogDirsResponse { results: vec![directory], ..Default::default() });
+    topics.collect()
 }
 
 /// Reports the producer state of this broker's replicas. Kafka's `find-hanging` tool also asks followers (KIP-664).

@@ -88,6 +88,14 @@ impl View for FakeView {
         Some((epoch, Offset(100)))
     }
 
+    fn damage(&self, _: RaftGroupId) -> Option<crate::replica::Damage> {
+        None
+    }
+
+    fn has_space_for(&self, _: usize) -> bool {
+        true
+    }
+
     fn has_full_journal(&self) -> bool {
         false
     }

@@ -11,6 +11,7 @@ use crate::kafka::batch::Batch;
 use crate::kafka::messages::{LeaderIdAndEpoch, NodeEndpoint};
 use crate::level::FeatureLevel;
 use crate::partition::producers::Producers;
+use crate::replica::Damage;
 use crate::time::{Instant, Timestamp};
 
 pub(super) const READ_COMMITTED: i8 = 1;
@@ -98,6 +99,9 @@ pub(crate) trait View {
     /// The largest leader epoch not above `epoch`, and its end offset.
     fn epoch_end(&self, group: RaftGroupId, epoch: i32) -> Option<(i32, Offset)>;
 
+    /// Whether this broker's journal has the disk space for a batch of this size.
+    fn has_space_for(&self, bytes: usize) -> bool;
+
     /// Whether this broker's journal is short of disk space.
     fn has_full_journal(&self) -> bool;
     /// Whether the partition would accept this batch as its producer's first, although it starts in mid-sequence.
@@ -114,6 +118,9 @@ pub(crate) trait View {
 
     /// The producer state of a local replica.
     fn producers(&self, group: RaftGroupId) -> Option<&Producers>;
+
+    /// The known damage of the local replica of a partition.
+    fn damage(&self, group: RaftGroupId) -> Option<Damage>;
 
     /// The total size of the batches in a local replica.
     fn bytes(&self, group: RaftGroupId) -> Option<u64>;

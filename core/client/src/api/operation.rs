@@ -130,6 +130,11 @@ pub enum Operation {
         /// The broker id.
         broker: i32,
     },
+    /// Lists the replicas on a broker that are known to be damaged. Returns [`Outcome::Damage`].
+    DescribeDamage {
+        /// The broker id.
+        broker: i32,
+    },
     /// Describes the brokers and topics. Returns [`Outcome::Cluster`].
     ///
     /// A missing topic is listed with an error code. If `allow_auto_topic_creation` is set, the request may create it.

@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::{
-    Acl, ActiveProducer, Broker, ConfigEntry, Consumed, GroupMember, GroupMetadata, GroupOffset, PartitionOffset,
-    PartitionSize, Progress, QuorumMember, Quotas, ScanFetched, Topic, TransactionDescription, TransactionListing,
-    TransactionProtocol,
+    Acl, ActiveProducer, Broker, ConfigEntry, Consumed, DamagedReplica, GroupMember, GroupMetadata, GroupOffset,
+    PartitionOffset, PartitionSize, Progress, QuorumMember, Quotas, ScanFetched, Topic, TransactionDescription,
+    TransactionListing, TransactionProtocol,
 };
 use tidelog_protocol::id::{Offset, ProducerId, TopicId};
 use tidelog_protocol::level::FeatureLevel;
@@ -75,6 +75,11 @@ pub enum Outcome {
     Sizes {
         /// The partitions, in no particular order.
         partitions: Vec<PartitionSize>,
+    },
+    /// The damaged replicas of a broker.
+    Damage {
+        /// The replicas, in no particular order.
+        replicas: Vec<DamagedReplica>,
     },
     /// The cluster metadata.
     Cluster {

@@ -33,10 +33,10 @@ use tidelog_protocol::security::{AclOperation, ScramMechanism};
 use tidelog_protocol::time::Duration;
 
 use crate::api::{
-    Acl, AclFilter, ActiveProducer, Assignment, Broker, ConfigEntry, GroupOffset, IsolationLevel, OffsetSpec,
-    OffsetToCommit, Operation, Outcome, PartitionOffset, PartitionSize, Progress, QuotaEntity, Quotas, Record,
-    Resource, ScanFetch, ScanFetched, SecurityOperation, TransactionConfig, TransactionDescription, TransactionFilter,
-    TransactionListing,
+    Acl, AclFilter, ActiveProducer, Assignment, Broker, ConfigEntry, DamagedReplica, GroupOffset, IsolationLevel,
+    OffsetSpec, OffsetToCommit, Operation, Outcome, PartitionOffset, PartitionSize, Progress, QuotaEntity, Quotas,
+    Record, Resource, ScanFetch, ScanFetched, SecurityOperation, TransactionConfig, TransactionDescription,
+    TransactionFilter, TransactionListing,
 };
 
 /// An operation whose result is a `T`.
@@ -103,6 +103,7 @@ calls! {
     describe_topic_configs = DescribeTopicConfigs(name: &str) -> TopicConfigs;
     describe_configs = DescribeConfigs(resource: Resource) -> Vec<ConfigEntry>;
     describe_sizes = DescribeSizes(broker: i32) -> Vec<PartitionSize>;
+    describe_damage = DescribeDamage(broker: i32) -> Vec<DamagedReplica>;
 
     describe = Describe(topics: Option<Vec<String>>) -> Cluster;
     describe_quorum = DescribeQuorum() -> Quorum;

@@ -9,9 +9,9 @@ use tidelog_protocol::security::{AclOperation, ScramMechanism};
 use tidelog_protocol::time::{Duration, Timestamp};
 
 use crate::api::{
-    Acl, ActiveProducer, Broker, ConfigEntry, Consumed, Failure, GroupMember, GroupMetadata, GroupOffset, Outcome,
-    PartitionOffset, PartitionSize, Progress, QuorumMember, Quotas, ScanFetched, Topic, TransactionDescription,
-    TransactionListing, TransactionProtocol,
+    Acl, ActiveProducer, Broker, ConfigEntry, Consumed, DamagedReplica, Failure, GroupMember, GroupMetadata,
+    GroupOffset, Outcome, PartitionOffset, PartitionSize, Progress, QuorumMember, Quotas, ScanFetched, Topic,
+    TransactionDescription, TransactionListing, TransactionProtocol,
 };
 
 /// The result of a successful [`Call`](super::Call).
@@ -91,6 +91,7 @@ outputs! {
     TopicId: Outcome::Created { id } => id;
     Offset: Outcome::RecordsDeleted { log_start } => log_start;
     Vec<ConfigEntry>: Outcome::Configs { entries } => entries;
+    Vec<DamagedReplica>: Outcome::Damage { replicas } => replicas;
     Vec<PartitionSize>: Outcome::Sizes { partitions } => partitions;
     Vec<(Broker, Option<Duration>)>: Outcome::RegisteredBrokers { brokers } => brokers;
     Vec<(String, String, String)>: Outcome::Groups { groups } => groups;

@@ -11,17 +11,26 @@ use tidelog_service::http::StatusCode;
 
 use crate::cluster_status::{ClusterState, awaits_admission, no_leader_hint, partition_counts, role};
 use crate::context::Cx;
+use crate::damage::{DamagedPartition, damaged_partitions};
 use crate::problem::Problem;
 use crate::view::format::{bytes, count, duration, list, or_dash};
 use crate::view::layout::View;
 use crate::view::listing::paginate;
 use crate::view::widgets::{card, health, link, live, stat, state, table, warning};
 
+/// The damage that the running brokers report.
+struct Damage {
+    partitions: Vec<DamagedPartition>,
+    /// The ids of the brokers that are up but did not respond.
+    unchecked: String,
+}
+
 pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     let body = match read(cx).await {
-        Ok((cluster, sizes)) => html! {
+        Ok((cluster, sizes, damage)) => html! {
             (notices(&cluster))
-            (summary(&cluster, &sizes))
+            (damage_notices(&damage))
+            (summary(&cluster, &sizes, &damage.partitions))
             @if cluster.leader.is_none() { (local_status(cx).await) }
             (brokers(&cluster, &sizes))
             (unhealthy_partitions(cx, &cluster.topics)?)
@@ -55,18 +64,37 @@ async fn limited(cx: &Cx) -> Result<Markup, Problem> {
     })
 }
 
-/// Returns the state of the cluster, and the size of each broker that is up.
-async fn read(cx: &Cx) -> Result<(ClusterState, BTreeMap<i32, i64>), Problem> {
+/// Returns the state of the cluster, and the size and the damaged partitions of each broker that is up.
+async fn read(cx: &Cx) -> Result<(ClusterState, BTreeMap<i32, i64>, Damage), Problem> {
     let mut client = cx.client().await?;
     let cluster = ClusterState::fetch(async |operation| client.read(operation.into()).await)
         .await
         .map_err(|(_, failure)| failure)?;
     let up = cluster.brokers.iter().filter(|broker| broker.state == "up").map(|broker| broker.node);
     let results = client.read_all(up.clone().map(call::describe_sizes)).await;
+    let reports: Vec<_> = up.clone().zip(client.read_all(up.clone().map(call::describe_damage)).await).collect();
+    let unchecked = list(reports.iter().filter(|(_, report)| report.is_err()).map(|(broker, _)| broker));
+    let reports = reports.into_iter().filter_map(|(broker, report)| Some((broker, report.ok()?)));
+    let damage = Damage { partitions: damaged_partitions(&cluster.topics, reports), unchecked };
     let sizes =
         up.zip(results).filter_map(|(broker, sizes)| Some((broker, sizes.ok()?.iter().map(|it| it.bytes).sum())));
     let sizes = sizes.collect();
-    Ok((cluster, sizes))
+    Ok((cluster, sizes, damage))
+}
+
+fn damage_notices(Damage { partitions: damaged, unchecked }: &Damage) -> Markup {
+    const SHOWN_MAX: usize = 10;
+    html! {
+        @for partition in damaged.iter().take(SHOWN_MAX) {
+            p.notice.(if partition.is_repairable() { "warn" } else { "error" }) { (escape(&partition.message())) "." }
+        }
+        @if !unchecked.is_empty() {
+            (warning(&format!("These brokers did not report the state of their files: {unchecked}.")))
+        }
+        @if damaged.len() > SHOWN_MAX {
+            (warning(&format!("`tidelog cluster status` lists all {} damaged partitions.", count(damaged.len()))))
+        }
+    }
 }
 
 fn notices(cluster: &ClusterState) -> Markup {
@@ -84,13 +112,14 @@ fn notices(cluster: &ClusterState) -> Markup {
     }
 }
 
-fn summary(cluster: &ClusterState, sizes: &BTreeMap<i32, i64>) -> Markup {
+fn summary(cluster: &ClusterState, sizes: &BTreeMap<i32, i64>, damaged: &[DamagedPartition]) -> Markup {
     let (partitions, under_replicated, offline) = partition_counts(&cluster.topics);
     let up = cluster.brokers.iter().filter(|broker| broker.state == "up").count();
     let (tone, health) = match cluster.leader {
         None => ("error", "No quorum"),
         Some(_) if offline > 0 => ("error", "Partly offline"),
-        Some(_) if under_replicated > 0 || up < cluster.brokers.len() => ("warn", "Degraded"),
+        Some(_) if damaged.iter().any(|it| !it.is_repairable()) => ("error", "Damaged"),
+        Some(_) if !damaged.is_empty() || under_replicated > 0 || up < cluster.brokers.len() => ("warn", "Degraded"),
         Some(_) => ("ok", "Healthy"),
     };
     html! {

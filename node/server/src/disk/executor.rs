@@ -20,13 +20,12 @@ use super::Cold;
 use super::direct::{DirectBuffer, is_aligned};
 use super::files::{Files, file_error, io_error, refuses_direct};
 use super::reads::{read, read_ranges};
+use super::space::{STAT_BLOCK_BYTES, preallocate};
 
 /// The most slices that one vectored write accepts.
 const IOV_MAX: usize = 1024;
 /// If more files than this need syncing, a single `syncfs` is used instead.
 const SYNC_FILES_MAX: usize = 128;
-/// The unit of `st_blocks`.
-const STAT_BLOCK_BYTES: u64 = 512;
 /// The chunk size for zero-filling a file through the page cache.
 const ZEROS_BYTES: usize = 1024 * 1024;
 
@@ -127,9 +126,17 @@ impl Executor {
                 Ok((DiskOutput::Done, no_sync))
             }
             DiskCommand::Write { file, at, bytes, durable, cold } => {
-                let pending =
-                    self.write(file, at, &bytes, durable, cold).map_err(|error| file_error("writing", file, &error))?;
-                Ok((DiskOutput::Done, pending))
+                match self.write(file, at, &bytes, durable, cold) {
+                    Ok(pending) => Ok((DiskOutput::Done, pending)),
+                    Err(error) if is_full(&error) => {
+                        // Without these files, the broker could neither start nor delete data.
+                        if matches!(file.kind(), FileKind::Journal | FileKind::Formation) {
+                            self.files.release_ballast(bytes.iter().map(|slice| slice.len() as u64).sum());
+                        }
+                        Err(DiskError::Full)
+                    }
+                    Err(error) => Err(file_error("writing", file, &error)),
+                }
             }
             DiskCommand::Sync { files } => {
                 // Only recovery syncs bulk files. If the last process exited after a failed sync, the page cache holds
@@ -239,11 +246,7 @@ impl Executor {
 
     /// Extends the file from `before` to `len` bytes, filled with zeros.
     fn grow(&mut self, file: FileId, open: &File, before: u64, len: u64) -> io::Result<()> {
-        let reserved = match rustix::fs::fallocate(open, FallocateFlags::empty(), before, len - before) {
-            Ok(()) => true,
-            Err(Errno::OPNOTSUPP) => false,
-            Err(error) => return Err(error.into()),
-        };
+        let reserved = preallocate(open, before, len, self.files.extent_bytes(file))?;
         match file.kind() {
             FileKind::Journal if file.is_bulk() && reserved => Ok(()),
             // Write the extents now, so that later block writes need no file system metadata update.
@@ -269,10 +272,11 @@ impl Executor {
 
     fn truncate(&self, file: FileId, len: u64) -> io::Result<()> {
         let open = self.files.get(file)?;
-        if open.metadata()?.len() > len {
-            open.set_len(len)?;
+        if open.metadata()?.len() <= len {
+            return Ok(());
         }
-        Ok(())
+        // Zeroing the rest of the last block can need space. The core allows for a truncation that does not last.
+        open.set_len(len).or_else(|error| if is_full(&error) { Ok(()) } else { Err(error) })
     }
 }
 

@@ -13,6 +13,7 @@ use tidelog_core::disk::DiskError;
 use tidelog_core::id::FileId;
 
 use super::counts::Counts;
+use super::space;
 
 /// The I/O mode of a handle.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -32,6 +33,7 @@ pub(super) enum Access {
 pub struct Files {
     path: PathBuf,
     directory: File,
+    is_btrfs: bool,
     open: Mutex<HandleCache>,
     /// Set once the file system has rejected direct I/O.
     direct_refused: AtomicBool,
@@ -56,9 +58,11 @@ struct Handle {
 impl Files {
     /// Opens the directory at `path`. At most `files_max` file handles are cached.
     pub fn open(path: &Path, files_max: usize) -> io::Result<Self> {
+        let directory = File::open(path)?;
         Ok(Self {
             path: path.to_owned(),
-            directory: File::open(path)?,
+            is_btrfs: space::is_btrfs(&directory),
+            directory,
             open: Mutex::new(HandleCache { handles: BTreeMap::new(), uses: 0, capacity: files_max }),
             direct_refused: AtomicBool::new(false),
             writeback_error: OnceLock::new(),
@@ -69,6 +73,16 @@ impl Files {
     /// The activity counters of these files.
     pub fn counts(&self) -> &Arc<Counts> {
         &self.counts
+    }
+
+    /// The most bytes of a file to allocate with one system call.
+    pub(super) fn extent_bytes(&self, id: FileId) -> u64 {
+        space::extent_bytes(id, self.is_btrfs)
+    }
+
+    /// Frees space for a write of `bytes` that has failed without it.
+    pub(super) fn release_ballast(&self, bytes: u64) {
+        space::release_ballast(&self.path, bytes);
     }
 
     /// Opens an existing file for buffered I/O.

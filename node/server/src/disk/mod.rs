@@ -17,6 +17,7 @@ mod direct;
 mod executor;
 mod files;
 mod reads;
+pub(crate) mod space;
 
 use std::collections::BTreeMap;
 use std::io;
@@ -27,7 +28,7 @@ use std::sync::mpsc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use tidelog_core::disk::{DiskCommand, DiskResult};
+use tidelog_core::disk::{DiskCommand, DiskError, DiskResult};
 use tidelog_core::id::{FileId, FileKind, OpId};
 
 pub use counts::Counts;
@@ -174,7 +175,11 @@ impl<R: Report> Worker<R> {
                 commands.iter().for_each(|command| unsynced.add(command));
             }
             let started = Instant::now();
-            for (op, result) in ops.into_iter().zip(self.executor.run_all(commands)) {
+            let results = self.executor.run_all(commands);
+            if self.lane == Lane::Space || results.iter().any(|result| matches!(result, Err(DiskError::Full))) {
+                report.space_changed();
+            }
+            for (op, result) in ops.into_iter().zip(results) {
                 report.done(op, result);
             }
             self.executor.sync_early(&early);
@@ -200,6 +205,8 @@ pub trait Report: Clone + Send + 'static {
     /// Reports the duration of a durable journal write, or of a sync of segments together with their indexes and state
     /// files.
     fn synced(&self, _kind: FileKind, _duration: Duration) {}
+    /// Reports that the free disk space may have changed. The results of the operations that changed it follow.
+    fn space_changed(&self) {}
 }
 
 /// The threads that execute the core's disk commands.

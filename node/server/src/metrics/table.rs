@@ -288,8 +288,14 @@ const STORAGE: &[Metric<Source>] = &[
     metric(
         "tidelog_disk_full",
         Gauge,
-        "1 while the broker cannot allocate the disk space that it needs, otherwise 0.",
+        "1 while the disk has no free space or the broker cannot allocate any, and for up to 20 seconds afterwards.",
         Source::Broker(|it| it.is_disk_full.into()),
+    ),
+    metric(
+        "tidelog_damaged_partitions",
+        Gauge,
+        "Partitions whose replica on this broker has a missing or corrupt file.",
+        Source::Broker(|it| it.damaged),
     ),
     metric(
         "tidelog_disk_sync_duration_seconds",

@@ -42,9 +42,11 @@ pub struct Metrics {
     pub under_min_isr: u64,
     /// The number of partitions in the cluster without a known leader.
     pub offline: u64,
+    /// The number of partitions whose replica on this broker is known to be damaged.
+    pub damaged: u64,
     /// The latest disk space that the host reported.
     pub disk_space: Option<DiskSpace>,
-    /// Whether allocations currently fail for lack of disk space.
+    /// Whether the disk has no free space, or allocations have recently failed for lack of it.
     pub is_disk_full: bool,
     /// The size of the batches in all local replicas.
     pub log_bytes: u64,
@@ -173,7 +175,7 @@ impl Broker {
         }
         metrics.is_controller_leader = self.view().controller().is_some_and(|controller| controller.serving);
         metrics.disk_space = self.disk_space;
-        metrics.is_disk_full = self.storage.full.is_some();
+        metrics.is_disk_full = self.storage.full.is_some() || self.storage.alarm.is_on();
         metrics.traffic = self.traffic.total;
         metrics.consumer_groups = self.requests.consumer_groups(&self.view());
         metrics.transactions = self.requests.transactions(&self.view(), self.now.wall);
@@ -199,6 +201,7 @@ impl Broker {
             if partition.replicas.iter().any(|(node, _)| *node == self.config.node) {
                 is_local = true;
                 metrics.partitions += 1;
+                metrics.damaged += u64::from(self.replicas.damage(partition.group).is_some());
                 traffic.add(self.traffic.of(partition.group));
             }
             let Some(replica) = self.replicas.get(partition.group) else { continue };

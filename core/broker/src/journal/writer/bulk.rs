@@ -7,8 +7,9 @@
 //! Bulk files are opened in id order, and an incarnation has at most one that is unopened. Recovery relies on both.
 //!
 //! Deleting data frees nothing in a bulk file that is in use, and the checkpoints that release it need disk space. The
-//! journal therefore holds a **reserve** while it needs bulk files. When the disk fills up, it removes the reserve and
-//! **drains**: it counts as full until the bulk files are released, so that producers do not take the space.
+//! journal therefore holds a **reserve** while it needs bulk files, and a smaller one while it has other files to
+//! release. When the disk fills up, it removes the reserve and **drains**: it counts as full until those files are
+//! released, so that producers do not take the space.
 
 use super::Writer;
 use super::files::Slot;
@@ -43,6 +44,8 @@ pub(in crate::journal) struct Bulk {
     /// The bulk files that the journal no longer needs, with their lengths.
     pub(in crate::journal) released: Vec<(FileId, u64)>,
     allowed: bool,
+    /// Whether the disk has too little space for bulk files.
+    cramped: bool,
     /// Whether a sampling interval has ended since the start.
     has_sampled: bool,
     /// Whether large entries dominate recent writes.
@@ -75,13 +78,23 @@ impl Bulk {
         self.allowed && !self.is_draining()
     }
 
+    pub(super) fn set_cramped(&mut self, cramped: bool) {
+        self.cramped = cramped;
+        self.wanted &= !cramped;
+    }
+
+    /// The size of the reserve and of the next bulk file.
+    pub(super) fn preallocated_bytes(&self) -> u64 {
+        self.reserve.bytes() + self.next.bytes()
+    }
+
     pub(super) fn has_readers(&self) -> bool {
         self.cached_intervals > 0
     }
 
     /// Whether a rotation should wait for the next bulk file.
     pub(super) fn is_allocating(&self) -> bool {
-        self.wanted && [self.next, self.reserve].iter().any(|file| matches!(file, Preallocated::Allocating(..)))
+        self.wanted && [self.next, self.reserve].iter().any(|file| matches!(file, Preallocated::Allocating { .. }))
     }
 
     /// Whether the large entries, counted `weight` times, are enough to switch to bulk files.
@@ -96,7 +109,7 @@ impl Bulk {
         self.large_bytes += large_bytes;
         if self.large_bytes > 0 {
             self.all_bytes += bytes;
-            self.wanted |= self.may_allocate() && self.dominates(1, file_bytes);
+            self.wanted |= self.may_allocate() && !self.cramped && self.dominates(1, file_bytes);
         }
         self.small_blocks = if large_bytes == 0 { self.small_blocks + 1 } else { 0 };
         if self.wanted && self.small_blocks >= SMALL_BLOCKS_MAX && !std::mem::replace(&mut self.left_early, true) {
@@ -129,6 +142,14 @@ impl Writer {
             self.start_draining();
         }
         self.bulk.allowed = allowed;
+    }
+
+    pub(in crate::journal) fn set_disk_full(&mut self, is_full: bool) {
+        let was_full = std::mem::replace(&mut self.space.is_disk_full, is_full);
+        self.dirty |= was_full != is_full;
+        if is_full && !was_full && self.holds_excess_space() {
+            self.start_draining();
+        }
     }
 
     pub(in crate::journal) fn expect_readers(&mut self) {
@@ -171,12 +192,12 @@ impl Writer {
     /// Rotates to the next bulk file and writes the first `items` queued items to it. Returns false if no such file is
     /// ready or wanted, or if the block does not fit.
     pub(super) fn rotate_to_bulk(&mut self, items: usize, bytes: u64, out: &mut Vec<(u64, DiskCommand)>) -> bool {
-        let Preallocated::Ready(file) = self.bulk.next else { return false };
+        let Preallocated::Ready { file, len } = self.bulk.next else { return false };
         // Leaving a spare, or a file that may become one, needs a relocation.
         if !self.bulk.wanted || !self.bulk.reserve.is_ready() || self.is_full() || self.all_relocatable {
             return false;
         }
-        let (sector, len) = (self.settings.sector_bytes, self.settings.file_bytes);
+        let sector = self.settings.sector_bytes;
         let (listed, base) = self.next_base();
         let base_bytes: u64 = base.iter().map(Draft::bytes).sum();
         if u64::from(sector) + block_bytes_bound(2 * base_bytes + bytes, (base.len() + items) as u64, sector) > len {
@@ -193,14 +214,14 @@ impl Writer {
 
     /// Allocates or removes the reserve and the next bulk file.
     pub(super) fn prepare_bulk(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
-        let (len, needs_bulk_files) = (self.settings.file_bytes, self.needs_bulk_files());
-        if !needs_bulk_files {
+        if self.bulk.is_draining() && !self.needs_bulk_files() && !self.holds_excess_space() {
             self.bulk.draining_intervals = 0;
         }
-        let keeps_reserve = self.bulk.may_allocate() && (self.bulk.wanted || needs_bulk_files);
+        let len = self.file_bytes();
+        let reserve_bytes = self.reserve_bytes();
         // No checkpoint refers to this state file, so the next start removes it.
         let mint = || ids.mint(FileKind::State);
-        let command = self.bulk.reserve.command(keeps_reserve.then_some(len), self.next_tag + 1, mint);
+        let command = self.bulk.reserve.command(reserve_bytes, self.next_tag + 1, mint);
         out.extend(command.map(|command| (self.tag(), command)));
         let command = self.bulk.next.command(self.bulk.wanted.then_some(len), self.next_tag + 1, || ids.mint_bulk());
         out.extend(command.map(|command| (self.tag(), command)));
@@ -212,7 +233,8 @@ impl Writer {
         match self.bulk.next.done(tag, result).or_else(|| self.bulk.reserve.done(tag, result))? {
             Ok(()) => {}
             Err(DiskError::Full) => {
-                self.refused = self.settings.file_bytes;
+                self.refused = self.file_bytes();
+                self.note_shortage();
                 self.start_draining();
             }
             Err(error) => {
@@ -223,13 +245,31 @@ impl Writer {
         Some(true)
     }
 
+    /// The size that the reserve should have, if there should be one.
+    fn reserve_bytes(&self) -> Option<u64> {
+        if self.bulk.may_allocate() && !self.bulk.cramped && (self.bulk.wanted || self.needs_bulk_files()) {
+            return Some(self.file_bytes());
+        }
+        let free = self.space.free()?;
+        let len = self.file_bytes_first();
+        let fits = self.bulk.reserve.file().is_some() || free >= 2 * len;
+        let is_spent = self.space.is_disk_full || self.bulk.is_draining();
+        (fits && !is_spent && self.in_use_bytes() > len).then_some(len)
+    }
+
+    /// Whether checkpoints would let the journal free a considerable part of the available space.
+    fn holds_excess_space(&self) -> bool {
+        self.excess_for_budget() > 0 || self.is_current_too_large()
+    }
+
     fn needs_bulk_files(&self) -> bool {
         self.table.sequences().chain(self.current).any(|sequence| self.is_bulk(sequence))
     }
 
     fn start_draining(&mut self) {
         self.bulk.switch_back();
-        self.bulk.draining_intervals = if self.needs_bulk_files() { DRAINING_INTERVALS } else { 0 };
+        self.bulk.draining_intervals =
+            if self.needs_bulk_files() || self.holds_excess_space() { DRAINING_INTERVALS } else { 0 };
     }
 
     pub(in crate::journal) fn reserve(&self) -> Option<FileId> {

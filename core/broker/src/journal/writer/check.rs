@@ -88,7 +88,8 @@ impl Writer {
         let over_target = old > 0 && old >= self.settings.files_target as usize;
         let pinning = !self.groups_pinning_oldest().is_empty();
         assert!(
-            pinning == over_target || (pinning && (self.quiet || self.excess_bulk_files() > 0)),
+            pinning == over_target
+                || (pinning && (self.quiet || self.excess_bulk_files() + self.excess_for_budget() > 0)),
             "pinning groups must be reported when too many files are needed"
         );
         if self.full || self.preparing.is_some() {

@@ -41,11 +41,11 @@ impl Slot {
     }
 }
 
-/// A file that is being allocated or having its header wiped.
+/// A file that is being allocated, shortened or having its header wiped.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Preparing {
     slot: Slot,
-    /// The file's length before the allocation.
+    /// The file's length before it is resized.
     pub(super) before: u64,
     /// Whether the file is intended as a spare.
     spare: bool,
@@ -88,7 +88,7 @@ impl Writer {
     /// journal is quiet.
     pub(super) fn next_len(&self) -> u64 {
         let doubled = if self.quiet { 1 } else { 1_u64.checked_shl(self.opened_files).unwrap_or(u64::MAX) };
-        let len = self.settings.file_bytes_first.saturating_mul(doubled).min(self.settings.file_bytes);
+        let len = self.settings.file_bytes_first.saturating_mul(doubled).min(self.file_bytes());
         len.max(self.len_min)
     }
 
@@ -116,12 +116,29 @@ impl Writer {
         self.preparing = Some(Preparing { slot: grown, before: slot.len, spare, tag: None });
     }
 
+    /// Starts shortening a free file.
+    pub(super) fn shorten(&mut self, slot: Slot, len: u64) {
+        self.free.remove(&slot);
+        self.preparing = Some(Preparing { slot: Slot { len, ..slot }, before: slot.len, spare: false, tag: None });
+    }
+
+    /// Removes a file that the caller has taken from the free list.
+    pub(super) fn remove(&mut self, slot: Slot, out: &mut Vec<(u64, DiskCommand)>) {
+        let tag = self.tag();
+        self.removing.insert(tag);
+        out.push((tag, DiskCommand::Remove { file: slot.file }));
+    }
+
     /// Issues the next command for the file being prepared: first the allocation, then the header wipe.
     pub(super) fn advance_preparation(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
-        let Some(Preparing { slot, tag: None, .. }) = self.preparing else { return };
+        let Some(Preparing { slot, before, tag: None, .. }) = self.preparing else { return };
         let file = slot.file;
-        let command = if !slot.allocated {
+        let command = if slot.len < before {
+            DiskCommand::Truncate { file, len: slot.len }
+        } else if !slot.allocated {
             DiskCommand::Allocate { file, len: slot.len }
+        } else if !self.space.may_write() {
+            return;
         } else {
             let sector = Bytes::from(vec![0; self.settings.sector_bytes as usize]);
             DiskCommand::Write { file, at: 0, bytes: vec![sector], durable: true, cold: false }
@@ -141,7 +158,15 @@ impl Writer {
         let preparing = self.preparing.take_if(|preparing| preparing.tag == Some(tag))?;
         let Preparing { slot, before, spare, .. } = preparing;
         match result {
+            Ok(_) if slot.len < before => {
+                self.free.insert(slot);
+                self.full_retry = true;
+                Some(true)
+            }
             Ok(_) => {
+                if slot.allocated && self.in_flight.is_none() {
+                    self.space.write_succeeded();
+                }
                 // The allocation succeeded, so the disk may no longer be full.
                 self.full_retry |= !slot.allocated && slot.len > before;
                 let ready = Slot { allocated: true, blank: slot.allocated || slot.blank, ..slot };
@@ -153,12 +178,18 @@ impl Writer {
                 }
                 Some(true)
             }
-            Err(DiskError::Full) if !slot.allocated => {
+            Err(DiskError::Full) if slot.allocated && slot.len == before => {
+                self.preparing = Some(Preparing { tag: None, ..preparing });
+                self.on_write_refused(self.settings.sector_bytes.into(), out);
+                Some(true)
+            }
+            Err(DiskError::Full) if slot.len >= before => {
                 (self.full, self.refused) = (true, slot.len - before);
                 // The current file is still tracked for relocation, which means that spares are missing. Treat it as a
                 // spare.
                 self.on_spare |= self.all_relocatable;
                 self.free.insert(Slot { len: before, ..slot });
+                self.note_shortage();
                 if self.current.is_none() && !spare {
                     // Startup can fall back to a smaller file.
                     self.full_retry = true;
@@ -183,6 +214,7 @@ impl Writer {
     pub(in crate::journal) fn sample_write_rate(&mut self) {
         self.quiet = std::mem::take(&mut self.bytes_since_sample) < self.settings.file_bytes_first;
         self.bulk.end_interval(self.settings.file_bytes);
+        self.end_space_interval();
         self.dirty = true;
     }
 
@@ -197,37 +229,31 @@ impl Writer {
     pub(super) fn excess_files(&self) -> usize {
         let target = self.settings.files_target as usize;
         let over_target = self.needed().saturating_sub(target).max(self.excess_bulk_files());
-        if !self.is_quiet() {
-            return over_target;
-        }
-        let old = || self.table.sequences().filter(|sequence| Some(*sequence) != self.current);
-        let len = |sequence: u64| self.in_use[&sequence].len;
-        let mut bytes = self.current.map_or(0, len) + self.spares_bytes() + old().map(len).sum::<u64>();
-        let over_quiet_limit = old().take_while(|sequence| {
-            let over = bytes > self.settings.rest_bytes;
-            bytes -= len(*sequence);
-            over
-        });
-        over_quiet_limit.count().max(over_target)
+        let over_quiet_limit = if self.is_quiet() { self.old_files_above(self.settings.rest_bytes) } else { 0 };
+        over_target.max(over_quiet_limit).max(self.excess_for_budget())
     }
 
     /// While the journal is quiet and idle, frees the files without live entries. Then removes all free files except
-    /// the spares and, if a rotation is near, the next file. A bulk file need not wait for the journal to be quiet.
+    /// the spares and, if a rotation is near, the next file. Neither a bulk file nor a journal over its budget waits
+    /// for quiet to free a file.
     pub(super) fn reclaim_files(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
         let Some(current) = self.current else { return };
         // The table matches the disk only when no write is pending. Also wait for a second block in the current file,
         // which proves that its base record was synced.
         let used = &self.in_use[&current].used;
         let proven = used.last_block > used.first_block;
-        if self.in_flight.is_some() || self.eager > 0 || self.preparing.is_some() || !proven {
+        // A write that waits for space may need one of the files.
+        let lacks_file = self.awaits_rotation && self.full && self.space.free().is_some();
+        if self.in_flight.is_some() || (self.eager > 0 && !lacks_file) || self.preparing.is_some() || !proven {
             return;
         }
         let mut unneeded = self.in_use.keys().filter(|sequence| **sequence != current && !self.table.needs(**sequence));
-        if unneeded.any(|sequence| self.is_quiet() || self.is_bulk(*sequence)) {
+        if unneeded.any(|sequence| self.is_quiet() || self.is_bulk(*sequence) || lacks_file || self.is_over_budget()) {
             let needed: BTreeSet<u64> = self.in_use.keys().copied().filter(|it| self.table.needs(*it)).collect();
             self.release(&needed);
+            self.trim_free_files(out);
         }
-        if !self.is_quiet() || self.free.len() <= self.spares_wanted() {
+        if !self.is_quiet() || lacks_file || self.preparing.is_some() || self.free.len() <= self.spares_wanted() {
             return;
         }
         let mut kept = self.spares();
@@ -236,17 +262,14 @@ impl Writer {
             return;
         }
         if self.is_rotation_due() {
-            let in_use: u64 = self.in_use.values().map(|file| file.len).sum();
             let spares: u64 = kept.iter().map(|slot| slot.len).sum();
-            let budget = self.settings.rest_bytes.saturating_sub(in_use + spares).max(self.next_len());
+            let budget = self.settings.rest_bytes.saturating_sub(self.in_use_bytes() + spares).max(self.next_len());
             let fitting = self.free_non_spares().filter(|slot| slot.len <= budget);
             kept.extend(fitting.max_by_key(|slot| (slot.len, slot.allocated, slot.blank)));
         }
         let kept: BTreeSet<Slot> = kept.into_iter().collect();
         for slot in std::mem::replace(&mut self.free, kept.clone()).difference(&kept) {
-            let tag = self.tag();
-            self.removing.insert(tag);
-            out.push((tag, DiskCommand::Remove { file: slot.file }));
+            self.remove(*slot, out);
         }
     }
 

@@ -7,6 +7,7 @@ mod check;
 mod files;
 mod preallocated;
 mod rotate;
+mod space;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -16,7 +17,7 @@ use super::frame::{Body, Draft, ENTRY_HEADER_BYTES, FRAME_ALIGN, FRAME_HEADER_BY
 use super::gather::{Gather, round_up};
 use super::table::Table;
 use super::{Cut, DataCrcs, Done, Entry, HardState, Identity, Locations, Mark, Settings, Ticket};
-use crate::disk::{DiskCommand, DiskResult};
+use crate::disk::{DiskCommand, DiskError, DiskResult};
 use crate::id::{FileIds, Index, RaftGroupId};
 use crate::mutants::{Mutant, Mutants};
 
@@ -24,6 +25,7 @@ pub(super) use bulk::Bulk;
 use files::Preparing;
 pub(super) use files::{InUse, Slot};
 pub(super) use rotate::{Relocatable, relocation_limit, rewritten_bytes, sparse_files};
+use space::Space;
 
 #[derive(Debug)]
 struct Item {
@@ -38,7 +40,10 @@ struct Item {
 
 #[derive(Debug)]
 struct InFlight {
-    tag: u64,
+    /// `None` while the write waits to be repeated, because it found the disk full.
+    tag: Option<u64>,
+    write: DiskCommand,
+    bytes: u64,
     durable: Ticket,
     /// If the block starts a file, the older files that its base record lists.
     listed: Option<BTreeSet<u64>>,
@@ -77,6 +82,8 @@ pub(super) struct Writer {
     lazy_at: BTreeMap<RaftGroupId, u64>,
     /// The number of queued items that are not lazy.
     eager: usize,
+    /// The sum of the queued items' sizes.
+    queued_bytes: u64,
     last_ticket: Ticket,
     durable: Ticket,
     sealed: bool,
@@ -84,6 +91,7 @@ pub(super) struct Writer {
     in_flight: Option<InFlight>,
     preparing: Option<Preparing>,
     bulk: Bulk,
+    space: Space,
     /// The number of files that this incarnation has opened, not counting bulk files.
     opened_files: u32,
     /// Bytes written since the write rate was last sampled.
@@ -164,6 +172,7 @@ impl Writer {
             queue_start: 0,
             lazy_at: BTreeMap::new(),
             eager: 0,
+            queued_bytes: 0,
             last_ticket: Ticket(0),
             durable: Ticket(0),
             sealed: false,
@@ -171,6 +180,7 @@ impl Writer {
             in_flight: None,
             preparing: None,
             bulk: start.bulk,
+            space: Space::default(),
             opened_files: 0,
             bytes_since_sample: 0,
             len_min: 0,
@@ -205,6 +215,7 @@ impl Writer {
             self.eager += 1;
         }
         let bytes = round_up(FRAME_HEADER_BYTES + payload, FRAME_ALIGN);
+        self.queued_bytes += bytes;
         self.queue.push_back(Item { ticket: self.last_ticket, group, body, lazy, bytes, payload_crc: None });
         self.last_ticket
     }
@@ -274,7 +285,7 @@ impl Writer {
     }
 
     pub(super) fn has_begun(&self) -> bool {
-        self.current.is_some()
+        self.current.is_some() && (self.is_open() || !self.space.write_failed)
     }
 
     pub(super) fn opened(&self) -> Option<u64> {
@@ -315,7 +326,7 @@ impl Writer {
     pub(super) fn pressure(&self) -> bool {
         let files_max = self.settings.files_max as usize;
         // Besides the needed files, one must be available for the next rotation.
-        self.is_full() || self.needed() + 1 >= files_max.max(3)
+        self.is_full() || self.needed() + 1 >= files_max.max(3) || self.is_overcommitted()
     }
 
     fn tag(&mut self) -> u64 {
@@ -328,6 +339,8 @@ impl Writer {
             return;
         }
         let before = out.len();
+        self.repeat_write(out);
+        self.trim_free_files(out);
         if self.in_flight.is_none() {
             self.rotate_early(ids, out);
         }
@@ -359,7 +372,7 @@ impl Writer {
 
     fn write(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
         let sector = self.settings.sector_bytes;
-        let (items, bytes) = self.choose(self.settings.block_bytes_max);
+        let (items, bytes) = self.choose(self.block_bytes_max());
         let bound = block_bytes_bound(bytes, items as u64, sector);
         let fits = self.current.filter(|sequence| {
             let file = &self.in_use[sequence];
@@ -388,6 +401,7 @@ impl Writer {
             }
             self.queue_start += 1;
             self.eager -= usize::from(!lazy);
+            self.queued_bytes -= item.bytes;
             self.encode_item(item, sequence, &mut drafts);
         }
         drafts
@@ -500,12 +514,25 @@ impl Writer {
         let tag = self.tag();
         let behind = if self.mutants.planted(Mutant::NextBlockCounts) { 0 } else { 1 };
         let durable = self.queue.front().map_or(self.last_ticket, |item| Ticket(item.ticket.0 - behind));
-        self.in_flight = Some(InFlight { tag, durable, listed: opens.map(|(_, listed)| listed), locations });
         let cold = file.is_bulk() && !self.bulk.has_readers();
-        out.push((tag, DiskCommand::Write { file, at, bytes: gather.finish(), durable: true, cold }));
+        let bytes = gather.len();
+        let write = DiskCommand::Write { file, at, bytes: gather.finish(), durable: true, cold };
+        out.push((tag, write.clone()));
+        let listed = opens.map(|(_, listed)| listed);
+        self.in_flight = Some(InFlight { tag: Some(tag), write, bytes, durable, listed, locations });
+    }
+
+    /// Issues the write of a block again if it found the disk full. To recovery, a failed attempt is a torn write.
+    fn repeat_write(&mut self, out: &mut Vec<(u64, DiskCommand)>) {
+        if let Some(block) = self.in_flight.as_mut().filter(|block| block.tag.is_none() && self.space.may_write()) {
+            self.next_tag += 1;
+            block.tag = Some(self.next_tag);
+            out.push((self.next_tag, block.write.clone()));
+        }
     }
 
     pub(super) fn retry(&mut self) {
+        self.space.allow_retry();
         self.full_retry = true;
         if self.mutants.planted(Mutant::FullNeverRetried) {
             self.full_retry = false;
@@ -519,13 +546,19 @@ impl Writer {
         if let Some(open) = self.on_prepare_done(tag, &result, out).or_else(|| self.on_bulk_done(tag, &result, out)) {
             return open;
         }
-        let Some(block) = self.in_flight.take_if(|block| block.tag == tag) else {
+        let Some(block) = self.in_flight.take_if(|block| block.tag == Some(tag)) else {
             return true;
         };
+        if result == Err(DiskError::Full) {
+            self.on_write_refused(block.bytes, out);
+            self.in_flight = Some(InFlight { tag: None, ..block });
+            return true;
+        }
         if let Err(error) = result {
             out.push(Done::Failed(format!("failed to write the journal: {error:?}")));
             return false;
         }
+        self.space.write_succeeded();
         self.bulk.locations.extend(block.locations);
         if let Some(listed) = block.listed {
             self.release(&listed);
@@ -550,6 +583,11 @@ impl Writer {
             self.eager,
             self.queue.iter().filter(|item| !item.lazy).count(),
             "the count of eager items is wrong"
+        );
+        assert_eq!(
+            self.queued_bytes,
+            self.queue.iter().map(|item| item.bytes).sum::<u64>(),
+            "the queue's size is wrong"
         );
         assert!(self.durable <= self.last_ticket);
     }

@@ -64,10 +64,10 @@ pub(in crate::journal) fn sparse_files(bytes_in: BTreeMap<u64, u64>, free_bytes_
 }
 
 impl Writer {
-    /// Whether an allocation failed and the space is still needed, the current file is a spare, or bulk files are
-    /// being released for lack of space.
+    /// Whether an allocation failed and the space is still needed, a write failed for lack of space, the current file
+    /// is a spare, or files are being released for lack of space.
     pub(in crate::journal) fn is_full(&self) -> bool {
-        self.full || self.on_spare || self.bulk.is_draining()
+        self.full || self.space.write_failed || self.on_spare || self.bulk.is_draining()
     }
 
     /// Whether there is space for `bytes` of non-essential entries. On a full disk they may use half of the current
@@ -75,13 +75,13 @@ impl Writer {
     /// have to relocate them into a spare.
     pub(in crate::journal) fn can_accept(&self, bytes: u64) -> bool {
         if !self.is_full() {
-            return true;
+            return self.has_space_for(bytes) && !self.is_overcommitted();
         }
         let Some(current) = self.current else { return false };
         let file = &self.in_use[&current];
-        let queued: u64 = self.queue.iter().map(|item| item.bytes).sum();
-        let spare = self.on_spare || !self.has_spares();
-        !spare && queued + bytes + u64::from(self.settings.sector_bytes) <= (file.len - file.used.end) / 2
+        let is_reserved = self.on_spare || !self.has_spares() || self.space.write_failed;
+        !is_reserved
+            && self.queued_bytes + bytes + u64::from(self.settings.sector_bytes) <= (file.len - file.used.end) / 2
     }
 
     /// The required size of a spare.
@@ -132,8 +132,8 @@ impl Writer {
     /// The length to allocate for the next file. This is the minimum after a failed allocation, because that may still
     /// fit, and after bulk files, because the rate of small writes is unknown.
     fn rotation_len(&self) -> u64 {
-        if self.full || self.should_leave_bulk() {
-            self.settings.file_bytes_first.max(self.len_min)
+        if self.full || self.should_leave_current() {
+            self.file_bytes_first().max(self.len_min)
         } else {
             self.next_len()
         }
@@ -200,14 +200,19 @@ impl Writer {
         self.rotate_to_spare(base_bytes, ids, out);
     }
 
-    /// Rotates from a spare or an unwanted bulk file to a regular file as soon as one is ready. The rotation cannot
-    /// wait for the next append, because a spare rejects most appends, and a bulk file holds on to disk space.
+    /// Whether the current file holds on to disk space that leaving it would free.
+    pub(super) fn should_leave_current(&self) -> bool {
+        self.should_leave_bulk() || self.is_current_too_large()
+    }
+
+    /// Rotates from a spare or an unwanted file to a regular file as soon as one is ready. The rotation cannot wait for
+    /// the next append, because a spare rejects most appends, and an unwanted file holds on to disk space.
     pub(super) fn rotate_early(&mut self, ids: &mut FileIds, out: &mut Vec<(u64, DiskCommand)>) {
         // If the prepared file is too short, this raises `len_min`, and a longer one gets prepared.
-        if (self.on_spare || self.should_leave_bulk()) && self.ready(self.len_min).is_some() {
+        if (self.on_spare || self.should_leave_current()) && self.ready(self.len_min).is_some() {
             self.rotate_to_ready(0, 0, out);
-        } else if self.should_leave_bulk() && self.full && self.preparing.is_none() && self.may_rotate_to_spare() {
-            // The bulk file may hold the only space that can be freed.
+        } else if self.should_leave_current() && self.full && self.preparing.is_none() && self.may_rotate_to_spare() {
+            // The current file may hold the only space that can be freed.
             let base_bytes = self.next_base().1.iter().map(Draft::bytes).sum();
             self.rotate_to_spare(base_bytes, ids, out);
         }
@@ -368,7 +373,7 @@ impl Writer {
     pub(super) fn is_rotation_due(&self) -> bool {
         let half = |file: &InUse| file.used.end >= file.len / 2;
         let fills = !self.bulk.is_wanted() && self.current.is_some_and(|current| half(&self.in_use[&current]));
-        self.on_spare || self.should_leave_bulk() || fills
+        self.on_spare || self.should_leave_current() || fills
     }
 
     fn lacks_spares(&self) -> bool {

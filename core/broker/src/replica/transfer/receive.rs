@@ -10,7 +10,7 @@ use crate::coverage;
 use crate::disk::{DiskError, DiskResult};
 use crate::event::Event;
 use crate::halt::Unreadable;
-use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
+use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
 use crate::journal::{Mark, Ticket};
 use crate::limits::{COPIES_IN_MAX, COPY_PIECE_BYTES_MAX, COPY_RETRY_TICKS, LEASE_ELECTIONS};
 use crate::log::{Manifest, Progress, Received, SnapshotReceiver};
@@ -201,6 +201,27 @@ impl Replicas {
                     )));
                 }
             }
+        }
+    }
+
+    /// Returns whether any download waits for disk space.
+    pub(crate) fn download_lacks_space(&self) -> bool {
+        let mut downloads = self.downloading.iter().filter_map(|group| self.get(*group)?.transfer.download.as_ref());
+        downloads.any(|download| download.files.lacks_space())
+    }
+
+    /// Aborts a download that waits for space for segments below `deleted_below`. It pins them on both brokers, and the
+    /// next offer excludes them.
+    pub(crate) fn abort_outdated_download(&mut self, group: RaftGroupId, deleted_below: Offset, cx: &mut Cx<'_>) {
+        let Some(replica) = self.running.get_mut(&group) else { return };
+        if let Some(download) = replica
+            .transfer
+            .download
+            .as_mut()
+            .filter(|it| it.files.lacks_space() && it.files.has_segment_below(deleted_below))
+        {
+            download.files.abort("the disk is full, and some of its records were deleted", &mut replica.machine.log);
+            self.advance_download(group, cx);
         }
     }
 

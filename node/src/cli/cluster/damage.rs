@@ -1,0 +1,57 @@
+//! The part of `tidelog cluster status` that shows damaged partitions.
+
+use std::io::{self, Write};
+
+use serde_json::{Value, json};
+use tidelog_core::client::call;
+
+use crate::cli::client::lookup::UNREACHABLE_MAX;
+use crate::client::Driver;
+use crate::cluster_status::ClusterState;
+use crate::damage::{DamagedPartition, damaged_partitions};
+
+/// The damage that the running brokers report.
+pub(super) struct Damage {
+    partitions: Vec<DamagedPartition>,
+    /// The brokers that are up but did not respond.
+    unchecked: Vec<i32>,
+}
+
+impl Damage {
+    pub(super) async fn fetch(driver: &mut Driver, state: &ClusterState) -> Self {
+        let up = state.brokers.iter().filter(|broker| broker.state == "up").map(|broker| broker.node);
+        let results = driver.request_all(up.clone().map(call::describe_damage), UNREACHABLE_MAX).await;
+        let mut reports = Vec::new();
+        let mut unchecked = Vec::new();
+        for (broker, result) in up.zip(results) {
+            match result {
+                Some(Ok(replicas)) => reports.push((broker, replicas)),
+                Some(Err(_)) | None => unchecked.push(broker),
+            }
+        }
+        Self { partitions: damaged_partitions(&state.topics, reports), unchecked }
+    }
+
+    pub(super) fn to_json(&self) -> Value {
+        let partitions = self.partitions.iter().map(|it| {
+            json!({
+                "topic": it.topic,
+                "partition": it.partition,
+                "brokers": it.brokers,
+                "repairable": it.is_repairable(),
+                "command": it.command(),
+            })
+        });
+        json!({"partitions": partitions.collect::<Vec<_>>(), "unchecked_brokers": self.unchecked})
+    }
+
+    pub(super) fn write(&self, out: &mut impl Write) -> io::Result<()> {
+        for partition in &self.partitions {
+            writeln!(out, "  {}", partition.message())?;
+        }
+        for broker in &self.unchecked {
+            writeln!(out, "  broker {broker} did not report the state of its files")?;
+        }
+        Ok(())
+    }
+}
