@@ -54,7 +54,7 @@ pub use scenario::shape::Shape;
 pub use scenario::{
     BulkFileSpec, ChangeSpec, ClientTimeouts, ClientTurn, ConnectClusterSpec, ConnectSpec, ConsumerSpec, GroupSpec,
     LivenessCheck, ProducerSpec, Rates, RawSpec, SECOND, Scenario, Sizes, TableSpec, Target, TopicSpec,
-    TransactionBoundary, TransactionSpec, Variations,
+    TransactionBoundary, TransactionSpec, Variations, VolumeSpec,
 };
 pub use world::{Options, World};
 

@@ -103,6 +103,37 @@ fn deletion_on_a_full_disk() -> (Scenario, Plan) {
     (scenario, plan([(4, Fault::Full { target: Target::Node(2), lasts: 8 * SECOND })]))
 }
 
+/// The topics retain little, on disks that a journal of the usual size would fill.
+fn small_volumes(padding: u64) -> (Scenario, Plan) {
+    let mut scenario = scenario(16, padding);
+    scenario.changes = Some(ChangeSpec { pause: 60 * SECOND, glitch: 0 });
+    scenario.topics.iter_mut().for_each(|topic| topic.kept_ms = 1_000);
+    (scenario.sizes.journal_file, scenario.sizes.checkpoint) = (256 * KIB, 4096 * KIB);
+    scenario.variations.volume =
+        serde_json::from_value(json!({"bytes": 640 * KIB, "overwrites_need_space": false})).ok();
+    (scenario, plan([]))
+}
+
+#[test]
+fn brokers_keep_writing_on_small_volumes() {
+    for padding in [900, 4 * KIB] {
+        let outcome = run(small_volumes(padding), Options::default());
+        assert_passes(&outcome);
+        assert!(outcome.tally.acked > 200, "{:?}", outcome.tally);
+    }
+}
+
+#[test]
+fn brokers_survive_writes_that_need_space() {
+    let (mut scenario, _) = small_volumes(4 * KIB);
+    scenario.variations.volume.iter_mut().for_each(|volume| volume.overwrites_need_space = true);
+    let full = |node| Fault::FullStart { target: Target::Node(node), down: SECOND / 10, lasts: 3 * SECOND, times: 2 };
+    let faults = [(4, full(1)), (5, full(2)), (6, Fault::Blackout { down: SECOND / 10, spread: 1 }), (10, full(3))];
+    let outcome = run((scenario, plan(faults)), Options::default());
+    assert_passes(&outcome);
+    assert!(outcome.tally.marks.contains_key("write_refused"), "{:?}", outcome.tally.marks);
+}
+
 fn lost_checkpoint() -> (Scenario, Plan) {
     let fault = Fault::Rot { target: Target::Node(2), what: CorruptionTarget::State, down: SECOND / 10 };
     (scenario(8, 4 * KIB), plan([(6, fault)]))

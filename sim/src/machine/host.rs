@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use tidelog_core::broker::{Boot, Broker, Config, Options, Settings};
+use tidelog_core::disk::DiskResult;
 use tidelog_core::effect::{Effects, Input};
 use tidelog_core::id::{ConnId, DirectoryId, FileId, NodeId, OpId};
 use tidelog_core::level::FeatureLevel;
@@ -17,6 +18,7 @@ use tidelog_core::time::{Duration, Instant};
 
 use crate::machine::clock::{Alarm, Clock};
 use crate::machine::disk::Disk;
+use crate::machine::volume::Volume;
 use crate::random::streams;
 use crate::scenario::Scenario;
 
@@ -30,6 +32,8 @@ pub(crate) struct Host {
     /// The highest feature level supported by the most recently started broker version.
     pub(crate) supported_level: FeatureLevel,
     pub(crate) disk: Disk,
+    /// The size of the disk, if it has one.
+    pub(crate) volume: Option<Volume>,
     /// The number of times that the process was started. Identifies the current incarnation.
     pub(crate) incarnation: u64,
     /// The number of starts on the current disk.
@@ -188,6 +192,7 @@ impl Host {
             },
             options: scenario.secure(options(scenario), &format!("broker-{node}")),
             disk: Disk::default(),
+            volume: scenario.variations.volume.map(Volume::new),
             supported_level: FeatureLevel::FIRST,
             incarnation: 0,
             boots: 0,
@@ -231,6 +236,9 @@ impl Host {
         self.boots += 1;
         self.supported_level = self.config.newest_level;
         self.booted_at = now;
+        if let Some(volume) = &mut self.volume {
+            volume.reported = None;
+        }
         let at = u64::from(self.index);
         let boot = Boot {
             counter: self.boots,
@@ -281,6 +289,19 @@ impl Host {
         let sound = !self.corrupted && !self.lost && self.fail_next.is_none() && self.failed.is_none();
         let steady = self.stalled_until <= at && self.paused_until <= at;
         self.process.is_some() && self.booted_at <= at && sound && steady
+    }
+
+    /// Fails an operation in flight if the disk has no space for it.
+    pub(crate) fn refuse_for_space(&mut self, op: OpId, now: u64) -> Option<DiskResult> {
+        let Some(volume) = &self.volume else {
+            return if now < self.full_until { self.disk.fail_allocation(op) } else { None };
+        };
+        let free = volume.free(&self.disk, now);
+        let refused = self.disk.limit_allocation(op, free);
+        if refused.is_none() && volume.spec.overwrites_need_space {
+            return self.disk.limit_write(op, free, &mut self.crash_rng);
+        }
+        refused
     }
 
     /// Returns the process, if the given incarnation is still running.

@@ -3,3 +3,4 @@
 pub(crate) mod clock;
 pub mod disk;
 pub(crate) mod host;
+pub(crate) mod volume;

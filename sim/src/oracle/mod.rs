@@ -36,6 +36,7 @@ mod responses;
 mod sequences;
 mod timestamps;
 mod transaction_requests;
+mod volumes;
 
 pub(crate) use dispatch::Oracles;
 pub(crate) use findings::Findings;
@@ -57,6 +58,7 @@ dispatch::register! {
     space: full_disks::FullDisksOracle,
     access: access::AccessOracle,
     bulk: bulk_files::BulkFilesOracle,
+    volumes: volumes::VolumesOracle,
 }
 
 /// The rules for Connect workers.

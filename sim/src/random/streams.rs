@@ -118,3 +118,5 @@ pub(crate) const BRANCH: u64 = 95;
 pub(crate) const SECURITY: u64 = 96;
 /// Whether a run has bulk files: `[BULK_FILES]`.
 pub(crate) const BULK_FILES: u64 = 97;
+/// Whether the disks of a run have a size: `[VOLUMES]`.
+pub(crate) const VOLUMES: u64 = 162;

@@ -17,7 +17,7 @@ const SITUATIONS: &str = "command_of_former_disk disk_drilled exam_cut_short exa
     tombstone_removed unsubscribed_offsets_expired producer_fenced transaction_aborted transaction_committed \
     unknown_commit_read rest_outcome_unknown rest_read_stale worker_failover_timed logged_in login_failed \
     reauthenticated request_allowed request_denied write_far_above_quota bulk_file_written bulk_file_read \
-    active_map_verified sealed_map_verified full_disk_reclaimed";
+    active_map_verified sealed_map_verified full_disk_reclaimed write_refused";
 
 /// The counters of one run.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]

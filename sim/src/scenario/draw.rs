@@ -78,6 +78,7 @@ impl Scenario {
         scenario.draw_bad_chunks_and_voter_list();
         scenario.draw_workloads(shape);
         scenario.draw_bulk_files();
+        scenario.draw_volumes();
 
         scenario
     }

@@ -20,6 +20,7 @@ mod timeouts;
 mod transactions;
 mod upgrades;
 mod variations;
+mod volumes;
 
 pub use bulk_files::BulkFileSpec;
 pub use changes::ChangeSpec;
@@ -35,6 +36,7 @@ use tidelog_core::time::Duration;
 pub use timeouts::ClientTimeouts;
 pub use transactions::TransactionSpec;
 pub use variations::Variations;
+pub use volumes::VolumeSpec;
 
 use crate::network::NetworkFaults;
 

@@ -7,7 +7,7 @@ use std::num::NonZeroU8;
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
-use super::{BulkFileSpec, ConnectClusterSpec, LivenessCheck, SECOND, Scenario, TransactionSpec};
+use super::{BulkFileSpec, ConnectClusterSpec, LivenessCheck, SECOND, Scenario, TransactionSpec, VolumeSpec};
 use crate::random::streams;
 
 /// Variations of the workloads. Each is disabled by default.
@@ -60,6 +60,9 @@ pub struct Variations {
     /// The use of bulk files, if the brokers may write any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub bulk_files: Option<BulkFileSpec>,
+    /// The size of the brokers' disks, if they have one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub volume: Option<VolumeSpec>,
 }
 
 impl Scenario {
@@ -90,6 +93,7 @@ impl Scenario {
             security: false,
             quota_bursts: false,
             bulk_files: None,
+            volume: None,
         };
         // The deadlines of these checks leave no time for cleanup that the configs postpone.
         let is_timed = |check: &LivenessCheck| matches!(check, LivenessCheck::Compact | LivenessCheck::Silence { .. });

@@ -56,6 +56,7 @@ impl World {
         );
         self.redeliver_at_start(broker_index);
         self.deliver(broker_index, incarnation, Input::Wake);
+        self.measure_volume(broker_index, false);
     }
 
     /// Queues an input for one incarnation of a broker. Drops it if that incarnation has ended.
@@ -84,6 +85,7 @@ impl World {
             self.queue.push(at, SimEvent::Wake { broker_index, incarnation, at });
         }
         if fires {
+            self.measure_volume(broker_index, false);
             let host = &self.hosts[broker_index as usize];
             self.oracles.notify(self.now, host.config.node, |oracle, cx| oracle.on_timer(cx, host));
             // A broker has one timer for all its deadlines, so the step that set it last is not a cause.
@@ -504,8 +506,13 @@ impl World {
         };
         let outside_journal = written.iter().all(|file| file.kind() != FileKind::Journal);
         let can_fail = !written.is_empty() && (outside_journal || !host.fail_outside_journal);
-        let full = if self.now < host.full_until { host.disk.fail_allocation(op) } else { None };
-        let result = match host.fail_next.is_some() && can_fail {
+        let fails = host.fail_next.is_some() && can_fail;
+        let full = if fails { None } else { host.refuse_for_space(op, self.now) };
+        let refused = full.is_some();
+        if refused && !written.is_empty() {
+            self.oracles.findings.situations.insert("write_refused");
+        }
+        let result = match fails {
             true => {
                 self.tally.fault("disk_error");
                 // The error is transient: a retry would succeed.
@@ -523,6 +530,7 @@ impl World {
         if result.is_ok() {
             self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_disk_done(cx, op));
         }
+        self.measure_volume(broker_index, refused);
         self.deliver(broker_index, incarnation, Input::DiskDone { op, result });
     }
 

@@ -1,6 +1,8 @@
-//! Restarts brokers on full disks, and checks that a broker that has run on the disk before recovers without free
-//! space.
+//! Fills disks and restarts brokers on them, and checks that a broker that has run on the disk before recovers without
+//! free space.
 
+use tidelog_core::disk::DiskSpace;
+use tidelog_core::effect::Input;
 use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_properties::{Details, Fact};
 
@@ -12,10 +14,36 @@ const ELECTIONS: u64 = 12;
 /// Time with free space after which a broker has reserved the files that it needs to start on a full disk, in
 /// microseconds.
 const PREPARED_AFTER: u64 = 1_500_000;
+/// How long a broker may treat its volume as full after it last was, in microseconds.
+const FULL_LINGERS: u64 = 1_000_000;
 
 impl World {
     /// Makes a broker's disk full until `until`, or until all faults end.
     pub(super) fn set_full_until(&mut self, broker_index: u32, until: u64) {
+        let host = &mut self.hosts[broker_index as usize];
+        if let Some(volume) = &mut host.volume {
+            volume.fill(&host.disk, until);
+        }
+        self.expect_full_until(broker_index, until);
+    }
+
+    /// Reports the free space of a volume to its broker if it has changed. Until a while after the volume was nearly
+    /// full, or `refused` an operation, the oracles allow what they allow on a full disk.
+    pub(super) fn measure_volume(&mut self, broker_index: u32, refused: bool) {
+        let host = &mut self.hosts[broker_index as usize];
+        let Some(volume) = &mut host.volume else { return };
+        let space = DiskSpace::new(volume.spec.bytes, volume.free(&host.disk, self.now));
+        let has_changed = volume.reported.replace(space) != Some(space);
+        let (incarnation, until) = (host.incarnation, host.full_until.max(self.now + FULL_LINGERS));
+        if refused || space.usable_bytes < host.config.settings.journal_file_bytes {
+            self.expect_full_until(broker_index, until);
+        }
+        if has_changed {
+            self.deliver(broker_index, incarnation, Input::DiskSpace(space));
+        }
+    }
+
+    fn expect_full_until(&mut self, broker_index: u32, until: u64) {
         self.hosts[broker_index as usize].full_until = until;
         let until = until.min(self.scenario.chaos);
         self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_disk_full(cx, until));

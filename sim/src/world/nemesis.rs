@@ -527,6 +527,9 @@ impl World {
             host.fail_next = None;
             // The oracles still need to know that the disk was full until now.
             host.full_until = host.full_until.min(self.now);
+            if let Some(volume) = &mut host.volume {
+                volume.enlarge();
+            }
             host.config.newest_level = FeatureLevel::NEWEST;
             if host.supported_level < FeatureLevel::NEWEST && host.process.is_some() {
                 // Upgrade the brokers that still run an older version.

@@ -39,7 +39,7 @@ impl Disk {
     }
 
     /// Applies a random part of an operation that was interrupted.
-    fn apply_partially(&mut self, operation: PendingOp, rng: &mut Rng) {
+    pub(super) fn apply_partially(&mut self, operation: PendingOp, rng: &mut Rng) {
         match operation.command {
             DiskCommand::List | DiskCommand::Read { .. } | DiskCommand::ReadRanges { .. } => {}
             DiskCommand::Discard { file, mut ranges } => {

@@ -17,6 +17,7 @@
 mod corruption;
 mod crashes;
 mod holes;
+mod space;
 
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

@@ -165,6 +165,9 @@ fn check_variations(variations: &Variations) -> Result<(), String> {
         ("offset_write_failures (per thousand)", variations.offset_write_failures, PER_MILLE),
         ("file_rotations (per thousand)", variations.file_rotations, PER_MILLE),
     ];
+    if let Some(spec) = variations.volume {
+        within("the volume's bytes", spec.bytes, KIB..=KIB * KIB * KIB)?;
+    }
     if let Some(spec) = variations.bulk_files {
         within("batch_bytes_min", spec.batch_bytes_min, 1..=KIB * KIB)?;
         within("burst (microseconds)", spec.burst, 1..=DURATION_MAX)?;

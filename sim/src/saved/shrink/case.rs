@@ -38,9 +38,11 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.security = false,
     |it| it.variations.quota_bursts = false,
     |it| it.variations.bulk_files = None,
+    |it| it.variations.volume = None,
     |it| {
-        let Variations { transactions, connect_cluster, security, bulk_files, .. } = it.variations;
-        it.variations = Variations { transactions, connect_cluster, security, bulk_files, ..Variations::default() };
+        let Variations { transactions, connect_cluster, security, bulk_files, volume, .. } = it.variations;
+        it.variations =
+            Variations { transactions, connect_cluster, security, bulk_files, volume, ..Variations::default() };
     },
     |it| (it.variations.table_alterations, it.variations.alters_retention_bytes) = (0, false),
     |it| (it.variations.empty_keys, it.variations.timestamp_spread_ms) = (0, 0),
