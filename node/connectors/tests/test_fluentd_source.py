@@ -98,6 +98,15 @@ def test_bad_events_become_dead_letters_and_their_chunk_is_acknowledged(broker, 
         assert reason in dict(letter.headers())["__connect.errors.exception.message"].decode()
 
 
+def test_events_that_the_broker_refuses_are_acknowledged_with_the_others(broker, port):
+    year_2100 = 4_102_444_800
+    assert exchange(port, ["app.web", 0, {}, {"chunk": "first"}])
+    collision = ["app_web", 0, {}, {"chunk": "collision"}]
+    future = ["app", [[0, {"n": 0}], [year_2100, {"n": 1}], [0, {"n": 2}]], {"chunk": "future"}]
+    assert exchange(port, collision, future) == [{"ack": "collision"}, {"ack": "future"}]
+    assert values(broker) == [{"n": 0}, {"n": 2}] and broker.count("dead") == 2
+
+
 def test_bad_event_is_not_acknowledged_without_tolerance(worker):
     assert exchange(start_source(worker), ["app", 0, "text", {"chunk": "a"}]) == []
     wait_until(lambda: "the record must be a map" in worker.log())

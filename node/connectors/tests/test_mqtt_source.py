@@ -145,6 +145,15 @@ def test_oversized_message_stays_until_it_may_be_dead_lettered(mosquitto, broker
     mosquitto.wait_for_log(ACKNOWLEDGED, 2)
 
 
+def test_message_that_the_topic_refuses_is_acknowledged(mosquitto, broker, worker):
+    broker.create_topic("in", configs={"max.message.bytes": 10_000})
+    start(mosquitto, worker, DEAD_LETTERS)
+    mosquitto.publish("a", [b"x" * 20_000, b"next"])
+    consume_all(broker, [b"next"])
+    mosquitto.wait_for_log(ACKNOWLEDGED, 2)
+    assert broker.count("dead") == 1
+
+
 def test_refused_subscription_is_reported(mosquitto, worker, mqtt_version):
     mosquitto.deny_everything()
     worker.create("source", mqtt_source(mosquitto, mqtt_version, {"mqtt.username": ""}))

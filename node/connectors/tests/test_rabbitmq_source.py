@@ -98,6 +98,17 @@ def test_oversized_message_stays_until_it_may_be_dead_lettered(rabbitmq, broker,
     wait_until(lambda: rabbitmq.counts(queue) == (0, 0))
 
 
+def test_message_that_the_topic_refuses_is_acknowledged(rabbitmq, broker, worker):
+    broker.create_topic("in", configs={"max.message.bytes": 10_000})
+    queue = rabbitmq.declare()
+    start(rabbitmq, worker, queue, DEAD_LETTERS)
+    rabbitmq.publish(queue, [b"x" * 20_000, b"next"])
+    consume_all(broker, [b"next"])
+    worker.stop()
+    wait_until(lambda: rabbitmq.counts(queue) == (0, 0))
+    assert broker.count("dead") == 1
+
+
 def test_backlog_stays_in_rabbitmq_without_a_prefetch_limit(rabbitmq, broker, worker):
     queue = rabbitmq.declare()
     start(rabbitmq, worker, queue, {"rabbitmq.prefetch.count": 0})

@@ -13,8 +13,8 @@ import org.apache.hadoop.hdfs.MiniDFSNNTopology;
 /**
  * Runs two NameNodes and a DataNode on loopback, with a directory that only one user may enter.
  *
- * <p>The arguments are that directory, its owner, and two RPC ports. The program reads commands from its input. At the start
- * and after each command, it prints the HTTP ports of the active NameNode, the standby and the DataNode.
+ * <p>The arguments are that directory, its owner, and two RPC ports. The program reads commands from its input. At the
+ * start and after each command, it prints the HTTP ports of the active NameNode, the standby and the DataNode.
  */
 public final class Hdfs {
     private Hdfs() {}

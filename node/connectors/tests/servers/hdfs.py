@@ -98,7 +98,7 @@ class Hdfs(StandIn):
 
     def names(self, prefix: str) -> list[str]:
         listing = self.call("GET", prefix, "LISTSTATUS")
-        names = []
+        names: list[str] = []
         for status in json.loads(listing)["FileStatuses"]["FileStatus"] if listing else []:
             name = prefix + status["pathSuffix"]
             names += self.names(f"{name}/") if status["type"] == "DIRECTORY" else [name]

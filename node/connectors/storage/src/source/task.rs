@@ -89,7 +89,7 @@ impl Task {
         } else if cursor.writer.as_ref().is_some_and(|known| *known != writer) {
             let directory = &self.settings.topics_dir;
             tidelog_sdk::warn(format!(
-                "the position of {source} belongs to other commits than those in {directory:?}: restoring from the start"
+                "the position of {source} is not in the commits of {directory:?}: restoring them from the start"
             ));
             return Ok(None);
         }
