@@ -150,15 +150,17 @@ class Drawing:
         return Table(name, key, others, definition)
 
     def insert(self, table: Table, nth: int | None = None) -> str:
-        """With `nth`, each column gets its value of that number, so that a few rows have all values."""
+        """With `nth`, that is the id, and each column gets its value of that number modulo their count."""
         given = {it.name: self.random.choice(it.values) for it in table.key + table.others if it.values}
         if nth is not None:
             given |= {it.name: it.values[nth % len(it.values)] for it in table.others if it.values}
+            given |= {"id": str(nth)} if "id" in given else {}
         return f"INSERT INTO {table.name} ({', '.join(given)}) VALUES ({', '.join(given.values())})"
 
-    def first_rows(self) -> list[str]:
+    def all_values(self, first_id: int) -> list[str]:
+        """Returns inserts that together have every value of every column."""
         count = max(map(len, self.values.values())) + 1
-        return [self.insert(table, nth) for table in self.tables for nth in range(count)]
+        return [self.insert(table, first_id + nth) for table in self.tables for nth in range(count)]
 
     def change(self) -> str:
         """Returns a statement, which may violate the primary key. Polling sees neither deletes nor changes of a key."""

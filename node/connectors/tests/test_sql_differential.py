@@ -58,7 +58,7 @@ def problems(worker):
 def expect_equal(worker, origin, replica, table, columns):
     expected = rows(origin, table, columns)
     with contextlib.suppress(AssertionError):
-        wait_until(lambda: problems(worker) or rows(replica, table, columns) == expected, max_pause=1)
+        wait_until(lambda: problems(worker) or rows(replica, table, columns) == expected, timeout=600, max_pause=1)
     if found := problems(worker):
         pytest.fail("\n".join(found))
     if (actual := rows(replica, table, columns)) != expected:
@@ -78,7 +78,7 @@ def replicate(postgres, worker, method, seed, table_count, change_count):
     origin, equal, created = (Database("postgres", postgres) for _ in range(3))
     for database in origin, equal:
         database(SETUP, *(table.definition for table in drawing.tables))
-    run_all(origin, drawing.first_rows())
+    run_all(origin, drawing.all_values(first_id=0))
     worker.create("in", source_settings(method, origin))
     for table in drawing.tables:
         start_sink(worker, "equal", method, equal, table)
@@ -91,7 +91,7 @@ def replicate(postgres, worker, method, seed, table_count, change_count):
             expect_equal(worker, origin, created, table, ["id", "body"])
 
     compare()
-    run_all(origin, [drawing.change() for _ in range(change_count)] + drawing.first_rows())
+    run_all(origin, [drawing.change() for _ in range(change_count)] + drawing.all_values(first_id=100))
     first = drawing.tables[0].name
     changed = ", at = clock_timestamp()" if method == "polling" else ""
     origin(f"UPDATE {first} SET body = {LONG.format('c', 100_000)}{changed} WHERE id = (SELECT min(id) FROM {first})")

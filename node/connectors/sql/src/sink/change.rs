@@ -174,7 +174,7 @@ fn add_exact_values<'a>(record: &'a SinkRecord, fields: &mut [Field<'a>]) {
         if let Item::Array(pair) = pair
             && let [Item::Text(encoded), Item::Text(text)] = &elements(pair).unwrap_or_default()[..]
             && let Some(field) = fields.iter_mut().find(|field| field.name == name)
-            && Item::new(encoded).is_ok_and(|item| item == field.item)
+            && Item::new(encoded).is_ok_and(|item| item.means_the_same(&field.item))
         {
             field.exact = Some(text.clone());
         }

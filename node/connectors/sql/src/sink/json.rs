@@ -6,7 +6,7 @@ use std::fmt;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde::de::{Deserializer as _, Error as _, MapAccess, Visitor};
 use serde_json::value::RawValue;
-use tidelog_sdk::Value;
+use tidelog_sdk::{Json, Value};
 
 /// A JSON value whose arrays and objects are still text.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,6 +44,18 @@ impl<'a> Item<'a> {
         }
     }
 
+    /// Compares values without regard to what a converter changes: escapes, the form of numbers, and null members.
+    pub(super) fn means_the_same(&self, other: &Item<'_>) -> bool {
+        match (self, other) {
+            _ if self == other => true,
+            (Self::Array(own), Item::Array(other)) | (Self::Object(own), Item::Object(other)) => {
+                let [own, other] = [*own, *other].map(|json| serde_json::from_str::<Json>(json).map(normalize).ok());
+                own.is_some() && own == other
+            }
+            _ => false,
+        }
+    }
+
     /// Returns a string's content, and any other value as JSON.
     pub(super) fn to_text(&self) -> Cow<'a, str> {
         match self {
@@ -52,6 +64,19 @@ impl<'a> Item<'a> {
             Self::Number(text) | Self::Text(text) => text.clone(),
             Self::Array(json) | Self::Object(json) => (*json).into(),
         }
+    }
+}
+
+fn normalize(json: Json) -> Json {
+    match json {
+        Json::Array(elements) => elements.into_iter().map(normalize).collect(),
+        Json::Object(members) => members
+            .into_iter()
+            .filter(|(_, value)| !value.is_null())
+            .map(|(name, value)| (name, normalize(value)))
+            .collect(),
+        Json::Number(number) => number.as_f64().into(),
+        other => other,
     }
 }
 
