@@ -198,3 +198,11 @@ def test_change_of_the_key_columns_is_reported(capture):
     capture.start()
     capture.sql(insert(1, 1), f"ALTER TABLE items DROP CONSTRAINT items_pkey, ADD PRIMARY KEY (name); {insert(2, 2)}")
     capture.wait_for_progress("the key of public.items has other columns now")
+
+
+def test_renamed_table_with_hidden_columns_is_not_read_without_a_signal(capture):
+    capture.sql(ITEMS)
+    capture.start({"column.exclude.list": "public.items.name"})
+    capture.sql(insert(1, 1), "ALTER TABLE items RENAME TO goods", "INSERT INTO goods VALUES (2, 'secret')")
+    capture.wait_for_progress("the topics lack the earlier rows of public.goods")
+    assert [value["after"] for value in capture.values(1, "goods")] == [{"id": 2}]

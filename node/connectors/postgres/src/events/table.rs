@@ -28,7 +28,7 @@ pub(crate) struct Definition {
     pub is_key_deferrable: bool,
     /// A generated column of the table's key that the stream omits.
     pub omitted_key: Option<String>,
-    /// The qualified names of the table's partitions and ancestors, if settings exclude or mask columns.
+    /// Other qualified names under which settings may hide its columns: partitions, ancestors and former names.
     pub relatives: Vec<String>,
 }
 

@@ -77,9 +77,12 @@ impl Catalog {
     ) -> Result<Definition> {
         let rows = columns(connection, relation.oid)?;
         let mut definition = self.combine(connection, relation, &rows)?;
-        // The changes may be of a partition that has been dropped since.
+        // The changes may be of a partition that has been dropped since, and a rename must not expose a column.
         definition.relatives = relatives(connection, relation.oid, format)?;
         definition.relatives.extend(previous.iter().flat_map(|previous| previous.relatives.iter().cloned()));
+        if let Some(old) = previous.filter(|old| (&old.schema, &old.name) != (&relation.schema, &relation.name)) {
+            definition.relatives.push(format!("{}.{}", old.schema, old.name));
+        }
         definition.relatives.sort_unstable();
         definition.relatives.dedup();
         definition.is_key_deferrable = rows.iter().any(|row| row.is_key_deferrable);

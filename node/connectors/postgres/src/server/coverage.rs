@@ -44,10 +44,16 @@ pub(super) struct Differences<'a> {
     pub has_new_selection: bool,
     /// The hashes of the names that were captured before.
     known: BTreeSet<u32>,
+    renamed: BTreeSet<u32>,
     pub incidents: Vec<String>,
 }
 
 impl Differences<'_> {
+    /// Returns whether a table's rows were captured under another name before.
+    pub(super) fn is_renamed(&self, table: &TableRow) -> bool {
+        self.renamed.contains(&table.oid)
+    }
+
     pub(super) fn was_captured(&self, table: &TableRow) -> bool {
         self.known.contains(&hash(&table.qualified()))
     }
@@ -114,6 +120,9 @@ impl Coverage {
             let now = Entry::of(leaf, target);
             let is_old = leaf.oid.max(leaf.membership.unwrap_or(0)) <= self.oid_max;
             let before = self.entries.as_ref().map_or(is_old.then_some(&now), |entries| entries.get(&leaf.oid));
+            if before.is_some_and(|before| before.name != now.name) {
+                differences.renamed.insert(leaf.oid);
+            }
             match before {
                 Some(before) if (before.name, before.route) == (now.name, now.route) => {
                     kept.insert(leaf.oid);

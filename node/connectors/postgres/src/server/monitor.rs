@@ -29,6 +29,8 @@ pub(super) struct Monitor<'a> {
     /// The audit's findings. `None` before the first check.
     audit: Option<Vec<String>>,
     server_findings: Vec<String>,
+    /// Whether the last survey has failed, other than by waiting for a lock.
+    has_failed: bool,
     /// By statement, the error of each repair that has failed, and when to try it again.
     failures: BTreeMap<String, (String, Instant)>,
     pub due_at: Instant,
@@ -44,6 +46,7 @@ impl<'a> Monitor<'a> {
             survey,
             audit: None,
             server_findings: Vec::new(),
+            has_failed: false,
             failures: BTreeMap::new(),
             due_at: Instant::now(),
         }
@@ -55,6 +58,8 @@ impl<'a> Monitor<'a> {
         connection.query("SET lock_timeout = '200ms'")?;
         let survey = self.read_and_repair(connection);
         connection.query("RESET lock_timeout")?;
+        self.server_findings = slot::findings(connection, self.settings)?;
+        let had_failed = std::mem::take(&mut self.has_failed);
         let mut has_changed = self.audit.is_none();
         match survey {
             Ok(survey) if survey.publication.is_none() => {
@@ -65,13 +70,18 @@ impl<'a> Monitor<'a> {
                 self.survey = survey;
             }
             Err(error) if error.class() == ErrorClass::Retriable => {}
-            Err(error) => return Err(error),
+            // Those functions also fail if a table is dropped while they run.
+            Err(error) => {
+                self.has_failed = true;
+                if had_failed {
+                    self.server_findings.push(format!("cannot check the captured tables: {error}"));
+                }
+            }
         }
         if has_changed {
             self.audit = Some(audit::findings(&self.survey, self.settings)?);
             self.update_coverage(connection, state)?;
         }
-        self.server_findings = slot::findings(connection, self.settings)?;
         self.show(state);
         self.due_at = Instant::now() + (started.elapsed() * INTERVAL_FACTOR).clamp(INTERVAL_MIN, INTERVAL_MAX);
         Ok(())
@@ -137,6 +147,8 @@ impl<'a> Monitor<'a> {
         if !is_wanted && is_new_topic && differences.has_new_selection {
             return Ok(Vec::new());
         }
+        // The patterns that hide a table's columns may not match its new name.
+        let may_expose = self.settings.format.hides_columns() && leaves.iter().any(|it| differences.is_renamed(it));
         let mut oids = Vec::new();
         for leaf in leaves {
             if !is_empty(connection, leaf)? {
@@ -147,7 +159,7 @@ impl<'a> Monitor<'a> {
             oids = vec![target.oid];
         }
         // Without a key, consumers could not tell a snapshot's rows from those that the stream has as well.
-        let needs_signal = !is_wanted || !target.has_ordering_key();
+        let needs_signal = !is_wanted || may_expose || !target.has_ordering_key();
         Ok(oids.into_iter().map(|oid| Request { oid, is_new: true, needs_signal, ..Request::default() }).collect())
     }
 
