@@ -3,7 +3,7 @@
 //! A thread reads a snapshot and then the replication stream (`server`), turns rows into records (`events`, `types`),
 //! and passes them through a bounded `queue` to the SDK's thread (`source`). The server may discard its log only up to
 //! an `offset` that the worker has stored. Only `server` talks to the database. What keeps the topics from being a
-//! complete copy is shown in the task's `status`.
+//! complete copy is shown in the task's status.
 
 mod events;
 mod json;
@@ -14,7 +14,6 @@ mod server;
 mod settings;
 mod source;
 mod state;
-mod status;
 mod types;
 
 use tidelog_sdk::Plugin;

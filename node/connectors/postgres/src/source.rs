@@ -8,6 +8,7 @@ use std::time::Duration;
 use ring::rand::{SystemRandom, generate};
 use serde_json::{Map, Value as Json, json};
 use tidelog_connectors_common::settings::{errors, invalid, with_keys};
+use tidelog_connectors_common::status;
 use tidelog_sdk::{Batch, Capability, Config, ConfigError, Descriptor, Error, Offsets, Record, Result, Source, Value};
 
 use crate::events::{Event, Item};
@@ -16,7 +17,6 @@ use crate::queue::Queue;
 use crate::server::{self, Capture};
 use crate::settings::{self, Settings};
 use crate::state::State;
-use crate::status;
 use crate::types::to_uuid;
 
 /// Allows for slow logins and for locks on the tables to publish.

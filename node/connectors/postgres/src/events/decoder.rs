@@ -5,13 +5,13 @@
 
 use std::collections::BTreeMap;
 
+use tidelog_connectors_common::status;
 use tidelog_sdk::Result;
 
 use super::{Chunk, Context, Definition, Encoder, Item, Table};
 use crate::offset::{LastCommit, Lsn, Offset, Partial};
 use crate::pgoutput::{Cell, Change, Message};
 use crate::settings::Settings;
-use crate::status;
 
 pub(crate) struct Decoder<'a> {
     settings: &'a Settings,

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use serde_json::{Value as Json, json};
+use tidelog_connectors_common::status;
 use tidelog_sdk::{Error, Result};
 
 use super::column::{ColumnDefinition, Field, describe_source_type};
@@ -11,7 +12,6 @@ use super::{Topic, schemas};
 use crate::json::WriteJson;
 use crate::pgoutput::Cell;
 use crate::settings::{Format, OnFailure};
-use crate::status;
 use crate::types::Type;
 
 /// The limit on the values in a dead letter.

@@ -7,6 +7,7 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use tidelog_connectors_common::status;
 use tidelog_postgres_client::Connection;
 use tidelog_sdk::{ErrorClass, Result};
 
@@ -21,7 +22,6 @@ use crate::offset::{Lsn, Offset};
 use crate::queue::{Queue, TICK};
 use crate::settings::Settings;
 use crate::state::{Cursor, Request, State};
-use crate::status;
 
 /// Only the latest transactions of the stream can still be hidden from queries.
 const RECENT_MAX: usize = 10_000;

@@ -5,13 +5,13 @@
 
 use std::time::{Duration, Instant};
 
+use tidelog_connectors_common::status;
 use tidelog_postgres_client::Connection;
 use tidelog_sdk::{Error, Result};
 
 use super::session::scalar;
 use crate::queue::Queue;
 use crate::settings::Settings;
-use crate::status;
 
 const INTERVAL: Duration = Duration::from_secs(1);
 /// A smart shutdown ends no session, so only a new connection notices it.

@@ -32,6 +32,7 @@ use serde_json::Value as Json;
 pub(crate) use slot::drop_slot;
 use snapshot::{Selection, Snapshot};
 use tables::Survey;
+use tidelog_connectors_common::status;
 use tidelog_postgres_client::Connection;
 use tidelog_sdk::{Error, ErrorClass, Result};
 
@@ -40,7 +41,6 @@ use crate::offset::{Offset, Stored};
 use crate::queue::Queue;
 use crate::settings::{Settings, SnapshotMode};
 use crate::state::{DebeziumRequest, State};
-use crate::status;
 
 /// One attempt to capture a database.
 pub(crate) struct Capture {
@@ -105,7 +105,7 @@ impl Capture {
         queue.send(chunk, &mut || Ok(()))?;
         let takes_snapshot = self.start.is_in_snapshot;
         if takes_snapshot {
-            status::set_findings(audit::findings(&self.survey, &self.settings)?);
+            status::set_warnings(audit::findings(&self.survey, &self.settings)?);
         }
         let offset = self.take_snapshot(queue).inspect_err(|error| {
             // A failed task would retain the log for a slot that no offset needs. `error` is the one to report.

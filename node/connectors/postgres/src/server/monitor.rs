@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use tidelog_connectors_common::status;
 use tidelog_postgres_client::Connection;
 use tidelog_sdk::{Error, ErrorClass, Result};
 
@@ -14,7 +15,6 @@ use super::tables::{Survey, TableRow};
 use super::{audit, slot};
 use crate::settings::Settings;
 use crate::state::{Request, State};
-use crate::status;
 
 const INTERVAL_MIN: Duration = Duration::from_secs(5);
 const INTERVAL_MAX: Duration = Duration::from_secs(60);
@@ -181,7 +181,7 @@ impl<'a> Monitor<'a> {
             }
         }
         findings.extend_from_slice(&self.server_findings);
-        status::set_findings(findings);
+        status::set_warnings(findings);
     }
 }
 

@@ -3,6 +3,7 @@
 //! After a failover to a standby that was behind, or a restore from a backup, the log has other changes at positions
 //! that the connector has already passed. Resuming at the offset would skip them.
 
+use tidelog_connectors_common::status;
 use tidelog_postgres_client::{Connection, Error as ClientError, quote_identifier, quote_literal};
 use tidelog_sdk::{Error, Result};
 
@@ -10,7 +11,6 @@ use crate::offset::{Lsn, Offset};
 use crate::pgoutput::EPOCH_MICROS;
 use crate::settings::Settings;
 use crate::state::{Origin, State};
-use crate::status;
 
 /// The server's log as of now.
 pub(super) struct History {

@@ -1,8 +1,9 @@
 //! Decides from the stored offset and the slot where a task starts, or that changes would be missing.
 
+use tidelog_connectors_common::status;
+
 use crate::offset::{Lsn, Offset, Stored};
 use crate::settings::{Settings, SnapshotMode};
-use crate::status;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum SlotState {

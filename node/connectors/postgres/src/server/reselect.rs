@@ -3,6 +3,7 @@
 //! Consumers see such an update as a delete and an insert, possibly in different partitions, so they cannot take the
 //! values from the old row. The table may already have newer values, in which case later changes in the stream do too.
 
+use tidelog_connectors_common::status;
 use tidelog_postgres_client::{Connection, quote_identifier, quote_literal};
 use tidelog_sdk::Result;
 
@@ -28,7 +29,7 @@ pub(super) fn read(
         // A later change in the stream moves or deletes the row.
         Ok(Err(_)) => tidelog_sdk::warn(format!("{problem}: the new key no longer identifies a row")),
         Err(error) if error.is_retriable() => return Err(error.into()),
-        Err(error) => crate::status::report(format!("{problem}: {error}")),
+        Err(error) => status::report(format!("{problem}: {error}")),
     }
     Ok(Vec::new())
 }

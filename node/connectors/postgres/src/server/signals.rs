@@ -1,13 +1,13 @@
 //! Reads the signals that users insert into the signal table, whose columns are id, type and data.
 
 use serde::Deserialize;
+use tidelog_connectors_common::status;
 use tidelog_sdk::{Error, Result};
 
 use super::tables::{Survey, TableRow};
 use crate::pgoutput::{Cell, Change};
 use crate::settings::{Patterns, Settings};
 use crate::state::{DebeziumRequest, Request, State};
-use crate::status;
 
 const DATA_BYTES_MAX: usize = 16 * 1024;
 const SIGNALS_MAX: usize = 1000;

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use serde::Deserialize;
+use tidelog_connectors_common::status;
 use tidelog_postgres_client::{Connection, Message, data_row, quote_identifier, quote_literal};
 use tidelog_sdk::{Error, Result};
 
@@ -10,7 +11,6 @@ use super::plan::SlotState;
 use super::session::{self, scalar, select};
 use crate::offset::Lsn;
 use crate::settings::Settings;
-use crate::status;
 
 const UNDEFINED_OBJECT: &str = "42704";
 

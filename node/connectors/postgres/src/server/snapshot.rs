@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use tidelog_connectors_common::status;
 use tidelog_postgres_client::{Connection, Message, Reader, quote_identifier, quote_literal};
 use tidelog_sdk::{Error, Result};
 
@@ -13,7 +14,6 @@ use crate::offset::Offset;
 use crate::pgoutput::Cell;
 use crate::queue::Queue;
 use crate::settings::Settings;
-use crate::status;
 
 pub(super) const BEGIN: &str = "BEGIN READ ONLY ISOLATION LEVEL REPEATABLE READ";
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);

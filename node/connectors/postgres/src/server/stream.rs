@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use tidelog_connectors_common::status;
 use tidelog_postgres_client::Connection;
 use tidelog_sdk::{Error, Result};
 
@@ -23,7 +24,6 @@ use crate::pgoutput::{self, Cell, Message, Relation};
 use crate::queue::{Queue, TICK};
 use crate::settings::Settings;
 use crate::state::State;
-use crate::status;
 
 /// How long a record waits for others to share its chunk.
 const LINGER: Duration = Duration::from_millis(10);

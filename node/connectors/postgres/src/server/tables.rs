@@ -3,13 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Deserialize;
+use tidelog_connectors_common::status;
 use tidelog_postgres_client::{Connection, quote_identifier, quote_literal};
 use tidelog_sdk::Result;
 
 use super::catalog::key_index;
 use super::session::select;
 use crate::settings::{Settings, SnapshotMode};
-use crate::status;
 
 /// The comment on a publication that the connector has created.
 pub(super) const COMMENT: &str = "Managed by tidelog";

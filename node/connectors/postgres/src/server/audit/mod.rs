@@ -4,12 +4,12 @@ mod patterns;
 
 use std::collections::BTreeMap;
 
+use tidelog_connectors_common::status;
 use tidelog_sdk::Result;
 
 use super::publication::{self, NO_TABLES};
 use super::tables::{self, Survey, TableRow};
 use crate::settings::{Settings, SnapshotMode};
-use crate::status;
 
 /// Returns a warning for each problem, starting with those that harm the application.
 pub(super) fn findings(survey: &Survey, settings: &Settings) -> Result<Vec<String>> {

@@ -1,10 +1,10 @@
 //! Finds the entries of settings that match nothing, as after a typing error or a rename.
 
+use tidelog_connectors_common::status;
 use tidelog_sdk::Result;
 
 use crate::server::tables::{Survey, TableRow};
 use crate::settings::{Patterns, Settings};
-use crate::status;
 
 pub(super) fn unmatched(survey: &Survey, settings: &Settings, captured: &[&TableRow]) -> Result<Vec<String>> {
     let format = &settings.format;
