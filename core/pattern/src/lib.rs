@@ -96,6 +96,7 @@ impl Pattern {
     pub fn with_mode(pattern: &str, mode: Mode) -> Result<Self, InvalidPattern> {
         let anchored = |pattern: &str| format!(r"\A(?:{pattern})\z");
         if mode == Mode::Ascii
+            && !syntax::needs_translation(pattern)
             && let Ok(regex) = regex_lite::Regex::new(&anchored(pattern))
         {
             return Ok(Self(Engine::Linear(regex)));

@@ -3,7 +3,7 @@
 use super::*;
 
 const MODES: [Mode; 4] = [Mode::Standard, Mode::Ascii, Mode::Unicode, Mode::UnicodeAnyCase];
-const PATTERNS: &str = r"\w+ \W \d \D \s \S [\w.]+ [^\d]+ a\b.* a\B. (?i)é (?i)k a a|ab a++a (?U)a+ a)|(b . a$ \h
+const PATTERNS: &str = r"\w+ \W \d \D \s \S [\w.]+ [^\d]+ a\b.* a\B. (?i)é (?i)k a a|ab a++a (?U)a+ a)|(b . a$
     [[:alpha:]]+ \p{L}+ \p{Alpha}+ \p{Lower} \P{Upper} \p{Digit} \p{Alnum} \p{Punct} \p{Graph} \p{Print} \p{Blank}
     \p{Cntrl} \p{Space} \p{ASCII} \p{XDigit} (?!tmp).* (a)\1";
 const TEXTS: [&str; 17] =
@@ -59,6 +59,47 @@ fn every_mode_accepts_javas_syntax_and_matches_whole_texts() {
         assert!(!matches(r"\Qa.b\E", mode, "axb") && !matches("a", mode, "ab"), "{mode:?}");
         assert!(Pattern::with_mode("(", mode).is_err(), "{mode:?}");
     }
+}
+
+/// The results are those of `java.util.regex` in JDK 17.
+#[test]
+fn classes_and_escapes_have_javas_meaning() {
+    for (pattern, matching, other) in [
+        (r"[\w-.]+", "app-1.example", "a,"),
+        (r"[\d-a]+", "1-a", "A"),
+        (r"[^\s-,]+", "a.", "-"),
+        (r"[\p{Alpha}-_]+", "a-_", "^"),
+        (r"[a-z-_]+", "a-_", "A"),
+        (r"[+--]+", "+,-", "."),
+        (r"[a-c--e]+", "A-e", "f"),
+        (r"[a~~b]+", "a~b", "c"),
+        (r"[a-z&&[^b]]+", "ac", "b"),
+        (r"[a&b]+", "a&b", "c"),
+        (r"[a-[0-9]]+", "a-1", "b"),
+        (r"[]a]+", "]a", "b"),
+        (r"[\Qa-c\E]+", "a-c", "b"),
+        (r"[\x41-\u0043]+", "ABC", "-"),
+        (r"\<a\>", "<a>", "a"),
+        (r"a\hb\v", "a b\n", "afb\n"),
+        (r"\0101\cA", "A\u{1}", "A"),
+        (r"\p{javaLowerCase}\P{javaDigit}", "éa", "é1"),
+        (r"\p{IsAlphabetic}\p{IsLatin}\pL", "éaé", "éa1"),
+        (r"(?iu)é(?d:.)", "Éa", "Ea"),
+    ] {
+        for mode in [Mode::Standard, Mode::Ascii, Mode::Unicode] {
+            assert!(matches(pattern, mode, matching) && !matches(pattern, mode, other), "{pattern} in {mode:?}");
+        }
+    }
+    for invalid in [r"[a-\w]", "[z-a]", "[a", "[a-", r"a\", r"\c", r"\p"] {
+        assert!(MODES.iter().all(|mode| Pattern::with_mode(invalid, *mode).is_err()), "{invalid}");
+    }
+}
+
+#[test]
+fn flag_u_extends_classes_to_unicode_and_keeps_them_greedy() {
+    let first_word = |pattern| Rewrite::new(pattern, Mode::Ascii).unwrap().replacing("$1", false).unwrap();
+    assert_eq!(first_word(r"(\w+).*").replace_first("café x"), Ok(Some("caf".to_owned())));
+    assert_eq!(first_word(r"(?U)(\w+).*").replace_first("café x"), Ok(Some("café".to_owned())));
 }
 
 #[test]
