@@ -120,6 +120,7 @@ fn only_valid_topic_defaults_change_at_runtime() {
     let mut cluster = cluster(1, FeatureLevel::NEWEST);
     for (resource, name, value, reason) in [
         (CLUSTER, "num.partitions", "3", "Cannot update num.partitions dynamically"),
+        (CLUSTER, "listener.name.ssl.ssl.keystore.location", "a.jks", "reloads them within 10 seconds"),
         (CLUSTER, "log.retention.hours", "1", "Cannot update log.retention.hours dynamically"),
         (CLUSTER, "retention.ms", "1", "set log.retention.ms instead"),
         (CLUSTER, "log.retention.ms", "0", "must be -1 or at least 1"),

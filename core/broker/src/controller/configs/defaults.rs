@@ -122,6 +122,11 @@ fn retention_default(value: &str, level: FeatureLevel) -> Result<String, String>
 fn not_dynamic(name: &str) -> String {
     let hint = match super::definition(name).and_then(|config| config.broker_name) {
         Some(broker_name) => format!("It is a topic config; set {broker_name} instead."),
+        None if name.contains("ssl.keystore.") || name.contains("ssl.truststore.") => {
+            "Key stores and trust stores need no request: each broker reloads them within 10 seconds after their files \
+             change. Another path or password needs a restart."
+                .to_owned()
+        }
         None => "Only the defaults for topic configs, such as log.retention.ms, can change at runtime. For other \
                  settings, restart the brokers."
             .to_owned(),
