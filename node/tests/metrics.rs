@@ -154,7 +154,8 @@ fn every_metric_in_the_alert_rules_and_the_manual_exists() {
     let scratch = Scratch::new();
     let metrics = scrape(&node_with_records(&scratch).0);
     let declared = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
-    let declared: BTreeSet<&str> = declared.collect();
+    let of_workers = tidelog_worker::metrics::METRICS.iter().map(|metric| metric.name);
+    let declared: BTreeSet<&str> = declared.chain(of_workers).collect();
     for file in ["deploy/prometheus/alerts.yml", "../docs/operate/operations.md"] {
         let text = std::fs::read_to_string(format!("{}/{file}", env!("CARGO_MANIFEST_DIR"))).expect("the file exists");
         let words = text.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');

@@ -142,6 +142,20 @@ groups:
         annotations:
           summary: The {{ $labels.listener }} certificate of {{ $labels.instance }} has expired.
 
+      - alert: TidelogCertificateReloadRefused
+        expr: tidelog_certificate_reload_refused == 1 or tidelog_connect_certificate_reload_refused == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The new {{ $labels.listener }}{{ $labels.store }} stores of {{ $labels.instance }} are not in use.
+
+      - alert: TidelogWorkerCertificateExpiresSoon
+        expr: tidelog_connect_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: The {{ $labels.store }} certificate of {{ $labels.instance }} expires within 14 days, or has expired.
+
       - alert: TidelogFailedLogins
         expr: sum by (job) (rate(tidelog_authentication_failures_total[5m])) > 0.05
         for: 10m

@@ -247,6 +247,27 @@ tests:
           - exp_labels: { severity: critical, job: tidelog, instance: a, listener: SSL }
             exp_annotations: { summary: The SSL certificate of a has expired. }
 
+  - name: a key is replaced a minute before its certificate, and a worker refuses the renewal of its certificate
+    interval: 1m
+    input_series:
+      - series: tidelog_certificate_reload_refused{job="tidelog",instance="a",listener="SSL"}
+        values: 0x8 1 0x10
+      - series: tidelog_connect_certificate_reload_refused{job="tidelog",instance="w",store="worker"}
+        values: 1x20
+      - series: tidelog_connect_certificate_expiry_timestamp_seconds{job="tidelog",instance="w",store="worker"}
+        values: 86400x20
+    alert_rule_test:
+      - alertname: TidelogCertificateReloadRefused
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog, instance: w, store: worker }
+            exp_annotations: { summary: The new worker stores of w are not in use. }
+      - alertname: TidelogWorkerCertificateExpiresSoon
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog, instance: w, store: worker }
+            exp_annotations: { summary: "The worker certificate of w expires within 14 days, or has expired." }
+
   - name: a burst of failed logins overflows the audit queue, and later a client keeps failing on two brokers
     interval: 1m
     input_series:

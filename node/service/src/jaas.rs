@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use tidelog_protocol::security::Secret;
+use tidelog_tls::TlsSettings;
 
 const USAGE: &str = r#"expected a form like `LoginModuleClass required username="alice" password="secret";`"#;
 
@@ -13,6 +14,36 @@ const USAGE: &str = r#"expected a form like `LoginModuleClass required username=
 pub struct LoginModule {
     pub class: String,
     pub options: BTreeMap<String, Secret>,
+}
+
+impl LoginModule {
+    /// Whether [`take_tls_settings`] would find any.
+    pub fn has_tls_options(&self) -> bool {
+        self.options.keys().any(|name| is_tls_option(name))
+    }
+}
+
+fn is_tls_option(name: &str) -> bool {
+    name.starts_with("ssl.")
+}
+
+/// Removes and parses the `ssl.*` options, with which Kafka connects to an identity provider (KIP-768).
+pub fn take_tls_settings(options: &mut BTreeMap<String, Secret>) -> Result<Option<TlsSettings>, String> {
+    let mut found = BTreeMap::new();
+    options.retain(|name, value| {
+        if is_tls_option(name) {
+            found.insert(name.clone(), String::from_utf8_lossy(value.expose()).into_owned());
+        }
+        !is_tls_option(name)
+    });
+    TlsSettings::parse(&found, &[""]).map(|tls| (tls != TlsSettings::default()).then_some(tls))
+}
+
+/// Returns the JAAS file that the options of a Java process name.
+pub fn file_in_options(java_options: &str) -> Option<&str> {
+    let (_, rest) = java_options.rsplit_once("-Djava.security.auth.login.config=")?;
+    let file = rest.split_whitespace().next()?.trim_matches(['"', '\'', '=']);
+    Some(file.strip_prefix("file://").or(file.strip_prefix("file:")).unwrap_or(file))
 }
 
 #[derive(PartialEq)]
@@ -97,6 +128,11 @@ fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
     loop {
         value.push(match characters.next()? {
             '\\' => match characters.next()? {
+                'a' => '\x07',
+                'b' => '\x08',
+                'f' => '\x0c',
+                'v' => '\x0b',
+                first @ '0'..='7' => octal(first, &mut characters),
                 'n' => '\n',
                 'r' => '\r',
                 't' => '\t',
@@ -106,6 +142,17 @@ fn quoted(text: &str, quote: char) -> Option<(String, &str)> {
             other => other,
         });
     }
+}
+
+/// Reads the rest of an octal escape, which has up to three digits and fits in a byte.
+fn octal(first: char, rest: &mut std::str::Chars<'_>) -> char {
+    let mut code = first as u8 - b'0';
+    for _ in 0..if code <= 3 { 2 } else { 1 } {
+        let Some(digit @ '0'..='7') = rest.clone().next() else { break };
+        code = code * 8 + (digit as u8 - b'0');
+        rest.next();
+    }
+    code.into()
 }
 
 #[cfg(test)]
@@ -118,6 +165,12 @@ mod tests {
         let options = [("user", "é"), ("pass", "x;\"//"), ("user_a@b", "")];
         let options = options.map(|(key, value)| (key.to_owned(), Secret::new(value))).into();
         assert_eq!(module, LoginModule { class: "a.B".to_owned(), options });
+    }
+
+    #[test]
+    fn escapes_are_those_of_java() {
+        let module = parse(r#"A required p="\1011\400\7\b\q";"#).expect("valid");
+        assert_eq!(module.options["p"], Secret::new("A1 0\x07\x08q"));
     }
 
     #[test]

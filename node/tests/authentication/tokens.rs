@@ -3,9 +3,11 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
-use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine};
+use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine};
 use ring::hmac;
-use ring::signature::{Ed25519KeyPair, KeyPair};
+use ring::signature::{Ed25519KeyPair, KeyPair, RSA_PKCS1_SHA256, RsaKeyPair, RsaPublicKeyComponents};
+use rustls::pki_types::PrivatePkcs1KeyDer;
+use rustls::pki_types::pem::PemObject;
 use serde_json::{Value, json};
 use tidelog_testkit::{Scratch, accept, wait_until};
 
@@ -78,6 +80,44 @@ fn token_needs_an_asymmetric_signature_and_all_required_claims() {
         assert_eq!(log_in(&node, &token), Err(AUTHENTICATION_FAILED), "{reason}");
         node.expect_log(reason);
     }
+}
+
+#[test]
+fn key_set_may_be_redirected_and_have_signed_numbers_and_the_expected_claims_are_optional() {
+    let key =
+        PrivatePkcs1KeyDer::from_pem_slice(include_bytes!("../../service/src/tls/certificates/pkcs1.key")).unwrap();
+    let key = RsaKeyPair::from_der(key.secret_pkcs1_der()).unwrap();
+    let public = RsaPublicKeyComponents::<Vec<u8>>::from(key.public());
+    let modulus = BASE64_STANDARD.encode([&[0], &public.n[..]].concat());
+    let encryption = json!({"kty": "RSA", "kid": "a", "use": "enc", "alg": "RSA-OAEP", "n": "AQAB", "e": "AQAB"});
+    let keys = json!({"keys": [encryption, {"kty": "RSA", "kid": "a", "n": modulus, "e": "AQAB", "x5c": []}]});
+    let provider = TcpListener::bind("127.0.0.1:0").unwrap();
+    let settings = format!(
+        "listener.name.sasl_plaintext.sasl.enabled.mechanisms=OAUTHBEARER\nsasl.kerberos.service.name=kafka
+         sasl.oauthbearer.jwks.endpoint.url=http://{}/old",
+        provider.local_addr().unwrap()
+    );
+    let provider = std::thread::spawn(move || {
+        for (path, status) in [("/old", "301 \r\nLocation: /new"), ("/new", "200 ")] {
+            let mut stream = accept(&provider);
+            let head: Vec<_> =
+                BufReader::new(&stream).lines().map(Result::unwrap).take_while(|it| !it.is_empty()).collect();
+            assert!(head[0].contains(path), "{head:?}");
+            let _ = write!(stream, "HTTP/1.1 {status}\r\nConnection: close\r\n\r\n{keys}");
+        }
+    });
+    let scratch = Scratch::new();
+    let mut node = Node::start(&scratch, &settings);
+    node.expect_log("fetched the signing keys");
+    provider.join().unwrap();
+    let token = |claims: Value| {
+        let text = unsigned("RS256", "a", &claims);
+        let mut signature = vec![0; public.n.len()];
+        key.sign(&RSA_PKCS1_SHA256, &ring::rand::SystemRandom::new(), text.as_bytes(), &mut signature).unwrap();
+        format!("{text}.{}", encode(signature))
+    };
+    assert!(log_in(&node, &token(json!({"aud": null, "iss": "any"}))).is_ok());
+    assert_eq!(log_in(&node, &token(json!({"aud": "another service"}))), Err(AUTHENTICATION_FAILED));
 }
 
 #[test]

@@ -80,7 +80,7 @@ fn environment_and_providers_configure_a_node_without_revealing_secrets() {
 #[test]
 fn setting_that_cannot_be_honoured_stops_the_start() {
     let fixture = Fixture::new();
-    fixture.write("jaas.conf", "KafkaServer { com.example.Ldap required password=\"hunter2\"; };");
+    fixture.write("jaas.conf", "KafkaServer { com.sun.security.auth.module.Krb5LoginModule required; com.example.Ldap required password=\"hunter2\"; };");
     let sasl = "listeners=SASL_PLAINTEXT://127.0.0.1:0\nsasl.enabled.mechanisms=PLAIN";
     let tls = &format!("{STORES}listeners=SSL://127.0.0.1:0");
     let cluster = &format!("{tls}\ncontroller.quorum.voters=1@{},2@{}", free_address(), free_address());

@@ -8,10 +8,24 @@ use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
 use tidelog_testkit::eventually;
 
-use super::fixture::Node;
+use super::fixture::{Node, jaas};
 
 fn parse(text: &str) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).expect("JSON")).collect()
+}
+
+#[test]
+fn login_may_come_from_a_jaas_file_and_have_unused_options() {
+    let node = Node::new().start("", "");
+    let module = |options: &str| jaas("admin").replace(';', &format!(" {options};"));
+    let settings = node.login("admin").replace(&jaas("admin"), "");
+    node.write("client", &settings);
+    node.write("jaas.conf", &format!("KafkaServer {{ }};\r\nKafkaClient {{ {} }};", module("user_a=b debug=true")));
+    let mut command = node.command("user list --command-config client");
+    let output = command.env("KAFKA_OPTS", "-Xmx1g -Djava.security.auth.login.config=jaas.conf").output();
+    assert!(output.status.success(), "{output:?}");
+    node.write("client", &format!("{settings}sasl.jaas.config={}", module("tokenauth=true")));
+    node.fails("client", "user list", "delegation tokens");
 }
 
 #[test]

@@ -37,6 +37,9 @@ fn embedded_worker_has_only_the_rights_of_its_logins_and_connectors_override_onl
     await_log(&node, "topic t: TOPIC_AUTHORIZATION_FAILED");
     let _ = apply(&format!("{SOURCE}producer.override.sasl.jaas.config={}", jaas("stranger")));
     await_log(&node, "Authentication failed");
+    let with_file = jaas("writer").replace(';', " ssl.truststore.location=ca.crt;");
+    let _ = apply(&format!("{SOURCE}producer.override.sasl.jaas.config={with_file}"));
+    await_log(&node, "may have ssl.* options");
     for (setting, error) in [
         ("bootstrap.servers=127.0.0.1:1", "is not allowed"),
         ("ssl.keystore.location=broker.pem", "is not allowed"),

@@ -73,7 +73,7 @@ impl Node {
         self.processes.last_mut().expect("it was just added")
     }
 
-    fn command(&self, line: &str) -> Command {
+    pub(super) fn command(&self, line: &str) -> Command {
         let mut command = tidelog();
         command.args(line.split_whitespace()).current_dir(self.scratch.path());
         command.env("TIDELOG_PLUGIN_DIR", "installed").env("ADMIN_PASSWORD", "admin-secret");

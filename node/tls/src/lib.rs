@@ -1,17 +1,28 @@
 //! Builds rustls configurations from Kafka's `ssl.*` settings. The node and its connectors share this crate, so that
 //! they accept the same key stores and verify certificates in the same way.
 
+mod algorithms;
 pub mod certificate;
 mod config;
 mod der;
+mod encryption;
+mod error;
+mod identity;
+mod jks;
+mod key;
 mod pem;
+mod pkcs12;
+mod renewal;
 mod settings;
 mod store;
 mod suites;
 mod verify;
 
-pub use config::{client_config, server_config};
+pub use config::{Expiry, Role, Stores, client_config, server_config};
+pub use error::TlsError;
+pub use identity::read_key_pair;
+pub use renewal::Lockout;
 pub use settings::{ClientAuth, TlsSettings, Verification, is_setting};
-pub use store::{CERT_FILE_VAR, read_key_pair};
+pub use store::{CERT_FILE_VAR, read_certificate_file};
 pub use suites::provider;
 pub use verify::is_untrusted;

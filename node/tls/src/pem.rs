@@ -2,6 +2,10 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use rustls::pki_types::CertificateDer;
+
+use crate::der::{self, EXPLICIT_0};
+use crate::error::StoreError;
 
 /// Returns the label and the undecoded body of each block.
 pub(crate) fn blocks(text: &str) -> impl Iterator<Item = (&str, &str)> {
@@ -9,18 +13,30 @@ pub(crate) fn blocks(text: &str) -> impl Iterator<Item = (&str, &str)> {
 }
 
 /// Decodes a body that [`blocks`] returned.
-pub(crate) fn decode(body: &str) -> Result<Vec<u8>, String> {
-    let (body, _) = body.split_once("-----END ").ok_or("a PEM block has no END line; copy the whole file again")?;
-    if body.contains("DEK-Info:") {
-        return Err("the key is encrypted in OpenSSL's legacy format; convert it with `openssl pkcs8 -topk8 -in OLD \
-                    -out NEW`"
-            .to_owned());
-    }
+pub(crate) fn decode(body: &str) -> Result<Vec<u8>, StoreError> {
+    let (body, _) = body.split_once("-----END ").ok_or(StoreError::UnfinishedPem)?;
     // An environment variable often has the escapes of a properties file.
     let body = body.replace("\\n", "");
     let digits: String = tidelog_text::content_lines(&body)
         .flat_map(|(line, _)| line.chars())
         .filter(|digit| !digit.is_whitespace() && *digit != '\\')
         .collect();
-    STANDARD.decode(digits).map_err(|_| "a PEM block is not valid Base64; copy the file again".to_owned())
+    STANDARD.decode(digits).map_err(|_| StoreError::InvalidBase64)
+}
+
+/// Returns the certificates, also those with the labels of OpenSSL's `-trustout` and of old tools.
+pub(crate) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, StoreError> {
+    let mut certificates = Vec::new();
+    for (label, body) in blocks(text) {
+        if matches!(label, "CERTIFICATE" | "X509 CERTIFICATE" | "TRUSTED CERTIFICATE") {
+            let bytes = decode(body)?;
+            let (_, uses) = der::first(&bytes).ok_or(StoreError::DamagedCertificate)?;
+            // OpenSSL appends the uses for which a certificate is trusted, and those for which it is rejected.
+            let is_rejected = der::fields(uses).is_some_and(|uses| uses.iter().any(|(tag, _)| *tag == EXPLICIT_0));
+            if !is_rejected {
+                certificates.push(bytes[..bytes.len() - uses.len()].to_vec().into());
+            }
+        }
+    }
+    Ok(certificates)
 }

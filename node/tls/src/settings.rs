@@ -9,6 +9,8 @@ use tidelog_config::{ConfigError, Reader, Secret};
 /// The settings that [`TlsSettings::parse`] honours.
 const SUPPORTED: &[&str] = &[
     "enable.ssl.certificate.verification",
+    "ssl.allow.dn.changes",
+    "ssl.allow.san.changes",
     "ssl.ca.location",
     "ssl.ca.pem",
     "ssl.certificate.location",
@@ -32,15 +34,9 @@ const SUPPORTED: &[&str] = &[
     "ssl.truststore.type",
 ];
 
-/// Settings that select among equivalent parts of a Java runtime, or concern Kafka's way of replacing a key store.
-const WITHOUT_EFFECT: &[&str] = &[
-    "ssl.allow.dn.changes",
-    "ssl.allow.san.changes",
-    "ssl.keymanager.algorithm",
-    "ssl.protocol",
-    "ssl.secure.random.implementation",
-    "ssl.trustmanager.algorithm",
-];
+/// Settings that select among equivalent parts of a Java runtime.
+const WITHOUT_EFFECT: &[&str] =
+    &["ssl.keymanager.algorithm", "ssl.protocol", "ssl.secure.random.implementation", "ssl.trustmanager.algorithm"];
 
 /// Settings that would change which keys are used or which peers are accepted.
 const UNSUPPORTED: &[&str] = &[
@@ -52,6 +48,9 @@ const UNSUPPORTED: &[&str] = &[
     "ssl.providers",
     "ssl.sigalgs.list",
 ];
+
+/// The values of those settings that name what Kafka uses anyway.
+const JAVA_DEFAULTS: [&str; 2] = ["org.apache.kafka.common.security.ssl.DefaultSslEngineFactory", "SunJSSE"];
 
 /// Returns whether `key`, without a prefix, is a TLS setting that tidelog accepts.
 pub fn is_setting(key: &str) -> bool {
@@ -118,6 +117,8 @@ pub struct TlsSettings {
     pub(crate) cipher_suites: Option<String>,
     /// The value of `ssl.principal.mapping.rules`.
     pub mapping_rules: Option<String>,
+    pub(crate) allows_subject_changes: bool,
+    pub(crate) allows_name_changes: bool,
 }
 
 impl TlsSettings {
@@ -130,12 +131,13 @@ impl TlsSettings {
     /// Like [`Self::parse`], but records the errors in `settings`.
     pub fn read(settings: &Reader<'_>, prefixes: &[&str]) -> Self {
         let scope = Scope { settings, prefixes };
-        for (key, _) in UNSUPPORTED.iter().filter_map(|name| scope.get(name)) {
+        let unsupported = UNSUPPORTED.iter().filter_map(|name| scope.get(name));
+        for (key, _) in unsupported.filter(|(_, value)| !JAVA_DEFAULTS.contains(value)) {
             settings.fail(&key, format!("tidelog does not support {key}: remove the setting"));
         }
         for name in ["ssl.keystore.type", "ssl.truststore.type"] {
             // The content decides the format, because keytool writes PKCS12 into files that are declared as JKS.
-            scope.choice(name, &[("PEM", ()), ("PKCS12", ()), ("JKS", ())]);
+            scope.choice(name, &[("PEM", ()), ("PKCS12", ()), ("JKS", ()), ("JCEKS", ())]);
         }
         let client_auth =
             [("required", ClientAuth::Required), ("requested", ClientAuth::Requested), ("none", ClientAuth::None)];
@@ -155,6 +157,8 @@ impl TlsSettings {
             protocols: text("ssl.enabled.protocols"),
             cipher_suites: text("ssl.cipher.suites"),
             mapping_rules: text("ssl.principal.mapping.rules"),
+            allows_subject_changes: scope.flag("ssl.allow.dn.changes") == Some(true),
+            allows_name_changes: scope.flag("ssl.allow.san.changes") == Some(true),
         };
         if let (None, Some(chain @ (Source::File(key, _) | Source::Inline(key, _)))) = (&tls.key, &tls.chain) {
             settings.fail(key, format!("{chain} needs a private key: set ssl.keystore.key or ssl.key.location"));
@@ -190,7 +194,7 @@ impl TlsSettings {
         Self { key: Some(file(key)), chain: chain.map(file), key_password: password.map(Secret::new), ..self }
     }
 
-    /// Sets the password of a PKCS12 trust store.
+    /// Sets the password of the trust store.
     #[must_use]
     pub fn with_truststore_password(self, password: Option<&str>) -> Self {
         Self { truststore_password: password.map(Secret::new), ..self }
@@ -231,6 +235,10 @@ impl Scope<'_> {
         }))
     }
 
+    fn flag(&self, name: &str) -> Option<bool> {
+        self.choice(name, &[("true", true), ("false", false)])
+    }
+
     /// Returns the one of these alternative settings that is set.
     fn source(&self, names: &[&str]) -> Option<Source> {
         let mut set = names.iter().filter_map(|name| self.get(name));
@@ -248,7 +256,7 @@ impl Scope<'_> {
     }
 
     fn verification(&self) -> Verification {
-        if self.choice("enable.ssl.certificate.verification", &[("true", true), ("false", false)]) == Some(false) {
+        if self.flag("enable.ssl.certificate.verification") == Some(false) {
             return Verification::None;
         }
         let name = "ssl.endpoint.identification.algorithm";

@@ -4,6 +4,7 @@
 //! a certificate if it is marked as a certificate authority, which `openssl req -x509` does by default. It also lets
 //! every root issue certificates, so a certificate that is not listed is verified against the authorities only.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -13,52 +14,126 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
+use tidelog_config::Secret;
 
-use crate::certificate::{has_common_name, is_authority};
-use crate::settings::{ClientAuth, Source, TlsSettings, Verification};
+use crate::algorithms;
+use crate::certificate::{self, Usage, has_common_name, is_authority};
+use crate::error::{StoreError, TlsError};
+use crate::settings::{Source, Verification};
 use crate::store::{self, Certificates};
 use crate::suites::provider;
 
 #[derive(Debug)]
-struct TrustStore {
+pub(crate) struct TrustStore {
     roots: Arc<RootCertStore>,
     /// The roots that may issue certificates.
     authorities: Arc<RootCertStore>,
-    listed: Certificates,
+    pub(crate) listed: Certificates,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl TrustStore {
-    /// Without a source, the store has Mozilla's roots.
-    fn load(source: Option<&Source>, settings: &TlsSettings) -> Result<Self, String> {
-        let (mut roots, mut authorities, mut listed) = (RootCertStore::empty(), RootCertStore::empty(), Vec::new());
-        if let Some(source) = source {
-            listed = store::certificates(source, settings.truststore_password.as_ref())?;
-            if let (0, _) = roots.add_parsable_certificates(listed.iter().cloned()) {
-                return Err(store::unusable(source)("its certificates are damaged; copy it again".to_owned()));
-            }
-            authorities.add_parsable_certificates(listed.iter().filter(|it| is_authority(it)).cloned());
-        } else {
-            authorities.extend(webpki_roots::TLS_SERVER_ROOTS.iter().cloned());
+    pub(crate) fn new(listed: Certificates) -> Self {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(listed.iter().cloned());
+        let mut authorities = RootCertStore::empty();
+        authorities.add_parsable_certificates(listed.iter().filter(|it| is_authority(it)).cloned());
+        let algorithms = provider().signature_verification_algorithms;
+        Self { roots: Arc::new(roots), authorities: Arc::new(authorities), listed, algorithms }
+    }
+
+    pub(crate) fn load(source: &Source, password: Option<&Secret>) -> Result<Self, TlsError> {
+        let trust = Self::new(store::certificates(source, password)?);
+        if trust.roots.is_empty() {
+            return Err(StoreError::DamagedCertificate.of(source));
         }
-        Ok(Self {
-            roots: Arc::new(roots),
-            authorities: Arc::new(authorities),
-            listed,
-            algorithms: provider().signature_verification_algorithms,
-        })
+        Ok(trust)
+    }
+
+    /// Returns the trust store of a client that configures none: that of this machine, or else Mozilla's roots.
+    pub(crate) fn system() -> Result<Self, TlsError> {
+        if let Some(source) = store::default_trust() {
+            return Self::load(&source, None);
+        }
+        let authorities = Arc::new(webpki_roots::TLS_SERVER_ROOTS.iter().cloned().collect());
+        Ok(Self { authorities, ..Self::new(Vec::new()) })
+    }
+
+    /// Verifies a chain as a handshake would now, without a host name.
+    pub(crate) fn verify(self: &Arc<Self>, chain: &[CertificateDer<'_>], usage: Usage) -> Result<(), Error> {
+        let (leaf, intermediates) = chain.split_first().ok_or(Error::NoCertificatesPresented)?;
+        match usage {
+            Usage::Server => self.verify_server_chain(leaf, intermediates, UnixTime::now()),
+            Usage::Client => {
+                let verifier = ClientVerifier::new(Arc::clone(self), true)?;
+                verifier.verify_client_cert(leaf, intermediates, UnixTime::now()).map(drop)
+            }
+        }
+    }
+
+    fn verify_server_chain(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), Error> {
+        let parsed = ParsedCertificate::try_from(certificate)?;
+        let roots = if self.lists(certificate) { &self.roots } else { &self.authorities };
+        let chain = verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, self.algorithms.all);
+        self.allow_listed(certificate, chain)
+    }
+
+    /// Returns whether a chain without name constraints leads to the certificate.
+    fn has_unconstrained_chain(
+        &self,
+        certificate: &ParsedCertificate<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> bool {
+        let roots = self.authorities.roots.iter().filter(|root| root.name_constraints.is_none()).cloned().collect();
+        let intermediates: Vec<_> =
+            intermediates.iter().filter(|it| !certificate::has_name_constraints(it)).cloned().collect();
+        verify_server_cert_signed_by_trust_anchor(certificate, &roots, &intermediates, now, self.algorithms.all).is_ok()
     }
 
     fn lists(&self, certificate: &[u8]) -> bool {
         self.listed.iter().any(|listed| listed[..] == *certificate)
     }
 
-    /// Accepts a listed certificate whose only fault is its issuer. `webpki` reports an expired one before that.
+    /// Accepts a listed certificate whose only fault is its issuer or its issuer's algorithm. `webpki` reports an
+    /// expired one before that.
     fn allow_listed(&self, certificate: &[u8], result: Result<(), Error>) -> Result<(), Error> {
-        match result {
-            Err(Error::InvalidCertificate(error)) if is_untrusted(&error) && self.lists(certificate) => Ok(()),
-            result => result,
+        use CertificateError::{
+            UnsupportedSignatureAlgorithmContext, UnsupportedSignatureAlgorithmForPublicKeyContext,
+        };
+        let Err(Error::InvalidCertificate(error)) = &result else { return result };
+        let is_unsupported = matches!(
+            error,
+            UnsupportedSignatureAlgorithmContext { .. } | UnsupportedSignatureAlgorithmForPublicKeyContext { .. }
+        );
+        if (is_untrusted(error) || is_unsupported) && self.lists(certificate) { Ok(()) } else { result }
+    }
+
+    /// Verifies a handshake signature in the cases for which `rustls` has no function: it parses only version 3
+    /// certificates, and tries only one of the encodings of an RSASSA-PSS key. Returns `None` in all other cases.
+    fn verify_with_raw_key(
+        &self,
+        message: &[u8],
+        certificate: &[u8],
+        signature: &DigitallySignedStruct,
+    ) -> Option<Result<HandshakeSignatureValid, Error>> {
+        if !algorithms::is_for_pss_keys(signature.scheme) && !certificate::is_version_1(certificate) {
+            return None;
         }
+        let info = certificate::public_key_info(certificate)?;
+        let key = webpki::RawPublicKeyEntity::try_from(&info).ok()?;
+        let (_, candidates) = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signature.scheme)?;
+        let is_valid = candidates.iter().any(|it| key.verify_signature(*it, message, signature.signature()).is_ok());
+        Some(if is_valid {
+            Ok(HandshakeSignatureValid::assertion())
+        } else {
+            Err(CertificateError::BadSignature.into())
+        })
     }
 }
 
@@ -80,7 +155,8 @@ macro_rules! signature_methods {
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            verify_tls12_signature(message, certificate, signature, &self.trust.algorithms)
+            let special = self.trust.verify_with_raw_key(message, certificate, signature);
+            special.unwrap_or_else(|| verify_tls12_signature(message, certificate, signature, &self.trust.algorithms))
         }
 
         fn verify_tls13_signature(
@@ -89,7 +165,8 @@ macro_rules! signature_methods {
             certificate: &CertificateDer<'_>,
             signature: &DigitallySignedStruct,
         ) -> Result<HandshakeSignatureValid, Error> {
-            verify_tls13_signature(message, certificate, signature, &self.trust.algorithms)
+            let special = self.trust.verify_with_raw_key(message, certificate, signature);
+            special.unwrap_or_else(|| verify_tls13_signature(message, certificate, signature, &self.trust.algorithms))
         }
 
         fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -100,15 +177,8 @@ macro_rules! signature_methods {
 
 #[derive(Debug)]
 pub(crate) struct ServerVerifier {
-    trust: TrustStore,
-    verification: Verification,
-}
-
-impl ServerVerifier {
-    pub(crate) fn load(settings: &TlsSettings) -> Result<Self, String> {
-        let source = settings.trust.clone().or_else(store::default_trust);
-        Ok(Self { trust: TrustStore::load(source.as_ref(), settings)?, verification: settings.verification })
-    }
+    pub(crate) trust: Arc<TrustStore>,
+    pub(crate) verification: Verification,
 }
 
 impl ServerCertVerifier for ServerVerifier {
@@ -120,24 +190,25 @@ impl ServerCertVerifier for ServerVerifier {
         _ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let (parsed, trust) = (ParsedCertificate::try_from(certificate)?, &self.trust);
+        let trust = &self.trust;
         if self.verification != Verification::None {
-            let chain = verify_server_cert_signed_by_trust_anchor(
-                &parsed,
-                if trust.lists(certificate) { &trust.roots } else { &trust.authorities },
-                intermediates,
-                now,
-                trust.algorithms.all,
-            );
-            trust.allow_listed(certificate, chain)?;
+            trust.verify_server_chain(certificate, intermediates, now)?;
         }
         if self.verification == Verification::ChainAndName {
+            let parsed = ParsedCertificate::try_from(certificate)?;
+            let host = name.to_str();
+            // As in Java, the common name stands in for a missing DNS name. Name constraints do not cover it.
+            let is_common_name = || {
+                host.parse::<IpAddr>().is_err()
+                    && certificate::fallback_host(certificate).is_some_and(|it| certificate::covers(&it, &host))
+                    && (trust.lists(certificate) || trust.has_unconstrained_chain(&parsed, intermediates, now))
+            };
             match verify_server_name(&parsed, name) {
-                // An authority's name constraints do not cover common names, so only a listed certificate may use one.
                 Err(Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. }))
-                    if presented.is_empty()
-                        && trust.lists(certificate)
-                        && has_common_name(certificate, &name.to_str()) => {}
+                    if is_common_name()
+                        || (presented.is_empty()
+                            && trust.lists(certificate)
+                            && has_common_name(certificate, &host)) => {}
                 result => result?,
             }
         }
@@ -149,7 +220,7 @@ impl ServerCertVerifier for ServerVerifier {
 
 #[derive(Debug)]
 pub(crate) struct ClientVerifier {
-    trust: TrustStore,
+    trust: Arc<TrustStore>,
     listed: Arc<dyn ClientCertVerifier>,
     /// `None` if the trust store has no authority.
     issued: Option<Arc<dyn ClientCertVerifier>>,
@@ -157,14 +228,11 @@ pub(crate) struct ClientVerifier {
 }
 
 impl ClientVerifier {
-    pub(crate) fn load(settings: &TlsSettings) -> Result<Self, String> {
-        // With the system's roots, any customer of a public authority could log in.
-        let missing = "client certificates cannot be verified without a trust store: set ssl.truststore.location";
-        let trust = TrustStore::load(Some(settings.trust.as_ref().ok_or(missing)?), settings)?;
+    pub(crate) fn new(trust: Arc<TrustStore>, is_mandatory: bool) -> Result<Self, Error> {
         let build = |roots| WebPkiClientVerifier::builder_with_provider(roots, provider()).build();
-        let listed = build(Arc::clone(&trust.roots)).map_err(|error| error.to_string())?;
+        let listed = build(Arc::clone(&trust.roots)).map_err(|error| Error::General(error.to_string()))?;
         let issued = build(Arc::clone(&trust.authorities)).ok();
-        Ok(Self { trust, listed, issued, is_mandatory: settings.client_auth == ClientAuth::Required })
+        Ok(Self { trust, listed, issued, is_mandatory })
     }
 }
 
@@ -199,7 +267,6 @@ mod tests {
     use std::time::Duration;
 
     use rustls::pki_types::pem::PemObject as _;
-    use tidelog_config::Secret;
 
     use super::*;
 
@@ -212,8 +279,9 @@ mod tests {
     fn accepts(trusted: &[u8], presented: &[u8], name: &str, now: Duration) -> bool {
         let presented = CertificateDer::from_pem_slice(presented).expect("a certificate");
         let (name, now) = (name.try_into().expect("a name"), UnixTime::since_unix_epoch(now));
-        let trust = Some(Source::Inline("trust".to_owned(), Secret::new(trusted)));
-        let verifier = ServerVerifier::load(&TlsSettings { trust, ..TlsSettings::default() }).expect("a trust store");
+        let trust = TrustStore::load(&Source::Inline("trust".to_owned(), Secret::new(trusted)), None);
+        let trust = Arc::new(trust.expect("a trust store"));
+        let verifier = ServerVerifier { trust, verification: Verification::ChainAndName };
         verifier.verify_server_cert(&presented, &[], &name, &[], now).is_ok()
     }
 

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use super::sasl::JAAS_FILE;
 use super::values::KafkaSettings;
-use crate::text_file;
+use crate::{jaas, text_file};
 
 /// The directory of the files that `*_FILENAME` and `*_CREDENTIALS` name.
 const SECRETS: &str = "/etc/kafka/secrets";
@@ -31,7 +31,9 @@ impl KafkaSettings {
                 Some((stem, "credentials")) => {
                     from_secrets.push((format!("{stem}.password"), password(&variable, &file)?))
                 }
-                _ if name == "OPTS" => jaas_file(value).into_iter().for_each(|file| self.set(JAAS_FILE, file)),
+                _ if name == "OPTS" => {
+                    jaas::file_in_options(value).into_iter().for_each(|file| self.set(JAAS_FILE, file))
+                }
                 _ if is_for_java(name) || is_service_link(name, value) => {}
                 _ => self.set(&key, value),
             }
@@ -50,11 +52,6 @@ fn password(variable: &str, file: &Path) -> Result<String, String> {
         error => format!("{variable}: {error}"),
     })?;
     Ok(String::from_utf8_lossy(password.expose()).into_owned())
-}
-
-fn jaas_file(java_options: &str) -> Option<&str> {
-    let (_, rest) = java_options.rsplit_once("-Djava.security.auth.login.config=")?;
-    Some(rest.split_whitespace().next()?.trim_matches(['"', '\'', '=']))
 }
 
 fn is_for_java(name: &str) -> bool {

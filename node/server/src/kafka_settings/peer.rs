@@ -13,7 +13,7 @@ use super::listeners::Protocol;
 use super::security::principals;
 use super::values::{KafkaSettings, listener_prefix};
 use crate::options::Options;
-use crate::tls::{ClientAuth, ClientTls, PeerTls, ServerTls, TlsSettings};
+use crate::tls::{ClientAuth, PeerTls, ServerTls, TlsSettings};
 
 const MODE: &str = "tidelog.peer.tls";
 const PRINCIPALS: &str = "tidelog.peer.principals";
@@ -72,13 +72,9 @@ impl KafkaSettings {
         let mut tls = TlsSettings::parse(&self.0, &[&prefixes[0], &prefixes[1], ""])?;
         tls.client_auth = ClientAuth::Required;
         let listed = self.parsed(PRINCIPALS, principals)?.or(self.parsed("super.users", principals)?);
-        let peer = PeerTls {
-            is_required: mode == Mode::Required,
-            server: ServerTls::load(&name, &tls)?,
-            client: ClientTls::load(&tls)?,
-            principals: Arc::new(listed.unwrap_or_default()),
-        };
-        check_own_certificate(&peer, &own.host).map(|()| Some(peer))
+        let principals = Arc::new(listed.unwrap_or_default());
+        let (server, client) = ServerTls::load_for_peers(&name, &tls, &own.host, Arc::clone(&principals))?;
+        Ok(Some(PeerTls { is_required: mode == Mode::Required, server, client, principals }))
     }
 
     /// Returns those of the controller listener and the inter-broker listener that do not use PLAINTEXT.
@@ -97,18 +93,4 @@ impl KafkaSettings {
         all.retain(|(_, protocol)| *protocol != Protocol::PLAINTEXT);
         Ok(all)
     }
-}
-
-/// Fails if a broker with the same settings would reject this one.
-fn check_own_certificate(peer: &PeerTls, host: &str) -> Result<(), String> {
-    let own = peer.server.test_handshake(&peer.client, host).map_err(|error| {
-        format!("the other brokers would reject this broker's certificate on the peer port with this error: {error}")
-    })?;
-    peer.authorize(own.as_deref()).map_err(|_| {
-        let own = own.unwrap_or_default();
-        format!(
-            "TLS between brokers needs the principals of all brokers, and this one's is missing: \
-             add {own} to {PRINCIPALS}"
-        )
-    })
 }

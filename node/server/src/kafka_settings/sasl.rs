@@ -6,19 +6,29 @@ use std::time::Duration;
 
 use tidelog_core::sasl::Mechanism;
 use tidelog_core::security::Secret;
+use tidelog_service::warn;
 
 use super::values::{KafkaSettings, integer, items, listener_prefix};
 use crate::jaas::{self, LoginModule};
 use crate::sasl::settings::{OAuthSettings, SaslSettings};
 use crate::text_file;
+use crate::tls::TlsSettings;
 
 pub(super) const JAAS_FILE: &str = "tidelog.jaas.file";
+const CA_FILE: &str = "tidelog.oauthbearer.ca.file";
 
 const PLAIN_MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule";
 const LOGIN_MODULES: [&str; 3] = [
     PLAIN_MODULE,
     "org.apache.kafka.common.security.scram.ScramLoginModule",
     "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule",
+];
+
+/// Modules that share a section with those, and serve only Kerberos or ZooKeeper.
+const UNUSED_MODULES: [&str; 3] = [
+    "com.sun.security.auth.module.Krb5LoginModule",
+    "com.ibm.security.auth.module.Krb5LoginModule",
+    "org.apache.zookeeper.server.auth.DigestLoginModule",
 ];
 
 impl KafkaSettings {
@@ -40,7 +50,7 @@ impl KafkaSettings {
             let modules = self.login_modules(listener, &key("sasl.jaas.config"))?;
             match mechanism {
                 Mechanism::Plain => sasl.server.plain_users = plain_users(modules),
-                Mechanism::OAuthBearer => sasl.oauth = Some(self.oauth(key)?),
+                Mechanism::OAuthBearer => sasl.oauth = Some(self.oauth(listener, modules, key)?),
                 _ => {}
             }
         }
@@ -66,7 +76,8 @@ impl KafkaSettings {
             (None, None) => return Ok(Vec::new()),
         };
         let modules = modules.map_err(|reason| format!("cannot use the JAAS configuration in {origin}: {reason}"))?;
-        match modules.iter().find(|module| !LOGIN_MODULES.contains(&module.class.as_str())) {
+        let is_known = |class: &str| LOGIN_MODULES.contains(&class) || UNUSED_MODULES.contains(&class);
+        match modules.iter().find(|module| !is_known(&module.class)) {
             Some(LoginModule { class, .. }) => Err(format!(
                 "tidelog cannot run the login module {class} in {origin}: use one of {}",
                 LOGIN_MODULES.join(", ")
@@ -75,31 +86,45 @@ impl KafkaSettings {
         }
     }
 
-    fn oauth(&self, key_for: impl Fn(&str) -> String) -> Result<OAuthSettings, String> {
+    fn oauth(
+        &self,
+        listener: &str,
+        modules: Vec<LoginModule>,
+        key_for: impl Fn(&str) -> String,
+    ) -> Result<OAuthSettings, String> {
         let key = |name: &str| key_for(&format!("sasl.oauthbearer.{name}"));
-        let required = |name| {
-            let reason = "tidelog verifies the signature, the issuer and the audience of every OAUTHBEARER token";
-            self.get(&key(name)).ok_or_else(|| format!("{reason}: set {}", key(name)))
-        };
-        let jwks_url = required("jwks.endpoint.url")?.to_owned();
+        let jwks_url = self.get(&key("jwks.endpoint.url")).map(str::to_owned).ok_or_else(|| {
+            format!("tidelog verifies the signature of every OAUTHBEARER token: set {}", key("jwks.endpoint.url"))
+        })?;
         if !["https://", "http://", "file:"].iter().any(|scheme| jwks_url.starts_with(scheme)) {
             return Err(format!(
                 "invalid value for {}: must start with https://, http:// or file:",
                 key("jwks.endpoint.url")
             ));
         }
+        let issuer = self.get(&key("expected.issuer")).map(str::to_owned);
+        if issuer.is_none() {
+            warn!("listener {listener} accepts tokens of any issuer that has its keys: set {}", key("expected.issuer"));
+        }
+        let audiences = items(self.get(&key("expected.audience")).unwrap_or_default(), ',');
+        let audiences: Vec<String> = audiences.map(str::to_owned).collect();
+        if audiences.is_empty() {
+            warn!("listener {listener} accepts only tokens without an audience: set {}", key("expected.audience"));
+        }
+        let mut options = modules.into_iter().flat_map(|module| module.options).collect();
+        let tls = jaas::take_tls_settings(&mut options).map_err(|why| format!("invalid JAAS option: {why}"))?;
         let default = OAuthSettings::default();
         let clock_skew = self.count(&key("clock.skew.seconds"), 0)?;
         let refresh = self.count(&key("jwks.endpoint.refresh.ms"), 1)?;
         Ok(OAuthSettings {
             jwks_url,
-            issuer: required("expected.issuer")?.to_owned(),
-            audiences: items(required("expected.audience")?, ',').map(str::to_owned).collect(),
+            issuer,
+            audiences,
             subject_claim: self.get(&key("sub.claim.name")).map_or(default.subject_claim, str::to_owned),
             reserved_user: self.reserved_user()?,
             clock_skew: clock_skew.map_or(default.clock_skew, |seconds| Duration::from_secs(seconds.into())),
             refresh: refresh.map_or(default.refresh, |millis| Duration::from_millis(millis.into())),
-            ca_file: self.get("tidelog.oauthbearer.ca.file").map(Into::into),
+            tls: self.get(CA_FILE).map(|file| TlsSettings::trusting(CA_FILE, file.into())).or(tls),
         })
     }
 }

@@ -46,6 +46,9 @@ impl KafkaSettings {
         for sasl in listeners.iter_mut().flat_map(|it| &mut it.sasl) {
             sasl.server.broker_mechanisms.clone_from(&mechanisms);
         }
+        for (tls, advertised) in listeners.iter().filter_map(|it| it.tls.as_ref().zip(it.advertise.as_ref())) {
+            tls.check_advertised_host(&advertised.host);
+        }
         let needs_stored_user = |sasl: &SaslSettings| sasl.server.plain_users.is_empty() && sasl.oauth.is_none();
         if access.bootstrap.is_none() && listeners.iter().all(|it| it.sasl.as_ref().is_some_and(needs_stored_user)) {
             info!("only users that the cluster stores can log in; if there are none yet, set tidelog.bootstrap.user");

@@ -17,6 +17,8 @@ const LISTENER_PREFIX: &str = "listener.name.";
 /// to other brokers.
 const WITHOUT_EFFECT: &[&str] = &[
     "sasl.client.callback.handler.class",
+    // GSSAPI among the mechanisms is refused.
+    "sasl.kerberos.",
     "sasl.login.",
     "sasl.mechanism",
     "sasl.oauthbearer.assertion.",
@@ -32,9 +34,12 @@ const WITHOUT_EFFECT: &[&str] = &[
 const CLASSES: &[(&str, &[&str])] = &[
     ("principal.builder.class", &["DefaultKafkaPrincipalBuilder"]),
     ("sasl.oauthbearer.jwt.validator.class", &["BrokerJwtValidator", "DefaultJwtValidator"]),
-    ("sasl.server.callback.handler.class", &["OAuthBearerValidatorCallbackHandler", "PlainServerCallbackHandler"]),
+    (
+        "sasl.server.callback.handler.class",
+        &["OAuthBearerValidatorCallbackHandler", "PlainServerCallbackHandler", "ScramServerCallbackHandler"],
+    ),
     ("security.providers", &[]),
-    ("ssl.engine.factory.class", &[]),
+    ("ssl.engine.factory.class", &["DefaultSslEngineFactory"]),
 ];
 
 /// The settings that name a Java class which restricts clients.

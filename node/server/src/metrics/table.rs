@@ -212,8 +212,18 @@ const CONNECTIONS: &[Metric<Source>] = &[
     metric(
         "tidelog_certificate_expiry_timestamp_seconds",
         Gauge,
-        "The earliest expiry in a listener's certificate chain, in seconds since the Unix epoch.",
+        "The earliest expiry in a listener's certificate chain, including its authority if the trust store has that, \
+         in seconds since the Unix epoch.",
         Source::NodeSeries(|it| it.tls.iter().map(|tls| number([tls.listener().into()], tls.expiry())).collect()),
+    )
+    .by(&["listener"]),
+    metric(
+        "tidelog_certificate_reload_refused",
+        Gauge,
+        "1 while a listener's key store or trust store has changed and the previous contents stay in use.",
+        Source::NodeSeries(|it| {
+            it.tls.iter().map(|tls| number([tls.listener().into()], tls.is_reload_refused().into())).collect()
+        }),
     )
     .by(&["listener"]),
 ];

@@ -16,14 +16,15 @@ use url::Url;
 use super::jwt::{SigningKey, Token, parse_keys};
 use super::settings::OAuthSettings;
 use crate::text_file;
-use crate::tls::{ClientTls, TlsSettings, Watched};
-use crate::web::UreqClient;
+use crate::tls::{ClientTls, Watched};
+use crate::web::{Download, UreqClient};
 
 const SETTING: &str = "sasl.oauthbearer.jwks.endpoint.url";
 /// The shortest interval between fetches for unknown key ids, and the interval between retries.
 const REFETCH_INTERVAL: Duration = Duration::from_secs(10);
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const FETCH_TIMEOUT: time::Duration = time::Duration::from_secs(5);
+const REDIRECTS_MAX: usize = 3;
 const KEY_SET_BYTES_MAX: u64 = 1024 * 1024;
 /// The most logins that wait for a fetch. Any others use the current keys.
 const WAITERS_MAX: usize = 4096;
@@ -89,13 +90,8 @@ fn watch_file(file: PathBuf) -> Result<Source, String> {
 }
 
 fn start_fetcher(settings: &OAuthSettings) -> Result<Source, String> {
-    let client = match &settings.ca_file {
-        Some(file) => {
-            let tls = ClientTls::load(&TlsSettings::trusting("tidelog.oauthbearer.ca.file", file.clone()))?;
-            UreqClient::with_tls(tls, FETCH_TIMEOUT, FETCH_TIMEOUT)
-        }
-        None => UreqClient::new(FETCH_TIMEOUT, FETCH_TIMEOUT),
-    };
+    let tls = settings.tls.as_ref().map(ClientTls::load).transpose()?;
+    let client = UreqClient::with_optional_tls(tls, FETCH_TIMEOUT, FETCH_TIMEOUT);
     let (publisher, keys) = watch::channel(Keys::default());
     let (refetch, waiters) = sync_channel(WAITERS_MAX);
     let mut fetcher = Fetcher { client, url: settings.jwks_url.clone(), publisher, last_result: None };
@@ -150,8 +146,23 @@ impl Fetcher {
         self.last_result.insert(result).is_ok()
     }
 
+    /// Like Java, this follows only redirects that keep the scheme.
+    fn download(&self) -> Result<Download, String> {
+        let mut url = Url::parse(&self.url).map_err(|error| error.to_string())?;
+        let mut response = self.client.download(&self.url, false)?;
+        for _ in 0..REDIRECTS_MAX {
+            let location = response.location.as_deref().filter(|_| (300..400).contains(&response.code));
+            match location.and_then(|location| url.join(location).ok()) {
+                Some(next) if next.scheme() == url.scheme() => url = next,
+                _ => break,
+            }
+            response = self.client.download(url.as_str(), false)?;
+        }
+        Ok(response)
+    }
+
     fn fetch(&self) -> Result<Vec<SigningKey>, String> {
-        let response = self.client.download(&self.url, false)?;
+        let response = self.download()?;
         if response.code != 200 {
             return Err(format!("the server responded with status {}", response.code));
         }
@@ -160,6 +171,6 @@ impl Fetcher {
         if json.len() as u64 > KEY_SET_BYTES_MAX {
             return Err(format!("the key set is larger than {KEY_SET_BYTES_MAX} bytes"));
         }
-        parse_keys(&json)
+        parse_keys(json.trim_start_matches('\u{feff}'))
     }
 }

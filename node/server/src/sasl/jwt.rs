@@ -1,5 +1,8 @@
 //! Verifies JSON Web Tokens (RFC 7519) against a set of public keys (RFC 7517). An error never quotes the token.
 
+use base64::Engine as _;
+use base64::alphabet::URL_SAFE;
+use base64::engine::general_purpose::{GeneralPurpose, NO_PAD};
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Algorithm, DecodingKey, Header, Validation, decode, decode_header, get_current_timestamp};
 use serde_json::Value;
@@ -9,6 +12,8 @@ use tidelog_core::time::Timestamp;
 use super::settings::{OAuthSettings, RESERVED_USER};
 
 const TOKEN_BYTES_MAX: usize = 512 * 1024;
+
+const BASE64: GeneralPurpose = GeneralPurpose::new(&URL_SAFE, NO_PAD);
 
 const NOT_A_JWT: &str = "the token is not a JWT with an RSA, ES256, ES384 or EdDSA signature";
 
@@ -28,16 +33,25 @@ pub(super) fn parse_keys(json: &str) -> Result<Vec<SigningKey>, String> {
 
 fn parse_key(jwk: &Value) -> Option<SigningKey> {
     let field = |name| jwk[name].as_str();
-    // Some providers pad their base64.
-    let number = |name| field(name).map(|text| text.trim_end_matches('='));
+    // Some providers use the standard alphabet of Base64, or its padding.
+    let bytes = |name| BASE64.decode(field(name)?.trim_end_matches('=').replace('+', "-").replace('/', "_")).ok();
+    // Providers that are written in Java may add a zero for the sign, or drop the leading zeros of a coordinate.
+    let number = |name| Some(bytes(name)?.into_iter().skip_while(|digit| *digit == 0).collect::<Vec<u8>>());
     let key = match (field("use").unwrap_or("sig"), field("kty")?) {
-        ("sig", "RSA") => DecodingKey::from_rsa_components(number("n")?, number("e")?),
-        ("sig", "EC") => DecodingKey::from_ec_components(number("x")?, number("y")?),
-        ("sig", "OKP") => DecodingKey::from_ed_components(number("x")?),
+        ("sig", "RSA") => DecodingKey::from_rsa_raw_components(&number("n")?, &number("e")?),
+        ("sig", "EC") => {
+            let mut point = vec![4];
+            for digits in [number("x")?, number("y")?] {
+                let length: usize = if field("crv") == Some("P-384") { 48 } else { 32 };
+                point.extend(std::iter::repeat_n(0, length.checked_sub(digits.len())?).chain(digits));
+            }
+            DecodingKey::from_ec_der(&point)
+        }
+        ("sig", "OKP") => DecodingKey::from_ed_der(&bytes("x")?),
         _ => return None,
     };
     let algorithm = field("alg").map(str::parse).transpose().ok()?;
-    Some(SigningKey { id: field("kid").map(str::to_owned), algorithm, key: key.ok()? })
+    Some(SigningKey { id: field("kid").map(str::to_owned), algorithm, key })
 }
 
 /// A token that has not been verified.
@@ -67,9 +81,15 @@ impl<'a> Token<'a> {
     pub(super) fn verify(&self, keys: &[SigningKey], settings: &OAuthSettings) -> Result<Verdict, String> {
         let now = get_current_timestamp();
         let mut validation = Validation::new(self.header.alg);
-        validation.set_required_spec_claims(&["exp", "iss", "aud"]);
-        validation.set_issuer(&[&settings.issuer]);
-        validation.set_audience(&settings.audiences);
+        if let Some(issuer) = &settings.issuer {
+            validation.required_spec_claims.insert("iss".to_owned());
+            validation.set_issuer(&[issuer]);
+        }
+        // Without audiences, the library rejects a token that names one, as Kafka does.
+        if !settings.audiences.is_empty() {
+            validation.required_spec_claims.insert("aud".to_owned());
+            validation.set_audience(&settings.audiences);
+        }
         validation.validate_nbf = true;
         // The library subtracts the leeway from the current time.
         validation.leeway = settings.clock_skew.as_secs().min(now / 2);

@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use tidelog_core::sasl::ServerConfig;
 
+use crate::tls::TlsSettings;
+
 /// The reason for refusing a token or a certificate that has the name of the bootstrap user.
 pub(crate) const RESERVED_USER: &str =
     "tidelog.bootstrap.user must log in with its password, unless super.users lists it";
@@ -24,8 +26,8 @@ pub struct SaslSettings {
 pub(crate) struct OAuthSettings {
     /// The location of the signing keys: an `https:`, `http:` or `file:` URL.
     pub(crate) jwks_url: String,
-    pub(crate) issuer: String,
-    /// A token must name at least one of these.
+    pub(crate) issuer: Option<String>,
+    /// A token must name at least one of these. If there are none, it must name no audience.
     pub(crate) audiences: Vec<String>,
     /// The claim that holds the user name.
     pub(crate) subject_claim: String,
@@ -34,21 +36,21 @@ pub(crate) struct OAuthSettings {
     pub(crate) clock_skew: Duration,
     /// How often the keys are fetched.
     pub(crate) refresh: Duration,
-    /// The PEM certificates that verify the server at `jwks_url`, in place of the public authorities.
-    pub(crate) ca_file: Option<PathBuf>,
+    /// The stores for the server at `jwks_url`, in place of the public authorities.
+    pub(crate) tls: Option<TlsSettings>,
 }
 
 impl Default for OAuthSettings {
     fn default() -> Self {
         Self {
             jwks_url: String::new(),
-            issuer: String::new(),
+            issuer: None,
             audiences: Vec::new(),
             subject_claim: "sub".to_owned(),
             reserved_user: None,
             clock_skew: Duration::from_secs(30),
             refresh: Duration::from_secs(60 * 60),
-            ca_file: None,
+            tls: None,
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Reads a client's SASL credentials from its settings. No error quotes a secret.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::sync::Arc;
 
 use tidelog_config::{ConfigError, ConfigErrors};
@@ -9,15 +10,17 @@ use tidelog_sasl::{Credentials, Mechanism};
 
 use super::oauth::{ClientCredentials, TokenError, TokenSource};
 use super::properties::ClientProperties;
-use crate::jaas;
+use crate::jaas::{self, LoginModule};
+use crate::tls::TlsSettings;
+use crate::{info, text_file};
 
-const JAAS: &str = "sasl.jaas.config";
+pub(super) const JAAS: &str = "sasl.jaas.config";
 const TOKEN_URL: &str = "sasl.oauthbearer.token.endpoint.url";
 
 /// Settings that select how a client logs in, with the values that mean what tidelog does. Packages do not matter.
 const FIXED: [(&str, &[&str]); 7] = [
     ("enable.sasl.oauthbearer.unsecure.jwt", &["false"]),
-    ("sasl.client.callback.handler.class", &[]),
+    ("sasl.client.callback.handler.class", &["SaslClientCallbackHandler", "OAuthBearerSaslClientCallbackHandler"]),
     ("sasl.login.callback.handler.class", &["OAuthBearerLoginCallbackHandler"]),
     ("sasl.login.class", &[]),
     ("sasl.oauthbearer.grant.type", &["client_credentials"]),
@@ -52,7 +55,8 @@ impl CredentialSource {
                 errors.push(ConfigError::new(key, message));
             }
         }
-        let Some((mechanism, mut values)) = mechanism.zip(errors.ok_at(JAAS, Values::new(properties))) else {
+        let Some((mechanism, mut values)) = mechanism.zip(errors.ok_at(JAAS, Values::new(properties, mechanism)))
+        else {
             return Err(errors);
         };
         let source = if mechanism == Mechanism::OAuthBearer {
@@ -65,10 +69,13 @@ impl CredentialSource {
             user.zip(password).map(|(user, password)| Self::Fixed(password_credentials(mechanism, user, password)))
         };
         let Some(source) = source else { return Err(errors) };
-        // Only Kerberos uses `serviceName`, but many configurations have it.
-        if let Some(option) = values.options.keys().find(|option| *option != "serviceName") {
-            let message = format!("{JAAS}: option {option} is not supported with {}: remove it", mechanism.name());
+        if values.options.remove("tokenauth").is_some_and(|it| it.expose().eq_ignore_ascii_case(b"true")) {
+            let message = format!("{JAAS}: tidelog does not support delegation tokens: remove tokenauth");
             errors.push(ConfigError::new(JAAS, message));
+        }
+        // Kafka ignores other options too. Their names are not logged, as a stray quote makes one of a password.
+        if values.options.keys().any(|option| option != "serviceName") {
+            info!("{JAAS}: ignoring the options that {} does not use", mechanism.name());
         }
         errors.or_value(source)
     }
@@ -91,6 +98,27 @@ impl CredentialSource {
     }
 }
 
+/// Returns whether the login module configures TLS for the token endpoint.
+pub(super) fn has_tls_options(properties: &ClientProperties) -> bool {
+    properties.get(JAAS).and_then(|text| jaas::parse(text).ok()).is_some_and(|module| module.has_tls_options())
+}
+
+/// Returns the module for a mechanism from the JAAS file that `KAFKA_OPTS` names, as Kafka's tools do.
+fn module_from_file(mechanism: Option<Mechanism>) -> Result<Option<LoginModule>, String> {
+    let java_options = std::env::var("KAFKA_OPTS").unwrap_or_default();
+    let Some(file) = jaas::file_in_options(&java_options) else { return Ok(None) };
+    let text = text_file::read(Path::new(file)).map_err(|error| format!("KAFKA_OPTS: {error}"))?;
+    let mut sections = jaas::parse_file(&text).map_err(|why| format!("{file}: {why}"))?;
+    let mut modules = sections.remove("KafkaClient").unwrap_or_default();
+    let class = match mechanism {
+        Some(Mechanism::Scram(_)) => "ScramLoginModule",
+        Some(Mechanism::OAuthBearer) => "OAuthBearerLoginModule",
+        _ => "PlainLoginModule",
+    };
+    modules.sort_by_key(|module| !is_one_of(&module.class, &[class]));
+    Ok(modules.into_iter().next())
+}
+
 fn is_one_of(class: &str, names: &[&str]) -> bool {
     names.iter().any(|name| class.rsplit('.').next().is_some_and(|short| short.eq_ignore_ascii_case(name)))
 }
@@ -103,9 +131,13 @@ struct Values<'a> {
 }
 
 impl<'a> Values<'a> {
-    fn new(properties: &'a ClientProperties) -> Result<Self, String> {
+    fn new(properties: &'a ClientProperties, mechanism: Option<Mechanism>) -> Result<Self, String> {
         const MODULES: [&str; 3] = ["PlainLoginModule", "ScramLoginModule", "OAuthBearerLoginModule"];
-        let module = properties.get(JAAS).map(jaas::parse).transpose().map_err(|why| format!("{JAAS}: {why}"))?;
+        let module = match properties.get(JAAS) {
+            Some(text) => Some(jaas::parse(text).map_err(|why| format!("{JAAS}: {why}"))?),
+            None if properties.has_credentials() => None,
+            None => module_from_file(mechanism)?,
+        };
         if module.as_ref().is_some_and(|module| !is_one_of(&module.class, &MODULES)) {
             return Err(format!("{JAAS}: the login module must be one of {}", MODULES.join(", ")));
         }
@@ -147,7 +179,10 @@ impl<'a> Values<'a> {
                 .get("sasl.oauthbearer.header.urlencode")
                 .is_some_and(|it| is_one_of(it, &["true"])),
         };
-        TokenSource::endpoint(url, &client, self.properties.get("https.ca.location"))
+        let of_options = jaas::take_tls_settings(&mut self.options).map_err(|why| format!("{JAAS}: {why}"))?;
+        let ca_file = self.properties.get("https.ca.location").filter(|file| *file != "probe");
+        let tls = of_options.or_else(|| Some(TlsSettings::trusting("https.ca.location", ca_file?.into())));
+        TokenSource::endpoint(url, &client, tls.as_ref())
     }
 
     /// Returns the SASL extensions (KIP-342).

@@ -65,8 +65,8 @@ impl TokenSource {
         Self::File(percent_decode_str(path.strip_prefix("//").unwrap_or(path)).decode_utf8_lossy().as_ref().into())
     }
 
-    pub(super) fn endpoint(url: &str, client: &ClientCredentials, ca_file: Option<&str>) -> Result<Self, String> {
-        let trust = ca_file.map(|file| ClientTls::load(&TlsSettings::trusting("https.ca.location", file.into())));
+    pub(super) fn endpoint(url: &str, client: &ClientCredentials, tls: Option<&TlsSettings>) -> Result<Self, String> {
+        let trust = tls.map(ClientTls::load);
         let account =
             [&client.id, &client.secret].map(|it| if client.is_url_encoded { encoded(it) } else { it.clone() });
         let headers = [
@@ -122,7 +122,7 @@ impl Endpoint {
         // Only the error code is shown, because a description may repeat the request.
         let code = body["error"].as_str().map(|code| format!(" ({code:.40})")).unwrap_or_default();
         let status = format!("the token endpoint returned HTTP {}{code}", response.code);
-        match (response.code, body["access_token"].as_str()) {
+        match (response.code, body["access_token"].as_str().or(body["id_token"].as_str())) {
             (200..300, Some(token)) => {
                 let seconds = body["expires_in"].as_u64().or_else(|| body["expires_in"].as_str()?.parse().ok());
                 let seconds = seconds.unwrap_or(DEFAULT_LIFETIME_SECONDS).min(LIFETIME_SECONDS_MAX);

@@ -129,7 +129,11 @@ impl ClientProperties {
     }
 
     pub fn has_login(&self) -> bool {
-        self.has_any(LOGIN) || self.get("sasl.oauthbearer.token.endpoint.url").is_some()
+        self.has_credentials() || self.get("sasl.oauthbearer.token.endpoint.url").is_some()
+    }
+
+    pub(super) fn has_credentials(&self) -> bool {
+        self.has_any(LOGIN)
     }
 
     pub fn has_certificate(&self) -> bool {

@@ -11,13 +11,13 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::Notify;
 
 use super::connection::Connection;
-use super::credentials::CredentialSource;
+use super::credentials::{self, CredentialSource, JAAS};
 use super::oauth::TokenError;
 use super::probe;
 use super::properties::{ClientProperties, Protocol};
 use crate::caller::claim::{ClaimError, Signer};
 use crate::host::{random, run_blocking};
-use crate::tls::{ClientTls, HandshakeError, looks_like_tls};
+use crate::tls::{ClientTls, HandshakeError, WatchedStores, looks_like_tls};
 
 /// A SASL listener closes a connection at its first request after ApiVersions. A client sends a few of these at once.
 const REQUESTS_BEFORE_CLOSE_MAX: u64 = 8;
@@ -36,6 +36,8 @@ enum Closed {
     Lost,
     /// A retry would fail in the same way.
     Rejected(String),
+    /// One side rejected the other in the TLS handshake.
+    Handshake(HandshakeError),
 }
 
 impl From<io::Error> for Closed {
@@ -46,7 +48,7 @@ impl From<io::Error> for Closed {
 
 impl From<HandshakeError> for Closed {
     fn from(error: HandshakeError) -> Self {
-        if error.is_definite() { Self::Rejected(format!("TLS failed: {error}")) } else { Self::Lost }
+        if error.is_definite() { Self::Handshake(error) } else { Self::Lost }
     }
 }
 
@@ -77,11 +79,19 @@ impl Security {
             (_, None) => errors.ok_at("ssl", properties.tls()).and(None),
             (_, Some(protocol)) if !protocol.has_tls => None,
             (Some(tls), _) if own.tls() == properties.tls() => Some(tls.clone()),
-            _ => errors.ok_at("ssl", properties.tls().and_then(|settings| ClientTls::load(&settings))),
+            _ => errors.ok_at("ssl", properties.tls().and_then(|settings| ClientTls::load_for_brokers(&settings))),
         };
         let sasl = protocol.unwrap_or(implied).has_sasl.then(|| CredentialSource::parse(properties));
         let sasl = sasl.and_then(|sasl| errors.ok(sasl));
         Ok(errors.or_value(Self { tls, sasl, caller: self.caller.clone() })?)
+    }
+
+    /// Like [`Self::derive`], for the settings that a connector overrides. These must not make the worker read files.
+    pub fn derive_for_connector(&self, own: &ClientProperties, properties: &ClientProperties) -> Result<Self, String> {
+        if properties.get(JAAS) != own.get(JAAS) && credentials::has_tls_options(properties) {
+            return Err(format!("only the worker's {JAAS} may have ssl.* options: remove them"));
+        }
+        self.derive(own, properties)
     }
 
     pub fn protocol(&self) -> Protocol {
@@ -90,6 +100,11 @@ impl Security {
 
     pub fn mechanism(&self) -> Option<Mechanism> {
         self.sasl.as_ref().map(CredentialSource::mechanism)
+    }
+
+    /// The key store and the trust store, for metrics.
+    pub fn stores(&self) -> Option<&WatchedStores> {
+        self.tls.as_ref()?.stores()
     }
 
     pub fn is_plaintext(&self) -> bool {
@@ -114,7 +129,14 @@ impl Security {
             result = self.serve(connection) => result,
             result = renewing => result,
         };
-        if let Err(Closed::Rejected(message)) = result { Some(message) } else { None }
+        match result.err()? {
+            Closed::Lost => None,
+            Closed::Rejected(message) => Some(message),
+            Closed::Handshake(error) => {
+                self.tls.iter().for_each(ClientTls::report_failure);
+                Some(format!("TLS failed: {error}"))
+            }
+        }
     }
 
     async fn login(&self, conn: u64) -> Result<Input, Closed> {

@@ -1,7 +1,9 @@
 //! The TLS types on simulated machines, where every connection is plaintext.
 
+use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -14,7 +16,20 @@ impl ServerTls {
         ClientTls::load(settings).map(|never| match never {})
     }
 
-    pub fn test_handshake(&self, _: &ClientTls, _: &str) -> Result<Option<String>, HandshakeError> {
+    pub fn load_for_peers(
+        listener: &str,
+        settings: &tidelog_tls::TlsSettings,
+        _: &str,
+        _: Arc<BTreeSet<String>>,
+    ) -> Result<(Self, ClientTls), String> {
+        Self::load(listener, settings).map(|never| match never {})
+    }
+
+    pub fn check_advertised_host(&self, _: &str) {
+        match *self {}
+    }
+
+    pub fn is_reload_refused(&self) -> bool {
         match *self {}
     }
 

@@ -3,7 +3,7 @@
 use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
-use tidelog_tls::certificate::{ADD_NAMES, date};
+use tidelog_tls::certificate::{ADD_NAMES, REISSUE, date};
 use tidelog_tls::is_untrusted;
 
 /// A failed handshake, with the reason and the fix.
@@ -75,7 +75,25 @@ pub(super) fn explain(error: &Error) -> String {
 }
 
 fn explain_certificate(error: &CertificateError) -> String {
+    use CertificateError::{UnsupportedSignatureAlgorithmContext, UnsupportedSignatureAlgorithmForPublicKeyContext};
+    let cause = if let CertificateError::Other(other) = error { other.0.downcast_ref() } else { None };
     match error {
+        _ if matches!(cause, Some(webpki::Error::CaUsedAsEndEntity)) => {
+            "is marked as an authority (CA:TRUE), and is not itself in the trust store; issue it with \
+             basicConstraints=CA:FALSE, or add this very certificate to the trust store (ssl.truststore.location)"
+                .to_owned()
+        }
+        _ if matches!(cause, Some(webpki::Error::UnsupportedCertVersion)) => {
+            format!("is not X.509 version 3; {REISSUE}")
+        }
+        _ if matches!(cause, Some(webpki::Error::EndEntityUsedAsCa)) => {
+            "has an issuer that is no authority; issue that one with basicConstraints=CA:TRUE".to_owned()
+        }
+        UnsupportedSignatureAlgorithmContext { .. } | UnsupportedSignatureAlgorithmForPublicKeyContext { .. } => {
+            "is signed with an unsupported algorithm, such as SHA-1 or DSA; issue it again with SHA-256 (openssl: \
+             `-sha256`, and for RSASSA-PSS `-sigopt rsa_pss_saltlen:digest`)"
+                .to_owned()
+        }
         // A bad signature usually comes from another authority with the same name.
         _ if is_untrusted(error) || *error == CertificateError::BadSignature => {
             "is not trusted; add its issuer to the trust store (ssl.truststore.location)".to_owned()
@@ -96,11 +114,6 @@ fn explain_certificate(error: &CertificateError) -> String {
         ),
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
             format!("has the wrong purpose ({error}); issue it with extendedKeyUsage=serverAuth,clientAuth")
-        }
-        CertificateError::Other(other)
-            if matches!(other.0.downcast_ref(), Some(webpki::Error::UnsupportedCertVersion)) =>
-        {
-            format!("is not X.509 version 3; {ADD_NAMES}")
         }
         _ => format!("is invalid ({error})"),
     }

@@ -17,10 +17,12 @@ mod mapping;
 #[path = "../simulated/tls.rs"]
 mod simulated;
 #[cfg(not(madsim))]
+mod stores;
+#[cfg(not(madsim))]
 mod stream;
 
 #[cfg(not(madsim))]
-pub use tidelog_tls::{CERT_FILE_VAR, read_key_pair};
+pub use tidelog_tls::{CERT_FILE_VAR, certificate, read_certificate_file, read_key_pair};
 pub use tidelog_tls::{ClientAuth, TlsSettings, is_setting};
 
 pub use self::https::HttpHandshaker;
@@ -32,6 +34,7 @@ pub use self::watched::Watched;
 pub use self::{
     endpoint::{ClientTls, ServerTls},
     error::HandshakeError,
+    stores::WatchedStores,
     stream::Stream,
 };
 

@@ -4,6 +4,7 @@
 
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
@@ -15,22 +16,41 @@ use crate::text_file;
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The latest value that could be built. The polling thread ends after the last clone is dropped.
-pub struct Watched<T>(Arc<RwLock<Arc<T>>>);
+pub struct Watched<T>(Arc<Shared<T>>);
+
+struct Shared<T> {
+    current: RwLock<Arc<T>>,
+    is_outdated: AtomicBool,
+}
 
 impl<T: Send + Sync + 'static> Watched<T> {
     /// Builds the first value. If a later call of `build` fails, the previous value stays and the error is logged.
     pub fn load(files: Vec<PathBuf>, build: impl Fn() -> Result<T, String> + Send + 'static) -> Result<Self, String> {
+        Self::supervise(files, move |_| build(), None)
+    }
+
+    /// Like [`Self::load`], but `build` also gets the value that it would replace. `inspect` is called after each poll,
+    /// even if there are no files.
+    pub(super) fn supervise(
+        files: Vec<PathBuf>,
+        build: impl Fn(Option<&T>) -> Result<T, String> + Send + 'static,
+        inspect: Option<fn(&T)>,
+    ) -> Result<Self, String> {
         // Reading the contents first ensures that a change during `build` is noticed.
         let mut poller = Poller::new(files);
-        let current = Arc::new(RwLock::new(Arc::new(build()?)));
-        if !poller.files.is_empty() {
-            let weak = Arc::downgrade(&current);
+        let shared = Arc::new(Shared { current: RwLock::new(Arc::new(build(None)?)), is_outdated: false.into() });
+        if !poller.files.is_empty() || inspect.is_some() {
+            let weak = Arc::downgrade(&shared);
             let poll = move || {
                 loop {
                     std::thread::sleep(POLL_INTERVAL);
-                    let Some(current) = weak.upgrade() else { return };
-                    if let Some(value) = poller.poll(&build) {
-                        *current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(value);
+                    let Some(watched) = weak.upgrade().map(Self) else { return };
+                    if let Some(value) = poller.poll(|| build(Some(&watched.get()))) {
+                        *watched.0.current.write().unwrap_or_else(PoisonError::into_inner) = Arc::new(value);
+                    }
+                    watched.0.is_outdated.store(poller.logged_error.is_some(), Ordering::Relaxed);
+                    if let Some(inspect) = inspect {
+                        inspect(&watched.get());
                     }
                 }
             };
@@ -38,11 +58,16 @@ impl<T: Send + Sync + 'static> Watched<T> {
                 format!("could not start a thread ({error}): check the limits on memory and threads")
             })?;
         }
-        Ok(Self(current))
+        Ok(Self(shared))
     }
 
     pub fn get(&self) -> Arc<T> {
-        Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.0.current.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    /// Whether the files have contents that were refused.
+    pub(super) fn is_outdated(&self) -> bool {
+        self.0.is_outdated.load(Ordering::Relaxed)
     }
 }
 

@@ -243,8 +243,9 @@ impl Plan {
         let (account, tls) = (accounts.first().cloned(), self.rest_tls.clone());
         let rest_api = address.map(|address| RestApi { address, tls, account, is_distributed });
         let hosts = self.http_hosts.into_iter().chain([host]).collect();
+        let rest_stores = self.rest_tls.as_ref().map(|tls| ("https", tls.stores().clone()));
+        let (scraper, scrapes) = WorkerScraper::new(self.security.stores().chain(rest_stores).collect());
         let rest = rest.map(|bound| (bound, Guard::new(address, accounts, hosts), self.rest_tls));
-        let (scraper, scrapes) = WorkerScraper::new();
         Ok(Prepared {
             worker,
             security: self.security,

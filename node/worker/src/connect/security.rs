@@ -6,6 +6,7 @@
 use tidelog_connect::{Settings, TaskSpec, Worker};
 
 use crate::client::{ClientProperties, Security};
+use crate::tls::WatchedStores;
 
 const PREFIXES: [&str; 3] = ["producer.", "consumer.", "admin."];
 
@@ -42,6 +43,17 @@ impl WorkerSecurity {
             .unwrap_or(&self.admin)
     }
 
+    /// Returns the stores of each kind of client that uses TLS, with its name in metrics.
+    pub(super) fn stores(&self) -> impl Iterator<Item = (&'static str, WatchedStores)> {
+        let clients = [
+            ("worker", &self.worker),
+            ("producer", &self.producer.1),
+            ("consumer", &self.consumer.1),
+            ("admin", &self.admin),
+        ];
+        clients.into_iter().filter_map(|(name, security)| Some((name, security.stores()?.clone())))
+    }
+
     /// Returns the settings for one of the worker's own connections.
     pub(super) fn of_connection(&self, conn: u64) -> Security {
         if Worker::is_admin_connection(conn) { self.admin.clone() } else { self.worker.clone() }
@@ -50,7 +62,7 @@ impl WorkerSecurity {
     /// Returns the settings of a task, with the credentials that its connector overrides.
     pub(super) fn of_task(&self, spec: &TaskSpec) -> Result<Security, String> {
         let (properties, security) = if spec.builtin.is_sink() { &self.consumer } else { &self.producer };
-        let derived = security.derive(properties, &properties.overlay(spec.credentials()));
+        let derived = security.derive_for_connector(properties, &properties.overlay(spec.credentials()));
         derived.map_err(|why| format!("cannot use the connector's credentials: {why}"))
     }
 }

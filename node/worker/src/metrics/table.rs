@@ -9,17 +9,23 @@ use prometheus_client::encoding::DescriptorEncoder;
 use prometheus_client::metrics::MetricType::{self, Counter, Gauge};
 use tidelog_connect::{TaskMetrics, TaskStatus};
 use tidelog_service::metrics::{Metric, Sample, encode, encode_metric, number};
+use tidelog_service::tls::WatchedStores;
 
 /// The maximum number of tasks that have series.
 pub const TASKS_MAX: usize = 1_000;
 /// The tasks of a connector with a longer name have no series.
 pub const NAME_BYTES_MAX: usize = 255;
 
+/// The TLS stores of the REST API and of each kind of client, with their label.
+pub(crate) type NamedStores = Vec<(&'static str, WatchedStores)>;
+
 pub enum Source {
     /// One value for each task.
     Task(fn(&TaskMetrics) -> u64),
     /// One value for each task and each value of a third label.
     TaskSeries(fn(&TaskStatus) -> Vec<(&'static str, u64)>),
+    /// At most one value for each key store and its trust store.
+    Stores(fn(&WatchedStores) -> Option<u64>),
     Omitted,
 }
 
@@ -78,6 +84,21 @@ pub const METRICS: &[Metric<Source>] = &[
         it.restarts
     }),
     Metric {
+        name: "tidelog_connect_certificate_expiry_timestamp_seconds",
+        kind: Gauge,
+        labels: &["store"],
+        help: "The earliest expiry in a certificate chain, in seconds since the Unix epoch. The store is https for the \
+               REST API, or worker, producer, consumer or admin for a client.",
+        source: Source::Stores(WatchedStores::expiry),
+    },
+    Metric {
+        name: "tidelog_connect_certificate_reload_refused",
+        kind: Gauge,
+        labels: &["store"],
+        help: "1 while a key store or trust store has changed and the previous contents stay in use.",
+        source: Source::Stores(|stores| Some(stores.is_reload_refused().into())),
+    },
+    Metric {
         name: "tidelog_connect_scrape_omitted_tasks",
         kind: Gauge,
         labels: &[],
@@ -91,17 +112,18 @@ pub const METRICS: &[Metric<Source>] = &[
 struct Snapshot {
     tasks: Vec<TaskStatus>,
     omitted: usize,
+    stores: NamedStores,
 }
 
 impl Snapshot {
     /// Applies the limits. Tasks that are not running are kept first, because alerts depend on them.
-    fn new(mut tasks: Vec<TaskStatus>) -> Self {
+    fn new(mut tasks: Vec<TaskStatus>, stores: NamedStores) -> Self {
         let all = tasks.len();
         tasks.retain(|task| task.id.connector.len() <= NAME_BYTES_MAX);
         tasks.sort_by_key(|task| (task.state == "RUNNING", task.id.nth));
         tasks.truncate(TASKS_MAX);
         tasks.sort_by(|a, b| a.id.cmp(&b.id));
-        Self { omitted: all - tasks.len(), tasks }
+        Self { omitted: all - tasks.len(), tasks, stores }
     }
 
     fn samples(&self, source: &Source) -> Vec<Sample<'_>> {
@@ -116,6 +138,11 @@ impl Snapshot {
                 });
                 series.collect()
             }
+            Source::Stores(read) => self
+                .stores
+                .iter()
+                .filter_map(|(name, stores)| Some(number([Cow::from(*name)], read(stores)?)))
+                .collect(),
             Source::Omitted => vec![number([], self.omitted as u64)],
         }
     }
@@ -127,9 +154,9 @@ impl Collector for Snapshot {
     }
 }
 
-/// Returns the metrics of these tasks in the Prometheus text format.
-pub(super) fn encode_tasks(tasks: Vec<TaskStatus>) -> String {
-    encode(Snapshot::new(tasks))
+/// Returns the metrics of these tasks and stores in the Prometheus text format.
+pub(super) fn encode_tasks(tasks: Vec<TaskStatus>, stores: NamedStores) -> String {
+    encode(Snapshot::new(tasks, stores))
 }
 
 #[cfg(test)]
@@ -148,7 +175,7 @@ mod tests {
         };
         let connectors = ["a\"b", "c", &"d".repeat(256)].map(connector);
         let worker = Worker::new(&config, &connectors, &[], &config.client(0), "").expect("a worker");
-        let text = encode_tasks(worker.task_statuses());
+        let text = encode_tasks(worker.task_statuses(), Vec::new());
         let series = |name: &str| text.matches(&format!("tidelog_connect_task_lag{{connector=\"{name}\"")).count();
         assert_eq!((series("a\\\"b"), series("c")), (500, 500));
         assert!(text.contains("\ntidelog_connect_scrape_omitted_tasks 800\n"), "{}", &text[text.len() - 300..]);

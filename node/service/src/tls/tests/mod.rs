@@ -1,5 +1,8 @@
 //! Stores that keytool and OpenSSL wrote (see `certificates/generate`), and handshakes in memory.
 
+mod formats;
+mod renewal;
+
 use base64::Engine as _;
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, date_time_ymd};
 use tidelog_tls::{TlsSettings, certificate};
@@ -7,9 +10,11 @@ use tidelog_tls::{TlsSettings, certificate};
 use super::endpoint::{ClientTls, ServerTls};
 use super::mapping::MappingRules;
 
-/// Parses `ssl.*` settings without that prefix, separated by `|`. An `@` stands for the directory of the stores.
+/// Parses `ssl.*` settings without that prefix, separated by `|`. An `@` stands for the directory
+/// `certificates`, and a `^` for `tests/stores`.
 fn settings(text: &str) -> Result<TlsSettings, String> {
     let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/tls/certificates/");
+    let text = text.replace("=^", "=@../tests/stores/");
     let pairs = text.split('|').filter_map(|pair| pair.split_once('='));
     TlsSettings::parse(
         &pairs.map(|(key, value)| (format!("ssl.{key}"), value.replace('@', directory))).collect(),
@@ -45,6 +50,7 @@ impl Authority {
     fn issue(&self, change: fn(&mut CertificateParams)) -> String {
         let (mut params, key) = (CertificateParams::new(["localhost".into()]).unwrap(), KeyPair::generate().unwrap());
         params.distinguished_name.push(DnType::CommonName, "localhost");
+        params.use_authority_key_identifier_extension = true;
         change(&mut params);
         let chain = params.signed_by(&key, &self.0).unwrap().pem();
         format!("keystore.key={}|keystore.certificate.chain={chain}", key.serialize_pem()).replace('\n', " ")
@@ -72,8 +78,8 @@ fn unusable_store_is_reported_with_the_fix() {
     for (server, expected) in [
         ("", "set ssl.keystore.location"),
         ("keystore.location=@missing", "check the path"),
-        ("keystore.location=@subjects.txt", "neither PEM nor PKCS12"),
-        ("keystore.location=@trust.jks", "keytool -importkeystore"),
+        ("keystore.location=@subjects.txt", "is not PEM, PKCS12, JKS or JCEKS"),
+        ("keystore.location=@trust.jks", "no private key"),
         ("keystore.location=@broker.crt", "no private key"),
         ("keystore.location=@pkcs1.key", "no certificate"),
         ("keystore.location=-----BEGIN hunter2", "holds PEM text"),
@@ -82,7 +88,6 @@ fn unusable_store_is_reported_with_the_fix() {
         ("key.location=@aes.key", "set ssl.key.password"),
         ("key.location=@aes.key|key.password=hunter2", "check ssl.key.password"),
         ("key.location=@3des.key|key.password=hunter2", "check ssl.key.password"),
-        ("key.location=@pkcs1.key|certificate.location=@v1.crt", "not X.509 version 3"),
         ("keystore.type=PKCS11", "must be one of"),
         ("crl.location=revoked", "does not support"),
         (&format!("key.location=@pkcs1.key|certificate.pem={}", ca.0.pem()), "does not match the private key"),
@@ -97,12 +102,43 @@ fn unusable_store_is_reported_with_the_fix() {
 #[test]
 fn client_verifies_the_issuer_and_the_host_name() {
     let (ca, other) = (Authority::new(), Authority::new());
-    let elsewhere = ca.issue(|it| it.subject_alt_names = vec![rcgen::SanType::IpAddress([127, 0, 0, 2].into())]);
+    let elsewhere =
+        ca.issue(|it| it.subject_alt_names = vec![rcgen::SanType::DnsName("elsewhere".try_into().unwrap())]);
     assert_eq!(handshake(&ca.issue(|_| ()), &ca.trust()), Ok(None));
-    assert_fails(&ca.issue(|it| it.subject_alt_names.clear()), &ca.trust(), "has only a common name");
     assert_fails(&elsewhere, &ca.trust(), "is not valid for localhost");
     assert_eq!(handshake(&elsewhere, &(ca.trust() + "|endpoint.identification.algorithm=")), Ok(None));
     assert_fails(&elsewhere, &(other.trust() + "|endpoint.identification.algorithm="), "is not trusted");
+}
+
+#[test]
+fn common_name_stands_in_for_a_missing_dns_name_unless_the_authority_is_constrained() {
+    let ca = Authority::new();
+    assert_eq!(handshake(&ca.issue(|it| it.subject_alt_names.clear()), &ca.trust()), Ok(None));
+    let other_name = ca.issue(|it| {
+        it.subject_alt_names.clear();
+        it.distinguished_name.push(DnType::CommonName, "other");
+    });
+    assert_fails(&other_name, &ca.trust(), "has only a common name");
+
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    let permitted_subtrees = vec![rcgen::GeneralSubtree::DnsName("example.com".to_owned())];
+    params.name_constraints = Some(rcgen::NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+    let limited = Authority(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap());
+    assert_fails(&limited.issue(|it| it.subject_alt_names.clear()), &limited.trust(), "has only a common name");
+}
+
+#[test]
+fn client_presents_the_key_whose_issuer_the_server_trusts() {
+    let ca = Authority::new();
+    let in_one_file =
+        |settings: String| settings.replace("keystore.key=", "").replace("|keystore.certificate.chain=", "");
+    let keys = include_str!("stores/bag-attributes.pem").to_owned() + in_one_file(ca.issue(|_| ())).as_str();
+    let server = format!("{}|{}|client.auth=required", ca.issue(|_| ()), ca.trust());
+    assert_eq!(
+        handshake(&server, &format!("keystore.key={keys}|{}", ca.trust())),
+        Ok(Some("User:CN=localhost".into()))
+    );
 }
 
 #[test]
@@ -115,6 +151,8 @@ fn server_verifies_client_certificates() {
     assert_eq!(handshake(&server("requested"), &ca.trust()), Ok(None));
     assert_eq!(handshake(&server("requested"), &known), Ok(Some("User:CN=localhost".to_owned())));
     assert_fails(&server("requested"), &stranger, "is not trusted");
+    let authority = format!("{}|{}", ca.issue(|it| it.is_ca = IsCa::Ca(BasicConstraints::Unconstrained)), ca.trust());
+    assert_fails(&server("required"), &authority, "basicConstraints=CA:FALSE");
     assert_fails(&server("required"), &ca.trust(), "sent no certificate");
     assert_fails(&server("required|principal.mapping.rules=RULE:O=.*/x/"), &known, "no rule");
 }
@@ -135,7 +173,7 @@ fn only_listed_versions_and_suites_are_negotiated() {
 
 #[test]
 fn subject_is_printed_as_in_java() {
-    for line in include_str!("certificates/subjects.txt").lines() {
+    for line in include_str!("../certificates/subjects.txt").lines() {
         let (encoded, expected) = line.split_once(' ').unwrap();
         let subject = certificate::subject(&base64::engine::general_purpose::STANDARD.decode(encoded).unwrap());
         assert_eq!(format!("[{}]", subject.unwrap()), expected);
@@ -149,6 +187,8 @@ fn first_matching_rule_gives_the_name() {
         ("RULE:^CN=(.*?),OU=Web$/web/, RULE:^CN=(.*?),OU=(.*)$/$1@$2/L ,DEFAULT", Some("äp/p@shop")),
         (r"RULE:CN=(?<a>.*)\/.*/${a}\/\$/U", Some("ÄP/$")),
         ("RULE:^.*OU=(.*)$/$10$2/", Some("Shop0$2")),
+        (r"RULE:^.*OU=([\w-.]+)$/$1/", Some("Shop")),
+        (r"RULE:^CN=\w.*/ascii/,RULE:(?U)^CN=(\w+).*$/$1/", Some("Äp")),
         ("RULE:.*/x/", Some("xx")),
         ("RULE:OU=Shop/x/", None),
     ] {
