@@ -17,7 +17,7 @@ pub const ADD_NAMES: &str = "issue it again with a subjectAltName extension (ope
                                     `-copy_extensions copy`; keytool: `-ext SAN=DNS:HOST`)";
 
 /// The commands that replace a version 1 certificate, which no library of tidelog can verify.
-pub const REISSUE: &str = "issue it again for the same key, as version 3: `openssl x509 -x509toreq -in OLD.crt -signkey \
+pub(crate) const REISSUE: &str = "issue it again for the same key, as version 3: `openssl x509 -x509toreq -in OLD.crt -signkey \
                            KEY -out new.csr` (for a Java store: `keytool -certreq -keystore STORE -alias ALIAS -file \
                            new.csr`), then `echo subjectAltName=DNS:HOST > new.ext`, then `openssl x509 -req -in \
                            new.csr -CA CA.crt -CAkey CA.key -CAcreateserial -days 365 -extfile new.ext -out NEW.crt` \

@@ -25,4 +25,4 @@ pub use renewal::Lockout;
 pub use settings::{ClientAuth, TlsSettings, Verification, is_setting};
 pub use store::{CERT_FILE_VAR, read_certificate_file};
 pub use suites::provider;
-pub use verify::is_untrusted;
+pub use verify::{OldVersion, is_untrusted};

@@ -51,6 +51,11 @@ enum Reason {
          they are no longer used"
     )]
     TrustReplaced,
+    #[error(
+        "the new trust store would reject the client {subject}, which has connected recently; keep its authority \
+         {issuer} until that client has connected with another certificate"
+    )]
+    Client { subject: String, issuer: String },
 }
 
 impl Stores {
@@ -71,6 +76,24 @@ impl Stores {
             self.role.usages().iter().try_for_each(|usage| self.check_issuer(new.chain(), *usage))?;
         }
         Ok(self.check_trust(new)?)
+    }
+
+    /// Checks that `new` accepts the chain of a client if these stores do. A certificate that was itself listed does not
+    /// count, because its removal can only be meant to revoke it.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the client would be rejected.
+    pub fn check_client(&self, new: &Self, chain: &[CertificateDer<'static>]) -> Result<(), Lockout> {
+        let (Some((old, new)), Some(leaf)) = (self.trust_stores(new), chain.first()) else { return Ok(()) };
+        if old.listed.contains(leaf)
+            || new.verify(chain, Usage::Client).is_ok()
+            || old.verify(chain, Usage::Client).is_err()
+        {
+            return Ok(());
+        }
+        let subject = certificate::subject(leaf).unwrap_or_default();
+        Err(Reason::Client { subject, issuer: certificate::issuer(leaf) }.into())
     }
 
     /// Returns the subjects of the certificates with which others are verified now, and not with `new`.

@@ -4,6 +4,7 @@
 //! a certificate if it is marked as a certificate authority, which `openssl req -x509` does by default. It also lets
 //! every root issue certificates, so a certificate that is not listed is verified against the authorities only.
 
+use std::fmt;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -13,11 +14,13 @@ use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_t
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, RootCertStore, SignatureScheme};
+use rustls::{
+    CertificateError, DigitallySignedStruct, DistinguishedName, Error, OtherError, RootCertStore, SignatureScheme,
+};
 use tidelog_config::Secret;
 
 use crate::algorithms;
-use crate::certificate::{self, Usage, has_common_name, is_authority};
+use crate::certificate::{self, REISSUE, Usage, has_common_name, is_authority};
 use crate::error::{StoreError, TlsError};
 use crate::settings::{Source, Verification};
 use crate::store::{self, Certificates};
@@ -77,6 +80,7 @@ impl TrustStore {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<(), Error> {
+        check_version(certificate)?;
         let parsed = ParsedCertificate::try_from(certificate)?;
         let roots = if self.lists(certificate) { &self.roots } else { &self.authorities };
         let chain = verify_server_cert_signed_by_trust_anchor(&parsed, roots, intermediates, now, self.algorithms.all);
@@ -135,6 +139,26 @@ impl TrustStore {
             Err(CertificateError::BadSignature.into())
         })
     }
+}
+
+/// The cause of a [`CertificateError::Other`] for an X.509 version 1 certificate.
+#[derive(thiserror::Error)]
+#[error("is not X.509 version 3; {REISSUE}")]
+#[non_exhaustive]
+pub struct OldVersion;
+
+/// `rustls` prints this form, so it is what the users of connectors read.
+impl fmt::Debug for OldVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the certificate {self}")
+    }
+}
+
+fn check_version(certificate: &[u8]) -> Result<(), CertificateError> {
+    if certificate::is_version_1(certificate) {
+        return Err(CertificateError::Other(OtherError(Arc::new(OldVersion))));
+    }
+    Ok(())
 }
 
 /// Returns whether the error means that no trusted authority issued the certificate.
@@ -251,6 +275,7 @@ impl ClientCertVerifier for ClientVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        check_version(certificate)?;
         let verifier = if self.trust.lists(certificate) { Some(&self.listed) } else { self.issued.as_ref() };
         let chain = verifier
             .ok_or(CertificateError::UnknownIssuer)?

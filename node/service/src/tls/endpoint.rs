@@ -107,15 +107,15 @@ impl ServerTls {
         let handshake = Box::pin(acceptor.accept_with(stream, |it| it.set_buffer_limit(Some(SEND_BUFFER_BYTES))));
         let stream = Stream::Tls(Box::new(handshake.await?.into()));
         let principal = self.peer_principal(&stream)?;
-        if let Some((principal, certificate)) = principal.as_deref().zip(stream.peer_certificate()) {
-            self.stores.get().warn_of_client_expiry(principal, certificate);
+        if let Some(principal) = &principal {
+            self.stores.get().record_client(principal, stream.peer_chain());
         }
         Ok((stream, principal))
     }
 
     /// Applies this listener's mapping rules to the certificate of the other end of `stream`.
     pub fn peer_principal<S>(&self, stream: &Stream<S>) -> Result<Option<String>, HandshakeError> {
-        stream.peer_certificate().map(|certificate| principal(&self.rules, certificate)).transpose()
+        stream.peer_chain().first().map(|certificate| principal(&self.rules, certificate)).transpose()
     }
 
     /// Performs a handshake in memory, as if `client` connected to `host`. Returns the same principal as `accept`.

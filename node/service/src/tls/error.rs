@@ -3,8 +3,8 @@
 use std::io;
 
 use rustls::{AlertDescription, CertificateError, Error, InvalidMessage};
-use tidelog_tls::certificate::{ADD_NAMES, REISSUE, date};
-use tidelog_tls::is_untrusted;
+use tidelog_tls::certificate::{ADD_NAMES, date};
+use tidelog_tls::{OldVersion, is_untrusted};
 
 /// A failed handshake, with the reason and the fix.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -79,13 +79,11 @@ fn explain_certificate(error: &CertificateError) -> String {
     let cause = if let CertificateError::Other(other) = error { other.0.downcast_ref() } else { None };
     match error {
         _ if matches!(cause, Some(webpki::Error::CaUsedAsEndEntity)) => {
-            "is marked as an authority (CA:TRUE), and is not itself in the trust store; issue it with \
-             basicConstraints=CA:FALSE, or add this very certificate to the trust store (ssl.truststore.location)"
+            "is not trusted, because it is marked as an authority (CA:TRUE); add this very certificate to the trust \
+             store (ssl.truststore.location), or issue it with basicConstraints=CA:FALSE"
                 .to_owned()
         }
-        _ if matches!(cause, Some(webpki::Error::UnsupportedCertVersion)) => {
-            format!("is not X.509 version 3; {REISSUE}")
-        }
+        CertificateError::Other(other) if other.0.is::<OldVersion>() => other.0.to_string(),
         _ if matches!(cause, Some(webpki::Error::EndEntityUsedAsCa)) => {
             "has an issuer that is no authority; issue that one with basicConstraints=CA:TRUE".to_owned()
         }

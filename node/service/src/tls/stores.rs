@@ -1,10 +1,11 @@
 //! Keeps a key store and a trust store up to date without locking anyone out, and warns before a certificate expires.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use jiff::Timestamp;
+use rustls::pki_types::CertificateDer;
 use rustls::{ClientConfig, ServerConfig};
 use tidelog_tls::certificate::{self, date};
 use tidelog_tls::{Expiry, Role, Stores, TlsSettings};
@@ -17,6 +18,11 @@ const DAY_SECONDS: u64 = 24 * 60 * 60;
 const NOTICE_SECONDS: u64 = 30 * DAY_SECONDS;
 /// The most clients a day whose certificates the log warns of.
 const WARNED_CLIENTS_MAX: usize = 100;
+/// The most clients whose certificates a listener remembers.
+const RECENT_CLIENTS_MAX: usize = 256;
+
+/// The latest certificate chain of each principal, and when it was presented.
+type RecentClients = BTreeMap<String, (u64, Vec<CertificateDer<'static>>)>;
 
 /// The stores of a listener or a client. They are reloaded when their files change.
 #[derive(Clone, Debug)]
@@ -37,6 +43,8 @@ pub(super) struct Loaded {
     /// In seconds since the Unix epoch.
     next_warning: AtomicU64,
     warned_clients: Mutex<BTreeSet<String>>,
+    /// All versions share this. Only a client listener has it, because brokers keep their connections after a renewal.
+    recent_clients: Option<Arc<Mutex<RecentClients>>>,
 }
 
 impl WatchedStores {
@@ -48,8 +56,10 @@ impl WatchedStores {
         check: impl Fn(&Loaded) -> Result<(), String> + Send + 'static,
     ) -> Result<Self, String> {
         let own = settings.clone();
+        let recent_clients = (role == Role::Server).then(Arc::default);
         let build = move |current: Option<&Loaded>| {
-            let new = Loaded::new(&name, &own, role).map_err(|error| format!("{name}: {error}"))?;
+            let mut new = Loaded::new(&name, &own, role).map_err(|error| format!("{name}: {error}"))?;
+            new.recent_clients.clone_from(&recent_clients);
             check(&new)?;
             current.map_or(Ok(()), |current| current.check_replacement(&new))?;
             new.stores.warnings().iter().for_each(|warning| warn!("{name}: {warning}"));
@@ -86,16 +96,20 @@ impl Loaded {
             has_failed: AtomicBool::default(),
             next_warning: AtomicU64::default(),
             warned_clients: Mutex::default(),
+            recent_clients: None,
         })
     }
 
     fn check_replacement(&self, new: &Self) -> Result<(), String> {
         let name = &self.name;
+        let removed = self.stores.no_longer_trusted(&new.stores);
         if !self.has_failed.load(Ordering::Relaxed) {
+            let chains = if removed.is_empty() { Vec::new() } else { self.recent_chains() };
             let result = self.stores.check_replacement(&new.stores);
+            let result =
+                result.and_then(|()| chains.iter().try_for_each(|it| self.stores.check_client(&new.stores, it)));
             result.map_err(|lockout| format!("{name}: {lockout}. If the change is intended, a restart applies it"))?;
         }
-        let removed = self.stores.no_longer_trusted(&new.stores);
         if !removed.is_empty() {
             warn!(?removed, "{name}: new connections no longer trust some certificates, or those that they issued");
         }
@@ -120,8 +134,25 @@ impl Loaded {
         }
     }
 
-    /// Warns if a client has connected with a certificate that expires soon.
-    pub(super) fn warn_of_client_expiry(&self, principal: &str, certificate: &[u8]) {
+    /// Returns the chains of the clients that have connected within a day.
+    fn recent_chains(&self) -> Vec<Vec<CertificateDer<'static>>> {
+        let Some(clients) = &self.recent_clients else { return Vec::new() };
+        let clients = clients.lock().unwrap_or_else(PoisonError::into_inner);
+        clients.values().filter(|(time, _)| now() < time + DAY_SECONDS).map(|(_, chain)| chain.clone()).collect()
+    }
+
+    /// Remembers the chain with which a client has connected, and warns if it expires soon.
+    pub(super) fn record_client(&self, principal: &str, chain: &[CertificateDer<'static>]) {
+        if let Some(clients) = &self.recent_clients {
+            let mut clients = clients.lock().unwrap_or_else(PoisonError::into_inner);
+            clients.insert(principal.to_owned(), (now(), chain.to_vec()));
+            if clients.len() > RECENT_CLIENTS_MAX
+                && let Some(oldest) = clients.iter().min_by_key(|(_, (time, _))| *time).map(|(name, _)| name.clone())
+            {
+                clients.remove(&oldest);
+            }
+        }
+        let Some(certificate) = chain.first() else { return };
         let Some(time) = certificate::expiry(certificate).filter(|time| *time < now() + NOTICE_SECONDS) else { return };
         let mut warned = self.warned_clients.lock().unwrap_or_else(PoisonError::into_inner);
         if warned.len() < WARNED_CLIENTS_MAX && warned.insert(principal.to_owned()) {

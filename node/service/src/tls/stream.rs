@@ -4,6 +4,7 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use rustls::pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio_rustls::TlsStream;
 
@@ -27,9 +28,10 @@ impl<S> Stream<S> {
         matches!(self, Self::Tls(_))
     }
 
-    pub(super) fn peer_certificate(&self) -> Option<&[u8]> {
-        let Self::Tls(stream) = self else { return None };
-        Some(stream.get_ref().1.peer_certificates()?.first()?)
+    /// The certificate of the other end, followed by its issuers. It is empty if the other end sent none.
+    pub(super) fn peer_chain(&self) -> &[CertificateDer<'static>] {
+        let Self::Tls(stream) = self else { return &[] };
+        stream.get_ref().1.peer_certificates().unwrap_or_default()
     }
 }
 

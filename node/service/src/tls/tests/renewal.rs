@@ -1,5 +1,7 @@
 //! Which stores may replace those in use.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair,
     KeyUsagePurpose, SanType, date_time_ymd,
@@ -111,6 +113,19 @@ fn trust_store_of_clients_is_not_replaced_at_once() {
     assert_eq!(refusal(Role::Server, &old, &new), "", "no client certificate is verified");
     let [old, new] = [old, new].map(|stores| stores + "|client.auth=requested");
     assert_refused(Role::Server, &old, &new, "none of the current certificates");
+}
+
+#[test]
+fn authority_of_a_client_stays_but_its_own_certificate_may_be_removed() {
+    let (ca, of_clients) = (Authority::new(), Authority::new());
+    let client = load(&format!("{}|{}", of_clients.issue(|_| ()), ca.trust()), Role::Client);
+    let base = format!("client.auth=required|{}|{}", ca.issue(|_| ()), ca.trust());
+    let check = |trusted: &str| {
+        load(&format!("{base}{trusted}"), Role::Server).check_client(&load(&base, Role::Server), client.chain())
+    };
+    assert!(check(&of_clients.0.pem()).unwrap_err().to_string().contains("reject the client CN=localhost"));
+    let listed = STANDARD.encode(&client.chain()[0]);
+    assert!(check(&format!("-----BEGIN CERTIFICATE-----{listed}-----END CERTIFICATE-----")).is_ok());
 }
 
 #[test]
