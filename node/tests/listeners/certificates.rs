@@ -62,7 +62,7 @@ fn certificate_that_would_lock_others_out_is_refused_visibly() {
     );
     let node = fixture.spawn("node", &format!("--admin-listen {admin} --console off"), &settings);
     node.expect_log("listener admin: the certificate expires at");
-    node.expect_log(&format!("https://{admin}"));
+    node.expect_log("waiting for broker 2");
     fixture.run("cert --dir . --force --host elsewhere broker").unwrap();
     fs::rename(fixture.0.join("alice.pem"), fixture.0.join("peer.pem")).unwrap();
     node.expect_log("the new certificate is not valid for localhost, 127.0.0.1, ::1");
