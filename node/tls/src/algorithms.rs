@@ -9,6 +9,8 @@ use rustls::pki_types::{AlgorithmIdentifier, InvalidSignature, SignatureVerifica
 use rustls::sign::{Signer, SigningKey};
 use rustls::{Error, SignatureAlgorithm, SignatureScheme};
 
+use crate::secp521r1;
+
 /// The identifier of an RSASSA-PSS key without parameters. One with parameters starts with it.
 pub(crate) const RSA_PSS: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x0a";
 
@@ -44,6 +46,8 @@ pub(crate) fn extend(provider: WebPkiSupportedAlgorithms) -> WebPkiSupportedAlgo
     *EXTENDED.get_or_init(|| {
         let mut all = provider.all.to_vec();
         let mut mapping = provider.mapping.to_vec();
+        all.extend(secp521r1::ALGORITHMS);
+        mapping.push((secp521r1::SCHEME, &secp521r1::ALGORITHMS));
         for PssScheme { for_pss_keys, algorithm, .. } in pss_schemes() {
             let keys = [AlgorithmIdentifier::from_slice(RSA_PSS), algorithm.signature_alg_id()];
             let algorithms = keys.map(|key| &*Box::leak(Box::new(WithPssKey { key, algorithm })) as Algorithm);

@@ -73,7 +73,7 @@ pub(crate) enum StoreError {
     DamagedKey,
     #[error(
         "the private key is {0}, which is not supported; create one with `keytool -genkeypair -keyalg RSA` or `openssl \
-         genpkey -algorithm RSA`. Supported are RSA with 2048, 3072 or 4096 bits, ECDSA with P-256 or P-384, and \
+         genpkey -algorithm RSA`. Supported are RSA with 2048, 3072 or 4096 bits, ECDSA with P-256, P-384 or P-521, and \
          Ed25519"
     )]
     KeyType(String),

@@ -13,6 +13,7 @@ use crate::algorithms::{PssKey, RSA_PSS};
 use crate::certificate::PublicKey;
 use crate::der::{self, BIT_STRING, EXPLICIT_1, INTEGER, OCTET_STRING, SEQUENCE};
 use crate::error::StoreError;
+use crate::secp521r1;
 use crate::suites::provider;
 
 const RSA: &[u8] = b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x01\x01";
@@ -78,6 +79,12 @@ impl PrivateKey {
 
     /// Returns the key for handshakes, or [`StoreError::KeyMismatch`] if it does not belong to `public`.
     pub(crate) fn pair(&self, public: &PublicKey) -> Result<Arc<dyn SigningKey>, StoreError> {
+        if let Self::Ec(secret) = self
+            && *public.algorithm == *alg_id::ECDSA_P521
+        {
+            let secret = padded(secret, secp521r1::SECRET_BYTES)?;
+            return secp521r1::signing_key(secret.expose(), &public.bytes).ok_or(StoreError::KeyMismatch);
+        }
         let key = provider().key_provider.load_private_key(self.to_pkcs8(public)?).map_err(|_| match self {
             Self::Rsa(_) => rsa_error(public),
             // `ring` derives the public key, and compares it.
@@ -102,6 +109,7 @@ fn secret_bytes(public: &PublicKey) -> Result<usize, StoreError> {
         _ if public.bytes.first() != Some(&4) => unsupported("has a compressed point"),
         algorithm if *algorithm == *alg_id::ECDSA_P256 => Ok(32),
         algorithm if *algorithm == *alg_id::ECDSA_P384 => Ok(48),
+        algorithm if *algorithm == *alg_id::ECDSA_P521 => Ok(secp521r1::SECRET_BYTES),
         _ => unsupported("has another curve or explicit parameters"),
     }
 }

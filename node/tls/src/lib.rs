@@ -13,6 +13,7 @@ mod key;
 mod pem;
 mod pkcs12;
 mod renewal;
+mod secp521r1;
 mod settings;
 mod store;
 mod suites;

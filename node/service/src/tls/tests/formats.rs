@@ -50,7 +50,7 @@ fn trust_store_needs_no_password_unless_it_is_encrypted() {
 
 #[test]
 fn keys_of_each_type_sign_handshakes_and_certificates() {
-    for store in ["p384.jks", "ed25519.jks", "pss.jks"] {
+    for store in ["p384.jks", "p521.jks", "ed25519.jks", "pss.jks"] {
         assert_works(&format!("keystore.location=^{store}|keystore.password=secret|ca.location=^types.crt"));
     }
 }
