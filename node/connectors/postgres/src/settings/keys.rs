@@ -51,7 +51,6 @@ pub(super) const COMPATIBILITY: Compatibility = Compatibility {
     fixed: &[
         ("guardrail.collections.limit.action", "warn"),
         ("include.schema.comments", "false"),
-        ("openlineage.integration.enabled", "false"),
         ("plugin.name", "pgoutput"),
         ("signal.enabled.channels", "source"),
         ("snapshot.query.mode", "select_all"),
