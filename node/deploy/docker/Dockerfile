@@ -24,18 +24,20 @@ FROM ${BINARY} AS binary
 
 FROM ${BASE_IMAGE}
 LABEL org.opencontainers.image.title=tidelog org.opencontainers.image.licenses=Apache-2.0
-# curl is for health checks. Group 0 can write the data, for platforms that assign an arbitrary user id.
+# curl is for health checks. Group 0 can write the data, for platforms that assign an arbitrary user id. The data paths
+# of Kafka's other images exist so that a new volume there belongs to the broker's user.
 RUN apt-get update \
     && apt-get install --yes --no-install-recommends ca-certificates curl \
     && rm -rf /var/lib/apt/lists/* \
     && useradd --uid 1000 --user-group --no-create-home --home-dir /var/lib/kafka tidelog \
-    && install -d -o 1000 -g 0 -m 770 /var/lib/kafka /var/lib/kafka/data \
+    && install -d -o 1000 -g 0 -m 770 /var/lib/kafka /var/lib/kafka/data /kafka \
+        /bitnami /bitnami/kafka /bitnami/kafka/data /tmp/kafka-logs /tmp/kraft-combined-logs \
     && install -d /etc/kafka/secrets
 COPY --from=binary /tidelog /usr/local/bin/tidelog
 COPY --from=binary /bundled /usr/local/lib/tidelog/plugins
 USER 1000:1000
 WORKDIR /var/lib/kafka
-# KAFKA_LOG_DIRS takes precedence over this default.
+# KAFKA_LOG_DIRS takes precedence over this default, and so does a volume at the data path of another image.
 ENV KAFKA_LOG_DIR=/var/lib/kafka/data
 VOLUME /var/lib/kafka/data
 EXPOSE 9092 9080

@@ -34,6 +34,9 @@ sasl:
   # The first user, which is a super user.
   user: admin
   mechanisms: [SCRAM-SHA-512]
+  # A Secret with 32 or more random characters under the key `key`, which hide from clients which users exist. By
+  # default the chart creates one. Set it if you deploy with `helm template`, which would create a new key each time.
+  decoyKeySecretName: ""
 
 acls:
   # Denies every request that no ACL allows. Needs SASL, or client certificates and a super user.
@@ -44,7 +47,8 @@ acls:
 # Further broker settings by their Kafka names, such as `num.partitions: 6`. They are visible in the pod's arguments,
 # so pass a secret as ${env:NAME} with extraEnv.
 config: {}
-# Further flags of `tidelog node`.
+# Further flags of `tidelog node`. With --connect, set tidelog.rest.auth in the worker's file, so that its REST API
+# requires a login.
 extraArgs: []
 extraEnv: []
 extraVolumes: []

@@ -127,6 +127,10 @@ def check_sasl() -> None:
         write_records(3, *admin)
         read_records(3, *admin)
         expect_failure("AUTHORIZATION_FAILED", "tidelog", "produce", "tides", *tenant, stdin="denied\n")
+    assert "--config=tidelog.scram.decoy.key.file=/etc/tidelog/decoy/key" in run("helm", "get", "manifest", "tidelog")
+    key = get("secret", "tidelog-decoy-key")["data"]
+    run("helm", "upgrade", "tidelog", *CHART, "--values=values.json")
+    assert get("secret", "tidelog-decoy-key")["data"] == key, "An upgrade has replaced the decoy key"
 
 
 def check_client_certificates() -> None:

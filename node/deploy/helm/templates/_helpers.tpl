@@ -43,6 +43,7 @@ listener.name.admin.ssl.client.auth: none
 sasl.enabled.mechanisms: {{ join "," .Values.sasl.mechanisms }}
 tidelog.bootstrap.user: {{ quote .Values.sasl.user }}
 tidelog.bootstrap.password.file: /etc/tidelog/sasl/password
+tidelog.scram.decoy.key.file: /etc/tidelog/decoy/key
 {{- end }}
 {{- if .Values.acls.enabled }}
 authorizer.class.name: org.apache.kafka.metadata.authorizer.StandardAuthorizer

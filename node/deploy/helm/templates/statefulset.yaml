@@ -97,6 +97,7 @@ spec:
             {{- end }}
             {{- if .Values.sasl.secretName }}
             - { name: sasl, mountPath: /etc/tidelog/sasl, readOnly: true }
+            - { name: decoy, mountPath: /etc/tidelog/decoy, readOnly: true }
             {{- end }}
             {{- range .Values.extraVolumeMounts }}
             - {{ toJson . }}
@@ -108,6 +109,10 @@ spec:
         {{- end }}
         {{- with .Values.sasl.secretName }}
         - { name: sasl, secret: { secretName: {{ quote . }}, defaultMode: 0440 } }
+        - name: decoy
+          secret:
+            secretName: {{ $.Values.sasl.decoyKeySecretName | default (printf "%s-decoy-key" $.Release.Name) | quote }}
+            defaultMode: 0440
         {{- end }}
         {{- range .Values.extraVolumes }}
         - {{ toJson . }}
