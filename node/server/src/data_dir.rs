@@ -184,6 +184,11 @@ impl DataDir {
     }
 }
 
+/// Whether a broker has used this directory.
+pub(crate) fn is_formatted(path: &Path) -> bool {
+    path.join(META).exists()
+}
+
 /// Creates the directory if it is missing, durably. Only its owner can enter it.
 fn create(path: &Path) -> Result<(), StartError> {
     if path.is_dir() {

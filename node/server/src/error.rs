@@ -215,6 +215,16 @@ impl StartError {
             Self::OtherNode { found, .. } => {
                 return write!(f, "start with --node-id {found}, or choose another directory with --data-dir");
             }
+            Self::Denied { .. } => {
+                let user = rustix::process::geteuid().as_raw();
+                return write!(
+                    f,
+                    "grant this user access (its ID is {user}), or choose another directory with --data-dir"
+                );
+            }
+            Self::Unresolved { error, .. } if error.kind() != io::ErrorKind::InvalidInput => {
+                "use a HOST:PORT whose host is this machine, or 0.0.0.0 for all its addresses"
+            }
             Self::NeedsAdvertise { .. } => {
                 "add --advertise HOST:PORT or advertised.listeners, with an address that clients can reach"
             }
@@ -230,8 +240,11 @@ impl StartError {
             Self::Locked { .. } => "stop it, or choose another directory with --data-dir",
             Self::OtherFormat { .. } => "use the version that wrote it, or choose another directory with --data-dir",
             Self::BadIdentity { .. } => "restore the file from a backup, or choose another directory with --data-dir",
-            Self::NotEmpty { .. } | Self::WornOut { .. } => "choose another directory with --data-dir",
-            Self::Denied { .. } => "grant this user access, or choose another directory with --data-dir",
+            Self::NotEmpty { directory, .. } if directory.join("meta.properties").exists() => {
+                "tidelog cannot open Apache Kafka's files, so choose another directory with --data-dir or log.dirs, \
+                 and copy the topics with the mirror connector"
+            }
+            Self::NotEmpty { .. } | Self::WornOut { .. } => "choose another directory with --data-dir or log.dirs",
             Self::System { .. } => "fix the cause, or choose another directory with --data-dir",
         })
     }

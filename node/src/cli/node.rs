@@ -29,6 +29,16 @@ const NOT_READY_LOG_DELAY: Duration = Duration::from_secs(1);
 /// How often it repeats that log line.
 const NOT_READY_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
+/// Variables that show that the environment is meant for a broker.
+const BROKER_VARIABLES: [&str; 6] = [
+    "KAFKA_AUTHORIZER_CLASS_NAME",
+    "KAFKA_LISTENERS",
+    "KAFKA_NODE_ID",
+    "KAFKA_BROKER_ID",
+    "KAFKA_ADVERTISED_LISTENERS",
+    "KAFKA_CFG_LISTENERS",
+];
+
 /// Arguments of `tidelog node`.
 #[derive(Clone, Debug, Args)]
 pub struct NodeArgs {
@@ -99,27 +109,32 @@ impl TryFrom<NodeArgs> for Options {
         let mut settings = args.settings()?;
         settings.check_security_keys()?;
         let ParsedSettings { options, unused } = settings.options()?;
+        let options = args.apply_flags(options);
+        settings.check_forms_one_cluster(&options)?;
         kafka_settings::log_unused(&unused);
-        Ok(args.apply_flags(options))
+        Ok(options)
     }
 }
 
 impl NodeArgs {
     /// Returns the settings from `--config-file`, `--config-env` and `--config`.
     fn settings(&self) -> Result<KafkaSettings, String> {
-        let mut settings = self.config_file.as_deref().map(KafkaSettings::read).transpose()?.unwrap_or_default();
+        let file = self.config_file.as_deref().or_else(|| self.config_env.then(KafkaSettings::mounted_file).flatten());
+        let mut settings = file.map(KafkaSettings::read).transpose()?.unwrap_or_default();
         if self.config_env {
             settings.read_environment(std::env::vars_os())?;
-        } else if let Some(name) = ["KAFKA_AUTHORIZER_CLASS_NAME", "KAFKA_LISTENERS", "KAFKA_NODE_ID"]
-            .into_iter()
-            .find(|name| std::env::var_os(name).is_some())
-        {
+        } else if let Some(name) = BROKER_VARIABLES.into_iter().find(|name| std::env::var_os(name).is_some()) {
             tracing::warn!("{name} is ignored: pass --config-env to read settings from the environment");
         }
         self.configs.iter().for_each(|(key, value)| settings.set(key, value));
         settings.resolve_references()?;
+        settings.check_roles()?;
+        settings.convert_old_addresses(self.config_env && self.listen.is_none())?;
         if self.config_env {
             settings.derive_listeners(self.listen.is_some())?;
+            if self.data_dir.is_none() {
+                settings.use_mounted_volume();
+            }
         }
         Ok(settings)
     }
@@ -147,10 +162,13 @@ impl NodeArgs {
         let ParsedSettings { options, mut unused } = settings.node_options(&mut errors);
         let broker = errors.ok(self.broker_options(settings.clone()));
         let mut options = self.apply_flags(options);
+        errors.ok(settings.check_forms_one_cluster(&options));
         let network = settings.network_options(&mut options, &mut errors);
         let (Some(broker), Some(mut network), true) = (broker, network, errors.is_empty()) else {
+            kafka_settings::add_misspelled(&unused, &mut errors);
             return Err(errors.into());
         };
+        settings.warn_of_missing_replicas(&options);
         network.access.record_verifiers = record_verifiers;
         unused.retain(|key| network.listeners.iter().all(|it| settings.connection_limit_key(&it.name) != Some(key)));
         // This comes last, because the lines of an inline private key that lack a final `\` look like unknown keys.

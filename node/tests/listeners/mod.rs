@@ -2,6 +2,7 @@
 
 mod callers;
 mod certificates;
+mod deployments;
 mod fixture;
 mod peers;
 mod settings;

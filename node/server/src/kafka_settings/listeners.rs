@@ -44,7 +44,7 @@ pub(super) struct Listener {
     pub(super) protocol: Protocol,
     /// May be empty. An IPv6 address has brackets.
     host: String,
-    port: u16,
+    pub(super) port: u16,
 }
 
 impl Listener {
@@ -54,8 +54,12 @@ impl Listener {
     }
 
     fn at_host_name(&self) -> Advertise {
-        Advertise { host: rustix::system::uname().nodename().to_string_lossy().into_owned(), port: self.port }
+        Advertise { host: host_name(), port: self.port }
     }
+}
+
+pub(super) fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
 impl KafkaSettings {
@@ -114,6 +118,44 @@ impl KafkaSettings {
         }
     }
 
+    /// Replaces `host.name`, `port`, `advertised.host.name` and `advertised.port`, which Kafka had until version 3.0.
+    /// As there, `advertised.listeners` and `listeners` take precedence.
+    #[doc(hidden)]
+    pub fn convert_old_addresses(&mut self, in_container: bool) -> Result<(), String> {
+        const KEYS: [&str; 4] = ["host.name", "port", "advertised.host.name", "advertised.port"];
+        let [host, port, advertised_host, advertised_port] = KEYS.map(|key| self.get(key).map(str::to_owned));
+        if self.get(ADVERTISED).is_some() || KEYS.iter().all(|key| self.get(key).is_none()) {
+            return Ok(());
+        }
+        let parse_port = |key: &str, value: Option<String>| {
+            let parse =
+                |it: String| it.parse::<u16>().map_err(|_| ConfigError::invalid_value(key, &it, "expected a port"));
+            value.map(parse).transpose()
+        };
+        let port = parse_port("port", port)?;
+        let advertised_port = parse_port("advertised.port", advertised_port)?;
+        let item = |host: &str, port| format!("PLAINTEXT://{}", Advertise { host: host.to_owned(), port });
+        let is_derived = self.get(LISTENERS).is_none();
+        if is_derived {
+            let default_host = if in_container { "0.0.0.0" } else { "127.0.0.1" };
+            self.set(LISTENERS, &item(host.as_deref().unwrap_or(default_host), port.unwrap_or(9092)));
+        }
+        let listeners = self.listeners_in(LISTENERS)?;
+        let Some(plain) = listeners.iter().find(|listener| listener.name == "PLAINTEXT") else { return Ok(()) };
+        let own_host = Some(plain.host.trim_matches(['[', ']'])).filter(|it| !matches!(*it, "0.0.0.0" | "::"));
+        if advertised_host.is_some() || advertised_port.is_some() || (is_derived && own_host.is_none()) {
+            let host = advertised_host.as_deref().or(own_host).unwrap_or("localhost");
+            self.set(ADVERTISED, &item(host, advertised_port.unwrap_or(plain.port)));
+        }
+        KEYS.iter().for_each(|key| self.remove(key));
+        Ok(())
+    }
+
+    /// Returns the hosts in `advertised.listeners`, or none if it is invalid.
+    pub(super) fn advertised_hosts(&self) -> Vec<String> {
+        self.listeners_in(ADVERTISED).into_iter().flatten().map(|listener| listener.host).collect()
+    }
+
     /// Makes a broker in a container listen on all interfaces, unless it sets `listeners`.
     pub fn derive_listeners(&mut self, has_listen_flag: bool) -> Result<(), String> {
         if self.get(LISTENERS).is_some() || (has_listen_flag && self.get(ADVERTISED).is_none()) {
@@ -151,7 +193,7 @@ impl KafkaSettings {
         Ok(self.controller_listener()?.map_or_else(first, |listener| listener.name))
     }
 
-    fn controller_listener(&self) -> Result<Option<Listener>, String> {
+    pub(super) fn controller_listener(&self) -> Result<Option<Listener>, String> {
         let all = self.listeners_in(LISTENERS)?;
         Ok(self.controller_names().find_map(|name| all.iter().find(|it| it.name.eq_ignore_ascii_case(name))).cloned())
     }

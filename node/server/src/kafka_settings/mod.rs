@@ -6,6 +6,7 @@
 mod environment;
 mod listeners;
 mod peer;
+mod quorum;
 mod sasl;
 mod security;
 mod security_keys;
@@ -15,6 +16,7 @@ mod startup;
 #[doc(hidden)]
 pub mod table;
 mod values;
+mod volumes;
 
 use tidelog_config::{ConfigError, ConfigErrors};
 use tidelog_core::broker;
@@ -32,6 +34,16 @@ pub use self::values::KafkaSettings;
 use self::values::integer;
 use crate::cluster::Cluster;
 use crate::options::Options;
+
+/// The beginnings of keys that other distributions have, with the reason that they are ignored.
+const UNSUPPORTED: [(&str, &str); 3] = [
+    (
+        "zookeeper.",
+        "tidelog does not use ZooKeeper, and brokers form one cluster only if controller.quorum.voters lists them all",
+    ),
+    ("confluent.", "tidelog does not have the extensions of Confluent Platform"),
+    ("create.topics", "create the topics with `tidelog topic create` or `tidelog apply`"),
+];
 
 /// The result of validating [`KafkaSettings`].
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -78,6 +90,7 @@ impl KafkaSettings {
     /// settings and a second client listener, which [`Options`] cannot express. [`cli::run`](crate::cli::run)
     /// honours them.
     pub fn options(&self) -> Result<ParsedSettings, String> {
+        self.check_roles()?;
         let mut errors = ConfigErrors::default();
         let parsed = self.node_options(&mut errors);
         let (mut parsed, clients) = (errors.or_value(parsed)?, self.client_listeners()?);
@@ -141,29 +154,12 @@ impl KafkaSettings {
         }
     }
 
-    /// Rejects a broker that expects separate controllers. It would silently form a cluster of its own.
-    fn check_is_voter(&self) -> Result<(), String> {
-        let (roles, id) = (self.get("process.roles"), self.get("node.id").or_else(|| self.get("broker.id")));
-        let voters = self.get("controller.quorum.voters");
-        let hint = "every tidelog broker is also a controller, so list all brokers in controller.quorum.voters, with \
-                    the ports of their controller listeners";
-        if let Some((voters, id)) = voters.zip(id)
-            && !voters.split(',').any(|voter| voter.trim().split('@').next() == Some(id))
-        {
-            return Err(format!("controller.quorum.voters={voters} does not include this broker ({id}): {hint}"));
-        }
-        if voters.is_none() && roles.is_some_and(|roles| !has_role(roles, "controller")) {
-            return Err(format!("process.roles does not include `controller`: {hint}"));
-        }
-        Ok(())
-    }
-
     fn apply_log_dir(&self, value: &str, options: &mut Options) -> Result<(), String> {
         if value.is_empty() {
             return Err("must not be empty".to_owned());
         }
         if value.contains(',') {
-            return Err("tidelog supports only one data directory".to_owned());
+            return Err("tidelog supports only one data directory, so keep one and remove the others".to_owned());
         }
         options.data_dir = value.into();
         Ok(())
@@ -174,41 +170,47 @@ impl KafkaSettings {
         options.cluster = Some(Cluster::parse(value)?).filter(|cluster| cluster.voters().count() > 1);
         Ok(())
     }
-
-    fn check_bootstrap_servers(&self, value: &str) -> Result<(), String> {
-        if value.contains(',') && self.get("controller.quorum.voters").is_none() {
-            let example = "controller.quorum.voters=1@host1:9093,2@host2:9093,3@host3:9093";
-            return Err(format!("tidelog needs the IDs of the voters, so add a list such as {example}"));
-        }
-        Ok(())
-    }
 }
 
 /// Logs the keys that were ignored. One that Kafka does not know either gets a warning, because it is likely a mistake.
 #[doc(hidden)]
 pub fn log_unused(unused: &[String]) {
     let known = startup::kafka_names();
-    let (zookeeper, others): (Vec<&str>, Vec<&str>) =
-        unused.iter().map(String::as_str).partition(|key| key.starts_with("zookeeper."));
-    if !zookeeper.is_empty() {
-        warn!(
-            "ignoring {}: tidelog does not use ZooKeeper, and brokers form one cluster only if \
-             controller.quorum.voters lists them all",
-            zookeeper.join(", ")
-        );
+    let mut keys: Vec<&str> = unused.iter().map(String::as_str).collect();
+    for (prefix, reason) in UNSUPPORTED {
+        let matching: Vec<&str> = keys.extract_if(.., |key| key.starts_with(prefix)).collect();
+        if !matching.is_empty() {
+            warn!("ignoring {}: {reason}", matching.join(", "));
+        }
     }
-    let (of_kafka, unknown): (Vec<&str>, Vec<&str>) = others.into_iter().partition(|key| known.contains(key));
+    let (of_kafka, unknown): (Vec<&str>, Vec<&str>) = keys.into_iter().partition(|key| known.contains(key));
     if !of_kafka.is_empty() {
         info!("ignoring settings that tidelog does not use: {}", of_kafka.join(", "));
     }
     for key in unknown {
-        // A topic config has another name as a broker setting.
-        let broker_name = configs::DEFINITIONS.iter().find(|config| config.name == key).and_then(|it| it.broker_name);
-        match broker_name.or_else(|| nearest(key, &known)) {
+        match intended_key(key, &known) {
             Some(suggestion) => warn!("{key} is unknown and will be ignored; did you mean {suggestion}?"),
             None => warn!("{key} is unknown and will be ignored"),
         }
     }
+}
+
+/// Adds the misspelled keys to the errors of a failed start, because they may be its cause. Other unknown keys are
+/// left out: they can be the lines of an inline private key that lack a final `\`.
+#[doc(hidden)]
+pub fn add_misspelled(unused: &[String], errors: &mut ConfigErrors) {
+    let known = startup::kafka_names();
+    for key in unused.iter().filter(|key| !known.contains(&key.as_str())) {
+        if let Some(suggestion) = intended_key(key, &known) {
+            errors.push(ConfigError::new(key, format!("{key} is unknown: did you mean {suggestion}?")));
+        }
+    }
+}
+
+fn intended_key<'a>(key: &str, known: &[&'a str]) -> Option<&'a str> {
+    // A topic config has another name as a broker setting.
+    let broker_name = configs::DEFINITIONS.iter().find(|config| config.name == key).and_then(|it| it.broker_name);
+    broker_name.or_else(|| nearest(key, known)).or_else(|| nearest(key, &["zookeeper.connect"]).filter(|it| *it != key))
 }
 
 fn setting(key: &str) -> Option<&'static Setting> {
@@ -332,6 +334,33 @@ log.retention.hours=168
     }
 
     #[test]
+    fn addresses_of_old_kafka_versions_become_listeners() {
+        for (text, in_container, listeners, advertised) in [
+            ("advertised.host.name=a", true, Some("PLAINTEXT://0.0.0.0:9092"), Some("PLAINTEXT://a:9092")),
+            (
+                "advertised.host.name=a\nadvertised.port=2",
+                true,
+                Some("PLAINTEXT://0.0.0.0:9092"),
+                Some("PLAINTEXT://a:2"),
+            ),
+            (
+                "advertised.host.name=::1\nlisteners=PLAINTEXT://:3",
+                true,
+                Some("PLAINTEXT://:3"),
+                Some("PLAINTEXT://[::1]:3"),
+            ),
+            ("port=1", true, Some("PLAINTEXT://0.0.0.0:1"), Some("PLAINTEXT://localhost:1")),
+            ("port=1", false, Some("PLAINTEXT://127.0.0.1:1"), None),
+            ("host.name=b", false, Some("PLAINTEXT://b:9092"), None),
+            ("port=1\nadvertised.listeners=PLAINTEXT://a:2", true, None, Some("PLAINTEXT://a:2")),
+        ] {
+            let mut settings = KafkaSettings::parse(text);
+            settings.convert_old_addresses(in_container).expect(text);
+            assert_eq!((settings.get("listeners"), settings.get("advertised.listeners")), (listeners, advertised));
+        }
+    }
+
+    #[test]
     fn all_invalid_settings_are_reported_together() {
         let mistakes = ["num.partitions=0", "log.retention.hours=long", "delete.topic.enable=false", "listeners=9092"];
         let expected = mistakes.map(|mistake| parse(mistake).expect_err(mistake));
@@ -379,7 +408,7 @@ log.retention.hours=168
             ("listener.name.out.ssl.keystore.location=/k", "TLS, SASL or ACLs"),
             ("authorizer.class.name=x", "TLS, SASL or ACLs"),
             ("log.dirs=/a,/b", "only one data directory"),
-            ("process.roles=controller", "add `broker`"),
+            ("process.roles=controller", "set process.roles=broker,controller"),
             ("delete.topic.enable=false", "use ACLs"),
             ("log.retention.hours=0", "at least 1"),
             ("controller.quorum.bootstrap.servers=a:1,b:1", "needs the IDs of the voters"),
@@ -394,7 +423,7 @@ log.retention.hours=168
             ("listener.security.protocol.map=PLAINTEXT:SSL", "uses SSL"),
             ("group.min.session.timeout.ms=9\ngroup.max.session.timeout.ms=8", "no consumer could join"),
             ("node.id=2\ncontroller.quorum.voters=1@a:1", "does not include this broker"),
-            ("process.roles=broker\ncontroller.quorum.bootstrap.servers=a:1", "does not include `controller`"),
+            ("process.roles=broker\ncontroller.quorum.bootstrap.servers=a:1", "separate controllers"),
             ("log.dirs=", "must not be empty"),
             ("log.retention.hours=long", "must be an integer"),
             ("log.segment.bytes=1", "must be at least 1048576"),

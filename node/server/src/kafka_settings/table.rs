@@ -7,6 +7,7 @@ use tidelog_core::time::Duration;
 
 use self::DefaultValue::{Described, Literal};
 use super::has_role;
+use super::quorum::COMBINE_ROLES;
 use super::values::{INT_MAX, KafkaSettings, boolean};
 use crate::options::Options;
 
@@ -130,7 +131,7 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "controller.quorum.bootstrap.servers",
         default: Described("none"),
-        doc: "Only validated: more than one address is rejected unless `controller.quorum.voters` is also set.",
+        doc: "Only validated: unless `controller.quorum.voters` is set, it must be the address of this broker alone.",
         parser: Parser::Custom(|settings, value, _| settings.check_bootstrap_servers(value)),
     },
     Setting {
@@ -377,11 +378,18 @@ pub const REJECTIONS: &[Rejection] = &[
         reason: "tidelog does not support delegation tokens; remove the setting",
     },
     Rejection {
-        doc: "The variables `KAFKA_CLIENT_USERS` and `KAFKA_TLS_CLIENT_AUTH` of Bitnami's image",
-        applies: |key, value| matches!(key, "client.users" | "tls.client.auth") && !matches!(value, "" | "none"),
+        doc: "Bitnami's `KAFKA_CLIENT_USERS` without passwords, a SASL listener or the mechanism PLAIN",
+        applies: |key, value| key == "client.users" && !value.is_empty(),
         may_be_secret: true,
-        reason: "only Bitnami's image has this setting; use sasl.jaas.config for users and ssl.client.auth for \
-                 certificates",
+        reason: "the users of KAFKA_CLIENT_USERS need as many KAFKA_CLIENT_PASSWORDS, a SASL listener, PLAIN in \
+                 sasl.enabled.mechanisms, and no other JAAS configuration; for SCRAM, remove the variable and set \
+                 tidelog.bootstrap.user",
+    },
+    Rejection {
+        doc: "Bitnami's `KAFKA_TLS_CLIENT_AUTH`, unless it is `none`",
+        applies: |key, value| key == "tls.client.auth" && !matches!(value, "" | "none"),
+        may_be_secret: true,
+        reason: "only Bitnami's image has this setting; rename KAFKA_TLS_CLIENT_AUTH to KAFKA_SSL_CLIENT_AUTH",
     },
     Rejection {
         doc: "`delete.topic.enable=false`",
@@ -391,9 +399,16 @@ pub const REJECTIONS: &[Rejection] = &[
     },
     Rejection {
         doc: "`process.roles` without `broker`",
-        applies: |key, value| key == "process.roles" && !has_role(value, "broker"),
+        applies: |key, value| key == "process.roles" && !value.is_empty() && !has_role(value, "broker"),
         may_be_secret: false,
-        reason: "every tidelog node is a broker; add `broker` to the roles",
+        reason: COMBINE_ROLES,
+    },
+    Rejection {
+        doc: "`_{HOSTNAME_COMMAND}` or `_{PORT_COMMAND}` in a value",
+        applies: |_, value| value.contains("_{HOSTNAME_COMMAND}") || value.contains("_{PORT_COMMAND}"),
+        may_be_secret: true,
+        reason: "tidelog does not run HOSTNAME_COMMAND or PORT_COMMAND; replace the placeholder with the host name or \
+                 the port",
     },
 ];
 
