@@ -366,5 +366,7 @@ fn commands_work_while_the_first_bootstrap_server_is_down() {
         assert!(!success && stderr.contains("no leader for single-"), "{incomplete}: {stderr}");
     }
     nodes.kill(2);
+    let (success, _, stderr) = run("group list --json --timeout 4");
+    assert!(!success && stderr.contains("could not list the consumer groups completely"), "{stderr}");
     nodes.kill(3);
 }

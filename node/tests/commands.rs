@@ -1,12 +1,17 @@
 //! The commands that talk to a cluster, as a user meets them: a real node, real processes, their output and exit codes.
 
 mod apply;
+mod causes;
+mod export;
 mod plugin_install;
 mod transactions;
 
 use std::io::{BufRead, BufReader};
+use std::net::SocketAddr;
 use std::process::{Output, Stdio};
 
+use tidelog::advertise::Advertise;
+use tidelog::options::Options;
 use tidelog::server::{Server, start};
 use tidelog_core::level::FeatureLevel;
 use tidelog_testkit::{Command, Scratch, free_address};
@@ -21,8 +26,13 @@ struct Cluster {
 
 impl Cluster {
     fn start() -> Self {
+        Self::advertising(None)
+    }
+
+    fn advertising(address: Option<SocketAddr>) -> Self {
         let scratch = Scratch::new();
-        let server = start(&options(scratch.path())).expect("a node starts");
+        let advertise = address.map(|it| Advertise { host: it.ip().to_string(), port: it.port() });
+        let server = start(&Options { advertise, ..options(scratch.path()) }).expect("a node starts");
         assert!(server.wait_ready(), "the node stopped");
         Self { address: server.address().to_string(), server: Some(server), _scratch: scratch }
     }
@@ -44,6 +54,14 @@ impl Cluster {
         assert_eq!(output.status.code(), Some(0), "{arguments:?}: {errors}");
         assert_eq!(errors, "", "{arguments:?}");
         String::from_utf8(output.stdout).expect("text")
+    }
+
+    /// Runs a command that must exit with `status`, and returns its stdout and stderr.
+    fn exits(&self, status: i32, line: &str, stdin: &str) -> (String, String) {
+        let output = self.run(&line.split(' ').collect::<Vec<_>>(), stdin);
+        let [stdout, stderr] = [output.stdout, output.stderr].map(|bytes| String::from_utf8(bytes).expect("text"));
+        assert_eq!(output.status.code(), Some(status), "{line}: {stderr}");
+        (stdout, stderr)
     }
 
     /// Runs a command that must fail, and gives the one sentence it says.
@@ -157,7 +175,7 @@ fn nobody_there_is_told_soon() {
 fn a_command_waits_a_moment_for_a_node_that_starts() {
     let scratch = Scratch::new();
     let free = free_address();
-    let options = tidelog::options::Options { listen: free.to_string(), ..options(scratch.path()) };
+    let options = Options { listen: free.to_string(), ..options(scratch.path()) };
     let child = tidelog().args(["topic", "list", "--bootstrap-server", &options.listen]).spawn();
     let server = start(&options).expect("a node starts");
     let output = child.output();

@@ -78,8 +78,11 @@ pub(super) struct GroupConsumer {
     rebalance_reported: bool,
     /// The assigned partitions, each with its topic id.
     owned: BTreeMap<TopicPartition, TopicId>,
-    /// Assigned partitions whose position is out of range. They restart from `config.reset`.
+    /// Assigned partitions whose position is out of range. They restart from `out_of_range_reset`.
     out_of_range: BTreeSet<TopicPartition>,
+    pub(super) out_of_range_reset: OffsetSpec,
+    /// The last position of each partition that was out of range, until the caller takes it.
+    pub(super) abandoned_positions: BTreeMap<TopicPartition, Offset>,
     leader_state: LeaderState,
     /// The pending `Subscribe` or `Unsubscribe` call and its deadline.
     call: Option<(CallId, Instant)>,
@@ -101,6 +104,8 @@ impl GroupConsumer {
     pub(super) fn new(now: Instant, call: CallId, config: GroupConfig, topics: Vec<String>, client: &Config) -> Self {
         Self {
             member: Member::new(config.clone(), PROTOCOL_TYPE.to_owned(), client),
+            out_of_range_reset: config.reset,
+            abandoned_positions: BTreeMap::new(),
             config,
             mutants: client.mutants,
             topics,
@@ -359,6 +364,8 @@ impl GroupConsumer {
         let mut again: BTreeSet<TopicPartition> = again.map(|(tp, _)| tp.clone()).collect();
         let out_of_range = consumer.take_out_of_range().into_iter().filter(|tp| self.owned.contains_key(tp));
         self.out_of_range.extend(out_of_range.filter(|tp| !again.contains(tp)));
+        let positions = self.out_of_range.iter().filter_map(|tp| Some((tp.clone(), consumer.position(tp)?.0)));
+        self.abandoned_positions.extend(positions);
         again.extend(self.out_of_range.iter().cloned());
         if !again.is_empty() {
             self.stage = Stage::FetchingOffsets(again);
@@ -578,7 +585,8 @@ impl GroupConsumer {
         });
         let known: BTreeMap<TopicPartition, i64> = several.chain(one).filter(|(_, offset)| *offset >= 0).collect();
         let out_of_range = std::mem::take(&mut self.out_of_range);
-        let from = |tp: &TopicPartition| match known.get(tp).filter(|_| !out_of_range.contains(tp)) {
+        let from = |tp: &TopicPartition| match known.get(tp) {
+            _ if out_of_range.contains(tp) => self.out_of_range_reset,
             Some(offset) => OffsetSpec::Offset(Offset(*offset)),
             None => self.config.reset,
         };

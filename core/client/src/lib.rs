@@ -64,7 +64,7 @@ mod transaction_admin;
 mod transactions;
 mod validate;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use api::{
     Acl, AclFilter, ActiveProducer, Assignment, Assignor, Broker, CallId, Config, ConfigEntry, Consumed,
@@ -123,6 +123,7 @@ pub struct Client {
     config: Config,
     open: call_set::CallSet,
     may_create: bool,
+    out_of_range_reset: Option<OffsetSpec>,
     wake_at: Option<Instant>,
 }
 
@@ -143,6 +144,7 @@ impl Client {
             membership: None,
             open: call_set::CallSet::default(),
             may_create: config.allow_auto_topic_creation,
+            out_of_range_reset: None,
             wake_at: None,
             config,
         }
@@ -160,6 +162,16 @@ impl Client {
     /// because the coordinator may not know of it.
     pub fn isolate_rejected_records(&mut self) {
         self.delivery.producer().isolates_rejections = true;
+    }
+
+    /// Sets where later subscriptions continue if a position is out of range. The default is [`GroupConfig::reset`].
+    pub fn set_out_of_range_reset(&mut self, reset: OffsetSpec) {
+        self.out_of_range_reset = Some(reset);
+    }
+
+    /// Returns the positions that the group member has given up since the last call, because they were out of range.
+    pub fn take_abandoned_positions(&mut self) -> BTreeMap<(String, i32), Offset> {
+        self.group.as_mut().map(|group| std::mem::take(&mut group.abandoned_positions)).unwrap_or_default()
     }
 
     /// Returns the number of pending calls.
@@ -324,7 +336,8 @@ impl Client {
             }
             Operation::Subscribe { topics, group } => {
                 self.consumer.assign_for_group(mono, Vec::new(), done);
-                self.group = Some(GroupConsumer::new(mono, call, group, topics, &self.config));
+                let group = self.group.insert(GroupConsumer::new(mono, call, group, topics, &self.config));
+                group.out_of_range_reset = self.out_of_range_reset.unwrap_or(group.out_of_range_reset);
             }
             Operation::Commit { at } => self.group.as_mut().ok_or_else(no_group)?.commit(mono, call, at, done),
             Operation::Unsubscribe { for_good } => {

@@ -11,6 +11,7 @@ use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time;
 use tidelog_server::local_broker::LocalBroker;
+use tidelog_service::availability::missing_coordinators;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::problem::Problem;
@@ -119,9 +120,17 @@ impl Client<'_> {
         let is_rejection =
             |it: &_| matches!(it, Some(Err(Failure::Definite { error: ErrorCode::SaslAuthenticationFailed, .. })));
         self.pool.was_rejected.set(results.iter().any(is_rejection));
-        let message = "No broker could serve the request";
-        let unreachable = || Err(Failure::Definite { error: ErrorCode::RequestTimedOut, message: message.to_owned() });
+        let message = driver
+            .unreachable()
+            .explain()
+            .map_or_else(|| "No broker could serve the request".to_owned(), |cause| format!("The console {cause}"));
+        let unreachable = || Err(Failure::Definite { error: ErrorCode::RequestTimedOut, message: message.clone() });
         results.into_iter().map(|result| result.unwrap_or_else(unreachable)).collect()
+    }
+
+    /// Describes the addresses from which this client gets no response, if there are any.
+    pub(super) fn unreachable(&self) -> Option<String> {
+        self.driver.as_ref()?.unreachable().explain().map(|cause| format!("The console {cause}."))
     }
 
     pub(super) async fn read<T: Output>(&mut self, call: Call<T>) -> Result<T, Failure> {
@@ -163,6 +172,20 @@ impl Client<'_> {
         let brokers = self.read(call::describe(Some(Vec::new()))).await?.brokers;
         let ids = brokers.iter().map(|broker| broker.id);
         Ok(ids.clone().zip(self.read_all(ids.map(listing)).await).collect())
+    }
+
+    /// Returns why the results of [`Self::on_each_broker`] lack some of the leaders of the internal topic `topic`.
+    pub(super) async fn missing_coordinators<T>(
+        &mut self,
+        topic: &str,
+        results: &[(i32, Result<T, Failure>)],
+    ) -> Result<Option<String>, Problem> {
+        let responded: Vec<_> = results.iter().map(|(broker, result)| (*broker, result.is_ok())).collect();
+        let unreachable = self.unreachable().unwrap_or_default();
+        // Naming the topic would be a denied operation for most users.
+        let topics = self.topics(None).await?;
+        let missing = missing_coordinators(topics.iter().find(|it| it.name == topic), &responded);
+        Ok(missing.map(|cause| format!("The list is incomplete, because {cause}. {unreachable}")))
     }
 
     /// Returns the size of each partition's largest replica, among the brokers that lead a partition of `topics`.

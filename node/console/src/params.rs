@@ -38,6 +38,13 @@ impl Params {
         self.get(name).unwrap_or_default()
     }
 
+    /// Returns a copy with one parameter changed.
+    pub(super) fn with(&self, name: &str, value: &str) -> Self {
+        let mut changed = self.clone();
+        changed.0.insert(name.to_owned(), value.to_owned());
+        changed
+    }
+
     pub(super) fn has(&self, name: &str) -> bool {
         !self.text(name).is_empty()
     }

@@ -2,6 +2,7 @@
 
 use tidelog_client::Failure;
 use tidelog_protocol::kafka::ErrorCode;
+use tidelog_service::client::unreachable::Unreachable;
 use tidelog_service::http::StatusCode;
 
 #[derive(Clone, Debug)]
@@ -71,8 +72,11 @@ impl From<Failure> for Problem {
             Failure::Definite { error: NonEmptyGroup | UnknownMemberId, .. } => {
                 Self::invalid(format!("{failure}. Stop the group's consumers first."))
             }
+            Failure::Definite { message, .. } if message.contains(Unreachable::PREFIX) => {
+                Self::unavailable(format!("{message}."))
+            }
             Failure::Definite { error, .. } if error.is_retriable() => {
-                Self::unavailable(format!("{failure}. Check that the brokers are running."))
+                Self::unavailable(format!("{failure}. The cluster page shows the state of the brokers."))
             }
             Failure::Definite { .. } => Self::invalid(failure.to_string()),
         }

@@ -23,6 +23,8 @@ pub mod text_file;
 pub mod tls;
 
 #[cfg(not(madsim))]
+pub mod availability;
+#[cfg(not(madsim))]
 pub mod cluster_status;
 #[cfg(not(madsim))]
 pub mod damage;

@@ -1,13 +1,12 @@
 //! Shared parts of the commands that connect to a cluster: connection flags, output and error messages.
 
 pub(super) mod lookup;
+pub(super) mod reach;
 
-use std::collections::BTreeMap;
 use std::future::Future;
 use std::io::{self, Write};
-use std::net::{TcpStream, ToSocketAddrs};
 use std::path::{Path, PathBuf};
-use std::sync::{OnceLock, mpsc};
+use std::sync::OnceLock;
 
 use clap::Args;
 use clap::builder::ArgPredicate;
@@ -17,6 +16,7 @@ use tidelog_core::client::call::{Call, Output};
 use tidelog_core::client::{Config, Failure, Operation, Outcome, SecurityOperation};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
+use tidelog_service::client::unreachable::Unreachable;
 use tokio::runtime::Runtime;
 
 use super::error::CommandError;
@@ -25,6 +25,7 @@ use crate::advertise::Advertise;
 use crate::client::{ClientProperties, Driver, Security, bootstrap_address};
 use crate::limits;
 pub(super) use lookup::find_topic;
+pub(super) use reach::wait_for_broker;
 
 const DEFAULT_SERVER: &str = "127.0.0.1:9092";
 const INTERNAL_TOPICS: [&str; 2] = ["__consumer_offsets", "__transaction_state"];
@@ -80,7 +81,27 @@ impl ClientArgs {
         security.prefetch()?;
         let timeout = limits::CLIENT_REACH_MAX.min(std::time::Duration::from_secs(self.timeout.into()));
         wait_for_broker(&config.bootstrap, timeout, "--bootstrap-server HOST:PORT")?;
-        runtime()?.block_on(async { command(Driver::with_security(config, security)).await })
+        runtime()?.block_on(async {
+            let driver = Driver::with_security(config, security);
+            let warnings = reach::watch(driver.unreachable().clone());
+            tokio::select! {
+                biased;
+                result = command(driver) => result,
+                never = warnings => match never {},
+            }
+        })
+    }
+
+    /// Like [`Self::run`], for a command that needs leaders or coordinators, and so the brokers' advertised addresses.
+    pub(super) fn run_on_brokers<C, F>(&self, config: Config, command: C) -> Result<(), CommandError>
+    where
+        C: FnOnce(Driver) -> F,
+        F: Future<Output = Result<(), CommandError>>,
+    {
+        self.run(config, async |mut driver| {
+            reach::require_advertised(&mut driver).await?;
+            command(driver).await
+        })
     }
 
     fn apply_command_config(&self, config: &mut Config) -> Result<Security, String> {
@@ -125,13 +146,20 @@ fn runtime() -> Result<Runtime, String> {
     })
 }
 
-/// Fails if the brokers reject a client with these settings, but not if they are merely slow.
+/// Fails if the brokers reject a client with these settings, but not if they are merely slow. Warns of advertised
+/// addresses that the client cannot reach.
 pub(super) fn check_login(servers: &[(String, u16)], security: Security) -> Result<(), String> {
     let config = Config { delivery_timeout: Duration::from_secs(5), ..Config::new(servers.to_vec()) };
-    let describe = Operation::Describe { topics: Some(Vec::new()) };
-    match runtime()?.block_on(async { Driver::with_security(config, security).run(describe).await }) {
+    let describe = tidelog_core::client::call::describe(Some(Vec::new()));
+    match runtime()?.block_on(async { Driver::with_security(config, security).request(describe).await }) {
         Err(Failure::Definite { error, message }) if !error.is_retriable() => Err(message),
-        _ => Ok(()),
+        Err(_) => Ok(()),
+        Ok(cluster) => {
+            let mut advertised = reach::addresses(cluster.brokers);
+            advertised.retain(|address| !servers.contains(address));
+            reach::warn_of_unreachable(&advertised);
+            Ok(())
+        }
     }
 }
 
@@ -147,66 +175,6 @@ pub(super) async fn run_security(
     operation: SecurityOperation,
 ) -> Result<Outcome, CommandError> {
     request(driver, action, Operation::Security(Box::new(operation)).into()).await
-}
-
-/// Checks that one of `servers` accepts connections, so that a wrong address fails early.
-///
-/// Retries refused connections until `timeout`, because a starting broker refuses clients until it can serve them.
-/// `setting` is the flag or property that the error message suggests.
-pub(super) fn wait_for_broker(
-    servers: &[(String, u16)],
-    timeout: std::time::Duration,
-    setting: &str,
-) -> Result<(), String> {
-    let started = std::time::Instant::now();
-    loop {
-        match probe_brokers(servers, setting) {
-            Err((io::ErrorKind::ConnectionRefused, _)) if started.elapsed() < timeout => {
-                std::thread::sleep(limits::CLIENT_REACH_PAUSE);
-            }
-            reached => return reached.map_err(|(_, message)| message),
-        }
-    }
-}
-
-/// Tries all servers once, in parallel, so that one that drops packets does not delay the others. If all fail, returns
-/// the error of the last in the list.
-fn probe_brokers(servers: &[(String, u16)], setting: &str) -> Result<(), (io::ErrorKind, String)> {
-    let (sender, results) = mpsc::channel();
-    for (index, server) in servers.iter().cloned().enumerate() {
-        let sender = sender.clone();
-        // Sending fails once another server has accepted a connection.
-        let probe = move || drop(sender.send((index, connect(&server))));
-        std::thread::Builder::new().spawn(probe).map_err(|error| {
-            (error.kind(), format!("could not start a thread ({error}): check the limits on memory and processes"))
-        })?;
-    }
-    drop(sender);
-    let mut errors = BTreeMap::new();
-    for (index, result) in results {
-        let Err(error) = result else { return Ok(()) };
-        errors.insert(index, error);
-    }
-    let last = errors.pop_last().map(|(index, error)| (&servers[index], error));
-    let Some(((host, port), error)) = last else {
-        return Err((io::ErrorKind::InvalidInput, format!("no broker address was given: set {setting}")));
-    };
-    let message = format!(
-        "could not connect to a broker at {host}:{port} ({error}): start one with `tidelog node` and wait \
-         until it is listening, or set {setting}"
-    );
-    Err((error.kind(), message))
-}
-
-fn connect((host, port): &(String, u16)) -> io::Result<()> {
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host name did not resolve to an address");
-    for address in (host.as_str(), *port).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, limits::CLIENT_REACH_MAX) {
-            Ok(_) => return Ok(()),
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
 }
 
 /// Removes the `subject: ` that starts a client error message if `action` already names that subject.
@@ -233,7 +201,7 @@ pub(super) fn failure_message(action: &str, failure: &Failure) -> String {
             format!(
                 "could not {action}: {}{}",
                 without_subject(action, message).trim_end_matches('.'),
-                hint(*error, message)
+                hint(action, *error, message)
             )
         }
         Failure::Unknown { why } => {
@@ -242,8 +210,10 @@ pub(super) fn failure_message(action: &str, failure: &Failure) -> String {
     }
 }
 
-fn hint(error: ErrorCode, message: &str) -> &'static str {
+fn hint(action: &str, error: ErrorCode, message: &str) -> &'static str {
     match error {
+        // The message has the cause and the next step.
+        _ if message.contains(Unreachable::PREFIX) || message.contains("not Kafka's protocol") => "",
         ErrorCode::UnknownTopicOrPartition => {
             "; create the topic with `tidelog topic create`, or list them with `tidelog topic list`"
         }
@@ -294,7 +264,14 @@ fn hint(error: ErrorCode, message: &str) -> &'static str {
         | ErrorCode::GroupAuthorizationFailed
         | ErrorCode::ClusterAuthorizationFailed
         | ErrorCode::TransactionalIdAuthorizationFailed => "; an administrator can grant access with `tidelog acl add`",
+        ErrorCode::OffsetOutOfRange if action.starts_with("delete records") => {
+            "; --before cannot exceed the end offset, which `tidelog topic describe TOPIC --sizes` shows"
+        }
         ErrorCode::OffsetOutOfRange => "; use --from-beginning or another --offset",
+        ErrorCode::InvalidTimestamp => {
+            "; the topic's message.timestamp.before.max.ms and message.timestamp.after.max.ms limit how far a \
+             timestamp may be from the broker's clock"
+        }
         ErrorCode::NetworkException | ErrorCode::RequestTimedOut => {
             "; check that the brokers are running and can reach each other, or raise --timeout"
         }

@@ -12,6 +12,7 @@ use tidelog_core::level::FeatureLevel;
 use tidelog_core::time::Duration;
 
 use self::damage::Damage;
+use super::client::reach::warn_of_unreachable;
 use super::client::{ClientArgs, operation_error, print_json};
 use super::error::CommandError;
 use super::output;
@@ -104,8 +105,19 @@ fn status_json(state: &ClusterState, damage: &Damage) -> serde_json::Value {
     })
 }
 
+/// A broker is up if the controller hears from it, which does not mean that clients can reach it.
+fn warn_of_wrong_addresses(driver: &Driver, brokers: &[BrokerState]) {
+    let address = |broker: &BrokerState| {
+        let (host, port) = broker.address.rsplit_once(':')?;
+        Some((host.to_owned(), port.parse().ok()?))
+    };
+    let up = brokers.iter().filter(|broker| broker.state == "up").filter_map(address);
+    warn_of_unreachable(&up.filter(|address| !driver.bootstrap().contains(address)).collect::<Vec<_>>());
+}
+
 async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
     let state = fetch_state(driver).await?;
+    warn_of_wrong_addresses(driver, &state.brokers);
     let damage = Damage::fetch(driver, &state).await;
     let mut out = output::stdout();
     if json {

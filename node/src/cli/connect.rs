@@ -65,9 +65,13 @@ pub(super) fn run(args: ConnectArgs) -> Result<(), CommandError> {
     }
     plan.allow_http_hosts(args.http_hosts);
     wait_for_broker(plan.bootstrap(), limits::CLIENT_REACH_MAX, "bootstrap.servers=HOST:PORT")?;
-    if !plan.security().is_plaintext() || is_distributed {
-        let security = plan.security().clone();
-        check_login(plan.bootstrap(), security).map_err(|why| format!("{}: {why}", worker.display()))?;
+    let security = plan.security().clone();
+    // The connectors of a standalone worker may all have security settings of their own.
+    let needs_login = !security.is_plaintext() || is_distributed;
+    match check_login(plan.bootstrap(), security).map_err(|why| format!("{}: {why}", worker.display())) {
+        Err(why) if needs_login => return Err(why.into()),
+        Err(why) => tracing::warn!("{why}"),
+        Ok(()) => {}
     }
     let worker = plan.prepare()?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();

@@ -1,5 +1,7 @@
 //! `tidelog consume`: prints the records of a topic.
 
+mod follow;
+
 use std::collections::BTreeMap;
 use std::io::{self, Write};
 
@@ -14,13 +16,14 @@ use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::{Duration, Timestamp};
 use tokio::time::Instant;
 
-use super::client::lookup::{TopicPartition, find_topic, list_offsets, require_leaders};
+use super::client::lookup::{TopicPartition, find_topic, list_offsets, require_available};
 use super::client::{ClientArgs, operation_error, print_json};
 use super::error::CommandError;
 use super::format::Format;
 use super::signals::Signals;
 use crate::client::Driver;
 use crate::limits;
+use follow::{NewPartitions, StallWatch, warn_of_resets};
 
 /// Arguments of `tidelog consume`.
 #[derive(Clone, Debug, Args)]
@@ -86,7 +89,7 @@ pub(super) async fn open_topic(args: &ConsumeArgs, driver: &mut Driver) -> Resul
 pub(super) fn run(args: ConsumeArgs) -> Result<(), CommandError> {
     // Refresh metadata often: the topic may be recreated or gain partitions during the read.
     let config = Config { metadata_max_age: limits::CLIENT_METADATA_AGE, ..args.client.config() };
-    args.client.run(config, async |mut driver| match &args.group {
+    args.client.run_on_brokers(config, async |mut driver| match &args.group {
         Some(group) => consume_in_group(&args, group, &mut driver).await,
         None => consume(&args, &mut driver).await,
     })
@@ -111,7 +114,7 @@ async fn consume(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandE
         }
         let partitions = ends.unreached.keys().copied().map(assignment).collect();
         let progress = driver.request(call::assign(partitions)).await.map_err(failed)?;
-        ends.advance(&args.topic, &progress, driver.timeout())?;
+        ends.advance(driver, &args.topic, &progress).await?;
     } else {
         warn_of_leaderless(&topic, &partitions);
         let partitions = partitions.into_iter().map(assignment).collect();
@@ -119,9 +122,11 @@ async fn consume(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandE
     }
     let mut left = args.max_messages.unwrap_or(usize::MAX);
     let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut stalls = StallWatch::default();
+    let mut new_partitions = NewPartitions::new(from);
     while left > 0 {
         if args.exit_at_end && ends.unreached.is_empty() {
-            return ends.require_all(&args.topic);
+            return ends.require_all(driver, &args.topic).await;
         }
         let Polled { records, progress, .. } = driver.request(poll(left)).await.map_err(failed)?;
         // Records that were produced after the command started are neither printed nor counted.
@@ -130,7 +135,11 @@ async fn consume(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandE
             left -= 1;
         }
         out.flush()?;
-        ends.advance(&args.topic, &progress, driver.timeout())?;
+        ends.advance(driver, &args.topic, &progress).await?;
+        stalls.check(driver, &progress).await;
+        if !args.exit_at_end && args.partition.is_none() && left > 0 {
+            new_partitions.assign(driver, &args.topic, &progress).await.map_err(failed)?;
+        }
     }
     Ok(())
 }
@@ -168,8 +177,8 @@ fn warn_of_leaderless(topic: &Topic, selected: &[i32]) {
 pub(super) struct Ends {
     /// The end offset of each partition that has not been read that far.
     pub(super) unreached: BTreeMap<i32, i64>,
-    /// The partitions whose end offset is unknown because they have no leader.
-    leaderless: Vec<TopicPartition>,
+    /// The partitions whose end offset could not be looked up.
+    unavailable: Vec<TopicPartition>,
     /// The positions in the unreached partitions, and when one of them last changed.
     last_progress: Option<(Vec<Offset>, Instant)>,
 }
@@ -180,7 +189,7 @@ impl Ends {
         let offsets = list_offsets(driver, &all, OffsetSpec::Latest, limits::CLIENT_TOPIC_MAX).await?;
         let unreached: BTreeMap<_, _> = offsets.into_iter().filter_map(|(key, end)| Some((key.1, end?))).collect();
         all.retain(|(_, partition)| !unreached.contains_key(partition));
-        Ok(Self { unreached, leaderless: all, last_progress: None })
+        Ok(Self { unreached, unavailable: all, last_progress: None })
     }
 
     /// Whether the record was in its partition when the end offsets were looked up.
@@ -190,11 +199,11 @@ impl Ends {
 
     /// Removes the partitions that have reached their end. Fails if the others have not moved for `timeout`, as when
     /// they lose their leader during the read.
-    pub(super) fn advance(
+    pub(super) async fn advance(
         &mut self,
+        driver: &mut Driver,
         topic: &str,
         progress: &[Progress],
-        timeout: std::time::Duration,
     ) -> Result<(), CommandError> {
         let mut positions = Vec::new();
         for at in progress {
@@ -206,9 +215,12 @@ impl Ends {
         }
         match &self.last_progress {
             Some((before, since)) if *before == positions && !positions.is_empty() => {
-                let stalled = self.unreached.keys().filter(|_| since.elapsed() > timeout);
-                let stalled: Vec<_> = stalled.map(|partition| (topic.to_owned(), *partition)).collect();
-                require_leaders(&format!("read all of topic {topic}"), &stalled)
+                if since.elapsed() <= driver.timeout() {
+                    return Ok(());
+                }
+                let stalled = progress.iter().filter(|at| self.unreached.contains_key(&at.partition));
+                let stalled: Vec<_> = stalled.map(|at| (topic.to_owned(), at.partition)).collect();
+                require_available(driver, &format!("read all of topic {topic}"), &stalled).await
             }
             _ => {
                 self.last_progress = Some((positions, Instant::now()));
@@ -218,8 +230,8 @@ impl Ends {
     }
 
     /// Fails if a partition was left out, so that a script cannot mistake the output for the whole topic.
-    pub(super) fn require_all(&self, topic: &str) -> Result<(), CommandError> {
-        require_leaders(&format!("read all of topic {topic}"), &self.leaderless)
+    pub(super) async fn require_all(&self, driver: &mut Driver, topic: &str) -> Result<(), CommandError> {
+        require_available(driver, &format!("read all of topic {topic}"), &self.unavailable).await
     }
 }
 
@@ -232,6 +244,8 @@ async fn consume_in_group(args: &ConsumeArgs, group: &str, driver: &mut Driver) 
     // A short session, because the group waits for it to expire if this process is killed.
     let config = GroupConfig { reset, session: limits::CLIENT_SESSION, ..GroupConfig::new(group) };
     let subscribe = Operation::Subscribe { topics: vec![args.topic.clone()], group: config };
+    // The records that retention has left are still unread.
+    driver.client().set_out_of_range_reset(OffsetSpec::Earliest);
     let mut signals = Signals::new()?;
     let joined = tokio::select! {
         joined = driver.run(subscribe) => Some(joined),
@@ -264,6 +278,7 @@ async fn poll_group(
     let mut left = args.max_messages.unwrap_or(usize::MAX);
     let mut out = io::BufWriter::new(io::stdout().lock());
     let (mut committed, mut last_assigned) = (Instant::now(), Instant::now());
+    let mut stalls = StallWatch::default();
     while left > 0 && !signals.received() {
         // A signal must not cancel the poll, or the final commit would cover records that were never printed.
         let Polled { records, progress, .. } =
@@ -273,6 +288,8 @@ async fn poll_group(
             print(&mut out, args, record)?;
         }
         out.flush()?;
+        signals.run_to_completion(warn_of_resets(driver)).await;
+        signals.run_to_completion(stalls.check(driver, &progress)).await;
         if !progress.is_empty() {
             last_assigned = Instant::now();
         }
@@ -285,8 +302,15 @@ async fn poll_group(
         };
         if args.exit_at_end && done {
             // The other members report the partitions that are assigned to them.
-            ends.leaderless.retain(|(_, partition)| progress.iter().any(|at| at.partition == *partition));
-            result = ends.require_all(&args.topic);
+            ends.unavailable.retain(|(_, partition)| progress.iter().any(|at| at.partition == *partition));
+            result = signals.run_to_completion(ends.require_all(driver, &args.topic)).await;
+            if progress.is_empty() {
+                tracing::warn!("stopping without reaching the end, because the group assigns this member no partition");
+            }
+            break;
+        }
+        result = signals.run_to_completion(ends.advance(driver, &args.topic, &progress)).await;
+        if result.is_err() {
             break;
         }
         if committed.elapsed() > limits::CLIENT_COMMIT_EVERY {
@@ -319,6 +343,10 @@ pub(super) fn selected_partitions(args: &ConsumeArgs, topic: &Topic) -> Result<V
 }
 
 pub(super) fn print(out: &mut impl Write, args: &ConsumeArgs, record: &Consumed) -> io::Result<()> {
+    if matches!(&record.headers[..], [(name, _)] if name == Consumed::OMITTED_HEADERS) {
+        let Consumed { topic, partition, offset, .. } = record;
+        tracing::warn!("the headers of offset {offset} in {topic}-{partition} are left out, because they are too many");
+    }
     if !args.client.json {
         return args.format.print(out, record);
     }

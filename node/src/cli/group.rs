@@ -9,9 +9,11 @@ use tidelog_core::client::call::{self, Group};
 use tidelog_core::client::{GroupMember, OffsetSpec, Operation};
 use tidelog_core::id::Offset;
 use tidelog_core::time::Timestamp;
+use tidelog_service::availability::{OFFSETS_TOPIC, Unavailable};
 
 use super::client::lookup::{
-    TopicPartition, UNREACHABLE_MAX, find_topic, list_offsets, list_on_each_broker, require_leaders,
+    Listing, TopicPartition, UNREACHABLE_MAX, diagnose, find_topic, list_offsets, list_on_coordinators,
+    require_available,
 };
 use super::client::{ClientArgs, operation_error, print_json, print_result, request};
 use super::error::CommandError;
@@ -105,15 +107,15 @@ fn topic_partition(text: &str) -> Result<(String, Option<i32>), String> {
 pub(super) fn run(args: GroupArgs) -> Result<(), CommandError> {
     match args.command {
         GroupCommand::List { client } => {
-            client.run(client.config(), async |mut driver| list(&mut driver, client.json).await)
+            client.run_on_brokers(client.config(), async |mut driver| list(&mut driver, client.json).await)
         }
         GroupCommand::Describe { name, client } => {
-            client.run(client.config(), async |mut driver| describe(&mut driver, &name, client.json).await)
+            client.run_on_brokers(client.config(), async |mut driver| describe(&mut driver, &name, client.json).await)
         }
         GroupCommand::ResetOffsets(args) => {
-            args.client.run(args.client.config(), async |mut driver| reset(&mut driver, &args).await)
+            args.client.run_on_brokers(args.client.config(), async |mut driver| reset(&mut driver, &args).await)
         }
-        GroupCommand::Delete { name, client } => client.run(client.config(), async |mut driver| {
+        GroupCommand::Delete { name, client } => client.run_on_brokers(client.config(), async |mut driver| {
             let action = format!("delete group {name}");
             let operation = Operation::DeleteGroup { group: name.clone() };
             driver.run(operation).await.map_err(|failure| operation_error(&action, &failure))?;
@@ -123,26 +125,45 @@ pub(super) fn run(args: GroupArgs) -> Result<(), CommandError> {
 }
 
 async fn list(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
-    let listings = list_on_each_broker(driver, "list the consumer groups", call::list_groups).await?;
-    let mut all: Vec<_> = listings.into_iter().flat_map(|(_, groups)| groups).collect();
+    let Listing { items: mut all, completeness } =
+        list_on_coordinators(driver, "list the consumer groups", OFFSETS_TOPIC, call::list_groups).await?;
     all.sort_unstable();
+    // Two brokers can list a group while its coordinator moves.
+    all.dedup_by(|(a, _), (b, _)| a.0 == b.0);
     let mut out = output::stdout();
-    for (name, kind, state) in all {
+    for ((name, kind, state), _) in all {
         if json {
             print_json(&mut out, &json!({"group": name, "kind": kind, "state": state}))?;
         } else {
             writeln!(out, "{name}  {state}")?;
         }
     }
-    Ok(out.flush()?)
+    out.flush()?;
+    completeness
 }
 
-/// A group's committed offset (`position`) in one partition, and its end offset unless it has no leader.
+/// A group's committed offset (`position`) in one partition, and the range of its log unless that is unavailable.
 struct PartitionLag {
     topic: String,
     partition: i32,
     position: Option<i64>,
+    start: Option<i64>,
     end: Option<i64>,
+    unavailable: Option<Unavailable>,
+}
+
+impl PartitionLag {
+    /// Says why the lag is unknown, or is not the number of offsets that the group will read.
+    fn note(&self) -> Option<String> {
+        let is_below = |low: Option<i64>, high: Option<i64>| low.zip(high).filter(|(low, high)| low < high);
+        if let Some((position, start)) = is_below(self.position, self.start) {
+            return Some(format!("offsets {position} to {} were deleted unread", start - 1));
+        }
+        if is_below(self.end, self.position).is_some() {
+            return Some("the committed offset is beyond the end".to_owned());
+        }
+        self.unavailable.map(|reason| reason.to_string())
+    }
 }
 
 async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), CommandError> {
@@ -155,9 +176,16 @@ async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), Com
     partitions.sort_unstable();
     partitions.dedup();
     let ends = list_offsets(driver, &partitions, OffsetSpec::Latest, UNREACHABLE_MAX).await?;
-    let row = |key: TopicPartition| {
-        let (position, end) = (committed.get(&key).copied(), ends.get(&key).copied().flatten());
-        PartitionLag { topic: key.0, partition: key.1, position, end }
+    let readable: Vec<_> = ends.keys().cloned().collect();
+    let starts = list_offsets(driver, &readable, OffsetSpec::Earliest, UNREACHABLE_MAX).await?;
+    let reasons = diagnose(driver, partitions.iter().filter(|partition| !ends.contains_key(partition))).await;
+    let row = |key: TopicPartition| PartitionLag {
+        position: committed.get(&key).copied(),
+        start: starts.get(&key).copied().flatten(),
+        end: ends.get(&key).copied().flatten(),
+        unavailable: reasons.get(&key).copied(),
+        topic: key.0,
+        partition: key.1,
     };
     let rows: Vec<PartitionLag> = partitions.into_iter().map(row).collect();
     let assignee = |row: &PartitionLag| assignees.get(&(row.topic.clone(), row.partition)).copied();
@@ -171,6 +199,7 @@ async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), Com
                 "position": row.position,
                 "end": row.end,
                 "lag": lag(row),
+                "note": row.note(),
                 "member": assignee(row).map(|member| &member.id),
             })
         });
@@ -192,8 +221,8 @@ async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), Com
     writeln!(out, "group {name}  {state}  members {}  coordinator {coordinator}", members.len())?;
     let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
     for row in &rows {
-        let PartitionLag { topic, partition, position, end } = row;
-        let note = if end.is_none() { "  (no leader)" } else { "" };
+        let PartitionLag { topic, partition, position, end, .. } = row;
+        let note = row.note().map(|note| format!("  ({note})")).unwrap_or_default();
         let (position, end, lag) = (number(*position), number(*end), number(lag(row)));
         let assignee = assignee(row).map_or_else(|| "-".to_owned(), member_label);
         writeln!(out, "{topic} {partition}  committed {position}  end {end}  lag {lag}  read by {assignee}{note}")?;
@@ -222,8 +251,8 @@ async fn list_all_offsets(
     at: OffsetSpec,
 ) -> Result<BTreeMap<TopicPartition, Option<i64>>, CommandError> {
     let offsets = list_offsets(driver, partitions, at, limits::CLIENT_TOPIC_MAX).await?;
-    let leaderless = partitions.iter().filter(|partition| !offsets.contains_key(partition));
-    require_leaders(&format!("reset the offsets of group {group}"), leaderless)?;
+    let missing = partitions.iter().filter(|partition| !offsets.contains_key(partition));
+    require_available(driver, &format!("reset the offsets of group {group}"), missing).await?;
     Ok(offsets)
 }
 
@@ -272,7 +301,13 @@ async fn reset(driver: &mut Driver, args: &ResetArgs) -> Result<(), CommandError
         let to = match (args.to_offset, &by_time, args.shift_by) {
             (Some(offset), ..) => offset,
             (_, Some(by_time), _) => by_time[&key].unwrap_or(end),
-            (.., Some(by)) => now.unwrap_or(end).saturating_add(by),
+            (.., Some(by)) => now.map(|now| now.saturating_add(by)).ok_or_else(|| {
+                let (topic, partition) = &key;
+                format!(
+                    "group {name} has no committed offset to shift in {topic}-{partition}: select other partitions \
+                     with --topic TOPIC:PARTITION, or reset it to an offset first"
+                )
+            })?,
             _ if args.to_earliest => first,
             _ => end,
         };

@@ -1,27 +1,26 @@
 //! `tidelog produce`: writes each line of stdin to a topic as a record.
 
+mod input;
 mod transaction;
 
 use std::collections::{BTreeMap, VecDeque};
-use std::io::{self, BufRead, Read, Write};
+use std::io::{self, Write};
 
-use bytes::Bytes;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Args, ValueEnum};
 use serde_json::json;
 use tidelog_core::client::call::{Output as _, Produced};
-use tidelog_core::client::{CallId, Operation, Record};
+use tidelog_core::client::{CallId, Operation};
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::batch::{Compression, Compressor};
 use tidelog_core::time::{Duration, Timestamp};
-use tidelog_text::{UTF8_BOM, is_utf16};
-use tokio::sync::mpsc;
 use tracing::warn;
 
-use super::client::{ClientArgs, find_topic, operation_error, print_json};
+use super::client::{ClientArgs, failure_message, find_topic, print_json};
 use super::error::CommandError;
 use crate::client::{Driver, OperationResult};
 use crate::limits;
+use input::{Input, Parser, read_lines};
 use transaction::{Transaction, as_uncommitted};
 
 /// Arguments of `tidelog produce`.
@@ -29,9 +28,20 @@ use transaction::{Transaction, as_uncommitted};
 pub struct ProduceArgs {
     /// Topic to write to
     pub topic: String,
-    /// Split each line into key and value at the first occurrence of this string; a line without it has no key
-    #[arg(long, value_name = "SEPARATOR")]
+    /// Split each line into key and value at the first occurrence of this string, which may have the escapes \t \r \0
+    /// \xNN \\; a line without it has no key
+    #[arg(long, value_name = "SEPARATOR", value_parser = input::separator)]
     pub key_separator: Option<String>,
+    /// Read the output of `tidelog consume --json` or an export of the console, and restore each record's key, value,
+    /// headers, timestamp and partition
+    #[arg(long, conflicts_with = "key_separator")]
+    pub from_json: bool,
+    /// With --from-json, choose each record's partition by its key instead
+    #[arg(long, requires = "from_json")]
+    pub ignore_partitions: bool,
+    /// With --from-json, give each record the current time instead
+    #[arg(long, requires = "from_json")]
+    pub ignore_timestamps: bool,
     /// Add this header to every record; a KEY without `=` has a null value; can be repeated [default: none]
     #[arg(long = "header", short = 'H', value_name = "KEY=VALUE")]
     pub headers: Vec<String>,
@@ -111,19 +121,28 @@ pub(super) fn run(args: ProduceArgs) -> Result<(), CommandError> {
     config.allow_auto_topic_creation = true;
     config.linger = Duration::from_millis(limits::CLIENT_LINGER_MS);
     config.batch_bytes = limits::CLIENT_BATCH_BYTES;
-    args.client.run(config, async |mut driver| {
+    args.client.run_on_brokers(config, async |mut driver| {
         driver.set_compressor(compressor);
         LineProducer::new(&args, driver).run().await
     })
+}
+
+/// A record that was sent.
+#[derive(Clone, Copy)]
+struct InFlight {
+    call: CallId,
+    line: u64,
+    bytes: usize,
+    timestamp: Option<Timestamp>,
 }
 
 /// Sends the lines of stdin with a bounded number in flight, and reports the results in input order.
 struct LineProducer<'a> {
     args: &'a ProduceArgs,
     driver: Driver,
-    headers: Vec<(String, Option<Bytes>)>,
-    /// The unreported records in input order, with their sizes in bytes.
-    in_flight: VecDeque<(CallId, usize)>,
+    /// The unreported records in input order.
+    in_flight: VecDeque<InFlight>,
+    has_lost_timestamp: bool,
     completed: BTreeMap<CallId, OperationResult>,
     in_flight_bytes: usize,
     out: io::BufWriter<io::StdoutLock<'static>>,
@@ -136,7 +155,7 @@ impl<'a> LineProducer<'a> {
         Self {
             args,
             driver,
-            headers: args.headers.iter().map(|header| to_header(header)).collect(),
+            has_lost_timestamp: false,
             in_flight: VecDeque::new(),
             completed: BTreeMap::new(),
             in_flight_bytes: 0,
@@ -155,16 +174,20 @@ impl<'a> LineProducer<'a> {
                 "topic {name} has no partition {partition}: --partition must be less than {count}"
             )));
         }
+        if self.args.from_json {
+            Parser::new(self.args, topic.partitions.len()).check_file()?;
+        }
+        let parser = Parser::new(self.args, topic.partitions.len());
         if let Some(id) = &self.args.transactional_id {
             let mut transaction = Transaction::begin(&mut self.driver, id, self.args.transaction_timeout).await?;
             let written = tokio::select! {
                 biased;
                 error = transaction.interrupted() => Err(error),
-                written = self.write_lines() => written,
+                written = self.write_lines(parser) => written,
             };
             transaction.end(&mut self.driver, written).await?;
         } else {
-            self.write_lines().await?;
+            self.write_lines(parser).await?;
         }
         if self.args.acks == Acks::None && !self.driver.drain().await {
             let why = "a broker has not read the last records, perhaps because of a quota, so they may be lost";
@@ -183,8 +206,10 @@ impl<'a> LineProducer<'a> {
     }
 
     /// Produces all lines of stdin, and waits for their results.
-    async fn write_lines(&mut self) -> Result<(), CommandError> {
+    async fn write_lines(&mut self, mut parser: Parser<'_>) -> Result<(), CommandError> {
         let mut lines = read_lines();
+        // The reason that the input ends early. It is reported once the earlier lines have been written.
+        let mut invalid = None;
         let mut more = true;
         while more || !self.in_flight.is_empty() {
             let has_capacity = more
@@ -198,42 +223,69 @@ impl<'a> LineProducer<'a> {
                         self.report()?;
                     }
                 }
-                line = lines.recv(), if has_capacity => match line {
-                    Some(line) => {
-                        let line = line.map_err(|error| {
-                            let input = if self.args.transactional_id.is_some() { "whole" } else { "remaining" };
-                            let hint = format!("run the command again with the {input} input");
-                            CommandError::Failed(format!("could not read stdin ({error}): {hint}"))
-                        })?;
-                        self.send(line);
+                line = lines.recv(), if has_capacity => {
+                    let number = parser.line + 1;
+                    let Some(line) = line else {
+                        more = false;
+                        continue;
+                    };
+                    let bytes = line.as_ref().map_or(0, Vec::len);
+                    let line = line.map_err(|error| format!("could not be read from stdin ({error})"));
+                    match line.and_then(|line| parser.parse(line)) {
+                        Ok(Some(input)) => self.send(input, number, bytes),
+                        Ok(None) => {}
+                        Err(why) => {
+                            invalid = Some(format!("line {number} {why}{}", self.earlier_lines(number)));
+                            more = false;
+                        }
                     }
-                    None => more = false,
-                },
+                }
             }
         }
+        if let Some(message) = invalid {
+            return Err(message.into());
+        }
+        parser.finish();
         Ok(())
     }
 
-    fn send(&mut self, line: Vec<u8>) {
-        let size = line.len() + self.args.headers.iter().map(String::len).sum::<usize>();
-        let record = to_record(line.into(), self.args.key_separator.as_deref());
-        let record = Record { headers: self.headers.clone(), ..record };
-        let (topic, partition) = (self.args.topic.clone(), self.args.partition);
-        let call = self.driver.call(Operation::Produce { topic, partition, record });
-        self.in_flight.push_back((call, size));
-        self.in_flight_bytes += size;
+    /// Says what became of the input before a line that failed. A transaction reports its own outcome.
+    fn earlier_lines(&self, line: u64) -> &'static str {
+        match (line, &self.args.transactional_id, self.args.acks) {
+            (1, ..) | (_, Some(_), _) => "",
+            (.., Acks::None) => "; the lines before it may have been written",
+            _ => "; the lines before it were written",
+        }
+    }
+
+    fn send(&mut self, Input { partition, record }: Input, line: u64, line_bytes: usize) {
+        let bytes = line_bytes + self.args.headers.iter().map(String::len).sum::<usize>();
+        let timestamp = record.timestamp;
+        let call = self.driver.call(Operation::Produce { topic: self.args.topic.clone(), partition, record });
+        self.in_flight.push_back(InFlight { call, line, bytes, timestamp });
+        self.in_flight_bytes += bytes;
     }
 
     /// Prints the results of completed records in input order. Returns the first produce error.
     fn report(&mut self) -> Result<(), CommandError> {
-        while let Some((call, size)) = self.in_flight.front().copied() {
+        while let Some(InFlight { call, line, bytes, timestamp: original }) = self.in_flight.front().copied() {
             let Some(result) = self.completed.remove(&call) else { break };
             self.in_flight.pop_front();
-            self.in_flight_bytes -= size;
+            self.in_flight_bytes -= bytes;
             let topic = &self.args.topic;
             let result = if self.args.transactional_id.is_some() { result.map_err(as_uncommitted) } else { result };
-            let Produced { partition, offset, timestamp, .. } = Produced::from_result(result)
-                .map_err(|failure| operation_error(&format!("write a record to topic {topic}"), &failure))?;
+            let Produced { partition, offset, timestamp, .. } = Produced::from_result(result).map_err(|failure| {
+                let error = failure_message(&format!("write a record to topic {topic}"), &failure);
+                // The failure of a transaction concerns all of its lines.
+                if self.args.transactional_id.is_some() {
+                    return error;
+                }
+                let later = if self.in_flight.is_empty() { "" } else { "; later lines may have been written" };
+                format!("{error}; the record is line {line}{}{later}", self.earlier_lines(line))
+            })?;
+            if original.is_some_and(|it| it != timestamp) && !std::mem::replace(&mut self.has_lost_timestamp, true) {
+                warn!("topic {topic} replaces the timestamps, because its message.timestamp.type is LogAppendTime");
+            }
             if self.stdout_error.is_none() {
                 self.stdout_error = self.print(partition, offset, timestamp).err();
             }
@@ -261,96 +313,14 @@ impl<'a> LineProducer<'a> {
     }
 }
 
-fn to_header(text: &str) -> (String, Option<Bytes>) {
-    match text.split_once('=') {
-        Some((key, value)) => (key.to_owned(), Some(value.to_owned().into())),
-        None => (text.to_owned(), None),
-    }
-}
-
-fn to_record(line: Bytes, separator: Option<&str>) -> Record {
-    let separator = separator.map(str::as_bytes).filter(|separator| !separator.is_empty());
-    let at = separator.and_then(|separator| {
-        let found = line.windows(separator.len()).position(|window| window == separator)?;
-        Some((found, found + separator.len()))
-    });
-    match at {
-        Some((end, start)) => {
-            Record { key: Some(line.slice(..end)), value: Some(line.slice(start..)), ..Record::default() }
-        }
-        None => Record { value: Some(line), ..Record::default() },
-    }
-}
-
-/// Reads the lines of stdin on a separate thread, because stdin cannot be read asynchronously.
-fn read_lines() -> mpsc::Receiver<io::Result<Vec<u8>>> {
-    let (sender, receiver) = mpsc::channel(limits::CLIENT_INPUTS_MAX);
-    std::thread::spawn(move || {
-        let (mut stdin, mut is_first) = (io::stdin().lock(), true);
-        while let Some(line) = read_line(&mut stdin, std::mem::take(&mut is_first)).transpose() {
-            let failed = line.is_err();
-            if sender.blocking_send(line).is_err() || failed {
-                return;
-            }
-        }
-    });
-    receiver
-}
-
-/// Reads a line without its LF or CRLF, and the first line without a byte order mark. Returns `None` at the end.
-fn read_line(input: &mut impl BufRead, is_first: bool) -> io::Result<Option<Vec<u8>>> {
-    let mut line = Vec::new();
-    let read = input.take(limits::CLIENT_LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
-    if is_first {
-        if line.starts_with(UTF8_BOM) {
-            line.drain(..UTF8_BOM.len());
-        } else if is_utf16(&line) {
-            warn!(
-                "stdin appears to be UTF-16, so the records will be garbled: convert it with `iconv -f UTF-16 -t UTF-8`"
-            );
-        } else if line.contains(&b'\r') && !line.ends_with(b"\n") {
-            warn!(
-                "stdin has CR but no LF, so it is produced as one record: convert its line ends with `tr '\\r' '\\n'`"
-            );
-        }
-    }
-    if line.pop_if(|last| *last == b'\n').is_some() {
-        line.pop_if(|last| *last == b'\r');
-        return Ok(Some(line));
-    }
-    if read as u64 == limits::CLIENT_LINE_BYTES_MAX {
-        return Err(io::Error::other("a line exceeds the maximum record size"));
-    }
-    Ok(Some(line).filter(|line| !line.is_empty()))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn header_is_split_at_the_first_equals_sign() {
-        assert_eq!(to_header("a=b=c"), ("a".to_owned(), Some("b=c".into())));
-        assert_eq!(to_header("a="), ("a".to_owned(), Some("".into())));
-        assert_eq!(to_header("a"), ("a".to_owned(), None));
-    }
 
     #[test]
     fn compression_level_must_suit_the_codec() {
         assert_eq!(compressor(Compression::Zstd, Some(-3)).map(Compressor::level), Ok(-3));
         assert!(compressor(Compression::Gzip, Some(10)).is_err_and(|error| error.contains("from -1 to 9")));
         assert!(compressor(Compression::Snappy, Some(1)).is_err_and(|error| error.contains("snappy has no levels")));
-    }
-
-    #[test]
-    fn line_is_split_at_the_first_separator() {
-        let record = to_record("a::b::c".into(), Some("::"));
-        assert_eq!((record.key, record.value), (Some("a".into()), Some("b::c".into())));
-        let record = to_record("abc".into(), Some(":"));
-        assert_eq!((record.key, record.value), (None, Some("abc".into())));
-        let record = to_record(":".into(), Some(":"));
-        assert_eq!((record.key, record.value), (Some("".into()), Some("".into())));
-        let record = to_record("a:b".into(), None);
-        assert_eq!((record.key, record.value), (None, Some("a:b".into())));
     }
 }

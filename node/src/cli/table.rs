@@ -21,6 +21,9 @@ const RECORD_OVERHEAD_BYTES: u64 = 200;
 struct Table {
     rows: BTreeMap<Bytes, Consumed>,
     bytes: u64,
+    without_key: u64,
+    /// Whether a key occurs in several partitions, between which there is no order.
+    has_spread_key: bool,
 }
 
 fn bytes_of(record: &Consumed) -> u64 {
@@ -38,9 +41,14 @@ fn detach(record: Consumed) -> Consumed {
 
 impl Table {
     fn insert(&mut self, record: Consumed) {
-        let Some(key) = record.key.clone() else { return };
-        let before = self.rows.remove(&key).map_or(0, |before| bytes_of(&before));
-        self.bytes -= before;
+        let Some(key) = &record.key else {
+            self.without_key += 1;
+            return;
+        };
+        if let Some(before) = self.rows.remove(key) {
+            self.bytes -= bytes_of(&before);
+            self.has_spread_key |= before.partition != record.partition;
+        }
         if record.value.is_some() {
             let record = detach(record);
             self.bytes += bytes_of(&record);
@@ -51,7 +59,7 @@ impl Table {
 }
 
 pub(super) fn run(args: ConsumeArgs) -> Result<(), CommandError> {
-    args.client.run(args.client.config(), async |mut driver| read(&args, &mut driver).await)
+    args.client.run_on_brokers(args.client.config(), async |mut driver| read(&args, &mut driver).await)
 }
 
 async fn read(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandError> {
@@ -59,7 +67,7 @@ async fn read(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandErro
     let topic = open_topic(args, driver).await?;
     let partitions = selected_partitions(args, &topic)?;
     // A table that lacks a partition would show its keys as deleted, so every partition needs a leader.
-    Ends::look_up(driver, &args.topic, &partitions).await?.require_all(&args.topic)?;
+    Ends::look_up(driver, &args.topic, &partitions).await?.require_all(driver, &args.topic).await?;
     let name = || args.topic.clone();
     let from = OffsetSpec::Earliest;
     let assignments = partitions.iter().map(|partition| Assignment { topic: name(), partition: *partition, from });
@@ -69,8 +77,8 @@ async fn read(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandErro
     // earlier. So fetch the end offsets again until the consumer has caught up.
     loop {
         let mut ends = Ends::look_up(driver, &args.topic, &partitions).await?;
-        ends.require_all(&args.topic)?;
-        ends.advance(&args.topic, &progress, driver.timeout())?;
+        ends.require_all(driver, &args.topic).await?;
+        ends.advance(driver, &args.topic, &progress).await?;
         if ends.unreached.is_empty() {
             break;
         }
@@ -85,8 +93,14 @@ async fn read(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandErro
                 )));
             }
             progress = polled.progress;
-            ends.advance(&args.topic, &progress, driver.timeout())?;
+            ends.advance(driver, &args.topic, &progress).await?;
         }
+    }
+    if table.without_key > 0 {
+        tracing::warn!("--table skips records without a key, of which topic {} has {}", args.topic, table.without_key);
+    }
+    if table.has_spread_key {
+        tracing::warn!("some keys occur in several partitions, so their values may not be the latest: use --partition");
     }
     let mut out = io::BufWriter::new(io::stdout().lock());
     for record in table.rows.values() {

@@ -11,7 +11,7 @@ use tidelog_core::client::{Failure, OffsetSpec, Operation, call};
 use tidelog_core::id::Offset;
 use tidelog_core::kafka::ErrorCode;
 
-use super::client::lookup::{find_topic, list_offsets, require_leaders};
+use super::client::lookup::{find_topic, list_offsets, require_available};
 use super::client::{ClientArgs, operation_error, print_json, print_result, request};
 use super::error::CommandError;
 use super::output;
@@ -186,7 +186,7 @@ pub(super) fn run(args: TopicArgs) -> Result<(), CommandError> {
             })
         }
         TopicCommand::DeleteRecords { name, before, partition, client } => client
-            .run(client.config(), async |mut driver| {
+            .run_on_brokers(client.config(), async |mut driver| {
                 delete_records(&mut driver, &name, (partition, before), client.json).await
             }),
         TopicCommand::Delete { name, if_exists, client } => client.run(client.config(), async |mut driver| {
@@ -277,6 +277,6 @@ async fn delete_records(
         let value = json!({"topic": name, "partition": partition, "log_start": log_start.0});
         print_result(json, &value, &format!("{name}-{partition} now starts at offset {log_start}"))?;
     }
-    let leaderless = chosen.iter().filter(|partition| !available.contains_key(partition));
-    require_leaders(&format!("delete records from every partition of topic {name}"), leaderless)
+    let skipped = chosen.iter().filter(|partition| !available.contains_key(partition));
+    require_available(driver, &format!("delete records from every partition of topic {name}"), skipped).await
 }

@@ -14,8 +14,9 @@ use tidelog_core::client::{
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::time::Duration;
+use tidelog_service::availability::TRANSACTIONS_TOPIC;
 
-use super::client::lookup::{UNREACHABLE_MAX, list_on_each_broker};
+use super::client::lookup::{Listing, UNREACHABLE_MAX, list_on_coordinators};
 use super::client::{ClientArgs, operation_error, print_json, print_result, request};
 use super::error::CommandError;
 use super::output;
@@ -91,13 +92,13 @@ pub(super) fn run(args: TxnArgs) -> Result<(), CommandError> {
             let mut filter = TransactionFilter::default();
             (filter.states, filter.pattern) = (states, pattern);
             filter.older_than = older_than.map(|seconds| Duration::from_secs(seconds.into()));
-            client.run(client.config(), async |mut driver| list(&mut driver, &filter, client.json).await)
+            client.run_on_brokers(client.config(), async |mut driver| list(&mut driver, &filter, client.json).await)
         }
         TxnCommand::Describe { id, client } => {
-            client.run(client.config(), async |mut driver| describe(&mut driver, &id, client.json).await)
+            client.run_on_brokers(client.config(), async |mut driver| describe(&mut driver, &id, client.json).await)
         }
         TxnCommand::Abort { id, client } => {
-            client.run(client.config(), async |mut driver| abort(&mut driver, &id, client.json).await)
+            client.run_on_brokers(client.config(), async |mut driver| abort(&mut driver, &id, client.json).await)
         }
     }
 }
@@ -105,11 +106,9 @@ pub(super) fn run(args: TxnArgs) -> Result<(), CommandError> {
 async fn list(driver: &mut Driver, filter: &TransactionFilter, json: bool) -> Result<(), CommandError> {
     let action = "list the transactions";
     let listing = |broker| call::list_transactions(broker, filter.clone());
-    let mut all = Vec::new();
-    for (broker, transactions) in list_on_each_broker(driver, action, listing).await? {
-        all.extend(transactions.into_iter().map(|listing| (listing, broker)));
-    }
-    if all.is_empty() {
+    let Listing { items: mut all, completeness } =
+        list_on_coordinators(driver, action, TRANSACTIONS_TOPIC, listing).await?;
+    if all.is_empty() && completeness.is_ok() {
         require_feature_level(driver, action).await?;
     }
     // The brokers count an id without a transaction as older than any duration.
@@ -135,7 +134,8 @@ async fn list(driver: &mut Driver, filter: &TransactionFilter, json: bool) -> Re
             writeln!(out, "{id}  {state}  producer {producer_id}  coordinator {coordinator}{age}")?;
         }
     }
-    Ok(out.flush()?)
+    out.flush()?;
+    completeness
 }
 
 /// Fails if the cluster must be upgraded before it can have transactions. Its brokers list none without an error.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use tidelog_testkit::eventually;
+use tidelog_testkit::{eventually, free_address};
 
 use super::fixture::Console;
 use crate::common::hold_many_files;
@@ -86,6 +86,55 @@ fn search_matches_text_patterns_and_fields() {
     console.post("/topic/produce?name=__consumer_offsets", "value=x").shows(400, "internal topic");
     console.post("/topic/produce?name=t", "value=!&value-as=base64").shows(400, "Invalid base64");
     console.post("/topic/produce?name=t", &format!("value={}", "x".repeat(2 << 20))).shows(400, "MESSAGE_TOO_LARGE");
+}
+
+#[test]
+fn search_finds_dotted_names_array_elements_and_escaped_text() {
+    let console = Console::start(&[]);
+    let lines = [
+        r#"a:{"log.level":"warn","k8s":{"pod.name":"x"},"value":21.5,"key":"z","a=b":1}"#,
+        r#"b:{"log":{"level":"warn"},"tags":["red","blue"],"items":[{"id":1},{"id":2}],"city":"Z\u00fcrich"}"#,
+        "c:plain text",
+    ];
+    console.run("produce t --key-separator :", &lines.join("\n"));
+    for (search, keys) in [
+        ("match=field&q=log.level=warn", "ba"),
+        ("match=field&q=%22log.level%22=warn", "a"),
+        ("match=field&q=$[%27log.level%27]=warn", "a"),
+        ("match=field&q=log%5C.level=warn", "a"),
+        ("match=field&q=k8s.pod.name=x", "a"),
+        ("match=field&q=value=21.5", "a"),
+        ("match=field&q=%22key%22=z", "a"),
+        ("match=field&q=%22a=b%22=1", "a"),
+        ("match=field&q=tags=blue", "b"),
+        ("match=field&q=items.id=2", "b"),
+        ("match=field&q=items[*].id=2", "b"),
+        ("match=field&q=items[0].id=2", ""),
+        ("q=z%C3%BCrich", "b"),
+    ] {
+        assert_eq!(column(&console, &format!("name=t&{search}"), "key").concat(), keys, "{search}");
+    }
+    console.get("/topic?name=t&match=field&q=id=7").shows(200, "(1 not JSON");
+    console.get("/topic/message?name=t&partition=0&offset=3").shows(404, "ends before offset 3");
+}
+
+#[test]
+fn export_of_the_default_view_can_be_produced_again() {
+    let console = Console::start(&[]);
+    console.run("produce t --key-separator : -H a -H a=1", "k:old\nk:new\n");
+    let export = console.get("/topic/export?name=t").shows(200, "");
+    console.run("produce u --from-json", export.text.split_once("\r\n\r\n").expect("a body").1);
+    let read = |topic| console.run(&format!("consume {topic} --from-beginning --exit-at-end --json"), "");
+    assert_eq!(read("u").replace("\"u\"", "\"t\""), read("t"));
+}
+
+#[test]
+fn pages_name_an_unreachable_advertised_address() {
+    let advertised = free_address();
+    let console = Console::start(&[&format!("--advertise={advertised}")]);
+    let cause = format!("cannot connect to the advertised address {advertised}");
+    eventually(|| console.get("/").check(200, &cause));
+    eventually(|| console.get("/groups").check(200, "The list is incomplete")?.check(200, &cause));
 }
 
 #[test]

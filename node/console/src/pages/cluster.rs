@@ -16,7 +16,7 @@ use crate::problem::Problem;
 use crate::view::format::{bytes, count, duration, list, or_dash};
 use crate::view::layout::View;
 use crate::view::listing::paginate;
-use crate::view::widgets::{card, health, link, live, stat, state, table, warning};
+use crate::view::widgets::{card, health, link, live, optional_warning, stat, state, table, warning};
 
 /// The damage that the running brokers report.
 struct Damage {
@@ -27,7 +27,8 @@ struct Damage {
 
 pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     let body = match read(cx).await {
-        Ok((cluster, sizes, damage)) => html! {
+        Ok((cluster, sizes, damage, unreachable)) => html! {
+            (optional_warning(unreachable.as_deref()))
             (notices(&cluster))
             (damage_notices(&damage))
             (summary(&cluster, &sizes, &damage.partitions))
@@ -64,8 +65,9 @@ async fn limited(cx: &Cx) -> Result<Markup, Problem> {
     })
 }
 
-/// Returns the state of the cluster, and the size and the damaged partitions of each broker that is up.
-async fn read(cx: &Cx) -> Result<(ClusterState, BTreeMap<i32, i64>, Damage), Problem> {
+/// Returns the state of the cluster, the size and the damaged partitions of each broker that is up, and the addresses
+/// that did not respond.
+async fn read(cx: &Cx) -> Result<(ClusterState, BTreeMap<i32, i64>, Damage, Option<String>), Problem> {
     let mut client = cx.client().await?;
     let cluster = ClusterState::fetch(async |operation| client.read(operation.into()).await)
         .await
@@ -79,7 +81,7 @@ async fn read(cx: &Cx) -> Result<(ClusterState, BTreeMap<i32, i64>, Damage), Pro
     let sizes =
         up.zip(results).filter_map(|(broker, sizes)| Some((broker, sizes.ok()?.iter().map(|it| it.bytes).sum())));
     let sizes = sizes.collect();
-    Ok((cluster, sizes, damage))
+    Ok((cluster, sizes, damage, client.unreachable()))
 }
 
 fn damage_notices(Damage { partitions: damaged, unchecked }: &Damage) -> Markup {
@@ -122,6 +124,8 @@ fn summary(cluster: &ClusterState, sizes: &BTreeMap<i32, i64>, damaged: &[Damage
         Some(_) if !damaged.is_empty() || under_replicated > 0 || up < cluster.brokers.len() => ("warn", "Degraded"),
         Some(_) => ("ok", "Healthy"),
     };
+    let bound = if sizes.len() < cluster.brokers.len() { "at least " } else { "" };
+    let size = (!sizes.is_empty()).then(|| format!("{bound}{}", bytes(sizes.values().sum())));
     html! {
         dl.stats {
             (stat("Status", html! { span.state.(tone) { (health) } }))
@@ -129,7 +133,7 @@ fn summary(cluster: &ClusterState, sizes: &BTreeMap<i32, i64>, damaged: &[Damage
             (stat("Topics", count(cluster.topics.len())))
             (stat("Partitions", count(partitions)))
             (stat("Without a leader", count(offline)))
-            (stat("Size of all replicas", bytes(sizes.values().sum())))
+            (stat("Size of all replicas", or_dash(size)))
         }
     }
 }

@@ -62,8 +62,10 @@ impl Export {
 /// Streams all matches. An error after the first chunk breaks off the response, so the download fails visibly.
 pub(crate) async fn messages(cx: &Cx) -> Result<Reply, Problem> {
     let partitions = partitions(&cx.query)?;
-    let search = Search::new(&cx.query, partitions.clone())?;
-    let mut export = Export { session: Rc::clone(&cx.session), query: cx.query.clone(), partitions, search };
+    // Producing the records again must keep their order, although a page shows the newest first.
+    let query = if cx.query.has("from") { cx.query.clone() } else { cx.query.with("from", "oldest") };
+    let search = Search::new(&query, partitions.clone())?;
+    let mut export = Export { session: Rc::clone(&cx.session), query, partitions, search };
     let mut next = export.next().await?.map(Ok);
     export.search.require_partition(&cx.query, export.partitions.start)?;
     let (sender, chunks) = mpsc::channel(1);

@@ -19,7 +19,7 @@ use crate::view::form::deletion;
 use crate::view::format::{count, or_dash, partitions};
 use crate::view::layout::{Reply, View};
 use crate::view::listing::paginate;
-use crate::view::widgets::{self, card, link, live, stat, table};
+use crate::view::widgets::{self, card, link, live, optional_warning, stat, table};
 
 pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     let (name, history, mut client) = (cx.name()?, &cx.session.history, cx.client().await?);
@@ -30,14 +30,19 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     // The broker does not validate the assignment, which the group's leader wrote.
     owners.retain(|(topic, _), _| (1..=TOPIC_NAME_BYTES_MAX).contains(&topic.len()));
     let topics = client.locate(&owners).await?;
-    let (_, ends) = client.watermarks(&topics).await;
+    let (starts, ends) = client.watermarks(&topics).await;
     let (subject, sample) = (Subject::Group(name.to_owned()), group_sample(&committed, &ends));
     history.view(&subject, sample);
     let rates = history.rates(&subject);
+    // The lag of a partition without a committed offset is unknown.
+    let bound = if owners.len() > committed.len() { "at least " } else { "" };
+    let total_lag = sample.filter(|it| it.partitions > 0).map(|it| format!("{bound}{}", count(it.lag)));
     let current = html! {
+        (optional_warning(client.unreachable().as_deref()))
+        (optional_warning(outside_the_log(&committed, &starts, &ends).as_deref()))
         dl.stats {
             (stat("State", widgets::state(&state)))
-            (stat("Total lag", or_dash(sample.map(|it| count(it.lag)))))
+            (stat("Total lag", or_dash(total_lag)))
             (stat("Messages/s", latest(&rates)))
             (stat("Members", count(members.len())))
             (stat("Assignor", or_dash(Some(escape(&protocol)).filter(|it| !it.is_empty()))))
@@ -50,6 +55,17 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     let consequence = "This deletes its committed offsets. The group must have no members.";
     let body = html! { (live(current)) @if cx.can_write() { (deletion("group", name, "", consequence)) } };
     Ok(View::new(name, body).with_actions(html! { a.button href=(named("/group/reset", name)) { "Reset offsets" } }))
+}
+
+/// Names the partitions whose lag is not what the group will read.
+fn outside_the_log(committed: &ByPartition<i64>, starts: &ByPartition<i64>, ends: &ByPartition<i64>) -> Option<String> {
+    let is_outside =
+        |key, offset| starts.get(key).is_some_and(|it| offset < it) || ends.get(key).is_some_and(|it| offset > it);
+    let outside: Vec<_> =
+        committed.iter().filter(|(key, offset)| is_outside(*key, *offset)).map(|it| it.0.clone()).collect();
+    let consequence = "Consumers will continue where their auto.offset.reset says, and may skip messages.";
+    (!outside.is_empty())
+        .then(|| format!("The committed offset is outside the log in {}. {consequence}", partitions(&outside)))
 }
 
 /// Lists the partitions, those with the most lag first.

@@ -3,6 +3,7 @@
 use maud::html;
 use tidelog_client::call;
 use tidelog_html::escape;
+use tidelog_service::availability::OFFSETS_TOPIC;
 
 use crate::activity::measure_groups;
 use crate::context::Cx;
@@ -12,11 +13,12 @@ use crate::view::chart::{latest, sparkline};
 use crate::view::format::{count, or_dash};
 use crate::view::layout::View;
 use crate::view::listing::{filter, filter_form, paginate};
-use crate::view::widgets::{link, live, missing_brokers, state, table};
+use crate::view::widgets::{link, live, optional_warning, state, table};
 
 pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
     let (history, mut client) = (&cx.session.history, cx.client().await?);
     let results = client.on_each_broker(call::list_groups).await?;
+    let missing = client.missing_coordinators(OFFSETS_TOPIC, &results).await?;
     let mut all = Vec::new();
     for (broker, result) in &results {
         let Ok(groups) = result else { continue };
@@ -39,7 +41,7 @@ pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
                     @if !matches!(kind.as_str(), "" | "consumer") { " " span.badge { (escape(kind)) } }
                 }
                 td { (state(group_state)) }
-                (sparkline("Lag", &history.lags(&subject), &or_dash(sample.map(|it| count(it.lag)))))
+                (sparkline("Lag", &history.lags(&subject), &or_dash(sample.filter(|it| it.partitions > 0).map(|it| count(it.lag)))))
                 (sparkline("Messages per second", &rates, &latest(&rates)))
                 td.number { (or_dash(sample.map(|it| count(it.partitions)))) }
                 td.number { (coordinator) }
@@ -47,7 +49,9 @@ pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
         }
     });
     let columns = ["Group", "State", "#Lag", "#Messages/s", "#Partitions", "#Coordinator"];
-    let table = table(&columns, html! { @for row in rows { (row) } }, "No consumer groups found.");
-    let list = live(html! { (missing_brokers(&results)) div.card { (table) (pager) } });
+    let empty = if missing.is_some() { "No consumer groups could be listed." } else { "No consumer groups found." };
+    let table = table(&columns, html! { @for row in rows { (row) } }, empty);
+    let list =
+        live(html! { (optional_warning(missing.or(client.unreachable()).as_deref())) div.card { (table) (pager) } });
     Ok(View::new("Consumer groups", html! { (filter_form(&cx.query, "Group id")) (list) }))
 }

@@ -67,9 +67,13 @@ async fn results(cx: &Cx) -> Result<Markup, Problem> {
     let mut search = Search::new(query, selected.clone())?;
     let records = search.next(&mut cx.client().await?, if query.has("after") { TAIL_ROWS } else { PAGE_ROWS }).await?;
     let total = search.require_partition(query, selected.start)?;
-    let (progress, next) = if is_live { tail_progress(query, &search)? } else { page_progress(query, &search)? };
+    let is_partial =
+        search.scan.failures().next().is_some() || selected.end.min(total) - selected.start > PARTITIONS_MAX;
+    let (progress, next) =
+        if is_live { tail_progress(query, &search)? } else { page_progress(query, &search, is_partial)? };
     let empty = match (is_live, search.is_complete) {
         (true, _) => "Waiting for messages.",
+        (false, true) if is_partial => "No messages found in the partitions that were read.",
         (false, true) => "No messages found.",
         (false, false) => "No match so far.",
     };
@@ -101,15 +105,21 @@ async fn results(cx: &Cx) -> Result<Markup, Problem> {
 }
 
 /// Returns how far the scan has come, and the URL at which it continues.
-fn page_progress(query: &Params, search: &Search) -> Result<(String, Option<String>), Problem> {
+fn page_progress(query: &Params, search: &Search, is_partial: bool) -> Result<(String, Option<String>), Problem> {
     let scanned = search.scanned.saturating_add(query.number("scanned")?.unwrap_or(0));
     let verb = if query.has("q") { "searched" } else { "read" };
-    let done = format!("{} message{} {verb}", count(scanned), if scanned == 1 { "" } else { "s" });
+    let mut done = format!("{} message{} {verb}", count(scanned), if scanned == 1 { "" } else { "s" });
+    let skipped = search.without_fields.saturating_add(query.number("skipped")?.unwrap_or(0));
+    if skipped > 0 {
+        done = format!("{done} ({} not JSON, so without fields)", count(skipped));
+    }
     if search.is_complete {
         let limit = if query.has("committed") { " before the last stable offset" } else { "" };
-        return Ok((format!("{done}, none left{limit}"), None));
+        let scope = if is_partial { " in the partitions that were read" } else { "" };
+        return Ok((format!("{done}, none left{limit}{scope}"), None));
     }
-    let next = query.url("/topic", &[("cursor", &search.scan.cursor().to_string()), ("scanned", &scanned.to_string())]);
+    let [cursor, scanned, skipped] = [search.scan.cursor().to_string(), scanned.to_string(), skipped.to_string()];
+    let next = query.url("/topic", &[("cursor", &cursor), ("scanned", &scanned), ("skipped", &skipped)]);
     Ok((format!("{done}, {} offsets left", count(search.scan.remaining())), Some(next)))
 }
 

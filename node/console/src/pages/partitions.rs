@@ -16,7 +16,7 @@ use crate::view::form::{hidden, input};
 use crate::view::format::{bytes, count, list, or_dash};
 use crate::view::layout::{Reply, View};
 use crate::view::listing::paginate;
-use crate::view::widgets::{card, health, live, stat, table};
+use crate::view::widgets::{card, health, live, optional_warning, stat, table};
 
 pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     let (name, mut client) = (cx.name()?, cx.client().await?);
@@ -44,6 +44,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     };
     let columns = ["Partition", "State", "Leader", "Replicas", "In sync", "#Start offset", "#End offset", "#Size"];
     let state = html! {
+        (optional_warning(client.unreachable().as_deref()))
         dl.stats {
             (stat("Partitions", count(topic.partitions.len())))
             (stat("Replication factor", topic.partitions[0].replicas.len()))

@@ -6,6 +6,7 @@ use std::ops::RangeInclusive;
 use maud::{Markup, html};
 use tidelog_client::{Operation, Topic, call};
 use tidelog_protocol::id::Offset;
+use tidelog_service::availability::Unavailable;
 
 use crate::context::Cx;
 use crate::kafka::{ByPartition, Client};
@@ -89,12 +90,21 @@ async fn ranges<T>(client: &mut Client<'_>, topics: &[Topic], wanted: &ByPartiti
         return Err(Problem::invalid("No partition is selected. Check the topic and the partitions."));
     }
     let (starts, ends) = client.watermarks(topics).await;
-    wanted.keys().map(|key| Ok((key.clone(), found(&starts, key)?..=found(&ends, key)?))).collect()
+    let offset = |offsets, key| found(client, topics, offsets, key);
+    wanted.keys().map(|key| Ok((key.clone(), offset(&starts, key)?..=offset(&ends, key)?))).collect()
 }
 
-fn found(offsets: &ByPartition<i64>, key @ (topic, partition): &(String, i32)) -> Result<i64, Problem> {
-    let message = || format!("Partition {topic}-{partition} has no leader or does not exist. Nothing was changed.");
-    offsets.get(key).copied().ok_or_else(|| Problem::unavailable(message()))
+fn found(
+    client: &Client<'_>,
+    topics: &[Topic],
+    offsets: &ByPartition<i64>,
+    key: &(String, i32),
+) -> Result<i64, Problem> {
+    offsets.get(key).copied().ok_or_else(|| {
+        let ((topic, partition), reason) = (key, Unavailable::of(topics, key));
+        let unreachable = client.unreachable().unwrap_or_default();
+        Problem::unavailable(format!("Cannot read {topic}-{partition}: {reason}. Nothing was changed. {unreachable}"))
+    })
 }
 
 async fn plan(
@@ -121,8 +131,11 @@ async fn plan(
             "earliest" => *range.start(),
             "latest" => *range.end(),
             "offset" => form.required_number("offset")?,
-            "time" => found(&by_time, key)?,
-            "shift" => committed.get(key).unwrap_or(range.end()).saturating_add(form.required_number("shift")?),
+            "time" => found(client, &topics, &by_time, key)?,
+            "shift" => {
+                let missing = || Problem::invalid(format!("The group has no offset to shift in {}-{}.", key.0, key.1));
+                committed.get(key).ok_or_else(missing)?.saturating_add(form.required_number("shift")?)
+            }
             _ => return Err(form.invalid("to", "expected earliest, latest, offset, time or shift")),
         };
         *offset = wanted.min(*range.end()).max(*range.start());

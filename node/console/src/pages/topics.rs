@@ -13,7 +13,7 @@ use crate::view::form::{input, select, textarea};
 use crate::view::format::{bytes, count, or_dash};
 use crate::view::layout::{Reply, View};
 use crate::view::listing::{filter, filter_form, paginate};
-use crate::view::widgets::{health, link, live, table};
+use crate::view::widgets::{health, link, live, optional_warning, table};
 
 const POLICIES: [(&str, &str); 4] = [
     ("", "Broker default"),
@@ -50,7 +50,8 @@ pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
     let columns = ["Name", "State", "#Partitions", "#Replicas", "#Offsets", "#Messages/s", "#Size"];
     let empty = if cx.query.has("q") { "No topic matches the filter." } else { "There are no topics yet." };
     let table = table(&columns, html! { @for row in rows { (row) } }, empty);
-    let body = html! { (filter_form(&cx.query, "Topic name")) (live(html! { div.card { (table) (pager) } })) };
+    let list = live(html! { (optional_warning(client.unreachable().as_deref())) div.card { (table) (pager) } });
+    let body = html! { (filter_form(&cx.query, "Topic name")) (list) };
     Ok(View::new("Topics", body).with_actions(html! { a.button.primary href="/topics/new" { "Create topic" } }))
 }
 

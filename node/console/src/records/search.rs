@@ -29,6 +29,8 @@ pub(crate) struct Search {
     pub(crate) scan: Scan,
     /// The number of records that the filter has seen.
     pub(crate) scanned: u64,
+    /// The number of those in which a field search could not look, because they are not JSON.
+    pub(crate) without_fields: u64,
     /// Whether all readable partitions have been read to their end.
     pub(crate) is_complete: bool,
 }
@@ -76,6 +78,7 @@ impl Search {
             time_max,
             scan: Scan::new(selection),
             scanned: 0,
+            without_fields: 0,
             is_complete: false,
         }
     }
@@ -91,7 +94,11 @@ impl Search {
                 && let Some(record) = self.scan.next_record()
             {
                 self.scanned += 1;
-                found.extend(Some(record).filter(|record| self.filter.matches(record)));
+                if self.filter.matches(&record) {
+                    found.push(record);
+                } else if self.filter.cannot_read(&record) {
+                    self.without_fields += 1;
+                }
                 continue;
             }
             if is_exhausted && self.scan.remaining() < remaining_max {
@@ -150,9 +157,17 @@ pub(crate) async fn read_one(client: &mut Client<'_>, query: &Params) -> Result<
     let mut search = Search::of(selection, Filter::All);
     let record = search.next(client, 1).await?.pop().filter(|record| record.offset.0 == offset);
     search.require_all_partitions()?;
-    record.ok_or_else(|| {
-        Problem::not_found(format!(
-            "Partition {partition} has no message at offset {offset}. Retention or compaction may have removed it."
-        ))
-    })
+    if let Some(record) = record {
+        return Ok(record);
+    }
+    let key = (search.topic, partition);
+    let topics = client.locate(&[(key.clone(), ())].into()).await?;
+    let (starts, ends) = client.watermarks(&topics).await;
+    let cause = match starts.get(&key).zip(ends.get(&key)) {
+        Some((start, _)) if offset < *start => format!(" The messages before offset {start} were deleted."),
+        Some((_, end)) if offset >= *end => format!(" The partition ends before offset {end}."),
+        Some(_) => " Either compaction has removed it, or the offset belongs to a transaction marker.".to_owned(),
+        None => String::new(),
+    };
+    Err(Problem::not_found(format!("Partition {partition} has no message at offset {offset}.{cause}")))
 }

@@ -4,7 +4,7 @@ use maud::{Markup, Render, html};
 use tidelog_client::Partition;
 use tidelog_html::escape;
 
-use super::format::{count, list};
+use super::format::count;
 use crate::params::named;
 
 /// Marks the part of a page that the script reloads periodically.
@@ -70,9 +70,7 @@ pub(crate) fn warning(text: &str) -> Markup {
     html! { p.notice.warn { (escape(text)) } }
 }
 
-/// Warns if some brokers have not contributed to a listing.
-pub(crate) fn missing_brokers<T, E>(results: &[(i32, Result<T, E>)]) -> Markup {
-    let ids = list(results.iter().filter(|(_, result)| result.is_err()).map(|(id, _)| id));
-    let text = format!("The list may be incomplete, because these brokers did not respond: {ids}.");
-    html! { @if !ids.is_empty() { (warning(&text)) } }
+/// Shows why a page is incomplete, if it is.
+pub(crate) fn optional_warning(text: Option<&str>) -> Markup {
+    text.map(warning).unwrap_or_default()
 }

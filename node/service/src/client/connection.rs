@@ -7,6 +7,7 @@ use tidelog_client::Input;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::sync::{mpsc, watch};
 
+use super::unreachable::Attempt;
 use crate::host::TcpStream;
 use crate::limits;
 use crate::net::Pending;
@@ -16,6 +17,7 @@ pub(super) struct Connection {
     pub(super) conn: u64,
     pub(super) host: String,
     pub(super) port: u16,
+    pub(super) attempt: Attempt,
     pub(super) requests: mpsc::UnboundedReceiver<Vec<Bytes>>,
     /// The number of requests that the socket has accepted.
     pub(super) written: watch::Sender<u64>,
@@ -24,7 +26,9 @@ pub(super) struct Connection {
 
 impl Connection {
     pub(super) async fn dial(&self) -> io::Result<TcpStream> {
-        let stream = TcpStream::connect((self.host.as_str(), self.port)).await?;
+        self.attempt.begin();
+        let stream = TcpStream::connect((self.host.as_str(), self.port)).await;
+        let stream = stream.inspect_err(|error| self.attempt.fail(error))?;
         let _ = stream.set_nodelay(true);
         Ok(stream)
     }
@@ -37,7 +41,7 @@ impl Connection {
         (mut reader, mut writer): (impl AsyncRead + Unpin, impl AsyncWrite + Unpin),
         mut accepts: impl FnMut(&[u8]) -> bool,
     ) -> io::Result<()> {
-        let Self { conn, requests, written, inbox, .. } = self;
+        let Self { conn, attempt, requests, written, inbox, .. } = self;
         if inbox.send(opened).await.is_err() {
             return Ok(());
         }
@@ -48,6 +52,7 @@ impl Connection {
                 if reader.read_buf(&mut buffer).await? == 0 || !accepts(&buffer) {
                     return io::Result::Ok(());
                 }
+                attempt.succeed();
                 // `finish` closes the inbox. Data received after that is discarded.
                 let _ = inbox.send(Input::Received { conn: *conn, bytes: buffer.split().freeze() }).await;
             }

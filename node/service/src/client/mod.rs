@@ -15,6 +15,8 @@ mod probe;
 mod properties;
 #[cfg_attr(madsim, path = "../simulated/client_security.rs")]
 mod security;
+#[doc(hidden)]
+pub mod unreachable;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -23,6 +25,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tidelog_client::call::{Call, Output};
 use tidelog_client::{CallId, Client, Config, Effect, Failure, Input, Operation, Outcome};
+use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::batch::Compressor;
 use tidelog_protocol::time;
 use tokio::sync::{Notify, mpsc, watch};
@@ -33,6 +36,7 @@ use crate::limits;
 use connection::Connection;
 #[doc(hidden)]
 pub use security::Security;
+use unreachable::UnreachableAddresses;
 #[cfg(not(madsim))]
 #[doc(hidden)]
 pub use {
@@ -63,13 +67,20 @@ pub struct Connections {
     conns: BTreeMap<u64, Conn>,
     inbox: mpsc::Receiver<Input>,
     outbox: mpsc::Sender<Input>,
+    unreachable: UnreachableAddresses,
 }
 
 impl Connections {
     #[doc(hidden)]
     pub fn new(security: impl Fn(u64) -> Security + Send + Sync + 'static) -> Self {
         let (outbox, inbox) = mpsc::channel(limits::CLIENT_INPUTS_MAX);
-        Self { security: Box::new(security), conns: BTreeMap::new(), inbox, outbox }
+        Self {
+            security: Box::new(security),
+            conns: BTreeMap::new(),
+            inbox,
+            outbox,
+            unreachable: UnreachableAddresses::default(),
+        }
     }
 
     /// Waits for the next event on any connection, forever if there are none. Cancel safe.
@@ -92,11 +103,18 @@ impl Connections {
 
     fn connect(&mut self, conn: u64, host: String, port: u16) {
         let ((writes, requests), (counter, written)) = (mpsc::unbounded_channel(), watch::channel(0));
-        let mut connection = Connection { conn, host, port, requests, written: counter, inbox: self.outbox.clone() };
+        let attempt = self.unreachable.attempt(&host, port);
+        let mut connection =
+            Connection { conn, host, port, attempt, requests, written: counter, inbox: self.outbox.clone() };
         let (security, renew) = ((self.security)(conn), Arc::new(Notify::new()));
         let renewals = Arc::clone(&renew);
         let task = tokio::spawn(async move {
             let rejection = security.run(&mut connection, &renewals).await;
+            match rejection {
+                // The client reports a rejection itself.
+                Some(_) => connection.attempt.succeed(),
+                None => connection.attempt.fail("the connection was closed without a response"),
+            }
             let closed = rejection.map_or(Input::Disconnected { conn }, |message| Input::Rejected { conn, message });
             let _ = connection.inbox.send(closed).await;
         });
@@ -161,11 +179,13 @@ impl Driver {
 
     #[doc(hidden)]
     pub fn with_security(config: Config, security: Security) -> Self {
+        let mut connections = Connections::new(move |_| security.clone());
+        connections.unreachable = UnreachableAddresses::new(&config.bootstrap);
         Self {
             client: Client::new(config),
             clock: Clock::start(),
             wake: None,
-            connections: Connections::new(move |_| security.clone()),
+            connections,
             done: VecDeque::new(),
             last_call: 0,
         }
@@ -174,6 +194,24 @@ impl Driver {
     /// See [`Client::set_compressor`].
     pub fn set_compressor(&mut self, compressor: Compressor) {
         self.client.set_compressor(compressor);
+    }
+
+    /// The sans-IO client, for its state and settings. Only the driver may step it.
+    #[doc(hidden)]
+    pub fn client(&mut self) -> &mut Client {
+        &mut self.client
+    }
+
+    /// The bootstrap servers.
+    #[doc(hidden)]
+    pub fn bootstrap(&self) -> &[(String, u16)] {
+        &self.client.config().bootstrap
+    }
+
+    /// The addresses from which the client gets no response.
+    #[doc(hidden)]
+    pub fn unreachable(&self) -> &UnreachableAddresses {
+        &self.connections.unreachable
     }
 
     /// Starts an operation. [`Driver::next`] returns its result.
@@ -306,10 +344,29 @@ impl Driver {
         for effect in effects {
             match effect {
                 Effect::WakeAt(at) => self.wake = Some(at),
-                Effect::Completed { call, result } => self.done.push_back((call, result)),
+                Effect::Completed { call, result } => {
+                    self.done.push_back((call, result.map_err(|failure| self.with_unreachable(failure))));
+                }
                 net => self.connections.execute(net),
             }
         }
+    }
+
+    /// Adds the unreachable addresses to a failure that they can cause.
+    fn with_unreachable(&self, mut failure: Failure) -> Failure {
+        use ErrorCode::{
+            CoordinatorNotAvailable, NetworkException, NotCoordinator, NotLeaderOrFollower, RequestTimedOut,
+        };
+        if let Failure::Unknown { why: message }
+        | Failure::Definite {
+            error: RequestTimedOut | NetworkException | NotLeaderOrFollower | CoordinatorNotAvailable | NotCoordinator,
+            message,
+        } = &mut failure
+            && let Some(explanation) = self.unreachable().explain()
+        {
+            *message = format!("{}; {explanation}", message.trim_end_matches('.'));
+        }
+        failure
     }
 }
 

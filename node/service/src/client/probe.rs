@@ -42,6 +42,7 @@ async fn exchange(connection: &Connection, tls: Option<&ClientTls>, body: Reques
         stream.flush().await.ok()?;
         let mut frame = vec![0; stream.read_u32().await.ok().filter(|size| *size <= RESPONSE_BYTES_MAX)? as usize];
         stream.read_exact(&mut frame).await.ok()?;
+        connection.attempt.succeed();
         Some(decode_response(frame.into(), header.api_key, header.api_version).ok()?.body)
     };
     tokio::time::timeout(TIMEOUT, exchange).await.ok()?

@@ -22,6 +22,10 @@ use crate::tls::{ClientTls, HandshakeError, WatchedStores, looks_like_tls};
 /// A SASL listener closes a connection at its first request after ApiVersions. A client sends a few of these at once.
 const REQUESTS_BEFORE_CLOSE_MAX: u64 = 8;
 
+/// The first bytes that other ports of a broker's machine send.
+const OTHER_PROTOCOLS: [(&[u8], &str); 3] =
+    [(b"HTTP/", "HTTP"), (b"tidepeer", "traffic between brokers"), (b"SSH-", "SSH")];
+
 /// The TLS configuration and the SASL credentials of a client. The default is plaintext without a login.
 #[derive(Clone, Default)]
 pub struct Security {
@@ -167,7 +171,13 @@ impl Security {
         let socket = connection.dial().await?;
         // Whether the broker's first bytes are a TLS record instead of a response, once it has sent any.
         let mut is_tls_record = None;
-        let accepts = |bytes: &[u8]| !*is_tls_record.get_or_insert_with(|| looks_like_tls(bytes));
+        let mut other_protocol = None;
+        let accepts = |bytes: &[u8]| {
+            if is_tls_record.is_none() {
+                other_protocol = OTHER_PROTOCOLS.iter().find(|(start, _)| bytes.starts_with(start)).map(|it| it.1);
+            }
+            !*is_tls_record.get_or_insert_with(|| looks_like_tls(bytes)) && other_protocol.is_none()
+        };
         let result = match &self.tls {
             None => connection.relay(opened, self.introduce(socket).await?.into_split(), accepts).await,
             Some(tls) => match tls.connect(&connection.host, socket).await {
@@ -178,10 +188,18 @@ impl Security {
                          another port",
                     );
                 }
-                Err(error) => return Err(error.into()),
+                Err(error) => {
+                    connection.attempt.fail(format_args!("TLS failed: {error}"));
+                    return Err(error.into());
+                }
             },
         };
         let is_early = *connection.written.borrow() <= REQUESTS_BEFORE_CLOSE_MAX && !connection.inbox.is_closed();
+        if let Some(name) = other_protocol {
+            return rejected(&format!(
+                "this port serves {name}, not Kafka's protocol: use the port of a client listener"
+            ));
+        }
         match is_tls_record {
             Some(true) => rejected("this listener requires TLS: set security.protocol to SSL or SASL_SSL"),
             // TLS 1.3 reports a rejected client certificate only after the handshake.

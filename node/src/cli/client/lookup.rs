@@ -6,6 +6,7 @@ use std::time::Duration;
 use tidelog_core::client::call::{self, Call, Output, Topics};
 use tidelog_core::client::{Failure, OffsetSpec, Topic};
 use tidelog_core::kafka::ErrorCode;
+use tidelog_service::availability::{Unavailable, missing_coordinators};
 use tokio::time::Instant;
 
 use super::operation_error;
@@ -126,55 +127,124 @@ pub(in crate::cli) async fn list_offsets(
     Ok(offsets)
 }
 
-/// Runs a listing on every broker, and returns the id and result of those that respond. `action` completes "could not
-/// ...".
-pub(in crate::cli) async fn list_on_each_broker<T: Output>(
+/// Runs a call on every broker that is not fenced, and returns each broker's id and its result if it responded. `action`
+/// completes "could not ...".
+pub(in crate::cli) async fn call_each_broker<T: Output>(
     driver: &mut Driver,
     action: &str,
-    listing: impl Fn(i32) -> Call<T>,
-) -> Result<Vec<(i32, T)>, CommandError> {
+    call: impl Fn(i32) -> Call<T>,
+) -> Result<Vec<(i32, Option<T>)>, CommandError> {
     let failed = |failure| operation_error(action, &failure);
     let brokers = driver.request(call::describe(Some(Vec::new()))).await.map_err(failed)?.brokers;
-    let results = driver.request_all(brokers.iter().map(|broker| listing(broker.id)), UNREACHABLE_MAX).await;
-    let (mut outcomes, mut unresponsive) = (Vec::new(), Vec::new());
-    for (broker, result) in brokers.iter().zip(results) {
-        match result {
-            Some(Ok(outcome)) => outcomes.push((broker.id, outcome)),
-            Some(Err(failure @ Failure::Definite { error, .. }))
-                if !error.is_retriable() && error != ErrorCode::UnknownServerError =>
-            {
-                return Err(failed(failure));
-            }
-            Some(Err(_)) | None => unresponsive.push(broker.id.to_string()),
+    let results = driver.request_all(brokers.iter().map(|broker| call(broker.id)), UNREACHABLE_MAX).await;
+    let outcomes = brokers.iter().zip(results).map(|(broker, result)| match result {
+        Some(Err(failure @ Failure::Definite { error, .. }))
+            if !error.is_retriable() && error != ErrorCode::UnknownServerError =>
+        {
+            Err(failed(failure))
         }
-    }
-    if outcomes.is_empty() {
-        return Err(CommandError::Failed(format!(
-            "could not {action}, because no broker responded in time: check that the brokers are running"
-        )));
-    }
-    if !unresponsive.is_empty() {
-        // Only a warning: other brokers take over as coordinators once its partitions have new leaders.
-        tracing::warn!(
-            "the list may be incomplete, because these brokers did not respond: {}",
-            unresponsive.join(", ")
-        );
-    }
-    Ok(outcomes)
+        result => Ok((broker.id, result.and_then(Result::ok))),
+    });
+    outcomes.collect()
 }
 
-/// Fails if there are any `leaderless` partitions. `action` completes "could not ...".
-pub(in crate::cli) fn require_leaders<'a>(
+/// What the coordinators of groups or transactions have listed.
+pub(in crate::cli) struct Listing<T> {
+    /// Each item with its coordinator.
+    pub(in crate::cli) items: Vec<(T, i32)>,
+    /// An error if a coordinator is missing, so that a script cannot mistake the items for all.
+    pub(in crate::cli) completeness: Result<(), CommandError>,
+}
+
+/// Runs a listing on the leaders of the internal topic `topic`, and waits briefly for missing ones to be elected.
+pub(in crate::cli) async fn list_on_coordinators<T>(
+    driver: &mut Driver,
     action: &str,
-    leaderless: impl IntoIterator<Item = &'a TopicPartition>,
-) -> Result<(), CommandError> {
-    let names: Vec<String> = leaderless.into_iter().map(|(topic, partition)| format!("{topic}-{partition}")).collect();
-    if names.is_empty() {
-        return Ok(());
+    topic: &str,
+    listing: impl Fn(i32) -> Call<Vec<T>>,
+) -> Result<Listing<T>, CommandError>
+where
+    Vec<T>: Output,
+{
+    let start = Instant::now();
+    loop {
+        // Naming the topic would be a denied operation for most users.
+        let (topics, _) = describe_topics(driver, None).await.map_err(|failure| operation_error(action, &failure))?;
+        let results = call_each_broker(driver, action, &listing).await?;
+        let responded: Vec<_> = results.iter().map(|(broker, items)| (*broker, items.is_some())).collect();
+        let missing = missing_coordinators(topics.iter().find(|it| it.name == topic), &responded);
+        if let Some(cause) = &missing
+            && start.elapsed() < limits::CLIENT_TOPIC_MAX.min(driver.timeout())
+        {
+            tracing::debug!("listing again, because {cause}");
+            tokio::time::sleep(limits::CLIENT_TOPIC_PAUSE).await;
+            continue;
+        }
+        let completeness = missing.map_or(Ok(()), |cause| {
+            let hint = driver.unreachable().explain();
+            let hint = hint.as_deref().unwrap_or("`tidelog cluster status` shows the state of the brokers");
+            Err(format!("could not {action} completely, because {cause}; {hint}").into())
+        });
+        let items =
+            results.into_iter().flat_map(|(broker, items)| items.into_iter().flatten().map(move |it| (it, broker)));
+        return Ok(Listing { items: items.collect(), completeness });
     }
-    Err(CommandError::Failed(format!(
-        "could not {action}: no leader for {}; start the brokers that `tidelog topic describe \
-         --unavailable-partitions` shows as offline",
-        names.join(", ")
-    )))
+}
+
+/// Returns why each of these partitions could not be read.
+pub(in crate::cli) async fn diagnose(
+    driver: &mut Driver,
+    partitions: impl IntoIterator<Item = &TopicPartition>,
+) -> BTreeMap<TopicPartition, Unavailable> {
+    let partitions: Vec<_> = partitions.into_iter().collect();
+    let names: BTreeSet<String> = partitions.iter().map(|(topic, _)| topic.clone()).collect();
+    if names.is_empty() {
+        return BTreeMap::new();
+    }
+    let described = driver.request_all([call::describe(Some(names.into_iter().collect()))], UNREACHABLE_MAX).await;
+    let topics: Vec<Topic> = described.into_iter().flatten().flatten().flat_map(|cluster| cluster.topics).collect();
+    partitions.into_iter().map(|partition| (partition.clone(), Unavailable::of(&topics, partition))).collect()
+}
+
+/// Describes why these partitions cannot be read, with the next step. Returns `None` if there are none.
+pub(in crate::cli) async fn explain_unavailable(
+    driver: &mut Driver,
+    partitions: impl IntoIterator<Item = &TopicPartition>,
+) -> Option<String> {
+    let errors = driver.client().retriable_errors();
+    let unreachable = driver.unreachable().explain();
+    let reasons = diagnose(driver, partitions).await;
+    let mut by_cause: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for (partition, reason) in &reasons {
+        let last =
+            errors.iter().find(|it| it.place.as_ref() == Some(partition) && it.error != ErrorCode::NetworkException);
+        let cause = match (reason, last) {
+            (Unavailable::NoResponse { leader }, Some(last)) => format!("{} from broker {leader}", last.error.name()),
+            _ => reason.to_string(),
+        };
+        by_cause.entry(cause).or_default().push(format!("{}-{}", partition.0, partition.1));
+    }
+    let hint = match reasons.values().max()? {
+        Unavailable::Unknown => "`tidelog topic list` shows whether the topic still exists",
+        Unavailable::NoLeader => {
+            "start the brokers that `tidelog topic describe --unavailable-partitions` shows as offline"
+        }
+        Unavailable::NoResponse { .. } => {
+            unreachable.as_deref().unwrap_or("see `tidelog cluster status` and that broker's log")
+        }
+    };
+    let causes: Vec<String> =
+        by_cause.iter().map(|(cause, names)| format!("{cause} for {}", names.join(", "))).collect();
+    Some(format!("{}; {hint}", causes.join("; ")))
+}
+
+/// Fails if there are any `unavailable` partitions. `action` completes "could not ...".
+pub(in crate::cli) async fn require_available(
+    driver: &mut Driver,
+    action: &str,
+    unavailable: impl IntoIterator<Item = &TopicPartition>,
+) -> Result<(), CommandError> {
+    explain_unavailable(driver, unavailable)
+        .await
+        .map_or(Ok(()), |why| Err(format!("could not {action}: {why}").into()))
 }

@@ -81,11 +81,13 @@ impl RestClient {
         let headers = self.headers.clone();
         let body = body.map(Json::to_string).unwrap_or_default().into();
         let response = self.http.ask(&Request { method, url, headers, body }).map_err(|why| {
-            match why.to_lowercase().contains("certificate") {
-                true => format!("{why}; --command-config takes ssl.truststore.location and ssl.keystore.location"),
-                false => {
-                    format!("{why}: start a worker with `tidelog connect standalone`, or pass its address with --url")
-                }
+            let cause = why.to_lowercase();
+            if cause.contains("certificate") {
+                format!("{why}; --command-config takes ssl.truststore.location and ssl.keystore.location")
+            } else if cause.contains("refused") {
+                format!("{why}: start a worker with `tidelog connect standalone`, or pass its address with --url")
+            } else {
+                format!("{why}: check that --url has the scheme, host and port of the worker's `listeners`")
             }
         })?;
         let parsed = if response.body.is_empty() { Ok(Json::Null) } else { serde_json::from_slice(&response.body) };
@@ -127,7 +129,7 @@ fn rejection(action: &str, path: &str, code: u16, response: &Json) -> String {
     let hint = match code {
         401 => "; pass credentials with --url http://USER:PASSWORD@HOST:PORT",
         404 if path.starts_with("/connectors/") => "; list the connectors with `tidelog connector list`",
-        409 => "; another change is in progress, so try again",
+        409 if !why.contains("already exists") => "; another change is in progress, so try again",
         _ => "",
     };
     format!("could not {action}: {}{hint}", why.trim_end_matches('.'))

@@ -58,6 +58,9 @@ fn print(all: &[&Json], json: bool, show_all_tasks: bool) -> Result<(), CommandE
     }
     for (status, row) in all.iter().zip(&rows) {
         line(row, &mut out)?;
+        if let Some(why) = status["connector"]["trace"].as_str().and_then(|trace| trace.lines().next()) {
+            writeln!(out, "  connector: {why}")?;
+        }
         for task in tasks(status).iter().filter(|task| show_all_tasks || task["trace"].is_string()) {
             write!(out, "  task {}  {}", task["id"], text(&task["state"]))?;
             if let Some(worker) = task["worker_id"].as_str().filter(|_| task["state"] != "UNASSIGNED") {

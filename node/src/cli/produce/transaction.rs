@@ -7,7 +7,7 @@ use tidelog_core::id::NodeId;
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Duration;
 
-use crate::cli::client::lookup::list_on_each_broker;
+use crate::cli::client::lookup::call_each_broker;
 use crate::cli::client::operation_error;
 use crate::cli::error::CommandError;
 use crate::cli::signals::Signals;
@@ -95,8 +95,8 @@ impl<'a> Transaction<'a> {
 /// Returns the lowest `transaction.max.timeout.ms` of the brokers that report one.
 async fn timeout_max_ms(driver: &mut Driver) -> Option<u64> {
     let describe = |broker: i32| call::describe_configs(Resource::Broker(NodeId(broker.unsigned_abs())));
-    let configs = list_on_each_broker(driver, "describe the broker configs", describe).await.ok()?;
-    let entries = configs.into_iter().flat_map(|(_, entries)| entries);
+    let configs = call_each_broker(driver, "describe the broker configs", describe).await.ok()?;
+    let entries = configs.into_iter().filter_map(|(_, entries)| entries).flatten();
     entries.filter(|entry| entry.name == "transaction.max.timeout.ms").filter_map(|it| it.value?.parse().ok()).min()
 }
 

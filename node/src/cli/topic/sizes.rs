@@ -6,8 +6,9 @@ use std::io::Write;
 use serde_json::{Value, json};
 use tidelog_core::client::{OffsetSpec, PartitionSize, call};
 use tidelog_core::id::Offset;
+use tidelog_service::availability::Unavailable;
 
-use crate::cli::client::lookup::{TopicPartition, UNREACHABLE_MAX, list_offsets, select_topics};
+use crate::cli::client::lookup::{TopicPartition, UNREACHABLE_MAX, diagnose, list_offsets, select_topics};
 use crate::cli::client::print_json;
 use crate::cli::error::CommandError;
 use crate::cli::output;
@@ -17,8 +18,8 @@ use crate::client::Driver;
 struct Row<'a> {
     topic: &'a str,
     partition: i32,
-    /// The log start and end offsets, or `None` if the partition has no leader.
-    offsets: Option<(i64, i64)>,
+    /// The log start and end offsets, or why they are unknown.
+    offsets: Result<(i64, i64), Unavailable>,
     /// Each replica's broker, and its size if that broker responded.
     replicas: Vec<(i32, Option<&'a PartitionSize>)>,
 }
@@ -36,8 +37,9 @@ pub(super) async fn run(driver: &mut Driver, name: Option<&str>, json: bool) -> 
     }
     let sizes = read_sizes(driver, brokers).await;
     let starts = list_offsets(driver, &partitions, OffsetSpec::Earliest, UNREACHABLE_MAX).await?;
-    partitions.retain(|partition| starts.contains_key(partition));
-    let ends = list_offsets(driver, &partitions, OffsetSpec::Latest, UNREACHABLE_MAX).await?;
+    let readable: Vec<_> = starts.keys().cloned().collect();
+    let ends = list_offsets(driver, &readable, OffsetSpec::Latest, UNREACHABLE_MAX).await?;
+    let reasons = diagnose(driver, partitions.iter().filter(|partition| !ends.contains_key(partition))).await;
     let mut out = output::stdout();
     for topic in &topics {
         if name.is_none() && !json {
@@ -46,6 +48,7 @@ pub(super) async fn run(driver: &mut Driver, name: Option<&str>, json: bool) -> 
         for partition in &topic.partitions {
             let key = (topic.name.clone(), partition.partition);
             let offsets = starts.get(&key).copied().flatten().zip(ends.get(&key).copied().flatten());
+            let offsets = offsets.ok_or(reasons.get(&key).copied().unwrap_or(Unavailable::Unknown));
             let replicas = partition.replicas.iter().map(|broker| (*broker, sizes.get(&(key.clone(), *broker))));
             let row = Row { topic: &topic.name, partition: partition.partition, offsets, replicas: replicas.collect() };
             match json {
@@ -67,7 +70,7 @@ async fn read_sizes(driver: &mut Driver, brokers: BTreeSet<i32>) -> BTreeMap<(To
                 sizes.extend(partitions.into_iter().map(|it| (((it.topic.clone(), it.partition), broker), it)));
             }
             Some(Err(failure)) => tracing::warn!("could not read the partition sizes from broker {broker}: {failure}"),
-            None => tracing::warn!("could not read the partition sizes from broker {broker}, which is unreachable"),
+            None => tracing::warn!("could not read the partition sizes from broker {broker}, which did not respond"),
         }
     }
     sizes
@@ -84,7 +87,7 @@ impl Row<'_> {
         let each = |value: fn(&PartitionSize) -> Value| -> BTreeMap<String, Value> {
             self.replicas.iter().map(|(broker, size)| (broker.to_string(), size.map_or(Value::Null, value))).collect()
         };
-        let (log_start, end) = self.offsets.unzip();
+        let (log_start, end) = self.offsets.ok().unzip();
         json!({
             "topic": self.topic,
             "partition": self.partition,
@@ -108,7 +111,8 @@ impl Row<'_> {
             },
         };
         let replicas: Vec<String> = self.replicas.iter().map(format_size).collect();
-        let offsets = self.offsets.map_or("no leader".to_owned(), |(start, end)| format!("offsets {start} to {end}"));
+        let offsets =
+            self.offsets.map_or_else(|reason| reason.to_string(), |(start, end)| format!("offsets {start} to {end}"));
         format!("partition {}  {offsets}  bytes: {}", self.partition, replicas.join(", "))
     }
 }
