@@ -23,7 +23,8 @@ fn separate_controllers_are_refused_only_for_their_roles() {
     let fixture = Fixture::new();
     for (roles, id, listener) in [("controller", 1, "CONTROLLER"), ("broker", 2, "PLAINTEXT")] {
         let settings = format!(
-            "process.roles={roles}\nnode.id={id}\nlisteners={listener}://127.0.0.1:0\ncontroller.quorum.voters=1@127.0.0.1:1"
+            "process.roles={roles}\nnode.id={id}\nlisteners={listener}://127.0.0.1:0\n\
+             controller.quorum.voters=1@127.0.0.1:1"
         );
         let error = fixture.spawn("node", FLAGS, &settings).ready().err().expect(roles);
         assert!(error.starts_with(&format!("tidelog: cannot start with process.roles={roles}: ")), "{error}");
@@ -39,7 +40,8 @@ fn initial_controllers_of_a_dynamic_quorum_form_one_cluster() {
     let nodes = [
         format!("KAFKA_CFG_NODE_ID=1\nKAFKA_INITIAL_CONTROLLERS={controllers}\nlisteners=PLAINTEXT://{client}"),
         format!(
-            "KAFKA_NODE_ID=2\nSTORAGE_FORMAT_ARGS=--initial-controllers {controllers}\nlisteners=PLAINTEXT://127.0.0.1:0"
+            "KAFKA_NODE_ID=2\nSTORAGE_FORMAT_ARGS=--initial-controllers {controllers}\n\
+             listeners=PLAINTEXT://127.0.0.1:0"
         ),
     ];
     let servers = format!("controller.quorum.bootstrap.servers={first},{second}");

@@ -34,6 +34,8 @@ pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
         let subject = Subject::Group(name.to_owned());
         history.view(&subject, sample);
         let rates = history.rates(&subject);
+        // A group without committed offsets has no known lag.
+        let lag = sample.filter(|it| it.partitions > 0).map(|it| count(it.lag));
         html! {
             tr {
                 td {
@@ -41,7 +43,7 @@ pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
                     @if !matches!(kind.as_str(), "" | "consumer") { " " span.badge { (escape(kind)) } }
                 }
                 td { (state(group_state)) }
-                (sparkline("Lag", &history.lags(&subject), &or_dash(sample.filter(|it| it.partitions > 0).map(|it| count(it.lag)))))
+                (sparkline("Lag", &history.lags(&subject), &or_dash(lag)))
                 (sparkline("Messages per second", &rates, &latest(&rates)))
                 td.number { (or_dash(sample.map(|it| count(it.partitions)))) }
                 td.number { (coordinator) }

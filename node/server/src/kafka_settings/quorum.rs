@@ -106,8 +106,8 @@ impl KafkaSettings {
             return Ok(());
         }
         let message = format!(
-            "cannot start with {key}, because this broker would form a cluster of its own ({cause}): {voters} (a broker \
-             that has already run alone needs an empty data directory); for a single broker, remove {key}"
+            "cannot start with {key}, because this broker would form a cluster of its own ({cause}): {voters} (a \
+             broker that has already run alone needs an empty data directory); for a single broker, remove {key}"
         );
         Err(ConfigError::new(key, message))
     }

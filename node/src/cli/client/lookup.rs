@@ -127,8 +127,8 @@ pub(in crate::cli) async fn list_offsets(
     Ok(offsets)
 }
 
-/// Runs a call on every broker that is not fenced, and returns each broker's id and its result if it responded. `action`
-/// completes "could not ...".
+/// Runs a call on every broker that is not fenced, and returns each broker's id and its result if it responded.
+/// `action` completes "could not ...".
 pub(in crate::cli) async fn call_each_broker<T: Output>(
     driver: &mut Driver,
     action: &str,

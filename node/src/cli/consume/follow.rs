@@ -98,8 +98,8 @@ pub(super) async fn warn_of_resets(driver: &mut Driver) {
     for (((topic, partition), position), start) in abandoned.into_iter().zip(starts) {
         match start.and_then(|start| start.ok()?.offset) {
             Some(start) if position < start => warn!(
-                "offsets {position} to {} of {topic}-{partition} were deleted before the group read them; continuing at \
-                 offset {start}",
+                "offsets {position} to {} of {topic}-{partition} were deleted before the group read them; \
+                 continuing at offset {start}",
                 start.0 - 1
             ),
             _ => warn!("{topic}-{partition} has no offset {position}; the group continues at its earliest offset"),
