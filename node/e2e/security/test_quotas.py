@@ -7,6 +7,10 @@ from harness import Broker, wait_until
 PRODUCERS, RECORDS = 3, 400
 
 
+def await_records(broker: Broker, count: int) -> None:
+    wait_until(lambda: broker.count("t") >= count, f"{count} records")
+
+
 @pytest.mark.parametrize("settings", [{"acks": 0}, {"retries": 0}], ids=["acks=0", "retries=0"])
 def test_burst_of_producers_that_never_retry_is_stored(settings: dict[str, int]) -> None:
     with Broker() as broker:
@@ -20,7 +24,8 @@ def test_burst_of_producers_that_never_retry_is_stored(settings: dict[str, int])
             for _ in range(RECORDS):
                 producer.produce("t", b"x" * 1000)
             # The first request of a connection is stored at once, however far ahead of the quota the others are.
-            wait_until(lambda number=number: broker.count("t") > (number - 1) * RECORDS, "a producer's first records")
+            await_records(broker, (number - 1) * RECORDS + 1)
         broker.cli("quota", "remove", "--client-id=limited", "--producer-byte-rate")
         assert [producer.flush(30) for producer in producers] == [0] * PRODUCERS
-        wait_until(lambda: broker.count("t") == PRODUCERS * RECORDS, "all records")
+        await_records(broker, PRODUCERS * RECORDS)
+        assert broker.count("t") == PRODUCERS * RECORDS

@@ -185,13 +185,8 @@ fn start_machine<M: Machine>(
     let report = TimedReport { inbox: inbox.clone(), durations: Arc::clone(&syncs), space: Arc::clone(&space) };
     let disk = Disk::start(directory.path(), fd_budget.data, report).map_err(thread_error)?;
     let tls = network.certificates();
-    let counters = Counters {
-        disk: Arc::clone(disk.counts()),
-        syncs,
-        clients: Arc::clone(&access.counters),
-        tls,
-        ..Counters::default()
-    };
+    let counters =
+        Counters { disk: disk.counts().clone(), syncs, clients: access.counters.clone(), tls, ..Counters::default() };
     let compute = Compute::start(&inbox).map_err(thread_error)?;
     let mut config = options.config(directory.directory(), &listeners[0].advertised);
     config.settings.segment_bytes_max = config.settings.segment_bytes_max.min(segment_bytes_max(&directory));

@@ -256,18 +256,8 @@ async fn list_all_offsets(
     Ok(offsets)
 }
 
-async fn reset(driver: &mut Driver, args: &ResetArgs) -> Result<(), CommandError> {
-    let name = &args.name;
-    // An error is ignored here, because a group that does not exist yet has no members.
-    if let Ok(Group { members, .. }) = driver.request(call::describe_group(name)).await
-        && !members.is_empty()
-    {
-        let first = member_label(&members[0]);
-        let why =
-            format!("cannot reset the offsets of group {name} while it has members, such as {first}: stop them first");
-        return Err(CommandError::Failed(why));
-    }
-    let committed = committed_offsets(driver, name).await?;
+/// Returns the partitions that `--topic` selects.
+async fn named_partitions(driver: &mut Driver, args: &ResetArgs) -> Result<Vec<(String, i32)>, CommandError> {
     let mut rows: Vec<(String, i32)> = Vec::new();
     for (topic, partition) in &args.topics {
         let all = find_topic(driver, topic).await?.partitions;
@@ -282,6 +272,22 @@ async fn reset(driver: &mut Driver, args: &ResetArgs) -> Result<(), CommandError
             return Err(CommandError::Failed(why));
         }
     }
+    Ok(rows)
+}
+
+async fn reset(driver: &mut Driver, args: &ResetArgs) -> Result<(), CommandError> {
+    let name = &args.name;
+    // An error is ignored here, because a group that does not exist yet has no members.
+    if let Ok(Group { members, .. }) = driver.request(call::describe_group(name)).await
+        && !members.is_empty()
+    {
+        let first = member_label(&members[0]);
+        let why =
+            format!("cannot reset the offsets of group {name} while it has members, such as {first}: stop them first");
+        return Err(CommandError::Failed(why));
+    }
+    let committed = committed_offsets(driver, name).await?;
+    let mut rows = named_partitions(driver, args).await?;
     if args.topics.is_empty() {
         rows.extend(committed.keys().cloned());
     }

@@ -269,11 +269,16 @@ impl Source {
             }
         }
         self.pipeline.log_warnings(actions);
-        let buffer = Bytes::from(buffer);
+        self.produce(written, &Bytes::from(buffer), actions);
+        self.settle(actions);
+    }
+
+    /// Passes numbered records to the producer. `buffer` holds their serialized keys and values.
+    fn produce(&mut self, written: Vec<(u64, ConvertedRecord)>, buffer: &Bytes, actions: &mut Actions) {
         actions.calls.reserve(written.len());
         let mut index = 0;
         for (number, ConvertedRecord { topic, partition, key, value, headers, timestamp }) in written {
-            let (key, value) = (key.bytes(&buffer), value.bytes(&buffer));
+            let (key, value) = (key.bytes(buffer), value.bytes(buffer));
             if self.topics.get(index).is_none_or(|previous| previous.name != topic) {
                 index = self.topic_index(&topic);
             }
@@ -286,7 +291,6 @@ impl Source {
             let record = Record { key, value, headers, timestamp: timestamp.map(Timestamp) };
             actions.calls.push((CallId(number), Operation::Produce { topic: topic.to_string(), partition, record }));
         }
-        self.settle(actions);
     }
 
     /// Returns the index of a destination topic, which is added if it is new.

@@ -61,7 +61,7 @@ fn parse_rule(text: &str) -> Result<(Rule, &str), String> {
         "U" => str::to_uppercase,
         _ => return Err(usage.to_owned()),
     };
-    let rewrite = Rewrite::new(source, Mode::Ascii).map_err(|error| format!("`{source}` {error}"))?;
+    let rewrite = Rewrite::new(source, Mode::Unicode).map_err(|error| format!("`{source}` {error}"))?;
     let rewrite = rewrite.replacing(replacement, true).map_err(|error| format!("`{replacement}` {error}"))?;
     Ok((Rule::Replace(Box::new(rewrite), convert_case), rest))
 }

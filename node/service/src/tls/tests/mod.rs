@@ -188,7 +188,8 @@ fn first_matching_rule_gives_the_name() {
         (r"RULE:CN=(?<a>.*)\/.*/${a}\/\$/U", Some("ÄP/$")),
         ("RULE:^.*OU=(.*)$/$10$2/", Some("Shop0$2")),
         (r"RULE:^.*OU=([\w-.]+)$/$1/", Some("Shop")),
-        (r"RULE:^CN=\w.*/ascii/,RULE:(?U)^CN=(\w+).*$/$1/", Some("Äp")),
+        (r"RULE:^CN=(\w+).*$/$1/", Some("Äp")),
+        (r"RULE:(?U)^CN=(\w+).*$/$1/", Some("Äp")),
         ("RULE:.*/x/", Some("xx")),
         ("RULE:OU=Shop/x/", None),
     ] {
