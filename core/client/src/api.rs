@@ -385,7 +385,7 @@ impl Failure {
 
     /// Whether a record was not appended because of its size, its content, its timestamp or the name of its topic.
     pub fn is_record_rejection(&self) -> bool {
-        matches!(self, Self::Definite { error, .. } if crate::settle::concerns_records(*error))
+        matches!(self, Self::Definite { error, .. } if concerns_records(*error))
     }
 
     pub(crate) fn definite(error: ErrorCode, message: impl Into<String>) -> Self {
@@ -395,6 +395,16 @@ impl Failure {
     pub(crate) fn unknown(why: impl Into<String>) -> Self {
         Self::Unknown { why: why.into() }
     }
+}
+
+/// Whether a broker that rejects a batch with this error may accept some of its records in a smaller batch.
+pub(super) fn depends_on_records(error: ErrorCode) -> bool {
+    matches!(error, ErrorCode::MessageTooLarge | ErrorCode::RecordListTooLarge | ErrorCode::InvalidRecord)
+}
+
+/// Whether this error is about the records, so that it says nothing about the producer or about other records.
+pub(super) fn concerns_records(error: ErrorCode) -> bool {
+    depends_on_records(error) || matches!(error, ErrorCode::InvalidTimestamp | ErrorCode::InvalidTopicException)
 }
 
 pub(crate) fn is_unauthorized(error: ErrorCode) -> bool {

@@ -20,10 +20,12 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::api::{CallId, Config, Failure, Outcome, Record, Rejection, RetriableError};
+use super::api::{
+    CallId, Config, Failure, Outcome, Record, Rejection, RetriableError, concerns_records, depends_on_records,
+};
 use super::limits;
 use super::partitioner::Partitioner;
-use super::settle::{Disposition, Reply, classify, concerns_records, depends_on_records};
+use super::settle::{Disposition, Reply, classify};
 use tidelog_protocol::id::{Offset, ProducerId};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::kafka::batch::{Builder, Compressor};

@@ -179,7 +179,7 @@ fn records_that_are_not_in_a_checkpoint_outlive_starts_on_a_full_disk() {
         let end = cluster.fetch(ONE, conn, "old", 40, 0);
         assert_eq!((end.error_code, end.high_watermark), (ErrorCode::None.code(), 41));
     }
-    serves(&mut cluster, &[ONE], "with a journal that can not be let go of");
+    serves(&mut cluster, &[ONE], "with a journal that cannot be let go of");
 }
 
 /// A broker that had room for its next records before a start has it afterwards, and what a deleted topic gave back is enough,

@@ -94,6 +94,8 @@ def test_logins_and_tls_modes(certificates, broker, worker):
         ({"sslmode": "allow", "user": "old", "password": "0ther"}, None),
         ({"sslmode": "prefer", "user": "plain", "password": "0ther"}, None),
         ({"sslmode": "require", "user": "plain", "password": "0ther"}, "pg_hba.conf"),
+        ({**trusted, "channelBinding": "require", "targetServerType": "primary"}, None),
+        ({"sslmode": "disable", "channelBinding": "require"}, "needs TLS"),
         ({**trusted, "sslrootcert": Certificates()["ca.crt"]}, "TLS failed"),
         ({"password": "wr0ng"}, "password authentication failed"),
     ]

@@ -11,7 +11,7 @@ use super::kafka::Client;
 use super::params::Params;
 use super::problem::Problem;
 use super::sessions::{Session, Sessions};
-use super::worker::Worker;
+use super::worker::{Requester, Worker};
 
 pub(super) struct Console {
     pub(super) guard: Guard,
@@ -39,6 +39,10 @@ impl Cx {
     /// The name of the topic, group or connector that the page is about.
     pub(super) fn name(&self) -> Result<&str, Problem> {
         self.query.required("name")
+    }
+
+    pub(super) fn requester(&self) -> Requester<'_> {
+        Requester { access: &self.console.access, caller: &self.caller, authorization: self.authorization.clone() }
     }
 
     pub(super) fn can_write(&self) -> bool {

@@ -6,14 +6,21 @@ use serde_json::Value as Json;
 use tidelog_connect::builtin::{Request, Secret};
 use tidelog_protocol::time::Duration;
 
-use super::context::Cx;
 use super::problem::Problem;
 use crate::connect::{RestApi, change_of};
 use crate::host::run_blocking;
 use crate::tls::ClientTls;
 use crate::web::{UreqClient, json_endpoint};
+use tidelog_service::caller::{Access, Caller};
 use tidelog_service::http::StatusCode;
 use tidelog_service::net::reachable;
+
+/// The user for whom the console calls the worker.
+pub(super) struct Requester<'a> {
+    pub(super) access: &'a Access,
+    pub(super) caller: &'a Caller,
+    pub(super) authorization: Option<String>,
+}
 
 pub struct Worker {
     url: String,
@@ -47,22 +54,21 @@ impl Worker {
     /// itself. Another worker cannot know the user, so the console audits the change.
     pub(super) async fn call(
         &self,
-        cx: &Cx,
+        requester: Requester<'_>,
         method: &'static str,
         path: &str,
         body: Option<&Json>,
     ) -> Result<Json, Problem> {
         let (url, body) = (format!("{}{path}", self.url), body.map(Json::to_string).unwrap_or_default().into());
         let mut request = Request { method, url, headers: self.headers.clone(), body };
-        let access = &cx.console.access;
+        let Requester { access, caller, authorization } = requester;
         let mut change = None;
         if self.is_local {
-            let header = access.forwarding_header(&cx.caller);
+            let header = access.forwarding_header(caller);
             request.headers.extend(header.map(|(name, value)| (name.to_owned(), Secret(value))));
         } else if let Some(action) = change_of(method, path, &request.body) {
-            change = Some(access.begin_change(cx.caller.clone(), action));
+            change = Some(access.begin_change(caller.clone(), action));
         }
-        let authorization = cx.authorization.clone();
         let (http, is_local) = (Arc::clone(&self.http), self.is_local);
         let response = run_blocking(move || {
             let response = http.call(&request, is_local)?;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use tidelog_core::security::Endpoint;
-use tidelog_service::caller::claim::Signer;
+use tidelog_service::claim::Signer;
 
 use crate::audit::AuditFile;
 use crate::error::StartError;
@@ -11,8 +11,8 @@ use crate::host::Reserved;
 use crate::listeners::{BoundListener, ListenerOptions, NetworkOptions};
 use crate::metrics::ClientCounters;
 use crate::net::{ClientSocket, ListenerSecurity, Logins};
+use crate::node_keys::NodeKeys;
 use crate::options::{Options, resolve};
-use crate::peer::NodeKeys;
 use crate::sasl::UserTable;
 
 /// The default has no security settings.

@@ -26,6 +26,7 @@ mod compat;
 mod inbox;
 mod link;
 mod net;
+mod node_keys;
 mod sasl;
 mod tasks;
 

@@ -8,6 +8,7 @@
 
 pub mod advertise;
 pub mod caller;
+pub mod claim;
 pub mod client;
 pub mod clock;
 pub mod config_providers;

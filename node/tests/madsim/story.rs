@@ -91,7 +91,7 @@ pub(crate) async fn tell(seed: u64) -> Report {
     }
     let reading = operator.spawn(read_everything(fixture.clone(), 200, of_client(201)));
     if timeout(Duration::from_secs(60), reading).await.is_err() {
-        fixture.wrong("what was written can not be read to its end".to_owned());
+        fixture.wrong("what was written cannot be read to its end".to_owned());
     }
     look_at(&machines, &witness, &fixture).await;
     for node in brokers() {

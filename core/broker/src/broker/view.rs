@@ -12,8 +12,8 @@ use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
 use crate::level::FeatureLevel;
 use crate::partition::producers::Producers;
-use crate::replica::{Damage, Replicas};
-use crate::requests::view::{ControllerView, PartitionView, View};
+use crate::replica::Replicas;
+use crate::requests::view::{ControllerView, Damage, PartitionView, View};
 use crate::time::{Instant, Timestamp};
 
 /// Borrows the broker components that hold metadata and replica state.

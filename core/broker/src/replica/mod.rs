@@ -46,7 +46,6 @@ use crate::time::{Instant, Now, Timestamp};
 pub(crate) use check::{BeforeRequest, BeforeTick};
 pub(crate) use compaction::LogJob;
 pub(crate) use follower_lag::FollowersInWindow;
-pub(crate) use repair::Damage;
 pub(crate) use set::{Message, Part, Replicas};
 pub(crate) use settle::{AppliedEntry, Settled, Tokens};
 pub(crate) use start::Assignment;

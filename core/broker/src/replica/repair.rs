@@ -26,22 +26,14 @@ use super::{Cx, Replica, Replicas};
 use crate::config::Config;
 use crate::coverage;
 use crate::event::Event;
-use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
+use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
 use crate::kafka::ErrorCode;
 use crate::limits::{COPY_RETRY_TICKS, HAND_OVER_AGAIN_TICKS, LEASE_ELECTIONS, LOST_WINDOWS_MAX};
 use crate::mutants::Mutant;
 use crate::peer::{MessageKind, RaftMessage, SnapshotBody, SnapshotMessage};
 use crate::raft::{Committed, Offered, Token};
+use crate::requests::view::Damage;
 use crate::time::{Duration, Instant};
-
-/// The part of a replica that is known to be unreadable.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Damage {
-    /// Some of the records below this offset.
-    RecordsBelow(Offset),
-    /// Its state file or its journal entries, without which it can serve nothing.
-    Whole,
-}
 
 /// The damage of one replica and the progress of its repair.
 #[derive(Debug, Default)]

@@ -11,7 +11,7 @@ use crate::kafka::ErrorCode;
 use crate::kafka::messages::{
     DeleteRecordsPartitionResult, DeleteRecordsRequest, DeleteRecordsResponse, DeleteRecordsTopicResult,
 };
-use crate::replica::Damage;
+use crate::requests::view::Damage;
 use crate::time::Instant;
 
 /// Some clients send a zero timeout, because Kafka completes at once with a single replica. tidelog always has to

@@ -13,7 +13,7 @@ use crate::kafka::messages::{
     TopicResponse,
 };
 use crate::partition::producers::Producers;
-use crate::replica::Damage;
+use crate::requests::view::Damage;
 use crate::time::Timestamp;
 
 type ByTopic<'a> = BTreeMap<&'a str, Vec<DescribeLogDirsPartition>>;

@@ -88,7 +88,7 @@ impl View for FakeView {
         Some((epoch, Offset(100)))
     }
 
-    fn damage(&self, _: RaftGroupId) -> Option<crate::replica::Damage> {
+    fn damage(&self, _: RaftGroupId) -> Option<super::view::Damage> {
         None
     }
 

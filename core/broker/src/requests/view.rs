@@ -11,10 +11,18 @@ use crate::kafka::batch::Batch;
 use crate::kafka::messages::{LeaderIdAndEpoch, NodeEndpoint};
 use crate::level::FeatureLevel;
 use crate::partition::producers::Producers;
-use crate::replica::Damage;
 use crate::time::{Instant, Timestamp};
 
 pub(super) const READ_COMMITTED: i8 = 1;
+
+/// The part of a replica that is known to be unreadable.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Damage {
+    /// Some of the records below this offset.
+    RecordsBelow(Offset),
+    /// Its state file or its journal entries, without which it can serve nothing.
+    Whole,
+}
 
 /// The state of this broker's replica of a partition.
 #[derive(Clone, Copy, Debug)]

@@ -66,7 +66,8 @@ impl Fault {
     pub(super) fn hint(self) -> &'static str {
         match self {
             Self::Size => {
-                "raise the topic's max.message.bytes (for new topics, set producer.override.max.request.size), or "
+                "raise the topic's max.message.bytes (for new topics, set producer.override.max.request.size), set \
+                 producer.override.compression.type, or "
             }
             Self::Content => "give the records keys, write to a topic that accepts them, or ",
             Self::TopicName => "rename the topic with a transform, or ",

@@ -7,12 +7,16 @@ use std::collections::BTreeSet;
 
 use tidelog_client::ConfigEntry;
 
-use super::limits;
 use crate::config::Config;
 
+pub(super) const BYTES: &str = "max.message.bytes";
+pub(super) const MILLIS_AHEAD: &str = "message.timestamp.after.max.ms";
+pub(super) const MILLIS_BEHIND: &str = "message.timestamp.before.max.ms";
+/// The configs that the mirror raises when a record needs it, and therefore never lowers.
+const LIMITS: [&str; 3] = [BYTES, MILLIS_AHEAD, MILLIS_BEHIND];
 const POLICY: &str = "cleanup.policy";
 /// These are also copied if the source's brokers set them, because the target's defaults could drop records.
-const PROTECTIVE: [&str; 4] = [POLICY, "max.message.bytes", "retention.bytes", "retention.ms"];
+const PROTECTIVE: [&str; 4] = [POLICY, BYTES, "retention.bytes", "retention.ms"];
 /// A lower value removes records sooner. A negative value is no limit.
 const RETENTIONS: [&str; 4] = ["delete.retention.ms", "min.compaction.lag.ms", "retention.bytes", "retention.ms"];
 
@@ -94,7 +98,7 @@ pub(super) fn changes(
         if !is_needed {
             continue;
         }
-        let is_guarded = is_retention(name) || limits::NAMES.contains(&name.as_str());
+        let is_guarded = is_retention(name) || LIMITS.contains(&name.as_str());
         let (Some(current), true) = (current, is_guarded) else {
             changes.configs.push((name.clone(), is_copied.then(|| value.clone())));
             continue;

@@ -7,14 +7,8 @@ use tidelog_client::Consumed;
 use tidelog_protocol::time::Timestamp;
 use tidelog_spi::size::RECORD_BYTES_MAX;
 
-use super::configs::TopicConfigs;
+use super::configs::{BYTES, MILLIS_AHEAD, MILLIS_BEHIND, TopicConfigs};
 use crate::config::Config;
-
-const BYTES: &str = "max.message.bytes";
-const MILLIS_AHEAD: &str = "message.timestamp.after.max.ms";
-const MILLIS_BEHIND: &str = "message.timestamp.before.max.ms";
-/// The configs that the mirror raises when a record needs it, and therefore never lowers.
-pub(super) const NAMES: [&str; 3] = [BYTES, MILLIS_AHEAD, MILLIS_BEHIND];
 
 /// Upper bounds on the framing of a batch with one record, and of each header.
 const BATCH_FRAMING: usize = 100;

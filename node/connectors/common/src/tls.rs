@@ -15,12 +15,15 @@ use crate::settings::{Reader, password, string};
 pub fn keys(prefix: &str) -> Vec<Key> {
     let name = |name: &str| format!("{prefix}ssl.{name}");
     vec![
-        string(&name("truststore.location"), "A PEM or PKCS12 file of trusted certificates, instead of the system's."),
+        string(
+            &name("truststore.location"),
+            "A PEM, PKCS12 or JKS file of trusted certificates, instead of the system's.",
+        ),
         password(&name("truststore.password"), "The password of the trust store."),
-        string(&name("truststore.type"), "PEM or PKCS12. The file's content decides the format."),
-        string(&name("keystore.location"), "A PEM or PKCS12 file with the connector's key and certificate chain."),
+        string(&name("truststore.type"), "PEM, PKCS12 or JKS. The file's content decides the format."),
+        string(&name("keystore.location"), "A PEM, PKCS12 or JKS file with the connector's key and certificate chain."),
         password(&name("keystore.password"), "The password of the key store."),
-        string(&name("keystore.type"), "PEM or PKCS12. The file's content decides the format."),
+        string(&name("keystore.type"), "PEM, PKCS12 or JKS. The file's content decides the format."),
         password(&name("key.password"), "The password of the private key."),
         string(&name("endpoint.identification.algorithm"), "An empty value skips the check of the server's name."),
     ]

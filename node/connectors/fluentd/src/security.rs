@@ -19,7 +19,7 @@ pub(crate) fn keys(hostname: &str) -> impl Iterator<Item = Key> + use<> {
         string("fluentd.transport", "tcp or tls.").default_value("tcp"),
         list("fluentd.tls.versions", "TLSv1.2, TLSv1.3, or both, which is the default."),
         list("fluentd.tls.ciphers", "The allowed cipher suites."),
-        string("fluentd.keystore.path", "A PEM or PKCS12 file with the connector's key and certificate chain."),
+        string("fluentd.keystore.path", "A PEM, PKCS12 or JKS file with the connector's key and certificate chain."),
         password("fluentd.keystore.password", "The password of the key store."),
         password("fluentd.key.password", "The password of the private key."),
         password("fluentd.shared.key", "Turns on the handshake, in which both sides prove that they have this key."),

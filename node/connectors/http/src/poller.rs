@@ -95,7 +95,7 @@ impl Poller {
             Err(failure) => return self.back_off(failure, polling),
         };
         let is_end_final = self.scanner.is_end_final() && !(polling.is_list_optional && page.lacks_list());
-        match self.shape.check(&page, is_end_final, self.scanner.is_repeated(&page)) {
+        match self.shape.check(&page.shape, page.next.is_some(), is_end_final, self.scanner.is_repeated(&page)) {
             Verdict::Accept => self.deliver(&request, page, sent, polling, batch),
             Verdict::Confirm => Ok(polling.backoff),
             Verdict::Refuse(reason) => {

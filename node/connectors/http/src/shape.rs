@@ -5,8 +5,6 @@
 
 use std::collections::BTreeSet;
 
-use crate::page::Page;
-
 /// How often a doubtful last page is requested again.
 const CONFIRMATIONS: u32 = 2;
 
@@ -47,9 +45,9 @@ pub(crate) struct KnownShape {
 
 impl KnownShape {
     /// `is_end_final` is whether ending the scan here would skip any remaining pages for good.
-    pub(crate) fn check(&mut self, page: &Page, is_end_final: bool, is_repeated: bool) -> Verdict {
+    pub(crate) fn check(&mut self, shape: &Shape, has_next: bool, is_end_final: bool, is_repeated: bool) -> Verdict {
         let hint = "if the API ends this way, set http.response.list.optional=true";
-        let is_doubtful = match &page.shape {
+        let is_doubtful = match shape {
             Shape::Skipped => false,
             Shape::Array { fields, row_fields } => {
                 self.fields.clone_from(fields);
@@ -66,7 +64,7 @@ impl KnownShape {
             Shape::Blank => return Verdict::Refuse(format!("the next page has an empty body: {hint}")),
             Shape::Missing(fields) => match fields.difference(&self.fields).next() {
                 Some(field) => return Verdict::Refuse(format!("the next page has {field:?} instead of rows: {hint}")),
-                None => page.next.is_none() || is_repeated,
+                None => !has_next || is_repeated,
             },
         };
         if is_doubtful && is_end_final && self.confirmations < CONFIRMATIONS {

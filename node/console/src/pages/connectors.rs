@@ -35,7 +35,7 @@ pub(super) async fn call(cx: &Cx, method: &'static str, path: &str, body: Option
         cx.console.access.denied(&cx.caller, &action);
         return Err(Problem::denied("Connectors require the operation Alter on the cluster"));
     }
-    worker.call(cx, method, path, body).await.map_err(|problem| match problem.status {
+    worker.call(cx.requester(), method, path, body).await.map_err(|problem| match problem.status {
         // The browser would discard the Kafka login and ask for another.
         StatusCode::UNAUTHORIZED if cx.session.user.is_some() => {
             let message = "The Connect worker requires a login of its own. Put it in --connect-url.";

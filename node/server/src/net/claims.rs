@@ -1,15 +1,15 @@
 //! Lets a service of this cluster, such as the console, give a connection the address of its caller.
 //!
-//! [`tidelog_service::caller::claim`] describes the exchange. A connection whose claim is rejected is closed.
+//! [`tidelog_service::claim`] describes the exchange. A connection whose claim is rejected is closed.
 
 use tidelog_core::kafka::FrameReader;
-use tidelog_service::caller::claim::{CLAIM_BYTES, Challenge, REQUEST, encode_result};
+use tidelog_service::claim::{CLAIM_BYTES, Challenge, REQUEST, encode_result};
 use tokio::io::AsyncReadExt;
 
 use super::slots::Slot;
 use super::transport::Transport;
 use crate::limits::READ_BYTES_MIN;
-use crate::peer::{NodeKeys, UntrustedKey};
+use crate::node_keys::{NodeKeys, UntrustedKey};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ClaimFailure {

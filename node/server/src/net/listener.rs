@@ -28,7 +28,7 @@ use crate::host::{Reserved, TcpStream, sockopt};
 use crate::inbox::{Inbox, Message};
 use crate::limits::KEEPALIVE_AFTER;
 use crate::metrics::ClientCounters;
-use crate::peer::NodeKeys;
+use crate::node_keys::NodeKeys;
 
 /// At shutdown, the time that a newly accepted client gets to send its first request.
 const FIRST_REQUEST_GRACE: Duration = Duration::from_millis(200);

@@ -22,7 +22,7 @@ use super::task::OwnedTask;
 use super::transport::{ReadHalf, Transport};
 use crate::host::TcpStream;
 use crate::limits::{DRAIN_TIMEOUT, FRAME_BYTES_FREE, READ_BYTES_MIN};
-use crate::peer::NodeKeys;
+use crate::node_keys::NodeKeys;
 use crate::sasl::settings::RESERVED_USER;
 
 /// A connection that may send requests to the broker.

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tidelog_core::id::NodeId;
-use tidelog_service::caller::claim::PublicKey;
+use tidelog_service::claim::PublicKey;
 use tidelog_service::warn;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::lookup_host;

@@ -11,7 +11,7 @@
 //!
 //! The connecting broker may send a TLS handshake in place of its message. Both sides then start again inside TLS.
 //! In place of its message, it may also send the magic and the version `0x8001`, which requests the key of
-//! `super::keys`. The accepting broker then sends that key (32) and closes the connection.
+//! `crate::node_keys`. The accepting broker then sends that key (32) and closes the connection.
 //!
 //! Without TLS, any process that can reach the port can claim to be any broker.
 

@@ -17,7 +17,7 @@ use tidelog_core::effect::Input;
 use tidelog_core::id::{DirectoryId, NodeId};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::peer::{BadEnvelope, Envelope};
-use tidelog_service::caller::claim::PublicKey;
+use tidelog_service::claim::PublicKey;
 use tidelog_service::{debug, warn};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::sync::oneshot::error::TryRecvError;

@@ -10,7 +10,6 @@
 mod dialer;
 mod frames;
 pub mod hello;
-mod keys;
 mod link;
 mod listener;
 mod queue;
@@ -30,10 +29,10 @@ use crate::host::{TcpListener, random};
 use crate::inbox::Inbox;
 use crate::metrics::Counters;
 use crate::net::{FramePool, memory_budget};
+use crate::node_keys::NodeKeys;
 use crate::tls::PeerTls;
 use dialer::{Dialer, Purpose};
 use hello::PeerIdentity;
-pub(crate) use keys::{NodeKeys, UntrustedKey};
 use link::{Backoff, Link};
 use listener::{PeerListener, Shared};
 use queue::{Receiver, Sender};
@@ -117,7 +116,9 @@ impl Links {
                 (self.own, self.shutdown.clone(), Backoff::new(u64::from_ne_bytes(random())));
             let dialer = Dialer { own, to, address, tls: tls.cloned(), purpose: Purpose::Envelopes };
             if let Some(keys) = &self.keys {
-                tokio::spawn(Arc::clone(keys).refresh_forever(Dialer { purpose: Purpose::Key, ..dialer.clone() }));
+                let keys = Arc::clone(keys);
+                let dialer = Dialer { purpose: Purpose::Key, ..dialer.clone() };
+                tokio::spawn(async move { keys.refresh_forever(dialer.to, || dialer.request_key()).await });
             }
             let connections = Arc::clone(&counters.peers);
             let (link, inbox) = (Link { dialer, connections, queue, peer_connected, shutdown, backoff }, inbox.clone());

@@ -8,7 +8,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use subtle::ConstantTimeEq as _;
 use tidelog_protocol::security::{ANONYMOUS, Secret};
 
-use super::claim::Signer;
+use crate::claim::Signer;
 use crate::client::Security;
 use crate::host::random;
 use crate::http::{Guard, Refusal, Request, StatusCode};

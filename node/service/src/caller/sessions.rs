@@ -15,7 +15,7 @@ use tidelog_sasl::Mechanism;
 use tokio::sync::Semaphore;
 
 use super::access::{Access, basic_credentials};
-use super::claim::ClaimError;
+use crate::claim::ClaimError;
 use crate::client::{Driver, Security, password_credentials};
 use crate::tls::ClientTls;
 

@@ -15,7 +15,7 @@ use super::credentials::{self, CredentialSource, JAAS};
 use super::oauth::TokenError;
 use super::probe;
 use super::properties::{ClientProperties, Protocol};
-use crate::caller::claim::{ClaimError, Signer};
+use crate::claim::{ClaimError, Signer};
 use crate::host::{random, run_blocking};
 use crate::tls::{ClientTls, HandshakeError, WatchedStores, looks_like_tls};
 

@@ -17,14 +17,10 @@ use tidelog_service::{info, warn};
 use super::archive::{BYTES_MAX, DEPTH_MAX, ENTRIES_MAX};
 use super::checksum::{Checksum, Hashing};
 use super::discovery::entries;
-use super::index::INDEX_FILE;
-use super::unlisted::{imported_modules, omitted_paths};
+use super::unlisted::{imported_modules, is_generated, omitted_paths};
 
 /// The start of the year 2000. GNU tar warns about a time of 0.
 const MODIFIED: u64 = 946_684_800;
-
-/// The entries at the top of a project that are left out if the manifest lists no `files`.
-const NOT_PACKED: [&str; 3] = ["target", "venv", INDEX_FILE];
 
 /// The reason that a plugin cannot be packed.
 #[derive(Debug, thiserror::Error)]
@@ -149,12 +145,6 @@ impl Package {
         }
         Ok(tar.into_inner()?.finish()?.finish().1)
     }
-}
-
-/// Whether an entry of the directory `parent` is a cache, a backup or the output of a build.
-pub(super) fn is_generated(parent: &Path, name: &str) -> bool {
-    let is_output = parent.as_os_str().is_empty() && (NOT_PACKED.contains(&name) || name.ends_with(".tar.gz"));
-    is_output || name == "__pycache__" || name.ends_with('~')
 }
 
 fn append(

@@ -9,7 +9,16 @@ use std::path::{Path, PathBuf};
 use tidelog_sdk::protocol::MANIFEST_FILE;
 
 use super::archive::DEPTH_MAX;
-use super::pack::is_generated;
+use super::index::INDEX_FILE;
+
+/// The entries at the top of a project that are left out if the manifest lists no `files`.
+const NOT_PACKED: [&str; 3] = ["target", "venv", INDEX_FILE];
+
+/// Whether an entry of the directory `parent` is a cache, a backup or the output of a build.
+pub(super) fn is_generated(parent: &Path, name: &str) -> bool {
+    let is_output = parent.as_os_str().is_empty() && (NOT_PACKED.contains(&name) || name.ends_with(".tar.gz"));
+    is_output || name == "__pycache__" || name.ends_with('~')
+}
 
 /// The entries at the top of a project that serve only to build, test or describe it.
 const DEVELOPMENT: [&str; 14] = [

@@ -122,7 +122,7 @@ fn timer_and_client_keys() -> Vec<Key> {
         string("http.throttler.interval.millis", "An older name of the interval.").of_type(KeyType::Long),
         string("http.throttler.catchup.interval.millis", "An older name of the catch-up interval.")
             .of_type(KeyType::Long),
-        string("http.client.keystore", "A PEM or PKCS12 file with a client certificate and its key."),
+        string("http.client.keystore", "A PEM, PKCS12 or JKS file with a client certificate and its key."),
         password("http.client.keystore.password", "The password of the key store."),
     ]
 }

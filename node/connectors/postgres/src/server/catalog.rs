@@ -10,7 +10,7 @@ use tidelog_postgres_client::Connection;
 use tidelog_sdk::Result;
 
 use super::session::select;
-use super::tables::TableRow;
+use super::tables::{TableRow, key_index};
 use crate::events::{ColumnDefinition, Definition};
 use crate::pgoutput::{Attribute, Relation};
 use crate::settings::Format;
@@ -166,20 +166,6 @@ impl Catalog {
         self.built_in.extend(row.clone().filter(|_| oid < FIRST_USER_OID).map(|row| (oid, row)));
         Ok(row)
     }
-}
-
-/// Returns a query for the `columns` of a table's key. The key is the primary key, or else the index of the replica
-/// identity, or else the first unique index without generated columns, which the stream may omit.
-pub(super) fn key_index(table: &str) -> String {
-    format!(
-        "SELECT (indkey::int2[])[0:indnkeyatts - 1] AS columns, indimmediate FROM pg_index
-        WHERE indrelid = {table} AND indisunique AND indisvalid AND indpred IS NULL AND indexprs IS NULL
-        AND (indisprimary OR indisreplident OR NOT EXISTS (
-            SELECT FROM pg_attribute
-            WHERE attrelid = indrelid AND attnum = ANY((indkey::int2[])[0:indnkeyatts - 1]) AND attgenerated <> ''
-        ))
-        ORDER BY indisprimary DESC, indisreplident DESC, indexrelid::regclass::text LIMIT 1"
-    )
 }
 
 /// Returns the qualified names of a table's ancestors and partitions, if the settings need them. Unlike

@@ -7,7 +7,6 @@ use tidelog_connectors_common::status;
 use tidelog_postgres_client::{Connection, quote_identifier, quote_literal};
 use tidelog_sdk::Result;
 
-use super::catalog::key_index;
 use super::session::select;
 use crate::settings::{Settings, SnapshotMode};
 
@@ -264,4 +263,18 @@ fn tables_query(publication: &str, server_version: u32) -> String {
 /// Lists the first few tables for a message.
 pub(super) fn names<'a>(tables: impl IntoIterator<Item = &'a TableRow>) -> String {
     status::list(tables.into_iter().map(TableRow::qualified))
+}
+
+/// Returns a query for the `columns` of a table's key. The key is the primary key, or else the index of the replica
+/// identity, or else the first unique index without generated columns, which the stream may omit.
+pub(super) fn key_index(table: &str) -> String {
+    format!(
+        "SELECT (indkey::int2[])[0:indnkeyatts - 1] AS columns, indimmediate FROM pg_index
+        WHERE indrelid = {table} AND indisunique AND indisvalid AND indpred IS NULL AND indexprs IS NULL
+        AND (indisprimary OR indisreplident OR NOT EXISTS (
+            SELECT FROM pg_attribute
+            WHERE attrelid = indrelid AND attnum = ANY((indkey::int2[])[0:indnkeyatts - 1]) AND attgenerated <> ''
+        ))
+        ORDER BY indisprimary DESC, indisreplident DESC, indexrelid::regclass::text LIMIT 1"
+    )
 }

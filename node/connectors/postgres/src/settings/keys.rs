@@ -64,7 +64,7 @@ pub(super) const COMPATIBILITY: Compatibility = Compatibility {
         ("column.whitelist", "use column.include.list"),
         ("converters", "use the *.handling.mode settings or a transform"),
         ("database.sslfactory", "use database.sslmode and database.sslrootcert"),
-        ("driver.", "the connector does not use JDBC"),
+        ("driver.", "the connector does not use JDBC, so use the setting that starts with database."),
         ("notification.enabled.channels", "the task's status shows the progress of a snapshot"),
         ("post.processors", "set REPLICA IDENTITY FULL to get the values of unchanged columns"),
         ("schema.blacklist", "use schema.exclude.list"),
@@ -94,6 +94,8 @@ fn server() -> Vec<Key> {
         string("database.sslcert", "The file of the client's certificate."),
         string("database.sslkey", "The file of the client's key."),
         password("database.sslpassword", "The password of the client's key."),
+        text("database.channelBinding", "disable", "Whether SCRAM is bound to TLS: disable, prefer or require."),
+        text("database.targetServerType", "any", "With primary or secondary, a server in the other role is refused."),
         long("database.query.timeout.ms", 600_000, "How long the server may be silent. 0 means one day."),
         string("database.initial.statements", "SQL to run on each new connection."),
         text(

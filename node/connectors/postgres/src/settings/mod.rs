@@ -14,7 +14,7 @@ pub(crate) use masks::Mask;
 use patterns::Filter;
 pub(crate) use patterns::Patterns;
 use tidelog_connectors_common::settings::{Checked, Reader, reader};
-use tidelog_postgres_client::{Options, SslMode, quote_identifier};
+use tidelog_postgres_client::{ChannelBinding, Options, ServerType, SslMode, quote_identifier};
 use tidelog_sdk::Config;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(20);
@@ -165,7 +165,7 @@ fn connection(config: &Reader<'_>) -> Options {
         key.starts_with("database.") && !key.starts_with("database.history") && !keys().any(|it| it.name == *key)
     };
     for key in config.iter().map(|(key, _)| key).filter(is_unknown) {
-        config.fail(key, "this setting is unknown: check its spelling. JDBC driver properties are not supported");
+        config.fail(key, "this setting is unknown: check its spelling. Few JDBC driver properties are supported");
     }
     let secret = |key| config.exact(key).filter(|value| !value.is_empty()).map(str::to_owned);
     let ssl_mode = config.ok_at("database.sslmode", config.required("database.sslmode").parse());
@@ -180,6 +180,8 @@ fn connection(config: &Reader<'_>) -> Options {
         ssl_cert: owned(config, "database.sslcert"),
         ssl_key: owned(config, "database.sslkey"),
         ssl_password: secret("database.sslpassword"),
+        channel_binding: config.choice("database.channelBinding", ChannelBinding::NAMES),
+        server_type: config.choice("database.targetServerType", ServerType::NAMES),
         parameters: vec![("application_name".to_owned(), "tidelog".to_owned())],
         connect_timeout: CONNECT_TIMEOUT,
         timeout: duration(config, "database.query.timeout.ms").unwrap_or(DAY),

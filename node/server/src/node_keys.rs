@@ -4,15 +4,13 @@
 //! from its peer port. So a key is as trustworthy as anything else that comes from that port.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use tidelog_core::id::NodeId;
-use tidelog_service::caller::claim::{Claim, PublicKey};
+use tidelog_service::claim::{Claim, PublicKey};
 use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
 
-use super::dialer::Dialer;
 use crate::cluster::Cluster;
 
 /// The pause between two requests to one node. Any client can cause a request.
@@ -29,7 +27,7 @@ pub(crate) enum UntrustedKey {
 
 pub(crate) struct NodeKeys {
     node: NodeId,
-    pub(super) own: PublicKey,
+    pub(crate) own: PublicKey,
     others: BTreeMap<NodeId, RemoteKey>,
 }
 
@@ -66,12 +64,15 @@ impl NodeKeys {
         }
     }
 
-    /// Requests the key of the dialer's node whenever a claim needs it. The link to that node logs why it is down.
-    pub(super) async fn refresh_forever(self: Arc<Self>, dialer: Dialer) {
-        let Some(remote) = self.others.get(&dialer.to) else { return };
+    /// Requests the key of a node whenever a claim needs it. The link to that node logs why it is down.
+    pub(crate) async fn refresh_forever<F>(&self, node: NodeId, request_key: impl Fn() -> F)
+    where
+        F: Future<Output = Option<PublicKey>>,
+    {
+        let Some(remote) = self.others.get(&node) else { return };
         loop {
             remote.wanted.notified().await;
-            let key = dialer.request_key().await;
+            let key = request_key().await;
             remote.latest.send_modify(|latest| *latest = (key.or(latest.0), key.is_some()));
             sleep(REQUEST_PAUSE).await;
         }
