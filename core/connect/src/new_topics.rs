@@ -19,6 +19,8 @@ pub struct NewTopics {
     groups: Vec<CreationGroup>,
     /// The values of the connector's settings that are topic names, or patterns or prefixes for them.
     names: Vec<String>,
+    /// The connector's own offsets topic, which its records must not go to.
+    pub(crate) offsets_topic: Option<String>,
 }
 
 /// A topic creation group.
@@ -50,7 +52,7 @@ impl NewTopics {
         groups.push(default);
         let is_name = |key: &str| NAME_KEYS.iter().any(|suffix| key.ends_with(suffix));
         let names = settings.iter().filter(|(key, _)| is_name(key)).map(|(_, value)| value.to_owned());
-        Self { groups, names: names.collect() }
+        Self { groups, names: names.collect(), offsets_topic: settings.get("offsets.storage.topic").map(str::to_owned) }
     }
 
     /// Returns whether an unusable topic name is the doing of a setting, as opposed to the source's input.

@@ -200,9 +200,11 @@ def test_change_of_the_key_columns_is_reported(capture):
     capture.wait_for_progress("the key of public.items has other columns now")
 
 
-def test_renamed_table_with_hidden_columns_is_not_read_without_a_signal(capture):
+def test_renamed_table_with_hidden_columns_fails_the_task_until_the_patterns_match(capture):
     capture.sql(ITEMS)
     capture.start({"column.exclude.list": "public.items.name"})
     capture.sql(insert(1, 1), "ALTER TABLE items RENAME TO goods", "INSERT INTO goods VALUES (2, 'secret')")
+    capture.worker.wait_for_trace("shop", "public.goods was renamed")
+    capture.create({"column.exclude.list": "public.(items|goods).name"})
     capture.wait_for_progress("the topics lack the earlier rows of public.goods")
-    assert [value["after"] for value in capture.values(1, "goods")] == [{"id": 2}]
+    assert {str(value["after"]) for value in capture.values(1, "goods")} == {"{'id': 2}"}

@@ -92,7 +92,7 @@ pub fn damaged_partitions(
         // That is unknown while one of them is down.
         let is_unknown = metadata.is_some_and(|it| it.replicas.iter().any(|broker| !reporting.contains(broker)));
         let can_elect = has_leader || is_unknown || 2 * intact > replicas || damaged.values().all(Option::is_some);
-        let remedy = match damaged.values().flatten().max() {
+        let remedy = match damaged.values().flatten().min() {
             _ if intact > 0 && can_elect => Remedy::Repair,
             Some(before) => Remedy::DeleteRecords { before: *before },
             None if UNDELETABLE_TOPICS.contains(&topic.as_str()) => Remedy::Restore,

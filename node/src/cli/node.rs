@@ -121,6 +121,9 @@ impl NodeArgs {
     fn settings(&self) -> Result<KafkaSettings, String> {
         let file = self.config_file.as_deref().or_else(|| self.config_env.then(KafkaSettings::mounted_file).flatten());
         let mut settings = file.map(KafkaSettings::read).transpose()?.unwrap_or_default();
+        if self.config_file.is_none() {
+            settings.keep_existing_data();
+        }
         if self.config_env {
             settings.read_environment(std::env::vars_os())?;
         } else if let Some(name) = BROKER_VARIABLES.into_iter().find(|name| std::env::var_os(name).is_some()) {

@@ -24,6 +24,13 @@ pub(crate) fn decode(body: &str) -> Result<Vec<u8>, StoreError> {
     STANDARD.decode(digits).map_err(|_| StoreError::InvalidBase64)
 }
 
+/// Whether a list of uses has `serverAuth`, `clientAuth` or `anyExtendedKeyUsage`.
+fn has_tls(uses: &[u8]) -> bool {
+    const TLS: [&[u8]; 3] =
+        [b"\x2b\x06\x01\x05\x05\x07\x03\x01", b"\x2b\x06\x01\x05\x05\x07\x03\x02", b"\x55\x1d\x25\x00"];
+    der::elements(uses).unwrap_or_default().iter().any(|(_, oid)| TLS.contains(oid))
+}
+
 /// Returns the certificates, also those with the labels of OpenSSL's `-trustout` and of old tools.
 pub(crate) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, StoreError> {
     let mut certificates = Vec::new();
@@ -32,7 +39,9 @@ pub(crate) fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, S
             let bytes = decode(body)?;
             let (_, uses) = der::first(&bytes).ok_or(StoreError::DamagedCertificate)?;
             // OpenSSL appends the uses for which a certificate is trusted, and those for which it is rejected.
-            let is_rejected = der::fields(uses).is_some_and(|uses| uses.iter().any(|(tag, _)| *tag == EXPLICIT_0));
+            let excludes_tls =
+                |&(tag, list): &(u8, &[u8])| tag == EXPLICIT_0 || (tag == der::SEQUENCE && !has_tls(list));
+            let is_rejected = der::fields(uses).is_some_and(|uses| uses.iter().any(excludes_tls));
             if !is_rejected {
                 certificates.push(bytes[..bytes.len() - uses.len()].to_vec().into());
             }

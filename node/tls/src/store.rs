@@ -129,7 +129,10 @@ pub(crate) fn keys(source: &Source, settings: &TlsSettings) -> Result<Vec<KeyEnt
             keys.map(|key| Ok(KeyEntry { key: key?, certificates: certificates.clone() })).collect()
         }
     };
-    if entries.iter().any(Result::is_ok) {
+    let is_of_authority = |entry: &KeyEntry| entry.certificates.first().is_some_and(|it| certificate::is_authority(it));
+    // If a key stays locked, that of an authority in the same store is no substitute for it.
+    let has_all = !entries.is_empty() && entries.iter().all(Result::is_ok);
+    if has_all || entries.iter().flatten().any(|it| !is_of_authority(it)) {
         return Ok(entries.into_iter().flatten().collect());
     }
     Err(entries.into_iter().find_map(Result::err).unwrap_or(StoreError::NoKey))

@@ -124,6 +124,9 @@ impl Broker {
     /// Notifies the journal of a full disk, decides whether it may use bulk files, and frees the space in those that it
     /// has released.
     fn space_tick(&mut self, out: &mut Effects) {
+        if std::mem::take(&mut self.replicas.dropped_for_space) {
+            self.note_disk_full(0, out);
+        }
         let disk_full = self.storage.full.is_some();
         self.storage.alarm.tick(self.disk_space, self.config.settings.journal_file_bytes, self.now.mono);
         self.storage.journal().set_disk_full(disk_full);

@@ -105,6 +105,8 @@ pub(crate) struct Replicas {
     pub(super) replay_backlog: ReplayBacklog,
     /// Whether replicas have yet to be started or removed to match the metadata image.
     pub(crate) unreconciled: bool,
+    /// Whether entries were dropped since the last tick, because they were larger than the free space.
+    pub(crate) dropped_for_space: bool,
     pub(super) retiring: BTreeMap<RaftGroupId, Retiring>,
     pub(crate) suspended: Suspended,
     /// The replicas that need ticks. The others are idle.

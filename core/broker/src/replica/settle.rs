@@ -157,6 +157,7 @@ impl Replicas {
         // entries as if the network had lost them.
         let bytes = message.raft.entries.iter().map(|entry| entry.data.len() as u64).sum();
         if group != RaftGroupId::CONTROLLER && bytes > 0 && !cx.journal.can_accept(bytes) {
+            self.dropped_for_space |= !cx.journal.has_space_for(bytes);
             return;
         }
         let Some(replica) = self.running.get_mut(&group) else { return };

@@ -21,6 +21,7 @@ impl Destinations {
         let cluster = spec.overrides.worker.cluster.iter();
         let internal = cluster.flat_map(|it| [&it.configs.name, &it.offsets.name, &it.statuses.name]);
         let reserved = internal.chain(spec.errors.letters.as_ref().map(|letters| &letters.topic));
+        let reserved = reserved.chain(&spec.new_topics.offsets_topic);
         Self { reserved: reserved.cloned().collect(), new_topics: spec.new_topics.clone(), last_valid: None }
     }
 

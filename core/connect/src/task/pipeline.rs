@@ -140,7 +140,11 @@ impl Pipeline {
         // The chain has checked the size.
         *bytes += record.size().unwrap_or_default().saturating_sub(budget.used());
         let Record { topic, key, value, headers, timestamp: changed, .. } = record;
-        let headers = self.write_headers(headers)?;
+        let mut headers = self.write_headers(headers)?;
+        if self.transforms.hides_data() {
+            // This header of the Postgres source repeats the values of some fields.
+            headers.retain(|(name, _)| name != "__tidelog.exact");
+        }
         Ok(Some(SinkRecord { place, offset, topic, timestamp: changed.unwrap_or(timestamp), key, value, headers }))
     }
 

@@ -31,8 +31,12 @@ impl Probation {
         self.held.push((origin, error));
     }
 
-    /// Ends the probation, and returns the records to skip.
-    pub(super) fn pass(&mut self) -> Vec<(Origin, RecordError)> {
+    /// Ends the probation because `topic` has accepted a record, and returns the records to skip.
+    pub(super) fn accepted(&mut self, topic: &str) -> Vec<(Origin, RecordError)> {
+        // Debezium's heartbeats and transaction markers pass through the transforms that rows fail in.
+        if self.is_over || topic.starts_with("__debezium-heartbeat.") || topic.ends_with(".transaction") {
+            return Vec::new();
+        }
         self.is_over = true;
         self.take()
     }

@@ -418,7 +418,7 @@ impl Source {
                     actions.metrics.records += 1;
                     actions.metrics.bytes += bytes as u64;
                     self.ack(call.0, actions);
-                    for (origin, error) in self.probation.pass() {
+                    for (origin, error) in self.probation.accepted(&self.topics[topic].name) {
                         self.skip_in_flight(origin, error, actions);
                     }
                 }
@@ -653,6 +653,15 @@ impl Source {
             return;
         }
         let unsettled = || self.sent.iter().filter(|sent| !sent.acked).count();
+        let (records, bytes) = self.received();
+        let has_credit = records < self.granted.0 && bytes < self.granted.1;
+        // No good record can arrive any more, and a single bad one says nothing about the configuration.
+        if !has_credit && self.pending_failure.is_none() && unsettled() == 1 {
+            for (origin, error) in self.probation.take() {
+                self.skip_in_flight(origin, error, actions);
+            }
+            return;
+        }
         let failure = match &self.pending_failure {
             Some((_, end)) => Some(end.clone()),
             None => self.probation.check(now, unsettled),

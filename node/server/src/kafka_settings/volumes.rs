@@ -71,6 +71,17 @@ impl KafkaSettings {
         Some(file)
     }
 
+    /// Drops the `log.dirs` of a mounted file if that is empty and the image's default has data. Release 0.2.0 ignored
+    /// such a file.
+    #[doc(hidden)]
+    pub fn keep_existing_data(&mut self) {
+        let is_empty = self.get("log.dirs").is_some_and(|directory| !is_formatted(Path::new(directory)));
+        if is_empty && is_formatted(Path::new(IMAGE_DEFAULT)) {
+            warn!("ignoring log.dirs of the mounted file, because {IMAGE_DEFAULT} has data");
+            self.remove("log.dirs");
+        }
+    }
+
     /// Puts the data into the mounted volume, unless the settings name a directory or the default one has data.
     #[doc(hidden)]
     pub fn use_mounted_volume(&mut self) {
@@ -81,7 +92,11 @@ impl KafkaSettings {
             Some(directory) => PathBuf::from(directory),
             None if is_formatted(&default) => default,
             None => {
-                let existing = mounts.data_dirs().find(|directory| is_formatted(Path::new(directory)));
+                // A volume that has become read-only still has the data, so the broker must not start elsewhere.
+                let is_image = self.get("log.dir") == Some(IMAGE_DEFAULT);
+                let known = if is_image { &VOLUMES[..] } else { &[] };
+                let mut candidates = mounts.data_dirs().chain(known.iter().map(|(_, data)| *data));
+                let existing = candidates.find(|directory| is_formatted(Path::new(directory)));
                 if let Some(directory) = existing.or(mounts.data_dirs().next()) {
                     self.set("log.dirs", directory);
                 }

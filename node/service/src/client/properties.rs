@@ -132,7 +132,7 @@ impl ClientProperties {
         self.has_credentials() || self.get("sasl.oauthbearer.token.endpoint.url").is_some()
     }
 
-    pub(super) fn has_credentials(&self) -> bool {
+    pub fn has_credentials(&self) -> bool {
         self.has_any(LOGIN)
     }
 

@@ -34,6 +34,12 @@ fn prepare(
     let security = task.security_settings().map(|(cluster, settings)| {
         let Some(settings) = settings else { return Ok(inherited.clone()) };
         let properties = ClientProperties::default().overlay(settings.into_iter());
+        // The worker's JAAS file would otherwise supply a password to any host that the connector names.
+        if properties.protocol().is_ok_and(|protocol| protocol.has_sasl) && !properties.has_credentials() {
+            return Err(format!(
+                "{cluster}.cluster.* settings: SASL needs sasl.jaas.config, or sasl.username and sasl.password"
+            ));
+        }
         Security::load(&properties).map_err(|why| format!("{cluster}.cluster.* settings: {why}"))
     });
     let security = security.collect::<Result<Vec<_>, String>>()?;

@@ -155,10 +155,12 @@ impl<'a> Backfill<'a> {
         Ok(())
     }
 
-    /// A table without a key, or with a query of its own, cannot be read in chunks.
+    /// A table without a key, or with a query of its own, cannot be read in chunks. Neither can one whose key is
+    /// hidden, because offsets hold the key of the last chunk.
     fn is_blocking(&self, Source { request, target, .. }: Source<'_>) -> bool {
         let has_query = request.filter.is_none() && self.settings.snapshot.queries.contains_key(&target.qualified());
-        request.is_blocking || has_query || !target.has_ordering_key()
+        let is_hidden = |column: &String| self.settings.format.hides(&target.qualified(), &[], column).unwrap_or(true);
+        request.is_blocking || has_query || !target.has_ordering_key() || target.key.iter().any(is_hidden)
     }
 
     /// Returns `false` if the snapshot must wait for other transactions.

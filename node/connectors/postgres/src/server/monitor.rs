@@ -149,6 +149,11 @@ impl<'a> Monitor<'a> {
         }
         // The patterns that hide a table's columns may not match its new name.
         let may_expose = self.settings.format.hides_columns() && leaves.iter().any(|it| differences.is_renamed(it));
+        let has_unmatched = self.audit.iter().flatten().any(|it| it.ends_with("matches no SCHEMA.TABLE.COLUMN"));
+        if may_expose && has_unmatched {
+            let why = format!("{name} was renamed: correct the patterns that exclude or mask its columns");
+            return Err(Error::config(why));
+        }
         let mut oids = Vec::new();
         for leaf in leaves {
             if !is_empty(connection, leaf)? {
