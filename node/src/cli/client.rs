@@ -185,6 +185,9 @@ fn without_subject<'a>(action: &str, message: &'a str) -> &'a str {
     }
 }
 
+const FULL_DISK_HINT: &str =
+    "; if the broker's log reports a full disk, delete topics or records, or lower a retention";
+
 /// Formats a failed operation for the user, with a hint where there is one. `action` completes "could not ...".
 pub(super) fn operation_error(action: &str, failure: &Failure) -> CommandError {
     CommandError::Failed(failure_message(action, failure))
@@ -205,7 +208,10 @@ pub(super) fn failure_message(action: &str, failure: &Failure) -> String {
             )
         }
         Failure::Unknown { why } => {
-            format!("the request to {action} may or may not have succeeded ({why}); check the result before you retry")
+            let storage = if why.contains("KAFKA_STORAGE_ERROR") { FULL_DISK_HINT } else { "" };
+            format!(
+                "the request to {action} may or may not have succeeded ({why}){storage}; check the result before you retry"
+            )
         }
     }
 }
@@ -214,6 +220,7 @@ fn hint(action: &str, error: ErrorCode, message: &str) -> &'static str {
     match error {
         // The message has the cause and the next step.
         _ if message.contains(Unreachable::PREFIX) || message.contains("not Kafka's protocol") => "",
+        _ if error == ErrorCode::KafkaStorageError || message.contains("KAFKA_STORAGE_ERROR") => FULL_DISK_HINT,
         ErrorCode::UnknownTopicOrPartition => {
             "; create the topic with `tidelog topic create`, or list them with `tidelog topic list`"
         }

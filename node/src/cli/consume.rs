@@ -350,5 +350,11 @@ pub(super) fn print(out: &mut impl Write, args: &ConsumeArgs, record: &Consumed)
     if !args.client.json {
         return args.format.print(out, record);
     }
+    if record.headers.iter().any(|(name, _)| name.contains(char::REPLACEMENT_CHARACTER)) {
+        let Consumed { topic, partition, offset, .. } = record;
+        tracing::warn!(
+            "a header name at offset {offset} in {topic}-{partition} has U+FFFD, which replaces invalid UTF-8"
+        );
+    }
     print_json(out, &crate::record_json::to_json(record))
 }

@@ -321,7 +321,11 @@ mod tests {
         assert!(accepts(COMMON_NAME_ONLY, COMMON_NAME_ONLY, "localhost", VALID_AT));
         assert!(!accepts(COMMON_NAME_ONLY, WITH_ADDRESS, "127.0.0.1", VALID_AT), "not listed");
         assert!(!accepts(WITH_ADDRESS, WITH_ADDRESS, "127.0.0.1", 2 * VALID_AT), "expired");
-        assert!(!accepts(WITH_ADDRESS, WITH_ADDRESS, "localhost", VALID_AT), "alternative names take precedence");
+        assert!(
+            accepts(WITH_ADDRESS, WITH_ADDRESS, "localhost", VALID_AT),
+            "as in Java, only DNS names take precedence"
+        );
+        assert!(!accepts(WITH_ADDRESS, WITH_ADDRESS, "127.0.0.2", VALID_AT), "another address");
         assert!(!accepts(COMMON_NAME_ONLY, COMMON_NAME_ONLY, "localhos", VALID_AT), "another name");
     }
 }

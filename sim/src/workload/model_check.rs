@@ -113,7 +113,13 @@ impl ModelChecker {
         None
     }
 
-    fn on_response(&mut self, response: ResponseBody, now: u64) {
+    fn on_response(&mut self, mut response: ResponseBody, now: u64) {
+        // The model has no disks, so it reports their size as unknown.
+        if let ResponseBody::DescribeLogDirs(response) = &mut response {
+            for directory in &mut response.results {
+                (directory.total_bytes, directory.usable_bytes) = (-1, -1);
+            }
+        }
         let GeneratedRequest { node, version, body } = self.current.as_ref().expect("a request is in flight");
         let header =
             RequestHeader { api_key: body.api_key(), api_version: *version, correlation_id: 0, client_id: None };

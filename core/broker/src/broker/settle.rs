@@ -125,7 +125,7 @@ impl Broker {
     /// has released.
     fn space_tick(&mut self, out: &mut Effects) {
         if std::mem::take(&mut self.replicas.dropped_for_space) {
-            self.note_disk_full(0, out);
+            self.storage.alarm.raise(self.now.mono);
         }
         let disk_full = self.storage.full.is_some();
         self.storage.alarm.tick(self.disk_space, self.config.settings.journal_file_bytes, self.now.mono);

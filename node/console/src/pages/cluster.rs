@@ -31,7 +31,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
             (optional_warning(unreachable.as_deref()))
             (notices(&cluster))
             (damage_notices(&damage))
-            (summary(&cluster, &sizes, &damage.partitions))
+            (summary(&cluster, &sizes, &damage))
             @if cluster.leader.is_none() { (local_status(cx).await) }
             (brokers(&cluster, &sizes))
             (unhealthy_partitions(cx, &cluster.topics)?)
@@ -114,7 +114,8 @@ fn notices(cluster: &ClusterState) -> Markup {
     }
 }
 
-fn summary(cluster: &ClusterState, sizes: &BTreeMap<i32, i64>, damaged: &[DamagedPartition]) -> Markup {
+fn summary(cluster: &ClusterState, sizes: &BTreeMap<i32, i64>, damage: &Damage) -> Markup {
+    let damaged = &damage.partitions;
     let (partitions, under_replicated, offline) = partition_counts(&cluster.topics);
     let up = cluster.brokers.iter().filter(|broker| broker.state == "up").count();
     let (tone, health) = match cluster.leader {
@@ -122,6 +123,7 @@ fn summary(cluster: &ClusterState, sizes: &BTreeMap<i32, i64>, damaged: &[Damage
         Some(_) if offline > 0 => ("error", "Partly offline"),
         Some(_) if damaged.iter().any(|it| !it.is_repairable()) => ("error", "Damaged"),
         Some(_) if !damaged.is_empty() || under_replicated > 0 || up < cluster.brokers.len() => ("warn", "Degraded"),
+        Some(_) if !damage.unchecked.is_empty() => ("warn", "Unknown"),
         Some(_) => ("ok", "Healthy"),
     };
     let bound = if sizes.len() < cluster.brokers.len() { "at least " } else { "" };

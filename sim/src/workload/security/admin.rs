@@ -16,8 +16,9 @@ pub(super) struct Admin {
     brokers: u32,
     config: Config,
     rng: Rng,
-    connections: RawConnections<()>,
-    /// Whether the guest sends bursts. It then starts with a quota, whose removal must end its mutes.
+    /// A request is tagged with whether it was sent after the faults.
+    connections: RawConnections<bool>,
+    /// Whether the guest sends bursts and may have a quota. It starts with one, whose removal must end its mutes.
     has_bursts: bool,
     has_topics: bool,
     is_draining: bool,
@@ -60,7 +61,7 @@ impl Program for Admin {
     }
 
     fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        self.is_done = cx.shared.finished_tenants.len() == TENANT_TOPICS.len();
+        self.is_done = cx.shared.finished_tenants.len() == TENANT_TOPICS.len() && !self.has_bursts;
         if self.is_done {
             return self.connections.close_all(&mut cx.net_effects);
         }
@@ -75,13 +76,22 @@ impl Program for Admin {
         requests.extend((!self.has_topics).then(|| self.create_topics()));
         let conn = self.connections.get_or_open(self.rng.between(1, self.brokers.into()) as i32, &mut cx.net_effects);
         for request in requests {
-            self.connections.send(conn, *request.api_key().served().end(), &request, (), &mut cx.net_effects);
+            self.connections.send(
+                conn,
+                *request.api_key().served().end(),
+                &request,
+                self.is_draining,
+                &mut cx.net_effects,
+            );
         }
         cx.wake = Some(cx.now + self.rng.between(SECOND / 10, SECOND));
     }
 
     fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
-        for ((), response) in self.connections.handle(input, &mut cx.net_effects) {
+        for (is_late, response) in self.connections.handle(input, &mut cx.net_effects) {
+            if is_late && let ResponseBody::AlterClientQuotas(response) = &response {
+                self.has_bursts &= response.entries.iter().any(|entry| entry.error_code != 0);
+            }
             if let ResponseBody::CreateTopics(response) = response {
                 let exists = [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(ErrorCode::code);
                 self.has_topics |= response.topics.iter().all(|topic| exists.contains(&topic.error_code));

@@ -81,6 +81,13 @@ pub(super) fn keys() -> impl Iterator<Item = Key> {
             1000,
             "The most rows that are passed to the worker at once. Results of any size are streamed.",
         ),
+    ];
+    crate::settings::keys().chain(keys).chain(result_keys()).chain(COMPATIBILITY.keys())
+}
+
+/// The settings that decide which values a query returns, and how they are encoded.
+fn result_keys() -> [Key; 5] {
+    [
         string(
             "numeric.mapping",
             "precision_only, best_fit and best_fit_eager_double turn decimals into integers or doubles. The default \
@@ -99,8 +106,7 @@ pub(super) fn keys() -> impl Iterator<Item = Key> {
         ),
         string("transaction.isolation.mode", "The isolation level of queries, such as READ_COMMITTED.")
             .default_value("DEFAULT"),
-    ];
-    crate::settings::keys().chain(keys).chain(COMPATIBILITY.keys())
+    ]
 }
 
 pub(super) struct Settings {
