@@ -90,7 +90,9 @@ impl World {
             let host = &mut self.hosts[broker_index as usize];
             host.explained_journal_writes = host.journal_writes;
         }
-        if point == coverage::ENTRIES_CARRIED {
+        // On a small volume the journal has a few short files, which the clients' writes recycle many times a second.
+        let has_small_volume = self.scenario.variations.volume.is_some() && self.now < self.scenario.chaos;
+        if point == coverage::ENTRIES_CARRIED && !has_small_volume {
             let host = &mut self.hosts[broker_index as usize];
             host.relocations += 1;
             let relocations = host.relocations;

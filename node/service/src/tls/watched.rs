@@ -66,6 +66,7 @@ impl<T: Send + Sync + 'static> Watched<T> {
     }
 
     /// Whether the files have contents that were refused.
+    #[cfg(not(madsim))]
     pub(super) fn is_outdated(&self) -> bool {
         self.0.is_outdated.load(Ordering::Relaxed)
     }
