@@ -1,6 +1,5 @@
 """Sends bursts over a produce quota with librdkafka."""
 
-import pytest
 from confluent_kafka import Producer
 from harness import Broker, wait_until
 
@@ -11,8 +10,15 @@ def await_records(broker: Broker, count: int) -> None:
     wait_until(lambda: broker.count("t") >= count, f"{count} records")
 
 
-@pytest.mark.parametrize("settings", [{"acks": 0}, {"retries": 0}], ids=["acks=0", "retries=0"])
-def test_burst_of_producers_that_never_retry_is_stored(settings: dict[str, int]) -> None:
+def test_burst_without_acknowledgements_is_stored() -> None:
+    assert_burst_is_stored({"acks": 0})
+
+
+def test_burst_without_retries_is_stored() -> None:
+    assert_burst_is_stored({"retries": 0})
+
+
+def assert_burst_is_stored(settings: dict[str, int]) -> None:
     with Broker() as broker:
         broker.create_topic("t")
         # Each producer's records are worth 40 seconds of the quota.
