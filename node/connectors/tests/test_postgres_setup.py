@@ -123,7 +123,7 @@ def test_unsupported_settings_are_refused_by_name(capture):
         "table.whitelist": "public.a",
         "snapshot.mode": "custom",
         "converters": "mine",
-        "database.channelBinding": "require",
+        "database.gssEncMode": "require",
         "column.mask.hash.CRC.with.salt.a": "public.a.b",
         "exactly.once.support": "required",
     }.items():
