@@ -39,7 +39,7 @@ impl From<TlsError> for String {
     }
 }
 
-/// What is wrong with one store.
+/// The reason that a store cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum StoreError {
     #[error("could not read {0} ({1}): check the path and its permissions")]

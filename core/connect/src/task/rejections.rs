@@ -12,7 +12,7 @@ use crate::time::Timestamp;
 /// A timestamp that is this close to the worker's clock stands for the current time.
 const CURRENT_MS: u64 = 5_000;
 
-/// What is wrong with a record.
+/// The reason that a record is rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Fault {
     Size,

@@ -46,7 +46,7 @@ pub(super) struct TargetConfigs {
     pub(super) keeps_timestamps: bool,
 }
 
-/// What is remembered about a source topic between passes.
+/// The state of a source topic that lasts between passes.
 #[derive(Default)]
 struct History {
     /// Its retention when the target topic was last brought up to date.

@@ -57,7 +57,7 @@ struct Item {
     result: Json,
 }
 
-/// Warns that the id of a partition's first record is taken. A replay cannot be told from a recreated topic, whose
+/// Warns that the id of a partition's first record is taken. A replay looks the same as a recreated topic, whose
 /// records replace the old documents, or are dropped by a data stream.
 fn warn_of_reused_ids(record: &SinkRecord, index: &str, out: &mut Vec<FromConnector>) {
     let TopicPartition { topic, partition } = &record.place;
