@@ -6,6 +6,7 @@
 )]
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use serde_json::Value;
 use tidelog_testkit::Command;
@@ -13,6 +14,8 @@ use tidelog_testkit::Command;
 /// Runs the binary, and returns its exit code, stdout and stderr.
 pub(crate) fn run_command(arguments: &[&str]) -> (i32, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog-sim"));
+    // A simulation waits for nothing but the CPU, which it may share with other tests at a low priority.
+    command.timeout(Duration::from_secs(1200));
     // Do not overwrite the developer's `last` seed.
     let output = command.args(arguments).env("CARGO_TARGET_DIR", env!("CARGO_TARGET_TMPDIR")).output();
     let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).expect("text");
