@@ -5,6 +5,8 @@
 //! Decoding never panics and never allocates more than the frame's size. It checks only the structure, so the receiver
 //! must still validate the contents.
 
+pub(crate) mod members;
+pub(crate) mod moves;
 mod snapshot;
 mod status;
 mod transactions;
@@ -347,7 +349,7 @@ impl Envelope {
             formation: self.formation.as_ref().map(Message::to_wire),
             copies: self.copies.iter().map(encode_snapshot_message).collect(),
             newest: self.newest.0,
-            status: self.status.as_deref().map(BrokerStatus::to_wire),
+            status: self.status.as_deref().map(|status| status.to_wire(self.level)),
             transactions: self.transactions.iter().map(TxnMessage::to_wire).collect(),
         };
         let payloads: Vec<Bytes> = self
@@ -422,8 +424,8 @@ impl Envelope {
                 Some(Message::parse(wire).ok_or_else(|| BadEnvelope::Header("malformed formation message".into()))?)
             }
         };
-        if header.status.is_some() && level < FeatureLevel::BROKER_STATE {
-            return Err(BadEnvelope::Header(format!("envelope format {version} cannot carry a broker status")));
+        if header.status.as_ref().is_some_and(|status| level < status.level()) {
+            return Err(BadEnvelope::Header(format!("envelope format {version} cannot carry this broker status")));
         }
         if !header.transactions.is_empty() && level < FeatureLevel::TRANSACTIONS {
             return Err(BadEnvelope::Header(format!("envelope format {version} cannot carry transaction messages")));
@@ -576,6 +578,7 @@ mod tests {
                 high_watermarks: Some(vec![(RaftGroupId(4), Offset(17)), (RaftGroupId(6), Offset(1 << 40))]),
                 controller_log_ends: vec![(ReplicaId(1), Index(9)), (ReplicaId(4), Index(0))],
                 deleted_below: vec![(RaftGroupId(4), Offset(12))],
+                ..BrokerStatus::default()
             })),
             copies: [
                 SnapshotBody::Offer(Offer {

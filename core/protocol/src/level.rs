@@ -63,7 +63,7 @@ impl FeatureLevel {
     /// The level written by versions that predate feature levels.
     pub const FIRST: Self = Self(0);
     /// The newest level that this version supports.
-    pub const NEWEST: Self = Self(8);
+    pub const NEWEST: Self = Self(9);
     /// The first level with retention, compaction and alterable topic configs.
     #[doc(hidden)]
     pub const RETENTION: Self = Self(4);
@@ -79,6 +79,9 @@ impl FeatureLevel {
     /// The first level with bulk files, in which large batches are written only once.
     #[doc(hidden)]
     pub const BULK_FILES: Self = Self(8);
+    /// The first level at which brokers can join and leave, and replicas can move.
+    #[doc(hidden)]
+    pub const SCALING: Self = Self(9);
 
     /// Returns the formats written at this level.
     ///
@@ -124,6 +127,7 @@ impl FeatureLevel {
             6 => Formats { envelope: 8, formation: 8, ..Self::BROKER_STATE.formats() },
             7 => Formats { envelope: 9, image: 5, command: 6, formation: 9, ..Self::TRANSACTIONS.formats() },
             8 => Formats { envelope: 10, formation: 10, ..Self::SECURITY.formats() },
+            9 => Formats { envelope: 11, image: 6, command: 7, formation: 11, ..Self::BULK_FILES.formats() },
             _ => panic!("unsupported feature level"),
         }
     }

@@ -125,6 +125,8 @@ impl Broker {
                 self.replicas.set_all_addresses()
             }
             Ok(Applied::BrokerFenced { node, fenced, repeated: false }) => self.report_fencing(*node, *fenced, out),
+            Ok(Applied::Members(applied)) => self.members_applied(applied, out),
+            Ok(Applied::Moves(applied)) => self.moves_applied(applied, out),
             Ok(Applied::BrokerRegistered { .. }) => self.submit_due(out),
             Ok(Applied::LevelRaised { level }) => out.event(Event::LevelRaised { level: *level }),
             Ok(

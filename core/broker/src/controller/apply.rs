@@ -69,6 +69,13 @@ impl Image {
             Command::AlterSecurity(alter) => self.admit(alter.origin).and_then(|()| self.alter_security(alter.change)),
             Command::RegisterListeners(register) => self.register_listeners(register),
             Command::FenceBroker(fence) => self.fence_broker(&fence),
+            Command::Members(command) => self
+                .admit_scaling(command.origin())
+                .and_then(|()| self.apply_members(index, command))
+                .map(Applied::Members),
+            Command::Moves(command) => {
+                self.admit_scaling(command.origin()).and_then(|()| self.apply_moves(index, command)).map(Applied::Moves)
+            }
         };
         self.digest = self.digest_of(digest, &result).value();
         result
@@ -128,6 +135,8 @@ impl Image {
                     .u64(state.quotas.len() as u64)
             }
             Ok(Applied::ListenersRegistered { .. }) => digest.u64(14).u64(self.security.requires_authorizer.into()),
+            Ok(Applied::Members(applied)) => applied.digest(digest.u64(15)),
+            Ok(Applied::Moves(applied)) => applied.digest(digest.u64(16)),
             Ok(Applied::LevelRaised { level }) => digest.u64(9).u64(u64::from(level.0)),
             Ok(Applied::BrokerConfigsAltered { broker }) => {
                 let configs = self.broker_configs.get(broker).into_iter().flatten();
@@ -484,6 +493,16 @@ impl Image {
     /// For a planted bug: clears the deduplication windows.
     pub(crate) fn forget_commands(&mut self) {
         self.brokers.values_mut().for_each(|broker| broker.window = OriginWindow::default());
+    }
+
+    /// Like [`Self::admit`] for a command of feature level 9, which has no origin if it is idempotent.
+    fn admit_scaling(&mut self, origin: Option<Origin>) -> Result<(), Rejection> {
+        origin.map_or(Ok(()), |origin| self.admit(origin))?;
+        if self.level < FeatureLevel::SCALING {
+            let message = self.level.too_low_for("Changes of brokers and replicas", FeatureLevel::SCALING);
+            return Err(Rejection::new(ErrorCode::UnsupportedVersion, message));
+        }
+        Ok(())
     }
 
     /// Records the command as applied. Fails if it is a duplicate or comes from a stale incarnation or directory.

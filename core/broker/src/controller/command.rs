@@ -15,33 +15,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use prost::Message;
 
+use super::members::{self, MembersCommand};
+use super::moves::{self, MovesCommand};
+pub use super::origin::Origin;
 use crate::id::{DirectoryId, Index, NodeId, RaftGroupId, TopicId};
 use crate::level::FeatureLevel;
-use crate::rng::mix;
 pub use security::{AlterSecurity, RegisterListeners};
-
-/// Identifies a command, so that a retried command is applied only once.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Origin {
-    /// The broker that proposed the command.
-    pub node: NodeId,
-    /// The broker's boot counter, which identifies its incarnation.
-    pub boot: u64,
-    /// Strictly increasing within the incarnation, starting above [`Origin::beginning`].
-    pub sequence: u64,
-}
-
-impl Origin {
-    /// Returns the number above which every incarnation on `directory` starts its sequence numbers.
-    ///
-    /// After a disk replacement, a broker's boot counter restarts at 1 and the broker replays the whole controller log.
-    /// A different starting point per directory lets it distinguish its own commands from those made on the previous
-    /// disk.
-    pub fn beginning(directory: DirectoryId) -> u64 {
-        let half = |from: usize| u64::from_le_bytes(std::array::from_fn(|at| directory.0[from + at]));
-        mix(half(0) ^ mix(half(8))) >> 16
-    }
-}
 
 /// One entry of the controller's log.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -74,6 +53,10 @@ pub enum Command {
     AlterSecurity(AlterSecurity),
     /// Register a broker's listeners, and whether it enforces ACLs.
     RegisterListeners(RegisterListeners),
+    /// Change the brokers of the cluster or their roles.
+    Members(MembersCommand),
+    /// Start, cancel or finish moves of replicas.
+    Moves(MovesCommand),
 }
 
 /// Registers a broker's id, address and data directory.
@@ -368,6 +351,8 @@ impl Command {
             Self::RegisterBroker(_) | Self::RenewController(_) | Self::FenceBroker(_) | Self::RegisterListeners(_) => {
                 None
             }
+            Self::Members(command) => command.origin(),
+            Self::Moves(command) => command.origin(),
             Self::AlterSecurity(alter) => Some(alter.origin),
             Self::CreateTopic(create) => Some(create.origin),
             Self::DeleteTopic(delete) => Some(delete.origin),
@@ -384,6 +369,7 @@ impl Command {
     /// Returns the lowest format version that can represent the command.
     fn version(&self) -> u32 {
         match self {
+            Self::Members(_) | Self::Moves(_) => 7,
             Self::AlterSecurity(_) | Self::RegisterListeners(_) => 6,
             Self::FenceBroker(_) | Self::AlterBrokerConfigs(_) => 5,
             Self::AlterConfigs(_) | Self::CreatePartitions(_) => 4,
@@ -469,6 +455,8 @@ impl Command {
             Self::CreatePartitions(create) => wire::Kind::CreatePartitions(create.into()),
             Self::AlterSecurity(alter) => wire::Kind::AlterSecurity(alter.into()),
             Self::RegisterListeners(register) => wire::Kind::RegisterListeners(register.into()),
+            Self::Members(command) => wire::Kind::Members(members::wire::CommandRecord::new(command)),
+            Self::Moves(command) => wire::Kind::Moves(moves::wire::CommandRecord::new(command)),
             Self::FenceBroker(fence) => {
                 wire::Kind::FenceBroker(wire::Fence { node: fence.node.0, fenced: fence.fenced })
             }
@@ -565,6 +553,8 @@ impl Command {
             wire::Kind::CreatePartitions(create) => Self::CreatePartitions(create.try_into()?),
             wire::Kind::AlterSecurity(alter) => Self::AlterSecurity(alter.try_into()?),
             wire::Kind::RegisterListeners(register) => Self::RegisterListeners(register.try_into()?),
+            wire::Kind::Members(record) => Self::Members(record.parse().ok_or(CommandError::Field("member change"))?),
+            wire::Kind::Moves(record) => Self::Moves(record.parse().ok_or(CommandError::Field("move"))?),
             wire::Kind::FenceBroker(fence) => Self::FenceBroker(FenceBroker::new(node_id(fence.node)?, fence.fenced)),
         })
     }
@@ -682,16 +672,9 @@ pub(super) fn uuid(bytes: &[u8], field: &'static str) -> Result<[u8; 16], Comman
 }
 
 pub(super) fn origin(origin: Option<wire::Origin>) -> Result<Origin, CommandError> {
-    let origin = origin.ok_or(CommandError::Field("origin"))?;
-    Ok(Origin { node: node_id(origin.node)?, boot: origin.boot, sequence: origin.sequence })
+    origin.ok_or(CommandError::Field("origin"))?.parse().ok_or(CommandError::Field("node id"))
 }
 
 fn short(number: i32, field: &'static str) -> Result<i16, CommandError> {
     i16::try_from(number).map_err(|_| CommandError::Field(field))
-}
-
-impl From<Origin> for wire::Origin {
-    fn from(origin: Origin) -> Self {
-        Self { node: origin.node.0, boot: origin.boot, sequence: origin.sequence }
-    }
 }

@@ -12,6 +12,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::command::{Origin, TopicKind, TopicRef};
 use super::configs::{Overrides, TopicConfig, validate_all};
+use super::members::{MembersApplied, MembersState};
+use super::moves::{MovesApplied, MovesState};
 use super::{ORIGIN_WINDOW, PRODUCER_IDS_PER_BLOCK, TOMBSTONE_GROUPS_MAX, names};
 use crate::id::{ClusterId, DirectoryId, Index, NodeId, ProducerId, RaftGroupId, ReplicaId, TopicId};
 use crate::kafka::errors::ErrorCode;
@@ -305,6 +307,10 @@ pub enum Applied {
         /// The broker id.
         node: NodeId,
     },
+    /// The brokers of the cluster or their roles changed.
+    Members(MembersApplied),
+    /// Moves of replicas were started, cancelled or finished.
+    Moves(MovesApplied),
 }
 
 impl Applied {
@@ -320,6 +326,8 @@ impl Applied {
             | Self::BrokerConfigsAltered { .. }
             // The meaning of a config can depend on the feature level.
             | Self::LevelRaised { .. } => true,
+            Self::Members(applied) => applied.concerns_replicas(),
+            Self::Moves(applied) => applied.concerns_replicas(),
             Self::BrokerRegistered { .. }
             | Self::BrokerFenced { .. }
             | Self::ProducerIds { .. }
@@ -381,6 +389,8 @@ pub struct Image {
     /// The dynamic configs of each broker that has any, and the cluster-wide defaults under `None`.
     pub(super) broker_configs: BTreeMap<Option<NodeId>, Overrides>,
     pub(super) security: SecurityState,
+    pub(super) members: MembersState,
+    pub(super) moves: MovesState,
     // The remaining fields are derived from those above.
     names: BTreeMap<String, TopicId>,
     unified: BTreeMap<String, TopicId>,
@@ -415,6 +425,8 @@ impl Image {
             level: FeatureLevel::FIRST,
             broker_configs: BTreeMap::new(),
             security: SecurityState::default(),
+            members: MembersState::default(),
+            moves: MovesState::default(),
             names: BTreeMap::new(),
             unified: BTreeMap::new(),
             groups: BTreeMap::new(),

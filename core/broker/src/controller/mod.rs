@@ -21,13 +21,18 @@
 
 pub mod alter;
 mod apply;
+mod apply_members;
+mod apply_moves;
 mod broker_configs;
 pub mod command;
 pub mod configs;
 pub mod describe;
 mod digest;
 pub mod image;
+pub mod members;
+pub mod moves;
 pub mod names;
+mod origin;
 pub mod placement;
 pub mod responses;
 mod security;

@@ -3,7 +3,7 @@
 //! Decoding checks the image's invariants and rejects newer versions. Re-encoding a decoded image gives the same bytes,
 //! provided they used the version of the image's feature level. Version 2 added `former_deleted`. Version 3 added the
 //! feature level and topic kinds. Version 4 added fencing and dynamic broker configs. Version 5 added listeners, ACLs,
-//! SCRAM credentials and quotas.
+//! SCRAM credentials and quotas. Version 6 added the state of members and moves.
 //!
 //! Snapshots have no checksum. The code that stores or sends them adds one.
 
@@ -16,7 +16,7 @@ use super::command::{self, CommandError, TopicKind, wire::Origin};
 use super::image::{
     BrokerInfo, Controller, GROUP_PARTITION_BITS, Image, OriginWindow, PartitionInfo, Tombstone, TopicInfo,
 };
-use super::{ORIGIN_WINDOW, configs, names};
+use super::{ORIGIN_WINDOW, configs, members, moves, names};
 use crate::id::{ClusterId, DirectoryId, Index, NodeId, RaftGroupId, ReplicaId, TopicId};
 use crate::level::FeatureLevel;
 use crate::security::wire::StateRecord;
@@ -95,6 +95,8 @@ impl Image {
             controllers_ever: self.next_controller.0 - 1,
             level: self.level.0,
             security: StateRecord::new(&self.security),
+            members: members::wire::StateRecord::new(&self.members),
+            moves: moves::wire::StateRecord::new(&self.moves),
             broker_configs: self
                 .broker_configs
                 .iter()
@@ -178,7 +180,31 @@ impl Image {
             }
             image.add_tombstone(index, tombstone);
         }
-        Ok(image)
+        image.with_scaling_state(snapshot.members, snapshot.moves)
+    }
+
+    /// Adds the state of version 6 to an image that is otherwise decoded.
+    fn with_scaling_state(
+        mut self,
+        members: Option<members::wire::StateRecord>,
+        moves: Option<moves::wire::StateRecord>,
+    ) -> Result<Self, SnapshotError> {
+        if self.level < FeatureLevel::SCALING && (members.is_some() || moves.is_some()) {
+            return Err(SnapshotError::Field("feature level"));
+        }
+        if let Some(record) = members {
+            self.members = record.parse().ok_or(SnapshotError::Field("member state"))?;
+        }
+        if let Some(record) = moves {
+            self.moves = record.parse().ok_or(SnapshotError::Field("move"))?;
+        }
+        if !self.has_consistent_members() {
+            return Err(SnapshotError::Field("member state"));
+        }
+        if !self.has_consistent_moves() {
+            return Err(SnapshotError::Field("move"));
+        }
+        Ok(self)
     }
 }
 
@@ -414,6 +440,12 @@ struct Snapshot {
     /// Since version 5.
     #[prost(message, optional, tag = "12")]
     security: Option<StateRecord>,
+    /// Since version 6.
+    #[prost(message, optional, tag = "13")]
+    members: Option<members::wire::StateRecord>,
+    /// Since version 6.
+    #[prost(message, optional, tag = "14")]
+    moves: Option<moves::wire::StateRecord>,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -2,7 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use super::members::{self, MembersStatus};
+use super::moves::{self, MovesStatus};
 use crate::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId};
+use crate::level::FeatureLevel;
 
 /// The state of the broker that sends an [`Envelope`](super::Envelope).
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -26,10 +29,12 @@ pub struct BrokerStatus {
     /// If the receiver's disk is full: the offset below which the sender has deleted all segments, for the partitions
     /// that it leads and in which the receiver is not in sync, in ascending order of Raft group.
     pub deleted_below: Vec<(RaftGroupId, Offset)>,
+    pub(crate) members: MembersStatus,
+    pub(crate) moves: MovesStatus,
 }
 
-/// Release 0.2.0 rejects unknown fields, but ignores unknown ids in `controller_log_ends`. That map therefore also
-/// carries [`BrokerStatus::deleted_below`], with this bit set in the keys.
+/// Release 0.2.0 rejects unknown fields, but ignores unknown ids in `controller_log_ends`. Below feature level 9,
+/// that map therefore also carries [`BrokerStatus::deleted_below`], with this bit set in the keys.
 const DELETED_BELOW: u64 = 1 << 63;
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -46,6 +51,24 @@ pub(super) struct Wire {
     high_watermarks: Option<WireOffsets>,
     #[prost(btree_map = "uint64, uint64", tag = "6")]
     controller_log_ends: BTreeMap<u64, u64>,
+    /// This field and the following ones exist since envelope version 11.
+    #[prost(btree_map = "uint64, int64", tag = "7")]
+    deleted_below: BTreeMap<u64, i64>,
+    #[prost(message, optional, tag = "8")]
+    members: Option<members::Wire>,
+    #[prost(message, optional, tag = "9")]
+    moves: Option<moves::Wire>,
+}
+
+impl Wire {
+    /// Returns the lowest feature level whose envelopes can carry this status.
+    pub(super) fn level(&self) -> FeatureLevel {
+        if self.deleted_below.is_empty() && self.members.is_none() && self.moves.is_none() {
+            FeatureLevel::BROKER_STATE
+        } else {
+            FeatureLevel::SCALING
+        }
+    }
 }
 
 /// Two lists of equal length.
@@ -66,7 +89,7 @@ struct WireReplica {
 }
 
 impl BrokerStatus {
-    pub(super) fn to_wire(&self) -> Wire {
+    pub(super) fn to_wire(&self, level: FeatureLevel) -> Wire {
         let out_of_sync = self.out_of_sync.iter().map(|(group, node)| WireReplica { group: group.0, node: node.0 });
         let Self { disk_full, stopping, lists_all_leaders, .. } = *self;
         let high_watermarks = self.high_watermarks.as_ref().map(|list| {
@@ -74,16 +97,30 @@ impl BrokerStatus {
             WireOffsets { groups, offsets }
         });
         let log_ends = self.controller_log_ends.iter().map(|(replica, end)| (replica.0, end.0));
-        let deleted = self.deleted_below.iter().map(|(group, end)| (group.0 | DELETED_BELOW, end.0.cast_unsigned()));
-        let controller_log_ends = log_ends.chain(deleted).collect();
-        let out_of_sync = out_of_sync.collect();
-        Wire { disk_full, stopping, lists_all_leaders, out_of_sync, high_watermarks, controller_log_ends }
+        let mut wire = Wire {
+            disk_full,
+            stopping,
+            lists_all_leaders,
+            out_of_sync: out_of_sync.collect(),
+            high_watermarks,
+            controller_log_ends: log_ends.collect(),
+            ..Wire::default()
+        };
+        let deleted = self.deleted_below.iter().map(|(group, end)| (group.0, end.0));
+        if level < FeatureLevel::SCALING {
+            wire.controller_log_ends.extend(deleted.map(|(group, end)| (group | DELETED_BELOW, end.cast_unsigned())));
+        } else {
+            wire.deleted_below = deleted.collect();
+            wire.members = self.members.to_wire();
+            wire.moves = self.moves.to_wire();
+        }
+        wire
     }
 
     pub(super) fn from_wire(mut wire: Wire) -> Self {
         let deleted = wire.controller_log_ends.split_off(&DELETED_BELOW).into_iter();
-        let deleted_below =
-            deleted.map(|(key, end)| (RaftGroupId(key ^ DELETED_BELOW), Offset(end.cast_signed()))).collect();
+        let deleted = deleted.map(|(key, end)| (key ^ DELETED_BELOW, end.cast_signed())).chain(wire.deleted_below);
+        let deleted_below = deleted.map(|(group, end)| (RaftGroupId(group), Offset(end))).collect();
         let out_of_sync = wire.out_of_sync.iter().map(|replica| (RaftGroupId(replica.group), NodeId(replica.node)));
         let Wire { disk_full, stopping, lists_all_leaders, .. } = wire;
         let high_watermarks = wire.high_watermarks.map(|WireOffsets { groups, offsets }| {
@@ -99,6 +136,8 @@ impl BrokerStatus {
             high_watermarks,
             controller_log_ends,
             deleted_below,
+            members: wire.members.map(MembersStatus::from_wire).unwrap_or_default(),
+            moves: wire.moves.map(MovesStatus::from_wire).unwrap_or_default(),
         }
     }
 }

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
+pub(in crate::controller) use crate::controller::origin::OriginRecord as Origin;
+use crate::controller::{members, moves};
 use crate::security::wire::{ChangeRecord, ListenersRecord};
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(in crate::controller) struct Command {
     #[prost(uint32, tag = "1")]
     pub(in crate::controller) version: u32,
-    #[prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15")]
+    #[prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17")]
     pub(in crate::controller) kind: Option<Kind>,
 }
 
@@ -44,6 +46,10 @@ pub(in crate::controller) enum Kind {
     AlterSecurity(AlterSecurity),
     #[prost(message, tag = "15")]
     RegisterListeners(RegisterListeners),
+    #[prost(message, tag = "16")]
+    Members(members::wire::CommandRecord),
+    #[prost(message, tag = "17")]
+    Moves(moves::wire::CommandRecord),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -124,16 +130,6 @@ pub(in crate::controller) struct CreatePartitions {
 pub(in crate::controller) struct Brokers {
     #[prost(sint32, repeated, tag = "1")]
     pub(in crate::controller) brokers: Vec<i32>,
-}
-
-#[derive(Clone, PartialEq, prost::Message)]
-pub(in crate::controller) struct Origin {
-    #[prost(uint32, tag = "1")]
-    pub(in crate::controller) node: u32,
-    #[prost(uint64, tag = "2")]
-    pub(in crate::controller) boot: u64,
-    #[prost(uint64, tag = "3")]
-    pub(in crate::controller) sequence: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
