@@ -249,7 +249,7 @@ impl InMemoryCluster {
                 node_state.wake_at = Some(at);
                 return;
             }
-            Effect::Mute { .. } | Effect::Unmute { .. } | Effect::Credentials(_) => return,
+            Effect::Mute { .. } | Effect::Unmute { .. } | Effect::Credentials(_) | Effect::Peers(_) => return,
             Effect::Disk { op, command } => {
                 let result = node_state.disk.run(command);
                 Input::DiskDone { op, result }

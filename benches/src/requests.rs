@@ -32,6 +32,8 @@ pub const fn version(body: &RequestBody) -> i16 {
         RequestBody::DescribeCluster(_)
         | RequestBody::DescribeQuorum(_)
         | RequestBody::AddRaftVoter(_)
+        | RequestBody::RemoveRaftVoter(_)
+        | RequestBody::UnregisterBroker(_)
         | RequestBody::OffsetDelete(_)
         | RequestBody::UpdateFeatures(_)
         | RequestBody::DeleteRecords(_)

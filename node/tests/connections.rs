@@ -34,6 +34,7 @@ fn obliging(input: Input, out: &mut Effects) {
         | Input::DiskDone { .. }
         | Input::DiskSpace(_)
         | Input::Identified { .. }
+        | Input::Discovered { .. }
         | Input::Computed { .. } => {}
     }
 }

@@ -156,10 +156,6 @@ fn a_list_of_voters_that_does_not_go_with_the_rest_is_told() {
     let directory = scratch.join("data");
     let data_dir = directory.to_str().expect("text");
     let all = ["--listen", "127.0.0.1:0", "--data-dir", data_dir];
-    let sentence = refused(&[&all[..], &["--cluster", "2@127.0.0.1:1,3@127.0.0.1:2"]].concat());
-    assert!(sentence.contains("broker 1 is not in --cluster 2@127.0.0.1:1,3@127.0.0.1:2: add it"), "{sentence}");
-    let sentence = refused(&[&all[..], &["--peer-listen", "127.0.0.1:0"]].concat());
-    assert!(sentence.contains("list the voters with --cluster"), "{sentence}");
     let taken = TcpListener::bind("127.0.0.1:0").expect("a port");
     let cluster = format!("1@{}", taken.local_addr().expect("a port"));
     let sentence = refused(&[&all[..], &["--cluster", &cluster]].concat());

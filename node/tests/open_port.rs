@@ -48,6 +48,7 @@ impl Machine for Reluctant {
             | Input::DiskDone { .. }
             | Input::DiskSpace(_)
             | Input::Identified { .. }
+            | Input::Discovered { .. }
             | Input::Computed { .. } => {}
         }
         if self.asked_to_end && self.answered >= 2 {

@@ -80,6 +80,7 @@ fn watched(scratch: &Scratch, other: &Other) -> (Server, mpsc::Receiver<(NodeId,
         | Input::DiskDone { .. }
         | Input::DiskSpace(_)
         | Input::Identified { .. }
+        | Input::Discovered { .. }
         | Input::Computed { .. } => {}
     };
     let address = other.0.local_addr().expect("a port");

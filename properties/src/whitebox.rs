@@ -118,6 +118,7 @@ impl Whitebox {
             | Event::MemberRemoved { .. }
             | Event::NoRoom { .. }
             | Event::LevelRaised { .. }
+            | Event::MembershipChanged(_)
             | Event::Audit(_)
             | Event::Progress(_) => return,
         };

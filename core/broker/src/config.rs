@@ -9,6 +9,7 @@ use crate::controller::describe::StartupSetting;
 use crate::id::{DirectoryId, NodeId};
 use crate::level::FeatureLevel;
 use crate::limits::{COPY_RETRY_TICKS, PRODUCER_EXPIRES_AFTER_MS, PRODUCERS_MAX};
+use crate::membership::MembershipSettings;
 use crate::mutants::Mutants;
 use crate::partition::producers::Bounds;
 use crate::security::{Endpoint, SecuritySettings};
@@ -71,6 +72,10 @@ pub struct Options {
     /// `None`, unless the host fills in its own default. The host must support
     /// [`DiskCommand::Discard`](crate::disk::DiskCommand::Discard).
     pub bulk_batch_bytes_min: Option<u64>,
+    /// How this node joins its cluster, and what it does there.
+    pub membership: MembershipSettings,
+    /// Whether a leader sends a consumer to a follower in the consumer's rack (Kafka: `replica.selector.class`).
+    pub follower_fetching: bool,
 }
 
 /// Settings of the transaction coordinator. Start from [`TransactionSettings::default`].
@@ -118,6 +123,8 @@ impl Default for Options {
             listeners: Vec::new(),
             security: SecuritySettings::default(),
             bulk_batch_bytes_min: None,
+            membership: MembershipSettings::default(),
+            follower_fetching: true,
         }
     }
 }

@@ -14,6 +14,7 @@ use crate::event::Event;
 use crate::halt::Halt;
 use crate::id::{ConnId, JobId, NodeId, OpId, RequestId};
 use crate::kafka::{Request, Response};
+use crate::membership::PeerTable;
 use crate::peer::Envelope;
 use crate::security::Identity;
 use crate::time::Instant;
@@ -92,6 +93,11 @@ pub enum Input {
         /// Its listener and principal.
         identity: Identity,
     },
+    /// The host has found a node at an address through which this one should join, and can send to it.
+    Discovered {
+        /// That node's id.
+        node: NodeId,
+    },
 }
 
 /// An action that the host must perform for the broker.
@@ -157,6 +163,10 @@ pub enum Effect {
     Halt(Halt),
     /// Verify logins against these credentials from now on. The host starts with none.
     Credentials(Arc<ScramCredentials>),
+    /// Keep connections to these nodes from now on. Emitted only by a broker that has a
+    /// [peer address](crate::membership::MembershipSettings::peer_address), for the first time in the step in which it
+    /// learns whether it is a member. The host should apply it before that step's [`Effect::Send`].
+    Peers(Box<PeerTable>),
 }
 
 /// The output of a step: effects for the host to perform, and events for checkers, traces and logs.

@@ -304,4 +304,6 @@ pub enum Event {
     Progress(String),
     /// An entry for the audit log.
     Audit(Box<crate::security::AuditRecord>),
+    /// The controller command that was just applied changed the members of the cluster.
+    MembershipChanged(crate::membership::MembershipChange),
 }

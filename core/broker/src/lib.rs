@@ -50,6 +50,7 @@ pub mod formation;
 pub mod halt;
 pub mod journal;
 pub mod log;
+pub mod membership;
 pub mod partition;
 pub mod peer;
 pub mod raft;

@@ -424,6 +424,9 @@ impl Envelope {
                 Some(Message::parse(wire).ok_or_else(|| BadEnvelope::Header("malformed formation message".into()))?)
             }
         };
+        if formation.as_ref().is_some_and(|message| level < message.level()) {
+            return Err(BadEnvelope::Header(format!("envelope format {version} cannot carry this formation message")));
+        }
         if header.status.as_ref().is_some_and(|status| level < status.level()) {
             return Err(BadEnvelope::Header(format!("envelope format {version} cannot carry this broker status")));
         }

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 
 use super::api::{
-    Broker, ConfigEntry, GroupOffset, IsolationLevel, OffsetSpec, Operation, Outcome, Partition, QuorumMember,
-    Resource, ScanFetch, SecurityOperation, Topic,
+    Broker, ConfigEntry, GroupOffset, IsolationLevel, NodeOperation, OffsetSpec, Operation, Outcome, Partition,
+    QuorumMember, Resource, ScanFetch, SecurityOperation, Topic,
 };
 use super::connections::Outgoing;
 use super::coordinator::CoordinatorKey;
 use super::groups::{self, GroupRequest};
 use super::limits::FETCH_VERSION_WITH_NAMES;
+use super::node_admin;
 use super::reads::{self, ReadRequest};
 use super::replies::{AdminReply, classify_error, incomplete_response};
 use super::security_admin;
@@ -55,6 +56,7 @@ pub(super) enum AdminRequest {
     Features,
     Upgrade { level: FeatureLevel },
     Group(GroupRequest),
+    Nodes(NodeOperation),
     Read(ReadRequest),
     Security(Box<SecurityOperation>),
     Topic(TopicRequest),
@@ -109,6 +111,7 @@ impl AdminRequest {
             Operation::DescribeTopicConfigs { name } => {
                 Self::Configs { resource: Resource::Topic(name), with_overrides: true }
             }
+            Operation::Nodes(operation) => Self::Nodes(operation),
             Operation::DescribeQuorum => Self::Quorum,
             Operation::DescribeRegisteredBrokers => Self::RegisteredBrokers,
             Operation::Admit { node, directory } => Self::Admit { node, directory },
@@ -147,6 +150,7 @@ impl AdminRequest {
             | Self::Admit { .. }
             | Self::Upgrade { .. } => true,
             Self::Group(request) => request.is_mutation(),
+            Self::Nodes(operation) => *operation != NodeOperation::Describe,
             Self::Security(operation) => security_admin::is_mutation(operation),
             Self::Topic(request) => request.is_mutation(),
             Self::Transaction(request) => request.is_mutation(),
@@ -164,6 +168,7 @@ impl AdminRequest {
     /// Whether the request should go to the controller.
     pub(super) fn is_for_controller(&self) -> bool {
         (self.is_mutation()
+            || matches!(self, Self::Nodes(_))
             || matches!(self, Self::Quorum | Self::RegisteredBrokers | Self::ValidateOnly(_) | Self::Security(_)))
             && self.coordinator().is_none()
     }
@@ -267,6 +272,7 @@ fn to_body(request: &AdminRequest, leader_epoch: i32, timeout: Duration) -> Requ
         .into(),
         AdminRequest::Configs { resource, .. } => configs_request(resource).into(),
         AdminRequest::Group(request) => groups::to_body(request),
+        AdminRequest::Nodes(operation) => node_admin::to_body(operation, timeout_ms),
         AdminRequest::Read(request) => reads::to_body(request),
         AdminRequest::Security(operation) => security_admin::to_body(operation),
         AdminRequest::Topic(request) => topics::to_body(request, timeout_ms),
@@ -362,6 +368,7 @@ fn configs_request(resource: &Resource) -> DescribeConfigsRequest {
 pub(super) fn interpret(request: &AdminRequest, body: &ResponseBody) -> AdminReply {
     match (request, body) {
         (AdminRequest::Group(request), _) => groups::interpret(request, body),
+        (AdminRequest::Nodes(operation), _) => node_admin::interpret(operation, body),
         (AdminRequest::Read(request), _) => reads::interpret(request, body),
         (AdminRequest::Security(_), _) => security_admin::interpret(body),
         (AdminRequest::Topic(request), _) => topics::interpret(request, body),

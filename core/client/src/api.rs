@@ -6,6 +6,7 @@
 mod config;
 mod login;
 mod membership;
+mod nodes;
 mod operation;
 mod outcome;
 mod reads;
@@ -18,6 +19,7 @@ use bytes::Bytes;
 pub use config::{Assignor, Config, GroupConfig};
 pub use login::Login;
 pub use membership::{Membership, MembershipConfig};
+pub use nodes::{NodeDescription, NodeOperation};
 pub use operation::Operation;
 pub use outcome::Outcome;
 pub(crate) use reads::Chunk;

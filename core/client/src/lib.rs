@@ -52,6 +52,7 @@ pub mod link;
 mod member;
 mod membership;
 mod metadata;
+mod node_admin;
 mod partitioner;
 mod producer;
 mod reads;
@@ -76,6 +77,7 @@ pub use api::{
 };
 
 #[doc(hidden)]
+pub use api::{NodeDescription, NodeOperation};
 pub use api::{OffsetSpec as Position, OffsetToCommit as Done, RetriableError as Trouble};
 pub use assignors::{Subscription, decode_assignment};
 

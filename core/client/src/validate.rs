@@ -66,6 +66,7 @@ pub(super) fn validate(operation: &Operation) -> Option<Failure> {
         | Operation::DescribeDamage { .. }
         | Operation::DescribeQuorum
         | Operation::DescribeRegisteredBrokers
+        | Operation::Nodes(_)
         | Operation::Admit { .. }
         | Operation::DescribeFeatures
         | Operation::Upgrade { .. }

@@ -44,6 +44,7 @@ fn a_stray_envelope_is_counted_and_not_heeded_and_its_reason_is_told_once() {
     let whole = Envelope { messages, ..blank(&cluster, TWO, ONE) };
     for (from, spoil, why) in cases {
         cluster.restart(ONE);
+        cluster.ready();
         cluster.notes.clear();
         let mut envelope = whole.clone();
         spoil(&mut envelope);

@@ -259,7 +259,7 @@ fn a_disk_is_not_started_for_another_list() {
 }
 
 #[test]
-fn a_broker_that_is_not_listed_observes() {
+fn a_broker_that_is_not_listed_joins() {
     let mut cluster = TestCluster::empty(3);
     start(&mut cluster, NodeId(4));
     cluster.pass(Duration::from_secs(1));
@@ -268,7 +268,7 @@ fn a_broker_that_is_not_listed_observes() {
         start(&mut cluster, node);
     }
     cluster.pass(Duration::from_secs(2));
-    assert_eq!(membership(&cluster, NodeId(4)), Membership::Observer);
+    assert_eq!(membership(&cluster, NodeId(4)), Membership::Member);
     assert_eq!(cluster.cluster_id(NodeId(4)), cluster.cluster_id(ONE));
     assert_eq!(NODES.map(|node| membership(&cluster, node)), [Membership::Member; 3]);
 }

@@ -93,6 +93,10 @@ fn said(cluster: &TestCluster, envelope: &Envelope) -> Option<String> {
             Message::Join { renews: 0, .. } => "Join: my disk was empty when the cluster was formed",
             Message::Join { .. } => "Join: my journal was damaged",
             Message::Admitted { .. } => "Admitted",
+            Message::ApplicationWanted { .. } => "ApplicationWanted",
+            Message::Apply { .. } => "Apply",
+            Message::Refused { .. } => "Refused",
+            Message::Removed { .. } => "Removed",
         }
         .to_owned()
     });

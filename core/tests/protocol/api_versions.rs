@@ -57,11 +57,13 @@ const GOLDEN: &str = "\
 57 UpdateFeatures 0-2
 60 DescribeCluster 0-2
 61 DescribeProducers 0-0
+64 UnregisterBroker 0-0
 65 DescribeTransactions 0-0
 66 ListTransactions 0-2
 68 ConsumerGroupHeartbeat 0-1
 76 ShareGroupHeartbeat 1-1
 80 AddRaftVoter 0-0
+81 RemoveRaftVoter 0-0
 ";
 
 #[test]

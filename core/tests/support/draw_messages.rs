@@ -58,11 +58,13 @@ pub(crate) fn draw_request(api_key: ApiKey, d: &mut Drawer) -> RequestBody {
         ApiKey::UpdateFeatures => RequestBody::UpdateFeatures(d.draw()),
         ApiKey::DescribeCluster => RequestBody::DescribeCluster(d.draw()),
         ApiKey::DescribeProducers => RequestBody::DescribeProducers(d.draw()),
+        ApiKey::UnregisterBroker => RequestBody::UnregisterBroker(d.draw()),
         ApiKey::DescribeTransactions => RequestBody::DescribeTransactions(d.draw()),
         ApiKey::ListTransactions => RequestBody::ListTransactions(d.draw()),
         ApiKey::ConsumerGroupHeartbeat => RequestBody::ConsumerGroupHeartbeat(d.draw()),
         ApiKey::ShareGroupHeartbeat => RequestBody::ShareGroupHeartbeat(d.draw()),
         ApiKey::AddRaftVoter => RequestBody::AddRaftVoter(d.draw()),
+        ApiKey::RemoveRaftVoter => RequestBody::RemoveRaftVoter(d.draw()),
     }
 }
 
@@ -116,11 +118,13 @@ pub(crate) fn draw_response(api_key: ApiKey, d: &mut Drawer) -> ResponseBody {
         ApiKey::UpdateFeatures => ResponseBody::UpdateFeatures(d.draw()),
         ApiKey::DescribeCluster => ResponseBody::DescribeCluster(d.draw()),
         ApiKey::DescribeProducers => ResponseBody::DescribeProducers(d.draw()),
+        ApiKey::UnregisterBroker => ResponseBody::UnregisterBroker(d.draw()),
         ApiKey::DescribeTransactions => ResponseBody::DescribeTransactions(d.draw()),
         ApiKey::ListTransactions => ResponseBody::ListTransactions(d.draw()),
         ApiKey::ConsumerGroupHeartbeat => ResponseBody::ConsumerGroupHeartbeat(d.draw()),
         ApiKey::ShareGroupHeartbeat => ResponseBody::ShareGroupHeartbeat(d.draw()),
         ApiKey::AddRaftVoter => ResponseBody::AddRaftVoter(d.draw()),
+        ApiKey::RemoveRaftVoter => ResponseBody::RemoveRaftVoter(d.draw()),
     }
 }
 
@@ -2535,6 +2539,7 @@ impl Draw for DescribeClusterV2Request {
         this.include_cluster_authorized_operations = d.draw();
         this.endpoint_type = d.draw_if(v >= 1, 1);
         this.include_fenced_brokers = d.draw_if(v >= 2, false);
+        this.include_members = d.draw();
         this
     }
 }
@@ -2551,6 +2556,23 @@ impl Draw for DescribeClusterV2Response {
         this.controller_id = d.draw();
         this.brokers = d.draw();
         this.cluster_authorized_operations = d.draw();
+        this.members = d.draw();
+        this.wanted_voters = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribeClusterMember {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.node_id = d.draw();
+        this.roles = d.draw();
+        this.rack = d.draw();
+        this.peer_address = d.draw();
+        this.is_running = d.draw();
+        this.is_draining = d.draw();
+        this.is_disk_full = d.draw();
+        this.draining_replicas = d.draw();
         this
     }
 }
@@ -2624,6 +2646,25 @@ impl Draw for ProducerState {
             coordinator_epoch: d.draw(),
             current_txn_start_offset: d.draw(),
         }
+    }
+}
+
+impl Draw for UnregisterBrokerRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.broker_id = d.draw();
+        this.action = d.draw();
+        this
+    }
+}
+
+impl Draw for UnregisterBrokerResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this
     }
 }
 
@@ -2796,5 +2837,25 @@ impl Draw for AddRaftVoterResponse {
             error_code: d.draw(),
             error_message: d.draw(),
         }
+    }
+}
+
+impl Draw for RemoveRaftVoterRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.cluster_id = d.draw();
+        this.voter_id = d.draw();
+        this.voter_directory_id = d.draw();
+        this
+    }
+}
+
+impl Draw for RemoveRaftVoterResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this
     }
 }

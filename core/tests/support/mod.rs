@@ -10,6 +10,7 @@ pub(crate) mod draw;
 pub(crate) mod draw_messages;
 pub(crate) mod group;
 pub(crate) mod journal;
+pub(crate) mod members;
 pub(crate) mod peers;
 pub(crate) mod read_committed;
 pub(crate) mod requests;

@@ -53,6 +53,16 @@ class Broker(Server):
         self.node_id = 1
         #: The inter-broker address of each node of the cluster.
         self.voters = {1: free_address()}
+        self.peer_flags: list[str] = []
+
+    def with_peer_port(self, node_id: int, *members: "Broker") -> Self:
+        """Makes this a node that joins through `members`, or without any, a single node that others can join."""
+        self.node_id = node_id
+        self.voters = {node_id: next(iter(self.voters.values()))}
+        addresses = ",".join(member.voters[member.node_id] for member in members)
+        self.peer_flags = [f"--node-id={node_id}", f"--peer-listen={self.voters[node_id]}"]
+        self.peer_flags += [f"--join={addresses}"] if members else []
+        return self
 
     def listener_list(self) -> str:
         return ",".join(f"{name}://{address}" for name, address in self.addresses.items())
@@ -66,6 +76,7 @@ class Broker(Server):
         flags = [f"--listen={self.address}" if is_plain else f"--config=listeners={self.listener_list()}"]
         if len(self.voters) > 1:
             flags += [f"--node-id={self.node_id}", f"--cluster={self.voter_list()}"]
+        flags += self.peer_flags
         flags += [f"--config={key}={value}" for key, value in as_text(self.settings).items()]
         return [self.program, "node", "--data-dir=data", f"--admin-listen={self.admin_address}", *flags, *self.flags]
 

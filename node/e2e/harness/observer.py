@@ -58,13 +58,13 @@ class Observer:
     def producer(self, more: dict[str, str]) -> Producer:
         return Producer(self.settings({"enable.idempotence": "true", **more}))
 
-    def consumer(self, isolation: str, group: str = "observer") -> Consumer:
+    def consumer(self, isolation: str, group: str = "observer", reset: str = "error") -> Consumer:
         return Consumer(self.settings({
             "group.id": group,
             "isolation.level": isolation,
             "enable.auto.commit": "false",
             "enable.partition.eof": "true",
-            "auto.offset.reset": "error",
+            "auto.offset.reset": reset,
             "fetch.wait.max.ms": "100",
         }))
 

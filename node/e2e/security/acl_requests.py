@@ -246,6 +246,8 @@ fixed("AlterPartitionReassignments", cancel={"Topics": topics(Partitions=[{"Repl
 fixed("ListPartitionReassignments", all={"Topics": None})
 fixed("UpdateFeatures", unknown={"FeatureUpdates": [{"Feature": "unknown", "MaxVersionLevel": 1}]})
 fixed("AddRaftVoter", invalid={"ClusterId": "another", "VoterId": -1, "TimeoutMs": TIMEOUT_MS})
+fixed("RemoveRaftVoter", invalid={"ClusterId": "another", "VoterId": -1})
+fixed("UnregisterBroker", unknown={"BrokerId": 99})
 # The connection has logged in already.
 fixed("SaslAuthenticate", again={"AuthBytes": b"x"})
 fixed("SaslHandshake", again={"Mechanism": "PLAIN"})

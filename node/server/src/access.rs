@@ -55,7 +55,7 @@ impl ClientAccess {
         let limits_addresses = settings.limits.per_ip.is_some() || !settings.limits.per_ip_overrides.is_empty();
         let uses_addresses = has_authorizer || has_sasl || audit.is_some() || limits_addresses;
         let signer = uses_addresses.then(|| Signer::new(options.node, has_authorizer));
-        let keys = signer.as_ref().map(|it| NodeKeys::new(options.node, it.public_key(), options.cluster.as_ref()));
+        let keys = signer.as_ref().map(|it| NodeKeys::new(options.node, it.public_key()));
         Ok(Self { users, audit, counters, signer, keys: keys.map(Arc::new), listeners })
     }
 

@@ -31,6 +31,7 @@ enum Handler {
     Readiness,
     Metrics,
     Peers,
+    Members,
 }
 
 pub const ROUTES: &[Route] = &[
@@ -50,6 +51,11 @@ pub const ROUTES: &[Route] = &[
         path: "/peers",
         doc: "Lists the open connections to and from other brokers, and whether each uses TLS.",
         handler: Handler::Peers,
+    },
+    Route {
+        path: "/members",
+        doc: "Lists the node IDs of the cluster's members, one on each line. Returns 503 while this node has no metadata.",
+        handler: Handler::Members,
     },
 ];
 
@@ -104,6 +110,11 @@ impl Admin {
             Handler::Liveness => Ok(self.inbox.query(Message::Ping).await.map(|()| "ok").ok_or(UNRESPONSIVE)?.into()),
             Handler::Readiness => self.readiness().await,
             Handler::Peers => Ok(self.scraper.counters.peers.describe()),
+            Handler::Members => {
+                let members = self.inbox.query(Message::Members).await.ok_or(UNRESPONSIVE)?;
+                let ids = members.ok_or("waiting for the cluster's metadata")?.into_iter().map(|node| node.to_string());
+                Ok(ids.collect::<Vec<_>>().join("\n"))
+            }
             Handler::Metrics => Ok(self.scraper.scrape().await.trim_end().to_owned()),
         }
     }

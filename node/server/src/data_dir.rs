@@ -185,7 +185,8 @@ impl DataDir {
 }
 
 /// Whether a broker has used this directory.
-pub(crate) fn is_formatted(path: &Path) -> bool {
+#[doc(hidden)]
+pub fn is_formatted(path: &Path) -> bool {
     path.join(META).exists()
 }
 

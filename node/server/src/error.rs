@@ -18,14 +18,14 @@ pub enum StartError {
         /// The listen address.
         listen: String,
     },
-    /// This broker is not in the voter list.
+    /// This broker is not in the voter list. No longer returned, because such a broker joins the cluster.
     NotListed {
         /// This broker's ID.
         node: NodeId,
         /// The voter list.
         cluster: String,
     },
-    /// `--peer-listen` is set without `--cluster`.
+    /// `--peer-listen` is set without `--cluster`. No longer returned, because such a broker lets others join.
     NeedsCluster {
         /// The value of `--peer-listen`.
         listen: String,

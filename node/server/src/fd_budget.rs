@@ -5,12 +5,12 @@ use std::fmt;
 
 use tidelog_service::net::file_share;
 
-use crate::cluster::VOTERS_MAX;
 use crate::error::StartError;
 use crate::limits::{
     CONNECTIONS_MAX, CONSOLE_CONNECTIONS_MAX, FILES_NEEDED, FILES_OPEN_MAX, FILES_OTHER_MAX, HEALTH_CONNECTIONS_MAX,
     PEER_CONNECTIONS_MAX, REST_CONNECTIONS_MAX,
 };
+use crate::peer::LINKS_MAX;
 
 /// The most file descriptors that a node uses for each purpose.
 ///
@@ -23,7 +23,7 @@ pub(crate) struct FdBudget {
     wanted: usize,
     /// Client connections.
     pub(crate) clients: usize,
-    /// Inbound broker connections. Outbound ones are part of the reserve.
+    /// Inbound broker connections. As many outbound ones are part of the reserve, up to [`LINKS_MAX`].
     pub(crate) peers: usize,
     /// Health check connections.
     pub(crate) health: usize,
@@ -41,7 +41,7 @@ impl FdBudget {
         + CONSOLE_CONNECTIONS_MAX
         + FILES_OPEN_MAX
         + FILES_OTHER_MAX
-        + VOTERS_MAX;
+        + LINKS_MAX;
 
     pub(crate) fn wanted(has_worker: bool) -> usize {
         Self::WANTED + if has_worker { REST_CONNECTIONS_MAX } else { 0 }
@@ -62,7 +62,7 @@ impl FdBudget {
         let health = file_share(allowed, HEALTH_CONNECTIONS_MAX);
         let console = file_share(allowed, CONSOLE_CONNECTIONS_MAX);
         let rest = if has_worker { file_share(allowed, REST_CONNECTIONS_MAX) } else { 0 };
-        let left = allowed - peers - health - FILES_OTHER_MAX - VOTERS_MAX;
+        let left = allowed - peers - health - FILES_OTHER_MAX - peers.min(LINKS_MAX);
         // Under a low limit, the console and the REST API take from the cache of data files and not from the clients.
         let clients = CONNECTIONS_MAX.min(left - (left / 2).min(FILES_OPEN_MAX + console));
         let data = FILES_OPEN_MAX.min(left - clients - console - rest);
@@ -88,18 +88,22 @@ impl fmt::Display for FdBudget {
 
 #[cfg(test)]
 mod tests {
+    use tidelog_core::membership::MEMBERS_MAX;
+
     use super::*;
+    use crate::cluster::VOTERS_MAX;
 
     #[test]
     fn budget_never_exceeds_the_limit() {
         for allowed in FILES_NEEDED as u64..40_000 {
             let budget = FdBudget::of(allowed, false).expect("the limit is high enough");
             let FdBudget { clients, peers, health, console, data, .. } = budget;
-            let all = clients + peers + health + console + data + FILES_OTHER_MAX + VOTERS_MAX;
+            let all = clients + peers + health + console + data + FILES_OTHER_MAX + peers.min(LINKS_MAX);
             assert!(all as u64 <= allowed, "{allowed}: {budget:?}");
-            // Enough for all other brokers of the largest cluster, plus one that reconnects before its old connection
-            // closes.
+            // Enough for all other brokers of the longest voter list, plus one that reconnects before its old
+            // connection closes.
             assert!(peers >= VOTERS_MAX && health >= VOTERS_MAX && data >= 64, "{allowed}: {budget:?}");
+            assert!(allowed < 1024 || peers > MEMBERS_MAX, "{allowed}: {budget:?}");
 
             let shared = FdBudget::of(allowed, true).expect("the limit is high enough");
             let rest = file_share(allowed as usize, REST_CONNECTIONS_MAX);

@@ -35,6 +35,8 @@ pub(crate) enum Message {
     Ping(oneshot::Sender<()>),
     /// A query for the reason why the broker is not ready, if there is one.
     WaitingFor(oneshot::Sender<Option<String>>),
+    /// A query for the members of the cluster, if they are known.
+    Members(oneshot::Sender<Option<Vec<NodeId>>>),
     /// A request to continue a scan of the broker's metrics for a short time, and to return it.
     Metrics(Box<MetricsScan>, oneshot::Sender<Box<MetricsScan>>),
     /// A request for a notification when the broker is ready.

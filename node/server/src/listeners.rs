@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 
 use crate::advertise::Advertise;
+use crate::peer::settings::PeerSettings;
 use crate::sasl::settings::{AccessSettings, SaslSettings};
 use crate::tls::{PeerTls, ServerTls};
 
@@ -15,6 +16,7 @@ pub struct NetworkOptions {
     pub access: AccessSettings,
     /// Whether a Connect worker in this process needs open files for its REST API.
     pub has_worker: bool,
+    pub peers: PeerSettings,
     pub(crate) peer_tls: Option<PeerTls>,
     pub(crate) admin_tls: Option<ServerTls>,
 }

@@ -4,14 +4,13 @@
 //! from its peer port. So a key is as trustworthy as anything else that comes from that port.
 
 use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tidelog_core::id::NodeId;
 use tidelog_service::claim::{Claim, PublicKey};
 use tokio::sync::{Notify, watch};
 use tokio::time::sleep;
-
-use crate::cluster::Cluster;
 
 /// The pause between two requests to one node. Any client can cause a request.
 const REQUEST_PAUSE: Duration = Duration::from_millis(500);
@@ -28,7 +27,8 @@ pub(crate) enum UntrustedKey {
 pub(crate) struct NodeKeys {
     node: NodeId,
     pub(crate) own: PublicKey,
-    others: BTreeMap<NodeId, RemoteKey>,
+    /// The nodes to which this one has a link.
+    others: Mutex<BTreeMap<NodeId, Arc<RemoteKey>>>,
 }
 
 struct RemoteKey {
@@ -38,10 +38,8 @@ struct RemoteKey {
 }
 
 impl NodeKeys {
-    pub(crate) fn new(node: NodeId, own: PublicKey, cluster: Option<&Cluster>) -> Self {
-        let unknown =
-            |(other, _)| (other, RemoteKey { wanted: Notify::new(), latest: watch::channel((None, false)).0 });
-        Self { node, own, others: cluster.into_iter().flat_map(|it| it.others(node)).map(unknown).collect() }
+    pub(crate) fn new(node: NodeId, own: PublicKey) -> Self {
+        Self { node, own, others: Mutex::default() }
     }
 
     /// Succeeds if the claim has the key of the node that it names.
@@ -49,11 +47,12 @@ impl NodeKeys {
         if claim.node == self.node && claim.key == self.own {
             return Ok(());
         }
-        let remote = self.others.get(&claim.node).ok_or(UntrustedKey::Foreign)?;
+        let remote = self.others().get(&claim.node).cloned().ok_or(UntrustedKey::Foreign)?;
         let mut latest = remote.latest.subscribe();
         if latest.borrow_and_update().0 != Some(claim.key) {
             remote.wanted.notify_one();
-            // The sender lives as long as `self`.
+            drop(remote);
+            // Fails if the link to that node is closed meanwhile.
             let _ = latest.changed().await;
         }
         let (key, is_current) = *latest.borrow();
@@ -69,12 +68,31 @@ impl NodeKeys {
     where
         F: Future<Output = Option<PublicKey>>,
     {
-        let Some(remote) = self.others.get(&node) else { return };
+        let remote = Arc::new(RemoteKey { wanted: Notify::new(), latest: watch::channel((None, false)).0 });
+        self.others().insert(node, Arc::clone(&remote));
+        let _registration = Registration { keys: self, node, remote: &remote };
         loop {
             remote.wanted.notified().await;
             let key = request_key().await;
             remote.latest.send_modify(|latest| *latest = (key.or(latest.0), key.is_some()));
             sleep(REQUEST_PAUSE).await;
         }
+    }
+
+    fn others(&self) -> MutexGuard<'_, BTreeMap<NodeId, Arc<RemoteKey>>> {
+        self.others.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Forgets the key of a node when its link closes, unless a newer link has taken over.
+struct Registration<'a> {
+    keys: &'a NodeKeys,
+    node: NodeId,
+    remote: &'a Arc<RemoteKey>,
+}
+
+impl Drop for Registration<'_> {
+    fn drop(&mut self) {
+        self.keys.others().retain(|node, remote| *node != self.node || !Arc::ptr_eq(remote, self.remote));
     }
 }

@@ -15,6 +15,7 @@ use crate::cluster::Cluster;
 #[doc(hidden)]
 pub use crate::compat::Advertise;
 use crate::error::StartError;
+use crate::peer::settings::PeerSettings;
 use crate::record::Recorder;
 
 /// The startup options of a node. [`Options::default`] matches the defaults of the command line.
@@ -32,9 +33,10 @@ pub struct Options {
     pub auto_create: bool,
     /// The listen address for health checks and metrics, as `HOST:PORT`. `None` disables them.
     pub admin_listen: Option<String>,
-    /// The voters, including this broker. `None` means a single-node cluster.
+    /// The voters that found the cluster. A broker that is not listed joins it. `None` means a single-node cluster.
     pub cluster: Option<Cluster>,
-    /// The inter-broker listen address, as `HOST:PORT`. Defaults to this broker's address in `cluster`.
+    /// The inter-broker listen address, as `HOST:PORT`. Defaults to this broker's address in `cluster`. With it, a
+    /// single node lets others join.
     pub peer_listen: Option<String>,
     /// The rack of the broker (Kafka: `broker.rack`). The replicas of a new partition are spread over racks.
     pub rack: Option<String>,
@@ -130,19 +132,11 @@ impl Options {
         }
     }
 
-    /// Returns the inter-broker listen address, or `None` without a voter list.
+    /// Returns the inter-broker listen address, or `None` if the node has neither a voter list nor `peer_listen`.
     ///
-    /// Fails if this broker is not in the voter list, or if `peer_listen` is set without one.
+    /// Fails if the other brokers could not be given an address for this one.
     pub fn listen_for_peers(&self) -> Result<Option<String>, StartError> {
-        let Some(cluster) = &self.cluster else {
-            return match &self.peer_listen {
-                None => Ok(None),
-                Some(listen) => Err(StartError::NeedsCluster { listen: listen.clone() }),
-            };
-        };
-        let listed = cluster.address(self.node);
-        let listed = listed.ok_or_else(|| StartError::NotListed { node: self.node, cluster: cluster.to_string() })?;
-        Ok(Some(self.peer_listen.clone().unwrap_or_else(|| listed.to_string())))
+        Ok(PeerSettings::default().port(self)?.map(|port| port.listen))
     }
 }
 

@@ -40,12 +40,13 @@ use crate::host::{Disk, TcpListener};
 use crate::inbox::{Inbox, Message};
 use crate::kafka_settings::describe_node;
 use crate::limits::{DRAIN_TIMEOUT, FRAMES_BYTES_MAX, INBOX_BYTES_MAX, PEER_INBOX_BYTES_MAX};
-use crate::listeners::{BoundListener, NetworkOptions};
+use crate::listeners::{BoundListener, ListenerOptions, NetworkOptions};
 use crate::local_broker::LocalBroker;
 use crate::metrics::Counters;
-use crate::net::Port;
+use crate::net::{ClientSocket, Port};
 use crate::options::{Options, resolve};
 use crate::peer;
+use crate::peer::settings::{Contacts, PeerSettings};
 use crate::services::ServiceHost;
 use crate::tasks::{Bounds, NetworkTasks, Sockets};
 use crate::thread::drive;
@@ -161,6 +162,35 @@ pub fn start_with<M: Machine>(
     start_machine(options, broker, network, access, |config, _, directory| machine(config, directory))
 }
 
+/// The bound ports of a node.
+struct Ports {
+    listeners: Vec<BoundListener>,
+    clients: Vec<ClientSocket>,
+    admin: Option<net::TcpListener>,
+    peer_socket: Option<net::TcpListener>,
+    contacts: Contacts,
+}
+
+impl Ports {
+    fn bind(options: &Options, peers: &PeerSettings, access: &ClientAccess) -> Result<Self, StartError> {
+        let (mut listeners, clients) = if peers.has_clients() { access.bind(options)? } else { Default::default() };
+        let admin = options.admin_listen.as_deref().map(|listen| bind("--admin-listen", listen)).transpose()?;
+        let Some(port) = peers.port(options)? else {
+            return Ok(Self { listeners, clients, admin, peer_socket: None, contacts: Contacts::default() });
+        };
+        let socket = bind("--peer-listen", &port.listen)?;
+        let address = local_address(&socket);
+        let advertised = port.advertised(address.port());
+        // Every node registers an address. That of a controller is never sent to clients.
+        if listeners.is_empty() {
+            let options = ListenerOptions { name: "CONTROLLER".to_owned(), listen: port.listen, ..Default::default() };
+            listeners.push(BoundListener { options, address, advertised: advertised.clone() });
+        }
+        let contacts = peers.contacts(options, Some(advertised));
+        Ok(Self { listeners, clients, admin, peer_socket: Some(socket), contacts })
+    }
+}
+
 fn start_machine<M: Machine>(
     options: &Options,
     mut broker: broker::Options,
@@ -169,11 +199,10 @@ fn start_machine<M: Machine>(
     machine: impl FnOnce(Config, broker::Options, &DataDir) -> M,
 ) -> Result<Server, StartError> {
     let fd_budget = FdBudget::of(raise_fd_limit(FdBudget::wanted(network.has_worker) as u64), network.has_worker)?;
-    let (listeners, clients) = access.bind(options)?;
+    let Ports { listeners, clients, admin, peer_socket, contacts } = Ports::bind(options, &network.peers, &access)?;
     broker.listeners = endpoints(&listeners);
-    let admin = options.admin_listen.as_deref().map(|listen| bind("--admin-listen", listen)).transpose()?;
+    network.peers.configure(options, &contacts, &mut broker.membership);
     let admin_address = admin.as_ref().map(local_address);
-    let peer_socket = options.listen_for_peers()?.map(|listen| bind("--peer-listen", &listen)).transpose()?;
     let peer_address = peer_socket.as_ref().map(local_address);
     let waiter = disk_full::waiter(admin.as_ref(), network.admin_tls.as_ref(), fd_budget.health);
     let directory = DataDir::open_waiting_for_space(&options.data_dir, options.node, waiter)?;
@@ -194,7 +223,7 @@ fn start_machine<M: Machine>(
     describe_node(options, &mut broker, &listeners, peer_address);
     let recorder = options.recorder(&config, &broker, &directory.boot())?;
     let machine = machine(config, broker, &directory);
-    let (peers, mut links) = peer::queues(options.node, directory.directory(), options.cluster.as_ref());
+    let (peers, mut links) = peer::queues(options.node, directory.directory(), contacts, machine.emits_peers());
     links.keys = access.keys;
     let (port_signal, open_port) = oneshot::channel();
     let (elections, worker) = (Arc::clone(&counters.elections), Arc::clone(&counters.worker));

@@ -52,8 +52,8 @@ pub(crate) struct Bounds {
 pub(crate) struct NetworkTasks {
     /// The task that accepts clients.
     listener: JoinHandle<()>,
-    /// The outbound connections to other brokers.
-    links: Vec<JoinHandle<()>>,
+    /// Finishes after the outbound connections to other brokers.
+    links: JoinHandle<()>,
     slots: Arc<Slots>,
     shutdown: Arc<Notify>,
     port: watch::Receiver<Port>,
@@ -132,14 +132,8 @@ impl NetworkTasks {
     pub(crate) async fn close(self) {
         // If the broker halted on an error, the listener is still accepting clients that cannot be served.
         self.listener.abort();
-        let sent = async {
-            for link in self.links {
-                // A task that panicked has already reported it.
-                let _ = link.await;
-            }
-        };
         // Shutting down the runtime cancels any links that remain.
-        let _ = timeout(PEER_DRAIN_TIMEOUT, sent).await;
+        let _ = timeout(PEER_DRAIN_TIMEOUT, self.links).await;
         self.slots.drain(DRAIN_TIMEOUT).await;
     }
 }

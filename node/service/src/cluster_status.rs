@@ -1,7 +1,7 @@
 //! The health of the brokers and of the controller quorum, for `tidelog cluster` and the console.
 
-use tidelog_client::call::{self, Call, Cluster, Features, Output, Quorum};
-use tidelog_client::{Broker, Failure, Operation, Outcome, Partition, QuorumMember, Topic};
+use tidelog_client::call::{self, Call, Cluster, Features, Nodes, Output, Quorum};
+use tidelog_client::{Broker, Failure, NodeDescription, Operation, Outcome, Partition, QuorumMember, Topic};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::Duration;
 
@@ -53,6 +53,9 @@ pub struct ClusterState {
     /// The active feature level. `newest` is the highest that the responding broker supports.
     pub level: FeatureLevel,
     pub newest: FeatureLevel,
+    /// Empty if the responding broker cannot describe the members.
+    pub nodes: Vec<NodeDescription>,
+    pub wanted_voters: usize,
 }
 
 impl ClusterState {
@@ -67,8 +70,62 @@ impl ClusterState {
         let Features { level, newest, .. } =
             request(&mut run, call::describe_features(), "describe the feature level").await?;
         let brokers = request(&mut run, call::describe_registered_brokers(), "list the registered brokers").await?;
-        let brokers = broker_states(brokers, &listed);
-        Ok(Self { id: cluster_id, brokers, topics, leader, epoch, committed, members, level, newest })
+        let mut brokers = broker_states(brokers, &listed);
+        let (nodes, wanted_voters) = if newest >= FeatureLevel::SCALING {
+            let Nodes { nodes, wanted_voters, .. } =
+                request(&mut run, call::describe_nodes(), "describe the members").await?;
+            (nodes, wanted_voters)
+        } else {
+            (Vec::new(), 0)
+        };
+        brokers.retain(|broker| nodes.iter().all(|node| node.id != broker.node || node.is_broker()));
+        let id = cluster_id;
+        Ok(Self { id, brokers, topics, leader, epoch, committed, members, level, newest, nodes, wanted_voters })
+    }
+
+    /// Whether a node votes in the controller's Raft group.
+    pub fn is_voter(&self, node: i32) -> bool {
+        self.members.iter().any(|member| member.node == node && member.voter)
+    }
+
+    /// Returns the topics that have a partition with one replica, if the cluster has brokers for more.
+    pub fn single_replica_topics(&self) -> Vec<&str> {
+        if self.brokers.len() < 2 {
+            return Vec::new();
+        }
+        let topics = self.topics.iter().filter(|topic| topic.partitions.iter().any(|it| it.replicas.len() == 1));
+        topics.map(|topic| topic.name.as_str()).collect()
+    }
+
+    /// Returns what the decommission of a node waits for, or `None` if it is not being decommissioned.
+    pub fn drain_obstacle(&self, node: &NodeDescription) -> Option<String> {
+        if !node.is_draining {
+            return None;
+        }
+        if self.leader.is_none() {
+            return Some("the controller to elect a leader".to_owned());
+        }
+        if node.draining_replicas == 0 {
+            let vote = "a running node that has caught up and can take over its vote";
+            return Some(if self.is_voter(node.id) { vote } else { "its removal" }.to_owned());
+        }
+        let held = self.topics.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.name, it)));
+        let mut held = held.filter(|(_, partition)| partition.replicas.contains(&node.id));
+        let blocked = held.find_map(|(topic, partition)| {
+            Some(format!("; {topic}-{} {}", partition.partition, self.move_obstacle(partition)?))
+        });
+        Some(format!("{} replica(s) to move{}", node.draining_replicas, blocked.unwrap_or_default()))
+    }
+
+    /// Returns why no replica of a partition can move, if the state of the nodes shows a reason.
+    fn move_obstacle(&self, partition: &Partition) -> Option<&'static str> {
+        if partition.leader.is_none() {
+            return Some("has no leader: start its brokers, or see `tidelog partition recover`");
+        }
+        let is_usable = |it: &&NodeDescription| it.is_broker() && it.is_running && !it.is_draining && !it.is_disk_full;
+        // During a move, the replicas include the new one, which is not in sync yet.
+        let has_target = self.nodes.iter().filter(is_usable).any(|it| !partition.in_sync.contains(&it.id));
+        (!has_target).then_some("needs another running broker with free disk space")
     }
 }
 
@@ -113,7 +170,8 @@ pub fn no_leader_hint(members: &[QuorumMember]) -> Result<String, String> {
         Err(format!(
             "the controller has lost its quorum: it needs {majority} of the {voters} voters with their \
              original data directories, but {replaced} restarted with an empty one; restore an original data \
-             directory (no broker can be admitted until then, and no data was discarded)"
+             directory (no broker can be admitted until then, and no data was discarded), or see `tidelog cluster \
+             recover --help`"
         ))
     }
 }

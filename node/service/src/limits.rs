@@ -88,7 +88,7 @@ pub const CLIENT_POLL_MS: u64 = 1_000;
 pub const CLIENT_DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum number of connections to the inter-broker port, including those that have not completed the handshake. A
 /// low open file limit reduces it.
-pub const PEER_CONNECTIONS_MAX: usize = 64;
+pub const PEER_CONNECTIONS_MAX: usize = 128;
 /// The timeout for connecting to another broker, and separately for the handshake.
 pub const PEER_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(1);
 /// The initial backoff for reconnecting to a broker. It doubles after each failure.
@@ -99,6 +99,10 @@ pub const PEER_RETRY_MAX: Duration = Duration::from_secs(1);
 pub const PEER_STALLED_MAX: Duration = Duration::from_secs(5);
 /// The maximum bytes queued for one broker. An empty queue also accepts a single larger envelope.
 pub const PEER_QUEUE_BYTES_MAX: usize = 64 * 1024 * 1024;
+/// The bytes queued for all brokers together, above which each queue is limited to [`PEER_QUEUE_BYTES_OWN`].
+pub const PEER_QUEUES_BYTES_MAX: usize = 256 * 1024 * 1024;
+/// The bytes that may be queued for one broker, however much is queued for the others.
+pub const PEER_QUEUE_BYTES_OWN: usize = 4 * 1024 * 1024;
 /// The maximum number of envelopes queued for one broker.
 pub const PEER_QUEUE_ENVELOPES_MAX: usize = 4096;
 /// The maximum bytes of envelopes queued for the driver, across all brokers. Reading pauses above it.

@@ -1,8 +1,11 @@
-//! `tidelog cluster`: shows the cluster's status, admits brokers with an empty disk, and raises the feature level.
+//! `tidelog cluster`: shows the cluster's status, changes its members, and raises the feature level.
 
 mod damage;
+mod members;
+mod recover;
 
 use std::io::Write;
+use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -48,6 +51,54 @@ pub enum ClusterCommand {
         #[command(flatten)]
         client: ClientArgs,
     },
+    /// Move the replicas and the vote of a node to others, then remove it from the cluster
+    ///
+    /// The node may be running or lost. The command returns at once, and `tidelog cluster status` shows the progress. A
+    /// running node stops when it has been removed, and its data directory cannot be used again.
+    Decommission {
+        /// Node ID, as shown by `tidelog cluster status`
+        #[arg(value_name = "NODE_ID", value_parser = clap::value_parser!(u32).range(0..=0x7fff_ffff))]
+        node: u32,
+        /// Keep the node, if it has not been removed yet
+        #[arg(long)]
+        cancel: bool,
+        /// Connection and output flags.
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Make a node a voter of the controller quorum, which then keeps one voter more
+    Promote {
+        /// Node ID, as shown by `tidelog cluster status`
+        #[arg(value_name = "NODE_ID", value_parser = clap::value_parser!(u32).range(0..=0x7fff_ffff))]
+        node: u32,
+        /// Connection and output flags.
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Make a voter an observer of the controller quorum, which then keeps one voter less
+    Demote {
+        /// Node ID, as shown by `tidelog cluster status`
+        #[arg(value_name = "NODE_ID", value_parser = clap::value_parser!(u32).range(0..=0x7fff_ffff))]
+        node: u32,
+        /// Connection and output flags.
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Make a stopped node the only voter, after a majority of the controller's voters is lost for good
+    ///
+    /// Without --accept-data-loss, this only shows what the node's copy of the metadata holds. Stop all nodes first,
+    /// and recover only one. The lost nodes must never start again with their old data directories.
+    Recover {
+        /// The data directory of the stopped node
+        #[arg(long, value_name = "DIR")]
+        data_dir: PathBuf,
+        /// Accept that changes of the metadata that this node did not receive are lost, including revoked access
+        #[arg(long)]
+        accept_data_loss: bool,
+        /// Print the result as JSON
+        #[arg(long)]
+        json: bool,
+    },
     /// Raise the cluster's feature level to the newest that this version supports
     ///
     /// Run this after you have upgraded every broker. It cannot be undone: older versions can no longer run in the
@@ -67,6 +118,19 @@ pub(super) fn run(args: ClusterArgs) -> Result<(), CommandError> {
         ClusterCommand::Admit { node, client } => {
             client.run(client.config(), async |mut driver| admit(&mut driver, NodeId(node), client.json).await)
         }
+        ClusterCommand::Decommission { node, cancel, client } => {
+            client.run(client.config(), async |mut driver| match cancel {
+                true => members::cancel_decommission(&mut driver, NodeId(node), client.json).await,
+                false => members::decommission(&mut driver, NodeId(node), client.json).await,
+            })
+        }
+        ClusterCommand::Promote { node, client } => client.run(client.config(), async |mut driver| {
+            members::set_voter(&mut driver, NodeId(node), true, client.json).await
+        }),
+        ClusterCommand::Demote { node, client } => client.run(client.config(), async |mut driver| {
+            members::set_voter(&mut driver, NodeId(node), false, client.json).await
+        }),
+        ClusterCommand::Recover { data_dir, accept_data_loss, json } => recover::run(&data_dir, accept_data_loss, json),
         ClusterCommand::Upgrade { client } => {
             client.run(client.config(), async |mut driver| upgrade(&mut driver, client.json).await)
         }
@@ -102,6 +166,9 @@ fn status_json(state: &ClusterState, damage: &Damage) -> serde_json::Value {
         "partitions": {"total": partitions, "under_replicated": under_replicated, "offline": offline},
         "damage": damage.to_json(),
         "controller": members.collect::<Vec<_>>(),
+        "nodes": members::to_json(state),
+        "wanted_voters": state.wanted_voters,
+        "single_replica_topics": state.single_replica_topics(),
     })
 }
 
@@ -124,19 +191,21 @@ async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
         print_json(&mut out, &status_json(&state, &damage))?;
         return Ok(out.flush()?);
     }
-    let ClusterState { id, brokers, topics, leader, epoch, committed, members, level, newest } = state;
-    let (partitions, under_replicated, offline) = partition_counts(&topics);
+    let ClusterState { id, brokers, topics, leader, epoch, committed, members, level, newest, .. } = &state;
+    let (partitions, under_replicated, offline) = partition_counts(topics);
     writeln!(out, "cluster {}", id.as_deref().unwrap_or("(no id)"))?;
-    for BrokerState { node, address, state, silent } in &brokers {
-        let silent = silent.filter(|_| *state != "up");
+    for BrokerState { node, address, state: health, silent } in brokers {
+        let silent = silent.filter(|_| *health != "up");
         let silent = silent.map_or_else(String::new, |silent| format!(", silent for {} s", silent.as_millis() / 1_000));
-        writeln!(out, "broker {node}  {address}  {state}{silent}")?;
+        writeln!(out, "broker {node}  {address}  {health}{silent}{}", members::remarks(&state, *node))?;
     }
+    members::write_controllers(&mut out, &state)?;
     writeln!(out, "partitions: {partitions} in total, {under_replicated} under-replicated, {offline} offline")?;
     damage.write(&mut out)?;
+    members::write_risks(&mut out, &state)?;
     let leader_text = leader.map_or_else(|| "no leader".to_owned(), |leader| format!("leader is broker {leader}"));
     writeln!(out, "controller: {leader_text}, epoch {epoch}, committed {committed}")?;
-    for member in &members {
+    for member in members {
         let role = role(member);
         let down = brokers.iter().find(|broker| broker.node == member.node && broker.state != "up");
         let behind = match (member.end.map(|end| committed - end), down) {
@@ -147,8 +216,9 @@ async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
         };
         writeln!(out, "  broker {} on directory {}  {role}{behind}", member.node, member.directory)?;
     }
+    members::write_voter_count(&mut out, &state)?;
     if leader.is_none() {
-        let hint = no_leader_hint(&members);
+        let hint = no_leader_hint(members);
         writeln!(out, "{}", hint.as_ref().unwrap_or_else(|error| error))?;
         if hint.is_err() {
             return Ok(out.flush()?);
@@ -173,7 +243,7 @@ async fn admit(driver: &mut Driver, node: NodeId, json: bool) -> Result<(), Comm
         state.members.iter().find(|member| u32::try_from(member.node) == Ok(node.0) && awaits_admission(member));
     let Some(pending) = pending else {
         return Err(CommandError::Failed(format!(
-            "broker {node} is not waiting for admission: only a running broker from the --cluster list whose disk was \
+            "broker {node} is not waiting for admission: only a running member whose disk was \
              replaced needs it; `tidelog cluster status` shows the state of each broker"
         )));
     };

@@ -19,7 +19,7 @@ use crate::advertise::Advertise;
 use crate::cluster::Cluster;
 use crate::connect::{EmbeddedWorker, Plan, RestApi};
 use crate::error::StartError;
-use crate::kafka_settings::{self, KafkaSettings, ParsedSettings};
+use crate::kafka_settings::{self, JoinAddresses, KafkaSettings, ParsedSettings};
 use crate::listeners::{BoundListener, NetworkOptions};
 use crate::options::Options;
 use crate::server::{self, NetworkStartError, Server};
@@ -58,16 +58,24 @@ pub struct NodeArgs {
     #[arg(long, value_name = "BOOL", action = ArgAction::Set)]
     pub auto_create: Option<bool>,
     /// Serve the web console, /livez, /readyz and /metrics over HTTP on this address [default: 127.0.0.1:9080 if it is
-    /// free; disabled with --cluster or --console off]
+    /// free; disabled with --cluster, --join or --console off]
     #[arg(long, value_name = "HOST:PORT")]
     pub admin_listen: Option<String>,
-    /// List the controller quorum's voters, including this broker, by ID and inter-broker address (Kafka:
-    /// controller.quorum.voters) [default: a single-node cluster]
+    /// List the nodes that found the cluster, by ID and inter-broker address; a node that is not listed joins it
+    /// (Kafka: controller.quorum.voters) [default: a single-node cluster]
     #[arg(long, value_name = "1@HOST:PORT,2@HOST:PORT,...", value_parser = Cluster::parse)]
     pub cluster: Option<Cluster>,
-    /// Listen for other brokers on this address [default: this broker's address in --cluster]
+    /// Join the running cluster that has a member at one of these inter-broker addresses, and never found one
+    /// [default: none]
+    #[arg(long, value_name = "HOST:PORT,...", value_parser = JoinAddresses::parse)]
+    pub join: Option<JoinAddresses>,
+    /// Listen for other brokers on this address, which lets a single node grow [default: this broker's address in
+    /// --cluster; when joining, the listen address with a port that is 100 higher]
     #[arg(long, value_name = "HOST:PORT")]
     pub peer_listen: Option<String>,
+    /// Advertise this address to other brokers [default: this broker's address in --cluster, or else --peer-listen]
+    #[arg(long, value_name = "HOST:PORT", value_parser = Advertise::parse)]
+    pub peer_advertise: Option<Advertise>,
     /// Set the rack of this broker; the replicas of a new partition are spread over racks (Kafka: broker.rack) [default: none]
     #[arg(long, value_name = "RACK", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub rack: Option<String>,
@@ -130,6 +138,7 @@ impl NodeArgs {
             tracing::warn!("{name} is ignored: pass --config-env to read settings from the environment");
         }
         self.configs.iter().for_each(|(key, value)| settings.set(key, value));
+        settings.set_peer_flags(self.join.as_ref(), self.peer_advertise.as_ref());
         settings.resolve_references()?;
         settings.check_roles()?;
         settings.convert_old_addresses(self.config_env && self.listen.is_none())?;
@@ -165,13 +174,15 @@ impl NodeArgs {
         let ParsedSettings { options, mut unused } = settings.node_options(&mut errors);
         let broker = errors.ok(self.broker_options(settings.clone()));
         let mut options = self.apply_flags(options);
-        errors.ok(settings.check_forms_one_cluster(&options));
+        if !settings.has_join_addresses() {
+            errors.ok(settings.check_forms_one_cluster(&options));
+        }
         let network = settings.network_options(&mut options, &mut errors);
         let (Some(broker), Some(mut network), true) = (broker, network, errors.is_empty()) else {
             kafka_settings::add_misspelled(&unused, &mut errors);
             return Err(errors.into());
         };
-        settings.warn_of_missing_replicas(&options);
+        settings.warn_of_missing_replicas(&options, &network.peers);
         network.access.record_verifiers = record_verifiers;
         unused.retain(|key| network.listeners.iter().all(|it| settings.connection_limit_key(&it.name) != Some(key)));
         // This comes last, because the lines of an inline private key that lack a final `\` look like unknown keys.
@@ -205,6 +216,9 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
         args.connect.split_first().map(|(worker, connectors)| Plan::read(worker, connectors)).transpose()?;
     let (console, accounts, mut hosts) = (args.console.clone(), args.console.accounts()?, args.http_hosts.clone());
     let (options, broker, mut network) = args.into_options()?;
+    if !network.peers.has_clients() {
+        return run_controller(&options, broker, network, connectors.is_some());
+    }
     network.has_worker = connectors.is_some();
     let wants_admin_port = console.is_enabled() && connectors.as_ref().is_none_or(|it| it.rest_port() != DEFAULT_PORT);
     let has_authorizer = broker.security.authorizer;
@@ -224,12 +238,50 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
             worker.end().await;
         }
     };
+    let banner = banner(&server, &options, console_url.as_deref());
+    serve(server, stop_worker, &banner)
+}
+
+/// Runs a separate controller, which has no client port, and so neither a console nor a Connect worker.
+fn run_controller(
+    options: &Options,
+    broker: broker::Options,
+    network: NetworkOptions,
+    has_worker: bool,
+) -> Result<(), CommandError> {
+    if has_worker {
+        return Err("cannot use --connect with process.roles=controller: run the worker on a broker".to_owned().into());
+    }
+    let server = server::start_with_network(options, broker, network).map_err(|error| error.to_string())?;
+    let summary = format!(
+        "tidelog {} runs as a controller on {}, data in {}",
+        env!("CARGO_PKG_VERSION"),
+        server.address(),
+        server.directory().path().display(),
+    );
+    let banner = match log::is_json() {
+        true => log::json_line(Level::INFO, &summary),
+        false => format!(
+            "{summary}.
+
+Ctrl-C stops the controller.
+"
+        ),
+    };
+    serve(server, async {}, &banner)
+}
+
+/// Prints the banner once the node is ready, and waits until it stops.
+fn serve(
+    server: Server,
+    before_stop: impl Future<Output = ()> + Send + 'static,
+    banner: &str,
+) -> Result<(), CommandError> {
     server
-        .stop_on_signals(stop_worker)
+        .stop_on_signals(before_stop)
         .map_err(|error| format!("could not install the signal handlers ({error}): try again"))?;
     if wait_ready(&server) {
         let mut out = std::io::stdout().lock();
-        let banner = banner(&server, &options, console_url.as_deref());
         // The node keeps running without a usable stdout.
         if let Err(error) = out.write_all(banner.as_bytes()).and_then(|()| out.flush()) {
             info!(%error, "could not print the startup message to stdout");
@@ -251,7 +303,8 @@ fn start(
     wants_admin_port: bool,
 ) -> Result<Server, NetworkStartError> {
     let is_client_port = options.listen.ends_with(&format!(":{DEFAULT_PORT}"));
-    if wants_admin_port && options.cluster.is_none() && options.admin_listen.is_none() && !is_client_port {
+    let is_single = options.cluster.is_none() && !network.peers.joins(options);
+    if wants_admin_port && is_single && options.admin_listen.is_none() && !is_client_port {
         let with_default = Options { admin_listen: Some(format!("127.0.0.1:{DEFAULT_PORT}")), ..options.clone() };
         match server::start_with_network(&with_default, broker.clone(), network.clone()) {
             Err(NetworkStartError::Start(

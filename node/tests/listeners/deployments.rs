@@ -19,20 +19,6 @@ fn zookeeper_cluster_is_refused_on_a_new_directory_and_reported_on_an_existing_o
 }
 
 #[test]
-fn separate_controllers_are_refused_only_for_their_roles() {
-    let fixture = Fixture::new();
-    for (roles, id, listener) in [("controller", 1, "CONTROLLER"), ("broker", 2, "PLAINTEXT")] {
-        let settings = format!(
-            "process.roles={roles}\nnode.id={id}\nlisteners={listener}://127.0.0.1:0\n\
-             controller.quorum.voters=1@127.0.0.1:1"
-        );
-        let error = fixture.spawn("node", FLAGS, &settings).ready().err().expect(roles);
-        assert!(error.starts_with(&format!("tidelog: cannot start with process.roles={roles}: ")), "{error}");
-        assert!(!error.contains("found 0"), "{error}");
-    }
-}
-
-#[test]
 fn initial_controllers_of_a_dynamic_quorum_form_one_cluster() {
     let fixture = Fixture::new();
     let (client, first, second) = (free_address(), free_address(), free_address());

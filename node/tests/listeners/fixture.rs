@@ -96,6 +96,11 @@ impl Node {
         if self.0.try_wait().is_some() { Err(self.log()) } else { Ok(self) }
     }
 
+    /// Waits until the node exits. Returns its output, as an error if it has failed.
+    pub(super) fn exit(mut self) -> Result<String, String> {
+        if self.0.wait().success() { Ok(self.log()) } else { Err(self.log()) }
+    }
+
     pub(super) fn stop(&mut self) {
         self.0.stop();
     }

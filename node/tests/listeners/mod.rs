@@ -4,5 +4,6 @@ mod callers;
 mod certificates;
 mod deployments;
 mod fixture;
+mod members;
 mod peers;
 mod settings;

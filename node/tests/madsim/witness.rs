@@ -140,6 +140,7 @@ impl Seen {
             | Input::DiskDone { .. }
             | Input::DiskSpace(_)
             | Input::Identified { .. }
+            | Input::Discovered { .. }
             | Input::Computed { .. }
             | Input::Stop => {}
         }
@@ -157,6 +158,7 @@ impl Seen {
                 | Effect::Flush { .. }
                 | Effect::Unmute { .. }
                 | Effect::Credentials(_)
+                | Effect::Peers(_)
                 | Effect::Send { .. }
                 | Effect::Disk { .. }
                 | Effect::Compute { .. }

@@ -81,6 +81,8 @@ fn errors(response: &ResponseBody) -> Vec<i16> {
         ResponseBody::DescribeQuorum(response) => vec![response.error_code],
         ResponseBody::DescribeCluster(response) => vec![response.error_code],
         ResponseBody::AddRaftVoter(response) => vec![response.error_code],
+        ResponseBody::RemoveRaftVoter(response) => vec![response.error_code],
+        ResponseBody::UnregisterBroker(response) => vec![response.error_code],
         ResponseBody::UpdateFeatures(response) => vec![response.error_code],
         ResponseBody::InitProducerId(response) => vec![response.error_code],
         ResponseBody::Fetch(response) => vec![response.error_code],

@@ -211,6 +211,7 @@ impl Group {
             | Event::MemberRemoved { .. }
             | Event::NoRoom { .. }
             | Event::LevelRaised { .. }
+            | Event::MembershipChanged(_)
             | Event::Audit(_)
             | Event::Progress(_) => {}
             Event::Appended { index, term, digest, .. } => self.appended(at, id, (*index, *term), *digest, findings),

@@ -73,6 +73,7 @@ pub(super) fn allowed(request: &Request, request_timeout: u64) -> u64 {
         | RequestBody::DeleteAcls(_)
         | RequestBody::AlterClientQuotas(_)
         | RequestBody::AlterUserScramCredentials(_) => ALTER_CONFIGS,
+        RequestBody::RemoveRaftVoter(_) | RequestBody::UnregisterBroker(_) => millis(30_000),
         RequestBody::AddRaftVoter(add) => millis(add.timeout_ms),
         RequestBody::UpdateFeatures(update) => millis(update.timeout_ms),
         RequestBody::ListOffsets(_) | RequestBody::OffsetForLeaderEpoch(_) => request_timeout,

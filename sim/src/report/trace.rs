@@ -62,6 +62,7 @@ pub(crate) fn input(digest: &mut Digest, input: &Input) {
         }
         Input::Computed { job, .. } => hash(&[7, job.0]),
         Input::Identified { conn, .. } => hash(&[12, conn.0]),
+        Input::Discovered { node } => hash(&[13, u64::from(node.0)]),
         Input::Stop => hash(&[8]),
         Input::Lost { node } => hash(&[9, u64::from(node.0)]),
         Input::Flushed { conn } => hash(&[10, conn.0]),
@@ -262,7 +263,7 @@ pub(crate) fn event(digest: &mut Digest, event: &Event) {
             hash(&[13]);
             digest.bytes(text.as_bytes());
         }
-        Event::MemberRemoved { .. } => digest.bytes(format!("{event:?}").as_bytes()),
+        Event::MemberRemoved { .. } | Event::MembershipChanged(_) => digest.bytes(format!("{event:?}").as_bytes()),
         Event::NoRoom { needed, starting } => hash(&[18, *needed, u64::from(*starting)]),
         Event::Audit(record) => hash(&[30, record.denied.into()]),
         Event::LevelRaised { level } => hash(&[19, u64::from(level.0)]),

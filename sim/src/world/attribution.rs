@@ -41,6 +41,7 @@ impl From<&Input> for Cause {
             | Input::Computed { .. }
             | Input::DiskSpace(_)
             | Input::Identified { .. }
+            | Input::Discovered { .. }
             | Input::Stop => Self::Other,
         }
     }

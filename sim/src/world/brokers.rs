@@ -207,6 +207,7 @@ impl World {
             | Input::DiskDone { .. }
             | Input::DiskSpace(_)
             | Input::Identified { .. }
+            | Input::Discovered { .. }
             | Input::Computed { .. }
             | Input::Stop => {}
         }
@@ -267,6 +268,7 @@ impl World {
                 self.story.record(self.now, self.steps, Some(node), format!("broker {node}: {text}"))
             }
             Event::Recovered { .. } | Event::Persisted { .. } | Event::Judged { .. } | Event::Audit(_) => {}
+            Event::MembershipChanged(_) => {}
             Event::Appended { group, index, .. } => self.liveness_on_appended(broker_index, *group, *index),
             Event::Commanded { ruling, origin, .. } => self.on_command_decided(*origin, *ruling),
             Event::Serving { group, .. } => self.liveness_on_serving(broker_index, *group),
@@ -397,6 +399,7 @@ impl World {
                         process.users.set_stored(credentials);
                     }
                 }
+                Effect::Peers(_) => {}
                 Effect::Flush { conn } => self.flush(broker_index, incarnation, at, conn),
                 Effect::Mute { conn } => self.set_muted(broker_index, incarnation, conn, true),
                 Effect::Unmute { conn } => self.set_muted(broker_index, incarnation, conn, false),

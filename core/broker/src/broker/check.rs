@@ -128,7 +128,7 @@ impl Broker {
             window_full_at,
             command: self.cluster.commands.check_oldest(),
             rejected_messages: self.replicas.rejected_messages(),
-            strays: self.cluster.strays,
+            strays: self.cluster.dropped_envelopes(),
             routes: self.cluster.leaders.check_routes(),
             trigger,
         })
@@ -255,7 +255,7 @@ impl Broker {
     }
 
     fn check_is_accepted(&self, before: &BeforeStep, envelope: &Envelope) -> bool {
-        envelope.cluster == self.cluster.id() && self.cluster.strays == before.strays
+        envelope.cluster == self.cluster.id() && self.cluster.dropped_envelopes() == before.strays
     }
 
     /// Asserts that the leader cache changes only when a broker announces what it leads, a broker is lost, or a local replica
@@ -336,7 +336,7 @@ impl Broker {
 
     /// Asserts that a tick sent the commands, quiescent lists and leader announcements that were due.
     fn check_notified(&self, tick: &Tick, gossip_due: bool, heartbeat_due: bool, sent: &[&Envelope]) {
-        if self.registered() {
+        if self.registered() && self.unregistered_profile().is_none() {
             let due = self.cluster.commands.check_tick(self.now.mono);
             assert!(
                 sent.iter().map(|it| it.commands.len()).sum::<usize>() <= due,

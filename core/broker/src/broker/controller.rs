@@ -68,6 +68,10 @@ impl Broker {
 
     /// Sends this broker's registration, unless the metadata image already has it.
     pub(super) fn register(&mut self) {
+        self.register_profile();
+        if self.awaits_controller_role() {
+            return;
+        }
         if self.registered() {
             return self.register_listeners();
         }

@@ -14,16 +14,21 @@ use crate::peer::{BrokerStatus, Envelope};
 use crate::time::Duration;
 
 impl Broker {
+    /// Returns whether this broker has no disk space for more records.
+    pub(super) fn has_full_disk(&self) -> bool {
+        let download_waits = self.lacks_space() && self.replicas.download_lacks_space();
+        self.storage.full.is_some() || self.storage.has_full_journal() || download_waits
+    }
+
     fn own_status(&self) -> BrokerStatus {
         let controller = self.replicas.get(RaftGroupId::CONTROLLER).filter(|replica| replica.raft.serving());
         let members = self.replicas.image().into_iter().flat_map(|image| image.controllers().values());
         let log_ends = members.filter_map(|member| Some((member.replica, controller?.raft.matched(member.replica)?)));
         let mut controller_log_ends: Vec<_> = log_ends.collect();
         controller_log_ends.sort_unstable();
-        let download_waits = self.lacks_space() && self.replicas.download_lacks_space();
         BrokerStatus {
             controller_log_ends,
-            disk_full: self.storage.full.is_some() || self.storage.has_full_journal() || download_waits,
+            disk_full: self.has_full_disk(),
             stopping: self.stopping.map(|_| self.boot.counter),
             ..BrokerStatus::default()
         }
@@ -52,6 +57,8 @@ impl Broker {
         for fence in self.cluster.fencing.due(now, &self.cluster.peers, &self.replicas, settings) {
             self.send_command(Command::FenceBroker(fence).encode());
         }
+        self.manage_members();
+        self.follow_members(out);
         if self.config.mutants.planted(Mutant::FullDiskKeepsLeading) {
             return;
         }

@@ -50,6 +50,7 @@
 //! - `serve` passes requests to their handlers and executes the actions that they return.
 //! - `settle` implements stages 2 to 4 and receives messages from other brokers.
 //! - `controller` registers the broker and submits commands to the controller.
+//! - `members` handles joins, removals and the choice of voters, and `controller_recovery` the loss of their majority.
 //! - `gossip` exchanges leaders, ISRs and statuses with the other brokers.
 //! - `readiness` decides whether the broker is ready.
 //! - `security` registers the listeners, passes credentials to the host and decides when clients may be served.
@@ -62,6 +63,7 @@
 mod audit;
 mod check;
 mod controller;
+mod controller_recovery;
 mod disk_alarm;
 mod gossip;
 mod members;
@@ -254,6 +256,7 @@ impl Broker {
             Input::Flushed { conn } => self.with_requests(out, |requests, cx| requests.flushed(cx, conn)),
             Input::Peer { from, envelope } => self.receive_envelope(from, envelope, out),
             Input::Lost { node } => self.broker_lost(node),
+            Input::Discovered { node } => self.cluster.discovered(node),
             Input::DiskDone { op, result } => {
                 self.disk_done(op, result, out);
                 self.continue_replay(out);
@@ -386,6 +389,7 @@ impl Broker {
             replicas: &self.replicas,
             cluster: &self.cluster,
             journal_full: self.storage.has_full_journal(),
+            disk_full: self.has_full_disk(),
             journal: self.storage.journal.as_ref(),
         }
     }

@@ -44,7 +44,7 @@ impl Broker {
             }
         }
         let others = !self.storage.journals.is_empty() || !self.replicas.listed.is_empty();
-        self.cluster.begin(&self.config, &self.boot, formation, others);
+        self.cluster.begin(&self.config, &self.options, &self.boot, formation, others);
     }
 
     /// Advances cluster formation: handles join requests, sends formation messages, and acts on formation's reports.
@@ -54,7 +54,10 @@ impl Broker {
         }
         for (node, directory, renews) in self.cluster.formation().take_join_requests() {
             let member = self.replicas.image().and_then(|image| image.controllers().get(&node)).copied();
-            let Some(member) = member.filter(|member| member.directory == directory) else { continue };
+            let Some(member) = member.filter(|member| member.directory == directory) else {
+                self.respond_to_newcomer(node, directory);
+                continue;
+            };
             if renews > member.renewed {
                 let command = RenewController { node, directory, boot: renews };
                 self.send_command(Command::RenewController(command).encode());
@@ -62,6 +65,7 @@ impl Broker {
                 self.cluster.formation().send_admitted(node, directory, renews, member.replica);
             }
         }
+        self.process_applications();
         let formation = self.cluster.formation();
         formation.raise_level(self.replicas.level());
         if let Some(journal) = &self.storage.journal {
@@ -70,7 +74,8 @@ impl Broker {
         formation.tick(self.now.mono);
         let (reports, sends) = (formation.reports(), formation.sends());
         for (to, message) in sends {
-            let envelope = Envelope { formation: Some(message), ..self.cluster.empty_envelope(&self.config, to) };
+            let empty = self.cluster.empty_envelope(&self.config, to);
+            let envelope = Envelope { level: empty.level.max(message.level()), formation: Some(message), ..empty };
             out.push(Effect::Send { to, envelope });
         }
         for report in reports {
@@ -83,6 +88,11 @@ impl Broker {
                 Report::Opened => {}
                 Report::Stop(reason) => return self.halt(reason, out),
             }
+        }
+        if self.options.membership.recovery.is_some() {
+            self.continue_controller_recovery(out);
+        } else if matches!(self.phase, Phase::Recovering) {
+            self.follow_members(out);
         }
     }
 
@@ -101,6 +111,7 @@ impl Broker {
         let cluster = bootstrap.cluster;
         self.cluster.bootstrapped(bootstrap, role);
         match (role, &mut self.storage.journal) {
+            (Role::Member(_), Some(_)) if self.cluster.members.forced.is_some() => self.halt(Halt::Stopped, out),
             (Role::Member(_), Some(journal)) => {
                 // This broker now has a new replica id in the controller's Raft group.
                 self.replicas.suspended.controller_renewed(journal);
@@ -245,6 +256,9 @@ impl Broker {
     }
 
     fn start_running(&mut self, out: &mut Effects) {
+        if let Some(step) = self.options.membership.recovery {
+            return self.begin_controller_recovery(step, out);
+        }
         self.phase = Phase::Running;
         // If the disk is still full, the running broker reports it again.
         self.storage.full = None;

@@ -34,6 +34,7 @@ impl Broker {
     fn lacks_authorizer(&self) -> bool {
         let settings = &self.options.security;
         !settings.authorizer
+            && self.options.membership.role.is_broker()
             && !settings.allow_without_authorizer
             && self.replicas.image().is_some_and(|image| image.security().requires_authorizer)
     }
@@ -41,6 +42,9 @@ impl Broker {
     /// Returns this broker's listeners if the image can store them and has different ones.
     pub(super) fn unregistered_listeners(&self) -> Option<BrokerListeners> {
         let image = self.replicas.image().filter(|image| image.level() >= FeatureLevel::SECURITY)?;
+        if !self.options.membership.role.is_broker() {
+            return None;
+        }
         let own =
             BrokerListeners { endpoints: self.options.listeners.clone(), authorizer: self.options.security.authorizer };
         (*image.security().brokers.get(&self.config.node).unwrap_or(&BrokerListeners::default()) != own).then_some(own)

@@ -81,6 +81,7 @@ impl Broker {
             replicas: &self.replicas,
             cluster: &self.cluster,
             journal_full: self.storage.has_full_journal(),
+            disk_full: self.has_full_disk(),
             journal: self.storage.journal.as_ref(),
         };
         let mut cx = Cx {
@@ -137,6 +138,7 @@ impl Broker {
                 let Some(replica) = self.replicas.read(group) else {
                     return Some((waiter, Outcome::PartitionGone));
                 };
+                replica.serves_as_follower |= !replica.raft.leading();
                 let (read, aborted) = match committed {
                     true => replica.machine.log.read_committed(from, below, max_bytes, at_least_one),
                     false => (replica.machine.log.read(from, below, max_bytes, at_least_one), Vec::new()),

@@ -494,7 +494,8 @@ impl Broker {
         if self.config.mutants.planted(Mutant::AnyClusterHeard) && envelope.formation.is_none() {
             envelope.cluster = self.cluster.id();
         }
-        match self.cluster.accept_envelope(self.config.node, from, &mut envelope, self.replicas.image()) {
+        let is_current = self.caught_up || self.registered();
+        match self.cluster.accept_envelope(self.config.node, from, &mut envelope, self.replicas.image(), is_current) {
             Ok(true) => {}
             Ok(false) => return,
             Err(warning) => return out.event(Event::Note(warning)),

@@ -1,6 +1,6 @@
 //! The read-only [`View`] of the broker that request handlers use.
 
-use crate::cluster::{Cluster, full_disk};
+use crate::cluster::{Cluster, full_disk, members};
 use crate::config::{Config, Options};
 use crate::controller::image::Image;
 use crate::controller::responses::Leader;
@@ -24,6 +24,8 @@ pub(super) struct BrokerView<'a> {
     pub(super) cluster: &'a Cluster,
     /// Whether the journal has no space for more records.
     pub(super) journal_full: bool,
+    /// Whether this broker reports a full disk to the others.
+    pub(super) disk_full: bool,
     pub(super) journal: Option<&'a Journal>,
 }
 
@@ -177,6 +179,44 @@ impl View for BrokerView<'_> {
     }
 
     fn admission_requests(&self) -> Vec<(NodeId, DirectoryId)> {
-        self.cluster.applicants()
+        // A new node id joins without an operator.
+        let needs_operator = |(node, directory): &(NodeId, DirectoryId)| {
+            self.image().is_some_and(|image| image.controllers().contains_key(node) && !image.is_removed(*directory))
+        };
+        self.cluster.applicants().into_iter().filter(needs_operator).collect()
+    }
+
+    fn is_controller_voter(&self, node: NodeId) -> Option<bool> {
+        self.replicas.get(RaftGroupId::CONTROLLER)?.raft.votes_on(node)
+    }
+
+    fn wanted_voters(&self) -> usize {
+        self.image().map_or(0, |image| members::wanted_voters(image, self.cluster.bootstrap().members.len()))
+    }
+
+    fn has_full_disk(&self, node: NodeId) -> bool {
+        if node == self.config.node { self.disk_full } else { self.cluster.peers.has_full_disk(node) }
+    }
+
+    fn is_readable_follower(&self, group: RaftGroupId) -> bool {
+        let Some(raft) = self.replicas.get(group).map(|replica| &replica.raft) else { return false };
+        let here = self.config.node;
+        raft.leader().is_some_and(|(leader, _)| leader != here)
+            && raft.conf().voters.contains(&raft.replica())
+            && !self.cluster.leaders.is_out_of_sync(group, here)
+            && self.replicas.damage(group).is_none()
+    }
+
+    fn readable_followers(&self, group: RaftGroupId, now: Instant) -> Vec<NodeId> {
+        let Some(replica) = self.replicas.get(group) else { return Vec::new() };
+        let damaged = replica.damaged_members(now, self.config.settings.damage_report_ttl());
+        // A consumer that is sent to a lost follower reads nothing until its request times out.
+        let silence_max = crate::time::Duration(4 * self.config.settings.gossip_every.0);
+        let is_readable = |(node, member): &(NodeId, ReplicaId)| {
+            replica.raft.has_nearly_caught_up(*member)
+                && !damaged.contains(member)
+                && self.cluster.peers.is_up(*node, silence_max)
+        };
+        replica.raft.in_sync_followers().filter(is_readable).map(|(node, _)| node).collect()
     }
 }

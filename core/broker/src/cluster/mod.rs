@@ -7,20 +7,23 @@ pub(crate) mod commands;
 pub(crate) mod fencing;
 pub(crate) mod full_disk;
 pub(crate) mod leaders;
+pub(crate) mod members;
 pub(crate) mod peers;
 pub(crate) mod preferred_leaders;
+mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::config::{Boot, Config};
+use crate::config::{Boot, Config, Options};
 use crate::controller::command::TopicKind;
 use crate::controller::image::Image;
 use crate::coordinator;
 use crate::disk::DiskCommand;
-use crate::formation::{BootstrapRecord, Formation, Membership, Role, Setup};
+use crate::formation::{BootstrapRecord, Formation, Joining, Membership, Role, Setup};
 use crate::id::{ClusterId, DirectoryId, FileId, FileIds, NodeId, RaftGroupId, ReplicaId};
 use crate::level::FeatureLevel;
 use crate::limits::UNCONFIRMED_BROKERS_MAX;
+use crate::membership::Application;
 use crate::mutants::Mutant;
 use crate::peer::{BrokerStatus, Envelope};
 use crate::replica::{Replica, Replicas};
@@ -28,6 +31,7 @@ use crate::time::Instant;
 use commands::Commands;
 use fencing::Fencing;
 use leaders::Leaders;
+use members::MemberTracker;
 use peers::Peers;
 use preferred_leaders::PreferredLeaders;
 
@@ -40,6 +44,7 @@ pub(crate) struct Cluster {
     pub(crate) leaders: Leaders,
     pub(crate) peers: Peers,
     pub(crate) fencing: Fencing,
+    pub(crate) members: MemberTracker,
     pub(crate) commands: Commands,
     pub(crate) preferred: PreferredLeaders,
     outbox: Vec<Envelope>,
@@ -53,7 +58,14 @@ pub(crate) struct Cluster {
 impl Cluster {
     /// Starts cluster formation from the disk listing. `files` are the formation files, and `others` is whether the
     /// disk holds files of any other kind.
-    pub(crate) fn begin(&mut self, config: &Config, boot: &Boot, files: Vec<(FileId, u64)>, others: bool) {
+    pub(crate) fn begin(
+        &mut self,
+        config: &Config,
+        options: &Options,
+        boot: &Boot,
+        files: Vec<(FileId, u64)>,
+        others: bool,
+    ) {
         let setup = Setup {
             node: config.node,
             directory: config.directory,
@@ -65,7 +77,13 @@ impl Cluster {
             newest: config.newest_level,
             mutants: config.mutants,
         };
-        self.formation = Some(Formation::open(setup, files, others));
+        let application = Application {
+            profile: options.membership.profile(),
+            listeners: options.listeners.iter().map(|endpoint| endpoint.listener.clone()).collect(),
+            authorizer: options.security.authorizer || options.security.allow_without_authorizer,
+        };
+        let joining = Joining::new(options.membership.joins, application);
+        self.formation = Some(Formation::open_with(setup, joining, files, others));
     }
 
     /// Returns the formation state machine. Panics until the disk has been listed.
@@ -128,20 +146,45 @@ impl Cluster {
         }
     }
 
-    /// Returns whether the other brokers are too few to form a majority, and so could not readmit this one.
+    /// Returns whether the other voters are too few to form a majority, and so could not readmit this broker.
     pub(crate) fn is_needed_for_majority(&self) -> bool {
-        self.bootstrap().members.len() < 3
+        self.formation.as_ref().is_some_and(Formation::is_needed_for_majority)
+    }
+
+    /// Passes the members to formation, and forgets the state of the nodes that have left.
+    pub(crate) fn follow_members(&mut self, node: NodeId, directory: DirectoryId, image: &Image) {
+        let members = image.controllers();
+        for (removed, _) in image.removed().iter().filter(|(removed, _)| !members.contains_key(removed)) {
+            self.peers.forget(*removed);
+        }
+        self.formation().set_members(members.keys().copied().collect());
+        if let Some(own) = members.get(&node).filter(|member| member.directory == directory) {
+            self.formation().set_needed_for_majority(own.voter && image.voters().len() < 3);
+        }
+    }
+
+    /// Adds a node through which this broker may join, or get a new replica id.
+    pub(crate) fn discovered(&mut self, node: NodeId) {
+        if let Some(formation) = &mut self.formation {
+            formation.add_contact(node);
+        }
+    }
+
+    /// For checks: the number of envelopes that were dropped in whole or in part.
+    pub(crate) fn dropped_envelopes(&self) -> u64 {
+        self.strays.saturating_add(self.members.unlisted_envelopes)
     }
 
     /// Returns whether the caller should process an envelope: it is addressed to this broker and comes from a member of
     /// its cluster. Formation messages are consumed here. The error is a warning for the log, returned once per
-    /// rejected sender.
+    /// rejected sender. `is_current` is whether this broker has caught up since it started.
     pub(crate) fn accept_envelope(
         &mut self,
         node: NodeId,
         from: NodeId,
         envelope: &mut Envelope,
         image: Option<&Image>,
+        is_current: bool,
     ) -> Result<bool, String> {
         let addressed = from != node && envelope.from == from && envelope.to == node;
         // Reject a broker that does not support the current feature level. It would misread our messages, store them,
@@ -153,15 +196,24 @@ impl Cluster {
             }
             return Ok(false);
         }
-        match &self.bootstrap {
-            Some((bootstrap, _)) => {
-                let admitted = image.is_some_and(|image| image.controllers().contains_key(&from));
-                let member = admitted || bootstrap.voters().any(|voter| voter == from);
-                accepted &= envelope.cluster == bootstrap.cluster && member;
+        let may_have_joined = accepted && envelope.level >= FeatureLevel::SCALING;
+        // Without an image, this broker may need the help of members that it does not know.
+        if may_have_joined && image.is_none() && [ClusterId::ZERO, envelope.cluster].contains(&self.id()) {
+            self.discovered(from);
+        }
+        match (&self.bootstrap, image) {
+            (Some((bootstrap, _)), _) if envelope.cluster != bootstrap.cluster => accepted = false,
+            (Some(_), Some(image)) if image.controllers().contains_key(&from) => {}
+            (Some(_), Some(image)) => {
+                match may_have_joined.then(|| self.accept_unlisted(envelope, image, is_current)) {
+                    Some(Some(is_accepted)) => return Ok(is_accepted),
+                    Some(None) | None => accepted = false,
+                }
             }
+            (Some((bootstrap, _)), None) => accepted &= may_have_joined || bootstrap.voters().any(|it| it == from),
             // Do not warn: the sender may have received the bootstrap record before this broker.
-            None if accepted => return Ok(false),
-            None => {}
+            (None, _) if accepted => return Ok(false),
+            (None, _) => {}
         }
         if !accepted {
             self.strays = self.strays.saturating_add(1);
@@ -172,6 +224,23 @@ impl Cluster {
             self.newest.insert(from, envelope.newest);
         }
         Ok(accepted)
+    }
+
+    /// Handles an envelope of this cluster from a node that the image does not list. Returns whether to process what is
+    /// left of it, or `None` if neither a join nor a removal is likely to explain it.
+    fn accept_unlisted(&mut self, envelope: &mut Envelope, image: &Image, is_current: bool) -> Option<bool> {
+        let removed = image.removed().iter().rfind(|(node, _)| *node == envelope.from);
+        if let Some((node, directory)) = removed
+            && envelope.status.is_some()
+        {
+            self.formation().send_removal(*node, *directory);
+        }
+        let is_accepted = members::keep_newer_controller_messages(envelope, image);
+        if !is_accepted && is_current && removed.is_none() {
+            return None;
+        }
+        self.members.unlisted_envelopes += 1;
+        Some(is_accepted)
     }
 
     /// Returns the cluster's current feature level, as far as this broker knows.
@@ -214,7 +283,7 @@ impl Cluster {
                          another cluster's data directory"
                 )
             }
-            Some(_) | None => "it is not a member of this cluster".to_owned(),
+            Some(_) | None => "it is not a member of this cluster, or has only just joined".to_owned(),
         };
         format!("broker {node} is dropping messages from broker {from}: {reason}")
     }
@@ -243,14 +312,10 @@ impl Cluster {
 
     /// Returns the other brokers of the cluster, in ascending order.
     pub(crate) fn others(&self, node: NodeId, image: Option<&Image>) -> Vec<NodeId> {
-        let admitted = image.into_iter().flat_map(|image| image.controllers().keys().copied());
-        let mut others: Vec<NodeId> = admitted.filter(|other| *other != node).collect();
-        for voter in self.bootstrap().voters().filter(|voter| *voter != node) {
-            if let Err(at) = others.binary_search(&voter) {
-                others.insert(at, voter);
-            }
+        match image {
+            Some(image) => image.controllers().keys().copied().filter(|other| *other != node).collect(),
+            None => self.bootstrap().voters().filter(|voter| *voter != node).collect(),
         }
-        others
     }
 
     /// Sends each broker the list of quiescent Raft groups that this broker leads. The list serves as their heartbeat.

@@ -53,6 +53,11 @@ impl Peers {
         (peer.lost, peer.disk_full) = (true, false);
     }
 
+    /// Drops the state of a node that has left the cluster.
+    pub(crate) fn forget(&mut self, node: NodeId) {
+        self.peers.remove(&node);
+    }
+
     /// Adds `elapsed` to the silence of every broker. The caller does this only while statuses are expected.
     pub(crate) fn advance(&mut self, elapsed: Duration) {
         self.listening = Duration(self.listening.0.saturating_add(elapsed.0));

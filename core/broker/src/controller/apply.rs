@@ -69,10 +69,9 @@ impl Image {
             Command::AlterSecurity(alter) => self.admit(alter.origin).and_then(|()| self.alter_security(alter.change)),
             Command::RegisterListeners(register) => self.register_listeners(register),
             Command::FenceBroker(fence) => self.fence_broker(&fence),
-            Command::Members(command) => self
-                .admit_scaling(command.origin())
-                .and_then(|()| self.apply_members(index, command))
-                .map(Applied::Members),
+            Command::Members(command) => {
+                self.admit_scaling(command.origin()).and_then(|()| self.apply_members(command)).map(Applied::Members)
+            }
             Command::Moves(command) => {
                 self.admit_scaling(command.origin()).and_then(|()| self.apply_moves(index, command)).map(Applied::Moves)
             }
@@ -164,6 +163,9 @@ impl Image {
         if directory == DirectoryId::ZERO {
             return invalid("The directory id must not be zero.");
         }
+        if self.is_removed(directory) {
+            return Err(Rejection::new(ErrorCode::StaleBrokerEpoch, format!("Broker {node} has left the cluster.")));
+        }
         let duplicate = |message: String| Err(Rejection::new(ErrorCode::DuplicateBrokerRegistration, message));
         if let Some((other, _)) = self.brokers.iter().find(|(id, info)| **id != node && info.directory == directory) {
             return duplicate(format!("Broker {other} is registered with directory {directory}: was a disk copied?"));
@@ -177,7 +179,7 @@ impl Image {
                     "Broker {node} is a member of the controller on directory {bound}, and may not come back with {directory}."
                 ));
             }
-            None => (Vec::new(), OriginWindow::default()),
+            None => (self.former_directories(node), OriginWindow::default()),
             Some(former) if former.directory == directory && former.boot == boot => {
                 (former.retired.clone(), former.window.clone())
             }
@@ -218,6 +220,14 @@ impl Image {
         Ok(Applied::BrokerRegistered { node, changed })
     }
 
+    /// Returns the latest data directories that a node id had before it left the cluster, oldest first.
+    fn former_directories(&self, node: NodeId) -> Vec<DirectoryId> {
+        let of_node = self.removed().iter().filter(|(removed, _)| *removed == node);
+        let mut directories: Vec<DirectoryId> = of_node.map(|(_, directory)| *directory).collect();
+        directories.drain(..directories.len().saturating_sub(RETIRED_DIRECTORIES_MAX));
+        directories
+    }
+
     fn fence_broker(&mut self, fence: &FenceBroker) -> Result<Applied, Rejection> {
         let FenceBroker { node, fenced } = *fence;
         if self.level < FeatureLevel::BROKER_STATE {
@@ -240,7 +250,8 @@ impl Image {
                 placement::place(&brokers, partitions, replication_factor, index.0)
             }
             Layout::Automatic { partitions, replication_factor } => {
-                let brokers = self.brokers.iter().map(|(node, broker)| placement::Candidate {
+                let brokers = self.brokers.iter().filter(|(node, _)| self.accepts_replicas(**node));
+                let brokers = brokers.map(|(node, broker)| placement::Candidate {
                     node: *node,
                     rack: broker.rack.as_deref(),
                     fenced: broker.fenced,
@@ -271,7 +282,7 @@ impl Image {
         if let Some(other) = holder.map(|(id, _)| id).or(member.map(|(id, _)| id)) {
             return reject(format!("Broker {other} runs on directory {directory}: was a disk copied?"));
         }
-        if self.brokers.get(&node).is_some_and(|broker| broker.retired.contains(&directory)) {
+        if self.is_removed(directory) || self.brokers.get(&node).is_some_and(|broker| broker.has_retired(directory)) {
             return reject(format!("Directory {directory} of broker {node} was replaced before: wipe it first."));
         }
         let known = self.brokers.contains_key(&node) || self.controllers.contains_key(&node);
@@ -429,8 +440,9 @@ impl Image {
         self.check_partition_limit(added.into())?;
         let replication_factor = topic.partitions[0].replicas.len();
         if create.assignment.is_empty() {
-            return match self.brokers.len() < replication_factor {
-                true => Err(unreachable_factor(replication_factor, self.brokers.len())),
+            let brokers = self.replica_hosts().count();
+            return match brokers < replication_factor {
+                true => Err(unreachable_factor(replication_factor, brokers)),
                 false => Ok((topic.id, Layout::Automatic { partitions: added, replication_factor })),
             };
         }
@@ -474,6 +486,10 @@ impl Image {
             if node.is_none_or(|node| !self.brokers.contains_key(&node)) {
                 let message = "The manual partition assignment includes broker";
                 return invalid(format!("{message} {broker}, but no such broker is registered."));
+            }
+            if node.is_some_and(|node| !self.accepts_replicas(node)) {
+                let message = "The manual partition assignment includes node";
+                return invalid(format!("{message} {broker}, which is being decommissioned or is only a controller."));
             }
         }
         let replicas = brokers.len();
@@ -590,7 +606,7 @@ impl Image {
 
     /// Returns the replication factor of a topic that is created without one.
     pub(super) fn default_replication_factor(&self, defaults: Defaults) -> usize {
-        usize::try_from(defaults.replication_factor).unwrap_or(1).min(self.brokers.len()).max(1)
+        usize::try_from(defaults.replication_factor).unwrap_or(1).min(self.replica_hosts().count()).max(1)
     }
 
     fn automatic(&self, create: &CreateTopic) -> Result<Layout, Rejection> {
@@ -603,7 +619,7 @@ impl Image {
             return Err(Rejection::new(ErrorCode::InvalidPartitions, message));
         }
         let partitions = if create.partitions == -1 { create.defaults.partitions.max(1) } else { create.partitions };
-        let brokers = self.brokers.len();
+        let brokers = self.replica_hosts().count();
         let replication_factor = if create.replication_factor == -1 {
             self.default_replication_factor(create.defaults)
         } else {

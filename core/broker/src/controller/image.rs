@@ -12,13 +12,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::command::{Origin, TopicKind, TopicRef};
 use super::configs::{Overrides, TopicConfig, validate_all};
-use super::members::{MembersApplied, MembersState};
+use super::members::MembersState;
 use super::moves::{MovesApplied, MovesState};
 use super::{ORIGIN_WINDOW, PRODUCER_IDS_PER_BLOCK, TOMBSTONE_GROUPS_MAX, names};
 use crate::id::{ClusterId, DirectoryId, Index, NodeId, ProducerId, RaftGroupId, ReplicaId, TopicId};
 use crate::kafka::errors::ErrorCode;
 use crate::level::FeatureLevel;
 use crate::limits::TOPIC_PARTITIONS_MAX;
+use crate::membership::MembershipChange;
 use crate::rng::mix;
 use crate::security::state::{SecurityOutcome, SecurityState};
 
@@ -308,7 +309,7 @@ pub enum Applied {
         node: NodeId,
     },
     /// The brokers of the cluster or their roles changed.
-    Members(MembersApplied),
+    Members(MembershipChange),
     /// Moves of replicas were started, cancelled or finished.
     Moves(MovesApplied),
 }

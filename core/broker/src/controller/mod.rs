@@ -29,6 +29,7 @@ pub mod configs;
 pub mod describe;
 mod digest;
 pub mod image;
+mod member_queries;
 pub mod members;
 pub mod moves;
 pub mod names;

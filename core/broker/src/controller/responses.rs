@@ -210,15 +210,15 @@ fn operations(requested: bool) -> i32 {
 
 /// Returns the brokers that clients should use.
 ///
-/// Only a fenced broker is omitted. Otherwise a broker that is cut off from its peers would list only itself, and its
-/// clients could never leave it.
+/// A broker that is down is omitted only if it is fenced. Otherwise a broker that is cut off from its peers would list
+/// only itself, and its clients could never leave it.
 fn listed_brokers<'a>(image: &'a Image, routes: &impl Routes) -> impl Iterator<Item = (NodeId, &'a BrokerInfo)> {
     let brokers = image.brokers().iter().map(|(node, info)| (*node, info));
-    brokers.filter(|(node, info)| !(info.fenced && routes.is_offline(*node)))
+    brokers.filter(|(node, info)| image.role(*node).is_broker() && !(info.fenced && routes.is_offline(*node)))
 }
 
 fn controller_id(image: &Image, routes: &impl Routes, controller: Option<NodeId>) -> i32 {
-    let online = |node: &NodeId| image.brokers().contains_key(node) && !routes.is_offline(*node);
+    let online = |node: &NodeId| image.is_broker(*node) && !routes.is_offline(*node);
     let listed = || listed_brokers(image, routes).map(|(node, _)| node);
     controller.filter(online).or_else(|| listed().find(online)).or_else(|| listed().next()).map_or(-1, wire)
 }

@@ -40,7 +40,8 @@ impl Image {
         if self.security.requires_authorizer && !listeners.authorizer && !allow_without_authorizer {
             return Err(Rejection::new(ErrorCode::InvalidRegistration, "This cluster requires the authorizer."));
         }
-        self.security.register(node, listeners, self.brokers.len());
+        let brokers = self.broker_count();
+        self.security.register(node, listeners, brokers);
         Ok(Applied::ListenersRegistered { node })
     }
 }

@@ -4,7 +4,10 @@ use bytes::Bytes;
 
 use super::record::{BootstrapRecord, uuid, wire::BootstrapRecord as WireBootstrapRecord};
 use crate::id::{ClusterId, DirectoryId, NodeId, ReplicaId};
+use crate::level::FeatureLevel;
 use crate::limits::VOTERS_MAX;
+use crate::membership::Application;
+use crate::membership::wire::ApplicationRecord;
 
 /// A cluster formation message. The envelope identifies the sender and the receiver.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -57,6 +60,37 @@ pub enum Message {
         /// The `renews` value of the request.
         renews: u64,
     },
+    /// Responds to [`Message::Join`] from a node id that is not a member. This message and the following ones require
+    /// feature level 9.
+    ApplicationWanted {
+        /// The sender's data directory.
+        directory: DirectoryId,
+    },
+    /// Responds to [`Message::ApplicationWanted`].
+    Apply {
+        /// The sender's data directory.
+        directory: DirectoryId,
+        /// The cluster to join.
+        cluster: ClusterId,
+        /// The sender's settings.
+        application: Application,
+    },
+    /// Reports why the receiver cannot join.
+    Refused {
+        /// The sender's data directory.
+        directory: DirectoryId,
+        /// The data directory that was refused.
+        refused: DirectoryId,
+        /// The reason, for the receiver's log.
+        reason: String,
+    },
+    /// Reports that a data directory of the receiver's node id has left the cluster.
+    Removed {
+        /// The sender's data directory.
+        directory: DirectoryId,
+        /// The data directory that has left.
+        removed: DirectoryId,
+    },
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -71,6 +105,57 @@ pub(crate) struct Wire {
     join: Option<Join>,
     #[prost(message, optional, tag = "5")]
     admitted: Option<Admitted>,
+    /// Since envelope version 11.
+    #[prost(oneof = "Scaling", tags = "6, 7, 8, 9")]
+    scaling: Option<Scaling>,
+}
+
+#[derive(Clone, PartialEq, prost::Oneof)]
+enum Scaling {
+    #[prost(message, tag = "6")]
+    ApplicationWanted(()),
+    #[prost(message, tag = "7")]
+    Apply(Apply),
+    #[prost(message, tag = "8")]
+    Refused(Refused),
+    #[prost(bytes = "bytes", tag = "9")]
+    Removed(Bytes),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Apply {
+    #[prost(bytes = "bytes", tag = "1")]
+    cluster: Bytes,
+    #[prost(message, optional, tag = "2")]
+    application: Option<ApplicationRecord>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Refused {
+    #[prost(bytes = "bytes", tag = "1")]
+    refused: Bytes,
+    #[prost(string, tag = "2")]
+    reason: String,
+}
+
+impl Scaling {
+    fn into_wire(self, directory: &DirectoryId) -> Wire {
+        Wire { directory: Bytes::copy_from_slice(&directory.0), scaling: Some(self), ..Wire::default() }
+    }
+
+    fn parse(self, directory: DirectoryId) -> Option<Message> {
+        Some(match self {
+            Self::ApplicationWanted(()) => Message::ApplicationWanted { directory },
+            Self::Apply(Apply { cluster, application }) => {
+                Message::Apply { directory, cluster: ClusterId(uuid(&cluster)?), application: application?.parse()? }
+            }
+            Self::Refused(Refused { reason, .. }) if reason.len() > REASON_BYTES_MAX => return None,
+            Self::Refused(Refused { refused, reason }) => {
+                Message::Refused { directory, refused: DirectoryId(uuid(&refused)?), reason }
+            }
+            Self::Removed(removed) => Message::Removed { directory, removed: DirectoryId(uuid(&removed)?) },
+        })
+    }
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -111,8 +196,20 @@ struct Join {
 
 /// Maximum length of a host name in a `Join` message (RFC 1035).
 const HOST_BYTES_MAX: usize = 255;
+/// Maximum length of the reason in a `Refused` message.
+const REASON_BYTES_MAX: usize = 1_024;
 
 impl Message {
+    /// Returns the lowest feature level whose envelopes can carry the message.
+    pub(crate) fn level(&self) -> FeatureLevel {
+        match self {
+            Self::Hello { .. } | Self::Formed { .. } | Self::Join { .. } | Self::Admitted { .. } => FeatureLevel::FIRST,
+            Self::ApplicationWanted { .. } | Self::Apply { .. } | Self::Refused { .. } | Self::Removed { .. } => {
+                FeatureLevel::SCALING
+            }
+        }
+    }
+
     pub(crate) fn to_wire(&self) -> Wire {
         match self {
             Self::Hello { directory, voters, pledge: vote, nonce, echo } => Wire {
@@ -150,6 +247,18 @@ impl Message {
                 }),
                 ..Wire::default()
             },
+            Self::ApplicationWanted { directory } => Scaling::ApplicationWanted(()).into_wire(directory),
+            Self::Apply { directory, cluster, application } => {
+                let application = Some(ApplicationRecord::new(application));
+                Scaling::Apply(Apply { cluster: Bytes::copy_from_slice(&cluster.0), application }).into_wire(directory)
+            }
+            Self::Refused { directory, refused, reason } => {
+                let refused = Bytes::copy_from_slice(&refused.0);
+                Scaling::Refused(Refused { refused, reason: reason.clone() }).into_wire(directory)
+            }
+            Self::Removed { directory, removed } => {
+                Scaling::Removed(Bytes::copy_from_slice(&removed.0)).into_wire(directory)
+            }
         }
     }
 
@@ -157,6 +266,8 @@ impl Message {
     pub(crate) fn parse(wire: Wire) -> Option<Self> {
         let directory = DirectoryId(uuid(&wire.directory)?);
         match (wire.hello, wire.formed, wire.join, wire.admitted) {
+            (None, None, None, None) => wire.scaling?.parse(directory),
+            _ if wire.scaling.is_some() => None,
             (Some(hello), None, None, None) => {
                 let voters: Vec<NodeId> = hello.voters.into_iter().map(NodeId).collect();
                 let ascending = voters.windows(2).all(|pair| pair[0] < pair[1]);

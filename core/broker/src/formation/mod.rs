@@ -31,7 +31,8 @@
 //! never form two clusters, provided that at most one of them is wiped during formation.
 //!
 //! An observer sends [`Message::Join`] until it is admitted. A member that has lost the controller's Raft state to
-//! journal damage does the same, and receives a new replica id. The controller makes both decisions.
+//! journal damage does the same, and receives a new replica id. The controller makes both decisions. A new
+//! node id is admitted without an operator, as `join.rs` describes.
 //!
 //! # Storage
 //!
@@ -39,12 +40,15 @@
 //! record and then overwrites them alternately, so a broker that starts on a full disk can still update its record. If
 //! the bootstrap record is lost before the journal has been created, the directory counts as empty.
 
+mod join;
 mod message;
 mod protocol;
 mod record;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(crate) use join::Joining;
+use join::NeededForMajority;
 pub use message::Message;
 pub(crate) use message::Wire;
 #[doc(hidden)]
@@ -190,8 +194,8 @@ struct PeerHello {
 ///
 /// Invariants:
 /// - A vote or bootstrap record is durable before it is sent to another broker.
-/// - A member's record changes in only three ways: it gets a new replica id on request, its journal watermark grows, or
-///   its feature level grows.
+/// - A member's record changes in only four ways: it gets a new replica id on request, its journal watermark grows, its
+///   feature level grows, or the voters change so that it is or is no longer needed for a majority.
 #[derive(Debug)]
 pub struct Formation {
     setup: Setup,
@@ -234,12 +238,24 @@ pub struct Formation {
     next_send: Instant,
     /// The earliest time for the next write of the journal watermark or the feature level.
     next_update: Instant,
+    joining: Joining,
+    needed: NeededForMajority,
 }
 
 impl Formation {
     /// Starts reading the formation files, given as ids and lengths. `has_other_data` is true if the data directory
     /// holds any other broker data.
-    pub fn open(mut setup: Setup, mut files: Vec<(FileId, u64)>, has_other_data: bool) -> Self {
+    pub fn open(setup: Setup, files: Vec<(FileId, u64)>, has_other_data: bool) -> Self {
+        Self::open_with(setup, Joining::default(), files, has_other_data)
+    }
+
+    /// Like [`Self::open`], for a node that may join an existing cluster.
+    pub(crate) fn open_with(
+        mut setup: Setup,
+        joining: Joining,
+        mut files: Vec<(FileId, u64)>,
+        has_other_data: bool,
+    ) -> Self {
         if setup.voters.is_empty() {
             setup.voters.push(setup.node);
         }
@@ -273,6 +289,8 @@ impl Formation {
             reports: Vec::new(),
             next_send: Instant::default(),
             next_update: Instant::default(),
+            joining,
+            needed: NeededForMajority::default(),
         };
         formation.read_next(files, None);
         formation
@@ -290,7 +308,8 @@ impl Formation {
     /// Issues the next operation of a record write. Both files are allocated before the first record is written.
     fn advance_write(&mut self, ids: &mut FileIds) {
         let Task::Writing { written, step: step @ None } = &mut self.task else { return };
-        let bytes = written.encode();
+        self.needed.writing = self.needed.latest;
+        let bytes = written.encode_with(self.needed.writing);
         let len = SLOT_BYTES.max(bytes.len() as u64);
         let slots_needed = if self.slot.is_none() { 2 } else { 1 };
         let unprepared = self.slots.iter().find(|slot| !slot.allocated || slot.len < len).copied();
@@ -392,15 +411,16 @@ impl Formation {
     ) {
         let dropped = self.setup.mutants.planted(Mutant::FieldDropped);
         let newest = if dropped { FeatureLevel::NEWEST } else { self.setup.newest };
-        match Written::decode(bytes, newest) {
-            Ok(Written { directory, .. }) if directory != self.setup.directory => {
+        match Written::decode_with(bytes, newest) {
+            Ok((Written { directory, .. }, _)) if directory != self.setup.directory => {
                 let text =
                     format!("the bootstrap record belongs to data directory {directory}; it was copied from elsewhere");
                 self.stop(Halt::Foreign(text));
             }
-            Ok(written) => {
+            Ok((written, needed)) => {
                 // Unnumbered records tie. Files are read newest first, so the newest one wins.
                 if found.as_ref().is_none_or(|(_, newest)| newest.number < written.number) {
+                    (self.needed.latest, self.needed.written) = (needed, needed);
                     self.slots.extend(found.replace((slot, written)).map(|(slot, _)| slot));
                 } else {
                     self.slots.push(slot);
@@ -430,7 +450,7 @@ impl Formation {
         match &record {
             Some(Record::Charter(bootstrap, role)) => {
                 let any_list = self.setup.mutants.planted(Mutant::AnyListTaken);
-                if !(any_list || bootstrap.voters().eq(self.setup.voters.iter().copied())) {
+                if !(any_list || self.joining.joins || bootstrap.voters().eq(self.setup.voters.iter().copied())) {
                     let text = self.describe_record_mismatch(bootstrap);
                     return self.stop(Halt::Foreign(text));
                 }
@@ -457,7 +477,7 @@ impl Formation {
         let (original, now) = (self.describe_voters(&original), self.describe_voters(&self.setup.voters));
         format!(
             "the cluster was formed with {original}, but this broker is configured for {now}; restart it with the \
-             original --cluster setting"
+             original --cluster setting, or with --join if the members have changed"
         )
     }
 
@@ -506,6 +526,7 @@ impl Formation {
         (self.number, self.level_written) = (number, level);
         self.level = self.level.max(level);
         self.write_count += 1;
+        self.needed.written = self.needed.writing;
         if opened > self.watermark_written {
             self.watermark_written = opened;
             self.reports.push(Report::Opened);
@@ -571,7 +592,9 @@ impl Formation {
     }
 
     fn needs_update(&self) -> bool {
-        let changed = self.watermark > self.watermark_written || self.level > self.level_written;
+        let changed = self.watermark > self.watermark_written
+            || self.level > self.level_written
+            || self.needed.latest != self.needed.written;
         changed && self.idle() && self.member_record().is_some()
     }
 
@@ -620,6 +643,9 @@ impl Formation {
     /// Describes what the broker is waiting for, as a phrase that follows "waiting for". Empty if formation is
     /// complete.
     pub fn waits_for(&self) -> String {
+        if let Some(reason) = self.join_waits_for() {
+            return reason;
+        }
         let setup = &self.setup;
         match self.membership() {
             Membership::Starting => "recovery from the disk".to_owned(),

@@ -20,7 +20,7 @@ impl Formation {
     }
 
     pub(super) fn is_bootstrap_node(&self) -> bool {
-        self.bootstrap_node() == self.setup.node
+        self.bootstrap_node() == self.setup.node && !self.joining.joins
     }
 
     pub(super) fn other_voters(&self) -> impl Iterator<Item = NodeId> + '_ {
@@ -81,6 +81,13 @@ impl Formation {
             Message::Admitted { directory: _, cluster, admitted, replica, renews } => {
                 self.on_admitted((cluster, admitted, renews), replica);
             }
+            Message::ApplicationWanted { .. } => self.on_application_wanted(from),
+            Message::Apply { directory, cluster, application } if cluster == self.cluster() => {
+                self.on_application(from, directory, application);
+            }
+            Message::Apply { .. } => {}
+            Message::Refused { refused, reason, .. } => self.on_refusal(refused, reason),
+            Message::Removed { removed, .. } => self.on_removal(removed),
         }
     }
 
@@ -88,7 +95,7 @@ impl Formation {
         if self.member_record().is_some() {
             return self.send_bootstrap_record(from);
         }
-        if matches!(self.record, Some(Record::Charter(..))) {
+        if matches!(self.record, Some(Record::Charter(..))) || self.joining.joins {
             return;
         }
         if !self.check_voter_list(from, voters) {
@@ -188,7 +195,7 @@ impl Formation {
             }
             return;
         }
-        if !self.check_voter_list(from, bootstrap.voters().collect()) || !self.idle() {
+        if !(self.joining.joins || self.check_voter_list(from, bootstrap.voters().collect())) || !self.idle() {
             return;
         }
         let any_disk = self.setup.mutants.planted(Mutant::WipedKeepsIdentity);
@@ -226,18 +233,25 @@ impl Formation {
             return self.send_bootstrap_record(from);
         }
         self.join_requests.insert(from);
+        if self.applicants.len() >= UNCONFIRMED_BROKERS_MAX {
+            self.applicants.retain(|node, _| !self.joining.is_newcomer(*node));
+        }
         let known = self.applicants.get(&from) == Some(&applicant);
         if known || (self.applicants.len() >= UNCONFIRMED_BROKERS_MAX && !self.applicants.contains_key(&from)) {
             return;
         }
-        let directory = applicant.directory;
-        self.note(match applicant.renews {
+        let Applicant { directory, renews, .. } = applicant;
+        self.applicants.insert(from, applicant);
+        // A new node needs no operator.
+        if self.joining.is_newcomer(from) {
+            return;
+        }
+        self.note(match renews {
             0 => format!(
                 "broker {from} requests admission: the cluster was formed without its data directory ({directory})"
             ),
             _ => format!("broker {from} requests a new controller replica id: its journal was damaged"),
         });
-        self.applicants.insert(from, applicant);
     }
 
     /// Accepts the replica id granted in response to this broker's join request. No other directory has used that id.
@@ -284,23 +298,24 @@ impl Formation {
         }
     }
 
-    /// Sends `Hello` or `Join`, depending on the current record, to all other voters.
+    /// Sends `Hello` or `Join`, depending on the current record, to all other voters and contacts.
     fn broadcast(&mut self) {
-        let others: Vec<NodeId> = self.other_voters().collect();
+        let others = self.recipients();
         match &self.record {
-            Some(Record::Charter(bootstrap, role)) if *role == Role::Observer || self.renews > 0 => {
-                let Self { setup, sends, renews, .. } = self;
-                let join = Message::Join {
-                    directory: setup.directory,
-                    cluster: bootstrap.cluster,
-                    host: setup.host.clone(),
-                    port: setup.port,
-                    renews: *renews,
-                };
-                sends.extend(others.into_iter().map(|node| (node, join.clone())));
+            Some(Record::Charter(_, Role::Member(_))) if self.renews == 0 => {}
+            Some(Record::Pledge(_)) | None if !self.joining.joins => {
+                others.into_iter().for_each(|node| self.send_hello(node));
             }
-            Some(Record::Charter(..)) => {}
-            Some(Record::Pledge(_)) | None => others.into_iter().for_each(|node| self.send_hello(node)),
+            Some(Record::Charter(..) | Record::Pledge(_)) | None => {
+                let join = Message::Join {
+                    directory: self.setup.directory,
+                    cluster: self.cluster(),
+                    host: self.setup.host.clone(),
+                    port: self.setup.port,
+                    renews: self.renews,
+                };
+                self.sends.extend(others.into_iter().map(|node| (node, join.clone())));
+            }
         }
     }
 

@@ -12,7 +12,8 @@ use crate::level::FeatureLevel;
 use crate::limits::VOTERS_MAX;
 
 /// Format version 1 has no sequence number, so the newest file is current. Version 2 adds the number, so that two files
-/// can be overwritten alternately. Version 3 adds the feature level.
+/// can be overwritten alternately. Version 3 adds the feature level. Version 11 adds whether the member is needed for
+/// a majority.
 const UNNUMBERED_VERSION: u32 = 1;
 /// Maximum number of bytes read from a formation file.
 pub const RECORD_BYTES_MAX: u64 = 64 * 1024;
@@ -159,6 +160,9 @@ pub(super) mod wire {
         /// The active feature level. Zero if written by a release without feature levels.
         #[prost(uint32, tag = "7")]
         pub(super) level: u32,
+        /// Since version 11.
+        #[prost(bool, optional, tag = "8")]
+        pub(super) needed_for_majority: Option<bool>,
     }
 }
 
@@ -226,12 +230,18 @@ pub struct Written {
 impl Written {
     /// Encodes the bytes to write at the start of the file. [`Written::decode`] ignores anything after them.
     pub fn encode(&self) -> Bytes {
+        self.encode_with(None)
+    }
+
+    /// Like [`Self::encode`], with the field that version 11 added.
+    pub(super) fn encode_with(&self, needed_for_majority: Option<bool>) -> Bytes {
         let Self { directory, record, opened, number, level } = self;
         let mut wire = wire::Record {
             directory: id_bytes(&directory.0),
             opened: *opened,
             number: *number,
             level: level.0,
+            needed_for_majority,
             ..wire::Record::default()
         };
         match record {
@@ -265,6 +275,11 @@ impl Written {
     /// # Errors
     /// Fails if the file holds no valid record or has an unsupported format version.
     pub fn decode(file: &[u8], newest: FeatureLevel) -> Result<Self, NoRecord> {
+        Self::decode_with(file, newest).map(|(written, _)| written)
+    }
+
+    /// Like [`Self::decode`], and also returns the field that version 11 added.
+    pub(super) fn decode_with(file: &[u8], newest: FeatureLevel) -> Result<(Self, Option<bool>), NoRecord> {
         let read_u32 = |at: usize| -> Result<u32, NoRecord> {
             let bytes = file.get(at..at + 4).ok_or(NoRecord::Torn)?;
             Ok(u32::from_be_bytes(bytes.try_into().expect("four bytes")))
@@ -284,7 +299,7 @@ impl Written {
         Self::parse(&file[HEADER_BYTES..end]).ok_or(NoRecord::Torn)
     }
 
-    fn parse(body: &[u8]) -> Option<Self> {
+    fn parse(body: &[u8]) -> Option<(Self, Option<bool>)> {
         let record = wire::Record::decode(body).ok()?;
         let directory = DirectoryId(uuid(&record.directory)?);
         let parsed = match (record.vote, record.bootstrap) {
@@ -299,7 +314,7 @@ impl Written {
             (Some(_), Some(_)) | (None, None) => return None,
         };
         let (opened, number, level) = (record.opened, record.number, FeatureLevel(record.level));
-        Some(Self { directory, record: parsed, opened, number, level })
+        Some((Self { directory, record: parsed, opened, number, level }, record.needed_for_majority))
     }
 }
 

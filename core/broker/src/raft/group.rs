@@ -7,6 +7,7 @@ mod catch_up;
 mod check;
 mod disk;
 mod in_sync;
+mod member_state;
 mod members;
 mod messages;
 mod proposals;

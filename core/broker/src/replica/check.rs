@@ -52,7 +52,7 @@ impl Replica {
         let (raft, machine, log) = (&self.raft, &self.machine, &self.machine.log);
         let installs = self.transfer.is_installing() && !self.transfer.is_repairing();
         raft.check_settled(journal, self.checkpoint_index, self.check_repair(), self.is_state_lost(), installs);
-        log.check_settled(&self.check_transfer(journal.durable(), config), in_flight, raft.leading());
+        log.check_settled(&self.check_transfer(journal.durable(), config), in_flight, self.has_readers());
         self.check_checkpoint(journal.durable());
         self.horizon.check();
         assert_eq!(

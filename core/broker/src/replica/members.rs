@@ -32,11 +32,20 @@ impl Replicas {
                 continue;
             };
             if !replica.raft.matches_target(&target) {
-                replica.raft.reconfigure(&target, image_index);
+                if group == RaftGroupId::CONTROLLER {
+                    replica.raft.reconfigure_or_transfer(&target, image_index);
+                } else {
+                    replica.raft.reconfigure(&target, image_index);
+                }
                 self.dirty.insert(group);
                 self.reconfiguring.insert(group);
             }
         }
+    }
+
+    /// Queues the controller's Raft group for reconfiguration after its members changed.
+    pub(crate) fn follow_controller_members(&mut self) {
+        self.set_addresses(RaftGroupId::CONTROLLER);
     }
 
     /// Calls [`Self::set_addresses`] for every replica.

@@ -10,6 +10,7 @@
 mod check;
 mod checkpoint_body;
 mod compaction;
+mod controller_recovery;
 mod follower_lag;
 mod members;
 mod quiescence;
@@ -114,6 +115,8 @@ pub(crate) struct Replica {
     horizon: Horizon,
     /// The number of the log's latest compaction job.
     job_number: u64,
+    /// Whether a consumer has read from this replica while it was a follower.
+    pub(crate) serves_as_follower: bool,
 }
 
 /// A leader's projection of the active segment, including proposals that are not applied yet.
@@ -161,6 +164,7 @@ impl Replica {
             active_segment: ActiveSegment::default(),
             horizon: Horizon::default(),
             job_number: 0,
+            serves_as_follower: false,
         }
     }
 
@@ -198,6 +202,11 @@ impl Replica {
         if !was_serving && self.raft.serving() {
             self.machine.on_elected();
         }
+    }
+
+    /// Returns whether clients are likely to read the records that this replica writes.
+    fn has_readers(&self) -> bool {
+        self.raft.leading() || self.serves_as_follower
     }
 
     /// Returns whether a checkpoint is due, because `bytes` were applied since the last one or the log needs one.

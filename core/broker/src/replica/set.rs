@@ -317,8 +317,7 @@ impl Replicas {
                 self.ticking.insert(group);
                 replica.transfer.commands(files, &mut wanted);
                 commands.extend(wanted.drain(..).map(|(tag, command)| (group, Part::Download, tag, command)));
-                // Clients read only from leaders.
-                replica.machine.log.expect_readers(replica.raft.leading());
+                replica.machine.log.expect_readers(replica.has_readers());
                 &mut replica.machine.log
             } else if let Some(recovering) = self.recovering.get_mut(&group) {
                 &mut recovering.machine.log

@@ -6,6 +6,7 @@ use tidelog_protocol::security::AclOperation::{self, Alter, AlterConfigs, Create
 use tidelog_protocol::security::{CLUSTER_RESOURCE, ResourceType};
 
 use super::{Caller, Cx};
+use crate::controller::members::DrainAction;
 use crate::event::Event;
 use crate::kafka::messages::{AlterConfigsResponse, IncrementalAlterConfigsResponse};
 use crate::kafka::{ErrorCode, RequestBody, ResponseBody};
@@ -94,6 +95,12 @@ pub(super) fn details(body: &RequestBody) -> Option<Details> {
             of_cluster(join(&mut request.feature_updates.iter().map(|it| &*it.feature)))
         }
         RequestBody::AddRaftVoter(request) => of_cluster(format!("broker {}", request.voter_id)),
+        RequestBody::RemoveRaftVoter(request) => of_cluster(format!("broker {}", request.voter_id)),
+        RequestBody::UnregisterBroker(request) => of_cluster(match DrainAction::from_code(request.action.into()) {
+            Some(DrainAction::Decommission) => format!("decommission broker {}", request.broker_id),
+            Some(DrainAction::Cancel) => format!("cancel the decommission of broker {}", request.broker_id),
+            Some(DrainAction::Unregister) | None => format!("broker {}", request.broker_id),
+        }),
         _ => None,
     }
 }
@@ -148,6 +155,8 @@ pub(super) fn results(cx: &mut Cx<'_>, caller: &Caller, details: &Details, body:
             }
         }
         ResponseBody::UpdateFeatures(response) => log(Alter, CLUSTER, detail(CLUSTER_RESOURCE), response.error_code),
+        ResponseBody::RemoveRaftVoter(response) => log(Alter, CLUSTER, detail(CLUSTER_RESOURCE), response.error_code),
+        ResponseBody::UnregisterBroker(response) => log(Alter, CLUSTER, detail(CLUSTER_RESOURCE), response.error_code),
         ResponseBody::AddRaftVoter(response) => log(Alter, CLUSTER, detail(CLUSTER_RESOURCE), response.error_code),
         _ => {}
     }

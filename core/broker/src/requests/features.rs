@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
-use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
+use super::{Action, Caller, Cx, Kind, Outcome, Waiter, members};
 use crate::controller::command::{Command, RaiseLevel};
 use crate::controller::image::{Image, Rejection};
 use crate::id::NodeId;
@@ -114,7 +114,7 @@ impl Handler for Upgrades {
 /// Returns the requested level, if the cluster can move to it.
 fn validate_update(cx: &Cx<'_>, image: &Image, request: &UpdateFeaturesRequest) -> Result<FeatureLevel, Rejection> {
     let reject = |message: String| Err(Rejection::new(ErrorCode::InvalidUpdateVersion, message));
-    if cx.view.controller().is_none_or(|controller| !controller.serving) {
+    if !members::acts_as_controller(cx) {
         return Err(Rejection::new(ErrorCode::NotController, "This broker is not the controller leader."));
     }
     let [update] = &request.feature_updates[..] else {

@@ -1,8 +1,8 @@
-//! DescribeCluster with `include_fenced_brokers` (KIP-1073).
+//! DescribeCluster with `include_fenced_brokers` (KIP-1073), or with tidelog's `include_members`.
 
 use super::unsupported::build;
 use super::view::ViewRoutes;
-use super::{Caller, Cx};
+use super::{Caller, Cx, members};
 use crate::controller::image::BrokerInfo;
 use crate::controller::responses;
 use crate::id::{NodeId, RaftGroupId};
@@ -16,11 +16,12 @@ pub(super) fn describe_cluster(cx: &mut Cx<'_>, caller: &Caller, request: &Descr
     let Some(image) = cx.view.image() else {
         return cx.close_as_starting(caller);
     };
-    let DescribeClusterV2Request { include_cluster_authorized_operations, endpoint_type, .. } = *request;
+    let DescribeClusterV2Request { include_cluster_authorized_operations, endpoint_type, include_members, .. } =
+        *request;
     let request = DescribeClusterRequest { include_cluster_authorized_operations, endpoint_type };
     let controller = cx.view.leader(RaftGroupId::CONTROLLER).map(|leader| leader.node);
     let live = responses::describe_live_cluster(image, &ViewRoutes(cx.view), controller, &request);
-    if live.error_code != ErrorCode::None.code() || live.brokers.len() == image.brokers().len() {
+    if live.error_code != ErrorCode::None.code() || (live.brokers.len() == image.broker_count() && !include_members) {
         return cx.respond(caller, live);
     }
     let broker = |(node, info): (&NodeId, &BrokerInfo)| {
@@ -31,7 +32,11 @@ pub(super) fn describe_cluster(cx: &mut Cx<'_>, caller: &Caller, request: &Descr
         })
     };
     let mut response = DescribeClusterV2Response::default();
-    response.brokers = image.brokers().iter().map(broker).collect();
+    response.brokers = image.brokers().iter().filter(|(node, _)| image.is_broker(**node)).map(broker).collect();
+    if include_members {
+        response.members = members::describe(cx, image);
+        response.wanted_voters = cx.view.wanted_voters() as i32;
+    }
     response.cluster_id = live.cluster_id;
     response.controller_id = live.controller_id;
     response.cluster_authorized_operations = live.cluster_authorized_operations;

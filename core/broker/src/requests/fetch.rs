@@ -21,10 +21,10 @@ use super::handler::Handler;
 use super::memory_pool::MemoryPool;
 use super::pending::{Key, Table, Wait};
 use super::view::{PartitionView, READ_COMMITTED, View};
-use super::{Action, Caller, Cx, Kind, Outcome, Waiter, leader_epoch};
+use super::{Action, Caller, Cx, Kind, Outcome, Waiter, follower_fetch, leader_epoch};
 use crate::coverage;
 use crate::event::Event;
-use crate::id::{ConnId, Offset, RaftGroupId, TopicId};
+use crate::id::{ConnId, NodeId, Offset, RaftGroupId, TopicId};
 use crate::kafka::batch::{Check, views};
 use crate::kafka::messages::{
     AbortedTransaction, EpochEndOffset, FetchPartition, FetchRequest, FetchResponse, FetchTopic,
@@ -66,6 +66,10 @@ struct Part {
     /// The aborted transactions that overlap `records`, in a `read_committed` fetch.
     aborted: Vec<AbortedTxn>,
     diverging: Option<EpochEndOffset>,
+    /// The follower that the consumer should read from instead.
+    redirect: Option<NodeId>,
+    /// Whether this broker serves the partition as a follower.
+    is_follower: bool,
 }
 
 /// The progress of one pass over the partitions.
@@ -85,6 +89,8 @@ struct Fetch {
     min_bytes: u64,
     /// 1 for `read_committed`, 0 for `read_uncommitted`.
     isolation_level: i8,
+    /// The consumer's rack, or an empty string.
+    rack: String,
     max_bytes: u64,
     deadline: Instant,
     parts: Vec<Part>,
@@ -113,7 +119,7 @@ impl Fetch {
                 State::Reading(read) => Some(Wait::Disk(waiter, group, read)),
                 State::Barrier => Some(Wait::Group(waiter, group)),
                 // With a larger `min_bytes`, the fetch may wait even though some records are available.
-                State::Done if self.waiting && self.min_bytes <= 1 => {
+                State::Done if self.waiting && self.min_bytes <= 1 && !part.is_follower => {
                     Some(Wait::Records(group, Offset(part.request.fetch_offset)))
                 }
                 State::Done if self.waiting => Some(Wait::Image),
@@ -153,6 +159,7 @@ impl Fetches {
             caller,
             min_bytes: u64::try_from(request.min_bytes).unwrap_or(0),
             isolation_level: request.isolation_level,
+            rack: request.rack_id,
             max_bytes: u64::try_from(request.max_bytes).unwrap_or(0).min(u64::from(FETCH_RESPONSE_BYTES_MAX)),
             deadline,
             first: if parts.is_empty() { 0 } else { self.count % parts.len() },
@@ -215,7 +222,9 @@ impl Fetches {
                 continue;
             }
             let remaining = fetch.round.remaining();
-            if let Some((group, from)) = part.group.and_then(|group| Some((group, part.read_offset(cx, group)?))) {
+            if let Some((group, from)) =
+                part.group.and_then(|group| Some((group, part.choose_replica(cx, group, &fetch.rack)?)))
+            {
                 part.state = State::Requested;
                 let below = cx.view.partition(group).map(|partition| partition.bound(fetch.isolation_level));
                 cx.actions.push(Action::Read {
@@ -277,7 +286,7 @@ impl Fetches {
             return self.begin_round(cx, key);
         }
         let bytes: u64 = fetch.parts.iter().map(Part::bytes).sum();
-        let failed = fetch.parts.iter().any(|part| part.error != ErrorCode::None || part.diverging.is_some());
+        let failed = fetch.parts.iter().any(Part::needs_client_action);
         let timed_out = cx.planted(Mutant::FetchDoesNotWait) || cx.now.mono >= fetch.deadline;
         // If the budget is below `min_bytes`, any data is enough.
         let minimum = if fetch.round.budget < fetch.min_bytes { 1 } else { fetch.min_bytes };
@@ -459,6 +468,8 @@ fn parts_of(view: &dyn View, topic: FetchTopic, by_id: bool) -> Vec<Part> {
             records: Vec::new(),
             aborted: Vec::new(),
             diverging: None,
+            redirect: None,
+            is_follower: false,
         }
     };
     topic.partitions.into_iter().map(part).collect()
@@ -467,6 +478,24 @@ fn parts_of(view: &dyn View, topic: FetchTopic, by_id: bool) -> Vec<Part> {
 impl Part {
     fn bytes(&self) -> u64 {
         self.records.iter().map(|slice| slice.len() as u64).sum()
+    }
+
+    fn needs_client_action(&self) -> bool {
+        self.error != ErrorCode::None || self.diverging.is_some() || self.redirect.is_some()
+    }
+
+    /// Like [`Self::read_offset`], for a consumer that may read from a follower in its rack.
+    fn choose_replica(&mut self, cx: &Cx<'_>, group: RaftGroupId, rack: &str) -> Option<Offset> {
+        if rack.is_empty() {
+            return self.read_offset(cx, group);
+        }
+        self.is_follower = follower_fetch::serves(cx, group, rack);
+        if self.is_follower {
+            return follower_fetch::read_offset(cx, group, &self.request).map_err(|error| self.error = error).ok();
+        }
+        let from = self.read_offset(cx, group)?;
+        self.redirect = follower_fetch::redirect(cx, group, rack, from);
+        self.redirect.is_none().then_some(from)
     }
 
     /// Returns the offset to read from. If there is none, sets the error or the diverging epoch instead.
@@ -552,6 +581,7 @@ impl Fetch {
                 }
                 false => (part.error, part.records),
             };
+            let error = if part.is_follower { follower_fetch::error(error) } else { error };
             if let Some(group) = part.group {
                 cx.traffic.fetched(group, &records);
             }
@@ -573,6 +603,7 @@ impl Fetch {
                 aborted_transactions: (self.isolation_level == READ_COMMITTED).then(|| aborted_list(aborted)),
                 records: Some(Records(records)),
                 diverging_epoch: part.diverging.unwrap_or_default(),
+                preferred_read_replica: part.redirect.map_or(-1, |node| node.0.cast_signed()),
                 current_leader: cx.view.leader_hint(
                     cx.config.node,
                     error,

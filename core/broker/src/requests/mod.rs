@@ -23,12 +23,14 @@ mod describe_configs;
 mod features;
 mod fenced_brokers;
 mod fetch;
+mod follower_fetch;
 mod groups;
 mod handler;
 mod leader_epoch;
 mod list_offsets;
 mod listeners;
 mod markers;
+mod members;
 mod memory_pool;
 mod metadata;
 mod pending;
@@ -100,6 +102,7 @@ register_handlers! {
     markers: markers::Markers => Markers = 14;
     transactions: transactions::TransactionCoordinator => Transactions = 15, TransactionsQuery = 16, TransactionalIds = 17;
     security: security::SecurityAlterations => Security = 18;
+    members: members::MemberChanges => Members = 30;
 }
 
 /// Identifies a client request, so that its response can be encoded and routed.
@@ -444,6 +447,11 @@ impl Requests {
                 handlers.transactions.start_query(cx, key, caller, body);
             }
             RequestBody::DescribeQuorum(request) => quorum::describe_quorum(cx, &caller, &request),
+            RequestBody::AddRaftVoter(request) if members::is_promotion(cx, &request) => {
+                handlers.members.promote(cx, key, caller, &request);
+            }
+            RequestBody::RemoveRaftVoter(request) => handlers.members.demote(cx, key, caller, &request),
+            RequestBody::UnregisterBroker(request) => handlers.members.unregister(cx, key, caller, &request),
             RequestBody::AddRaftVoter(request) => handlers.voters.start(cx, key, caller, &request),
             RequestBody::UpdateFeatures(request) => handlers.upgrades.start(cx, key, caller, &request),
             RequestBody::FindCoordinator(request) => handlers.finds.start(cx, key, caller, request),

@@ -6,7 +6,7 @@
 
 use super::handler::Handler;
 use super::pending::{Key, Table, Wait};
-use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
+use super::{Action, Caller, Cx, Kind, Outcome, Waiter, members};
 use crate::controller::command::{AdmitBroker, Command};
 use crate::controller::image::{Applied, Controller, Rejection};
 use crate::id::{DirectoryId, NodeId, RaftGroupId, TopicId};
@@ -153,9 +153,9 @@ impl AddVoters {
         // Admission retires the broker's previous disk, so accept only a directory that has requested admission.
         let bound = image.controllers().get(&node).is_some_and(|member| member.directory == directory);
         if !bound && !cx.view.admission_requests().contains(&(node, directory)) {
-            // Admission requests go to all configured voters, which include the controller leader.
-            let is_leader = cx.view.controller().is_some_and(|controller| controller.serving);
-            let error = if is_leader { ErrorCode::InvalidRequest } else { ErrorCode::NotController };
+            // Admission requests go to all members that the sender knows of, and the controller leader contacts it.
+            let error =
+                if members::acts_as_controller(cx) { ErrorCode::InvalidRequest } else { ErrorCode::NotController };
             let message = format!(
                 "This broker has no admission request from broker {node} with directory {directory}. Check that \
                  broker {node} is running."

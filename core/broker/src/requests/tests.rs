@@ -131,6 +131,26 @@ impl View for FakeView {
     fn admission_requests(&self) -> Vec<(NodeId, DirectoryId)> {
         Vec::new()
     }
+
+    fn is_controller_voter(&self, node: NodeId) -> Option<bool> {
+        Some(node == HERE)
+    }
+
+    fn wanted_voters(&self) -> usize {
+        1
+    }
+
+    fn has_full_disk(&self, _: NodeId) -> bool {
+        false
+    }
+
+    fn is_readable_follower(&self, _: RaftGroupId) -> bool {
+        false
+    }
+
+    fn readable_followers(&self, _: RaftGroupId, _: Instant) -> Vec<NodeId> {
+        Vec::new()
+    }
 }
 
 /// The handlers and the context that they need.

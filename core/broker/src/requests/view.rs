@@ -147,6 +147,21 @@ pub(crate) trait View {
 
     /// The brokers with an empty disk that have requested admission from this broker.
     fn admission_requests(&self) -> Vec<(NodeId, DirectoryId)>;
+
+    /// Whether a node votes in the controller's Raft configuration, or `None` while that is changing.
+    fn is_controller_voter(&self, node: NodeId) -> Option<bool>;
+
+    /// The number of voters that the controller should have, given enough members.
+    fn wanted_voters(&self) -> usize;
+
+    /// Whether a broker last reported that it has no disk space for more records.
+    fn has_full_disk(&self, node: NodeId) -> bool;
+
+    /// Whether the local replica is an undamaged, in-sync voter that follows a leader.
+    fn is_readable_follower(&self, group: RaftGroupId) -> bool;
+
+    /// The brokers whose replica this leader considers undamaged, in sync and nearly caught up.
+    fn readable_followers(&self, group: RaftGroupId, now: Instant) -> Vec<NodeId>;
 }
 
 /// Presents a [`View`] to the code that builds Metadata responses.

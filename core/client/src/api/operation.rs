@@ -354,6 +354,8 @@ pub enum Operation {
     },
     /// Reads or changes ACLs, SCRAM users or quotas.
     Security(Box<SecurityOperation>),
+    /// Describes or changes the members of the cluster.
+    Nodes(super::NodeOperation),
     /// Like [`Operation::GroupPositions`], with the metadata of each offset. Returns [`Outcome::GroupOffsets`].
     ListGroupOffsets {
         /// The group id.

@@ -232,6 +232,15 @@ pub enum Outcome {
         /// The ACLs, sorted.
         acls: Vec<Acl>,
     },
+    /// The members of the cluster.
+    Nodes {
+        /// The members, sorted by id.
+        nodes: Vec<super::NodeDescription>,
+        /// The number of voters that the controller should have, given enough members.
+        wanted_voters: usize,
+    },
+    /// A change of a member was made, or has started.
+    NodeChanged,
     /// The SCRAM users.
     Users {
         /// The iteration count of each credential, by user name and mechanism.

@@ -25,7 +25,7 @@ use std::marker::PhantomData;
 use std::ops::Range;
 
 pub use output::{
-    Cluster, Consumer, Features, Group, ListedOffset, Output, Polled, Produced, Quorum, TopicConfigs, Topics,
+    Cluster, Consumer, Features, Group, ListedOffset, Nodes, Output, Polled, Produced, Quorum, TopicConfigs, Topics,
     TransactionsInitialized,
 };
 use tidelog_protocol::id::{Offset, TopicId};
@@ -34,9 +34,9 @@ use tidelog_protocol::time::Duration;
 
 use crate::api::{
     Acl, AclFilter, ActiveProducer, Assignment, Broker, ConfigEntry, DamagedReplica, GroupOffset, IsolationLevel,
-    OffsetSpec, OffsetToCommit, Operation, Outcome, PartitionOffset, PartitionSize, Progress, QuotaEntity, Quotas,
-    Record, Resource, ScanFetch, ScanFetched, SecurityOperation, TransactionConfig, TransactionDescription,
-    TransactionFilter, TransactionListing,
+    NodeOperation, OffsetSpec, OffsetToCommit, Operation, Outcome, PartitionOffset, PartitionSize, Progress,
+    QuotaEntity, Quotas, Record, Resource, ScanFetch, ScanFetched, SecurityOperation, TransactionConfig,
+    TransactionDescription, TransactionFilter, TransactionListing,
 };
 
 /// An operation whose result is a `T`.
@@ -118,6 +118,11 @@ calls! {
     list_transactions = ListTransactions(broker: i32, filter: TransactionFilter) -> Vec<TransactionListing>;
     describe_transaction = DescribeTransaction(transactional_id: &str) -> TransactionDescription;
     describe_producers = DescribeProducers(topic: &str, partition: i32) -> Vec<ActiveProducer>;
+}
+
+/// See [`NodeOperation::Describe`].
+pub fn describe_nodes() -> Call<Nodes> {
+    Call(Operation::Nodes(NodeOperation::Describe), PhantomData)
 }
 
 calls! {

@@ -10,8 +10,8 @@ use tidelog_protocol::time::{Duration, Timestamp};
 
 use crate::api::{
     Acl, ActiveProducer, Broker, ConfigEntry, Consumed, DamagedReplica, Failure, GroupMember, GroupMetadata,
-    GroupOffset, Outcome, PartitionOffset, PartitionSize, Progress, QuorumMember, Quotas, ScanFetched, Topic,
-    TransactionDescription, TransactionListing, TransactionProtocol,
+    GroupOffset, NodeDescription, Outcome, PartitionOffset, PartitionSize, Progress, QuorumMember, Quotas, ScanFetched,
+    Topic, TransactionDescription, TransactionListing, TransactionProtocol,
 };
 
 /// The result of a successful [`Call`](super::Call).
@@ -64,6 +64,7 @@ structs! {
     TopicConfigs = TopicConfigs { entries: Vec<ConfigEntry>, overrides: BTreeSet<String> }
     Cluster = Cluster { cluster_id: Option<String>, controller: Option<i32>, brokers: Vec<Broker>, topics: Vec<Topic> }
     Quorum = Quorum { leader: Option<i32>, epoch: i32, committed: i64, members: Vec<QuorumMember> }
+    Nodes = Nodes { nodes: Vec<NodeDescription>, wanted_voters: usize }
     Features = Features { level: FeatureLevel, newest: FeatureLevel }
     Group = Group { state: String, kind: String, protocol: String, coordinator: i32, members: Vec<GroupMember> }
 }

@@ -105,6 +105,8 @@ pub enum ApiKey {
     DescribeCluster = 60,
     /// DescribeProducers (61).
     DescribeProducers = 61,
+    /// UnregisterBroker (64).
+    UnregisterBroker = 64,
     /// DescribeTransactions (65).
     DescribeTransactions = 65,
     /// ListTransactions (66).
@@ -115,6 +117,8 @@ pub enum ApiKey {
     ShareGroupHeartbeat = 76,
     /// AddRaftVoter (80).
     AddRaftVoter = 80,
+    /// RemoveRaftVoter (81).
+    RemoveRaftVoter = 81,
 }
 
 /// The APIs advertised in ApiVersions, in key order, with their lowest and highest versions.
@@ -166,11 +170,13 @@ pub const SUPPORTED: &[(ApiKey, i16, i16)] = &[
     (ApiKey::UpdateFeatures, 0, 2),
     (ApiKey::DescribeCluster, 0, 2),
     (ApiKey::DescribeProducers, 0, 0),
+    (ApiKey::UnregisterBroker, 0, 0),
     (ApiKey::DescribeTransactions, 0, 0),
     (ApiKey::ListTransactions, 0, 2),
     (ApiKey::ConsumerGroupHeartbeat, 0, 1),
     (ApiKey::ShareGroupHeartbeat, 1, 1),
     (ApiKey::AddRaftVoter, 0, 0),
+    (ApiKey::RemoveRaftVoter, 0, 0),
 ];
 
 impl ApiKey {
@@ -224,11 +230,13 @@ impl ApiKey {
             57 => Some(Self::UpdateFeatures),
             60 => Some(Self::DescribeCluster),
             61 => Some(Self::DescribeProducers),
+            64 => Some(Self::UnregisterBroker),
             65 => Some(Self::DescribeTransactions),
             66 => Some(Self::ListTransactions),
             68 => Some(Self::ConsumerGroupHeartbeat),
             76 => Some(Self::ShareGroupHeartbeat),
             80 => Some(Self::AddRaftVoter),
+            81 => Some(Self::RemoveRaftVoter),
             _ => None,
         }
     }
@@ -283,11 +291,13 @@ impl ApiKey {
             Self::UpdateFeatures => 0..=2,
             Self::DescribeCluster => 0..=2,
             Self::DescribeProducers => 0..=0,
+            Self::UnregisterBroker => 0..=0,
             Self::DescribeTransactions => 0..=0,
             Self::ListTransactions => 0..=2,
             Self::ConsumerGroupHeartbeat => 0..=1,
             Self::ShareGroupHeartbeat => 1..=1,
             Self::AddRaftVoter => 0..=0,
+            Self::RemoveRaftVoter => 0..=0,
         }
     }
 
@@ -341,11 +351,13 @@ impl ApiKey {
             Self::UpdateFeatures => 0,
             Self::DescribeCluster => 0,
             Self::DescribeProducers => 0,
+            Self::UnregisterBroker => 0,
             Self::DescribeTransactions => 0,
             Self::ListTransactions => 0,
             Self::ConsumerGroupHeartbeat => 0,
             Self::ShareGroupHeartbeat => 0,
             Self::AddRaftVoter => 0,
+            Self::RemoveRaftVoter => 0,
         }
     }
 }
@@ -449,6 +461,8 @@ pub enum RequestBody {
     DescribeClusterV2(DescribeClusterV2Request),
     /// DescribeProducers (61).
     DescribeProducers(DescribeProducersRequest),
+    /// UnregisterBroker (64).
+    UnregisterBroker(UnregisterBrokerRequest),
     /// DescribeTransactions (65).
     DescribeTransactions(DescribeTransactionsRequest),
     /// ListTransactions (66).
@@ -459,6 +473,8 @@ pub enum RequestBody {
     ShareGroupHeartbeat(ShareGroupHeartbeatRequest),
     /// AddRaftVoter (80).
     AddRaftVoter(AddRaftVoterRequest),
+    /// RemoveRaftVoter (81).
+    RemoveRaftVoter(RemoveRaftVoterRequest),
     /// An unsupported ApiVersions version. It gets error 35 in a version 0 response (KIP-511).
     ApiVersionsUnsupported,
 }
@@ -515,11 +531,13 @@ impl RequestBody {
             Self::DescribeCluster(_) => ApiKey::DescribeCluster,
             Self::DescribeClusterV2(_) => ApiKey::DescribeCluster,
             Self::DescribeProducers(_) => ApiKey::DescribeProducers,
+            Self::UnregisterBroker(_) => ApiKey::UnregisterBroker,
             Self::DescribeTransactions(_) => ApiKey::DescribeTransactions,
             Self::ListTransactions(_) => ApiKey::ListTransactions,
             Self::ConsumerGroupHeartbeat(_) => ApiKey::ConsumerGroupHeartbeat,
             Self::ShareGroupHeartbeat(_) => ApiKey::ShareGroupHeartbeat,
             Self::AddRaftVoter(_) => ApiKey::AddRaftVoter,
+            Self::RemoveRaftVoter(_) => ApiKey::RemoveRaftVoter,
             Self::ApiVersionsUnsupported => ApiKey::ApiVersions,
         }
     }
@@ -574,11 +592,13 @@ impl RequestBody {
             Self::DescribeCluster(body) => w.put(body),
             Self::DescribeClusterV2(body) => w.put(body),
             Self::DescribeProducers(body) => w.put(body),
+            Self::UnregisterBroker(body) => w.put(body),
             Self::DescribeTransactions(body) => w.put(body),
             Self::ListTransactions(body) => w.put(body),
             Self::ConsumerGroupHeartbeat(body) => w.put(body),
             Self::ShareGroupHeartbeat(body) => w.put(body),
             Self::AddRaftVoter(body) => w.put(body),
+            Self::RemoveRaftVoter(body) => w.put(body),
             Self::ApiVersionsUnsupported => {}
         }
     }
@@ -632,11 +652,13 @@ impl RequestBody {
             ApiKey::UpdateFeatures => r.get().map(Self::UpdateFeatures),
             ApiKey::DescribeCluster => r.get().map(Self::DescribeClusterV2),
             ApiKey::DescribeProducers => r.get().map(Self::DescribeProducers),
+            ApiKey::UnregisterBroker => r.get().map(Self::UnregisterBroker),
             ApiKey::DescribeTransactions => r.get().map(Self::DescribeTransactions),
             ApiKey::ListTransactions => r.get().map(Self::ListTransactions),
             ApiKey::ConsumerGroupHeartbeat => r.get().map(Self::ConsumerGroupHeartbeat),
             ApiKey::ShareGroupHeartbeat => r.get().map(Self::ShareGroupHeartbeat),
             ApiKey::AddRaftVoter => r.get().map(Self::AddRaftVoter),
+            ApiKey::RemoveRaftVoter => r.get().map(Self::RemoveRaftVoter),
         }
     }
 }
@@ -929,6 +951,12 @@ impl From<DescribeProducersRequest> for RequestBody {
     }
 }
 
+impl From<UnregisterBrokerRequest> for RequestBody {
+    fn from(body: UnregisterBrokerRequest) -> Self {
+        Self::UnregisterBroker(body)
+    }
+}
+
 impl From<DescribeTransactionsRequest> for RequestBody {
     fn from(body: DescribeTransactionsRequest) -> Self {
         Self::DescribeTransactions(body)
@@ -956,6 +984,12 @@ impl From<ShareGroupHeartbeatRequest> for RequestBody {
 impl From<AddRaftVoterRequest> for RequestBody {
     fn from(body: AddRaftVoterRequest) -> Self {
         Self::AddRaftVoter(body)
+    }
+}
+
+impl From<RemoveRaftVoterRequest> for RequestBody {
+    fn from(body: RemoveRaftVoterRequest) -> Self {
+        Self::RemoveRaftVoter(body)
     }
 }
 
@@ -1058,6 +1092,8 @@ pub enum ResponseBody {
     DescribeClusterV2(DescribeClusterV2Response),
     /// DescribeProducers (61).
     DescribeProducers(DescribeProducersResponse),
+    /// UnregisterBroker (64).
+    UnregisterBroker(UnregisterBrokerResponse),
     /// DescribeTransactions (65).
     DescribeTransactions(DescribeTransactionsResponse),
     /// ListTransactions (66).
@@ -1068,6 +1104,8 @@ pub enum ResponseBody {
     ShareGroupHeartbeat(ShareGroupHeartbeatResponse),
     /// AddRaftVoter (80).
     AddRaftVoter(AddRaftVoterResponse),
+    /// RemoveRaftVoter (81).
+    RemoveRaftVoter(RemoveRaftVoterResponse),
 }
 
 impl ResponseBody {
@@ -1122,11 +1160,13 @@ impl ResponseBody {
             Self::DescribeCluster(_) => ApiKey::DescribeCluster,
             Self::DescribeClusterV2(_) => ApiKey::DescribeCluster,
             Self::DescribeProducers(_) => ApiKey::DescribeProducers,
+            Self::UnregisterBroker(_) => ApiKey::UnregisterBroker,
             Self::DescribeTransactions(_) => ApiKey::DescribeTransactions,
             Self::ListTransactions(_) => ApiKey::ListTransactions,
             Self::ConsumerGroupHeartbeat(_) => ApiKey::ConsumerGroupHeartbeat,
             Self::ShareGroupHeartbeat(_) => ApiKey::ShareGroupHeartbeat,
             Self::AddRaftVoter(_) => ApiKey::AddRaftVoter,
+            Self::RemoveRaftVoter(_) => ApiKey::RemoveRaftVoter,
         }
     }
 
@@ -1180,11 +1220,13 @@ impl ResponseBody {
             Self::DescribeCluster(body) => w.put(body),
             Self::DescribeClusterV2(body) => w.put(body),
             Self::DescribeProducers(body) => w.put(body),
+            Self::UnregisterBroker(body) => w.put(body),
             Self::DescribeTransactions(body) => w.put(body),
             Self::ListTransactions(body) => w.put(body),
             Self::ConsumerGroupHeartbeat(body) => w.put(body),
             Self::ShareGroupHeartbeat(body) => w.put(body),
             Self::AddRaftVoter(body) => w.put(body),
+            Self::RemoveRaftVoter(body) => w.put(body),
         }
     }
 
@@ -1237,11 +1279,13 @@ impl ResponseBody {
             ApiKey::UpdateFeatures => r.get().map(Self::UpdateFeatures),
             ApiKey::DescribeCluster => r.get().map(Self::DescribeClusterV2),
             ApiKey::DescribeProducers => r.get().map(Self::DescribeProducers),
+            ApiKey::UnregisterBroker => r.get().map(Self::UnregisterBroker),
             ApiKey::DescribeTransactions => r.get().map(Self::DescribeTransactions),
             ApiKey::ListTransactions => r.get().map(Self::ListTransactions),
             ApiKey::ConsumerGroupHeartbeat => r.get().map(Self::ConsumerGroupHeartbeat),
             ApiKey::ShareGroupHeartbeat => r.get().map(Self::ShareGroupHeartbeat),
             ApiKey::AddRaftVoter => r.get().map(Self::AddRaftVoter),
+            ApiKey::RemoveRaftVoter => r.get().map(Self::RemoveRaftVoter),
         }
     }
 }
@@ -1534,6 +1578,12 @@ impl From<DescribeProducersResponse> for ResponseBody {
     }
 }
 
+impl From<UnregisterBrokerResponse> for ResponseBody {
+    fn from(body: UnregisterBrokerResponse) -> Self {
+        Self::UnregisterBroker(body)
+    }
+}
+
 impl From<DescribeTransactionsResponse> for ResponseBody {
     fn from(body: DescribeTransactionsResponse) -> Self {
         Self::DescribeTransactions(body)
@@ -1561,5 +1611,11 @@ impl From<ShareGroupHeartbeatResponse> for ResponseBody {
 impl From<AddRaftVoterResponse> for ResponseBody {
     fn from(body: AddRaftVoterResponse) -> Self {
         Self::AddRaftVoter(body)
+    }
+}
+
+impl From<RemoveRaftVoterResponse> for ResponseBody {
+    fn from(body: RemoveRaftVoterResponse) -> Self {
+        Self::RemoveRaftVoter(body)
     }
 }

@@ -10,18 +10,22 @@ use crate::kafka::messages::{
 
 pub(super) fn request(body: RequestBody) -> RequestBody {
     match body {
-        RequestBody::DescribeClusterV2(request) if !request.include_fenced_brokers => DescribeClusterRequest {
-            include_cluster_authorized_operations: request.include_cluster_authorized_operations,
-            endpoint_type: request.endpoint_type,
+        RequestBody::DescribeClusterV2(request) if !request.include_fenced_brokers && !request.include_members => {
+            DescribeClusterRequest {
+                include_cluster_authorized_operations: request.include_cluster_authorized_operations,
+                endpoint_type: request.endpoint_type,
+            }
+            .into()
         }
-        .into(),
         body => body,
     }
 }
 
 pub(super) fn response(body: ResponseBody) -> ResponseBody {
     match body {
-        ResponseBody::DescribeClusterV2(response) if !response.brokers.iter().any(|broker| broker.is_fenced) => {
+        ResponseBody::DescribeClusterV2(response)
+            if response.members.is_empty() && !response.brokers.iter().any(|broker| broker.is_fenced) =>
+        {
             let broker = |DescribeClusterV2Broker { broker_id, host, port, rack, .. }| DescribeClusterBroker {
                 broker_id,
                 host,

@@ -58,11 +58,13 @@ impl Response {
             ResponseBody::DescribeCluster(body) => describe_cluster_response(body, self.api_version, &mut visit),
             ResponseBody::DescribeClusterV2(body) => describe_cluster_v2_response(body, self.api_version, &mut visit),
             ResponseBody::DescribeProducers(body) => describe_producers_response(body, self.api_version, &mut visit),
+            ResponseBody::UnregisterBroker(body) => unregister_broker_response(body, self.api_version, &mut visit),
             ResponseBody::DescribeTransactions(body) => describe_transactions_response(body, self.api_version, &mut visit),
             ResponseBody::ListTransactions(body) => list_transactions_response(body, self.api_version, &mut visit),
             ResponseBody::ConsumerGroupHeartbeat(body) => consumer_group_heartbeat_response(body, self.api_version, &mut visit),
             ResponseBody::ShareGroupHeartbeat(body) => share_group_heartbeat_response(body, self.api_version, &mut visit),
             ResponseBody::AddRaftVoter(body) => add_raft_voter_response(body, self.api_version, &mut visit),
+            ResponseBody::RemoveRaftVoter(body) => remove_raft_voter_response(body, self.api_version, &mut visit),
         }
     }
 }
@@ -524,6 +526,10 @@ fn partition_response(this: &PartitionResponse, _: i16, visit: &mut impl FnMut(i
     visit(this.error_code);
 }
 
+fn unregister_broker_response(this: &UnregisterBrokerResponse, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
 fn describe_transactions_response(this: &DescribeTransactionsResponse, v: i16, visit: &mut impl FnMut(i16)) {
     this.transaction_states.iter().for_each(|it| described_transaction(it, v, visit));
 }
@@ -545,5 +551,9 @@ fn share_group_heartbeat_response(this: &ShareGroupHeartbeatResponse, _: i16, vi
 }
 
 fn add_raft_voter_response(this: &AddRaftVoterResponse, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
+fn remove_raft_voter_response(this: &RemoveRaftVoterResponse, _: i16, visit: &mut impl FnMut(i16)) {
     visit(this.error_code);
 }

@@ -110,7 +110,7 @@ impl EventLog {
                 info!(%cluster, feature_level = %level, "joined the cluster")
             }
             Event::Chartered { cluster, .. } => {
-                info!(%cluster, "joined the cluster as an observer; run `tidelog cluster admit` to let this broker hold replicas")
+                info!(%cluster, "found the cluster, and waits to be admitted; a known node id needs `tidelog cluster admit`")
             }
             Event::Started => info!("recovery complete"),
             Event::Elected { group, term } => self.log_leader_change(now, group, term, Change::Elected, machine),
@@ -128,7 +128,7 @@ impl EventLog {
             | Event::HardStatePersisted { group, .. }
             | Event::Applied { group, .. }
             | Event::Judged { group, .. } => trace!(?event, "{}", group_name(group, machine)),
-            Event::Commanded { .. } | Event::Sometimes(_) => trace!(?event),
+            Event::MembershipChanged(_) | Event::Commanded { .. } | Event::Sometimes(_) => trace!(?event),
         }
     }
 

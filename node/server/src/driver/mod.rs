@@ -59,6 +59,10 @@ pub trait Machine: Send + 'static {
         let status = self.status();
         (!status.ready).then_some(status.waiting_for)
     }
+    /// See [`Broker::emits_peers`].
+    fn emits_peers(&self) -> bool {
+        false
+    }
     /// See [`Broker::scan_metrics`]. By default, only the consumer groups of [`Self::status`] are reported.
     fn scan_metrics(&self, scan: &mut MetricsScan) {
         *scan = self.status().consumer_groups.into();
@@ -84,6 +88,10 @@ impl Machine for Broker {
 
     fn waiting_for(&self) -> Option<String> {
         Broker::waiting_for(self)
+    }
+
+    fn emits_peers(&self) -> bool {
+        Broker::emits_peers(self)
     }
 
     fn scan_metrics(&self, scan: &mut MetricsScan) {
@@ -240,6 +248,7 @@ impl<M: Machine> Driver<M> {
             Some(Message::Status(reply)) => respond(reply, || self.machine.status()),
             Some(Message::Ping(reply)) => respond(reply, || ()),
             Some(Message::WaitingFor(reply)) => respond(reply, || self.machine.waiting_for()),
+            Some(Message::Members(reply)) => respond(reply, || self.peers.members()),
             Some(Message::Metrics(scan, reply)) => respond(reply, || self.scan_metrics(scan)),
             Some(Message::WhenReady(reply)) => {
                 self.ready_waiters.push(reply);
@@ -318,7 +327,8 @@ impl<M: Machine> Driver<M> {
         let direct = take_direct_responses(&mut self.out.effects);
         let mut halt = None;
         // The disk is idle until it gets the next journal block, so that goes ahead of the responses to the last one.
-        self.out.effects.sort_by_key(|effect| !matches!(effect, Effect::Disk { .. }));
+        // A new peer needs its link before the first envelope.
+        self.out.effects.sort_by_key(|effect| !matches!(effect, Effect::Disk { .. } | Effect::Peers(_)));
         for effect in self.out.effects.drain(..) {
             match effect {
                 Effect::Respond { conn, id, response } => {
@@ -348,6 +358,7 @@ impl<M: Machine> Driver<M> {
                     }
                 }
                 Effect::Send { to, envelope } => self.peers.send(to, envelope),
+                Effect::Peers(table) => self.peers.set_table(*table),
                 Effect::Disk { op, command } => self.disk.submit(op, command),
                 Effect::Compute { job, job_input } => self.compute.submit(job, job_input),
                 Effect::Credentials(stored) => self.users.set_stored(stored),

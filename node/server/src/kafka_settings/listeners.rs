@@ -86,7 +86,11 @@ impl KafkaSettings {
 
     /// Returns the listeners for clients, starting with the default one: the first plaintext listener, else the first.
     pub(super) fn client_listeners(&self) -> Result<Vec<Listener>, String> {
-        let mut clients = if self.get(LISTENERS).is_some() { self.clients_in(LISTENERS)? } else { self.implied()? };
+        let mut clients = self.clients_in(LISTENERS)?;
+        // A separate controller does not open the implied listener.
+        if self.get(LISTENERS).is_none() || (clients.is_empty() && self.role().is_ok_and(|role| !role.is_broker())) {
+            clients = self.implied()?;
+        }
         if !(1..=LISTENERS_MAX).contains(&clients.len()) {
             return Err(format!(
                 "found {} client listeners: {LISTENERS} must have 1 to {LISTENERS_MAX}",
@@ -104,6 +108,11 @@ impl KafkaSettings {
         let default = clients.iter().position(|listener| listener.protocol == Protocol::PLAINTEXT).unwrap_or(0);
         clients[..=default].rotate_right(1);
         Ok(clients)
+    }
+
+    /// Whether `listeners` has one for clients.
+    pub(super) fn has_client_listener(&self) -> Result<bool, String> {
+        Ok(!self.clients_in(LISTENERS)?.is_empty())
     }
 
     /// The listeners of a broker that does not set `listeners`. They are all on loopback.

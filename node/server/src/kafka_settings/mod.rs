@@ -5,6 +5,7 @@
 
 mod environment;
 mod listeners;
+mod membership;
 mod peer;
 mod quorum;
 mod sasl;
@@ -26,6 +27,8 @@ use tidelog_service::{info, warn};
 use tidelog_spi::definition::nearest;
 
 use self::listeners::Protocol;
+#[doc(hidden)]
+pub use self::membership::JoinAddresses;
 use self::security_keys::{is_documented, is_security_key};
 pub(crate) use self::startup::describe_node;
 use self::startup::startup_setting;
@@ -79,6 +82,7 @@ impl KafkaSettings {
             options.startup_settings.insert(key.clone(), startup_setting(key, value));
         }
         options.security = self.security(&mut errors);
+        self.apply_membership(&mut options, &mut errors);
         errors.or_value(options)
     }
 
@@ -90,9 +94,12 @@ impl KafkaSettings {
     /// settings and a second client listener, which [`Options`] cannot express. [`cli::run`](crate::cli::run)
     /// honours them.
     pub fn options(&self) -> Result<ParsedSettings, String> {
-        self.check_roles()?;
+        self.check_is_combined()?;
         let mut errors = ConfigErrors::default();
         let parsed = self.node_options(&mut errors);
+        if errors.get("node.id").is_none() {
+            errors.ok_at("controller.quorum.voters", self.check_is_voter());
+        }
         let (mut parsed, clients) = (errors.or_value(parsed)?, self.client_listeners()?);
         let key = self.0.keys().find(|key| is_security_key(key) && self.get(key).is_some());
         let listeners = clients.iter().map(|it| (it.name.clone(), it.protocol)).chain(self.secured_broker_listeners()?);
@@ -135,9 +142,6 @@ impl KafkaSettings {
             let problem = "group.min.session.timeout.ms is greater than group.max.session.timeout.ms";
             let message = format!("{problem}, so no consumer could join a group: change one of them");
             errors.push(ConfigError::new("group.max.session.timeout.ms", message));
-        }
-        if errors.get("node.id").is_none() {
-            errors.ok_at("controller.quorum.voters", self.check_is_voter());
         }
         ParsedSettings { options, unused }
     }
@@ -215,10 +219,6 @@ fn intended_key<'a>(key: &str, known: &[&'a str]) -> Option<&'a str> {
 
 fn setting(key: &str) -> Option<&'static Setting> {
     SETTINGS.iter().find(|setting| setting.name == key)
-}
-
-fn has_role(roles: &str, role: &str) -> bool {
-    roles.split(',').any(|it| it.trim() == role)
 }
 
 /// Returns the topic config whose default `key` sets, and the factor that converts to that config's unit.
@@ -408,7 +408,7 @@ log.retention.hours=168
             ("listener.name.out.ssl.keystore.location=/k", "TLS, SASL or ACLs"),
             ("authorizer.class.name=x", "TLS, SASL or ACLs"),
             ("log.dirs=/a,/b", "only one data directory"),
-            ("process.roles=controller", "set process.roles=broker,controller"),
+            ("process.roles=controller", "an embedded node has both roles"),
             ("delete.topic.enable=false", "use ACLs"),
             ("log.retention.hours=0", "at least 1"),
             ("controller.quorum.bootstrap.servers=a:1,b:1", "needs the IDs of the voters"),
@@ -423,7 +423,7 @@ log.retention.hours=168
             ("listener.security.protocol.map=PLAINTEXT:SSL", "uses SSL"),
             ("group.min.session.timeout.ms=9\ngroup.max.session.timeout.ms=8", "no consumer could join"),
             ("node.id=2\ncontroller.quorum.voters=1@a:1", "does not include this broker"),
-            ("process.roles=broker\ncontroller.quorum.bootstrap.servers=a:1", "separate controllers"),
+            ("process.roles=broker\ncontroller.quorum.bootstrap.servers=a:1", "an embedded node has both roles"),
             ("log.dirs=", "must not be empty"),
             ("log.retention.hours=long", "must be an integer"),
             ("log.segment.bytes=1", "must be at least 1048576"),

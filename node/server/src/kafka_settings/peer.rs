@@ -4,7 +4,8 @@
 //! peer port carries the traffic of both, so it needs mutual TLS if either is secured. Only `tidelog.peer.tls` can
 //! lower that.
 
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use tidelog_config::ConfigError;
 use tidelog_service::warn;
@@ -13,10 +14,13 @@ use super::listeners::Protocol;
 use super::security::principals;
 use super::values::{KafkaSettings, listener_prefix};
 use crate::options::Options;
-use crate::tls::{ClientAuth, PeerTls, ServerTls, TlsSettings};
+use crate::peer::settings::PeerSettings;
+use crate::text_file;
+use crate::tls::{ClientAuth, PeerTls, ServerTls, TlsSettings, Watched};
 
 const MODE: &str = "tidelog.peer.tls";
 const PRINCIPALS: &str = "tidelog.peer.principals";
+const PRINCIPALS_FILE: &str = "tidelog.peer.principals.file";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Mode {
@@ -34,15 +38,31 @@ fn parse_mode(value: &str) -> Result<Mode, String> {
     }
 }
 
+/// Reads a file with one principal on each line. An empty one is refused, because an editor may be writing it.
+fn read_principals(file: &Path) -> Result<BTreeSet<String>, String> {
+    let text = text_file::read(file).map_err(|error| format!("{PRINCIPALS_FILE}: {error}"))?;
+    let invalid = |reason: &str| format!("{PRINCIPALS_FILE}: {}{reason}, such as User:CN=broker1", file.display());
+    let mut all = BTreeSet::new();
+    for (at, line) in tidelog_text::lines(&text).map(str::trim).enumerate().filter(|(_, it)| !it.starts_with('#')) {
+        all.extend(principals(line).map_err(|_| invalid(&format!(", line {}: expected a principal", at + 1)))?);
+    }
+    if all.is_empty() {
+        return Err(invalid(" is empty: it needs one principal on each line"));
+    }
+    Ok(all)
+}
+
 impl KafkaSettings {
     pub(super) fn peer_mode(&self) -> Result<Option<Mode>, ConfigError> {
         self.parsed(MODE, parse_mode)
     }
 
-    pub(super) fn peer_tls(&self, options: &Options) -> Result<Option<PeerTls>, String> {
+    pub(super) fn peer_tls(&self, options: &Options, peers: &PeerSettings) -> Result<Option<PeerTls>, String> {
         let chosen = self.peer_mode()?;
-        // A single node has no peer port.
-        let Some(own) = options.cluster.as_ref().and_then(|it| it.address(options.node)) else { return Ok(None) };
+        // A single node has no peer port. An invalid address is reported when the port is bound.
+        let Ok(Some(port)) = peers.port(options) else { return Ok(None) };
+        let own = options.cluster.as_ref().and_then(|it| it.address(options.node));
+        let own = own.map_or(port.listen, ToString::to_string);
         let secured = self.secured_broker_listeners()?;
         let with_tls = secured.iter().find(|(_, protocol)| protocol.tls).map(|(name, _)| name);
         let mode = match (chosen, secured.first()) {
@@ -71,10 +91,23 @@ impl KafkaSettings {
         let prefixes = [listener_prefix(&name), listener_prefix(with_tls.unwrap_or(&name))];
         let mut tls = TlsSettings::parse(&self.0, &[&prefixes[0], &prefixes[1], ""])?;
         tls.client_auth = ClientAuth::Required;
-        let listed = self.parsed(PRINCIPALS, principals)?.or(self.parsed("super.users", principals)?);
-        let principals = Arc::new(listed.unwrap_or_default());
-        let (server, client) = ServerTls::load_for_peers(&name, &tls, &own.host, Arc::clone(&principals))?;
+        let principals = self.peer_principals()?;
+        let (server, client) = ServerTls::load_for_peers(&name, &tls, &port.host, principals.clone())?;
         Ok(Some(PeerTls { is_required: mode == Mode::Required, server, client, principals }))
+    }
+
+    /// Returns the principals of the setting and of the file, or the super users if neither is set.
+    fn peer_principals(&self) -> Result<Watched<BTreeSet<String>>, String> {
+        let file = self.get(PRINCIPALS_FILE).map(PathBuf::from);
+        let mut listed = self.parsed(PRINCIPALS, principals)?;
+        if listed.is_none() && file.is_none() {
+            listed = self.parsed("super.users", principals)?;
+        }
+        Watched::load(file.iter().cloned().collect(), move || {
+            let mut all = file.as_deref().map(read_principals).transpose()?.unwrap_or_default();
+            all.extend(listed.iter().flatten().cloned());
+            Ok(all)
+        })
     }
 
     /// Returns those of the controller listener and the inter-broker listener that do not use PLAINTEXT.

@@ -1,24 +1,25 @@
 //! Checks that the brokers of a deployment form one cluster.
 //!
-//! Kafka's brokers can find each other through ZooKeeper, separate controllers or a bootstrap server. tidelog's need
-//! the list of voters. Without it each would form a cluster of its own, and a client would write to whichever it
-//! reaches first.
+//! Kafka's brokers can find each other through ZooKeeper. tidelog's need the list of voters, or the address of a member.
+//! Without either, each would form a cluster of its own, and a client would write to whichever it reaches first.
 
 use std::net::{IpAddr, ToSocketAddrs as _, UdpSocket};
 
 use tidelog_config::ConfigError;
+use tidelog_core::membership::NodeRole;
 use tidelog_service::warn;
 
-use super::has_role;
 use super::listeners::host_name;
+use super::membership::JOIN;
 use super::values::{KafkaSettings, items};
 use crate::advertise::Advertise;
 use crate::data_dir::is_formatted;
 use crate::options::Options;
+use crate::peer::settings::PeerSettings;
 
 pub(super) const VOTERS: &str = "controller.quorum.voters";
-const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
-const ROLES: &str = "process.roles";
+pub(super) const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
+pub(super) const ROLES: &str = "process.roles";
 const ZOOKEEPER: &str = "zookeeper.connect";
 const OFFSETS_REPLICAS: &str = "offsets.topic.replication.factor";
 const TRANSACTION_REPLICAS: &str = "transaction.state.log.replication.factor";
@@ -31,33 +32,30 @@ const REPLICA_COUNTS: [&str; 5] = [
     "transaction.state.log.min.isr",
 ];
 
-/// The way out of a deployment with separate controllers.
-pub(super) const COMBINE_ROLES: &str = "tidelog does not support separate controllers; remove the controller nodes, \
-    set process.roles=broker,controller on every broker, and list all brokers in controller.quorum.voters, each as \
-    ID@HOST:PORT with a port that none of its client listeners uses";
-
 impl KafkaSettings {
-    /// Fails if the node is only a controller, or expects other nodes to be the controllers. Check this first, because
-    /// the other settings of such a node are wrong as a consequence.
+    /// Fails if `process.roles` is invalid. Check this first, because it decides what the other settings mean.
     #[doc(hidden)]
     pub fn check_roles(&self) -> Result<(), ConfigError> {
-        let Some(roles) = self.get(ROLES) else { return Ok(()) };
+        self.role().map(drop)
+    }
+
+    /// Fails if the node is only a controller, or expects other nodes to be the controllers.
+    pub(super) fn check_is_combined(&self) -> Result<(), ConfigError> {
+        let role = self.role()?;
         let is_voter = self.get(VOTERS).is_some() && self.check_is_voter().is_ok();
-        if has_role(roles, "broker") && (has_role(roles, "controller") || is_voter) {
+        if role == NodeRole::Combined || (role == NodeRole::Broker && is_voter) {
             return Ok(());
         }
-        if items(roles, ',').any(|role| !["broker", "controller"].contains(&role)) {
-            return Err(ConfigError::invalid_value(ROLES, roles, "expected broker,controller"));
-        }
-        Err(ConfigError::new(ROLES, format!("cannot start with {ROLES}={roles}: {COMBINE_ROLES}")))
+        let message = format!("cannot start with {ROLES}={role}: an embedded node has both roles; run `tidelog node`");
+        Err(ConfigError::new(ROLES, message))
     }
 
     pub(super) fn check_is_voter(&self) -> Result<(), String> {
         match self.get(VOTERS).zip(self.id()) {
             Some((voters, (_, id))) if !items(voters, ',').any(|voter| voter.split('@').next() == Some(id)) => {
                 Err(format!(
-                    "{VOTERS}={voters} does not include this broker ({id}): every tidelog broker is also a controller, \
-                     so list all brokers there, with the ports of their controller listeners"
+                    "{VOTERS}={voters} does not include this broker ({id}): an embedded node must be listed there; \
+                     run `tidelog node` to join the cluster"
                 ))
             }
             _ => Ok(()),
@@ -66,11 +64,12 @@ impl KafkaSettings {
 
     pub(super) fn check_bootstrap_servers(&self, value: &str) -> Result<(), String> {
         let servers: Vec<&str> = items(value, ',').collect();
-        if servers.len() > 1 && self.get(VOTERS).is_none() {
+        let joins = self.get(JOIN).is_some() || self.role().is_ok_and(|role| role == NodeRole::Broker);
+        if servers.len() > 1 && self.get(VOTERS).is_none() && !joins {
             let voters: Vec<String> = servers.iter().map(|server| format!("ID@{server}")).collect();
             return Err(format!(
                 "tidelog needs the IDs of the voters, so set {VOTERS}={} on every broker, with each broker's node.id \
-                 in place of ID",
+                 in place of ID; to add this node to a running cluster, set {JOIN}={value}",
                 voters.join(",")
             ));
         }
@@ -90,7 +89,10 @@ impl KafkaSettings {
         let Some((key, cause)) = zookeeper.or_else(|| {
             let server =
                 Advertise::parse(self.get(BOOTSTRAP_SERVERS)?).ok().filter(|it| !self.is_own_controller(it))?;
-            Some((BOOTSTRAP_SERVERS, format!("tidelog cannot join a cluster through {server}, which is another node")))
+            Some((
+                BOOTSTRAP_SERVERS,
+                format!("an embedded node cannot join a cluster through {server}, which is another node"),
+            ))
         }) else {
             return Ok(());
         };
@@ -114,7 +116,11 @@ impl KafkaSettings {
 
     /// Warns if consumer groups or transactions would wait forever for brokers that do not exist.
     #[doc(hidden)]
-    pub fn warn_of_missing_replicas(&self, options: &Options) {
+    pub fn warn_of_missing_replicas(&self, options: &Options, peers: &PeerSettings) {
+        // The voter list of such a node does not show how many brokers there are.
+        if peers.joins(options) || !peers.role.is_broker() {
+            return;
+        }
         let brokers = options.cluster.as_ref().map_or(1, |cluster| cluster.voters().count());
         for (key, feature) in [(OFFSETS_REPLICAS, "consumer groups"), (TRANSACTION_REPLICAS, "transactions")] {
             if let Some(replicas) = self.number(key).filter(|replicas| *replicas > brokers) {
@@ -124,7 +130,7 @@ impl KafkaSettings {
     }
 
     /// Returns the key and the value of the broker's ID.
-    fn id(&self) -> Option<(&'static str, &str)> {
+    pub(super) fn id(&self) -> Option<(&'static str, &str)> {
         ["node.id", "broker.id"].into_iter().find_map(|key| Some((key, self.get(key)?)))
     }
 
@@ -153,7 +159,7 @@ impl KafkaSettings {
     }
 
     /// Whether `server` is the controller listener of this node.
-    fn is_own_controller(&self, server: &Advertise) -> bool {
+    pub(super) fn is_own_controller(&self, server: &Advertise) -> bool {
         let listener = self.controller_listener().ok().flatten();
         if listener.as_ref().is_some_and(|listener| listener.port != server.port) {
             return false;

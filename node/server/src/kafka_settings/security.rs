@@ -58,8 +58,9 @@ impl KafkaSettings {
             errors.ok(self.peer_mode());
             return None;
         }
-        let peer_tls = errors.ok_at("tidelog.peer.tls", self.peer_tls(options))?;
-        Some(NetworkOptions { listeners, access, has_worker: false, peer_tls, admin_tls })
+        let peers = errors.ok_at("process.roles", self.peer_settings(options))?;
+        let peer_tls = errors.ok_at("tidelog.peer.tls", self.peer_tls(options, &peers))?;
+        Some(NetworkOptions { listeners, access, has_worker: false, peers, peer_tls, admin_tls })
     }
 
     fn listener_options(&self, listener: &Listener, errors: &mut ConfigErrors) -> ListenerOptions {

@@ -197,6 +197,38 @@ pub const SECURITY_SETTINGS: &[SecuritySetting] = &[
         "The principals of all brokers, separated by semicolons.",
     ),
     setting(
+        "tidelog.peer.principals.file",
+        STRING,
+        "none",
+        "A file with further principals of brokers, one on each line. It is reloaded when it changes. With it, \
+         `super.users` is not the default.",
+    ),
+    setting(
+        "tidelog.peer.listen",
+        STRING,
+        "the controller listener, if there are other nodes",
+        "The address of the peer port. With it, a single node lets others join. Same as `--peer-listen`.",
+    ),
+    setting(
+        "tidelog.peer.advertise",
+        STRING,
+        "the node's entry in `controller.quorum.voters`, or else the listen address",
+        "The address at which the other nodes reach the peer port. Same as `--peer-advertise`.",
+    ),
+    setting(
+        "tidelog.join",
+        STRING,
+        "none",
+        "The peer addresses of members of [the cluster to join](../operate/scaling.md#add-a-broker). Same as `--join`.",
+    ),
+    setting(
+        "tidelog.controller.voters",
+        INT,
+        "3, or the number of founders if higher",
+        "How many nodes [vote in the controller quorum](../operate/scaling.md#voters). The highest value of any node \
+         applies.",
+    ),
+    setting(
         "tidelog.admin.tls",
         BOOLEAN,
         "`false`",

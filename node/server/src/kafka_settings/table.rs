@@ -6,8 +6,6 @@ use tidelog_core::id::NodeId;
 use tidelog_core::time::Duration;
 
 use self::DefaultValue::{Described, Literal};
-use super::has_role;
-use super::quorum::COMBINE_ROLES;
 use super::values::{INT_MAX, KafkaSettings, boolean};
 use crate::options::Options;
 
@@ -79,7 +77,7 @@ pub const SETTINGS: &[Setting] = &[
         name: "listeners",
         default: Literal("PLAINTEXT://127.0.0.1:9092"),
         doc: "Up to 16 [client listeners](../operate/listeners.md), and optionally a controller listener. With more \
-              than one voter, the controller listener carries all inter-broker traffic (`--peer-listen`). An empty \
+              than one node, the controller listener carries all inter-broker traffic (`--peer-listen`). An empty \
               host means `0.0.0.0`.",
         parser: Parser::None,
     },
@@ -111,28 +109,37 @@ pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "inter.broker.listener.name",
         default: Described("none"),
-        doc: "Like `security.inter.broker.protocol`. Brokers connect to the addresses in `controller.quorum.voters`.",
+        doc: "Like `security.inter.broker.protocol`. A node that joins without a controller listener opens its peer \
+              port 100 above this listener's port.",
         parser: Parser::None,
     },
     Setting {
         name: "process.roles",
         default: Literal("broker,controller"),
-        doc: "Only validated, because every node is both a broker and a controller. Must include `broker`, and \
-              also `controller` unless `controller.quorum.voters` is set.",
+        doc: "A `controller` votes and holds no partitions. A `broker` joins without a vote, unless \
+              `controller.quorum.voters` lists it. See [separate controllers](../operate/scaling.md#separate-controllers).",
         parser: Parser::None,
     },
     Setting {
         name: "controller.quorum.voters",
         default: Described("a single-node cluster"),
-        doc: "The voters of the controller quorum, as `1@host1:9093,2@host2:9093,3@host3:9093`. Must include \
-              this broker. Same as `--cluster`.",
+        doc: "The nodes that found the cluster, as `1@host1:9093,2@host2:9093,3@host3:9093`. A node that is not \
+              listed joins it. Same as `--cluster`.",
         parser: Parser::Custom(KafkaSettings::apply_voters),
     },
     Setting {
         name: "controller.quorum.bootstrap.servers",
         default: Described("none"),
-        doc: "Only validated: unless `controller.quorum.voters` is set, it must be the address of this broker alone.",
+        doc: "Without `controller.quorum.voters`, a node joins through these addresses, unless the only one is its own. \
+              Only a node with `process.roles=broker` can have several.",
         parser: Parser::Custom(|settings, value, _| settings.check_bootstrap_servers(value)),
+    },
+    Setting {
+        name: "replica.selector.class",
+        default: Literal("org.apache.kafka.common.replica.RackAwareReplicaSelector"),
+        doc: "A consumer with a `client.rack` [fetches from a follower](../operate/scaling.md#fetch-from-a-follower) in \
+              that rack. `org.apache.kafka.common.replica.LeaderSelector` turns that off. Other classes are ignored.",
+        parser: Parser::None,
     },
     Setting {
         name: "broker.session.timeout.ms",
@@ -396,12 +403,6 @@ pub const REJECTIONS: &[Rejection] = &[
         applies: |key, value| key == "delete.topic.enable" && value.eq_ignore_ascii_case("false"),
         may_be_secret: false,
         reason: "tidelog cannot disable the deletion of topics; remove the setting, and use ACLs",
-    },
-    Rejection {
-        doc: "`process.roles` without `broker`",
-        applies: |key, value| key == "process.roles" && !value.is_empty() && !has_role(value, "broker"),
-        may_be_secret: false,
-        reason: COMBINE_ROLES,
     },
     Rejection {
         doc: "`_{HOSTNAME_COMMAND}` or `_{PORT_COMMAND}` in a value",

@@ -1,10 +1,14 @@
-//! The handshake that opens a connection between two brokers. This is version 1; all numbers are big-endian.
+//! The handshake that opens a connection between two brokers. All numbers are big-endian.
 //!
 //! | Side | Sends |
 //! |---|---|
 //! | accepting | magic (8 bytes), version (2), its node id (4), a random challenge (8) |
 //! | connecting | magic (8), version (2), its node id (4), the target node id (4), the challenge (8), its directory id (16) |
 //! | accepting | a result code (1): 0 accepts the connection, any other value is the reason for rejecting it |
+//!
+//! The accepting broker always sends version 1, because earlier releases refuse any other. With version 2, the
+//! connecting broker appends its cluster id (16, zero before it has one), whether its address is its entry in its voter
+//! list (1), its peer port (2), and its host with its length (1). Only then may its node id be unknown.
 //!
 //! After the handshake, only the connecting broker sends. The challenge prevents a captured connection from being
 //! replayed. The directory id distinguishes a restarted broker from another process with the same node id.
@@ -18,15 +22,34 @@
 use std::fmt;
 use std::io;
 
-use tidelog_core::id::{DirectoryId, NodeId};
+use tidelog_core::id::{ClusterId, DirectoryId, NodeId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-/// The version of the inter-broker connection protocol.
+use crate::advertise::Advertise;
+
+/// The version of the inter-broker connection protocol that every release supports.
 pub const VERSION: u16 = 1;
+/// The version in which the connecting broker sends an [`Introduction`].
+const INTRODUCTION_VERSION: u16 = 2;
 /// The first bytes that each side sends.
 pub const MAGIC: [u8; 8] = *b"tidepeer";
 /// Stands in place of the version in a request for a broker's key.
 const KEY_REQUEST: u16 = 0x8001;
+
+/// The result codes that reject a connection.
+pub(super) mod code {
+    pub(crate) const VERSION: u8 = 1;
+    pub(super) const WRONG_RECEIVER: u8 = 2;
+    pub(crate) const UNKNOWN_NODE: u8 = 3;
+    pub(super) const MALFORMED: u8 = 4;
+    pub(crate) const DUPLICATE_NODE_ID: u8 = 5;
+    pub(super) const PLAINTEXT: u8 = 6;
+    pub(super) const UNKNOWN_PRINCIPAL: u8 = 7;
+    pub(crate) const FOREIGN_CLUSTER: u8 = 8;
+    pub(crate) const REMOVED: u8 = 9;
+    pub(super) const TOO_MANY_NODES: u8 = 10;
+    pub(crate) const ITSELF: u8 = 11;
+}
 
 /// The reason why this broker rejects a handshake.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -37,7 +60,7 @@ pub(super) enum Rejection {
     Version(u16),
     /// The peer meant to connect to this other node id.
     WrongReceiver(NodeId),
-    /// The peer's node id is not one of the other brokers in `--cluster`.
+    /// The peer uses version 1, and is neither a member nor in `--cluster`.
     UnknownNode(NodeId),
     /// The peer echoed the wrong challenge.
     Replayed,
@@ -47,6 +70,14 @@ pub(super) enum Rejection {
     Plaintext,
     /// The peer's certificate is not that of a broker.
     UnknownPrincipal,
+    /// The peer is a member of another cluster.
+    ForeignCluster(NodeId),
+    /// The peer's data directory has left the cluster.
+    Removed(NodeId),
+    /// The peer is not a member, and this broker has no link to spare.
+    TooManyNodes,
+    /// This broker has connected to itself, through an address in `--join`.
+    Itself,
 }
 
 impl fmt::Display for Rejection {
@@ -64,9 +95,15 @@ impl fmt::Display for Rejection {
             Self::WrongReceiver(node) => {
                 write!(f, "the peer expected broker {node} at this address; use the same --cluster on all brokers")
             }
-            Self::UnknownNode(node) => {
-                write!(f, "the peer claims to be broker {node}, which is not one of the other brokers in --cluster")
-            }
+            Self::UnknownNode(node) => write!(
+                f,
+                "the peer claims to be broker {node}, which is not one of the other brokers in --cluster; to join, it \
+                 needs a release after 0.2.0"
+            ),
+            Self::ForeignCluster(node) => write!(f, "the peer is node {node} of another cluster"),
+            Self::Removed(node) => write!(f, "the peer is node {node}, which was removed from the cluster"),
+            Self::TooManyNodes => write!(f, "too many nodes are connected"),
+            Self::Itself => write!(f, "the peer is this node"),
             Self::Plaintext => {
                 write!(f, "the peer does not use TLS, which this broker requires; set its tidelog.peer.tls")
             }
@@ -114,20 +151,29 @@ impl fmt::Display for HandshakeError {
             Self::WrongNode(node) => {
                 write!(f, "found broker {node} at this address; use the same --cluster on all brokers")
             }
-            Self::RejectedByPeer(1) => write!(f, "the peer does not support inter-broker protocol version {VERSION}"),
-            Self::RejectedByPeer(2) => {
+            Self::RejectedByPeer(code::VERSION) => {
+                write!(f, "the peer runs a release that cannot add nodes; upgrade all brokers of the cluster first")
+            }
+            Self::RejectedByPeer(code::WRONG_RECEIVER) => {
                 write!(f, "the peer is not the broker listed for this address; use the same --cluster on all brokers")
             }
-            Self::RejectedByPeer(3) => {
+            Self::RejectedByPeer(code::UNKNOWN_NODE) => {
                 write!(f, "the peer does not know this broker; use the same --cluster on all brokers")
             }
-            Self::RejectedByPeer(5) => write!(
+            Self::RejectedByPeer(code::DUPLICATE_NODE_ID) => write!(
                 f,
                 "the peer is already connected to a broker with this node id and a different data directory; \
                      give each broker its own --node-id"
             ),
-            Self::RejectedByPeer(6) => write!(f, "the peer requires TLS; set tidelog.peer.tls on this broker"),
-            Self::RejectedByPeer(7) => write!(f, "the peer does not have this broker in its tidelog.peer.principals"),
+            Self::RejectedByPeer(code::PLAINTEXT) => {
+                write!(f, "the peer requires TLS; set tidelog.peer.tls on this broker")
+            }
+            Self::RejectedByPeer(code::UNKNOWN_PRINCIPAL) => {
+                write!(f, "the peer does not have this broker in its tidelog.peer.principals")
+            }
+            Self::RejectedByPeer(code::FOREIGN_CLUSTER) => write!(f, "the peer is a member of another cluster"),
+            Self::RejectedByPeer(code::REMOVED) => write!(f, "this node was removed from the cluster"),
+            Self::RejectedByPeer(code::TOO_MANY_NODES) => write!(f, "too many nodes are connected to the peer"),
             Self::RejectedByPeer(code) => write!(f, "the peer rejected the handshake with code {code}"),
         }
     }
@@ -135,33 +181,41 @@ impl fmt::Display for HandshakeError {
 
 fn rejection_code(rejection: Rejection) -> u8 {
     match rejection {
-        Rejection::Version(_) => 1,
-        Rejection::WrongReceiver(_) => 2,
-        Rejection::UnknownNode(_) => 3,
-        Rejection::Magic | Rejection::Replayed => 4,
-        Rejection::DuplicateNodeId(_) => 5,
-        Rejection::Plaintext => 6,
-        Rejection::UnknownPrincipal => 7,
+        Rejection::Version(_) => code::VERSION,
+        Rejection::WrongReceiver(_) => code::WRONG_RECEIVER,
+        Rejection::UnknownNode(_) => code::UNKNOWN_NODE,
+        Rejection::Magic | Rejection::Replayed => code::MALFORMED,
+        Rejection::DuplicateNodeId(_) => code::DUPLICATE_NODE_ID,
+        Rejection::Plaintext => code::PLAINTEXT,
+        Rejection::UnknownPrincipal => code::UNKNOWN_PRINCIPAL,
+        Rejection::ForeignCluster(_) => code::FOREIGN_CLUSTER,
+        Rejection::Removed(_) => code::REMOVED,
+        Rejection::TooManyNodes => code::TOO_MANY_NODES,
+        Rejection::Itself => code::ITSELF,
     }
 }
 
-/// Reads and checks the magic and the version, and returns the sender's node id.
-async fn read_header(stream: &mut (impl AsyncRead + Unpin)) -> Result<NodeId, HandshakeError> {
-    let mut magic = [0; MAGIC.len()];
-    stream.read_exact(&mut magic).await?;
-    if magic != MAGIC {
+async fn read_array<const N: usize>(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<[u8; N]> {
+    let mut bytes = [0; N];
+    stream.read_exact(&mut bytes).await?;
+    Ok(bytes)
+}
+
+/// Reads and checks the magic and the version, which may be up to `newest`. Returns it and the sender's node id.
+async fn read_header(stream: &mut (impl AsyncRead + Unpin), newest: u16) -> Result<(u16, NodeId), HandshakeError> {
+    if read_array(stream).await? != MAGIC {
         return Err(HandshakeError::Rejected(Rejection::Magic));
     }
     let version = stream.read_u16().await?;
-    if version != VERSION {
+    if !(VERSION..=newest).contains(&version) {
         return Err(HandshakeError::Rejected(Rejection::Version(version)));
     }
-    Ok(NodeId(stream.read_u32().await?))
+    Ok((version, NodeId(stream.read_u32().await?)))
 }
 
-fn encode_header(own: NodeId) -> Vec<u8> {
+fn encode_header(version: u16, own: NodeId) -> Vec<u8> {
     let mut bytes = MAGIC.to_vec();
-    bytes.extend(VERSION.to_be_bytes());
+    bytes.extend(version.to_be_bytes());
     bytes.extend(own.0.to_be_bytes());
     bytes
 }
@@ -171,6 +225,46 @@ fn encode_header(own: NodeId) -> Vec<u8> {
 pub(super) struct PeerIdentity {
     pub(super) node: NodeId,
     pub(super) directory: DirectoryId,
+}
+
+/// What version 2 adds to the message of the connecting broker.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Introduction {
+    pub(super) cluster: ClusterId,
+    pub(super) address: Advertise,
+    /// Whether the address is the broker's entry in its own voter list.
+    pub(super) is_listed: bool,
+}
+
+impl Introduction {
+    fn encode(&self, bytes: &mut Vec<u8>) {
+        // A longer name cannot be resolved anyway.
+        let length = u8::try_from(self.address.host.len()).unwrap_or(u8::MAX);
+        bytes.extend(self.cluster.0);
+        bytes.push(self.is_listed.into());
+        bytes.extend(self.address.port.to_be_bytes());
+        bytes.push(length);
+        bytes.extend(&self.address.host.as_bytes()[..length.into()]);
+    }
+
+    async fn read(stream: &mut (impl AsyncRead + Unpin)) -> Result<Self, HandshakeError> {
+        let cluster = ClusterId(read_array(stream).await?);
+        let is_listed = stream.read_u8().await? != 0;
+        let port = stream.read_u16().await?;
+        let mut host = vec![0; stream.read_u8().await?.into()];
+        stream.read_exact(&mut host).await?;
+        let host = String::from_utf8(host).ok().filter(|host| !host.contains(char::is_control));
+        let address = host.and_then(|host| Advertise::parse(&Advertise { host, port }.to_string()).ok());
+        Ok(Self { cluster, address: address.ok_or(HandshakeError::Rejected(Rejection::Magic))?, is_listed })
+    }
+}
+
+/// The message of the connecting broker.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Caller {
+    pub(super) identity: PeerIdentity,
+    /// `None` in version 1.
+    pub(super) introduction: Option<Introduction>,
 }
 
 pub(super) async fn send(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
@@ -184,12 +278,19 @@ pub(super) async fn send_opening(
     own: NodeId,
     challenge: u64,
 ) -> io::Result<()> {
-    send(stream, &[&encode_header(own)[..], &challenge.to_be_bytes()].concat()).await
+    send(stream, &[&encode_header(VERSION, own)[..], &challenge.to_be_bytes()].concat()).await
+}
+
+/// Reads the first message of an accepting broker, and returns its node id.
+pub(super) async fn identify(stream: &mut (impl AsyncRead + Unpin)) -> Result<NodeId, HandshakeError> {
+    let (_, node) = read_header(stream, VERSION).await?;
+    stream.read_u64().await?;
+    Ok(node)
 }
 
 /// Reads the first message of the accepting broker `to`, and returns its challenge.
 pub(super) async fn read_opening(stream: &mut (impl AsyncRead + Unpin), to: NodeId) -> Result<u64, HandshakeError> {
-    let remote = read_header(stream).await?;
+    let (_, remote) = read_header(stream, VERSION).await?;
     if remote != to {
         return Err(HandshakeError::WrongNode(remote));
     }
@@ -199,14 +300,18 @@ pub(super) async fn read_opening(stream: &mut (impl AsyncRead + Unpin), to: Node
 /// Performs the handshake as the connecting broker.
 pub(super) async fn connect(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
-    own: PeerIdentity,
+    own: &Caller,
     to: NodeId,
 ) -> Result<(), HandshakeError> {
     let challenge = read_opening(stream, to).await?;
-    let mut bytes = encode_header(own.node);
+    let version = if own.introduction.is_some() { INTRODUCTION_VERSION } else { VERSION };
+    let mut bytes = encode_header(version, own.identity.node);
     bytes.extend(to.0.to_be_bytes());
     bytes.extend(challenge.to_be_bytes());
-    bytes.extend(own.directory.0);
+    bytes.extend(own.identity.directory.0);
+    if let Some(introduction) = &own.introduction {
+        introduction.encode(&mut bytes);
+    }
     send(stream, &bytes).await?;
     match stream.read_u8().await? {
         0 => Ok(()),
@@ -223,30 +328,38 @@ pub(super) async fn request_key(
     Ok(send(stream, &[&MAGIC[..], &KEY_REQUEST.to_be_bytes()].concat()).await?)
 }
 
-/// Completes the handshake after [`send_opening`], and returns the peer's identity. `authorize` can reject the peer.
+/// Reads the message of the connecting broker, and checks that it is meant for this connection.
+async fn read_caller(
+    stream: &mut (impl AsyncRead + Unpin),
+    own: NodeId,
+    challenge: u64,
+    newest: u16,
+) -> Result<Caller, HandshakeError> {
+    let (version, node) = read_header(stream, newest).await?;
+    let to = NodeId(stream.read_u32().await?);
+    let echoed_challenge = stream.read_u64().await?;
+    let identity = PeerIdentity { node, directory: DirectoryId(read_array(stream).await?) };
+    let introduction = if version == INTRODUCTION_VERSION { Some(Introduction::read(stream).await?) } else { None };
+    if to != own {
+        return Err(HandshakeError::Rejected(Rejection::WrongReceiver(to)));
+    }
+    if echoed_challenge != challenge {
+        return Err(HandshakeError::Rejected(Rejection::Replayed));
+    }
+    Ok(Caller { identity, introduction })
+}
+
+/// Completes the handshake after [`send_opening`], and returns the peer's message. `authorize` can reject the peer.
 pub(super) async fn accept(
     stream: &mut (impl AsyncRead + AsyncWrite + Unpin),
     own: NodeId,
     challenge: u64,
-    authorize: impl Fn(PeerIdentity) -> Result<(), Rejection>,
-) -> Result<PeerIdentity, HandshakeError> {
-    let result = match read_header(stream).await {
-        Ok(node) => {
-            let to = NodeId(stream.read_u32().await?);
-            let echoed_challenge = stream.read_u64().await?;
-            let mut directory = DirectoryId::ZERO;
-            stream.read_exact(&mut directory.0).await?;
-            let from = PeerIdentity { node, directory };
-            if to != own {
-                Err(Rejection::WrongReceiver(to))
-            } else if node == own {
-                Err(Rejection::UnknownNode(node))
-            } else if echoed_challenge != challenge {
-                Err(Rejection::Replayed)
-            } else {
-                authorize(from).map(|()| from)
-            }
-        }
+    accepts_introductions: bool,
+    authorize: impl Fn(&Caller) -> Result<(), Rejection>,
+) -> Result<Caller, HandshakeError> {
+    let newest = if accepts_introductions { INTRODUCTION_VERSION } else { VERSION };
+    let result = match read_caller(stream, own, challenge, newest).await {
+        Ok(caller) => authorize(&caller).map(|()| caller),
         Err(HandshakeError::Rejected(Rejection::Version(KEY_REQUEST))) => return Err(HandshakeError::KeyRequested),
         Err(HandshakeError::Rejected(rejection)) => Err(rejection),
         Err(failed) => return Err(failed),

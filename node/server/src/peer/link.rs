@@ -13,6 +13,7 @@ use bytes::Buf;
 use tidelog_core::id::NodeId;
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::limits::ENVELOPE_BYTES_MAX;
+use tidelog_core::membership::removal_message;
 use tidelog_core::peer::Envelope;
 use tidelog_core::rng::Rng;
 use tidelog_service::{debug, info, warn};
@@ -20,9 +21,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::{Notify, watch};
 use tokio::time::{sleep, timeout};
 
-use super::dialer::Dialer;
+use super::dialer::{ConnectError, Dialer, no_address};
+use super::hello::code;
 use super::queue::{Receiver, Usage};
+use crate::advertise::Advertise;
 use crate::host::TcpStream;
+use crate::inbox::{Inbox, Message};
 use crate::limits::{PEER_RETRY_MAX, PEER_RETRY_MIN, PEER_STALLED_MAX, WRITE_BYTES};
 use crate::metrics::{Direction, PeerConnections};
 use crate::net::Pending;
@@ -35,8 +39,9 @@ pub(super) struct Link {
     pub(super) queue: Receiver,
     /// Notified when the other broker connects to this one, which shows that it is up.
     pub(super) peer_connected: Arc<Notify>,
-    /// Closed when the driver stops.
-    pub(super) shutdown: watch::Receiver<()>,
+    /// Closed when the link is no longer needed.
+    pub(super) addresses: watch::Receiver<Vec<Advertise>>,
+    pub(super) inbox: Inbox,
     pub(super) backoff: Backoff,
 }
 
@@ -53,17 +58,21 @@ impl Link {
     pub(super) async fn run(mut self) {
         let mut last_logged_error: Option<String> = None;
         let mut logged_connected = false;
-        let mut shutdown = self.shutdown.clone();
-        let (to, address) = (self.dialer.to, self.dialer.address.to_string());
+        let mut addresses = self.addresses.clone();
+        let to = self.dialer.to;
         loop {
-            let attempt = tokio::select! {
+            let candidates = addresses.borrow_and_update().clone();
+            let (target, attempt) = tokio::select! {
                 biased;
-                // No value is ever sent on this channel, so this completes only when the driver drops the sender.
-                _ = shutdown.changed() => return,
-                attempt = self.dialer.connect() => attempt,
+                changed = addresses.changed() => if changed.is_ok() { continue } else { return },
+                attempt = connect_to_any(&self.dialer, &candidates) => attempt,
             };
+            let address = target.to_string();
             let (reason, was_stable) = match attempt {
-                Err(reason) => (reason, false),
+                Err(error) => {
+                    self.stop_node_if_fatal(&error, target);
+                    (error.reason, false)
+                }
                 Ok(stream) => {
                     if !logged_connected {
                         let dropped = self.queue.dropped();
@@ -72,7 +81,7 @@ impl Link {
                     }
                     let since = Instant::now();
                     self.connections.opened(to, Direction::Outbound, stream.is_tls());
-                    let end = self.send_queued(stream).await;
+                    let end = self.send_queued(stream, target).await;
                     self.connections.closed(to, Direction::Outbound);
                     let reason = match end {
                         End::Done => return,
@@ -100,26 +109,47 @@ impl Link {
             self.queue.discard();
             tokio::select! {
                 biased;
-                _ = shutdown.changed() => return,
+                changed = addresses.changed() => if changed.is_err() { return },
                 () = self.peer_connected.notified() => {}
                 () = sleep(self.backoff.next()) => {}
             }
         }
     }
 
-    async fn send_queued(&mut self, stream: Stream<TcpStream>) -> End {
+    /// Stops this node if the rejection shows that it can never be a member.
+    fn stop_node_if_fatal(&self, error: &ConnectError, address: &Advertise) {
+        let registry = &self.dialer.registry;
+        let problem = match error.code {
+            Some(code::REMOVED) => removal_message(registry.own.node),
+            // A member of a larger cluster has merely been given a wrong address, and is needed where it is.
+            Some(code::FOREIGN_CLUSTER) if registry.other_members() == Some(0) => format!(
+                "cannot join the cluster at {address}, because this node's data directory belongs to another cluster: \
+                 start it with an empty data directory, or without --join"
+            ),
+            _ => return,
+        };
+        self.inbox.send(Message::PortLost(problem));
+    }
+
+    async fn send_queued(&mut self, stream: Stream<TcpStream>, address: &Advertise) -> End {
+        let mut addresses = self.addresses.clone();
         let (mut read, mut write) = tokio::io::split(stream);
         let mut scratch = [0];
         // The peer sends nothing after the handshake, so any read result ends the connection.
         let mut hangup = pin!(async {
-            match read.read(&mut scratch).await {
+            let result = tokio::select! {
+                biased;
+                result = read.read(&mut scratch) => result,
+                () = withdrawn(&mut addresses, address) => return "the broker has another address".to_owned(),
+            };
+            match result {
                 Ok(0) => "the peer closed the connection".to_owned(),
                 Ok(_) => "the peer sent unexpected data after the handshake".to_owned(),
                 Err(error) => error.to_string(),
             }
         });
         let mut pending = Pending::default();
-        pending.extend(version_probe(self.dialer.own.node, self.dialer.to).encode());
+        pending.extend(version_probe(self.dialer.registry.own.node, self.dialer.to).encode());
         loop {
             let first = tokio::select! {
                 biased;
@@ -160,6 +190,31 @@ impl Link {
     }
 }
 
+/// Tries the addresses in order. If all fail, returns the first at which the broker rejected the handshake, or else the
+/// first.
+async fn connect_to_any<'a>(
+    dialer: &Dialer,
+    addresses: &'a [Advertise],
+) -> (&'a Advertise, Result<Stream<TcpStream>, ConnectError>) {
+    let mut failure = (&addresses[0], no_address());
+    for (at, address) in addresses.iter().enumerate() {
+        match dialer.connect(address).await {
+            Ok(stream) => return (address, Ok(stream)),
+            Err(error) if at == 0 || (error.code.is_some() && failure.1.code.is_none()) => failure = (address, error),
+            Err(_) => {}
+        }
+    }
+    (failure.0, Err(failure.1))
+}
+
+/// Completes when `address` is no longer one of the broker's. A link that is closed first sends its queued envelopes.
+async fn withdrawn(addresses: &mut watch::Receiver<Vec<Advertise>>, address: &Advertise) {
+    let is_closed = addresses.wait_for(|all| !all.contains(address)).await.is_err();
+    if is_closed {
+        std::future::pending::<()>().await;
+    }
+}
+
 /// The first envelope on every connection: empty, and in the format of feature level 1.
 ///
 /// A broker that predates feature levels cannot decode it and closes the connection, so it never receives log entries
@@ -196,7 +251,7 @@ impl Backoff {
         self.delay = PEER_RETRY_MIN;
     }
 
-    fn next(&mut self) -> Duration {
+    pub(super) fn next(&mut self) -> Duration {
         let delay_max = u64::try_from(self.delay.as_micros()).expect("the backoff in microseconds fits in a u64");
         self.delay = (2 * self.delay).min(PEER_RETRY_MAX);
         Duration::from_micros(self.rng.between(delay_max / 2, delay_max))

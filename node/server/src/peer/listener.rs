@@ -2,7 +2,7 @@
 //!
 //! Each broker has at most one inbound connection. A new connection replaces the old one, which may be left over from
 //! before that broker restarted. While a broker is connected, a process with the same node id but a different data
-//! directory is rejected.
+//! directory is rejected, unless the metadata image lists that directory.
 //!
 //! A protocol violation closes the connection. Violations are counted, and logged as warnings on the 1st, 10th, 100th
 //! occurrence and so on.
@@ -21,12 +21,13 @@ use tidelog_service::claim::PublicKey;
 use tidelog_service::{debug, warn};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, BufReader};
 use tokio::sync::oneshot::error::TryRecvError;
-use tokio::sync::{Notify, Semaphore, oneshot};
+use tokio::sync::{Semaphore, oneshot};
 use tokio::time::timeout;
 
 use super::dialer::prepare;
 use super::frames::{Frames, TooLong};
-use super::hello::{self, HandshakeError, PeerIdentity, Rejection};
+use super::hello::{self, Caller, HandshakeError, PeerIdentity, Rejection};
+use super::registry::Registry;
 use crate::host::{TcpListener, TcpStream, random};
 use crate::inbox::{Inbox, Message};
 use crate::limits::PEER_HANDSHAKE_TIMEOUT;
@@ -48,14 +49,11 @@ type Refusal = (Rejection, Fault);
 /// Accepts connections from other brokers.
 #[derive(Clone)]
 pub(super) struct PeerListener {
-    pub(super) own: NodeId,
     pub(super) inbox: Inbox,
     /// The memory budget for envelopes that are queued for the driver.
     pub(super) budget: Arc<Semaphore>,
     pub(super) pool: FramePool,
-    /// The brokers that may connect. Each `Notify` wakes the outbound link to that broker, so that it reconnects at
-    /// once.
-    pub(super) known: Arc<BTreeMap<NodeId, Arc<Notify>>>,
+    pub(super) registry: Arc<Registry>,
     pub(super) shared: Arc<Mutex<Shared>>,
     /// The total number of faults, for the metrics endpoint.
     pub(super) refused: Arc<AtomicU64>,
@@ -144,6 +142,9 @@ impl Fault {
             Self::Rejected(Rejection::UnknownPrincipal) | Self::Principal(_) => (12, 0),
             Self::Tls(_) => (13, 0),
             Self::TlsOff => (14, 0),
+            Self::Rejected(Rejection::ForeignCluster(node)) => (15, node.0),
+            Self::Rejected(Rejection::Removed(node)) => (16, node.0),
+            Self::Rejected(Rejection::TooManyNodes | Rejection::Itself) => (17, 0),
         }
     }
 }
@@ -170,11 +171,11 @@ impl PeerListener {
     ) -> Result<(Inbound, Option<Refusal>), tls::HandshakeError> {
         // Reads bypass a buffer of one byte, which serves only to look ahead.
         let mut stream = BufReader::with_capacity(if self.tls.is_some() { TLS_READ_BYTES } else { 1 }, stream);
-        hello::send_opening(&mut stream, self.own, challenge).await?;
+        hello::send_opening(&mut stream, self.registry.own.node, challenge).await?;
         let refusal = match (stream.fill_buf().await?.first() == Some(&TLS_HANDSHAKE), &self.tls) {
             (true, Some(tls)) => {
                 let (mut stream, principal) = tls.server.accept(stream).await?;
-                hello::send_opening(&mut stream, self.own, challenge).await?;
+                hello::send_opening(&mut stream, self.registry.own.node, challenge).await?;
                 let unknown = tls.authorize(principal.as_deref()).err();
                 return Ok((stream, unknown.map(|reason| (Rejection::UnknownPrincipal, Fault::Principal(reason)))));
             }
@@ -188,20 +189,24 @@ impl PeerListener {
     }
 
     /// Performs the whole handshake. If that fails, logs the reason and returns `None`.
-    async fn handshake(&self, stream: TcpStream, peer: &str) -> Option<(Inbound, PeerIdentity)> {
+    async fn handshake(&self, stream: TcpStream, peer: &str) -> Option<(Inbound, Caller)> {
         let challenge = u64::from_ne_bytes(random());
         let handshake = async {
             prepare(&stream)?;
             let (mut stream, refusal) = self.negotiate(stream, challenge).await?;
             let (rejection, fault) = refusal.unzip();
-            let authorize = |caller| rejection.map_or_else(|| self.authorize(caller), Err);
-            let result = hello::accept(&mut stream, self.own, challenge, authorize).await;
+            let authorize = |caller: &Caller| rejection.map_or_else(|| self.authorize(caller), Err);
+            let result =
+                hello::accept(&mut stream, self.registry.own.node, challenge, self.registry.has_tables, authorize)
+                    .await;
             Ok::<_, tls::HandshakeError>((stream, result, fault))
         };
         match timeout(PEER_HANDSHAKE_TIMEOUT, handshake).await {
             Ok(Ok((stream, Ok(caller), _))) => return Some((stream, caller)),
             Ok(Ok((mut stream, Err(HandshakeError::Rejected(rejection)), fault))) => {
-                self.fault(peer, None, &fault.unwrap_or(Fault::Rejected(rejection)));
+                if rejection != Rejection::Itself {
+                    self.fault(peer, None, &fault.unwrap_or(Fault::Rejected(rejection)));
+                }
                 // A process that keeps sending is cut off.
                 let _ = timeout(PEER_HANDSHAKE_TIMEOUT, linger(&mut stream)).await;
             }
@@ -219,14 +224,15 @@ impl PeerListener {
 
     async fn serve(&self, stream: TcpStream, peer: &str, slot: PortSlot) {
         let Some(Some((mut stream, caller))) = slot.evictable(self.handshake(stream, peer)).await else { return };
-        let PeerIdentity { node: from, directory } = caller;
+        let PeerIdentity { node: from, directory } = caller.identity;
         debug!(%from, peer, "accepted a broker connection");
         let (current, mut replaced) = oneshot::channel();
-        self.shared().current.insert(from, (directory, current));
-        self.connections.opened(from, Direction::Inbound, stream.is_tls());
-        if let Some(seen) = self.known.get(&from) {
-            seen.notify_one();
+        {
+            let mut shared = self.shared();
+            shared.current.insert(from, (directory, current));
+            self.registry.connected(&caller);
         }
+        self.connections.opened(from, Direction::Inbound, stream.is_tls());
         tokio::select! {
             biased;
             _ = &mut replaced => debug!(%from, peer, "inbound broker connection replaced by a newer one"),
@@ -239,19 +245,18 @@ impl PeerListener {
         // Send `Lost` while holding the lock, so that it precedes every envelope from a newer connection.
         if matches!(replaced.try_recv(), Err(TryRecvError::Empty)) {
             shared.current.remove(&from);
+            self.registry.disconnected(from);
             self.connections.closed(from, Direction::Inbound);
             // The driver may have stopped.
             let _ = self.inbox.send(Message::Input(Input::Lost { node: from }));
         }
     }
 
-    fn authorize(&self, caller: PeerIdentity) -> Result<(), Rejection> {
-        let PeerIdentity { node, directory } = caller;
-        if !self.known.contains_key(&node) {
-            return Err(Rejection::UnknownNode(node));
-        }
+    fn authorize(&self, caller: &Caller) -> Result<(), Rejection> {
+        let PeerIdentity { node, directory } = caller.identity;
+        let is_member = self.registry.authorize(caller)?;
         match self.shared().current.get(&node) {
-            Some((other, _)) if *other != directory => Err(Rejection::DuplicateNodeId(node)),
+            Some((other, _)) if *other != directory && !is_member => Err(Rejection::DuplicateNodeId(node)),
             Some(_) | None => Ok(()),
         }
     }
@@ -264,7 +269,7 @@ impl PeerListener {
             while let Some(frame) = frames.next().map_err(Fault::Frame)? {
                 let permit = reserve_memory(&self.budget, frame.len()).await;
                 let envelope = Envelope::decode(frame, FeatureLevel::NEWEST).map_err(Fault::Envelope)?;
-                if envelope.from != from || envelope.to != self.own {
+                if envelope.from != from || envelope.to != self.registry.own.node {
                     return Err(Fault::Misaddressed);
                 }
                 if std::mem::take(&mut is_first) {

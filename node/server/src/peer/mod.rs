@@ -8,79 +8,86 @@
 //! tolerates.
 
 mod dialer;
+mod discovery;
 mod frames;
 pub mod hello;
 mod link;
 mod listener;
 mod queue;
+mod registry;
+pub(crate) mod settings;
 
-use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
 
 use tidelog_core::id::{DirectoryId, NodeId};
+use tidelog_core::membership::PeerTable;
 use tidelog_core::peer::Envelope;
-use tidelog_service::debug;
-use tokio::sync::{Notify, watch};
+use tidelog_service::warn;
+use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 
-use crate::advertise::Advertise;
-use crate::cluster::Cluster;
 use crate::host::{TcpListener, random};
 use crate::inbox::Inbox;
-use crate::metrics::Counters;
+use crate::metrics::{Counters, PeerConnections};
 use crate::net::{FramePool, memory_budget};
 use crate::node_keys::NodeKeys;
 use crate::tls::PeerTls;
-use dialer::{Dialer, Purpose};
+use dialer::Dialer;
+use discovery::Discovery;
 use hello::PeerIdentity;
 use link::{Backoff, Link};
 use listener::{PeerListener, Shared};
-use queue::{Receiver, Sender};
+pub(crate) use registry::LINKS_MAX;
+use registry::{NewLink, Registry};
+use settings::Contacts;
 
 /// The driver's queues to the other brokers. When this is dropped, the queued envelopes are sent and the connections
 /// close.
 #[derive(Debug)]
-pub(crate) struct Peers {
-    queues: BTreeMap<NodeId, Sender>,
-    /// Dropping this cancels connection attempts.
-    _shutdown: watch::Sender<()>,
-}
+pub(crate) struct Peers(Arc<Registry>);
 
 /// The network side of [`Peers`], before its tasks are spawned.
 pub(crate) struct Links {
-    own: PeerIdentity,
-    targets: Vec<(NodeId, Advertise, Receiver)>,
-    shutdown: watch::Receiver<()>,
+    registry: Arc<Registry>,
+    new_links: mpsc::UnboundedReceiver<NewLink>,
     /// `None` if this node neither makes nor accepts claims of addresses.
     pub(crate) keys: Option<Arc<NodeKeys>>,
 }
 
-/// Creates a queue to each other broker in `cluster`, and returns the driver's side and the network side.
-pub(crate) fn queues(node: NodeId, directory: DirectoryId, cluster: Option<&Cluster>) -> (Peers, Links) {
-    let (sender, shutdown) = watch::channel(());
-    let mut peers = Peers { queues: BTreeMap::new(), _shutdown: sender };
-    let mut targets = Vec::new();
-    for (other, address) in cluster.into_iter().flat_map(|cluster| cluster.others(node)) {
-        let (sender, receiver) = queue::queue(other);
-        peers.queues.insert(other, sender);
-        targets.push((other, address.clone(), receiver));
-    }
-    (peers, Links { own: PeerIdentity { node, directory }, targets, shutdown, keys: None })
+/// Returns the driver's side and the network side of the links to the other brokers. `has_tables` is whether the driver
+/// will call [`Peers::set_table`].
+pub(crate) fn queues(node: NodeId, directory: DirectoryId, contacts: Contacts, has_tables: bool) -> (Peers, Links) {
+    let (registry, new_links) = Registry::new(PeerIdentity { node, directory }, contacts, has_tables);
+    let registry = Arc::new(registry);
+    (Peers(Arc::clone(&registry)), Links { registry, new_links, keys: None })
 }
 
 impl Peers {
     /// Queues an envelope. Drops it if the queue is full or the broker is unknown.
-    pub(crate) fn send(&mut self, to: NodeId, envelope: Envelope) {
-        match self.queues.get_mut(&to) {
-            Some(queue) => queue.send(envelope),
-            None => debug!(%to, "dropped a message to a broker that is not in --cluster"),
-        }
+    pub(crate) fn send(&self, to: NodeId, envelope: Envelope) {
+        self.0.send(to, envelope);
+    }
+
+    /// Returns the members in ascending order, or `None` while this node has no metadata image.
+    pub(crate) fn members(&self) -> Option<Vec<NodeId>> {
+        self.0.members()
+    }
+
+    /// Opens and closes links to suit the members of the cluster.
+    pub(crate) fn set_table(&self, table: PeerTable) {
+        self.0.set_table(table);
+    }
+}
+
+impl Drop for Peers {
+    fn drop(&mut self) {
+        self.0.close();
     }
 }
 
 impl Links {
-    /// Spawns the outbound links, and a listener on `socket`, on the current runtime. Returns the tasks of the outbound
-    /// links, which finish once [`Peers`] is dropped and their queues are drained.
+    /// Spawns the outbound links, and a listener on `socket`, on the current runtime. Returns a task that finishes once
+    /// [`Peers`] is dropped and the queues are drained.
     ///
     /// The listener accepts at most `connections_max` connections, and queues at most `inbox_bytes_max` bytes for the
     /// driver.
@@ -92,41 +99,92 @@ impl Links {
         connections_max: usize,
         (inbox_bytes_max, pool): (u32, FramePool),
         counters: &Counters,
-    ) -> Vec<JoinHandle<()>> {
-        let peer_connected: BTreeMap<NodeId, Arc<Notify>> =
-            self.targets.iter().map(|(node, ..)| (*node, Arc::new(Notify::new()))).collect();
+    ) -> JoinHandle<()> {
+        let Self { registry, new_links, keys } = self;
         if let Some(socket) = socket {
             let listener = PeerListener {
-                own: self.own.node,
                 inbox: inbox.clone(),
                 budget: memory_budget(inbox_bytes_max),
                 pool,
-                known: Arc::new(peer_connected.clone()),
+                registry: Arc::clone(&registry),
                 shared: Arc::new(Mutex::new(Shared::default())),
                 refused: Arc::clone(&counters.peers_refused),
                 connections: Arc::clone(&counters.peers),
                 tls: tls.cloned(),
-                key: self.keys.as_ref().map(|keys| keys.own),
+                key: keys.as_ref().map(|keys| keys.own),
             };
             tokio::spawn(listener.run(socket, connections_max));
         }
-        let link = |(to, address, queue)| {
-            let peer_connected = Arc::clone(&peer_connected[&to]);
-            let (own, shutdown, backoff) =
-                (self.own, self.shutdown.clone(), Backoff::new(u64::from_ne_bytes(random())));
-            let dialer = Dialer { own, to, address, tls: tls.cloned(), purpose: Purpose::Envelopes };
-            if let Some(keys) = &self.keys {
-                let keys = Arc::clone(keys);
-                let dialer = Dialer { purpose: Purpose::Key, ..dialer.clone() };
-                tokio::spawn(async move { keys.refresh_forever(dialer.to, || dialer.request_key()).await });
+        for address in &registry.contacts.join {
+            let discovery = Discovery {
+                address: address.clone(),
+                registry: Arc::clone(&registry),
+                tls: tls.cloned(),
+                inbox: inbox.clone(),
+                backoff: new_backoff(),
+            };
+            tokio::spawn(discovery.run());
+        }
+        let connections = Arc::clone(&counters.peers);
+        let spawner = LinkSpawner { registry, keys, tls: tls.cloned(), inbox: inbox.clone(), connections };
+        tokio::spawn(spawner.run(new_links, connections_max))
+    }
+}
+
+fn new_backoff() -> Backoff {
+    Backoff::new(u64::from_ne_bytes(random()))
+}
+
+/// Spawns a task for each link that the registry opens.
+struct LinkSpawner {
+    registry: Arc<Registry>,
+    keys: Option<Arc<NodeKeys>>,
+    tls: Option<PeerTls>,
+    inbox: Inbox,
+    connections: Arc<PeerConnections>,
+}
+
+impl LinkSpawner {
+    async fn run(self, mut new_links: mpsc::UnboundedReceiver<NewLink>, connections_max: usize) {
+        // Each link holds a sender, so the channel closes when the last one has finished.
+        let (running, mut finished) = mpsc::channel::<()>(1);
+        while let Some(link) = new_links.recv().await {
+            if self.registry.other_members().is_some_and(|members| members >= connections_max) {
+                warn!(
+                    "the open file limit allows only {connections_max} connections from other nodes, which is too few \
+                     for this cluster: raise it (`ulimit -n`, `LimitNOFILE`) and restart this node"
+                );
             }
-            let connections = Arc::clone(&counters.peers);
-            let (link, inbox) = (Link { dialer, connections, queue, peer_connected, shutdown, backoff }, inbox.clone());
-            tokio::spawn(async move {
-                let _panic_guard = inbox.report_panics("peer-link");
-                link.run().await;
-            })
+            self.spawn(link, running.clone());
+        }
+        drop(running);
+        finished.recv().await;
+    }
+
+    fn spawn(&self, NewLink { to, queue, addresses, peer_connected }: NewLink, running: mpsc::Sender<()>) {
+        let dialer = Dialer { registry: Arc::clone(&self.registry), to, tls: self.tls.clone() };
+        let key_source = self.keys.clone().map(|keys| (keys, dialer.clone(), addresses.clone()));
+        let refresh_keys = async move {
+            let Some((keys, dialer, addresses)) = key_source else { return std::future::pending().await };
+            keys.refresh_forever(to, || dialer.request_key(Vec::clone(&addresses.borrow()))).await;
         };
-        self.targets.into_iter().map(link).collect()
+        let link = Link {
+            dialer,
+            connections: Arc::clone(&self.connections),
+            queue,
+            addresses,
+            peer_connected,
+            inbox: self.inbox.clone(),
+            backoff: new_backoff(),
+        };
+        tokio::spawn(async move {
+            let _running = running;
+            let _panic_guard = link.inbox.report_panics("peer-link");
+            tokio::select! {
+                biased;
+                () = link.run() => {}
+                () = refresh_keys => {}
+            }
+        });
     }
 }

@@ -11,17 +11,25 @@ use tidelog_core::peer::{Envelope, SnapshotBody};
 use tidelog_service::{info, warn};
 use tokio::sync::mpsc;
 
-use crate::limits::{PEER_QUEUE_BYTES_MAX, PEER_QUEUE_ENVELOPES_MAX};
+use crate::limits::{PEER_QUEUE_BYTES_MAX, PEER_QUEUE_BYTES_OWN, PEER_QUEUE_ENVELOPES_MAX, PEER_QUEUES_BYTES_MAX};
 
 /// The estimated memory overhead of each envelope, message and entry, on top of its payload.
 const OVERHEAD_BYTES: usize = 64;
 
 /// Totals for the envelopes that are queued or being written, and a count of the dropped ones.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Load {
     envelopes: AtomicUsize,
     bytes: AtomicUsize,
     dropped: AtomicU64,
+    /// The bytes in the queues to all brokers.
+    total_bytes: Arc<AtomicUsize>,
+}
+
+impl Drop for Load {
+    fn drop(&mut self) {
+        self.total_bytes.fetch_sub(*self.bytes.get_mut(), Ordering::AcqRel);
+    }
 }
 
 /// The driver's side of a queue.
@@ -41,10 +49,10 @@ pub(super) struct Receiver {
     load: Arc<Load>,
 }
 
-/// Creates a queue for broker `to`.
-pub(super) fn queue(to: NodeId) -> (Sender, Receiver) {
+/// Creates a queue for broker `to`. All queues of a node share `total_bytes`.
+pub(super) fn queue(to: NodeId, total_bytes: Arc<AtomicUsize>) -> (Sender, Receiver) {
     let (sender, receiver) = mpsc::unbounded_channel();
-    let load = Arc::new(Load::default());
+    let load = Arc::new(Load { envelopes: 0.into(), bytes: 0.into(), dropped: 0.into(), total_bytes });
     (Sender { to, queue: sender, load: Arc::clone(&load), dropped: 0 }, Receiver { queue: receiver, load })
 }
 
@@ -74,8 +82,10 @@ impl Sender {
         let bytes = estimated_size(&envelope);
         let (queued, queued_bytes) =
             (self.load.envelopes.load(Ordering::Acquire), self.load.bytes.load(Ordering::Acquire));
-        let fits = queued == 0
-            || (queued < PEER_QUEUE_ENVELOPES_MAX && queued_bytes.saturating_add(bytes) <= PEER_QUEUE_BYTES_MAX);
+        let is_total_low = self.load.total_bytes.load(Ordering::Acquire).saturating_add(bytes) <= PEER_QUEUES_BYTES_MAX;
+        let bytes_max = if is_total_low { PEER_QUEUE_BYTES_MAX } else { PEER_QUEUE_BYTES_OWN };
+        let fits =
+            queued == 0 || (queued < PEER_QUEUE_ENVELOPES_MAX && queued_bytes.saturating_add(bytes) <= bytes_max);
         if !fits {
             if self.dropped == 0 {
                 warn!(to = %self.to, queued, bytes = queued_bytes, "send queue to broker is full; dropping new messages");
@@ -90,6 +100,7 @@ impl Sender {
         }
         self.load.envelopes.fetch_add(1, Ordering::AcqRel);
         self.load.bytes.fetch_add(bytes, Ordering::AcqRel);
+        self.load.total_bytes.fetch_add(bytes, Ordering::AcqRel);
         // Fails only if the link's task has panicked.
         let _ = self.queue.send((envelope, Usage { envelopes: 1, bytes }));
     }
@@ -130,6 +141,7 @@ impl Receiver {
     pub(super) fn done(&self, usage: Usage) {
         self.load.envelopes.fetch_sub(usage.envelopes, Ordering::AcqRel);
         self.load.bytes.fetch_sub(usage.bytes, Ordering::AcqRel);
+        self.load.total_bytes.fetch_sub(usage.bytes, Ordering::AcqRel);
     }
 
     /// Releases the capacity of envelopes that could not be sent, and counts them as dropped.
@@ -160,7 +172,7 @@ mod tests {
 
     #[test]
     fn full_queue_drops_new_envelopes() {
-        let (mut sender, mut receiver) = queue(NodeId(2));
+        let (mut sender, mut receiver) = queue(NodeId(2), Arc::default());
         for _ in 0..PEER_QUEUE_ENVELOPES_MAX + 3 {
             sender.send(envelope(1));
         }
@@ -178,7 +190,7 @@ mod tests {
 
     #[test]
     fn bytes_are_bounded_but_one_large_envelope_passes() {
-        let (mut sender, mut receiver) = queue(NodeId(2));
+        let (mut sender, mut receiver) = queue(NodeId(2), Arc::default());
         sender.send(envelope(PEER_QUEUE_BYTES_MAX + 1));
         sender.send(envelope(1));
         assert_eq!(receiver.dropped(), 1);
@@ -191,11 +203,27 @@ mod tests {
     }
 
     #[test]
+    fn stalled_queues_share_a_limit_and_leave_room_for_the_others() {
+        let total = Arc::new(AtomicUsize::new(0));
+        let piece = envelope(1024 * 1024);
+        let mut stalled: Vec<_> = (0..49).map(|node| queue(NodeId(node), Arc::clone(&total))).collect();
+        for (sender, _) in &mut stalled {
+            (0..64).for_each(|_| sender.send(piece.clone()));
+        }
+        assert!(total.load(Ordering::Acquire) <= PEER_QUEUES_BYTES_MAX + 49 * PEER_QUEUE_BYTES_OWN);
+        let (mut sender, receiver) = queue(NodeId(50), Arc::clone(&total));
+        (0..4).for_each(|_| sender.send(piece.clone()));
+        assert_eq!(receiver.dropped(), 1);
+        drop((stalled, sender, receiver));
+        assert_eq!(total.load(Ordering::Acquire), 0);
+    }
+
+    #[test]
     fn snapshot_chunks_count_against_the_byte_limit() {
         let bytes = Bytes::from(vec![0; PEER_QUEUE_BYTES_MAX / 2]);
         let (group, from, to, index) = (RaftGroupId(1), ReplicaId(1), ReplicaId(2), Index(1));
         let copy = SnapshotMessage { group, from, to, index, body: SnapshotBody::Piece { file: 1, at: 0, bytes } };
-        let (mut sender, receiver) = queue(NodeId(2));
+        let (mut sender, receiver) = queue(NodeId(2), Arc::default());
         for _ in 0..3 {
             sender.send(Envelope { copies: vec![copy.clone()], ..Envelope::default() });
         }

@@ -7,6 +7,7 @@ use tidelog_core::broker::{Boot, Config, Defaults, GroupSettings, Options, Setti
 use tidelog_core::controller::describe::StartupSetting;
 use tidelog_core::id::{DirectoryId, NodeId};
 use tidelog_core::level::FeatureLevel;
+use tidelog_core::membership::{MembershipSettings, NodeRole, PeerAddress};
 use tidelog_core::mutants::Mutants;
 use tidelog_core::security::Endpoint;
 use tidelog_core::time::Duration;
@@ -97,9 +98,45 @@ fn put_later_options(out: &mut Vec<u8>, options: &Options) {
     for principal in &security.super_users {
         put_bytes(out, principal.as_bytes());
     }
-    if let Some(bytes) = options.bulk_batch_bytes_min {
+    let has_defaults = options.membership == MembershipSettings::default() && options.follower_fetching;
+    if !has_defaults {
+        out.put_u64_le(options.bulk_batch_bytes_min.unwrap_or(0));
+        put_membership(out, options);
+    } else if let Some(bytes) = options.bulk_batch_bytes_min {
         out.put_u64_le(bytes);
     }
+}
+
+/// The roles, in the order of their stored numbers.
+const ROLES: [NodeRole; 3] = [NodeRole::Combined, NodeRole::Controller, NodeRole::Broker];
+
+/// Writes the options that recordings from before feature level 9 lack. An offline recovery is never recorded.
+fn put_membership(out: &mut Vec<u8>, options: &Options) {
+    let MembershipSettings { joins, role, peer_address, voters, voter_timeout, .. } = &options.membership;
+    out.put_u8(options.bulk_batch_bytes_min.is_some().into());
+    out.put_u8((*joins).into());
+    out.put_u8(*role as u8);
+    put_optional(out, peer_address.as_ref().map(|address| address.host.as_str()));
+    out.put_u16_le(peer_address.as_ref().map_or(0, |address| address.port));
+    out.put_u16_le(voters.unwrap_or(0));
+    out.put_u64_le(voter_timeout.0);
+    out.put_u8(options.follower_fetching.into());
+}
+
+fn take_membership(r: &mut Reader, options: &mut Options) -> Result<(), Malformed> {
+    if !r.bool()? {
+        options.bulk_batch_bytes_min = None;
+    }
+    let membership = &mut options.membership;
+    membership.joins = r.bool()?;
+    membership.role = *ROLES.get(usize::from(r.u8()?)).ok_or(Malformed)?;
+    let host = take_optional(r)?;
+    let port = r.u16()?;
+    membership.peer_address = host.map(|host| PeerAddress::new(host, port));
+    membership.voters = Some(r.u16()?).filter(|voters| *voters > 0);
+    membership.voter_timeout = Duration(r.u64()?);
+    options.follower_fetching = r.bool()?;
+    Ok(())
 }
 
 fn take_later_options(r: &mut Reader, options: &mut Options) -> Result<(), Malformed> {
@@ -118,6 +155,9 @@ fn take_later_options(r: &mut Reader, options: &mut Options) -> Result<(), Malfo
     security.audit = r.bool()?;
     security.super_users = r.list(Reader::string)?.into_iter().collect();
     options.bulk_batch_bytes_min = (!r.0.is_empty()).then(|| r.u64()).transpose()?;
+    if !r.0.is_empty() {
+        take_membership(r, options)?;
+    }
     Ok(())
 }
 
@@ -300,6 +340,24 @@ fn take_settings(r: &mut Reader) -> Result<Settings, Malformed> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn membership_settings_round_trip() {
+        for bulk_batch_bytes_min in [None, Some(5)] {
+            let mut options = Options::default();
+            options.bulk_batch_bytes_min = bulk_batch_bytes_min;
+            options.follower_fetching = false;
+            options.membership.joins = true;
+            options.membership.role = NodeRole::Broker;
+            options.membership.peer_address = Some(PeerAddress::new("here", 6));
+            options.membership.voters = Some(5);
+            let mut bytes = Vec::new();
+            put_later_options(&mut bytes, &options);
+            let mut taken = Options::default();
+            take_later_options(&mut Reader(bytes.into()), &mut taken).expect("the encoded options decode");
+            assert_eq!(taken, options);
+        }
+    }
 
     #[test]
     fn config_round_trips() {

@@ -74,6 +74,10 @@ pub(super) fn put(out: &mut Vec<u8>, now: Now, input: &Input, frame: Option<&Byt
             put_bytes(out, identity.principal.as_bytes());
             out.put_u8(identity.login as u8);
         }
+        Input::Discovered { node } => {
+            out.put_u8(12);
+            out.put_u32_le(node.0);
+        }
         Input::Stop => out.put_u8(7),
         Input::Lost { node } => {
             out.put_u8(8);
@@ -137,6 +141,7 @@ pub(super) fn take(r: &mut Reader, jobs: &mut Jobs) -> Result<(Now, Input), Malf
             let login = *LOGINS.get(usize::from(r.u8()?)).ok_or(Malformed)?;
             Input::Identified { conn, identity: Identity::new(listener, principal, login) }
         }
+        12 => Input::Discovered { node: NodeId(r.u32()?) },
         _ => return Err(Malformed),
     };
     r.end()?;
@@ -194,6 +199,7 @@ mod tests {
             Input::Identified { conn: ConnId(1), identity: Identity::new("SSL", "User:a", Login::External) },
             Input::DiskSpace(DiskSpace::new(9, 2)),
             Input::Lost { node: NodeId(3) },
+            Input::Discovered { node: NodeId(4) },
         ] {
             let now = Now { mono: Instant(8), wall: Timestamp(-9) };
             let mut bytes = Vec::new();

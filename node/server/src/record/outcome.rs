@@ -90,6 +90,10 @@ fn effect(digest: &mut Digest, effect: &Effect) {
         }
         Effect::Flush { conn } => digest.words(&[9, conn.0]),
         Effect::Credentials(users) => digest.words(&[10, users.len() as u64]),
+        Effect::Peers(table) => {
+            digest.word(11);
+            digest.bytes(format!("{table:?}").as_bytes());
+        }
         Effect::Mute { conn } => digest.words(&[2, conn.0]),
         Effect::Unmute { conn } => digest.words(&[3, conn.0]),
         Effect::Send { to, envelope } => {

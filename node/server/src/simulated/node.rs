@@ -18,6 +18,7 @@ use crate::metrics::Counters;
 use crate::net::ClientSocket;
 use crate::options::{Options, resolve};
 use crate::peer;
+use crate::peer::settings::PeerSettings;
 use crate::tasks::{Bounds, NetworkTasks, Sockets};
 
 /// The memory budgets are barely larger than the largest frame of a run, so that a leaked permit soon causes a stall.
@@ -70,7 +71,8 @@ pub async fn run<M: Machine>(
     let config = options.config(dir.directory(), &advertised);
     let recorder = options.recorder(&config, &Default::default(), &boot)?;
     let machine = machine(config, boot);
-    let (peers, links) = peer::queues(options.node, dir.directory(), options.cluster.as_ref());
+    let contacts = PeerSettings::default().contacts(options, None);
+    let (peers, links) = peer::queues(options.node, dir.directory(), contacts, machine.emits_peers());
     let (port_signal, open_port) = oneshot::channel();
     let (compute, elections) = (Compute::start(&inbox), Arc::clone(&counters.elections));
     let mut driver = Driver::new(options.node, machine, peers, disk, compute, elections, port_signal);

@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -20,7 +19,7 @@ impl ServerTls {
         listener: &str,
         settings: &tidelog_tls::TlsSettings,
         _: &str,
-        _: Arc<BTreeSet<String>>,
+        _: super::watched::Watched<BTreeSet<String>>,
     ) -> Result<(Self, ClientTls), String> {
         Self::load(listener, settings).map(|never| match never {})
     }

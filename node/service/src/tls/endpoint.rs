@@ -44,12 +44,12 @@ impl ServerTls {
         listener: &str,
         settings: &TlsSettings,
         host: &str,
-        principals: Arc<BTreeSet<String>>,
+        principals: Watched<BTreeSet<String>>,
     ) -> Result<(Self, ClientTls), String> {
         let rules = mapping_rules(settings)?;
         let check = {
             let (rules, host) = (Arc::clone(&rules), host.to_owned());
-            move |loaded: &Loaded| check_own_certificate(loaded, &rules, &host, &principals)
+            move |loaded: &Loaded| check_own_certificate(loaded, &rules, &host, &principals.get())
         };
         let stores = WatchedStores::load(format!("listener {listener}"), settings, Role::Peer, check)?;
         let client = ClientTls(Source::Stores(stores.clone()));

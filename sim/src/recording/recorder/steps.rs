@@ -136,6 +136,7 @@ impl Scope<'_> {
             Input::Opened { conn, .. } => (format!("accepts a connection from {}", client(conn)), Weight::Routine),
             Input::Closed { conn } => (format!("loses a connection to {}", client(conn)), Weight::Normal),
             Input::Flushed { conn } => (format!("has sent its responses to {}", client(conn)), Weight::Routine),
+            Input::Discovered { node } => (format!("finds broker {node} at an address to join"), Weight::Normal),
             Input::Lost { node } => (format!("loses its connection to broker {node}"), Weight::Normal),
             Input::Computed { .. } => ("receives the result of a background job".to_owned(), Weight::Normal),
             Input::Identified { identity, .. } => {

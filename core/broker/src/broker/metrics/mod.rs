@@ -170,7 +170,7 @@ impl Broker {
     /// Reads the metrics that need no scan.
     fn read_totals(&self, metrics: &mut Metrics) {
         if let Some(image) = self.replicas.image() {
-            metrics.brokers = image.brokers().len() as u64;
+            metrics.brokers = image.broker_count() as u64;
             metrics.fenced_brokers = image.brokers().keys().filter(|node| image.is_fenced(**node)).count() as u64;
         }
         metrics.is_controller_leader = self.view().controller().is_some_and(|controller| controller.serving);

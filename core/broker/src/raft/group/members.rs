@@ -110,7 +110,7 @@ impl RaftGroup {
         self.is_transferring_leadership()
     }
 
-    fn is_within_lag(&self, member: &Progress) -> bool {
+    pub(super) fn is_within_lag(&self, member: &Progress) -> bool {
         member.matched > 0 && member.matched.saturating_add(CAUGHT_UP_WITHIN) >= self.commit().0
     }
 

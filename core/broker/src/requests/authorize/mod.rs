@@ -93,6 +93,8 @@ pub(super) fn finish(cx: &Cx<'_>, caller: &Caller, body: &mut ResponseBody) {
 fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) -> Decision {
     use RequestBody as Api;
     match body {
+        Api::DescribeClusterV2(it) if it.include_members => denied!(check.cluster(Describe), DescribeClusterV2Response),
+
         // These need no rights, or only their responses are filtered.
         Api::ApiVersions(_)
         | Api::ApiVersionsUnsupported
@@ -148,6 +150,8 @@ fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) 
         Api::DescribeClientQuotas(_) => denied!(check.cluster(DescribeConfigs), DescribeClientQuotasResponse),
         Api::UpdateFeatures(_) => denied!(check.cluster(Alter), UpdateFeaturesResponse),
         Api::AddRaftVoter(_) => denied!(check.cluster(Alter), AddRaftVoterResponse),
+        Api::RemoveRaftVoter(_) => denied!(check.cluster(Alter), RemoveRaftVoterResponse),
+        Api::UnregisterBroker(_) => denied!(check.cluster(Alter), UnregisterBrokerResponse),
         Api::CreateAcls(it) => Decision::whole(check.cluster(Alter), |code| cluster::create_acls(it, code)),
         Api::DeleteAcls(it) => Decision::whole(check.cluster(Alter), |code| cluster::delete_acls(it, code)),
         Api::AlterUserScramCredentials(it) => Decision::whole(check.cluster(Alter), |code| cluster::users(it, code)),

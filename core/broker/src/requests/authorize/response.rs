@@ -108,6 +108,8 @@ pub(super) fn filter(cx: &Cx<'_>, authorizer: Authorizer<'_>, body: &mut Respons
         | Api::DescribeProducers(_)
         | Api::ConsumerGroupHeartbeat(_)
         | Api::ShareGroupHeartbeat(_)
+        | Api::UnregisterBroker(_)
+        | Api::RemoveRaftVoter(_)
         | Api::AddRaftVoter(_) => {}
     }
 }

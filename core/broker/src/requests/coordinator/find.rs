@@ -97,7 +97,7 @@ fn level_error(cx: &Cx<'_>, kind: TopicKind) -> Option<String> {
 /// Returns the replication factor with which an internal topic is created. `configured` is zero if it is not set.
 pub(in crate::requests) fn replication_factor(configured: u16, image: &Image) -> usize {
     match configured {
-        0 => image.controllers().len().clamp(1, DEFAULT_REPLICATION_FACTOR),
+        0 => image.expected_replica_hosts().clamp(1, DEFAULT_REPLICATION_FACTOR),
         replicas => replicas.into(),
     }
 }
@@ -183,7 +183,7 @@ impl Finds {
             }
         };
         let replicas = replication_factor(replicas, image);
-        let (exists, registered) = (image.topic_named(name).is_some(), image.brokers().len());
+        let (exists, registered) = (image.topic_named(name).is_some(), image.replica_hosts().count());
         let under_replicated = cx.planted(Mutant::OffsetsTopicThin);
         let is_possible = image.level() >= required_level(kind).0 && (registered >= replicas || under_replicated);
         if exists || !is_possible || !self.creating.insert(create_waiter(kind)) {

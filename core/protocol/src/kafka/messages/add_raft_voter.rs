@@ -5,7 +5,7 @@
 use crate::id::TopicId;
 use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 
-/// Admits a broker and its data directory to the cluster (KIP-853).
+/// Admits a broker's new data directory to the cluster, or makes a member a voter (KIP-853).
 #[derive(Clone, Debug, PartialEq, Default)]
 pub struct AddRaftVoterRequest {
     /// The id of the cluster that the client expects, if any.

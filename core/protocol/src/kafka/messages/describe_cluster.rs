@@ -166,6 +166,8 @@ pub struct DescribeClusterV2Request {
     pub endpoint_type: i8,
     /// Whether to list fenced brokers too (KIP-1073). From version 2.
     pub include_fenced_brokers: bool,
+    /// Whether to describe every member of the cluster. Kafka has no such field.
+    pub include_members: bool,
 }
 
 impl Default for DescribeClusterV2Request {
@@ -174,6 +176,7 @@ impl Default for DescribeClusterV2Request {
             include_cluster_authorized_operations: false,
             endpoint_type: 1,
             include_fenced_brokers: false,
+            include_members: false,
         }
     }
 }
@@ -188,17 +191,28 @@ impl Wire for DescribeClusterV2Request {
         if v >= 2 {
             w.put(&self.include_fenced_brokers);
         }
-        w.no_tags();
+        w.tags(|tags| {
+            if self.include_members {
+                tags.put(10000, &self.include_members);
+            }
+        });
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
         let v = r.version();
-        let this = Self {
+        let mut this = Self {
             include_cluster_authorized_operations: r.get()?,
             endpoint_type: r.get_if(v >= 1, 1)?,
             include_fenced_brokers: r.get_if(v >= 2, false)?,
+            include_members: false,
         };
-        r.no_tags()?;
+        r.tags(|tag, r| {
+            match tag {
+                10000 => this.include_members = r.get()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 }
@@ -223,6 +237,10 @@ pub struct DescribeClusterV2Response {
     pub brokers: Vec<DescribeClusterV2Broker>,
     /// A bit set of the authorized operations, or `i32::MIN` if they were not requested.
     pub cluster_authorized_operations: i32,
+    /// The members, if they were requested. Kafka has no such field.
+    pub members: Vec<DescribeClusterMember>,
+    /// The number of voters that the controller should have, if the members were requested. Kafka has no such field.
+    pub wanted_voters: i32,
 }
 
 impl Default for DescribeClusterV2Response {
@@ -236,6 +254,8 @@ impl Default for DescribeClusterV2Response {
             controller_id: -1,
             brokers: Vec::new(),
             cluster_authorized_operations: i32::MIN,
+            members: Vec::new(),
+            wanted_voters: 0,
         }
     }
 }
@@ -253,12 +273,19 @@ impl Wire for DescribeClusterV2Response {
         w.put(&self.controller_id);
         w.put(&self.brokers);
         w.put(&self.cluster_authorized_operations);
-        w.no_tags();
+        w.tags(|tags| {
+            if !self.members.is_empty() {
+                tags.put(10000, &self.members);
+            }
+            if self.wanted_voters != 0 {
+                tags.put(10001, &self.wanted_voters);
+            }
+        });
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
         let v = r.version();
-        let this = Self {
+        let mut this = Self {
             throttle_time_ms: r.get()?,
             error_code: r.get()?,
             error_message: r.get()?,
@@ -267,6 +294,66 @@ impl Wire for DescribeClusterV2Response {
             controller_id: r.get()?,
             brokers: r.get()?,
             cluster_authorized_operations: r.get()?,
+            members: Vec::new(),
+            wanted_voters: 0,
+        };
+        r.tags(|tag, r| {
+            match tag {
+                10000 => this.members = r.get()?,
+                10001 => this.wanted_voters = r.get()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
+        Ok(this)
+    }
+}
+
+/// A broker or a separate controller.
+#[derive(Clone, Debug, PartialEq, Default)]
+#[non_exhaustive]
+pub struct DescribeClusterMember {
+    /// The node id.
+    pub node_id: i32,
+    /// The value of `process.roles`.
+    pub roles: String,
+    /// The node's rack, if any.
+    pub rack: Option<String>,
+    /// The address at which other nodes reach it, if it has registered one.
+    pub peer_address: Option<String>,
+    /// Whether the node has registered and is not known to be down.
+    pub is_running: bool,
+    /// Whether the node is being decommissioned.
+    pub is_draining: bool,
+    /// Whether the node has no disk space for more records.
+    pub is_disk_full: bool,
+    /// The number of replicas that must still move away, if the node is being decommissioned.
+    pub draining_replicas: i32,
+}
+
+impl Wire for DescribeClusterMember {
+    fn write(&self, w: &mut Writer) {
+        w.put(&self.node_id);
+        w.put(&self.roles);
+        w.put(&self.rack);
+        w.put(&self.peer_address);
+        w.put(&self.is_running);
+        w.put(&self.is_draining);
+        w.put(&self.is_disk_full);
+        w.put(&self.draining_replicas);
+        w.no_tags();
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let this = Self {
+            node_id: r.get()?,
+            roles: r.get()?,
+            rack: r.get()?,
+            peer_address: r.get()?,
+            is_running: r.get()?,
+            is_draining: r.get()?,
+            is_disk_full: r.get()?,
+            draining_replicas: r.get()?,
         };
         r.no_tags()?;
         Ok(this)

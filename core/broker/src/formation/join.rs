@@ -1,0 +1,182 @@
+//! The part of formation in which a new node joins a running cluster, and a removed node learns of its removal.
+//!
+//! 1. The new node sends `Join` without a cluster id to the members that it knows. They respond with the bootstrap
+//!    record, and the node becomes an observer.
+//! 2. It keeps sending `Join`. A member that does not know its node id responds with `ApplicationWanted`.
+//! 3. The member checks the [`Application`]. It either responds with `Refused`, or proposes the node to the controller.
+//! 4. Once the controller has added the node, the next `Join` gets `Admitted`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{Formation, Message, Record, Role};
+use crate::id::{DirectoryId, NodeId, ReplicaId};
+use crate::level::FeatureLevel;
+use crate::limits::UNCONFIRMED_BROKERS_MAX;
+use crate::membership::Application;
+use crate::time::Instant;
+
+/// The state of joins, on both sides.
+#[derive(Debug, Default)]
+pub(crate) struct Joining {
+    /// Whether this node never founds a cluster.
+    pub(super) joins: bool,
+    application: Application,
+    /// The nodes that may be members, besides the configured voters.
+    pub(super) contacts: BTreeSet<NodeId>,
+    /// The reason that a member last gave for not adding this node.
+    refusal: Option<String>,
+    is_removed: bool,
+    /// The members according to the metadata image, once there is one.
+    members: Option<BTreeSet<NodeId>>,
+    received: BTreeMap<NodeId, (DirectoryId, Application)>,
+}
+
+impl Joining {
+    pub(crate) fn new(joins: bool, application: Application) -> Self {
+        Self { joins, application, ..Self::default() }
+    }
+
+    /// Returns whether the metadata image shows that `node` is not a member.
+    pub(super) fn is_newcomer(&self, node: NodeId) -> bool {
+        self.members.as_ref().is_some_and(|members| !members.contains(&node))
+    }
+}
+
+/// Whether the other voters are too few to form a majority without this member, where that differs from what the
+/// bootstrap record implies. It is stored because a member with a damaged journal must know it without the image.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct NeededForMajority {
+    pub(super) latest: Option<bool>,
+    /// The value in the write that is in flight.
+    pub(super) writing: Option<bool>,
+    pub(super) written: Option<bool>,
+}
+
+impl Formation {
+    /// Adds a node to those that receive this one's `Hello` and `Join` messages.
+    pub(crate) fn add_contact(&mut self, node: NodeId) {
+        let contacts = &mut self.joining.contacts;
+        let is_new = node != self.setup.node && !self.setup.voters.contains(&node) && !contacts.contains(&node);
+        if !is_new {
+            return;
+        }
+        if contacts.len() >= UNCONFIRMED_BROKERS_MAX {
+            contacts.pop_first();
+        }
+        contacts.insert(node);
+        self.next_send = Instant::default();
+    }
+
+    /// Records the members that the metadata image lists.
+    pub(crate) fn set_members(&mut self, members: BTreeSet<NodeId>) {
+        self.joining.members = Some(members);
+    }
+
+    /// Returns whether the other voters are too few to form a majority, and so could not readmit this member.
+    pub(crate) fn is_needed_for_majority(&self) -> bool {
+        self.needed.latest.unwrap_or_else(|| self.has_few_founders())
+    }
+
+    /// Stores the result of [`Self::is_needed_for_majority`] for the current voters.
+    pub(crate) fn set_needed_for_majority(&mut self, is_needed: bool) {
+        if self.level >= FeatureLevel::SCALING {
+            self.needed.latest = (is_needed != self.has_few_founders()).then_some(is_needed);
+        }
+    }
+
+    fn has_few_founders(&self) -> bool {
+        self.member_record().is_some_and(|bootstrap| bootstrap.members.len() < 3)
+    }
+
+    /// Returns whether a member has reported that this data directory was removed from the cluster.
+    pub(crate) fn is_removed(&self) -> bool {
+        self.joining.is_removed
+    }
+
+    /// Takes the applications that were received since the last call.
+    pub(crate) fn take_applications(&mut self) -> BTreeMap<NodeId, (DirectoryId, Application)> {
+        std::mem::take(&mut self.joining.received)
+    }
+
+    /// Asks a node that is not a member for its application.
+    pub(crate) fn request_application(&mut self, node: NodeId) {
+        self.sends.push((node, Message::ApplicationWanted { directory: self.setup.directory }));
+    }
+
+    /// Notifies a node why it cannot join with the data directory `refused`.
+    pub(crate) fn send_refusal(&mut self, node: NodeId, refused: DirectoryId, reason: String) {
+        self.sends.push((node, Message::Refused { directory: self.setup.directory, refused, reason }));
+    }
+
+    /// Notifies a node that the data directory `removed` has left the cluster.
+    pub(crate) fn send_removal(&mut self, node: NodeId, removed: DirectoryId) {
+        self.sends.push((node, Message::Removed { directory: self.setup.directory, removed }));
+    }
+
+    /// Starts writing a record with another controller replica id, unless a write is in flight or the id is current.
+    pub(crate) fn replace_replica(&mut self, replica: ReplicaId) {
+        if let Some(Record::Charter(bootstrap, role)) = &self.record
+            && *role != Role::Member(replica)
+            && self.idle()
+        {
+            self.task = self.to_write(Record::Charter(bootstrap.clone(), Role::Member(replica)));
+        }
+    }
+
+    pub(super) fn on_application_wanted(&mut self, from: NodeId) {
+        if let Some(Record::Charter(bootstrap, Role::Observer)) = &self.record {
+            let application = self.joining.application.clone();
+            let message = Message::Apply { directory: self.setup.directory, cluster: bootstrap.cluster, application };
+            self.sends.push((from, message));
+        }
+    }
+
+    pub(super) fn on_application(&mut self, from: NodeId, directory: DirectoryId, application: Application) {
+        if self.member_record().is_some() {
+            self.joining.received.insert(from, (directory, application));
+        }
+    }
+
+    pub(super) fn on_refusal(&mut self, refused: DirectoryId, reason: String) {
+        let is_new = self.joining.refusal.as_ref() != Some(&reason);
+        if is_new && refused == self.setup.directory && self.member_record().is_none() {
+            self.note(format!("the cluster refuses to add this node: {reason}"));
+            self.joining.refusal = Some(reason);
+        }
+    }
+
+    pub(super) fn on_removal(&mut self, removed: DirectoryId) {
+        self.joining.is_removed |= removed == self.setup.directory;
+    }
+
+    /// Describes what a node that joins is waiting for. Returns `None` for a member, and for a founder that no member
+    /// has refused.
+    pub(super) fn join_waits_for(&self) -> Option<String> {
+        if !self.loaded || self.member_record().is_some() {
+            return None;
+        }
+        if let Some(reason) = &self.joining.refusal {
+            return Some(format!("admission, which the cluster refuses: {reason}"));
+        }
+        if !self.joining.joins {
+            return None;
+        }
+        let node = self.setup.node;
+        Some(match (&self.record, self.recipients().first()) {
+            (Some(Record::Charter(..)), _) => format!(
+                "admission: if the cluster already has a node {node}, choose another --node-id, or run `tidelog \
+                 cluster admit {node}` if this node replaces its disk"
+            ),
+            (_, Some(contact)) => format!(
+                "a response from a member such as node {contact}, which must be able to connect to this node's peer \
+                 address"
+            ),
+            (_, None) => "a member of the cluster at an address in --join".to_owned(),
+        })
+    }
+
+    /// Returns the nodes that receive this one's `Hello` and `Join` messages.
+    pub(super) fn recipients(&self) -> Vec<NodeId> {
+        self.other_voters().chain(self.joining.contacts.iter().copied()).collect()
+    }
+}

@@ -1,0 +1,221 @@
+//! UnregisterBroker (KIP-631), RemoveRaftVoter and the promotion by AddRaftVoter (KIP-853), and the list of members in
+//! DescribeCluster.
+//!
+//! A change of the voters is acknowledged only once the controller's Raft group has made it, so that the operator may
+//! then stop a demoted node. A decommission is acknowledged when it starts.
+
+use super::handler::Handler;
+use super::pending::{Key, Table, Wait};
+use super::unsupported::build;
+use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
+use crate::controller::command::Command;
+use crate::controller::image::{Image, Rejection};
+use crate::controller::members::{DrainAction, MembersCommand, MembersRequest};
+use crate::id::{DirectoryId, NodeId, RaftGroupId};
+use crate::kafka::messages::{
+    AddRaftVoterRequest, AddRaftVoterResponse, DescribeClusterMember, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+    UnregisterBrokerRequest, UnregisterBrokerResponse,
+};
+use crate::kafka::{ApiKey, ErrorCode, ResponseBody};
+use crate::level::FeatureLevel;
+use crate::time::Instant;
+
+/// The timeout of the requests that have none.
+const TIMEOUT_MS: i32 = 30_000;
+
+/// What must hold before a request whose command was applied gets its response.
+#[derive(Clone, Copy, Debug)]
+enum Until {
+    Applied,
+    /// The node is a voter in the Raft configuration, or is not.
+    Votes(NodeId, bool),
+    Removed(NodeId),
+}
+
+impl Until {
+    fn holds(self, cx: &Cx<'_>) -> bool {
+        match self {
+            Self::Applied => true,
+            Self::Votes(node, votes) => cx.view.is_controller_voter(node) == Some(votes),
+            Self::Removed(node) => cx.view.image().is_some_and(|image| !image.controllers().contains_key(&node)),
+        }
+    }
+}
+
+#[derive(Debug)]
+struct Change {
+    caller: Caller,
+    until: Until,
+    is_applied: bool,
+}
+
+/// The handler for changes of the members.
+#[derive(Debug, Default)]
+pub(super) struct MemberChanges {
+    requests: Table<Change>,
+}
+
+/// Returns whether this broker must respond in place of the controller leader: it is the leader, or the leader is a
+/// separate controller, which serves no clients.
+pub(super) fn acts_as_controller(cx: &Cx<'_>) -> bool {
+    let leader = cx.view.leader(RaftGroupId::CONTROLLER).zip(cx.view.image());
+    cx.view.controller().is_some_and(|controller| controller.serving)
+        || leader.is_some_and(|(leader, image)| !image.role(leader.node).is_broker())
+}
+
+/// Returns whether the request makes a learner a voter. Kafka's clients always name the voter's listeners, whereas
+/// `tidelog cluster admit` does not, so repeating an admission never promotes.
+pub(super) fn is_promotion(cx: &Cx<'_>, request: &AddRaftVoterRequest) -> bool {
+    let member = cx.view.image().zip(u32::try_from(request.voter_id).ok());
+    let member = member.and_then(|(image, node)| image.controllers().get(&NodeId(node)));
+    !request.listeners.is_empty()
+        && member.is_some_and(|it| !it.voter && it.directory.0 == request.voter_directory_id.0)
+}
+
+/// Checks what all changes have in common, and returns the member. `unknown` is the error if there is none.
+fn find_member(cx: &Cx<'_>, id: i32, cluster: Option<&String>, unknown: ErrorCode) -> Result<NodeId, Rejection> {
+    let image = cx.view.image().ok_or(Rejection::new(ErrorCode::NotController, "The broker is starting."))?;
+    if cluster.is_some_and(|cluster| *cluster != image.cluster().to_string()) {
+        let message = format!("The request's cluster id does not match this cluster, {}.", image.cluster());
+        return Err(Rejection::new(ErrorCode::InconsistentClusterId, message));
+    }
+    if image.level() < FeatureLevel::SCALING {
+        let message = image.level().too_low_for("Changes of the members", FeatureLevel::SCALING);
+        return Err(Rejection::new(ErrorCode::UnsupportedVersion, message));
+    }
+    let node = u32::try_from(id).ok().map(NodeId).filter(|node| image.controllers().contains_key(node));
+    node.ok_or_else(|| Rejection::new(unknown, format!("Node {id} is not a member of the cluster.")))
+}
+
+impl MemberChanges {
+    pub(super) fn promote(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: &AddRaftVoterRequest) {
+        let found = find_member(cx, request.voter_id, request.cluster_id.as_ref(), ErrorCode::VoterNotFound);
+        let change = found.map(|node| set_voter(cx, node, DirectoryId(request.voter_directory_id.0), true));
+        self.submit(cx, key, caller, change, request.timeout_ms);
+    }
+
+    pub(super) fn demote(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: &RemoveRaftVoterRequest) {
+        let found = find_member(cx, request.voter_id, request.cluster_id.as_ref(), ErrorCode::VoterNotFound);
+        let change = found.map(|node| set_voter(cx, node, DirectoryId(request.voter_directory_id.0), false));
+        self.submit(cx, key, caller, change, TIMEOUT_MS);
+    }
+
+    pub(super) fn unregister(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: &UnregisterBrokerRequest) {
+        let change = find_member(cx, request.broker_id, None, ErrorCode::BrokerIdNotRegistered).and_then(|node| {
+            let action = DrainAction::from_code(request.action.into()).ok_or_else(|| {
+                Rejection::new(ErrorCode::InvalidRequest, format!("Unknown action {}.", request.action))
+            })?;
+            // A broker stops when it is removed, so it cannot report its own removal.
+            let awaits_removal = action == DrainAction::Unregister && node != cx.config.node;
+            let until = if awaits_removal { Until::Removed(node) } else { Until::Applied };
+            Ok((MembersRequest::Drain { origin: cx.ids.next_origin(), node, action }, until))
+        });
+        self.submit(cx, key, caller, change, TIMEOUT_MS);
+    }
+
+    fn submit(
+        &mut self,
+        cx: &mut Cx<'_>,
+        key: Key,
+        caller: Caller,
+        change: Result<(MembersRequest, Until), Rejection>,
+        timeout_ms: i32,
+    ) {
+        let (request, until) = match change {
+            Ok(change) => change,
+            Err(rejection) => return respond(cx, &caller, Err(rejection)),
+        };
+        let deadline = cx.deadline(timeout_ms);
+        self.requests.insert(key, Change { caller, until, is_applied: false }, deadline);
+        let command = Command::Members(MembersCommand(request));
+        cx.actions.push(Action::Command { waiter: Waiter::new(Kind::Members, key, 0), command, deadline });
+    }
+}
+
+fn set_voter(cx: &mut Cx<'_>, node: NodeId, directory: DirectoryId, voter: bool) -> (MembersRequest, Until) {
+    (MembersRequest::SetVoter { origin: cx.ids.next_origin(), node, directory, voter }, Until::Votes(node, voter))
+}
+
+impl Handler for MemberChanges {
+    fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
+        // A command that timed out is left to `expire`, because the request has the same deadline.
+        match outcome {
+            Outcome::CommandApplied(Ok(_)) => {
+                if let Some(change) = self.requests.get_mut(waiter.key) {
+                    change.is_applied = true;
+                }
+            }
+            Outcome::CommandApplied(Err(rejection)) => {
+                if let Some(change) = self.requests.remove(waiter.key) {
+                    respond(cx, &change.caller, Err(rejection));
+                }
+            }
+            _ => {}
+        }
+    }
+
+    #[inline]
+    fn first_deadline(&self) -> Option<(Instant, Key)> {
+        self.requests.first_deadline()
+    }
+
+    fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
+        let Some(change) = self.requests.remove(key) else { return };
+        let message = match change.is_applied {
+            true => "The change has started, but is not complete yet. Check `tidelog cluster status`.",
+            false => "Timed out waiting for the controller.",
+        };
+        respond(cx, &change.caller, Err(Rejection::new(ErrorCode::RequestTimedOut, message)));
+    }
+
+    fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
+        let complete = self.requests.iter().filter(|(_, change)| change.is_applied && change.until.holds(cx));
+        for key in complete.map(|(key, _)| key).collect::<Vec<_>>() {
+            if let Some(change) = self.requests.remove(key) {
+                respond(cx, &change.caller, Ok(()));
+            }
+        }
+    }
+
+    fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
+        let wait = |change: &Change, key| match change.is_applied {
+            true => vec![Wait::Image],
+            false => vec![Wait::Command(Waiter::new(Kind::Members, key, 0))],
+        };
+        self.requests.check(now, wait, all);
+    }
+}
+
+fn respond(cx: &mut Cx<'_>, caller: &Caller, result: Result<(), Rejection>) {
+    let (error_code, error_message) = match result {
+        Ok(()) => (ErrorCode::None.code(), None),
+        Err(rejection) => (rejection.error.code(), Some(rejection.message)),
+    };
+    let response: ResponseBody = match caller.header.api_key {
+        ApiKey::AddRaftVoter => AddRaftVoterResponse { throttle_time_ms: 0, error_code, error_message }.into(),
+        ApiKey::RemoveRaftVoter => {
+            build::<RemoveRaftVoterResponse>(|it| (it.error_code, it.error_message) = (error_code, error_message))
+                .into()
+        }
+        _ => build::<UnregisterBrokerResponse>(|it| (it.error_code, it.error_message) = (error_code, error_message))
+            .into(),
+    };
+    cx.respond(caller, response);
+}
+
+/// Describes every member of the cluster.
+pub(super) fn describe(cx: &Cx<'_>, image: &Image) -> Vec<DescribeClusterMember> {
+    let describe = |node: NodeId| {
+        build::<DescribeClusterMember>(|it| {
+            it.node_id = node.0.cast_signed();
+            it.roles = image.role(node).to_string();
+            it.rack = image.brokers().get(&node).and_then(|broker| broker.rack.clone());
+            it.peer_address = image.profile(node).and_then(|it| it.address.as_ref()).map(ToString::to_string);
+            it.is_running = image.brokers().get(&node).is_some_and(|it| it.boot > 0) && !cx.view.is_offline(node);
+            it.is_draining = image.is_draining(node);
+            it.is_disk_full = cx.view.has_full_disk(node);
+            it.draining_replicas = if it.is_draining { image.replica_count(node) as i32 } else { 0 };
+        })
+    };
+    image.controllers().keys().copied().map(describe).collect()
+}

@@ -1,0 +1,51 @@
+//! The operations on the members of a cluster. Only tidelog's brokers support them.
+
+use tidelog_protocol::id::{DirectoryId, NodeId};
+
+/// Describes or changes the members of a cluster. A change returns [`Outcome::NodeChanged`](super::Outcome).
+///
+/// Apache Kafka treats both decommission operations as a request to unregister the broker at once. Send them only if
+/// [`NodeOperation::Describe`] has listed the node.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum NodeOperation {
+    /// Lists the members. Returns [`Outcome::Nodes`](super::Outcome), which is empty if the broker cannot list them.
+    Describe,
+    /// Starts to move the replicas and the vote of a node to others, after which it is removed.
+    Decommission(NodeId),
+    /// Stops a decommission. Replicas that have already moved stay where they are.
+    CancelDecommission(NodeId),
+    /// Makes the node with this data directory a voter of the controller.
+    Promote(NodeId, DirectoryId),
+    /// Makes the voter with this data directory a learner.
+    Demote(NodeId, DirectoryId),
+}
+
+/// A broker or a separate controller.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct NodeDescription {
+    /// The node id.
+    pub id: i32,
+    /// Its `process.roles`.
+    pub roles: String,
+    /// Its rack, if it has one.
+    pub rack: Option<String>,
+    /// The address at which the other nodes reach it, if it has registered one.
+    pub peer_address: Option<String>,
+    /// Whether it has registered and is not known to be down.
+    pub is_running: bool,
+    /// Whether it is being decommissioned.
+    pub is_draining: bool,
+    /// Whether it has no disk space for more records.
+    pub is_disk_full: bool,
+    /// The number of replicas that must still move away, if it is being decommissioned.
+    pub draining_replicas: usize,
+}
+
+impl NodeDescription {
+    /// Returns whether the node holds partitions and serves clients.
+    pub fn is_broker(&self) -> bool {
+        self.roles.split(',').any(|role| role == "broker")
+    }
+}

@@ -1,0 +1,89 @@
+//! Builds the requests of [`NodeOperation`]s and interprets their responses.
+
+use tidelog_protocol::id::{NodeId, TopicId};
+use tidelog_protocol::kafka::messages::{
+    AddRaftVoterListener, AddRaftVoterRequest, DescribeClusterMember, DescribeClusterV2Request, RemoveRaftVoterRequest,
+    UnregisterBrokerRequest,
+};
+use tidelog_protocol::kafka::{RequestBody, ResponseBody};
+
+use super::api::{NodeDescription, NodeOperation, Outcome};
+use super::replies::{AdminReply, classify_error, incomplete_response};
+
+// The values of tidelog's `action` field in UnregisterBroker.
+const DECOMMISSION: i8 = 1;
+const CANCEL: i8 = 2;
+
+pub(super) fn to_body(operation: &NodeOperation, timeout_ms: i32) -> RequestBody {
+    let id = |node: &NodeId| i32::try_from(node.0).unwrap_or(-1);
+    let unregister = |node, action| {
+        let mut request = UnregisterBrokerRequest::default();
+        request.broker_id = id(node);
+        request.action = action;
+        request.into()
+    };
+    match operation {
+        NodeOperation::Describe => {
+            let mut request = DescribeClusterV2Request::default();
+            request.include_members = true;
+            request.into()
+        }
+        NodeOperation::Decommission(node) => unregister(node, DECOMMISSION),
+        NodeOperation::CancelDecommission(node) => unregister(node, CANCEL),
+        NodeOperation::Promote(node, directory) => AddRaftVoterRequest {
+            cluster_id: None,
+            timeout_ms,
+            voter_id: id(node),
+            voter_directory_id: TopicId(directory.0),
+            // Without a listener, the request would only admit a new disk. The broker knows the address.
+            listeners: vec![AddRaftVoterListener { name: "CONTROLLER".to_owned(), ..Default::default() }],
+        }
+        .into(),
+        NodeOperation::Demote(node, directory) => {
+            let mut request = RemoveRaftVoterRequest::default();
+            request.cluster_id = None;
+            request.voter_id = id(node);
+            request.voter_directory_id = TopicId(directory.0);
+            request.into()
+        }
+    }
+}
+
+pub(super) fn interpret(operation: &NodeOperation, body: &ResponseBody) -> AdminReply {
+    let changed = || Outcome::NodeChanged;
+    let (code, message, outcome) = match body {
+        ResponseBody::UnregisterBroker(response) => (response.error_code, &response.error_message, changed()),
+        ResponseBody::AddRaftVoter(response) => (response.error_code, &response.error_message, changed()),
+        ResponseBody::RemoveRaftVoter(response) => (response.error_code, &response.error_message, changed()),
+        ResponseBody::DescribeCluster(response) => {
+            (response.error_code, &response.error_message, Outcome::Nodes { nodes: Vec::new(), wanted_voters: 0 })
+        }
+        ResponseBody::DescribeClusterV2(response) => {
+            let nodes = response.members.iter().map(describe).collect();
+            let wanted_voters = usize::try_from(response.wanted_voters).unwrap_or(0);
+            (response.error_code, &response.error_message, Outcome::Nodes { nodes, wanted_voters })
+        }
+        _ => return incomplete_response(),
+    };
+    let subject = match operation {
+        NodeOperation::Describe => "the cluster".to_owned(),
+        NodeOperation::Decommission(node)
+        | NodeOperation::CancelDecommission(node)
+        | NodeOperation::Promote(node, _)
+        | NodeOperation::Demote(node, _) => format!("node {node}"),
+    };
+    classify_error(code, message.as_ref(), &subject, true).unwrap_or(AdminReply::Done(outcome))
+}
+
+fn describe(member: &DescribeClusterMember) -> NodeDescription {
+    NodeDescription {
+        id: member.node_id,
+        roles: member.roles.clone(),
+        rack: member.rack.clone(),
+        peer_address: member.peer_address.clone(),
+        is_running: member.is_running,
+        is_draining: member.is_draining,
+        is_disk_full: member.is_disk_full,
+        draining_replicas: usize::try_from(member.draining_replicas).unwrap_or(0),
+    }
+}

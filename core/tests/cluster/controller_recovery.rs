@@ -1,0 +1,92 @@
+//! A stopped node becomes the only voter of a controller that has lost its majority.
+
+use tidelog_core::halt::Halt;
+use tidelog_core::id::NodeId;
+use tidelog_core::kafka::ResponseBody;
+use tidelog_core::kafka::messages::InitProducerIdRequest;
+use tidelog_core::membership::{ControllerRecovery, NodeRole};
+use tidelog_core::time::Duration;
+
+use crate::support::members::{UNREGISTER, founded};
+use crate::support::test_cluster::{TestCluster, TestNode};
+
+/// Performs a step on a node that has no network.
+fn recover(cluster: &mut TestCluster, id: u32, stopped: Option<TestNode>, step: ControllerRecovery) -> TestNode {
+    cluster.cut_off.insert(NodeId(id));
+    cluster.start_joiner(id, stopped, |options| options.membership.recovery = Some(step));
+    cluster.wait_until("the recovery ends", |cluster| cluster.nodes[&NodeId(id)].stopped);
+    cluster.cut_off.clear();
+    cluster.stop(NodeId(id))
+}
+
+fn producer_id(cluster: &mut TestCluster, node: NodeId) -> i64 {
+    let request = InitProducerIdRequest { transaction_timeout_ms: 1_000, ..InitProducerIdRequest::default() };
+    match cluster.request(node, 2, request) {
+        ResponseBody::InitProducerId(response) if response.error_code == 0 => response.producer_id,
+        other => panic!("unexpected response: {other:?}"),
+    }
+}
+
+#[test]
+fn survivor_keeps_the_records_and_reuses_no_producer_id() {
+    let controller = |options: &mut tidelog_core::broker::Options| options.membership.role = NodeRole::Controller;
+    let broker = |options: &mut tidelog_core::broker::Options| options.membership.role = NodeRole::Broker;
+    let mut cluster = founded(3, |cluster| controller(&mut cluster.options));
+    (4..=6).for_each(|id| cluster.start_joiner(id, None, broker));
+    cluster.ready();
+    assert_eq!(cluster.create_topic("kept", 1, 3), 0);
+    assert_eq!(cluster.append("kept", "a"), 0);
+    cluster.pass(Duration::from_secs(1));
+    let survivor = cluster.stop(NodeId(3));
+    cluster.controller_leader();
+    let lost_id = producer_id(&mut cluster, NodeId(4));
+    let brokers: Vec<_> = (4..=6).map(|id| (id, cluster.stop(NodeId(id)))).collect();
+    cluster.nodes.clear();
+
+    let survivor = recover(&mut cluster, 3, Some(survivor), ControllerRecovery::Inspect);
+    let report = survivor.broker.recovery_report().expect("the log was read").clone();
+    assert_eq!(report.topics, ["kept"]);
+    assert_eq!(report.members.values().copied().collect::<Vec<_>>(), [true, true, true, false, false, false]);
+    let survivor = recover(&mut cluster, 3, Some(survivor), ControllerRecovery::Force);
+    assert_eq!(survivor.halted, Some(Halt::Stopped));
+    assert_eq!(survivor.broker.recovery_report(), Some(&report), "the inspection changed nothing");
+
+    cluster.start_joiner(3, Some(survivor), controller);
+    for (id, stopped) in brokers {
+        cluster.start_joiner(id, Some(stopped), broker);
+    }
+    cluster.ready();
+    assert_eq!(cluster.running_voters(), [3]);
+    assert_eq!(cluster.append("kept", "b"), 1);
+    assert!(producer_id(&mut cluster, NodeId(5)) > lost_id);
+    for id in [1, 2] {
+        assert_eq!(cluster.unregister(id, UNREGISTER), Ok(()));
+    }
+    for id in [7, 8] {
+        cluster.start_joiner(id, None, controller);
+    }
+    cluster.wait_for_voters(&[3, 7, 8]);
+}
+
+#[test]
+fn learner_can_be_the_survivor_and_the_recovery_can_be_repeated() {
+    let mut cluster = founded(3, |_| {});
+    cluster.join([4]);
+    assert_eq!(cluster.create_topic("t", 1, 4), 0);
+    cluster.pass(Duration::from_secs(1));
+    let mut survivor = cluster.stop(NodeId(4));
+    cluster.nodes.clear();
+    for _ in 0..2 {
+        survivor = recover(&mut cluster, 4, Some(survivor), ControllerRecovery::Force);
+    }
+    cluster.start_joiner(4, Some(survivor), |_| {});
+    assert_eq!(cluster.controller_leader(), NodeId(4));
+    assert_eq!(cluster.replica_lists("t"), [[1, 2, 3, 4]]);
+}
+
+#[test]
+fn empty_directory_cannot_be_recovered() {
+    let mut cluster = TestCluster::empty(0);
+    let halted = recover(&mut cluster, 1, None, ControllerRecovery::Force).halted;
+    assert!(matches!(&halted, Some(Halt::Foreign(why)) if why.contains("never been a member")), "{halted:?}");
+}

@@ -1,0 +1,227 @@
+//! Adds nodes to a test cluster, and sends the requests that change and describe its members.
+
+use tidelog_core::broker::Options;
+use tidelog_core::effect::Input;
+use tidelog_core::id::{ConnId, DirectoryId, NodeId, RaftGroupId, TopicId};
+use tidelog_core::kafka::messages::*;
+use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
+use tidelog_core::membership::PeerAddress;
+use tidelog_core::time::Duration;
+
+use super::disk::MemoryDisk;
+use super::peers::{serves, strict};
+use super::requests::batch;
+use super::test_cluster::{TestCluster, TestNode};
+
+// The values of UnregisterBroker's `action`.
+pub(crate) const UNREGISTER: i8 = 0;
+pub(crate) const DECOMMISSION: i8 = 1;
+pub(crate) const CANCEL: i8 = 2;
+
+/// The error and the message of a rejected change.
+pub(crate) type Refusal = (ErrorCode, String);
+
+/// Returns a cluster of ready founders. `prepare` may turn on the slow checks of every step.
+pub(crate) fn founded(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> TestCluster {
+    strict(nodes, |cluster| {
+        cluster.strict = false;
+        prepare(cluster);
+    })
+}
+
+impl TestCluster {
+    /// Starts a node with `--join`, which names the lowest running node. `stopped` has its disk, unless that is empty.
+    pub(crate) fn start_joiner(&mut self, id: u32, stopped: Option<TestNode>, configure: impl FnOnce(&mut Options)) {
+        let node = NodeId(id);
+        let contact = self.running().first().copied();
+        let shared = self.options.clone();
+        self.options.membership.joins = true;
+        self.options.membership.peer_address = Some(PeerAddress::new(format!("host{id}"), 9192));
+        configure(&mut self.options);
+        self.lists.insert(node, Vec::new());
+        match stopped {
+            Some(stopped) => self.start(node, stopped.disk, stopped.boots + 1),
+            None => self.start(node, MemoryDisk::default(), 1),
+        }
+        self.options = shared;
+        self.settle();
+        self.inputs.extend(contact.map(|contact| (node, Input::Discovered { node: NodeId(contact) })));
+        self.settle();
+    }
+
+    /// Adds nodes with both roles, and waits until they are ready.
+    pub(crate) fn join(&mut self, ids: impl IntoIterator<Item = u32>) {
+        for id in ids {
+            self.start_joiner(id, None, |_| {});
+            self.wait_until("the new node is ready", |cluster| cluster.nodes[&NodeId(id)].broker.status().ready);
+        }
+    }
+
+    /// Advances time until the condition holds, for at most 30 seconds.
+    #[track_caller]
+    pub(crate) fn wait_until(&mut self, what: &str, mut holds: impl FnMut(&mut Self) -> bool) {
+        for _ in 0..300 {
+            if holds(self) {
+                return;
+            }
+            self.pass(Duration::from_millis(100));
+        }
+        let waits = self.nodes.iter().map(|(id, node)| (id.0, node.broker.waiting_for(), &node.halted));
+        panic!("timed out until {what}: {:#?}\n{:#?}", waits.collect::<Vec<_>>(), self.notes);
+    }
+
+    /// Returns the nodes that have not halted.
+    pub(crate) fn running(&self) -> Vec<u32> {
+        self.nodes.iter().filter(|(_, node)| !node.stopped).map(|(id, _)| id.0).collect()
+    }
+
+    /// Returns the controller leader, once there is one.
+    pub(crate) fn controller_leader(&mut self) -> NodeId {
+        self.wait_until("the controller has a leader", |cluster| cluster.is_led(RaftGroupId::CONTROLLER));
+        serves(self, RaftGroupId::CONTROLLER)
+    }
+
+    fn is_led(&self, group: RaftGroupId) -> bool {
+        let mut nodes = self.nodes.values().filter(|node| !node.stopped);
+        nodes.any(|node| node.broker.status().groups.iter().any(|it| it.group == group && it.serving))
+    }
+
+    /// Opens a new connection to a node.
+    pub(crate) fn connect_to(&mut self, node: NodeId) -> ConnId {
+        self.open(node, 1_000_000 + self.nodes[&node].next_request)
+    }
+
+    /// Sends a request to a node on a new connection.
+    pub(crate) fn request(&mut self, node: NodeId, version: i16, body: impl Into<RequestBody>) -> ResponseBody {
+        let conn = self.connect_to(node);
+        self.ask(node, conn, version, body)
+    }
+
+    fn change_members(&mut self, body: impl Into<RequestBody>) -> Result<(), Refusal> {
+        // The node with the highest id is rarely the one that is being removed, nor the leader.
+        let at = NodeId(*self.running().last().expect("a node is running"));
+        let (code, message) = match self.request(at, 0, body) {
+            ResponseBody::UnregisterBroker(response) => (response.error_code, response.error_message),
+            ResponseBody::AddRaftVoter(response) => (response.error_code, response.error_message),
+            ResponseBody::RemoveRaftVoter(response) => (response.error_code, response.error_message),
+            other => panic!("unexpected response: {other:?}"),
+        };
+        match ErrorCode::from_code(code).expect("a known error code") {
+            ErrorCode::None => Ok(()),
+            error => Err((error, message.unwrap_or_default())),
+        }
+    }
+
+    pub(crate) fn unregister(&mut self, id: i32, action: i8) -> Result<(), Refusal> {
+        let mut request = UnregisterBrokerRequest::default();
+        request.broker_id = id;
+        request.action = action;
+        self.change_members(request)
+    }
+
+    /// Decommissions a running node, and returns it after it has stopped.
+    pub(crate) fn decommission(&mut self, id: u32) -> TestNode {
+        assert_eq!(self.unregister(id.cast_signed(), DECOMMISSION), Ok(()));
+        self.wait_until("the node stops", |cluster| cluster.nodes[&NodeId(id)].stopped);
+        self.lose(NodeId(id));
+        self.stop(NodeId(id))
+    }
+
+    fn directory(&self, id: u32) -> TopicId {
+        TopicId(self.directories.get(&NodeId(id)).unwrap_or(&DirectoryId([id as u8; 16])).0)
+    }
+
+    pub(crate) fn promote(&mut self, id: u32) -> Result<(), Refusal> {
+        self.change_members(AddRaftVoterRequest {
+            cluster_id: None,
+            timeout_ms: 5_000,
+            voter_id: id.cast_signed(),
+            voter_directory_id: self.directory(id),
+            listeners: vec![AddRaftVoterListener::default()],
+        })
+    }
+
+    pub(crate) fn demote(&mut self, id: u32) -> Result<(), Refusal> {
+        let mut request = RemoveRaftVoterRequest::default();
+        request.cluster_id = None;
+        request.voter_id = id.cast_signed();
+        request.voter_directory_id = self.directory(id);
+        self.change_members(request)
+    }
+
+    /// Returns the members according to the controller leader.
+    pub(crate) fn members(&mut self) -> Vec<DescribeClusterMember> {
+        let mut request = DescribeClusterV2Request::default();
+        request.include_members = true;
+        let leader = self.controller_leader();
+        match self.request(leader, 2, request) {
+            ResponseBody::DescribeClusterV2(response) => response.members,
+            other => panic!("unexpected response: {other:?}"),
+        }
+    }
+
+    pub(crate) fn member_ids(&mut self) -> Vec<i32> {
+        self.members().iter().map(|member| member.node_id).collect()
+    }
+
+    /// Returns the running nodes whose controller replica votes, by its own account.
+    pub(crate) fn running_voters(&self) -> Vec<u32> {
+        let votes = |id: &u32| {
+            let groups = self.nodes[&NodeId(*id)].broker.status().groups;
+            groups.iter().any(|group| group.group == RaftGroupId::CONTROLLER && group.votes)
+        };
+        self.running().into_iter().filter(votes).collect()
+    }
+
+    #[track_caller]
+    pub(crate) fn wait_for_voters(&mut self, expected: &[u32]) {
+        self.wait_until(&format!("the voters are {expected:?}"), |cluster| cluster.running_voters() == expected);
+    }
+
+    pub(crate) fn metadata_at(&mut self, node: NodeId) -> MetadataResponse {
+        match self.request(node, 12, MetadataRequest { topics: None, ..MetadataRequest::default() }) {
+            ResponseBody::Metadata(response) => response,
+            other => panic!("unexpected response: {other:?}"),
+        }
+    }
+
+    /// Returns the sorted replicas of each partition of a topic.
+    pub(crate) fn replica_lists(&mut self, topic: &str) -> Vec<Vec<i32>> {
+        let leader = self.controller_leader();
+        let topics = self.metadata_at(leader).topics;
+        let topic = topics.into_iter().find(|it| it.name.as_deref() == Some(topic)).expect("the topic exists");
+        let mut lists: Vec<Vec<i32>> = topic.partitions.into_iter().map(|it| it.replica_nodes).collect();
+        lists.iter_mut().for_each(|list| list.sort_unstable());
+        lists
+    }
+
+    /// Creates a topic through the controller leader, and returns the error code.
+    pub(crate) fn create_topic(&mut self, name: &str, partitions: i32, replicas: i16) -> i16 {
+        let leader = self.controller_leader();
+        let conn = self.connect_to(leader);
+        self.create(leader, conn, (name, partitions, replicas), &[])
+    }
+
+    /// Returns the leader of partition 0 of a topic, once there is one.
+    pub(crate) fn topic_leader(&mut self, topic: &str) -> NodeId {
+        let controller = self.controller_leader();
+        let group = self.nodes[&controller].broker.inspect().topic(topic).expect("the topic exists").1[0];
+        self.wait_until("the partition has a leader", |cluster| cluster.is_led(group));
+        serves(self, group)
+    }
+
+    /// Appends one record to partition 0, and returns its offset.
+    pub(crate) fn append(&mut self, topic: &str, value: &str) -> i64 {
+        let leader = self.topic_leader(topic);
+        let conn = self.connect_to(leader);
+        let response = self.produce(leader, conn, topic, batch(None, &[value], 1));
+        assert_eq!(response.error_code, 0, "{response:?}");
+        response.base_offset
+    }
+}
+
+/// Asserts that a change was rejected with this error, and with a message that contains these words.
+#[track_caller]
+pub(crate) fn assert_refused(result: Result<(), Refusal>, error: ErrorCode, words: &str) {
+    assert!(result.as_ref().is_err_and(|(code, message)| *code == error && message.contains(words)), "{result:?}");
+}

@@ -1,0 +1,1 @@
+"""Tests in which nodes join and leave a cluster, with real clients."""
