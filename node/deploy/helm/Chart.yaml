@@ -1,6 +1,6 @@
 apiVersion: v2
 name: tidelog
-description: A tidelog cluster of a fixed size. tidelog is a replicated log that speaks the Kafka protocol.
+description: A tidelog cluster. tidelog is a replicated log that speaks the Kafka protocol.
 type: application
 version: 0.3.0
 appVersion: "0.3.0"

@@ -1,5 +1,9 @@
-# The number of brokers: 1, 3 or 5. It is FIXED at installation, and the chart refuses to change it.
+# The number of brokers: 1, or 3 to 50. Before you lower it, run `tidelog cluster decommission` for the highest ids.
 brokers: 3
+# How many brokers form the cluster: 1, 3 or 5. The others join it. It is FIXED at installation, and a cluster with one
+# founder cannot grow. 0 selects the installed value, else `brokers` if that is 1, 3 or 5, else 3. Set it if you deploy
+# with `helm template`, which cannot read the installed value.
+founders: 0
 
 image:
   # Required. No image is published: build node/deploy/docker/Dockerfile and push it to your registry.
@@ -43,6 +47,19 @@ acls:
   enabled: false
   # Further super users, such as User:CN=operator.
   superUsers: []
+
+# A second listener on port 9094, for clients outside Kubernetes. It has the TLS and SASL settings of the first.
+external:
+  # The address at which those clients reach a broker, with {id} in place of its node id, such as
+  # kafka-{id}.example.com:9094 or nodes.example.com:3100{id}. It turns the listener on, and gives each broker a Service
+  # named RELEASE-ID-external with that port. The certificate must cover the host names.
+  address: ""
+  # The type of those Services: LoadBalancer, NodePort, or ClusterIP for a gateway of your own.
+  type: LoadBalancer
+  # Their annotations, in which {id} is replaced too.
+  annotations: {}
+  # Allows the listener although clients need no login.
+  allowAnonymous: false
 
 # Further broker settings by their Kafka names, such as `num.partitions: 6`. They are visible in the pod's arguments,
 # so pass a secret as ${env:NAME} with extraEnv.

@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 from typing import Any
 
-from harness import run, wait_while_running
+from harness import ROOT, run, wait_until, wait_while_running
 
 from .containers import Container, read_records, resolve_names, started, volume, write_records
 from .control_plane import NAMESPACE, control_plane
@@ -14,6 +14,7 @@ from .processes import DEPLOY, expect_failure
 
 CHART = [str(DEPLOY / "helm"), "--set=image.repository=localhost/tidelog"]
 DOMAIN = f"{NAMESPACE}.svc.cluster.local"
+PREVIOUS_RELEASE = "7605460"
 Object = dict[str, Any]
 
 
@@ -59,11 +60,18 @@ def install(release: str, brokers: int, **values: object) -> list[Container]:
     manifests = run("helm", "template", release, *chart)
     run("kubectl", "apply", "--dry-run=server", "--validate=strict", "--warnings-as-errors", "-f-", stdin=manifests)
     run("helm", "install", release, *chart)
+    return containers_of(release, brokers)
+
+
+def containers_of(release: str, brokers: int, external: str = "") -> list[Container]:
+    """Waits for the pods, and makes their names resolve. `external` is a further name, with {id} for the node id."""
     selector = ",".join(map("=".join, get("service", release)["spec"]["selector"].items()))
     wait_while_running(lambda: len(get("pods", "-l", selector)["items"]) == brokers, f"the pods of {release}")
     pods = get("pods", "-l", selector)["items"]
     containers = [container_of(pod, f"127.0.1.{number}") for number, pod in enumerate(pods, 1)]
-    resolve_names({f"{release}.{DOMAIN}": containers[0].address} | {each.name: each.address for each in containers})
+    names = {f"{release}.{DOMAIN}": containers[0].address} | {each.name: each.address for each in containers}
+    names |= {external.format(id=number): each.address for number, each in enumerate(containers, 1) if external}
+    resolve_names(names)
     return containers
 
 
@@ -73,7 +81,7 @@ def client(release: str, name: str, *settings: str) -> list[str]:
 
 
 def create_tls_secret(release: str) -> None:
-    hosts = [f"--host={release}.{DOMAIN}", f"--host=*.{release}-brokers.{DOMAIN}"]
+    hosts = [f"--host={release}.{DOMAIN}", f"--host=*.{release}-brokers.{DOMAIN}", "--host=*.outside.test"]
     run("tidelog", "cert", "--dir=certs", *hosts, release)
     files = f"tls.crt=certs/{release}.crt,tls.key=certs/{release}.key,certs/ca.crt"
     run("kubectl", "create", "secret", "generic", release, f"--from-file={files}")
@@ -83,6 +91,11 @@ def check_invalid_values() -> None:
     for value, message in [
         ("image.repository=", "Set image.repository"),
         ("brokers=2", "brokers"),
+        ("founders=5", "needs all its founders"),
+        ("founders=1", "one founder"),
+        ("external.address=a{id}:1", "would admit anyone"),
+        ("external.address=a:1,external.allowAnonymous=true", "its own external.address"),
+        ("external.address=a:6600{id},external.allowAnonymous=true", "port is invalid"),
         ("tls.enabled=true", "enabled"),
         ("sasl.secretName=admin", "Set tls.secretName"),
         ("tls.clientAuth=required", "Set tls.secretName"),
@@ -105,15 +118,90 @@ def check_plaintext() -> None:
     assert image.endswith(f":{version}"), f"Set appVersion in Chart.yaml to {version}"
 
 
-def check_size_is_fixed() -> None:
+def check_founders_are_fixed() -> None:
     run("helm", "install", "sized", *CHART)
-    wait_while_running(lambda: "data-sized-3" in run("kubectl", "get", "pvc"), "the volume claims")
+    run("helm", "install", "single", *CHART, "--set=brokers=1")
+    claims = ["data-sized-3", "data-single-1"]
+    wait_while_running(lambda: all(claim in run("kubectl", "get", "pvc") for claim in claims), "the volume claims")
     run("helm", "upgrade", "sized", *CHART, "--set=image.tag=next")
-    expect_failure("from 3 to 5", "helm", "upgrade", "sized", *CHART, "--set=brokers=5")
-    manifests = run("helm", "template", "sized", *CHART, "--set=brokers=1")
+    expect_failure("from 3 to 5", "helm", "upgrade", "sized", *CHART, "--set=brokers=5,founders=5")
+    expect_failure("one founder", "helm", "upgrade", "single", *CHART, "--set=brokers=3")
+    manifests = run("helm", "template", "sized", *CHART, "--set=brokers=5")
     expect_failure("Forbidden", "kubectl", "apply", "--dry-run=server", "-f-", stdin=manifests)
     run("helm", "uninstall", "sized")
-    expect_failure("from 3 to 1", "helm", "install", "sized", *CHART, "--set=brokers=1")
+    expect_failure("at least 3", "helm", "install", "sized", *CHART, "--set=brokers=1")
+
+
+def scale_down_check(release: str, *chart: str) -> list[str]:
+    """Returns the command of the job that Helm would run before an upgrade."""
+    [hook] = json.loads(run("helm", "upgrade", release, *chart, "--dry-run=server", "--output=json"))["hooks"]
+    strict = ["--dry-run=server", "--validate=strict", "--warnings-as-errors", "--output=json"]
+    job = json.loads(run("kubectl", "create", *strict, "-f-", stdin=hook["manifest"]))
+    [container] = job["spec"]["template"]["spec"]["containers"]
+    [mount] = container["volumeMounts"]
+    return [word.replace(mount["mountPath"], "certs") for word in container["command"]]
+
+
+def check_scaling() -> None:
+    """Upgrades a release of the previous chart, and scales it from three brokers to five and back."""
+    create_tls_secret("scaled")
+    values = ["--set=tls.secretName=scaled,tls.principal=User:CN=scaled"]
+    chart = [*CHART, *values]
+    run("git", "-C", ROOT, "archive", f"--output={Path.cwd()}/previous.tar", f"{PREVIOUS_RELEASE}:node/deploy/helm")
+    run("tar", "--extract", "--file=previous.tar", "--one-top-level")
+    run("helm", "install", "scaled", "./previous", *chart[1:])
+    admin = client("scaled", "admin", "security.protocol=SSL")
+    with started(containers_of("scaled", 3)):
+        write_records(3, *admin)
+
+    run("helm", "upgrade", "scaled", *CHART, "--reuse-values")
+    # Without a kubelet no pod becomes ready, so the rolling update does not advance by itself.
+    run("kubectl", "delete", "pod", "scaled-1", "scaled-2", "scaled-3")
+    containers_of("scaled", 3)
+    template = get("statefulset", "scaled")["spec"]["template"]
+    run("helm", "upgrade", "scaled", *chart, "--set=brokers=5")
+    assert get("statefulset", "scaled")["spec"]["template"] == template, "Scaling would restart the pods"
+    containers = containers_of("scaled", 5)
+    check = scale_down_check("scaled", *chart)
+    expect_failure("No remaining broker is ready", *check)
+
+    def members() -> list[int]:
+        return [node["node"] for node in json.loads(run("tidelog", "cluster", "status", "--json", *admin))["nodes"]]
+
+    with started(containers[:3]):
+        with started(containers[3:]):
+            run("tidelog", "topic", "create", "spread", "--partitions=5", "--replication-factor=3", *admin)
+            expect_failure("Broker 4 is still a member", *check)
+            for node in (5, 4):
+                run("tidelog", "cluster", "decommission", node, *admin)
+            wait_until(lambda: members() == [1, 2, 3], "the removal of brokers 4 and 5")
+        run(*check)
+        run("helm", "upgrade", "scaled", *chart, "--no-hooks")
+        assert get("statefulset", "scaled")["spec"]["template"] == template, "Scaling would restart the pods"
+        read_records(3, *admin)
+
+
+def check_external_listener() -> None:
+    create_tls_secret("open")
+    run("tidelog", "cert", "--dir=certs", "visitor")
+    tls = {"secretName": "open", "principal": "User:CN=open", "clientAuth": "required"}
+    external = {"address": "b{id}.outside.test:9094", "annotations": {"hostname": "b{id}.outside.test"}}
+    install("open", 3, tls=tls, external=external)
+    service = get("service", "open-2-external")
+    selector = ",".join(map("=".join, service["spec"]["selector"].items()))
+    assert [pod["metadata"]["name"] for pod in get("pods", "-l", selector)["items"]] == ["open-2"]
+    assert service["metadata"]["annotations"]["hostname"] == "b2.outside.test"
+    visitor = client("open", "visitor", "security.protocol=SSL", "ssl.keystore.location=certs/visitor.pem")[1]
+    anonymous = client("open", "anonymous", "security.protocol=SSL")[1]
+    server = "--bootstrap-server=b1.outside.test:9094"
+    with started(containers_of("open", 3, "b{id}.outside.test")):
+        write_records(3, server, visitor)
+        read_records(3, server, visitor)
+        assert "b3.outside.test:9094" in run("tidelog", "cluster", "status", server, visitor)
+        expect_failure("certificate", "tidelog", "topic", "list", server, anonymous)
+    ports = "--set-json=external={\"address\": \"nodes.test:3100{id}\", \"type\": \"NodePort\"}"
+    run("helm", "upgrade", "open", *CHART, "--values=values.json", ports)
+    assert get("service", "open-3-external")["spec"]["ports"][0]["nodePort"] == 31003
 
 
 def check_sasl() -> None:
@@ -150,7 +238,9 @@ def check_client_certificates() -> None:
 if __name__ == "__main__":
     with control_plane():
         check_invalid_values()
-        check_size_is_fixed()
+        check_founders_are_fixed()
+        check_scaling()
+        check_external_listener()
         check_plaintext()
         check_sasl()
         check_client_certificates()

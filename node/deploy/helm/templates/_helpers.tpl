@@ -14,11 +14,36 @@ app.kubernetes.io/version: {{ quote .Chart.AppVersion }}
 {{ if .Values.sasl.secretName }}SASL_SSL{{ else if .Values.tls.secretName }}SSL{{ else }}PLAINTEXT{{ end }}
 {{- end }}
 
+{{/* The domain of the pods' host names. */}}
+{{- define "tidelog.domain" -}}
+{{ .Release.Name }}-brokers.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{/* The number of founders on the first volume claim, if it exists. It outlives the release. */}}
+{{- define "tidelog.installedFounders" -}}
+{{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-1" .Release.Name) }}
+{{- dig "metadata" "annotations" "tidelog/initial-brokers" "" $claim }}
+{{- end }}
+
+{{- define "tidelog.founders" -}}
+{{- $initial := ternary (int .Values.brokers) 3 (has (int .Values.brokers) (list 1 3 5)) }}
+{{- .Values.founders | default (include "tidelog.installedFounders" .) | default $initial }}
+{{- end }}
+
+{{/* The value `external` as YAML, with defaults for `helm upgrade --reuse-values` from a chart without it. */}}
+{{- define "tidelog.external" -}}
+{{- merge (deepCopy (.Values.external | default dict)) (dict "type" "LoadBalancer") | toYaml }}
+{{- end }}
+
 {{/* The broker settings that the chart manages, as YAML. Kubernetes expands $(NAME) from the pod's environment. */}}
 {{- define "tidelog.settings" -}}
-{{- $domain := printf "%s-brokers.%s.svc.%s" .Release.Name .Release.Namespace .Values.clusterDomain }}
+{{- /* Nothing here may depend on the number of brokers, or scaling would restart every pod. */}}
+{{- $domain := include "tidelog.domain" . }}
+{{- $host := printf "%s-$(NODE_ID).%s" .Release.Name $domain }}
+{{- $protocol := include "tidelog.protocol" . }}
+{{- $external := (include "tidelog.external" . | fromYaml).address | default "" | replace "{id}" "$(NODE_ID)" }}
 {{- $voters := list }}
-{{- range $id := untilStep 1 (int (add1 .Values.brokers)) 1 }}
+{{- range $id := untilStep 1 (int (add1 (include "tidelog.founders" .))) 1 }}
 {{- $voters = append $voters (printf "%d@%s-%d.%s:9093" $id $.Release.Name $id $domain) }}
 {{- end }}
 {{- $peerProtocol := "PLAINTEXT" }}
@@ -26,14 +51,18 @@ app.kubernetes.io/version: {{ quote .Chart.AppVersion }}
 node.id: $(NODE_ID)
 log.dirs: /var/lib/kafka/data
 controller.quorum.voters: {{ join "," $voters }}
-listeners: CLIENT://0.0.0.0:9092,CONTROLLER://0.0.0.0:9093
-advertised.listeners: CLIENT://{{ .Release.Name }}-$(NODE_ID).{{ $domain }}:9092
-listener.security.protocol.map: CLIENT:{{ include "tidelog.protocol" . }},CONTROLLER:{{ $peerProtocol }}
+listeners: CLIENT://0.0.0.0:9092,CONTROLLER://0.0.0.0:9093{{ if $external }},EXTERNAL://0.0.0.0:9094{{ end }}
+advertised.listeners: CLIENT://{{ $host }}:9092,CONTROLLER://{{ $host }}:9093{{ with $external }},EXTERNAL://{{ . }}{{ end }}
+listener.security.protocol.map: CLIENT:{{ $protocol }},CONTROLLER:{{ $peerProtocol }}
+{{- if $external }},EXTERNAL:{{ $protocol }}{{ end }}
 {{- if .Values.tls.secretName }}
 ssl.certificate.location: /etc/tidelog/tls/tls.crt
 ssl.key.location: /etc/tidelog/tls/tls.key
 ssl.ca.location: /etc/tidelog/tls/ca.crt
 listener.name.client.ssl.client.auth: {{ .Values.tls.clientAuth }}
+{{- if $external }}
+listener.name.external.ssl.client.auth: {{ .Values.tls.clientAuth }}
+{{- end }}
 tidelog.peer.tls: {{ .Values.tls.peer }}
 tidelog.peer.principals: {{ quote .Values.tls.principal }}
 tidelog.admin.tls: true

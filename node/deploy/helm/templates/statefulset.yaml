@@ -69,6 +69,9 @@ spec:
             - { name: kafka, containerPort: 9092 }
             - { name: peer, containerPort: 9093 }
             - { name: admin, containerPort: 9080 }
+            {{- if (include "tidelog.external" . | fromYaml).address }}
+            - { name: external, containerPort: 9094 }
+            {{- end }}
           startupProbe:
             httpGet: { path: /livez, port: admin, scheme: {{ $scheme }} }
             timeoutSeconds: 5
@@ -123,8 +126,8 @@ spec:
       metadata:
         name: data
         annotations:
-          # Claim templates are immutable, so Kubernetes also refuses a new size that comes from `helm template`.
-          tidelog/initial-brokers: {{ quote .Values.brokers }}
+          # Claim templates are immutable, so Kubernetes also refuses other founders that come from `helm template`.
+          tidelog/initial-brokers: {{ include "tidelog.founders" . | quote }}
       spec:
         accessModes: [ReadWriteOnce]
         {{- with .Values.storage.className }}

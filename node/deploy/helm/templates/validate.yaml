@@ -20,10 +20,29 @@
 {{- end }}
 {{- end }}
 
-{{- /* The claim outlives the release, so this also covers a new installation on the old volumes. */}}
-{{- $claim := lookup "v1" "PersistentVolumeClaim" .Release.Namespace (printf "data-%s-1" .Release.Name) }}
-{{- $size := dig "metadata" "annotations" "tidelog/initial-brokers" .Values.brokers $claim | int }}
-{{- if ne $size (int .Values.brokers) }}
-{{- $hint := "the size of a cluster is fixed. Install a new release under another name." }}
-{{- fail (printf "Cannot change brokers from %d to %d: %s" $size (int .Values.brokers) $hint) }}
+{{- $external := include "tidelog.external" . | fromYaml }}
+{{- if $external.address }}
+{{- if not (or .Values.sasl.secretName (eq .Values.tls.clientAuth "required") $external.allowAnonymous) }}
+{{- fail "external.address would admit anyone. Require a login, or set external.allowAnonymous." }}
+{{- end }}
+{{- if and (gt (int .Values.brokers) 1) (not (contains "{id}" $external.address)) }}
+{{- fail "Each broker needs its own external.address. Put {id} in the host or in the port." }}
+{{- end }}
+{{- end }}
+
+{{- $brokers := int .Values.brokers }}
+{{- $founders := include "tidelog.founders" . | int }}
+{{- $installed := include "tidelog.installedFounders" . | int }}
+{{- if and $installed (ne $installed $founders) }}
+{{- fail (printf "Cannot change founders from %d to %d: it is fixed at installation." $installed $founders) }}
+{{- end }}
+{{- if and (eq $founders 1) (gt $brokers 1) }}
+{{- $reason := "if that pod lost its volume, it would found a second cluster. Install a new release with 3 brokers." }}
+{{- fail (printf "Cannot scale a cluster with one founder to %d brokers: %s" $brokers $reason) }}
+{{- end }}
+{{- if and (gt $founders 1) (lt $brokers 3) }}
+{{- fail (printf "Cannot scale a cluster with %d founders to one broker: it needs at least 3." $founders) }}
+{{- end }}
+{{- if and .Release.IsInstall (not $installed) (lt $brokers $founders) }}
+{{- fail (printf "A new cluster needs all its founders. Set brokers to at least %d." $founders) }}
 {{- end }}
