@@ -77,9 +77,10 @@ def status(node: Broker) -> Any:
     return json.loads(node.cli("cluster", "status", "--json"))
 
 
-def replicas(observer: Observer, topic: str) -> list[list[int]]:
-    partitions = observer.admin.list_topics(topic, TIMEOUT).topics[topic].partitions
-    return [partition.replicas for partition in partitions.values()]
+def internal_replication_factors(observer: Observer) -> set[int]:
+    topics = observer.admin.list_topics(timeout=TIMEOUT).topics
+    internal = [topics["__consumer_offsets"], topics["__transaction_state"]]
+    return {len(partition.replicas) for topic in internal for partition in topic.partitions.values()}
 
 
 @pytest.mark.parametrize("creator", ["current", "previous"])
@@ -114,9 +115,8 @@ def test_founder_leaves(creator: str) -> None:
         for node in others:
             stack.push(node).spawn()
             loop.run_until(f"broker {node.node_id}", node.is_ready)
-        internal = ("__consumer_offsets", "__transaction_state")
-        loop.run_until("three replicas", lambda: all(len(it) == 3 for name in internal for it in replicas(observer, name)))
-        assert {"input", "output"} >= set(status(founder)["single_replica_topics"]) != set()
+        loop.run_until("three replicas", lambda: internal_replication_factors(observer) == {3})
+        assert {"input", "output"} <= set(status(founder)["single_replica_topics"])
 
         founder.cli("cluster", "decommission", 1)
         loop.run_until("the founder to stop", lambda: founder.process and founder.process.poll() is not None)

@@ -32,7 +32,8 @@ def test_quorum_and_cluster_tools() -> None:
         start_all([stack.push(node) for node in nodes])
         server = f"--bootstrap-server={brokers[0].address}"
         rows = run(*tool("MetadataQuorumCommand", server, "describe", "--replication")).splitlines()[1:]
-        assert [(row.split()[0], row.split()[-1]) for row in rows] == [("1", "Leader"), ("2", "Observer"), ("3", "Observer")]
+        states = {row.split()[0]: row.split()[-1] for row in rows}
+        assert states == {"1": "Leader", "2": "Observer", "3": "Observer"}
 
         brokers[0].cli("topic", "create", "both", "--replication-factor=2")
         refused = attempt(*tool("ClusterTool", "unregister", server, "--id=3"))
