@@ -42,6 +42,8 @@ pub const fn version(body: &RequestBody) -> i16 {
         | RequestBody::CreatePartitions(_)
         | RequestBody::IncrementalAlterConfigs(_)
         | RequestBody::ListPartitionReassignments(_)
+        | RequestBody::DescribeMoves(_)
+        | RequestBody::AlterReplicaLogDirs(_)
         | RequestBody::DescribeClientQuotas(_)
         | RequestBody::DescribeUserScramCredentials(_)
         | RequestBody::SaslHandshake(_)

@@ -10,6 +10,7 @@ mod docs_are_current;
 mod golden_scripts;
 mod journal;
 mod log;
+mod moves;
 mod producers;
 mod protocol;
 mod raft_groups;

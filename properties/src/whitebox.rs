@@ -120,6 +120,7 @@ impl Whitebox {
             | Event::LevelRaised { .. }
             | Event::MembershipChanged(_)
             | Event::Audit(_)
+            | Event::Placement(_)
             | Event::Progress(_) => return,
         };
         if let Event::Recovered { replica, .. } = event {

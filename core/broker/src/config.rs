@@ -76,6 +76,9 @@ pub struct Options {
     pub membership: MembershipSettings,
     /// Whether a leader sends a consumer to a follower in the consumer's rack (Kafka: `replica.selector.class`).
     pub follower_fetching: bool,
+    /// Whether the controller evens out replicas and leaders while this broker leads it (`tidelog.balancer.enable`).
+    /// `None` means on, unless the cluster was created below feature level 9. The dynamic config takes precedence.
+    pub balancer: Option<bool>,
 }
 
 /// Settings of the transaction coordinator. Start from [`TransactionSettings::default`].
@@ -125,6 +128,7 @@ impl Default for Options {
             bulk_batch_bytes_min: None,
             membership: MembershipSettings::default(),
             follower_fetching: true,
+            balancer: None,
         }
     }
 }

@@ -306,4 +306,51 @@ pub enum Event {
     Audit(Box<crate::security::AuditRecord>),
     /// The controller command that was just applied changed the members of the cluster.
     MembershipChanged(crate::membership::MembershipChange),
+    /// A step in a move or a forced recovery of a partition.
+    Placement(PlacementEvent),
+}
+
+/// A step in a move or a forced recovery of a partition.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum PlacementEvent {
+    /// An applied command changed a partition's replicas. Changes inside an installed snapshot are not reported.
+    Listed {
+        /// The Raft group.
+        group: RaftGroupId,
+        /// The target replicas.
+        replicas: Vec<(NodeId, ReplicaId)>,
+        /// The replicas that are being removed.
+        removing: Vec<(NodeId, ReplicaId)>,
+        /// The controller log index of the change, or `None` if the move has finished.
+        index: Option<Index>,
+    },
+    /// The broker deleted its replica of a partition that still exists.
+    Deleted {
+        /// The Raft group.
+        group: RaftGroupId,
+        /// The replica's id, or `None` if it was not running.
+        replica: Option<ReplicaId>,
+    },
+    /// The survivor of a forced recovery is about to apply its whole log, including uncommitted entries. After a crash
+    /// it does so again.
+    Forcing {
+        /// The Raft group.
+        group: RaftGroupId,
+        /// The survivor's id.
+        survivor: ReplicaId,
+        /// The index of its last entry.
+        last: Index,
+    },
+    /// The survivor has durably become the only voter. Its log continues after this index and term.
+    Restarted {
+        /// The Raft group.
+        group: RaftGroupId,
+        /// The survivor's new id.
+        replica: ReplicaId,
+        /// The index of its checkpoint.
+        index: Index,
+        /// The term of its checkpoint.
+        term: Term,
+    },
 }

@@ -11,6 +11,7 @@ use super::coordinator::CoordinatorKey;
 use super::groups::{self, GroupRequest};
 use super::limits::FETCH_VERSION_WITH_NAMES;
 use super::node_admin;
+use super::partition_admin;
 use super::reads::{self, ReadRequest};
 use super::replies::{AdminReply, classify_error, incomplete_response};
 use super::security_admin;
@@ -61,6 +62,7 @@ pub(super) enum AdminRequest {
     Security(Box<SecurityOperation>),
     Topic(TopicRequest),
     Transaction(TransactionRequest),
+    Partitions(Box<super::api::PartitionOperation>),
     ValidateOnly(Box<AdminRequest>),
 }
 
@@ -137,6 +139,7 @@ impl AdminRequest {
             }
             Operation::ScanFetch { request } => Self::Read(ReadRequest::Fetch(request)),
             Operation::Security(operation) => Self::Security(operation),
+            Operation::Partitions(operation) => Self::Partitions(operation),
             other => unreachable!("{other:?} is not a single admin request"),
         }
     }
@@ -154,6 +157,7 @@ impl AdminRequest {
             Self::Security(operation) => security_admin::is_mutation(operation),
             Self::Topic(request) => request.is_mutation(),
             Self::Transaction(request) => request.is_mutation(),
+            Self::Partitions(operation) => partition_admin::is_mutation(operation),
             Self::Offset { .. }
             | Self::Describe { .. }
             | Self::Configs { .. }
@@ -168,7 +172,7 @@ impl AdminRequest {
     /// Whether the request should go to the controller.
     pub(super) fn is_for_controller(&self) -> bool {
         (self.is_mutation()
-            || matches!(self, Self::Nodes(_))
+            || matches!(self, Self::Nodes(_) | Self::Partitions(_))
             || matches!(self, Self::Quorum | Self::RegisteredBrokers | Self::ValidateOnly(_) | Self::Security(_)))
             && self.coordinator().is_none()
     }
@@ -216,6 +220,7 @@ pub(super) fn encode(request: &AdminRequest, leader_epoch: i32, timeout: Duratio
     match request {
         AdminRequest::Group(request) => Outgoing { version_max: groups::version_max(request), ..outgoing },
         AdminRequest::Transaction(request) => Outgoing { version_min: request.version_min(), ..outgoing },
+        AdminRequest::Partitions(it) => Outgoing { version_min: partition_admin::version_min(it), ..outgoing },
         AdminRequest::Read(ReadRequest::Watermarks { .. }) => {
             Outgoing { version_max: FETCH_VERSION_WITH_NAMES, ..outgoing }
         }
@@ -278,6 +283,7 @@ fn to_body(request: &AdminRequest, leader_epoch: i32, timeout: Duration) -> Requ
         AdminRequest::Topic(request) => topics::to_body(request, timeout_ms),
         AdminRequest::ValidateOnly(request) => topics::validate_only(to_body(request, leader_epoch, timeout)),
         AdminRequest::Transaction(request) => transaction_admin::to_body(request, timeout_ms),
+        AdminRequest::Partitions(operation) => partition_admin::to_body(operation, timeout_ms),
         AdminRequest::Features => ApiVersionsRequest {
             client_software_name: "tidelog".to_owned(),
             client_software_version: env!("CARGO_PKG_VERSION").to_owned(),
@@ -374,6 +380,7 @@ pub(super) fn interpret(request: &AdminRequest, body: &ResponseBody) -> AdminRep
         (AdminRequest::Topic(request), _) => topics::interpret(request, body),
         (AdminRequest::ValidateOnly(request), _) => interpret(request, body),
         (AdminRequest::Transaction(request), _) => transaction_admin::interpret(request, body),
+        (AdminRequest::Partitions(_), _) => partition_admin::interpret(body),
         (AdminRequest::Offset { topic, partition, at, .. }, ResponseBody::ListOffsets(response)) => {
             interpret_offset(topic, *partition, *at, response)
         }

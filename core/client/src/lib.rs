@@ -53,6 +53,7 @@ mod member;
 mod membership;
 mod metadata;
 mod node_admin;
+mod partition_admin;
 mod partitioner;
 mod producer;
 mod reads;
@@ -75,6 +76,7 @@ pub use api::{
     ScanFetched, SecurityOperation, Topic, TransactionConfig, TransactionDescription, TransactionFailure,
     TransactionFilter, TransactionListing, TransactionProtocol,
 };
+pub use api::{Candidate, Election, Moves, PartitionMove, PartitionOperation, PartitionResult, Reassignment};
 
 #[doc(hidden)]
 pub use api::{NodeDescription, NodeOperation};

@@ -35,19 +35,7 @@ impl TopicRequest {
 
 pub(super) fn to_body(request: &TopicRequest, timeout_ms: i32) -> RequestBody {
     match request {
-        TopicRequest::Alter { name, configs } => {
-            let configs = configs.iter().map(|(name, value)| IncrementalAlterableConfig {
-                name: name.clone(),
-                config_operation: if value.is_some() { SET } else { DELETE },
-                value: value.clone(),
-            });
-            let resource = IncrementalAlterConfigsResource {
-                resource_type: TOPIC,
-                resource_name: name.clone(),
-                configs: configs.collect(),
-            };
-            IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }.into()
-        }
+        TopicRequest::Alter { name, configs } => alter_configs(TOPIC, name, configs).into(),
         TopicRequest::Grow { name, partitions } => {
             let topic = CreatePartitionsTopic { name: name.clone(), count: *partitions, assignments: None };
             CreatePartitionsRequest { topics: vec![topic], timeout_ms, validate_only: false }.into()
@@ -60,6 +48,22 @@ pub(super) fn to_body(request: &TopicRequest, timeout_ms: i32) -> RequestBody {
         }
         TopicRequest::Sizes { .. } | TopicRequest::Damage { .. } => DescribeLogDirsRequest { topics: None }.into(),
     }
+}
+
+/// Builds a request that sets the configs of a resource, or removes those without a value.
+pub(super) fn alter_configs(
+    resource_type: i8,
+    name: &str,
+    configs: &[(String, Option<String>)],
+) -> IncrementalAlterConfigsRequest {
+    let configs = configs.iter().map(|(name, value)| IncrementalAlterableConfig {
+        name: name.clone(),
+        config_operation: if value.is_some() { SET } else { DELETE },
+        value: value.clone(),
+    });
+    let resource =
+        IncrementalAlterConfigsResource { resource_type, resource_name: name.to_owned(), configs: configs.collect() };
+    IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false }
 }
 
 /// Marks a request that creates or alters a topic, so that the controller only validates it.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::api::{Failure, GroupOffset, Operation, Resource};
-use super::{limits, security_admin};
+use super::{limits, partition_admin, security_admin};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX;
 
@@ -49,6 +49,7 @@ pub(super) fn validate(operation: &Operation) -> Option<Failure> {
         Operation::ListPartitionOffsets { partitions, .. } => partitions.iter().find_map(|it| check_name(&it.0)),
         Operation::ReadWatermarks { partitions, .. } => partitions.iter().find_map(|it| check_name(&it.0)),
         Operation::Security(it) => security_admin::names(it).into_iter().find_map(|name| check_length("name", name)),
+        Operation::Partitions(it) => partition_admin::names(it).into_iter().find_map(|name| check_length("name", name)),
         Operation::ListGroupOffsets { group } => check_length("group id", group),
         Operation::AlterGroupOffsets { group, offsets } => check_group_offsets(group, offsets),
         Operation::SendHeartbeat

@@ -127,7 +127,14 @@ impl FeatureLevel {
             6 => Formats { envelope: 8, formation: 8, ..Self::BROKER_STATE.formats() },
             7 => Formats { envelope: 9, image: 5, command: 6, formation: 9, ..Self::TRANSACTIONS.formats() },
             8 => Formats { envelope: 10, formation: 10, ..Self::SECURITY.formats() },
-            9 => Formats { envelope: 11, image: 6, command: 7, formation: 11, ..Self::BULK_FILES.formats() },
+            9 => Formats {
+                envelope: 11,
+                checkpoint: 4,
+                image: 6,
+                command: 7,
+                formation: 11,
+                ..Self::BULK_FILES.formats()
+            },
             _ => panic!("unsupported feature level"),
         }
     }

@@ -489,6 +489,14 @@ pub enum Mutant {
     ExpiredExtentsKept,
     /// Space in bulk files is not freed while the disk is full.
     FullDiskNotReclaimed,
+    /// A replica that a move removes is deleted before the move has finished.
+    DeletedBeforeFinish,
+    /// A leader reports a move as done without committing an entry after its latest change.
+    MoveNotConfirmed,
+    /// A broker runs a partition's new replica on the state of an earlier one.
+    ReplicaIdIgnored,
+    /// A broker acknowledges a marker for a partition that has moved away from it.
+    MarkerDroppedAfterMove,
 }
 
 /// Selects the planted bug, if any.

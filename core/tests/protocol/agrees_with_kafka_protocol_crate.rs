@@ -83,6 +83,7 @@ fn any_request_through(api_key: ApiKey, bytes: Bytes, version: i16) -> Vec<u8> {
         ApiKey::SaslHandshake => request_through::<theirs::SaslHandshakeRequest>(bytes, version),
         ApiKey::CreateAcls => request_through::<theirs::CreateAclsRequest>(bytes, version),
         ApiKey::DeleteAcls => request_through::<theirs::DeleteAclsRequest>(bytes, version),
+        ApiKey::AlterReplicaLogDirs => request_through::<theirs::AlterReplicaLogDirsRequest>(bytes, version),
         ApiKey::ElectLeaders => request_through::<theirs::ElectLeadersRequest>(bytes, version),
         ApiKey::AlterPartitionReassignments => {
             request_through::<theirs::AlterPartitionReassignmentsRequest>(bytes, version)
@@ -150,6 +151,7 @@ fn any_answer_through(api_key: ApiKey, bytes: Bytes, version: i16) -> Vec<u8> {
         ApiKey::SaslHandshake => answer_through::<theirs::SaslHandshakeResponse>(bytes, version),
         ApiKey::CreateAcls => answer_through::<theirs::CreateAclsResponse>(bytes, version),
         ApiKey::DeleteAcls => answer_through::<theirs::DeleteAclsResponse>(bytes, version),
+        ApiKey::AlterReplicaLogDirs => answer_through::<theirs::AlterReplicaLogDirsResponse>(bytes, version),
         ApiKey::ElectLeaders => answer_through::<theirs::ElectLeadersResponse>(bytes, version),
         ApiKey::AlterPartitionReassignments => {
             answer_through::<theirs::AlterPartitionReassignmentsResponse>(bytes, version)

@@ -40,13 +40,14 @@ const GOLDEN: &str = "\
 31 DeleteAcls 1-3
 32 DescribeConfigs 1-4
 33 AlterConfigs 0-2
+34 AlterReplicaLogDirs 1-2
 35 DescribeLogDirs 1-5
 36 SaslAuthenticate 0-2
 37 CreatePartitions 0-3
 42 DeleteGroups 0-2
 43 ElectLeaders 0-2
 44 IncrementalAlterConfigs 0-1
-45 AlterPartitionReassignments 0-0
+45 AlterPartitionReassignments 0-1
 46 ListPartitionReassignments 0-0
 47 OffsetDelete 0-0
 48 DescribeClientQuotas 0-1

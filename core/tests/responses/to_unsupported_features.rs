@@ -3,7 +3,7 @@
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ApiKey, ErrorCode};
 
-use super::{Client, T0, error, ms};
+use super::{Client, error};
 
 fn with<T: Default>(set: impl FnOnce(&mut T)) -> T {
     let mut message = T::default();
@@ -50,43 +50,4 @@ fn changes_to_acls_fail_for_each_item_without_an_authorizer() {
     let request = with::<DeleteAclsRequest>(|it| it.filters.push(DeleteAclsFilter::default()));
     let it = &told!(DeleteAcls, client.ask(3, request)).filter_results[0];
     assert_error((it.error_code, &it.error_message), ErrorCode::SecurityDisabled, "Authorizer");
-}
-
-#[test]
-fn only_the_current_assignment_is_accepted() {
-    let mut client = Client::of_one();
-    let partitions = [(0, Some(vec![1])), (0, Some(vec![2])), (1, None), (2, None)]
-        .map(|wanted| with::<ReassignablePartition>(|it| (it.partition_index, it.replicas) = wanted));
-    let topic = with::<ReassignableTopic>(|it| (it.name, it.partitions) = ("t".into(), partitions.into()));
-    let request = with::<AlterPartitionReassignmentsRequest>(|it| it.topics.push(topic));
-    let response = told!(AlterPartitionReassignments, client.ask(0, request));
-    let errors: Vec<_> = response.responses[0].partitions.iter().map(|it| error(it.error_code)).collect();
-    use ErrorCode::{NoReassignmentInProgress, UnknownTopicOrPartition, UnsupportedVersion};
-    assert_eq!(errors, [ErrorCode::None, UnsupportedVersion, NoReassignmentInProgress, UnknownTopicOrPartition]);
-}
-
-#[test]
-fn election_requests_report_whether_the_preferred_replica_leads() {
-    fn elect(client: &mut Client, election_type: i8, partitions: Option<&[i32]>) -> Vec<ErrorCode> {
-        let topic = |partitions: &[i32]| {
-            vec![with::<ElectLeadersTopic>(|it| (it.topic, it.partitions) = ("t".into(), partitions.into()))]
-        };
-        let mut request = with::<ElectLeadersRequest>(|it| it.election_type = election_type);
-        request.topic_partitions = partitions.map(topic);
-        let topics = told!(ElectLeaders, client.ask(2, request)).replica_election_results;
-        topics.iter().flat_map(|topic| &topic.partition_result).map(|it| error(it.error_code)).collect()
-    }
-
-    let mut client = Client::new(3, 1, |_| {});
-    let expected = [ErrorCode::ElectionNotNeeded, ErrorCode::UnknownTopicOrPartition];
-    assert_eq!(elect(&mut client, 0, Some(&[0, 1])), expected);
-    assert_eq!(elect(&mut client, 0, None), []);
-    assert_eq!(elect(&mut client, 5, Some(&[0])), [ErrorCode::InvalidRequest]);
-
-    client.cluster.cut_off.insert(client.node);
-    client.node = client.other();
-    client.cluster.pass(ms(15_000));
-    assert!(client.leader(T0).leader_id >= 0);
-    assert_eq!(elect(&mut client, 0, None), [ErrorCode::PreferredLeaderNotAvailable]);
-    assert_eq!(elect(&mut client, 1, Some(&[0])), [ErrorCode::ElectionNotNeeded]);
 }

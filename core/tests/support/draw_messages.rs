@@ -41,6 +41,7 @@ pub(crate) fn draw_request(api_key: ApiKey, d: &mut Drawer) -> RequestBody {
         ApiKey::DeleteAcls => RequestBody::DeleteAcls(d.draw()),
         ApiKey::DescribeConfigs => RequestBody::DescribeConfigs(d.draw()),
         ApiKey::AlterConfigs => RequestBody::AlterConfigs(d.draw()),
+        ApiKey::AlterReplicaLogDirs => RequestBody::AlterReplicaLogDirs(d.draw()),
         ApiKey::DescribeLogDirs => RequestBody::DescribeLogDirs(d.draw()),
         ApiKey::SaslAuthenticate => RequestBody::SaslAuthenticate(d.draw()),
         ApiKey::CreatePartitions => RequestBody::CreatePartitions(d.draw()),
@@ -101,6 +102,7 @@ pub(crate) fn draw_response(api_key: ApiKey, d: &mut Drawer) -> ResponseBody {
         ApiKey::DeleteAcls => ResponseBody::DeleteAcls(d.draw()),
         ApiKey::DescribeConfigs => ResponseBody::DescribeConfigs(d.draw()),
         ApiKey::AlterConfigs => ResponseBody::AlterConfigs(d.draw()),
+        ApiKey::AlterReplicaLogDirs => ResponseBody::AlterReplicaLogDirs(d.draw()),
         ApiKey::DescribeLogDirs => ResponseBody::DescribeLogDirs(d.draw()),
         ApiKey::SaslAuthenticate => ResponseBody::SaslAuthenticate(d.draw()),
         ApiKey::CreatePartitions => ResponseBody::CreatePartitions(d.draw()),
@@ -1750,6 +1752,59 @@ impl Draw for AlterConfigsResourceResponse {
     }
 }
 
+impl Draw for AlterReplicaLogDirsRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.dirs = d.draw();
+        this
+    }
+}
+
+impl Draw for AlterReplicaLogDir {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.path = d.draw();
+        this.topics = d.draw();
+        this
+    }
+}
+
+impl Draw for AlterReplicaLogDirTopic {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.name = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for AlterReplicaLogDirsResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.results = d.draw();
+        this
+    }
+}
+
+impl Draw for AlterReplicaLogDirTopicResult {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic_name = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for AlterReplicaLogDirPartitionResult {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.partition_index = d.draw();
+        this.error_code = d.draw();
+        this
+    }
+}
+
 impl Draw for DescribeLogDirsRequest {
     fn draw(d: &mut Drawer) -> Self {
         Self {
@@ -1950,10 +2005,24 @@ impl Draw for ElectLeadersTopicResult {
 
 impl Draw for ElectLeadersPartitionResult {
     fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
         let mut this = Self::default();
         this.partition_id = d.draw();
         this.error_code = d.draw();
         this.error_message = d.draw();
+        this.new_leader = d.draw_if(v >= 2, -1);
+        this.replicas = d.draw_if(v >= 2, Vec::new());
+        this
+    }
+}
+
+impl Draw for ElectLeadersReplica {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.broker_id = d.draw();
+        this.is_running = d.draw();
+        this.log_end_offset = d.draw();
+        this.is_damaged = d.draw();
         this
     }
 }
@@ -1998,8 +2067,10 @@ impl Draw for IncrementalAlterConfigsResponse {
 
 impl Draw for AlterPartitionReassignmentsRequest {
     fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
         let mut this = Self::default();
         this.timeout_ms = d.draw();
+        this.allow_replication_factor_change = d.draw_if(v >= 1, true);
         this.topics = d.draw();
         this
     }
@@ -2019,14 +2090,18 @@ impl Draw for ReassignablePartition {
         let mut this = Self::default();
         this.partition_index = d.draw();
         this.replicas = d.draw();
+        this.replication_factor = d.draw();
+        this.unpin = d.draw();
         this
     }
 }
 
 impl Draw for AlterPartitionReassignmentsResponse {
     fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
         let mut this = Self::default();
         this.throttle_time_ms = d.draw();
+        this.allow_replication_factor_change = d.draw_if(v >= 1, true);
         this.error_code = d.draw();
         this.error_message = d.draw();
         this.responses = d.draw();
@@ -2099,6 +2174,54 @@ impl Draw for OngoingPartitionReassignment {
             adding_replicas: d.draw(),
             removing_replicas: d.draw(),
         }
+    }
+}
+
+impl Draw for DescribeMovesRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.timeout_ms = d.draw();
+        this.topics = d.draw();
+        this.include_progress = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribeMovesResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this.topics = d.draw();
+        this.balancer = d.draw();
+        this.is_balancer_blocked = d.draw();
+        this.pinned_partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribeMovesTopic {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.name = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribeMovesPartition {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.partition_index = d.draw();
+        this.replicas = d.draw();
+        this.adding_replicas = d.draw();
+        this.removing_replicas = d.draw();
+        this.cause = d.draw();
+        this.state = d.draw();
+        this.is_stalled = d.draw();
+        this.remaining_bytes = d.draw();
+        this
     }
 }
 

@@ -402,6 +402,10 @@ impl TestCluster {
     /// Asserts that after five seconds the broker tracks every file on its disk, and that none is damaged.
     pub(crate) fn assert_files_accounted_for(&mut self, node: NodeId) {
         self.pass(Duration::from_secs(5));
+        self.assert_files_accounted_for_now(node);
+    }
+
+    pub(crate) fn assert_files_accounted_for_now(&self, node: NodeId) {
         let test_node = &self.nodes[&node];
         let audit = test_node
             .broker

@@ -4,7 +4,7 @@ use tidelog_service::http::{Response, StatusCode};
 
 use super::context::Cx;
 use super::pages::{
-    cluster, connector_form, connectors, export, group, groups, message, messages, partitions, produce, reset,
+    cluster, connector_form, connectors, export, group, groups, message, messages, moves, partitions, produce, reset,
     topic_settings, topics, transactions,
 };
 use super::problem::Problem;
@@ -52,6 +52,7 @@ async fn show(cx: &Cx, path: &str) -> Result<View, Problem> {
 async fn submit(cx: &Cx, path: &str) -> Result<Reply, Problem> {
     let cx = writable(cx)?;
     match path {
+        "/" => moves::cancel(cx).await,
         "/topics/new" => topics::create(cx).await,
         "/topic/message" => message::resend(cx).await,
         "/topic/partitions" => partitions::add(cx).await,

@@ -46,6 +46,13 @@ groups:
         annotations:
           summary: Cluster {{ $labels.job }} has {{ $value }} under-replicated partitions.
 
+      - alert: TidelogMoveStalled
+        expr: max by (job) (tidelog_stalled_moves + tidelog_balancer_blocked) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: Replicas in cluster {{ $labels.job }} cannot move. `tidelog cluster status` shows why.
+
       - alert: TidelogFencedBrokers
         expr: max by (job) (tidelog_fenced_brokers) > 0
         for: 5m

@@ -42,6 +42,25 @@ tests:
           - exp_labels: { severity: warning, job: tidelog }
             exp_annotations: { summary: Cluster tidelog has 12 under-replicated partitions. }
 
+  - name: a move stalls after five minutes in one cluster, and briefly in another
+    interval: 1m
+    input_series:
+      - series: tidelog_stalled_moves{job="tidelog",instance="a"}
+        values: 0x4 2x30
+      - series: tidelog_balancer_blocked{job="tidelog",instance="a"}
+        values: 0x35
+      - series: tidelog_stalled_moves{job="other",instance="c"}
+        values: 0x4 1x5 0x25
+      - series: tidelog_balancer_blocked{job="other",instance="c"}
+        values: 0x35
+    alert_rule_test:
+      - { alertname: TidelogMoveStalled, eval_time: 15m }
+      - alertname: TidelogMoveStalled
+        eval_time: 21m
+        exp_alerts:
+          - exp_labels: { severity: warning, job: tidelog }
+            exp_annotations: { summary: Replicas in cluster tidelog cannot move. `tidelog cluster status` shows why. }
+
   - name: broker a is cut off, then the majority is lost while broker c has no metadata yet
     interval: 1m
     input_series:

@@ -241,6 +241,7 @@ fixed("ApiVersions", all={"ClientSoftwareName": "wire", "ClientSoftwareVersion":
 fixed("DescribeCluster", brokers={"IncludeClusterAuthorizedOperations": True})
 fixed("DescribeLogDirs", mixed={"Topics": topics("Topic", Partitions=[0])})
 fixed("DescribeQuorum", metadata={"Topics": [{"TopicName": "__cluster_metadata", "Partitions": [{}]}]})
+fixed("AlterReplicaLogDirs", missing={"Dirs": [{"Path": "/missing", "Topics": topics(Partitions=[0])}]})
 fixed("ElectLeaders", mixed={"TopicPartitions": topics("Topic", Partitions=[0])})
 fixed("AlterPartitionReassignments", cancel={"Topics": topics(Partitions=[{"Replicas": None}])})
 fixed("ListPartitionReassignments", all={"Topics": None})

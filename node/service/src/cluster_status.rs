@@ -1,7 +1,7 @@
 //! The health of the brokers and of the controller quorum, for `tidelog cluster` and the console.
 
 use tidelog_client::call::{self, Call, Cluster, Features, Nodes, Output, Quorum};
-use tidelog_client::{Broker, Failure, NodeDescription, Operation, Outcome, Partition, QuorumMember, Topic};
+use tidelog_client::{Broker, Failure, Moves, NodeDescription, Operation, Outcome, Partition, QuorumMember, Topic};
 use tidelog_protocol::level::FeatureLevel;
 use tidelog_protocol::time::Duration;
 
@@ -41,11 +41,23 @@ pub fn partition_counts(topics: &[Topic]) -> (usize, usize, usize) {
     (count(|_| true), count(|it| it.in_sync.len() < it.replicas.len()), count(|it| it.leader.is_none()))
 }
 
+fn hide_new_replicas(topics: &mut [Topic], moves: &Moves) {
+    for topic in topics {
+        for Partition { partition, replicas, in_sync, .. } in &mut topic.partitions {
+            let found = moves.running.binary_search_by(|it| (&it.topic, it.partition).cmp(&(&topic.name, *partition)));
+            let adding = found.map_or(&[][..], |at| &moves.running[at].adding);
+            replicas.retain(|broker| in_sync.contains(broker) || !adding.contains(broker));
+        }
+    }
+}
+
 /// The combined results of Metadata, DescribeQuorum and the feature query.
 pub struct ClusterState {
     pub id: Option<String>,
     pub brokers: Vec<BrokerState>,
+    /// A replica that a move is still filling is left out, so that it does not count as out of sync.
     pub topics: Vec<Topic>,
+    pub moves: Moves,
     pub leader: Option<i32>,
     pub epoch: i32,
     pub committed: i64,
@@ -63,12 +75,17 @@ impl ClusterState {
     pub async fn fetch(
         mut run: impl AsyncFnMut(Operation) -> Result<Outcome, Failure>,
     ) -> Result<Self, (&'static str, Failure)> {
-        let Cluster { cluster_id, brokers: listed, topics, .. } =
+        let Cluster { cluster_id, brokers: listed, mut topics, .. } =
             request(&mut run, call::describe(None), "describe the cluster").await?;
         let Quorum { leader, epoch, committed, members, .. } =
             request(&mut run, call::describe_quorum(), "describe the controller quorum").await?;
         let Features { level, newest, .. } =
             request(&mut run, call::describe_features(), "describe the feature level").await?;
+        let mut moves = Moves::default();
+        if level >= FeatureLevel::SCALING {
+            moves = request(&mut run, call::list_moves(), "list the moves").await?;
+            hide_new_replicas(&mut topics, &moves);
+        }
         let brokers = request(&mut run, call::describe_registered_brokers(), "list the registered brokers").await?;
         let mut brokers = broker_states(brokers, &listed);
         let (nodes, wanted_voters) = if newest >= FeatureLevel::SCALING {
@@ -80,7 +97,7 @@ impl ClusterState {
         };
         brokers.retain(|broker| nodes.iter().all(|node| node.id != broker.node || node.is_broker()));
         let id = cluster_id;
-        Ok(Self { id, brokers, topics, leader, epoch, committed, members, level, newest, nodes, wanted_voters })
+        Ok(Self { id, brokers, topics, moves, leader, epoch, committed, members, level, newest, nodes, wanted_voters })
     }
 
     /// Whether a node votes in the controller's Raft group.

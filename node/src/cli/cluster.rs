@@ -19,6 +19,7 @@ use super::client::reach::warn_of_unreachable;
 use super::client::{ClientArgs, operation_error, print_json};
 use super::error::CommandError;
 use super::output;
+use super::partition::moves;
 use crate::client::Driver;
 use crate::cluster_status::{BrokerState, ClusterState, awaits_admission, no_leader_hint, partition_counts, role};
 
@@ -164,6 +165,7 @@ fn status_json(state: &ClusterState, damage: &Damage) -> serde_json::Value {
         "feature_level": state.level.0,
         "brokers": brokers.collect::<Vec<_>>(),
         "partitions": {"total": partitions, "under_replicated": under_replicated, "offline": offline},
+        "moves": moves::status_json(&state.moves),
         "damage": damage.to_json(),
         "controller": members.collect::<Vec<_>>(),
         "nodes": members::to_json(state),
@@ -203,6 +205,7 @@ async fn status(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
     writeln!(out, "partitions: {partitions} in total, {under_replicated} under-replicated, {offline} offline")?;
     damage.write(&mut out)?;
     members::write_risks(&mut out, &state)?;
+    moves::write_status(&mut out, &state.moves)?;
     let leader_text = leader.map_or_else(|| "no leader".to_owned(), |leader| format!("leader is broker {leader}"));
     writeln!(out, "controller: {leader_text}, epoch {epoch}, committed {committed}")?;
     for member in members {
@@ -270,7 +273,7 @@ async fn admit(driver: &mut Driver, node: NodeId, json: bool) -> Result<(), Comm
             writeln!(
                 out,
                 "these topics have partitions that stay offline, because they had fewer than three replicas and one \
-                 was on the old disk: {}; delete and recreate them",
+                 was on the old disk: {}; see `tidelog partition recover`",
                 lost.join(", ")
             )?;
         }

@@ -20,6 +20,7 @@ mod group;
 mod log;
 mod node;
 mod output;
+mod partition;
 mod plugin;
 mod produce;
 mod quota;
@@ -49,6 +50,7 @@ pub use format::Format;
 pub use group::{GroupArgs, GroupCommand};
 pub use log::LogFormat;
 pub use node::NodeArgs;
+pub use partition::PartitionArgs;
 pub use plugin::{PluginArgs, PluginCommand};
 pub use produce::{Acks, ProduceArgs};
 pub use quota::QuotaArgs;
@@ -86,6 +88,8 @@ pub enum Command {
     Topic(TopicArgs),
     /// Show the cluster's status, admit brokers, and raise the feature level
     Cluster(ClusterArgs),
+    /// Move replicas, elect leaders, and recover partitions that have lost their majority
+    Partition(PartitionArgs),
     /// Write each line of stdin to a topic as a record
     Produce(ProduceArgs),
     /// Print the records of a topic
@@ -138,6 +142,7 @@ pub fn run(cli: Cli) -> ExitCode {
         Command::Node(args) => node::run(args),
         Command::Cert(args) => cert::run(&args),
         Command::Topic(args) => topic::run(args),
+        Command::Partition(args) => partition::run(args),
         Command::Group(args) => group::run(args),
         Command::Txn(args) => txn::run(args),
         Command::User(args) => user::run(args),

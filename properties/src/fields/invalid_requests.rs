@@ -121,6 +121,9 @@ fn errors(response: &ResponseBody) -> Vec<i16> {
         ResponseBody::AlterPartitionReassignments(response) => {
             response.responses.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code).collect()
         }
+        ResponseBody::AlterReplicaLogDirs(response) => {
+            response.results.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code).collect()
+        }
         ResponseBody::ElectLeaders(response) => {
             let topics = response.replica_election_results.iter();
             topics.flat_map(|topic| &topic.partition_result).map(|partition| partition.error_code).collect()
@@ -381,6 +384,8 @@ fn group_requests() -> Vec<Case> {
 fn missing_features() -> Vec<Case> {
     let moved = with::<ReassignableTopic>(|it| (it.name, it.partitions) = (MISSING.into(), vec![Default::default()]));
     let elected = with::<ElectLeadersTopic>(|it| (it.topic, it.partitions) = (MISSING.into(), vec![0]));
+    let placed = with::<AlterReplicaLogDirTopic>(|it| (it.name, it.partitions) = (MISSING.into(), vec![0]));
+    let directory = with::<AlterReplicaLogDir>(|it| (it.path, it.topics) = ("/missing".into(), vec![placed]));
     let (disabled, unsupported) = (ErrorCode::SecurityDisabled, ErrorCode::UnsupportedVersion);
     let unknown = ErrorCode::UnknownTopicOrPartition;
     vec![
@@ -396,6 +401,7 @@ fn missing_features() -> Vec<Case> {
         ),
         (with::<AlterPartitionReassignmentsRequest>(|it| it.topics.push(moved)).into(), unknown),
         (with::<ElectLeadersRequest>(|it| it.topic_partitions = Some(vec![elected])).into(), unknown),
+        (with::<AlterReplicaLogDirsRequest>(|it| it.dirs.push(directory)).into(), ErrorCode::LogDirNotFound),
     ]
 }
 

@@ -213,6 +213,7 @@ impl Group {
             | Event::LevelRaised { .. }
             | Event::MembershipChanged(_)
             | Event::Audit(_)
+            | Event::Placement(_)
             | Event::Progress(_) => {}
             Event::Appended { index, term, digest, .. } => self.appended(at, id, (*index, *term), *digest, findings),
             Event::Persisted { index, term, .. } => {

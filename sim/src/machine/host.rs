@@ -163,6 +163,7 @@ pub(crate) fn options(scenario: &Scenario) -> Options {
     let mut options = Options::default();
     options.broker_session_timeout = Duration(4 * longest_election(scenario));
     options.replica_lag_time_max = Duration(8 * longest_election(scenario));
+    options.balancer = Some(false);
     options.transactions = scenario.transaction_settings();
     options.bulk_batch_bytes_min = scenario.variations.bulk_files.map(|spec| spec.batch_bytes_min);
     options

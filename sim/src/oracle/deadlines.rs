@@ -74,6 +74,8 @@ pub(super) fn allowed(request: &Request, request_timeout: u64) -> u64 {
         | RequestBody::AlterClientQuotas(_)
         | RequestBody::AlterUserScramCredentials(_) => ALTER_CONFIGS,
         RequestBody::RemoveRaftVoter(_) | RequestBody::UnregisterBroker(_) => millis(30_000),
+        RequestBody::AlterPartitionReassignments(alter) => millis(alter.timeout_ms.max(1_000)),
+        RequestBody::ElectLeaders(elect) => millis(elect.timeout_ms.max(1_000)),
         RequestBody::AddRaftVoter(add) => millis(add.timeout_ms),
         RequestBody::UpdateFeatures(update) => millis(update.timeout_ms),
         RequestBody::ListOffsets(_) | RequestBody::OffsetForLeaderEpoch(_) => request_timeout,
@@ -113,8 +115,8 @@ pub(super) fn allowed(request: &Request, request_timeout: u64) -> u64 {
         | RequestBody::DescribeUserScramCredentials(_)
         | RequestBody::SaslHandshake(_)
         | RequestBody::SaslAuthenticate(_)
-        | RequestBody::ElectLeaders(_)
-        | RequestBody::AlterPartitionReassignments(_)
+        | RequestBody::DescribeMoves(_)
+        | RequestBody::AlterReplicaLogDirs(_)
         | RequestBody::ConsumerGroupHeartbeat(_)
         | RequestBody::ShareGroupHeartbeat(_)
         | RequestBody::DescribeClusterV2(_)

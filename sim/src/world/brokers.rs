@@ -268,7 +268,7 @@ impl World {
                 self.story.record(self.now, self.steps, Some(node), format!("broker {node}: {text}"))
             }
             Event::Recovered { .. } | Event::Persisted { .. } | Event::Judged { .. } | Event::Audit(_) => {}
-            Event::MembershipChanged(_) => {}
+            Event::MembershipChanged(_) | Event::Placement(_) => {}
             Event::Appended { group, index, .. } => self.liveness_on_appended(broker_index, *group, *index),
             Event::Commanded { ruling, origin, .. } => self.on_command_decided(*origin, *ruling),
             Event::Serving { group, .. } => self.liveness_on_serving(broker_index, *group),

@@ -24,6 +24,8 @@ impl Broker {
                 self.requests.changed = true;
             }
             (Purpose::RenewReplicas, _) => {}
+            (Purpose::FinishMoves, _) => self.cluster.moves.is_finishing = false,
+            (Purpose::Balance, _) => self.cluster.moves.balancer.is_proposing = false,
         }
     }
 

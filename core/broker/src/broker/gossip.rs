@@ -52,6 +52,7 @@ impl Broker {
         self.cluster.announce(None, &status, &self.replicas, &self.config);
         self.cluster.report_high_watermarks(&self.replicas, &self.config);
         self.cluster.report_deletions(&self.replicas, &self.config);
+        self.gossip_moves(status.disk_full);
         self.cluster.preferred.update(now, &self.replicas);
         let settings = (&self.config, &self.options);
         for fence in self.cluster.fencing.due(now, &self.cluster.peers, &self.replicas, settings) {
@@ -106,6 +107,7 @@ impl Broker {
         status: Option<&BrokerStatus>,
     ) {
         self.cluster.peers.received(from, status, self.now.mono);
+        status.into_iter().for_each(|status| self.receive_moves(from, status.moves.clone()));
         for (group, term) in leading {
             if self.cluster.leaders.observe(*group, from, *term, self.replicas.image(), &self.config) {
                 self.requests.changed = true;

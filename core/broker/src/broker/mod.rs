@@ -52,6 +52,7 @@
 //! - `controller` registers the broker and submits commands to the controller.
 //! - `members` handles joins, removals and the choice of voters, and `controller_recovery` the loss of their majority.
 //! - `gossip` exchanges leaders, ISRs and statuses with the other brokers.
+//! - `moves` advances the moves of replicas, reports on them and runs the balancer.
 //! - `readiness` decides whether the broker is ready.
 //! - `security` registers the listeners, passes credentials to the host and decides when clients may be served.
 //! - `storage` owns the journal and tracks disk operations.
@@ -488,7 +489,8 @@ impl Broker {
                 return;
             }
             for (group, replica) in image.replicas_on(self.config.node) {
-                let here = self.replicas.get(group).is_none_or(|here| here.raft.replica() == replica);
+                let here =
+                    self.replicas.get(group).is_none_or(|it| it.raft.replica() == replica || it.raft.is_stopped());
                 assert!(here, "each replica has the id that the image assigns to it");
             }
         }

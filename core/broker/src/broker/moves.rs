@@ -1,12 +1,150 @@
-//! The broker's part in the moves of replicas between brokers.
+//! Connects the parts that move replicas: the controller's commands, the local replicas, the gossip and the balancer.
 
 use super::Broker;
-use crate::controller::moves::MovesApplied;
+use crate::cluster::commands::Purpose;
+use crate::cluster::moves::Health;
+use crate::controller::balance::Disk;
+use crate::controller::command::Command;
+use crate::controller::moves::{MoveChange, MoveOutcome, MovesApplied, MovesCommand, PARTITIONS_PER_COMMAND_MAX};
 use crate::effect::Effects;
+use crate::event::{Event, PlacementEvent};
+use crate::id::{NodeId, RaftGroupId, ReplicaId};
+use crate::level::FeatureLevel;
+use crate::peer::moves::MovesStatus;
+use crate::raft::MoveStep;
+use crate::time::Duration;
+
+/// A broker's report is dropped after this many gossip rounds without a newer one.
+const REPORT_ROUNDS: u64 = 4;
+/// The most leadership transfers that one request for preferred leaders starts in a gossip round.
+const ELECTIONS_PER_ROUND_MAX: usize = 500;
 
 impl Broker {
     /// Handles an applied command, whichever broker submitted it.
-    pub(super) fn moves_applied(&mut self, applied: &MovesApplied, _out: &mut Effects) {
-        match *applied {}
+    pub(super) fn moves_applied(&mut self, applied: &MovesApplied, out: &mut Effects) {
+        let leads = self.replicas.get(RaftGroupId::CONTROLLER).is_some_and(|controller| controller.raft.serving());
+        for (group, result) in &applied.results {
+            let Ok(MoveOutcome::Listed { replicas, removing, index }) = result.clone() else { continue };
+            self.replicas.set_addresses(*group);
+            if leads {
+                out.event(self.describe_move(*group, &replicas, index.is_none()));
+            }
+            out.event(Event::Placement(PlacementEvent::Listed { group: *group, replicas, removing, index }));
+        }
+    }
+
+    fn describe_move(&self, group: RaftGroupId, replicas: &[(NodeId, ReplicaId)], is_finished: bool) -> Event {
+        let name = self.replicas.name_of(group);
+        let brokers = replicas.iter().map(|(node, _)| node.to_string()).collect::<Vec<_>>().join(", ");
+        let image = self.replicas.image();
+        if image.is_some_and(|image| image.recovery_of(group).is_some()) {
+            return Event::Note(format!(
+                "recovering {name} on broker {brokers} alone; acknowledged records may be lost"
+            ));
+        }
+        Event::Progress(match image.and_then(|image| image.move_of(group)).filter(|_| !is_finished) {
+            Some(running) => format!("moving {name} to brokers {brokers} ({})", running.cause.name()),
+            None => format!("{name} is now on brokers {brokers}"),
+        })
+    }
+
+    /// Runs on each tick. Advances the moves that this broker leads, and reports those that are done.
+    pub(super) fn moves_tick(&mut self, out: &mut Effects) {
+        if !self.replicas.has_moves() {
+            return;
+        }
+        let peers = std::mem::take(&mut self.cluster.peers);
+        let health = Health { peers: &peers, session_timeout: self.options.broker_session_timeout };
+        self.with_replicas(out, |replicas, cx| replicas.moves_tick(&health, cx));
+        self.cluster.peers = peers;
+        if !self.cluster.moves.is_finishing {
+            let done = self.replicas.led_moves().filter(|(.., step)| *step == MoveStep::Done);
+            let changes = done.map(|(group, index, _)| (group, MoveChange::Finish { index }));
+            let changes = changes.take(PARTITIONS_PER_COMMAND_MAX).collect();
+            self.cluster.moves.is_finishing = self.submit_moves(changes, Purpose::FinishMoves);
+        }
+    }
+
+    /// Returns whether there were any changes to submit.
+    fn submit_moves(&mut self, changes: Vec<(RaftGroupId, MoveChange)>, purpose: Purpose) -> bool {
+        if changes.is_empty() {
+            return false;
+        }
+        let command = Command::Moves(MovesCommand { origin: self.numbers.next_origin(), changes });
+        let now = self.now.mono;
+        self.cluster.commands.submit(&command, purpose, now, now + self.config.settings.request_timeout);
+        true
+    }
+
+    /// Runs the balancer, and adds [`MovesStatus`] to the statuses of this gossip round.
+    pub(super) fn gossip_moves(&mut self, is_disk_full: bool) {
+        if self.replicas.level() < FeatureLevel::SCALING {
+            return;
+        }
+        let (node, now, moves) = (self.config.node, self.now.mono, &mut self.cluster.moves);
+        moves.reports.expire(now, Duration(self.config.settings.gossip_every.0.saturating_mul(REPORT_ROUNDS)));
+        let changes = moves.balancer.round(now, &self.replicas, &moves.reports, (&self.config, &self.options));
+        let health = Health { peers: &self.cluster.peers, session_timeout: self.options.broker_session_timeout };
+        let mut common = self.requests.moves_status();
+        common.progress = moves.progress((node, now), &self.replicas, &health);
+        common.copies = self.replicas.copy_reports();
+        moves.balancer.report(&mut common);
+        self.cluster.moves.balancer.is_proposing |= self.submit_moves(changes, Purpose::Balance);
+        let is_asking = |(_, status): (NodeId, &MovesStatus)| status.wants_usage || !status.inquiries.is_empty();
+        if common == MovesStatus::default() && !self.cluster.moves.reports.iter().any(is_asking) {
+            return;
+        }
+        let own = self.respond_to(&common, common.clone(), is_disk_full);
+        self.receive_moves(node, own);
+        for to in self.cluster.others(node, self.replicas.image()) {
+            let status = match self.cluster.moves.reports.of(to) {
+                Some(theirs) => self.respond_to(theirs, common.clone(), is_disk_full),
+                None => common.clone(),
+            };
+            if let Some(sent) = &mut self.cluster.envelope(&self.config, to).status {
+                sent.moves = status;
+            }
+        }
+    }
+
+    /// Adds to `status` what a broker has requested in `theirs`.
+    fn respond_to(&self, theirs: &MovesStatus, mut status: MovesStatus, is_disk_full: bool) -> MovesStatus {
+        // A replica that has not started yet must not be mistaken for a lost one.
+        let is_starting =
+            |group: &RaftGroupId| self.replicas.owner(*group).is_some() && self.replicas.get(*group).is_none();
+        for (call, groups) in theirs.inquiries.iter().filter(|(_, groups)| !groups.iter().any(is_starting)) {
+            let reports = groups.iter().filter_map(|group| Some((*group, self.replicas.replica_report(*group)?)));
+            status.replicas.insert(*call, reports.collect());
+        }
+        if theirs.wants_usage {
+            let (total_bytes, usable_bytes) = self.disk_space.map_or((0, 0), |it| (it.total_bytes, it.usable_bytes));
+            let disk =
+                Disk { total_bytes, used_bytes: total_bytes.saturating_sub(usable_bytes), is_full: is_disk_full };
+            let led = self.replicas.iter().filter(|(_, replica)| replica.raft.serving());
+            status.usage = Some((disk, led.map(|(group, it)| (group, it.machine.log.total_bytes())).collect()));
+        }
+        status
+    }
+
+    /// Records a broker's status, and starts the leadership transfers that it requests.
+    pub(super) fn receive_moves(&mut self, from: NodeId, status: MovesStatus) {
+        if status == MovesStatus::default() {
+            return;
+        }
+        let transfers = status.elections.iter().filter(|group| self.elect_preferred_leader(**group));
+        transfers.take(ELECTIONS_PER_ROUND_MAX).for_each(drop);
+        self.requests.changed |= !status.replicas.is_empty();
+        self.cluster.moves.reports.insert(from, status, self.now.mono);
+    }
+
+    /// Returns whether this broker leads the partition and has started a transfer to its preferred leader.
+    fn elect_preferred_leader(&mut self, group: RaftGroupId) -> bool {
+        let partition = self.replicas.image().and_then(|image| image.partition_of(group));
+        let Some(((.., partition), replica)) = partition.zip(self.replicas.get(group)) else { return false };
+        let (node, preferred) = partition.replicas[0];
+        let damaged = replica.damaged_members(self.now.mono, self.config.settings.damage_report_ttl());
+        !damaged.contains(&preferred)
+            && !self.cluster.peers.has_full_disk(node)
+            && self.replicas.transfer_leadership_to(group, preferred)
     }
 }

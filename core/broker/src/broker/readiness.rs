@@ -57,20 +57,23 @@ impl Broker {
     /// Returns whether a partition with a local replica can never elect a leader, because a majority of its voters was
     /// lost with their disks. Readiness ignores such a partition, or the broker would stay unready forever.
     fn is_lost(&self, group: RaftGroupId) -> bool {
-        let partition = self.replicas.image().and_then(|image| image.partition_of(group));
-        let Some(((.., partition), replica)) = partition.zip(self.replicas.get(group)) else { return false };
-        if partition.lost_replicas().next().is_some() {
+        let Some(image) = self.replicas.image() else { return false };
+        let Some(((.., partition), replica)) = image.partition_of(group).zip(self.replicas.get(group)) else {
+            return false;
+        };
+        if image.lost_replicas(partition).next().is_some() {
             return true;
         }
         let voters = &replica.raft.conf().voters;
-        let remaining = voters.iter().filter(|voter| partition.replicas.iter().any(|(_, id)| id == *voter)).count();
+        let remaining =
+            voters.iter().filter(|voter| image.listed_replicas(partition).any(|(_, id)| id == **voter)).count();
         // The local configuration may be older than the replacements. It is trusted only if there is no leader although
         // every broker of the partition is up, and they have had time to announce one.
         let (peers, timeout) = (&self.cluster.peers, self.options.broker_session_timeout);
         remaining * 2 <= voters.len()
             && self.route(group).is_none()
             && peers.has_listened_for(timeout)
-            && partition.replicas.iter().all(|(node, _)| *node == self.config.node || peers.is_up(*node, timeout))
+            && image.listed_replicas(partition).all(|(node, _)| node == self.config.node || peers.is_up(node, timeout))
     }
 
     /// Logs the local partitions that can never elect a leader, if there are any.
@@ -87,7 +90,7 @@ impl Broker {
         };
         out.event(Event::Note(format!(
             "these partitions are offline, because too many of their replicas were lost with a replaced disk: {}{more}; \
-             delete and recreate their topics",
+             run `tidelog partition recover`, or delete and recreate their topics",
             named.join(", ")
         )));
     }

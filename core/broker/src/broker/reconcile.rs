@@ -1,8 +1,10 @@
 //! Keeps the broker's replicas in line with the metadata image.
 
 use super::Broker;
-use crate::controller::image::Image;
+use crate::controller::image::{Image, PartitionInfo};
+use crate::controller::move_queries::{Duty, Owner};
 use crate::effect::Effects;
+use crate::event::{Event, PlacementEvent};
 use crate::halt::Halt;
 use crate::id::{ProducerId, RaftGroupId};
 use crate::limits::REPLICAS_PER_STEP_MAX;
@@ -31,8 +33,9 @@ impl Broker {
             return self.halt(Halt::Foreign(detail), out);
         }
         self.reconfigure_replicas();
+        let is_unfinished = self.reconcile_moved(count, out);
         let (wanted, deleted) = (self.unstarted_replicas(count), self.deleted_replicas(count));
-        self.replicas.unreconciled = wanted.len() == count || deleted.len() == count;
+        self.replicas.unreconciled = is_unfinished || wanted.len() == count || deleted.len() == count;
         for (group, name) in deleted {
             self.with_replicas(out, |replicas, cx| replicas.keep_by_name(group, name, cx));
             self.remove_group(group, out);
@@ -44,6 +47,62 @@ impl Broker {
                 self.replicas.restore_by_name(group, &name);
             }
         }
+    }
+
+    /// Stops and removes the replicas that moves and recoveries have replaced. It removes at most `count`, and returns
+    /// whether the next tick must continue.
+    fn reconcile_moved(&mut self, count: usize, out: &mut Effects) -> bool {
+        let (node, Some(image)) = (self.config.node, self.current_image()) else { return false };
+        let suspended = &self.replicas.suspended;
+        let (mut stopped, mut removed, mut recoveries, mut can_renew) = (Vec::new(), Vec::new(), Vec::new(), false);
+        for partition in image.moved_partitions() {
+            let (group, listed) = (partition.group, image.replica_on(partition, node));
+            recoveries.extend(image.recovery_of(group).filter(|it| Some(it.replica) == listed).map(|it| (group, it)));
+            can_renew |= suspended.is_unrecoverable(group) && listed.is_some() && image.can_rebuild(group, node);
+            let duty = self.duty(image, partition);
+            if duty == Duty::Delete
+                || (suspended.is_listed(group) && listed.is_none() && image.has_retired_replicas(group))
+            {
+                removed.push(group);
+            }
+            if let Some(local) = self.replicas.get(group) {
+                let runs = matches!(duty, Duty::Run { stopped_below, .. } if local.machine.applied >= stopped_below);
+                stopped.extend((!runs).then_some(group));
+            }
+        }
+        stopped.into_iter().for_each(|group| self.replicas.stop(group));
+        recoveries.into_iter().for_each(|(group, recovery)| self.replicas.recover_from(group, recovery));
+        for group in removed.iter().copied().take(count) {
+            let replica = self.replicas.get(group).map(|local| local.raft.replica());
+            out.event(Event::Placement(PlacementEvent::Deleted { group, replica }));
+            self.remove_group(group, out);
+            self.with_replicas(out, |replicas, cx| replicas.suspended.removed(group, cx.journal));
+            self.requests.changed = true;
+        }
+        if can_renew {
+            self.replicas.suspended.retry();
+        }
+        if self.replicas.has_moves() {
+            self.replicas.refill_throttles(node, self.now.mono);
+        }
+        let Some(image) = self.replicas.image() else { return false };
+        let returns = |group| image.partition_of(group).is_some_and(|(.., it)| image.replica_on(it, node).is_some());
+        removed.len() > count || self.replicas.retiring().any(returns)
+    }
+
+    /// Returns what this broker must do with a partition.
+    fn duty(&self, image: &Image, partition: &PartitionInfo) -> Duty {
+        let (node, mutants) = (self.config.node, self.config.mutants);
+        let stored: Option<Owner> = self.replicas.owner(partition.group);
+        let is_leaving = || image.move_of(partition.group).is_some_and(|it| it.removing.iter().any(|it| it.0 == node));
+        if mutants.planted(Mutant::DeletedBeforeFinish) && is_leaving() {
+            let is_out = self.replicas.get(partition.group).is_some_and(|it| !it.raft.leading());
+            return if is_out { Duty::Delete } else { Duty::Nothing };
+        }
+        if mutants.planted(Mutant::ReplicaIdIgnored) && image.replica_on(partition, node).is_some() {
+            return image.duty(partition, node, None);
+        }
+        image.duty(partition, node, stored)
     }
 
     /// Returns the metadata image, if its assignments for this broker are up to date.
@@ -83,10 +142,12 @@ impl Broker {
             .values()
             .flat_map(|topic| topic.partitions.iter().enumerate().map(move |(at, info)| (topic, at, info)));
         let unstarted = partitions.filter_map(|(topic, at, info)| {
-            let (group, (_, replica)) = (info.group, info.replicas.iter().find(|replica| replica.0 == node)?);
-            if self.replicas.get(group).is_some() || self.replicas.suspended.contains(group) {
+            let (group, replicas) = (info.group, &self.replicas);
+            image.replica_on(info, node)?;
+            if replicas.get(group).is_some() || replicas.suspended.contains(group) || replicas.is_retiring(group) {
                 return None;
             }
+            let Duty::Run { replica, owner, stopped_below } = self.duty(image, info) else { return None };
             let heirs_below = if mutants.planted(Mutant::FloorLostAtRestart) && self.replicas.knows(group) {
                 ProducerId(0)
             } else if mutants.planted(Mutant::BeginsByAge) {
@@ -97,7 +158,7 @@ impl Broker {
             let members = info.founding.iter().map(|(node, replica)| (*node, *replica, true)).collect();
             let (config, kind) = (topic.config(defaults), topic.kind);
             Some((
-                Assignment { group, replica: *replica, members, config, kind, heirs_below },
+                Assignment { group, replica, members, config, kind, heirs_below, owner, stopped_below },
                 (topic.name.clone(), at),
             ))
         });

@@ -227,6 +227,8 @@ impl Broker {
             config: TopicConfig::default(),
             kind: TopicKind::Records,
             heirs_below: ProducerId(0),
+            owner: Default::default(),
+            stopped_below: Default::default(),
         };
         self.start_replica(assignment, out);
         for (assignment, _) in self.unstarted_replicas(usize::MAX) {

@@ -83,6 +83,7 @@ impl Broker {
             let is_urgent = self.lacks_space() || self.cluster.peers.with_full_disk().next().is_some();
             self.with_replicas(out, |replicas, cx| replicas.retention_tick(trusted_time, stamp, is_urgent, cx));
             self.replicas.reconfigure();
+            self.moves_tick(out);
             let stopping = self.stopping.is_some();
             self.cluster.preferred.transfer(now, stopping, &self.cluster.peers, &mut self.replicas, &self.config, out);
             self.storage.seal_if_idle(now, &self.config);
@@ -274,12 +275,15 @@ impl Broker {
         self.wake_fetches(group, out);
     }
 
-    /// Removes the replica of a deleted topic and fails the requests that wait on it.
+    /// Removes a replica that was deleted or moved away, and fails the requests that wait on it.
     pub(super) fn remove_group(&mut self, group: RaftGroupId, out: &mut Effects) {
         let outstanding = self.storage.outstanding(group);
         let removed = self.with_replicas(out, |replicas, cx| replicas.remove(group, outstanding, cx));
         let Some(tokens) = removed else { return };
-        self.cluster.leaders.remove(group);
+        // Clients and coordinators still need the route to a partition that has moved.
+        if self.replicas.image().is_none_or(|image| image.partition_of(group).is_none()) {
+            self.cluster.leaders.remove(group);
+        }
         self.traffic.remove(group);
         self.resume_all(tokens, out);
         if self.config.mutants.planted(Mutant::DroppedReadsForgotten) {

@@ -12,6 +12,7 @@ use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
 use crate::level::FeatureLevel;
 use crate::partition::producers::Producers;
+use crate::peer::moves::MoveReports;
 use crate::replica::Replicas;
 use crate::requests::view::{ControllerView, Damage, PartitionView, View};
 use crate::time::{Instant, Timestamp};
@@ -65,10 +66,11 @@ impl View for BrokerView<'_> {
     }
 
     fn in_sync_replicas(&self, group: RaftGroupId) -> Vec<NodeId> {
-        let Some((.., partition)) = self.replicas.image().and_then(|image| image.partition_of(group)) else {
+        let Some((image, (.., partition))) = self.replicas.image().and_then(|it| Some((it, it.partition_of(group)?)))
+        else {
             return Vec::new();
         };
-        let replicas = partition.replicas.iter().copied();
+        let replicas = image.listed_replicas(partition);
         let leader = self.leader(group).map(|leader| leader.node);
         // A successor's announcement can arrive before the Raft message that makes the local replica step down.
         let has_successor = leader.is_some_and(|leader| leader != self.config.node);
@@ -78,16 +80,28 @@ impl View for BrokerView<'_> {
             };
             return replicas.filter(in_sync).map(|(node, _)| node).collect();
         }
-        let removed = |node: NodeId| {
-            self.cluster.leaders.is_out_of_sync(group, node)
-                || self.is_down(node)
-                || partition.lost_replicas().any(|lost| lost == node)
+        // A leader's announcement omits the replicas that have not joined its configuration or have left it.
+        let moving = image.move_of(group).zip(leader);
+        let progress = moving.and_then(|(it, leader)| self.cluster.moves.reports.progress(leader, group, it.index));
+        let is_behind = |node: NodeId| match progress {
+            Some(progress) => !progress.in_sync.contains(&node),
+            None => self.cluster.leaders.is_out_of_sync(group, node) || image.is_adding(group, node),
         };
+        let removed =
+            |node: NodeId| is_behind(node) || self.is_down(node) || image.lost_replicas(partition).any(|it| it == node);
         replicas.map(|(node, _)| node).filter(|node| Some(*node) == leader || !removed(*node)).collect()
     }
 
     fn is_offline(&self, node: NodeId) -> bool {
         self.is_down(node)
+    }
+
+    fn move_reports(&self) -> &MoveReports {
+        &self.cluster.moves.reports
+    }
+
+    fn applied_index(&self, group: RaftGroupId) -> Index {
+        self.replicas.get(group).map_or(Index(0), |replica| replica.machine.applied)
     }
 
     fn last_contact(&self, node: NodeId) -> Option<Instant> {

@@ -25,6 +25,10 @@ pub(crate) enum Purpose {
     Request(Token),
     /// A request for new replica ids after journal damage.
     RenewReplicas,
+    /// The end of moves that this broker leads.
+    FinishMoves,
+    /// The balancer's changes.
+    Balance,
 }
 
 #[derive(Debug)]

@@ -3,11 +3,13 @@
 //!
 //! This module is independent of client requests. The caller that submits a command handles its outcome.
 
+mod balancer;
 pub(crate) mod commands;
 pub(crate) mod fencing;
 pub(crate) mod full_disk;
 pub(crate) mod leaders;
 pub(crate) mod members;
+pub(crate) mod moves;
 pub(crate) mod peers;
 pub(crate) mod preferred_leaders;
 mod voters;
@@ -47,6 +49,7 @@ pub(crate) struct Cluster {
     pub(crate) members: MemberTracker,
     pub(crate) commands: Commands,
     pub(crate) preferred: PreferredLeaders,
+    pub(crate) moves: moves::Moves,
     outbox: Vec<Envelope>,
     /// The newest feature level that each live broker supports.
     newest: BTreeMap<NodeId, FeatureLevel>,

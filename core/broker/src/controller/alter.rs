@@ -2,8 +2,7 @@
 //! results into responses.
 //!
 //! Each requested resource gets one result, in request order. Errors that do not depend on the metadata image are
-//! returned without proposing a command. The changes to one resource are atomic. Of a broker's configs, only
-//! the defaults for topic configs can be altered.
+//! returned without proposing a command. The changes to one resource are atomic.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -124,6 +123,7 @@ fn step(
             let alter = AlterBrokerConfigs::new(origin, broker.transpose()?, changes, replaces);
             // Older versions cannot decode this command, so it must not reach the log below its feature level.
             image.validate_broker_configs_level()?;
+            image.validate_dynamic_configs_level(&alter)?;
             Command::AlterBrokerConfigs(alter)
         }
         BROKER_LOGGER => return Err(invalid("The log level cannot change at runtime. Restart the broker with --log.")),

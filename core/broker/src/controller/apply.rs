@@ -298,8 +298,8 @@ impl Image {
         if let Some(broker) = self.brokers.get_mut(&node) {
             broker.retire(directory, RETIRED_DIRECTORIES_MAX);
         }
-        for partition in self.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
-            partition.renew(node);
+        for (group, _) in self.replicas_on(node).collect::<Vec<_>>() {
+            self.renew_replica(group, node);
         }
         admitted(false)
     }
@@ -314,19 +314,11 @@ impl Image {
             let message = format!("Broker {node} does not run on directory {directory}.");
             return Err(Rejection::new(ErrorCode::StaleBrokerEpoch, message));
         }
-        let (mut groups, mut unrecoverable) = (Vec::new(), Vec::new());
-        for partition in self.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
-            let holds = partition.replicas.iter().any(|(holder, _)| *holder == node);
-            if !holds || !lost.covers(partition.group) || Self::created_at(partition.group) > *known {
-                continue;
-            }
-            if partition.replicas.len() > 2 {
-                partition.renew(node);
-                groups.push(partition.group);
-            } else {
-                unrecoverable.push(partition.group);
-            }
-        }
+        let partitions = self.topics.values().flat_map(|topic| &topic.partitions);
+        let held = partitions.filter(|partition| self.replica_on(partition, node).is_some()).map(|it| it.group);
+        let affected = held.filter(|group| lost.covers(*group) && Self::created_at(*group) <= *known);
+        let (groups, unrecoverable): (Vec<_>, Vec<_>) = affected.partition(|group| self.can_rebuild(*group, node));
+        groups.iter().for_each(|group| self.renew_replica(*group, node));
         Ok(Applied::ReplicasRenewed { node, groups, unrecoverable })
     }
 
@@ -363,6 +355,7 @@ impl Image {
                 topic.configs.entry("retention.ms".to_owned()).or_insert_with(|| "-1".to_owned());
             }
         }
+        self.moves.is_upgraded |= self.level < FeatureLevel::SCALING && raise.level >= FeatureLevel::SCALING;
         self.level = raise.level;
         Ok(Applied::LevelRaised { level: raise.level })
     }
@@ -412,7 +405,11 @@ impl Image {
         let (id, layout) = self.added_partitions(create)?;
         let layout = self.place(layout, index);
         let added = (0..).zip(layout).map(|(nth, nodes)| PartitionInfo::new(Self::group_id(index, nth), nodes));
-        self.add_partitions(id, added.collect());
+        let added: Vec<PartitionInfo> = added.collect();
+        if !create.assignment.is_empty() {
+            self.pin(&added);
+        }
+        self.add_partitions(id, added);
         Ok(Applied::TopicAltered { id })
     }
 
@@ -549,7 +546,10 @@ impl Image {
         let layout = self.place(self.layout(&create)?, index);
         let partitions =
             (0..).zip(layout).map(|(partition, nodes)| PartitionInfo::new(Self::group_id(index, partition), nodes));
-        let partitions = partitions.collect();
+        let partitions: Vec<PartitionInfo> = partitions.collect();
+        if !create.assignment.is_empty() {
+            self.pin(&partitions);
+        }
         let id = self.topic_id(index);
         let former_deleted = self.last_deletion(&create.name).filter(|_| create.heirs);
         self.insert_topic(TopicInfo {
@@ -680,6 +680,7 @@ impl Image {
             return Err(Rejection::new(ErrorCode::InvalidTopicException, message));
         }
         let topic = self.remove_topic(topic.id);
+        self.forget_moves(&topic.partitions);
         let tombstone = Tombstone {
             id: topic.id,
             name: topic.name,

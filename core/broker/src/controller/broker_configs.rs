@@ -1,7 +1,8 @@
-//! The dynamic broker configs in the metadata image (KIP-226): defaults for topic configs, for the whole cluster or for
-//! one broker.
+//! The dynamic broker configs in the metadata image (KIP-226): defaults for topic configs, throttles and the settings of
+//! the balancer, for the whole cluster or for one broker.
 
-use super::command::AlterBrokerConfigs;
+use super::command::{AlterBrokerConfigs, Change};
+use super::configs::dynamic::{BALANCER_PREFIX, dynamic_config};
 use super::configs::{Overrides, TopicDefaults, changed_defaults};
 use super::image::{Image, Rejection};
 use crate::id::NodeId;
@@ -12,6 +13,29 @@ impl Image {
     /// Returns the defaults for topic configs on broker `node`, whose startup settings are `startup`.
     pub(crate) fn topic_defaults<'a>(&'a self, node: NodeId, startup: &'a Overrides) -> TopicDefaults<'a> {
         TopicDefaults { broker: self.broker_configs.get(&Some(node)), cluster: self.broker_configs.get(&None), startup }
+    }
+
+    /// Returns the trimmed value of a dynamic config of a broker, or else the cluster's default.
+    pub(crate) fn dynamic_value(&self, broker: Option<NodeId>, name: &str) -> Option<&str> {
+        let value = |scope: Option<NodeId>| self.broker_configs.get(&scope)?.get(name);
+        value(broker).or_else(|| value(None)).map(|value| value.trim_matches(|letter| letter <= ' '))
+    }
+
+    /// Like [`Self::dynamic_value`], for a config that is a number.
+    pub(crate) fn dynamic_number(&self, broker: Option<NodeId>, name: &str) -> Option<u64> {
+        self.dynamic_value(broker, name)?.parse::<i64>().ok().map(i64::unsigned_abs)
+    }
+
+    /// Fails with an error that names the upgrade if `alter` sets a config that needs feature level 9.
+    pub(super) fn validate_dynamic_configs_level(&self, alter: &AlterBrokerConfigs) -> Result<(), Rejection> {
+        let mut set = alter.changes.iter().filter(|(_, change)| **change != Change::Delete);
+        match set.find(|(name, _)| dynamic_config(name).is_some()) {
+            Some((name, _)) if self.level < FeatureLevel::SCALING => {
+                let message = self.level.too_low_for(&format!("Changes to {name}"), FeatureLevel::SCALING);
+                Err(Rejection::new(ErrorCode::InvalidRequest, message))
+            }
+            Some(_) | None => Ok(()),
+        }
     }
 
     /// Fails if the cluster's feature level has no dynamic broker configs.
@@ -33,7 +57,14 @@ impl Image {
             return Err(invalid(format!("Broker {node} is not registered.")));
         }
         let before = self.broker_configs.get(&alter.broker).filter(|_| !alter.replaces);
-        changed_defaults(before.unwrap_or(&Overrides::new()), &alter.changes, self.level).map_err(invalid)
+        let configs =
+            changed_defaults(before.unwrap_or(&Overrides::new()), &alter.changes, self.level).map_err(invalid)?;
+        match configs.keys().find(|name| name.starts_with(BALANCER_PREFIX)) {
+            Some(name) if alter.broker.is_some() => {
+                Err(invalid(format!("Cannot set {name} for one broker. Set it as a default of the cluster.")))
+            }
+            Some(_) | None => Ok(configs),
+        }
     }
 
     /// Returns whether applying commands could have given `broker`, or the cluster, these dynamic configs.

@@ -13,6 +13,7 @@
 //! Group and client configs are not defined. Broker configs appear only as the source of topic defaults.
 
 mod defaults;
+pub(crate) mod dynamic;
 mod values;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -12,6 +12,7 @@ pub use broker::StartupSetting;
 pub(crate) use broker::{BrokerDetails, StaticConfig};
 
 use super::command::Defaults;
+use super::configs::dynamic::DYNAMIC_CONFIGS;
 use super::configs::{DEFINITIONS, Definition, Overrides, Source, TopicDefaults};
 use super::image::{Image, Rejection};
 use super::{apply, names};
@@ -223,6 +224,20 @@ fn topic_config(
     Described::new(config.name, config.kind.code(), config.doc, synonyms)
 }
 
+/// Returns the dynamic configs that are set and are not defaults for topic configs.
+fn other_dynamic_configs(defaults: TopicDefaults<'_>, details: &BrokerDetails<'_>) -> Vec<Described> {
+    let described = DYNAMIC_CONFIGS.iter().filter_map(|config| {
+        let synonym =
+            |(value, source): (&str, Source)| Synonym::new(config.name, Some(config.canonical(value)), source);
+        let mut synonyms: Vec<Synonym> = defaults.values(config.name, config.name).map(synonym).collect();
+        synonyms.first()?;
+        let startup = details.startup.get(config.name);
+        synonyms.extend(startup.map(|setting| Synonym::new(config.name, setting.value.clone(), Source::Startup)));
+        Some(Described::new(config.name, config.kind.code(), config.doc, synonyms))
+    });
+    described.collect()
+}
+
 /// Returns the dynamic defaults of the cluster, ascending by name.
 fn cluster_defaults(defaults: TopicDefaults<'_>) -> Vec<Described> {
     let described = DEFINITIONS.iter().filter_map(|config| {
@@ -231,7 +246,8 @@ fn cluster_defaults(defaults: TopicDefaults<'_>) -> Vec<Described> {
         let synonyms = [Synonym::new(name, Some(value), Source::DynamicDefault)];
         Some(Described::new(name, config.kind.code(), config.doc, synonyms))
     });
-    let mut described: Vec<Described> = described.collect();
+    let others = other_dynamic_configs(TopicDefaults { broker: None, ..defaults }, &NO_DETAILS);
+    let mut described: Vec<Described> = described.chain(others).collect();
     described.sort_by(|left, right| left.name.cmp(&right.name));
     described
 }

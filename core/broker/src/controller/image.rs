@@ -14,9 +14,9 @@ use super::command::{Origin, TopicKind, TopicRef};
 use super::configs::{Overrides, TopicConfig, validate_all};
 use super::members::MembersState;
 use super::moves::{MovesApplied, MovesState};
+pub use super::rejection::Rejection;
 use super::{ORIGIN_WINDOW, PRODUCER_IDS_PER_BLOCK, TOMBSTONE_GROUPS_MAX, names};
 use crate::id::{ClusterId, DirectoryId, Index, NodeId, ProducerId, RaftGroupId, ReplicaId, TopicId};
-use crate::kafka::errors::ErrorCode;
 use crate::level::FeatureLevel;
 use crate::limits::TOPIC_PARTITIONS_MAX;
 use crate::membership::MembershipChange;
@@ -175,19 +175,22 @@ impl PartitionInfo {
         Self { group, founding: replicas.clone(), replicas, next_replica }
     }
 
-    /// Returns the brokers whose replica was lost with their disk while the partition had too few replicas to rebuild
-    /// it. Such a partition can never elect a leader again.
-    pub(crate) fn lost_replicas(&self) -> impl Iterator<Item = NodeId> {
-        let lost = |replica: &&(NodeId, ReplicaId)| self.replicas.len() <= 2 && !self.founding.contains(replica);
-        self.replicas.iter().filter(lost).map(|(node, _)| *node)
+    /// Returns the brokers of the target replicas, preferred leader first.
+    pub(crate) fn nodes(&self) -> impl Iterator<Item = NodeId> + Clone {
+        self.replicas.iter().map(|(node, _)| *node)
     }
 
-    /// Gives the replica on `node`, if there is one, a new id.
-    pub(super) fn renew(&mut self, node: NodeId) {
-        for replica in self.replicas.iter_mut().filter(|replica| replica.0 == node) {
-            replica.1 = self.next_replica;
-            self.next_replica = ReplicaId(self.next_replica.0 + 1);
-        }
+    /// Allocates a replica id.
+    pub(super) fn take_replica_id(&mut self) -> ReplicaId {
+        let next = ReplicaId(self.next_replica.0 + 1);
+        std::mem::replace(&mut self.next_replica, next)
+    }
+
+    /// For a partition that was never moved: the brokers whose disk was replaced while the other replicas were too few
+    /// to rebuild theirs.
+    pub(super) fn replaced_beyond_repair(&self) -> impl Iterator<Item = NodeId> {
+        let lost = |replica: &&(NodeId, ReplicaId)| self.replicas.len() <= 2 && !self.founding.contains(replica);
+        self.replicas.iter().filter(lost).map(|(node, _)| *node)
     }
 }
 
@@ -337,30 +340,6 @@ impl Applied {
         }
     }
 }
-
-/// The reason a command was rejected, for the response to the client.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Rejection {
-    /// The error code that Kafka returns in the same situation.
-    pub error: ErrorCode,
-    /// The human-readable error message.
-    pub message: String,
-}
-
-impl Rejection {
-    /// Creates a rejection.
-    pub fn new(error: ErrorCode, message: impl Into<String>) -> Self {
-        Self { error, message: message.into() }
-    }
-}
-
-impl std::fmt::Display for Rejection {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{}: {}", self.error, self.message)
-    }
-}
-
-impl std::error::Error for Rejection {}
 
 /// The metadata of a cluster.
 ///
@@ -542,16 +521,22 @@ impl Image {
         Some((topic, *partition, &topic.partitions[usize::try_from(*partition).expect("not negative")]))
     }
 
+    /// Returns the partition of a Raft group that exists.
+    pub(super) fn partition_mut(&mut self, group: RaftGroupId) -> &mut PartitionInfo {
+        let (id, index) = self.groups[&group];
+        &mut self.topics.get_mut(&id).expect("every partition has a topic").partitions[index.unsigned_abs() as usize]
+    }
+
     /// Returns the total number of partitions in the cluster.
     pub fn partitions(&self) -> usize {
         self.groups.len()
     }
 
-    /// Returns the replicas assigned to a broker, ordered by Raft group.
+    /// Returns the replicas assigned to a broker, including those that are being removed, ordered by Raft group.
     pub fn replicas_on(&self, node: NodeId) -> impl Iterator<Item = (RaftGroupId, ReplicaId)> {
         self.groups.keys().filter_map(move |group| {
             let (_, _, partition) = self.partition_of(*group)?;
-            partition.replicas.iter().find(|(holder, _)| *holder == node).map(|(_, replica)| (*group, *replica))
+            Some((*group, self.replica_on(partition, node)?))
         })
     }
 
@@ -719,6 +704,7 @@ impl Image {
             "controller replica ids are below next_controller"
         );
         assert_eq!(self.groups.len(), partitions);
+        assert!(self.has_consistent_moves(), "the moves agree with their partitions");
         assert_eq!(self.tombstone_index.len(), self.tombstones.len());
         for (index, tombstone) in &self.tombstones {
             assert!(*index <= self.applied);

@@ -14,6 +14,7 @@
 //! group that elects its own.
 //!
 //! - [`names`], [`configs`] and [`placement`] hold the rules for topic names, topic configs and replica placement.
+//! - [`moves`] holds the moves of replicas, which operators and the balancer start.
 //! - [`topics`] and [`alter`] turn admin requests into commands, and command results into responses.
 //! - [`responses`] and [`describe`] serve read-only requests from an image.
 //!
@@ -23,6 +24,7 @@ pub mod alter;
 mod apply;
 mod apply_members;
 mod apply_moves;
+pub(crate) mod balance;
 mod broker_configs;
 pub mod command;
 pub mod configs;
@@ -31,13 +33,16 @@ mod digest;
 pub mod image;
 mod member_queries;
 pub mod members;
+pub(crate) mod move_queries;
 pub mod moves;
 pub mod names;
 mod origin;
 pub mod placement;
+mod rejection;
 pub mod responses;
 mod security;
 pub mod snapshot;
+pub(crate) mod survivors;
 pub mod topics;
 
 pub use apply::TopicShape;

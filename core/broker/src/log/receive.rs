@@ -180,6 +180,8 @@ pub struct SnapshotReceiver {
     op: Option<(u64, Op)>,
     next_tag: u64,
     full: bool,
+    /// Whether a throttle has withheld the next chunk request.
+    throttled: bool,
     /// Partial files from an earlier snapshot offer, which may be reusable.
     salvage: BTreeMap<(FileKind, Offset), Item>,
     discards: Vec<FileId>,
@@ -220,6 +222,7 @@ impl SnapshotReceiver {
             op: None,
             next_tag: 1,
             full: false,
+            throttled: false,
             salvage: BTreeMap::new(),
             discards: Vec::new(),
             pinned: BTreeSet::new(),
@@ -341,6 +344,12 @@ impl SnapshotReceiver {
         (self.copied, self.total)
     }
 
+    /// Returns the size of the snapshot's records that this replica has, once the list of segments has arrived.
+    pub(crate) fn held_bytes(&self) -> Option<u64> {
+        let size: u64 = self.state.as_ref()?.segments.iter().map(|segment| segment.len).sum();
+        Some(size.saturating_sub(self.total.saturating_sub(self.copied)))
+    }
+
     /// Returns whether any segment data had to be fetched, and whether any local data was reused.
     pub fn suffix(&self) -> (bool, bool) {
         (self.segments, self.reused)
@@ -370,6 +379,12 @@ impl SnapshotReceiver {
 
     /// Returns the chunk requests to send now.
     pub fn chunk_requests(&mut self) -> Vec<ChunkRequest> {
+        self.chunk_requests_within(|_| true)
+    }
+
+    /// Like [`Self::chunk_requests`], but requests a new chunk only if `admit` accepts its length.
+    pub(crate) fn chunk_requests_within(&mut self, mut admit: impl FnMut(u32) -> bool) -> Vec<ChunkRequest> {
+        self.throttled = false;
         while self.requested.len() < COPY_PULLS_MAX && self.chunks.len() < COPY_PULLS_MAX {
             let (item, file, at, end) = match &self.stage {
                 Stage::Blob if self.blob_requested_to < self.manifest.state_len => {
@@ -383,6 +398,10 @@ impl SnapshotReceiver {
                 Stage::Blob | Stage::Sync | Stage::Store { .. } | Stage::Ready { .. } | Stage::Failed(_) => break,
             };
             let len = u32::try_from(end - at).unwrap_or(u32::MAX).min(self.chunk_bytes);
+            if !admit(len) {
+                self.throttled = true;
+                break;
+            }
             match item {
                 None => self.blob_requested_to += u64::from(len),
                 Some(index) => self.items[index].requested_to += u64::from(len),

@@ -10,6 +10,7 @@ mod in_sync;
 mod member_state;
 mod members;
 mod messages;
+mod moves;
 mod proposals;
 mod snapshot;
 
@@ -35,6 +36,7 @@ use crate::mutants::Mutant;
 use crate::rng::mix;
 
 pub(super) use self::disk::entry_digest;
+pub(crate) use self::moves::{MoveGoal, MoveStep};
 
 /// One replica of a Raft group.
 ///
@@ -75,6 +77,8 @@ pub struct RaftGroup {
     conf: Conf,
     /// The index at which `conf` took effect.
     conf_index: Index,
+    /// If the latest configuration entry changed no member: the controller log index that it was based on. Otherwise 0.
+    confirmed_at: Index,
     /// The node of each replica that this one may exchange messages with: the members, and other replicas learned of.
     addresses: BTreeMap<ReplicaId, NodeId>,
     /// The addresses known only from the replica's own messages. Limited to one per node, so that the size of the
@@ -82,6 +86,8 @@ pub struct RaftGroup {
     unconfirmed: BTreeMap<NodeId, ReplicaId>,
     /// Whether the checkpoint record of a received snapshot is being written.
     frozen: bool,
+    /// Whether the replica has left its Raft group for good.
+    stopped: bool,
     /// Whether the state machine has lost its state. The replica still votes and stores entries, but campaigns only as
     /// a last resort.
     campaign_disabled: bool,
@@ -196,9 +202,11 @@ impl RaftGroup {
             persisted: last,
             conf,
             conf_index: if recovered_conf { checkpoint.0 } else { Index(0) },
+            confirmed_at: Index(0),
             addresses,
             unconfirmed: BTreeMap::new(),
             frozen: false,
+            stopped: false,
             campaign_disabled: false,
             leaderless: 0,
             catch_up: CatchUp::default(),
@@ -342,7 +350,7 @@ impl RaftGroup {
     pub fn tick(&mut self) {
         self.raw.mut_store().tick();
         self.write_ticks = self.write_ticks.saturating_add(u32::from(!self.writes.is_empty()));
-        if self.frozen {
+        if self.frozen || self.stopped {
             return;
         }
         let quiet = self.leading() && self.applied == self.last();

@@ -47,6 +47,7 @@ mod types;
 mod window;
 
 pub(crate) use adapter::is_change;
+pub(crate) use group::{MoveGoal, MoveStep};
 
 pub use adapter::{Offered, Refused};
 pub use change::{Change, Member};

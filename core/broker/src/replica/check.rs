@@ -49,6 +49,9 @@ pub(crate) struct BeforeRequest(Vec<(RaftGroupId, Index, ActiveSegment, bool)>);
 
 impl Replica {
     fn check_settled(&self, journal: &Journal, in_flight: usize, config: &Config) {
+        if self.recovery.is_some() {
+            return;
+        }
         let (raft, machine, log) = (&self.raft, &self.machine, &self.machine.log);
         let installs = self.transfer.is_installing() && !self.transfer.is_repairing();
         raft.check_settled(journal, self.checkpoint_index, self.check_repair(), self.is_state_lost(), installs);
@@ -411,7 +414,7 @@ impl ReplicaBeforeTick {
             let sends_snapshot = self.timers.1 > 0 || replica.raft.check_timers().1 > 0 || !self.copies.is_empty();
             let frees = pinned && replica.checkpoint_index < replica.machine.applied;
             assert!(
-                !blocked && (self.checkpoint_due || sends_snapshot || frees),
+                !blocked && (self.checkpoint_due || sends_snapshot || frees || replica.recovery.is_some()),
                 "no checkpoint starts without a reason"
             );
         }

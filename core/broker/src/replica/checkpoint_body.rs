@@ -1,12 +1,20 @@
 //! The body of a checkpoint record in the journal: the checkpoint's manifest and the Raft configuration.
+//!
+//! From version 4 on, the record of a replica that results from a move also holds its replica id. Such a replica starts
+//! with a record that holds nothing else.
 
 use bytes::Bytes;
 use prost::Message as _;
 
+use crate::controller::move_queries::Owner;
 use crate::halt::{Unreadable, decode_exact};
+use crate::id::ReplicaId;
 use crate::level::FeatureLevel;
 use crate::log::Manifest;
 use crate::raft::Conf;
+
+/// The first version that can hold a replica id.
+const OWNER_VERSION: u32 = 4;
 
 /// The decoded body of a checkpoint record.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -26,30 +34,41 @@ struct Wire {
     manifest: Bytes,
     #[prost(bytes = "bytes", tag = "3")]
     conf: Bytes,
+    /// Since version 4.
+    #[prost(uint64, optional, tag = "4")]
+    replica: Option<u64>,
 }
 
 impl CheckpointBody {
-    pub(crate) fn encode(&self) -> Bytes {
-        let wire = Wire { version: self.version, manifest: self.manifest.encode(), conf: self.conf.encode() };
-        wire.encode_to_vec().into()
+    pub(crate) fn encode(&self, Owner(replica): Owner) -> Bytes {
+        let version = if replica.is_some() { self.version.max(OWNER_VERSION) } else { self.version };
+        let replica = replica.map(|replica| replica.0);
+        Wire { version, manifest: self.manifest.encode(), conf: self.conf.encode(), replica }.encode_to_vec().into()
     }
 
-    /// Decodes the output of [`CheckpointBody::encode`], for a broker that supports feature levels up to `newest`.
-    pub(crate) fn decode(bytes: Bytes, newest: FeatureLevel) -> Result<Self, Unreadable> {
+    /// Encodes the first record of a replica, which has no checkpoint.
+    pub(crate) fn encode_first(replica: ReplicaId) -> Bytes {
+        Wire { version: OWNER_VERSION, replica: Some(replica.0), ..Wire::default() }.encode_to_vec().into()
+    }
+
+    /// Decodes either kind of record, for a broker that supports feature levels up to `newest`.
+    pub(crate) fn decode(bytes: Bytes, newest: FeatureLevel) -> Result<(Owner, Option<Self>), Unreadable> {
         let wire: Wire = decode_exact(bytes)?;
         Unreadable::version(wire.version, newest.formats().checkpoint)?;
-        Ok(Self {
-            version: wire.version,
-            manifest: Manifest::decode(wire.manifest).map_err(Unreadable::malformed)?,
-            conf: Conf::decode(wire.conf).map_err(Unreadable::malformed)?,
-        })
+        let owner = Owner(wire.replica.map(ReplicaId));
+        if wire.replica.is_some() && wire.manifest.is_empty() && wire.conf.is_empty() {
+            return Ok((owner, None));
+        }
+        let manifest = Manifest::decode(wire.manifest).map_err(Unreadable::malformed)?;
+        let conf = Conf::decode(wire.conf).map_err(Unreadable::malformed)?;
+        Ok((owner, Some(Self { version: wire.version, manifest, conf })))
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::{FileId, FileKind, NodeId, Offset, ReplicaId};
+    use crate::id::{FileId, FileKind, NodeId, Offset};
 
     #[test]
     fn version_1_is_written_and_read() {
@@ -65,16 +84,17 @@ mod tests {
             },
             conf: Conf::of(&[(NodeId(1), ReplicaId(11), true), (NodeId(2), ReplicaId(12), false)]),
         };
-        let hex: String = body.encode().iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex: String = body.encode(Owner(None)).iter().map(|byte| format!("{byte:02x}")).collect();
         let golden = "08011219080110878080808380808004186420effdb6f50d28ac0230021a100801120201021a020b0c22010b2a010c";
         assert_eq!(hex, golden);
-        assert_eq!(CheckpointBody::decode(body.encode(), FeatureLevel::FIRST), Ok(body));
+        let decoded = CheckpointBody::decode(body.encode(Owner(None)), FeatureLevel::FIRST);
+        assert_eq!(decoded, Ok((Owner(None), Some(body))));
     }
 
     #[test]
     fn newer_version_is_distinguished_from_damage() {
         let read = |bytes: Bytes| CheckpointBody::decode(bytes, FeatureLevel::FIRST);
-        let newer = Wire { version: 2, manifest: Bytes::from_static(b"something new"), conf: Bytes::new() };
+        let newer = Wire { version: 2, manifest: Bytes::from_static(b"something new"), ..Wire::default() };
         assert!(matches!(read(newer.encode_to_vec().into()), Err(Unreadable::Newer(_))));
         assert!(matches!(read(Bytes::from_static(b"\x08\x01\x50\x01")), Err(Unreadable::Newer(_))), "an unknown field");
         assert!(matches!(read(Bytes::from_static(b"\xff")), Err(Unreadable::Malformed(_))));

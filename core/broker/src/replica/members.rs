@@ -3,7 +3,7 @@
 
 use super::Replicas;
 use crate::id::{Index, NodeId, RaftGroupId};
-use crate::raft::Member;
+use crate::raft::{Member, MoveStep};
 
 impl Replicas {
     /// Returns the members that the image assigns to a Raft group, or `None` if the image does not know the group.
@@ -17,9 +17,10 @@ impl Replicas {
         Some(partition.replicas.iter().map(|(node, replica)| (*node, *replica, true)).collect())
     }
 
-    /// Returns whether the image makes this broker a voter of the Raft group.
+    /// Returns whether the image makes this broker a voter of the Raft group, and no move is still adding it.
     pub(crate) fn should_vote(&self, group: RaftGroupId, own: NodeId) -> bool {
         self.target(group).is_some_and(|target| target.iter().any(|member| member.0 == own && member.2))
+            && !self.image().is_some_and(|image| image.is_adding(group, own))
     }
 
     /// Advances every locally led Raft group by one configuration change towards its target members.
@@ -27,6 +28,10 @@ impl Replicas {
         let image_index =
             self.running.get(&RaftGroupId::CONTROLLER).map_or(Index(0), |controller| controller.machine.applied);
         for group in std::mem::take(&mut self.reconfiguring) {
+            if self.image().is_some_and(|image| image.move_of(group).is_some()) {
+                self.moves.led.entry(group).or_insert((Index(0), MoveStep::Changing));
+                continue;
+            }
             let Some(target) = self.target(group) else { continue };
             let Some(replica) = self.running.get_mut(&group).filter(|replica| replica.raft.leading()) else {
                 continue;
@@ -56,11 +61,14 @@ impl Replicas {
         }
     }
 
-    /// Gives a replica the broker ids of its target members, and queues its Raft group for reconfiguration.
-    pub(super) fn set_addresses(&mut self, group: RaftGroupId) {
+    /// Gives a replica the broker ids of its listed members, and queues its Raft group for reconfiguration.
+    pub(crate) fn set_addresses(&mut self, group: RaftGroupId) {
         let Some(target) = self.target(group) else { return };
+        let removing = self.image().and_then(|image| image.move_of(group)).map(|running| running.removing.clone());
         if let Some(replica) = self.running.get_mut(&group) {
-            replica.raft.set_addresses(target.iter().map(|member| (member.0, member.1)));
+            replica
+                .raft
+                .set_addresses(target.iter().map(|member| (member.0, member.1)).chain(removing.unwrap_or_default()));
             self.reconfiguring.insert(group);
         }
     }

@@ -12,7 +12,9 @@ mod checkpoint_body;
 mod compaction;
 mod controller_recovery;
 mod follower_lag;
+mod forced;
 mod members;
+mod moves;
 mod quiescence;
 mod reclaim;
 mod recovering;
@@ -32,10 +34,12 @@ use transfer::Transfer;
 
 use crate::config::{Config, Options};
 use crate::controller::configs::TopicConfig;
+use crate::controller::move_queries::Owner;
+use crate::controller::moves::Recovery;
 use crate::coverage;
 use crate::effect::Effects;
 use crate::event::Event;
-use crate::id::{FileId, FileIds, Index, Offset, RaftGroupId, Term};
+use crate::id::{FileId, FileIds, Index, Offset, RaftGroupId, ReplicaId, Term};
 use crate::journal::{self, Journal, Mark, Ticket};
 use crate::level::FeatureLevel;
 use crate::log::Manifest;
@@ -47,6 +51,7 @@ use crate::time::{Instant, Now, Timestamp};
 pub(crate) use check::{BeforeRequest, BeforeTick};
 pub(crate) use compaction::LogJob;
 pub(crate) use follower_lag::FollowersInWindow;
+pub(crate) use moves::BrokerHealth;
 pub(crate) use set::{Message, Part, Replicas};
 pub(crate) use settle::{AppliedEntry, Settled, Tokens};
 pub(crate) use start::Assignment;
@@ -87,6 +92,10 @@ pub(crate) struct Replica {
     pub(crate) raft: RaftGroup,
     pub(crate) machine: Machine,
     pub(crate) config: TopicConfig,
+    /// What its checkpoint records say about its replica id.
+    owner: Owner,
+    /// The forced recovery whose checkpoint is in flight. The state machine is then ahead of the Raft log.
+    recovery: Option<Recovery>,
     checkpoint: Checkpoint,
     /// A checkpoint record in flight that repeats the last checkpoint without its expired segments.
     removing: Option<(Ticket, Manifest)>,
@@ -136,7 +145,7 @@ impl Replica {
     /// Starts a replica whose committed entries have been applied.
     fn start(setup: Setup, recovering: Recovering, config: TopicConfig, out: &mut Effects) -> Self {
         let Recovering { hard, checkpoint, base, entries, released_changes, machine, conf, lost, .. } = recovering;
-        let Recovering { rewriting, unknown, .. } = recovering;
+        let Recovering { rewriting, unknown, owner, .. } = recovering;
         let (mutants, (checkpoint_index, checkpoint_term)) = (setup.mutants, checkpoint);
         let checkpoint_conf = conf.clone().unwrap_or_else(|| Conf::of(&setup.members));
         let recovered = Recovered { hard, applied: machine.applied, base, entries, conf };
@@ -148,6 +157,8 @@ impl Replica {
             raft,
             machine,
             config,
+            owner,
+            recovery: None,
             checkpoint: Checkpoint::Idle,
             removing: None,
             rewriting,
@@ -225,7 +236,8 @@ impl Replica {
         // The feature level never falls, so this version is at least that of the referenced state file.
         let version = level.formats().checkpoint;
         let body = CheckpointBody { version, manifest: manifest.clone(), conf: self.checkpoint_conf.clone() };
-        let mark = Mark { applied: self.checkpoint_index, applied_term: self.checkpoint_term, body: body.encode() };
+        let body = body.encode(self.owner);
+        let mark = Mark { applied: self.checkpoint_index, applied_term: self.checkpoint_term, body };
         self.removing = Some((journal.mark(self.raft.id(), mark), manifest));
         true
     }
@@ -331,8 +343,18 @@ impl Replica {
             return;
         }
         let body = CheckpointBody { version, manifest: manifest.clone(), conf: self.conf.clone() };
-        let ticket =
-            journal.mark(self.raft.id(), Mark { applied: applied.0, applied_term: applied.1, body: body.encode() });
+        let mark = |owner| Mark { applied: applied.0, applied_term: applied.1, body: body.encode(owner) };
+        let ticket = match self.recovery {
+            None => journal.mark(self.raft.id(), mark(self.owner)),
+            Some(Recovery { replica, index, term, .. }) => {
+                journal.hard_state(
+                    self.raft.id(),
+                    journal::HardState { term, vote: ReplicaId(0), commit: index },
+                    false,
+                );
+                journal.install(self.raft.id(), mark(Owner(Some(replica))))
+            }
+        };
         self.checkpoint = Checkpoint::Recording { ticket, applied };
     }
 
@@ -359,6 +381,9 @@ impl Replica {
             (self.checkpoint_index, self.checkpoint_term) = applied;
             self.machine.log.checkpoint_recorded();
             self.checkpoint_conf = self.conf.clone();
+            if let Some(recovery) = self.recovery.take() {
+                self.finish_recovery(recovery, out);
+            }
             self.raft.checkpointed(applied.0, applied.1, &self.checkpoint_conf);
             out.event(Event::Checkpointed { group: self.raft.id(), applied: applied.0 });
         }
@@ -411,7 +436,7 @@ impl Replica {
         self.raft.check();
         self.machine.log.check();
         assert_eq!(
-            self.raft.applied_index(),
+            self.recovery.map_or(self.raft.applied_index(), |recovery| recovery.index),
             self.machine.applied,
             "Raft and the state machine agree on the applied index"
         );

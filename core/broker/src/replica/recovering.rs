@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::{Assignment, Replicas, committed, emit_applied};
+use crate::controller::move_queries::Owner;
 use crate::coverage;
 use crate::effect::Effects;
 use crate::event::Event;
@@ -18,6 +19,7 @@ use crate::raft::{Conf, is_change};
 /// A replica that was recovered from disk but not started yet. The metadata image may not have its topic yet.
 #[derive(Debug)]
 pub(crate) struct Recovering {
+    pub(super) owner: Owner,
     pub(super) hard: journal::HardState,
     /// The index and term of the last checkpoint.
     pub(super) checkpoint: (Index, Term),
@@ -47,6 +49,7 @@ impl Recovering {
     pub(super) fn new(machine: Machine, RecoveredGroup { hard, entries, .. }: RecoveredGroup) -> Self {
         let start = (Index(0), Term(0));
         Self {
+            owner: Owner::default(),
             hard,
             checkpoint: start,
             base: start,

@@ -13,11 +13,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::compaction::Compactions;
 use super::follower_lag::FollowerLag;
+use super::moves::LocalMoves;
 use super::quiescence::Quiescence;
 use super::reclaim::Reclaimer;
 use super::recovering::ReplayBacklog;
 use super::suspended::Suspended;
-use super::transfer::Pulls;
+use super::transfer::{Pulls, Throttles};
 use super::{Checkpoint, Cx, Recovering, Replica, Tokens};
 use crate::config::Config;
 use crate::controller::image::Image;
@@ -128,6 +129,8 @@ pub(crate) struct Replicas {
     /// The replicas that are downloading a snapshot. Finished downloads are removed lazily.
     pub(super) downloading: BTreeSet<RaftGroupId>,
     pub(super) pulls: Pulls,
+    pub(super) throttles: Throttles,
+    pub(super) moves: LocalMoves,
     pub(crate) loads: Loads,
     pub(crate) reclaimer: Reclaimer,
     pub(crate) follower_lag: FollowerLag,
@@ -244,9 +247,9 @@ impl Replicas {
         })
     }
 
-    /// Removes the replica of a deleted topic and schedules the deletion of its files. `outstanding` is the number of
-    /// its disk operations in flight. Returns the tokens of its pending proposals and reads, or `None` if there is no
-    /// such replica.
+    /// Removes a replica that was deleted or moved away, and schedules the deletion of its files. `outstanding` is the
+    /// number of its disk operations in flight. Returns the tokens of its pending proposals and reads, or `None` if there
+    /// is no such replica.
     pub(crate) fn remove(&mut self, group: RaftGroupId, outstanding: u64, cx: &mut Cx<'_>) -> Option<Tokens> {
         let (files, tokens): (BTreeSet<FileId>, _) = if let Some(mut replica) = self.running.remove(&group) {
             self.reclaimer.remove_log(&mut replica.machine.log);

@@ -11,7 +11,7 @@ use crate::log;
 use crate::mutants::Mutant;
 use crate::partition::state_machine::Outcome;
 use crate::peer::GroupMessage;
-use crate::raft::{Output, Refused, Token};
+use crate::raft::{Output, Refused, Token, is_change};
 use crate::time::Instant;
 
 /// The tokens of proposals and read barriers that finished without applying an entry.
@@ -156,7 +156,11 @@ impl Replicas {
         // On a full disk, the remaining journal space is reserved for elections and controller commands. Drop partition
         // entries as if the network had lost them.
         let bytes = message.raft.entries.iter().map(|entry| entry.data.len() as u64).sum();
-        if group != RaftGroupId::CONTROLLER && bytes > 0 && !cx.journal.can_accept(bytes) {
+        if group != RaftGroupId::CONTROLLER
+            && bytes > 0
+            && !cx.journal.can_accept(bytes)
+            && !self.advances_move(&message)
+        {
             self.dropped_for_space |= !cx.journal.has_space_for(bytes);
             return;
         }
@@ -175,6 +179,12 @@ impl Replicas {
             }
         }
         self.dirty.insert(group);
+    }
+
+    /// Returns whether a message has a configuration entry for a move, which may be the way off a full disk.
+    fn advances_move(&self, message: &GroupMessage) -> bool {
+        self.image().is_some_and(|image| image.move_of(message.group).is_some())
+            && message.raft.entries.iter().any(|entry| is_change(entry.kind))
     }
 
     /// Takes the next replica to settle.
@@ -252,7 +262,10 @@ impl Replicas {
         let replica = self.running.get_mut(&group)?;
         let mut output = Output::default();
         replica.raft.durable(durable, cx.out, &mut output);
+        // The checkpoint of a forced recovery drops the replica's entries.
+        self.window_bytes -= replica.raft.window_bytes();
         replica.checkpoint_durable(durable, cx.out);
+        self.window_bytes += replica.raft.window_bytes();
         if replica.raft.waits_for_disk() || replica.is_recording_checkpoint() || replica.transfer.is_installing() {
             self.awaiting_journal.insert(group);
         }

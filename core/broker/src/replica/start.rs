@@ -1,6 +1,7 @@
 //! Starts replicas once the metadata image assigns them to this broker, either from recovered state or empty.
 //!
-//! A Raft group that is in the journal but not yet in the image is kept. Only its topic's tombstone removes it.
+//! A Raft group that is in the journal but not yet in the image is kept. Only its topic's tombstone or a finished
+//! move removes it.
 
 use std::collections::BTreeSet;
 
@@ -10,10 +11,11 @@ use crate::config::Config;
 use crate::controller::command::TopicKind;
 use crate::controller::configs::TopicConfig;
 use crate::controller::image::{Controller, Image};
+use crate::controller::move_queries::Owner;
 use crate::formation::BootstrapRecord;
 use crate::halt::Halt;
-use crate::id::{FileId, Index, NodeId, ProducerId, RaftGroupId, ReplicaId};
-use crate::journal::{self, RecoveredGroup};
+use crate::id::{FileId, Index, NodeId, ProducerId, RaftGroupId, ReplicaId, Term};
+use crate::journal::{self, Mark, RecoveredGroup};
 use crate::log::{self, Log};
 use crate::partition::producers::Producers;
 use crate::partition::state_machine::{Machine, ReplicatedState, producers};
@@ -30,6 +32,9 @@ pub(crate) struct Assignment {
     pub(crate) kind: TopicKind,
     /// Producers with an id below this may start at any sequence number.
     pub(crate) heirs_below: ProducerId,
+    pub(crate) owner: Owner,
+    /// The replica takes no part in Raft if its applied index is below this one.
+    pub(crate) stopped_below: Index,
 }
 
 fn log_settings(config: &Config) -> log::Settings {
@@ -79,9 +84,12 @@ impl Replicas {
         let mark = recovered.mark.take();
         let mut recovering = Recovering::new(empty_machine(group, config, bootstrap), recovered);
         recovering.deferred_last = deferred_last;
-        if let Some(mark) = mark {
-            let body = CheckpointBody::decode(mark.body, config.newest_level);
-            let body = body.map_err(|bad| bad.halt(format_args!("the checkpoint record of Raft group {group}")))?;
+        let decoded = mark.as_ref().map(|mark| CheckpointBody::decode(mark.body.clone(), config.newest_level));
+        let (owner, body) = (decoded.transpose())
+            .map_err(|bad| bad.halt(format_args!("the checkpoint record of Raft group {group}")))?
+            .unwrap_or_default();
+        recovering.owner = owner;
+        if let Some((mark, body)) = mark.zip(body) {
             let machine = &mut recovering.machine;
             machine.log = Log::restore(log_settings(config), body.manifest);
             machine.log.plant(config.mutants);
@@ -153,9 +161,14 @@ impl Replicas {
             let empty = RecoveredGroup { hard: journal::HardState::default(), mark: None, entries: Vec::new() };
             Recovering::new(empty_machine(group, cx.config, bootstrap), empty)
         });
+        recovering.owner = assignment.owner;
+        if let Some(replica) = assignment.owner.0.filter(|_| !known) {
+            let body = CheckpointBody::encode_first(replica);
+            cx.journal.mark(group, Mark { applied: Index(0), applied_term: Term(0), body });
+        }
         recovering.assign(&assignment, cx.out);
         recovering.apply_committed(group, cx.journal, cx.out);
-        let Assignment { replica, members, config, .. } = assignment;
+        let Assignment { replica, members, config, stopped_below, .. } = assignment;
         let settings = &cx.config.settings;
         let setup = Setup {
             group,
@@ -171,6 +184,9 @@ impl Replicas {
         let segment_bytes = settings.segment_bytes(&config);
         let mut replica = Replica::start(setup, recovering, config, cx.out);
         replica.machine.log.set_segment_bytes(segment_bytes);
+        if replica.machine.applied < stopped_below {
+            replica.raft.stop();
+        }
         // A sole voter need not wait for an election timeout.
         replica.raft.tick_if_alone();
         self.window_bytes += replica.raft.window_bytes();

@@ -8,7 +8,7 @@
 //! earlier incarnation may have used any other id and lost that state too.
 //!
 //! With one or two replicas, the others are not a majority and cannot restore the group. Such a partition stays
-//! suspended, and clients get a storage error, until its topic is deleted. Its files can no longer be identified, so no
+//! suspended, and clients get a storage error, until it is recovered or deleted. Its files can no longer be identified, so no
 //! unreferenced file is removed in the meantime, including the old files of groups that were rebuilt.
 //!
 //! [`crate::journal`] detects the damage.
@@ -94,7 +94,13 @@ impl Suspended {
         }
     }
 
-    /// Drops a suspended Raft group whose topic was deleted.
+    /// Requests new ids again for the unrecoverable Raft groups, because one of them can be rebuilt now. The result
+    /// replaces the whole set, so the request must cover all of them.
+    pub(crate) fn retry(&mut self) {
+        self.groups.append(&mut self.unrecoverable);
+    }
+
+    /// Drops a suspended Raft group whose replica was deleted or moved away.
     pub(crate) fn removed(&mut self, group: RaftGroupId, journal: &mut Journal) {
         let unrecoverable = self.unrecoverable.remove(&group);
         if self.groups.remove(&group) || unrecoverable {

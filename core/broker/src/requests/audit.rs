@@ -5,10 +5,13 @@ use std::collections::BTreeMap;
 use tidelog_protocol::security::AclOperation::{self, Alter, AlterConfigs, Create, Delete};
 use tidelog_protocol::security::{CLUSTER_RESOURCE, ResourceType};
 
+use super::elections::Mode;
 use super::{Caller, Cx};
 use crate::controller::members::DrainAction;
 use crate::event::Event;
-use crate::kafka::messages::{AlterConfigsResponse, IncrementalAlterConfigsResponse};
+use crate::kafka::messages::{
+    AlterConfigsResponse, AlterPartitionReassignmentsRequest, IncrementalAlterConfigsResponse,
+};
 use crate::kafka::{ErrorCode, RequestBody, ResponseBody};
 use crate::security::{AuditRecord, NAME_BYTES_MAX};
 
@@ -88,6 +91,12 @@ pub(super) fn details(body: &RequestBody) -> Option<Details> {
                     .collect(),
             )
         }
+        RequestBody::AlterPartitionReassignments(request) => Some(reassignment_details(request)),
+        RequestBody::ElectLeaders(request) => match Mode::of(request.election_type)? {
+            Mode::Preferred => of_cluster("preferred election".to_owned()),
+            Mode::Unclean { is_dry_run: false, .. } => of_cluster("unclean election".to_owned()),
+            Mode::Unclean { is_dry_run: true, .. } => None,
+        },
         RequestBody::OffsetDelete(request) => {
             Some(Details::from([(request.group_id.clone(), join(&mut request.topics.iter().map(|it| &*it.name)))]))
         }
@@ -102,6 +111,52 @@ pub(super) fn details(body: &RequestBody) -> Option<Details> {
             Some(DrainAction::Unregister) | None => format!("broker {}", request.broker_id),
         }),
         _ => None,
+    }
+}
+
+/// Describes the change of each partition, under the name `topic-index`.
+fn reassignment_details(request: &AlterPartitionReassignmentsRequest) -> Details {
+    let mut details = Details::new();
+    for topic in &request.topics {
+        for partition in &topic.partitions {
+            let change = match partition.replicas.as_deref() {
+                None => "cancel".to_owned(),
+                Some([]) if partition.unpin => "unpin".to_owned(),
+                Some([]) => format!("replication factor {}", partition.replication_factor),
+                Some(brokers) => format!("brokers {brokers:?}"),
+            };
+            details.entry(partition_name(&topic.name, partition.partition_index)).or_insert(change);
+        }
+    }
+    details
+}
+
+/// The topic's name is shortened, because a request holds it only once for any number of partitions.
+fn partition_name(topic: &str, index: i32) -> String {
+    format!("{}-{index}", topic.chars().take(NAME_BYTES_MAX).collect::<String>())
+}
+
+/// Records the result for each partition of a reassignment or an election.
+fn partition_results(cx: &mut Cx<'_>, caller: &Caller, details: &Details, body: &ResponseBody) {
+    let mut log = |topic: &str, index: i32, code: i16| {
+        let name = partition_name(topic, index);
+        let change = details.get(&name).or(details.get(CLUSTER_RESOURCE)).map_or("", String::as_str);
+        if code != ErrorCode::ElectionNotNeeded.code() {
+            changed(cx, caller, Alter, CLUSTER, &format!("{name}: {change}"), code);
+        }
+    };
+    match body {
+        ResponseBody::AlterPartitionReassignments(response) => {
+            for topic in &response.responses {
+                topic.partitions.iter().for_each(|it| log(&topic.name, it.partition_index, it.error_code));
+            }
+        }
+        ResponseBody::ElectLeaders(response) => {
+            for topic in &response.replica_election_results {
+                topic.partition_result.iter().for_each(|it| log(&topic.topic, it.partition_id, it.error_code));
+            }
+        }
+        _ => {}
     }
 }
 
@@ -158,6 +213,6 @@ pub(super) fn results(cx: &mut Cx<'_>, caller: &Caller, details: &Details, body:
         ResponseBody::RemoveRaftVoter(response) => log(Alter, CLUSTER, detail(CLUSTER_RESOURCE), response.error_code),
         ResponseBody::UnregisterBroker(response) => log(Alter, CLUSTER, detail(CLUSTER_RESOURCE), response.error_code),
         ResponseBody::AddRaftVoter(response) => log(Alter, CLUSTER, detail(CLUSTER_RESOURCE), response.error_code),
-        _ => {}
+        _ => partition_results(cx, caller, details, body),
     }
 }

@@ -22,6 +22,7 @@ use crate::kafka::batch::Marker;
 use crate::kafka::messages::{
     WritableTxnMarker, WritableTxnMarkerResult, WriteTxnMarkersRequest, WriteTxnMarkersResponse,
 };
+use crate::mutants::Mutant;
 use crate::partition::producers::TxnStatus;
 use crate::peer::{TxnBody, TxnMessage};
 use crate::time::Instant;
@@ -92,15 +93,26 @@ impl Abort {
     }
 }
 
+/// Returns whether a partition's target does not include this broker.
+fn has_moved(cx: &Cx<'_>, partition: RaftGroupId) -> bool {
+    let found = cx.view.image().and_then(|image| image.partition_of(partition));
+    found.is_some_and(|(.., partition)| partition.nodes().all(|node| node != cx.config.node))
+}
+
 impl Markers {
     /// Handles a coordinator's marker request. A broker that does not lead the partition ignores it.
     pub(super) fn receive(&mut self, cx: &mut Cx<'_>, key: Key, from: NodeId, message: &TxnMessage) {
         let TxnBody::Marker { sequence: index, epoch, committed, coordinator_epoch } = message.body else { return };
         let TxnMessage { coordinator, partition, producer, .. } = *message;
         let is_leader = cx.view.partition(partition).is_ok_and(|replica| replica.serving_term.is_ok());
+        let response = message.with(TxnBody::MarkerApplied { sequence: index });
+        if cx.planted(Mutant::MarkerDroppedAfterMove) && !is_leader && has_moved(cx, partition) {
+            return cx.actions.push(Action::Send { to: from, message: response });
+        }
         let Some(producers) = cx.view.producers(partition).filter(|_| is_leader) else { return };
         let sequence = TxnSequence { coordinator, index };
-        let response = message.with(TxnBody::MarkerApplied { sequence: index });
+        // The coordinator of an orphaned transaction does not know the producer's epoch.
+        let epoch = if epoch == 0 { producers.open_epoch(producer, sequence).unwrap_or(0) } else { epoch };
         if producers.has_ended(producer, sequence) {
             cx.actions.push(Action::Send { to: from, message: response });
         } else if self.in_flight.insert((partition, producer, index)) {

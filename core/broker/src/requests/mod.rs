@@ -20,6 +20,7 @@ pub(crate) mod connections;
 mod coordinator;
 mod delete_records;
 mod describe_configs;
+mod elections;
 mod features;
 mod fenced_brokers;
 mod fetch;
@@ -33,10 +34,12 @@ mod markers;
 mod members;
 mod memory_pool;
 mod metadata;
+mod move_commands;
 mod pending;
 mod produce;
 mod producer_ids;
 mod quorum;
+mod reassignments;
 mod recompression;
 mod record_validation;
 mod replicas;
@@ -71,6 +74,7 @@ use crate::kafka::{ErrorCode, RequestBody, RequestHeader, Response, ResponseBody
 use crate::log::{AbortedTxn, Candidate, Fetched, Lookup, Read, ReadError, ReadId};
 use crate::mutants::Mutant;
 use crate::partition::state_machine::AppendInfo;
+use crate::peer::moves::MovesStatus;
 use crate::peer::{CallId, TxnBody, TxnMessage};
 use crate::raft::Token;
 use crate::security::authorizer::Session;
@@ -103,6 +107,8 @@ register_handlers! {
     transactions: transactions::TransactionCoordinator => Transactions = 15, TransactionsQuery = 16, TransactionalIds = 17;
     security: security::SecurityAlterations => Security = 18;
     members: members::MemberChanges => Members = 30;
+    reassignments: reassignments::Reassignments => Reassignments = 19;
+    elections: elections::Elections => Elections = 20;
 }
 
 /// Identifies a client request, so that its response can be encoded and routed.
@@ -423,14 +429,16 @@ impl Requests {
             RequestBody::AlterUserScramCredentials(request) => {
                 handlers.security.start(cx, key, caller, users::Changes::new(&request))
             }
-            RequestBody::AlterPartitionReassignments(request) => unsupported::reassign_partitions(cx, &caller, request),
-            RequestBody::ElectLeaders(request) => unsupported::elect_leaders(cx, &caller, request),
+            RequestBody::AlterPartitionReassignments(request) => handlers.reassignments.start(cx, key, caller, request),
+            RequestBody::ListPartitionReassignments(request) => reassignments::list(cx, &caller, &request),
+            RequestBody::DescribeMoves(request) => reassignments::describe(cx, &caller, &request),
+            RequestBody::AlterReplicaLogDirs(request) => reassignments::alter_log_dirs(cx, &caller, &request),
+            RequestBody::ElectLeaders(request) => handlers.elections.start(cx, key, caller, request),
             RequestBody::SaslHandshake(_) => unsupported::sasl_handshake(cx, &caller),
             RequestBody::SaslAuthenticate(_) => unsupported::sasl_authenticate(cx, &caller),
             RequestBody::ConsumerGroupHeartbeat(_) => unsupported::consumer_group_heartbeat(cx, &caller),
             RequestBody::ShareGroupHeartbeat(_) => unsupported::share_group_heartbeat(cx, &caller),
             RequestBody::DescribeUserScramCredentials(request) => users::describe(cx, &caller, &request),
-            RequestBody::ListPartitionReassignments(_) => unsupported::list_partition_reassignments(cx, &caller),
             RequestBody::InitProducerId(request) => match request.transactional_id {
                 Some(_) => handlers.transactions.init(cx, key, caller, request),
                 None => handlers.producer_ids.start(cx, caller, &request),
@@ -552,6 +560,11 @@ impl Requests {
     /// Rechecks the requests that are waiting for a metadata or leader change. Also called on every tick.
     pub(crate) fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
         self.handlers.iter_mut().for_each(|handler| handler.metadata_changed(cx));
+    }
+
+    /// What the pending ElectLeaders requests need from the other brokers.
+    pub(crate) fn moves_status(&self) -> MovesStatus {
+        self.handlers.elections.status()
     }
 
     /// Statistics on the consumer groups that this broker coordinates.

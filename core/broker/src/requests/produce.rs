@@ -132,7 +132,7 @@ impl Target {
             return Err(ErrorCode::MessageTooLarge);
         }
         let minimum = if acks == ACKS_ALL { partition.config.min_insync_replicas } else { 0 };
-        let needed = info.replicas.len().min(usize::try_from(minimum).unwrap_or(0));
+        let needed = image.established_replicas(info).min(usize::try_from(minimum).unwrap_or(0));
         if partition.in_sync < needed {
             return Err(ErrorCode::NotEnoughReplicas);
         }

@@ -44,6 +44,14 @@ struct FakeView {
 }
 
 impl View for FakeView {
+    fn move_reports(&self) -> &crate::peer::moves::MoveReports {
+        unreachable!()
+    }
+
+    fn applied_index(&self, _: RaftGroupId) -> Index {
+        unreachable!()
+    }
+
     fn producers(&self, _: RaftGroupId) -> Option<&Producers> {
         None
     }

@@ -125,12 +125,12 @@ pub(super) fn warn_of_limit(cx: &mut Cx<'_>) {
 /// Returns whether every partition of a topic has a leader, except those that cannot elect one because too many of their
 /// brokers are down.
 pub(super) fn has_leaders(cx: &Cx<'_>, topic: TopicId) -> bool {
-    let Some(topic) = cx.view.image().and_then(|image| image.topic(topic)) else {
+    let Some((image, topic)) = cx.view.image().and_then(|image| Some((image, image.topic(topic)?))) else {
         return true;
     };
     topic.partitions.iter().all(|partition| {
         let offline = || partition.replicas.iter().filter(|(node, _)| cx.view.is_offline(*node)).count();
-        let lost = || partition.lost_replicas().next().is_some();
+        let lost = || image.lost_replicas(partition).next().is_some();
         cx.view.leader(partition.group).is_some() || offline() * 2 >= partition.replicas.len() || lost()
     })
 }

@@ -11,6 +11,7 @@ use crate::kafka::batch::Batch;
 use crate::kafka::messages::{LeaderIdAndEpoch, NodeEndpoint};
 use crate::level::FeatureLevel;
 use crate::partition::producers::Producers;
+use crate::peer::moves::MoveReports;
 use crate::time::{Instant, Timestamp};
 
 pub(super) const READ_COMMITTED: i8 = 1;
@@ -90,6 +91,12 @@ pub(crate) trait View {
 
     /// Whether a broker is known to be down.
     fn is_offline(&self, node: NodeId) -> bool;
+
+    /// What the brokers have reported about moves of replicas.
+    fn move_reports(&self) -> &MoveReports;
+
+    /// The index of the last entry that the local replica has applied, or 0 if there is no such replica.
+    fn applied_index(&self, group: RaftGroupId) -> Index;
 
     /// When another broker's last message arrived, or `None` if none has since this broker started.
     fn last_contact(&self, node: NodeId) -> Option<Instant>;

@@ -368,4 +368,6 @@ pub enum Operation {
         /// The offsets to commit.
         offsets: Vec<GroupOffset>,
     },
+    /// Moves replicas or elects leaders.
+    Partitions(Box<super::PartitionOperation>),
 }

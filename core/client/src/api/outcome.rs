@@ -261,4 +261,19 @@ pub enum Outcome {
         /// The offsets, in the order that the broker returned them.
         offsets: Vec<GroupOffset>,
     },
+    /// The results of a reassignment or an election. Each partition succeeds or fails by itself.
+    PartitionResults {
+        /// The results, in the order that the broker returned them.
+        results: Vec<super::PartitionResult>,
+    },
+    /// The running moves of replicas.
+    Moves {
+        /// The moves, and the state of the balancer.
+        moves: super::Moves,
+    },
+    /// The dynamic configs that apply to all brokers.
+    ClusterConfigs {
+        /// The values of those that are set, by name.
+        values: BTreeMap<String, String>,
+    },
 }

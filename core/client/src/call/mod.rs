@@ -38,6 +38,7 @@ use crate::api::{
     QuotaEntity, Quotas, Record, Resource, ScanFetch, ScanFetched, SecurityOperation, TransactionConfig,
     TransactionDescription, TransactionFilter, TransactionListing,
 };
+use crate::api::{Election, Moves, PartitionOperation, PartitionResult, Reassignment};
 
 /// An operation whose result is a `T`.
 #[derive(Clone, Debug)]
@@ -64,6 +65,12 @@ macro_rules! calls {
         #[doc = concat!("See [`Operation::", stringify!($variant), "`].")]
         pub fn $name($($field: $type),*) -> Call<$output> {
             Call(Operation::$variant { $($field: $field.into()),* }, PhantomData)
+        }
+    )*};
+    (PartitionOperation: $($name:ident = $variant:ident $(($($field:ident: $type:ty),+))? -> $output:ty;)*) => {$(
+        #[doc = concat!("See [`PartitionOperation::", stringify!($variant), "`].")]
+        pub fn $name($($($field: $type),+)?) -> Call<$output> {
+            Call(Operation::Partitions(Box::new(PartitionOperation::$variant $(($($field),+))?)), PhantomData)
         }
     )*};
     (SecurityOperation: $($name:ident = $variant:ident $(($field:ident: $type:ty))? -> $output:ty;)*) => {$(
@@ -132,4 +139,12 @@ calls! {
     describe_users = DescribeUsers -> BTreeMap<String, BTreeMap<ScramMechanism, u32>>;
     describe_quotas = DescribeQuotas(entity: QuotaEntity) -> Vec<Quotas>;
     describe_cluster_rights = DescribeClusterRights -> BTreeSet<AclOperation>;
+}
+
+calls! {
+    PartitionOperation:
+    reassign = Reassign(changes: Vec<(String, i32, Reassignment)>) -> Vec<PartitionResult>;
+    list_moves = ListMoves -> Moves;
+    elect = Elect(election: Election, partitions: Option<Vec<(String, i32)>>) -> Vec<PartitionResult>;
+    describe_cluster_configs = DescribeClusterConfigs -> BTreeMap<String, String>;
 }

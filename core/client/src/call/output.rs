@@ -13,6 +13,7 @@ use crate::api::{
     GroupOffset, NodeDescription, Outcome, PartitionOffset, PartitionSize, Progress, QuorumMember, Quotas, ScanFetched,
     Topic, TransactionDescription, TransactionListing, TransactionProtocol,
 };
+use crate::api::{Moves, PartitionResult};
 
 /// The result of a successful [`Call`](super::Call).
 pub trait Output: Sized {
@@ -105,6 +106,9 @@ outputs! {
     BTreeMap<String, BTreeMap<ScramMechanism, u32>>: Outcome::Users { users } => users;
     Vec<Quotas>: Outcome::Quotas { quotas } => quotas;
     BTreeSet<AclOperation>: Outcome::Rights { operations } => operations;
+    Vec<PartitionResult>: Outcome::PartitionResults { results } => results;
+    Moves: Outcome::Moves { moves } => moves;
+    BTreeMap<String, String>: Outcome::ClusterConfigs { values } => values;
 }
 
 impl Output for Outcome {

@@ -71,6 +71,8 @@ pub enum ApiKey {
     DescribeConfigs = 32,
     /// AlterConfigs (33).
     AlterConfigs = 33,
+    /// AlterReplicaLogDirs (34).
+    AlterReplicaLogDirs = 34,
     /// DescribeLogDirs (35).
     DescribeLogDirs = 35,
     /// SaslAuthenticate (36).
@@ -153,13 +155,14 @@ pub const SUPPORTED: &[(ApiKey, i16, i16)] = &[
     (ApiKey::DeleteAcls, 1, 3),
     (ApiKey::DescribeConfigs, 1, 4),
     (ApiKey::AlterConfigs, 0, 2),
+    (ApiKey::AlterReplicaLogDirs, 1, 2),
     (ApiKey::DescribeLogDirs, 1, 5),
     (ApiKey::SaslAuthenticate, 0, 2),
     (ApiKey::CreatePartitions, 0, 3),
     (ApiKey::DeleteGroups, 0, 2),
     (ApiKey::ElectLeaders, 0, 2),
     (ApiKey::IncrementalAlterConfigs, 0, 1),
-    (ApiKey::AlterPartitionReassignments, 0, 0),
+    (ApiKey::AlterPartitionReassignments, 0, 1),
     (ApiKey::ListPartitionReassignments, 0, 0),
     (ApiKey::OffsetDelete, 0, 0),
     (ApiKey::DescribeClientQuotas, 0, 1),
@@ -213,6 +216,7 @@ impl ApiKey {
             31 => Some(Self::DeleteAcls),
             32 => Some(Self::DescribeConfigs),
             33 => Some(Self::AlterConfigs),
+            34 => Some(Self::AlterReplicaLogDirs),
             35 => Some(Self::DescribeLogDirs),
             36 => Some(Self::SaslAuthenticate),
             37 => Some(Self::CreatePartitions),
@@ -274,13 +278,14 @@ impl ApiKey {
             Self::DeleteAcls => 1..=3,
             Self::DescribeConfigs => 1..=4,
             Self::AlterConfigs => 0..=2,
+            Self::AlterReplicaLogDirs => 1..=2,
             Self::DescribeLogDirs => 1..=5,
             Self::SaslAuthenticate => 0..=2,
             Self::CreatePartitions => 0..=3,
             Self::DeleteGroups => 0..=2,
             Self::ElectLeaders => 0..=2,
             Self::IncrementalAlterConfigs => 0..=1,
-            Self::AlterPartitionReassignments => 0..=0,
+            Self::AlterPartitionReassignments => 0..=1,
             Self::ListPartitionReassignments => 0..=0,
             Self::OffsetDelete => 0..=0,
             Self::DescribeClientQuotas => 0..=1,
@@ -334,6 +339,7 @@ impl ApiKey {
             Self::DeleteAcls => 2,
             Self::DescribeConfigs => 4,
             Self::AlterConfigs => 2,
+            Self::AlterReplicaLogDirs => 2,
             Self::DescribeLogDirs => 2,
             Self::SaslAuthenticate => 2,
             Self::CreatePartitions => 2,
@@ -425,6 +431,8 @@ pub enum RequestBody {
     DescribeConfigs(DescribeConfigsRequest),
     /// AlterConfigs (33).
     AlterConfigs(AlterConfigsRequest),
+    /// AlterReplicaLogDirs (34).
+    AlterReplicaLogDirs(AlterReplicaLogDirsRequest),
     /// DescribeLogDirs (35).
     DescribeLogDirs(DescribeLogDirsRequest),
     /// SaslAuthenticate (36).
@@ -441,6 +449,8 @@ pub enum RequestBody {
     AlterPartitionReassignments(AlterPartitionReassignmentsRequest),
     /// ListPartitionReassignments (46).
     ListPartitionReassignments(ListPartitionReassignmentsRequest),
+    /// ListPartitionReassignments (46) with a field that [`ListPartitionReassignmentsRequest`] cannot hold.
+    DescribeMoves(DescribeMovesRequest),
     /// OffsetDelete (47).
     OffsetDelete(OffsetDeleteRequest),
     /// DescribeClientQuotas (48).
@@ -513,6 +523,7 @@ impl RequestBody {
             Self::DeleteAcls(_) => ApiKey::DeleteAcls,
             Self::DescribeConfigs(_) => ApiKey::DescribeConfigs,
             Self::AlterConfigs(_) => ApiKey::AlterConfigs,
+            Self::AlterReplicaLogDirs(_) => ApiKey::AlterReplicaLogDirs,
             Self::DescribeLogDirs(_) => ApiKey::DescribeLogDirs,
             Self::SaslAuthenticate(_) => ApiKey::SaslAuthenticate,
             Self::CreatePartitions(_) => ApiKey::CreatePartitions,
@@ -521,6 +532,7 @@ impl RequestBody {
             Self::IncrementalAlterConfigs(_) => ApiKey::IncrementalAlterConfigs,
             Self::AlterPartitionReassignments(_) => ApiKey::AlterPartitionReassignments,
             Self::ListPartitionReassignments(_) => ApiKey::ListPartitionReassignments,
+            Self::DescribeMoves(_) => ApiKey::ListPartitionReassignments,
             Self::OffsetDelete(_) => ApiKey::OffsetDelete,
             Self::DescribeClientQuotas(_) => ApiKey::DescribeClientQuotas,
             Self::AlterClientQuotas(_) => ApiKey::AlterClientQuotas,
@@ -574,6 +586,7 @@ impl RequestBody {
             Self::DeleteAcls(body) => w.put(body),
             Self::DescribeConfigs(body) => w.put(body),
             Self::AlterConfigs(body) => w.put(body),
+            Self::AlterReplicaLogDirs(body) => w.put(body),
             Self::DescribeLogDirs(body) => w.put(body),
             Self::SaslAuthenticate(body) => w.put(body),
             Self::CreatePartitions(body) => w.put(body),
@@ -582,6 +595,7 @@ impl RequestBody {
             Self::IncrementalAlterConfigs(body) => w.put(body),
             Self::AlterPartitionReassignments(body) => w.put(body),
             Self::ListPartitionReassignments(body) => w.put(body),
+            Self::DescribeMoves(body) => w.put(body),
             Self::OffsetDelete(body) => w.put(body),
             Self::DescribeClientQuotas(body) => w.put(body),
             Self::AlterClientQuotas(body) => w.put(body),
@@ -635,6 +649,7 @@ impl RequestBody {
             ApiKey::DeleteAcls => r.get().map(Self::DeleteAcls),
             ApiKey::DescribeConfigs => r.get().map(Self::DescribeConfigs),
             ApiKey::AlterConfigs => r.get().map(Self::AlterConfigs),
+            ApiKey::AlterReplicaLogDirs => r.get().map(Self::AlterReplicaLogDirs),
             ApiKey::DescribeLogDirs => r.get().map(Self::DescribeLogDirs),
             ApiKey::SaslAuthenticate => r.get().map(Self::SaslAuthenticate),
             ApiKey::CreatePartitions => r.get().map(Self::CreatePartitions),
@@ -642,7 +657,7 @@ impl RequestBody {
             ApiKey::ElectLeaders => r.get().map(Self::ElectLeaders),
             ApiKey::IncrementalAlterConfigs => r.get().map(Self::IncrementalAlterConfigs),
             ApiKey::AlterPartitionReassignments => r.get().map(Self::AlterPartitionReassignments),
-            ApiKey::ListPartitionReassignments => r.get().map(Self::ListPartitionReassignments),
+            ApiKey::ListPartitionReassignments => r.get().map(Self::DescribeMoves),
             ApiKey::OffsetDelete => r.get().map(Self::OffsetDelete),
             ApiKey::DescribeClientQuotas => r.get().map(Self::DescribeClientQuotas),
             ApiKey::AlterClientQuotas => r.get().map(Self::AlterClientQuotas),
@@ -843,6 +858,12 @@ impl From<AlterConfigsRequest> for RequestBody {
     }
 }
 
+impl From<AlterReplicaLogDirsRequest> for RequestBody {
+    fn from(body: AlterReplicaLogDirsRequest) -> Self {
+        Self::AlterReplicaLogDirs(body)
+    }
+}
+
 impl From<DescribeLogDirsRequest> for RequestBody {
     fn from(body: DescribeLogDirsRequest) -> Self {
         Self::DescribeLogDirs(body)
@@ -888,6 +909,12 @@ impl From<AlterPartitionReassignmentsRequest> for RequestBody {
 impl From<ListPartitionReassignmentsRequest> for RequestBody {
     fn from(body: ListPartitionReassignmentsRequest) -> Self {
         Self::ListPartitionReassignments(body)
+    }
+}
+
+impl From<DescribeMovesRequest> for RequestBody {
+    fn from(body: DescribeMovesRequest) -> Self {
+        Self::DescribeMoves(body)
     }
 }
 
@@ -1056,6 +1083,8 @@ pub enum ResponseBody {
     DescribeConfigs(DescribeConfigsResponse),
     /// AlterConfigs (33).
     AlterConfigs(AlterConfigsResponse),
+    /// AlterReplicaLogDirs (34).
+    AlterReplicaLogDirs(AlterReplicaLogDirsResponse),
     /// DescribeLogDirs (35).
     DescribeLogDirs(DescribeLogDirsResponse),
     /// SaslAuthenticate (36).
@@ -1072,6 +1101,8 @@ pub enum ResponseBody {
     AlterPartitionReassignments(AlterPartitionReassignmentsResponse),
     /// ListPartitionReassignments (46).
     ListPartitionReassignments(ListPartitionReassignmentsResponse),
+    /// ListPartitionReassignments (46) with a field that [`ListPartitionReassignmentsResponse`] cannot hold.
+    DescribeMoves(DescribeMovesResponse),
     /// OffsetDelete (47).
     OffsetDelete(OffsetDeleteResponse),
     /// DescribeClientQuotas (48).
@@ -1142,6 +1173,7 @@ impl ResponseBody {
             Self::DeleteAcls(_) => ApiKey::DeleteAcls,
             Self::DescribeConfigs(_) => ApiKey::DescribeConfigs,
             Self::AlterConfigs(_) => ApiKey::AlterConfigs,
+            Self::AlterReplicaLogDirs(_) => ApiKey::AlterReplicaLogDirs,
             Self::DescribeLogDirs(_) => ApiKey::DescribeLogDirs,
             Self::SaslAuthenticate(_) => ApiKey::SaslAuthenticate,
             Self::CreatePartitions(_) => ApiKey::CreatePartitions,
@@ -1150,6 +1182,7 @@ impl ResponseBody {
             Self::IncrementalAlterConfigs(_) => ApiKey::IncrementalAlterConfigs,
             Self::AlterPartitionReassignments(_) => ApiKey::AlterPartitionReassignments,
             Self::ListPartitionReassignments(_) => ApiKey::ListPartitionReassignments,
+            Self::DescribeMoves(_) => ApiKey::ListPartitionReassignments,
             Self::OffsetDelete(_) => ApiKey::OffsetDelete,
             Self::DescribeClientQuotas(_) => ApiKey::DescribeClientQuotas,
             Self::AlterClientQuotas(_) => ApiKey::AlterClientQuotas,
@@ -1202,6 +1235,7 @@ impl ResponseBody {
             Self::DeleteAcls(body) => w.put(body),
             Self::DescribeConfigs(body) => w.put(body),
             Self::AlterConfigs(body) => w.put(body),
+            Self::AlterReplicaLogDirs(body) => w.put(body),
             Self::DescribeLogDirs(body) => w.put(body),
             Self::SaslAuthenticate(body) => w.put(body),
             Self::CreatePartitions(body) => w.put(body),
@@ -1210,6 +1244,7 @@ impl ResponseBody {
             Self::IncrementalAlterConfigs(body) => w.put(body),
             Self::AlterPartitionReassignments(body) => w.put(body),
             Self::ListPartitionReassignments(body) => w.put(body),
+            Self::DescribeMoves(body) => w.put(body),
             Self::OffsetDelete(body) => w.put(body),
             Self::DescribeClientQuotas(body) => w.put(body),
             Self::AlterClientQuotas(body) => w.put(body),
@@ -1262,6 +1297,7 @@ impl ResponseBody {
             ApiKey::DeleteAcls => r.get().map(Self::DeleteAcls),
             ApiKey::DescribeConfigs => r.get().map(Self::DescribeConfigs),
             ApiKey::AlterConfigs => r.get().map(Self::AlterConfigs),
+            ApiKey::AlterReplicaLogDirs => r.get().map(Self::AlterReplicaLogDirs),
             ApiKey::DescribeLogDirs => r.get().map(Self::DescribeLogDirs),
             ApiKey::SaslAuthenticate => r.get().map(Self::SaslAuthenticate),
             ApiKey::CreatePartitions => r.get().map(Self::CreatePartitions),
@@ -1269,7 +1305,7 @@ impl ResponseBody {
             ApiKey::ElectLeaders => r.get().map(Self::ElectLeaders),
             ApiKey::IncrementalAlterConfigs => r.get().map(Self::IncrementalAlterConfigs),
             ApiKey::AlterPartitionReassignments => r.get().map(Self::AlterPartitionReassignments),
-            ApiKey::ListPartitionReassignments => r.get().map(Self::ListPartitionReassignments),
+            ApiKey::ListPartitionReassignments => r.get().map(Self::DescribeMoves),
             ApiKey::OffsetDelete => r.get().map(Self::OffsetDelete),
             ApiKey::DescribeClientQuotas => r.get().map(Self::DescribeClientQuotas),
             ApiKey::AlterClientQuotas => r.get().map(Self::AlterClientQuotas),
@@ -1470,6 +1506,12 @@ impl From<AlterConfigsResponse> for ResponseBody {
     }
 }
 
+impl From<AlterReplicaLogDirsResponse> for ResponseBody {
+    fn from(body: AlterReplicaLogDirsResponse) -> Self {
+        Self::AlterReplicaLogDirs(body)
+    }
+}
+
 impl From<DescribeLogDirsResponse> for ResponseBody {
     fn from(body: DescribeLogDirsResponse) -> Self {
         Self::DescribeLogDirs(body)
@@ -1515,6 +1557,12 @@ impl From<AlterPartitionReassignmentsResponse> for ResponseBody {
 impl From<ListPartitionReassignmentsResponse> for ResponseBody {
     fn from(body: ListPartitionReassignmentsResponse) -> Self {
         Self::ListPartitionReassignments(body)
+    }
+}
+
+impl From<DescribeMovesResponse> for ResponseBody {
+    fn from(body: DescribeMovesResponse) -> Self {
+        Self::DescribeMoves(body)
     }
 }
 

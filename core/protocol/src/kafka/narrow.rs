@@ -6,6 +6,8 @@
 use crate::kafka::api::{RequestBody, ResponseBody};
 use crate::kafka::messages::{
     DescribeClusterBroker, DescribeClusterRequest, DescribeClusterResponse, DescribeClusterV2Broker,
+    DescribeMovesPartition, DescribeMovesResponse, DescribeMovesTopic, ListPartitionReassignmentsRequest,
+    ListPartitionReassignmentsResponse, OngoingPartitionReassignment, OngoingTopicReassignment,
 };
 
 pub(super) fn request(body: RequestBody) -> RequestBody {
@@ -16,6 +18,9 @@ pub(super) fn request(body: RequestBody) -> RequestBody {
                 endpoint_type: request.endpoint_type,
             }
             .into()
+        }
+        RequestBody::DescribeMoves(request) if !request.include_progress => {
+            ListPartitionReassignmentsRequest { timeout_ms: request.timeout_ms, topics: request.topics }.into()
         }
         body => body,
     }
@@ -44,6 +49,24 @@ pub(super) fn response(body: ResponseBody) -> ResponseBody {
             }
             .into()
         }
+        ResponseBody::DescribeMoves(response) if response.balancer.is_none() => reassignments(response).into(),
         body => body,
+    }
+}
+
+fn reassignments(response: DescribeMovesResponse) -> ListPartitionReassignmentsResponse {
+    let partition =
+        |DescribeMovesPartition { partition_index, replicas, adding_replicas, removing_replicas, .. }| {
+            OngoingPartitionReassignment { partition_index, replicas, adding_replicas, removing_replicas }
+        };
+    let topic = |DescribeMovesTopic { name, partitions }| OngoingTopicReassignment {
+        name,
+        partitions: partitions.into_iter().map(partition).collect(),
+    };
+    ListPartitionReassignmentsResponse {
+        throttle_time_ms: response.throttle_time_ms,
+        error_code: response.error_code,
+        error_message: response.error_message,
+        topics: response.topics.into_iter().map(topic).collect(),
     }
 }

@@ -40,6 +40,7 @@ impl Response {
             ResponseBody::DeleteAcls(body) => delete_acls_response(body, self.api_version, &mut visit),
             ResponseBody::DescribeConfigs(body) => describe_configs_response(body, self.api_version, &mut visit),
             ResponseBody::AlterConfigs(body) => alter_configs_response(body, self.api_version, &mut visit),
+            ResponseBody::AlterReplicaLogDirs(body) => alter_replica_log_dirs_response(body, self.api_version, &mut visit),
             ResponseBody::DescribeLogDirs(body) => describe_log_dirs_response(body, self.api_version, &mut visit),
             ResponseBody::SaslAuthenticate(body) => sasl_authenticate_response(body, self.api_version, &mut visit),
             ResponseBody::CreatePartitions(body) => create_partitions_response(body, self.api_version, &mut visit),
@@ -48,6 +49,7 @@ impl Response {
             ResponseBody::IncrementalAlterConfigs(body) => incremental_alter_configs_response(body, self.api_version, &mut visit),
             ResponseBody::AlterPartitionReassignments(body) => alter_partition_reassignments_response(body, self.api_version, &mut visit),
             ResponseBody::ListPartitionReassignments(body) => list_partition_reassignments_response(body, self.api_version, &mut visit),
+            ResponseBody::DescribeMoves(body) => describe_moves_response(body, self.api_version, &mut visit),
             ResponseBody::OffsetDelete(body) => offset_delete_response(body, self.api_version, &mut visit),
             ResponseBody::DescribeClientQuotas(body) => describe_client_quotas_response(body, self.api_version, &mut visit),
             ResponseBody::AlterClientQuotas(body) => alter_client_quotas_response(body, self.api_version, &mut visit),
@@ -373,6 +375,18 @@ fn alter_configs_resource_response(this: &AlterConfigsResourceResponse, _: i16, 
     visit(this.error_code);
 }
 
+fn alter_replica_log_dirs_response(this: &AlterReplicaLogDirsResponse, v: i16, visit: &mut impl FnMut(i16)) {
+    this.results.iter().for_each(|it| alter_replica_log_dir_topic_result(it, v, visit));
+}
+
+fn alter_replica_log_dir_topic_result(this: &AlterReplicaLogDirTopicResult, v: i16, visit: &mut impl FnMut(i16)) {
+    this.partitions.iter().for_each(|it| alter_replica_log_dir_partition_result(it, v, visit));
+}
+
+fn alter_replica_log_dir_partition_result(this: &AlterReplicaLogDirPartitionResult, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
 fn describe_log_dirs_response(this: &DescribeLogDirsResponse, v: i16, visit: &mut impl FnMut(i16)) {
     if v >= 3 {
         visit(this.error_code);
@@ -437,6 +451,10 @@ fn reassignable_partition_response(this: &ReassignablePartitionResponse, _: i16,
 }
 
 fn list_partition_reassignments_response(this: &ListPartitionReassignmentsResponse, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
+fn describe_moves_response(this: &DescribeMovesResponse, _: i16, visit: &mut impl FnMut(i16)) {
     visit(this.error_code);
 }
 

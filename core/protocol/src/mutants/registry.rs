@@ -614,6 +614,26 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
         "full-disk-not-reclaimed",
         "space in bulk files is not freed while the disk is full",
     ),
+    (
+        Mutant::DeletedBeforeFinish,
+        "deleted-before-finish",
+        "a replica that a move removes is deleted before the move has finished",
+    ),
+    (
+        Mutant::MoveNotConfirmed,
+        "move-not-confirmed",
+        "a leader reports a move as done without committing an entry after its latest change",
+    ),
+    (
+        Mutant::ReplicaIdIgnored,
+        "replica-id-ignored",
+        "a broker runs a partition's new replica on the state of an earlier one",
+    ),
+    (
+        Mutant::MarkerDroppedAfterMove,
+        "marker-dropped-after-move",
+        "a broker acknowledges a marker for a partition that has moved away from it",
+    ),
 ];
 
 /// A harmless change in behaviour. A test that fails because of it has a false positive.

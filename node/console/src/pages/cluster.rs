@@ -34,6 +34,7 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
             (summary(&cluster, &sizes, &damage))
             @if cluster.leader.is_none() { (local_status(cx).await) }
             (brokers(&cluster, &sizes))
+            (super::moves::section(cx, &cluster.moves))
             (unhealthy_partitions(cx, &cluster.topics)?)
             div.columns { (quorum(&cluster)) (details(&cluster)) }
         },
@@ -204,6 +205,7 @@ fn details(cluster: &ClusterState) -> Markup {
         dl.facts {
             (stat("Cluster id", html! { code { (or_dash(cluster.id.as_deref().map(escape))) } }))
             (stat("Feature level", cluster.level.0))
+            @if let Some(state) = &cluster.moves.balancer { (stat("Balancer", escape(state))) }
             (stat("Controller epoch", cluster.epoch))
             (stat("Under-replicated partitions", count(partition_counts(&cluster.topics).1)))
         }

@@ -8,6 +8,7 @@ pub(super) mod group;
 pub(super) mod groups;
 pub(super) mod message;
 pub(super) mod messages;
+pub(super) mod moves;
 pub(super) mod partitions;
 pub(super) mod produce;
 pub(super) mod reset;

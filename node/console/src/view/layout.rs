@@ -23,7 +23,8 @@ const TOPIC_TABS: [(&str, &str); 4] = [
     ("/topic/produce", "Produce"),
 ];
 /// The values of the `done` parameter. The texts are fixed, so that a link cannot put words on a page.
-const NOTICES: [(&str, &str); 5] = [
+const NOTICES: [(&str, &str); 6] = [
+    ("cancelled", "The partition is returning to its former brokers."),
     ("created", "Created."),
     ("saved", "The changes were saved."),
     ("deleted", "Deleted."),

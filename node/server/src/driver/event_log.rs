@@ -128,6 +128,7 @@ impl EventLog {
             | Event::HardStatePersisted { group, .. }
             | Event::Applied { group, .. }
             | Event::Judged { group, .. } => trace!(?event, "{}", group_name(group, machine)),
+            Event::Placement(_) => debug!(?event),
             Event::MembershipChanged(_) | Event::Commanded { .. } | Event::Sometimes(_) => trace!(?event),
         }
     }

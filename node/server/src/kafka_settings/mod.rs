@@ -81,6 +81,7 @@ impl KafkaSettings {
             }
             options.startup_settings.insert(key.clone(), startup_setting(key, value));
         }
+        options.balancer = errors.ok(self.parsed(table::BALANCER_ENABLE, values::boolean)).flatten();
         options.security = self.security(&mut errors);
         self.apply_membership(&mut options, &mut errors);
         errors.or_value(options)

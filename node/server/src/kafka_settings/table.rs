@@ -42,6 +42,8 @@ pub enum Parser {
     None,
 }
 
+pub(super) const BALANCER_ENABLE: &str = "tidelog.balancer.enable";
+
 pub const SETTINGS: &[Setting] = &[
     Setting {
         name: "node.id",
@@ -160,6 +162,13 @@ pub const SETTINGS: &[Setting] = &[
             max: i64::MAX,
             set: |options, n| options.replica_lag_time_max = millis(n),
         },
+    },
+    Setting {
+        name: BALANCER_ENABLE,
+        default: Described("`true`, unless the cluster was created below feature level 9"),
+        doc: "Whether the [balancer](../operate/scaling.md#the-balancer) evens out replicas and leaders while this \
+              node leads the controller. `tidelog partition balancer on` and `off` override it.",
+        parser: Parser::None,
     },
     Setting {
         name: "journal.bulk.min.batch.bytes",

@@ -256,6 +256,30 @@ const REPLICATION: &[Metric<Source>] = &[
         Source::Broker(|it| it.under_replicated),
     ),
     metric(
+        "tidelog_moving_partitions",
+        Gauge,
+        "Partitions in the cluster whose replicas are being moved.",
+        Source::Broker(|it| it.moves),
+    ),
+    metric(
+        "tidelog_stalled_moves",
+        Gauge,
+        "Moves in the cluster that will not finish unless something changes. `tidelog partition list` shows why.",
+        Source::Broker(|it| it.stalled_moves),
+    ),
+    metric(
+        "tidelog_move_remaining_bytes",
+        Gauge,
+        "Bytes that the running moves in the cluster have yet to copy.",
+        Source::Broker(|it| it.move_remaining_bytes),
+    ),
+    metric(
+        "tidelog_balancer_blocked",
+        Gauge,
+        "1 if the balancer cannot start a move that is due, such as one for a decommission.",
+        Source::Broker(|it| it.is_balancer_blocked.into()),
+    ),
+    metric(
         "tidelog_under_min_isr_partitions",
         Gauge,
         "Partitions that this broker leads and that have fewer in-sync replicas than min.insync.replicas. They reject \

@@ -98,7 +98,8 @@ fn put_later_options(out: &mut Vec<u8>, options: &Options) {
     for principal in &security.super_users {
         put_bytes(out, principal.as_bytes());
     }
-    let has_defaults = options.membership == MembershipSettings::default() && options.follower_fetching;
+    let has_defaults =
+        options.membership == MembershipSettings::default() && options.follower_fetching && options.balancer.is_none();
     if !has_defaults {
         out.put_u64_le(options.bulk_batch_bytes_min.unwrap_or(0));
         put_membership(out, options);
@@ -121,6 +122,8 @@ fn put_membership(out: &mut Vec<u8>, options: &Options) {
     out.put_u16_le(voters.unwrap_or(0));
     out.put_u64_le(voter_timeout.0);
     out.put_u8(options.follower_fetching.into());
+    out.put_u8(options.balancer.is_some().into());
+    out.put_u8(options.balancer.unwrap_or_default().into());
 }
 
 fn take_membership(r: &mut Reader, options: &mut Options) -> Result<(), Malformed> {
@@ -136,6 +139,7 @@ fn take_membership(r: &mut Reader, options: &mut Options) -> Result<(), Malforme
     membership.voters = Some(r.u16()?).filter(|voters| *voters > 0);
     membership.voter_timeout = Duration(r.u64()?);
     options.follower_fetching = r.bool()?;
+    options.balancer = r.bool()?.then_some(r.bool()?);
     Ok(())
 }
 
@@ -347,6 +351,7 @@ mod tests {
             let mut options = Options::default();
             options.bulk_batch_bytes_min = bulk_batch_bytes_min;
             options.follower_fetching = false;
+            options.balancer = Some(false);
             options.membership.joins = true;
             options.membership.role = NodeRole::Broker;
             options.membership.peer_address = Some(PeerAddress::new("here", 6));

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_core::client::call::{self, TopicConfigs};
-use tidelog_core::client::{Failure, Operation, Topic};
+use tidelog_core::client::{Failure, Operation, Reassignment, Topic};
 use tidelog_core::kafka::ErrorCode;
+use tidelog_core::level::FeatureLevel;
 use tracing::warn;
 
 use super::topic_file::{DeclaredTopic, PARTITIONS, REPLICATION_FACTOR};
@@ -12,6 +13,7 @@ use crate::cli::change::{Change, Effect};
 use crate::cli::client::lookup::{find_topic, select_topics};
 use crate::cli::client::{failure_message, operation_error, request};
 use crate::cli::error::CommandError;
+use crate::cli::partition::first_failure;
 use crate::client::Driver;
 
 /// The changes that make a topic match its file. The controller has validated them.
@@ -21,6 +23,8 @@ pub(super) struct TopicPlan {
     pub(super) effect: Effect,
     pub(super) changes: Vec<Change>,
     operations: Vec<Operation>,
+    /// The changes of the replication factor, which follow the operations.
+    reassignments: Vec<(String, i32, Reassignment)>,
 }
 
 /// Plans each topic, and adds an error for each that cannot be applied. Changes nothing.
@@ -68,11 +72,49 @@ async fn plan(
         }
     }
     let current = find_topic(driver, &topic.name).await?;
-    let plan = match TopicPlan::update(topic, &current, &read_overrides(driver, &topic.name).await?) {
+    let mut plan = match TopicPlan::update(topic, &current, &read_overrides(driver, &topic.name).await?) {
         Ok(plan) => plan,
         Err(why) => return Ok(Err(why)),
     };
+    if let Some(factor) = topic.replication_factor
+        && let Some(before) = other_factor(driver, &current, factor).await?
+    {
+        if let Some(why) = factor_obstacle(driver, before, factor).await? {
+            let name = &topic.name;
+            return Ok(Err(format!(
+                "cannot change the replication factor of topic {name} from {before} to {factor}: {why}"
+            )));
+        }
+        plan.change_factor(before, factor, topic.partitions.unwrap_or(current.partitions.len() as i32));
+    }
     Ok(plan.rejection(driver).await?.map_or(Ok(plan), |(_, why)| Err(why)))
+}
+
+/// Returns the replication factor of a partition that will not have `factor` replicas once its move has finished.
+async fn other_factor(driver: &mut Driver, topic: &Topic, factor: i16) -> Result<Option<usize>, CommandError> {
+    let differs = |replicas: &usize| usize::try_from(factor) != Ok(*replicas);
+    let mut factors: BTreeMap<i32, usize> =
+        topic.partitions.iter().map(|it| (it.partition, it.replicas.len())).collect();
+    // Listing the moves needs a right on the cluster, which an unchanged file must not require.
+    if factors.values().any(differs) {
+        let moves = request(driver, "list the moves", call::list_moves()).await?.running;
+        factors.extend(moves.iter().filter(|it| it.topic == topic.name).map(|it| (it.partition, it.target.len())));
+    }
+    Ok(factors.into_values().find(differs))
+}
+
+/// Returns why the cluster would reject a new replication factor. It cannot validate one itself.
+async fn factor_obstacle(driver: &mut Driver, before: usize, factor: i16) -> Result<Option<String>, CommandError> {
+    let features = request(driver, "describe the feature level", call::describe_features()).await?;
+    if features.newest < FeatureLevel::SCALING {
+        return Ok(Some(format!("this cluster cannot choose the brokers, so set {REPLICATION_FACTOR}={before}")));
+    }
+    if features.level < FeatureLevel::SCALING {
+        return Ok(Some(features.level.too_low_for("Moves", FeatureLevel::SCALING)));
+    }
+    let brokers = request(driver, "list the brokers", call::describe(Some(Vec::new()))).await?.brokers.len();
+    let is_too_large = usize::try_from(factor).is_ok_and(|factor| factor > before.max(brokers));
+    Ok(is_too_large.then(|| format!("only {brokers} broker(s) are running")))
 }
 
 /// Returns the configs that are set on the topic itself.
@@ -86,7 +128,21 @@ async fn read_overrides(driver: &mut Driver, name: &str) -> Result<BTreeMap<Stri
 impl TopicPlan {
     fn new(topic: &DeclaredTopic, exists: bool, changes: Vec<Change>, operations: Vec<Operation>) -> Self {
         let effect = Effect::of(exists, &changes);
-        Self { file: topic.file.clone(), name: topic.name.clone(), effect, changes, operations }
+        Self {
+            file: topic.file.clone(),
+            name: topic.name.clone(),
+            effect,
+            changes,
+            operations,
+            reassignments: Vec::new(),
+        }
+    }
+
+    fn change_factor(&mut self, before: usize, factor: i16, partitions: i32) {
+        self.changes.push(Change::new(REPLICATION_FACTOR, Some(&before.to_string()), Some(&factor.to_string())));
+        self.effect = Effect::of(true, &self.changes);
+        let change = |index| (self.name.clone(), index, Reassignment::ReplicationFactor(factor));
+        self.reassignments = (0..partitions).map(change).collect();
     }
 
     fn creation(topic: &DeclaredTopic) -> Self {
@@ -102,14 +158,6 @@ impl TopicPlan {
 
     fn update(topic: &DeclaredTopic, current: &Topic, overrides: &BTreeMap<String, String>) -> Result<Self, String> {
         let (name, mut changes, mut operations) = (&topic.name, Vec::new(), Vec::new());
-        // A partition has additional replicas while it is being reassigned.
-        let replicas = current.partitions.iter().map(|partition| partition.replicas.len()).min().unwrap_or(0);
-        if let Some(factor) = topic.replication_factor.filter(|factor| usize::try_from(*factor) != Ok(replicas)) {
-            return Err(format!(
-                "cannot change the replication factor of topic {name} from {replicas} to {factor}: set \
-                 {REPLICATION_FACTOR}={replicas}, or declare a new topic"
-            ));
-        }
         let count = i32::try_from(current.partitions.len()).unwrap_or(i32::MAX);
         match topic.partitions {
             Some(partitions) if partitions < count => {
@@ -170,7 +218,12 @@ impl TopicPlan {
         for operation in &self.operations {
             driver.run(operation.clone()).await.map_err(|failure| failure_message(&self.action(), &failure))?;
         }
-        Ok(())
+        if self.reassignments.is_empty() {
+            return Ok(());
+        }
+        let results = driver.request(call::reassign(self.reassignments.clone())).await;
+        let results = results.map_err(|failure| failure_message(&self.action(), &failure))?;
+        first_failure(&results, "change the replication factor of").map_or(Ok(()), Err)
     }
 }
 

@@ -129,7 +129,7 @@ fn note(event: &Event) -> Option<Description> {
         Event::Note(text) => major(format!("warns: {text}")),
         Event::Progress(text) => Description::new(format!("logs: {text}")),
         Event::NoRoom { needed, .. } => major(format!("cannot allocate {needed} bytes, because its disk is full")),
-        Event::Audit(_) | Event::MembershipChanged(_) => return None,
+        Event::Audit(_) | Event::MembershipChanged(_) | Event::Placement(_) => return None,
         Event::LevelRaised { level } => major(format!("moves to feature level {level}")),
         Event::MemberRemoved { group, member, missed, .. } => {
             major(format!("removes member {member} from {group}: {missed}"))

@@ -71,6 +71,14 @@ pub struct Metrics {
     pub transactions: TransactionMetrics,
     /// The high watermark minus the last stable offset, summed over the partitions that this broker leads.
     pub last_stable_offset_lag: u64,
+    /// The number of partitions in the cluster that are being moved.
+    pub moves: u64,
+    /// The number of those moves that will not finish unless something changes.
+    pub stalled_moves: u64,
+    /// The bytes that those moves have yet to copy.
+    pub move_remaining_bytes: u64,
+    /// Whether the balancer cannot start a move that is due, such as one for a decommission.
+    pub is_balancer_blocked: bool,
 }
 
 impl Metrics {
@@ -174,6 +182,8 @@ impl Broker {
             metrics.fenced_brokers = image.brokers().keys().filter(|node| image.is_fenced(**node)).count() as u64;
         }
         metrics.is_controller_leader = self.view().controller().is_some_and(|controller| controller.serving);
+        let controller = self.route(RaftGroupId::CONTROLLER).and_then(|it| self.cluster.moves.reports.of(it.node));
+        metrics.is_balancer_blocked = controller.is_some_and(|status| status.is_balancer_blocked);
         metrics.disk_space = self.disk_space;
         metrics.is_disk_full = self.storage.full.is_some() || self.storage.alarm.is_on();
         metrics.traffic = self.traffic.total;
@@ -184,7 +194,7 @@ impl Broker {
     fn scan_topics(&self, image: &Image, after: Option<TopicId>, scan: &mut MetricsScan) -> Cursor {
         let mut items = 0;
         for (id, topic) in image.topics().range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)) {
-            self.read_topic(topic, scan);
+            self.read_topic(image, topic, scan);
             items += topic.partitions.len();
             if items >= ITEMS_PER_CALL {
                 return Cursor::Topics { after: Some(*id) };
@@ -193,12 +203,12 @@ impl Broker {
         Cursor::Groups { partition: 0, after: None }
     }
 
-    fn read_topic(&self, topic: &TopicInfo, scan: &mut MetricsScan) {
+    fn read_topic(&self, image: &Image, topic: &TopicInfo, scan: &mut MetricsScan) {
         let (mut traffic, mut log_bytes, mut is_local) = (Traffic::default(), 0, false);
         let metrics = &mut scan.metrics;
         for partition in &topic.partitions {
-            self.read_replication(partition, metrics);
-            if partition.replicas.iter().any(|(node, _)| *node == self.config.node) {
+            self.read_replication(image, partition, metrics);
+            if image.replica_on(partition, self.config.node).is_some() {
                 is_local = true;
                 metrics.partitions += 1;
                 metrics.damaged += u64::from(self.replicas.damage(partition.group).is_some());
@@ -221,14 +231,23 @@ impl Broker {
         }
     }
 
-    fn read_replication(&self, partition: &PartitionInfo, metrics: &mut Metrics) {
+    fn read_replication(&self, image: &Image, partition: &PartitionInfo, metrics: &mut Metrics) {
         let view = self.view();
-        metrics.offline += u64::from(view.leader(partition.group).is_none());
+        let (group, leader) = (partition.group, view.leader(partition.group).map(|leader| leader.node));
+        metrics.offline += u64::from(leader.is_none());
+        if let Some(running) = image.move_of(group) {
+            let reports = &self.cluster.moves.reports;
+            let progress = leader.and_then(|leader| reports.progress(leader, group, running.index));
+            let remaining_bytes = progress.map_or(0, |progress| progress.remaining_bytes);
+            metrics.moves += 1;
+            metrics.stalled_moves += u64::from(reports.state(leader, group, running.index).is_stalled());
+            metrics.move_remaining_bytes = metrics.move_remaining_bytes.saturating_add(remaining_bytes);
+        }
         if let Some(leader) = view.partition(partition.group).ok().filter(|replica| replica.serving_term.is_ok()) {
             let min_in_sync = usize::try_from(leader.config.min_insync_replicas).unwrap_or(0).min(leader.voters);
             metrics.leaders += 1;
             metrics.last_stable_offset_lag += leader.next_offset.0.abs_diff(leader.last_stable.0);
-            metrics.under_replicated += u64::from(leader.in_sync < partition.replicas.len());
+            metrics.under_replicated += u64::from(leader.in_sync < image.established_replicas(partition));
             metrics.under_min_isr += u64::from(leader.in_sync < min_in_sync);
         }
     }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use super::dynamic::dynamic_config;
 use super::values::trim;
 use super::{ConfigError, DEFINITIONS, Definition, Overrides, changed, truncated};
 use crate::controller::command::Change;
@@ -91,13 +92,22 @@ pub(crate) fn changed_defaults(
     changes: &BTreeMap<String, Change>,
     level: FeatureLevel,
 ) -> Result<Overrides, String> {
+    let other_config = |name: &str| dynamic_config(name).filter(|_| level >= FeatureLevel::SCALING);
+    let mut others = Overrides::new();
+    let kept = configs.iter().map(|(name, value)| (name, Change::Set(value.clone())));
+    for (name, change) in kept.chain(changes.iter().map(|(name, change)| (name, change.clone()))) {
+        match other_config(name).map(|config| config.changed(&change)).transpose()? {
+            Some(Some(value)) => drop(others.insert(name.clone(), value)),
+            Some(None) | None => drop(others.remove(name)),
+        }
+    }
     let mut topic_changes = BTreeMap::new();
-    for (name, change) in changes {
+    for (name, change) in changes.iter().filter(|(name, _)| other_config(name).is_none()) {
         let Some(config) = defaulted_by(name) else {
             if *change == Change::Delete {
                 continue;
             }
-            return Err(not_dynamic(name));
+            return Err(not_dynamic(name, level));
         };
         let change = match change {
             Change::Set(value) if config.name == "retention.ms" => Change::Set(retention_default(value, level)?),
@@ -107,7 +117,7 @@ pub(crate) fn changed_defaults(
     }
     let configs = changed(&by_topic_name(configs), &topic_changes, level).map_err(with_broker_name)?;
     let set = DEFINITIONS.iter().filter_map(|config| Some((config.broker_name?, configs.get(config.name)?)));
-    Ok(set.map(|(name, value)| (name.to_owned(), value.clone())).collect())
+    Ok(set.map(|(name, value)| (name.to_owned(), value.clone())).chain(others).collect())
 }
 
 /// Applies Kafka's rule for `log.retention.ms`: zero is invalid, and every negative value means no limit.
@@ -119,7 +129,7 @@ fn retention_default(value: &str, level: FeatureLevel) -> Result<String, String>
     }
 }
 
-fn not_dynamic(name: &str) -> String {
+fn not_dynamic(name: &str, level: FeatureLevel) -> String {
     let hint = match super::definition(name).and_then(|config| config.broker_name) {
         Some(broker_name) => format!("It is a topic config; set {broker_name} instead."),
         None if name.contains("ssl.keystore.") || name.contains("ssl.truststore.") => {
@@ -127,6 +137,7 @@ fn not_dynamic(name: &str) -> String {
              change. Another path or password needs a restart."
                 .to_owned()
         }
+        None if level >= FeatureLevel::SCALING => "To change it, restart the brokers.".to_owned(),
         None => "Only the defaults for topic configs, such as log.retention.ms, can change at runtime. For other \
                  settings, restart the brokers."
             .to_owned(),

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{BrokerSettings, Described, Synonym, default_synonyms};
+use super::{BrokerSettings, Described, Synonym, default_synonyms, other_dynamic_configs};
 use crate::controller::command::Defaults;
 use crate::controller::configs::{ConfigType, DEFINITIONS, Definition, Source};
 use crate::controller::image::{BrokerInfo, Image};
@@ -117,6 +117,7 @@ impl BrokerDetails<'_> {
             let synonyms = default_synonyms(config, defaults, self, image.level());
             Some(Described::new(config.broker_name?, config.kind.code(), config.doc, synonyms))
         });
+        let dynamic = dynamic.chain(other_dynamic_configs(defaults, self));
         // A later entry replaces an earlier one of the same name.
         let all: BTreeMap<_, _> =
             unused.chain(own).chain(dynamic).map(|config| (config.name.clone(), config)).collect();

@@ -42,7 +42,7 @@ impl SnapshotReceiver {
             total,
             "received, requested and remaining bytes add up to the total"
         );
-        let busy = self.op.is_some() || self.full;
+        let busy = self.op.is_some() || self.full || self.throttled;
         assert!(busy || awaited > 0 || matches!(self.stage, Stage::Ready { .. }), "a transfer makes progress");
         assert!(busy || unrequested == 0 || self.requested.len() == COPY_PULLS_MAX, "the request pipeline is full");
         let writing = if let Some((_, Op::Write { bytes, .. })) = &self.op { bytes.len() } else { 0 };

@@ -97,6 +97,12 @@ impl Producers {
         }
     }
 
+    /// The producer's epoch, if this transaction is open.
+    pub(crate) fn open_epoch(&self, id: ProducerId, sequence: TxnSequence) -> Option<i16> {
+        let (epoch, latest) = self.transaction(id)?;
+        (latest.sequence == sequence && latest.first_offset().is_some()).then_some(epoch)
+    }
+
     /// Whether a marker for this transaction would change nothing.
     pub(crate) fn has_ended(&self, id: ProducerId, sequence: TxnSequence) -> bool {
         match self.transaction(id) {

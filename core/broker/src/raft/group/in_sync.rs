@@ -87,6 +87,11 @@ impl RaftGroup {
         self.followers.iter().any(lags)
     }
 
+    /// Returns whether another member, voter or learner, is caught up and responsive.
+    pub(super) fn is_in_sync(&self, replica: ReplicaId) -> bool {
+        self.followers.iter().any(|follower| follower.replica == replica && follower.in_sync)
+    }
+
     /// Returns the other voters that are in sync. It is empty unless this replica is the leader.
     pub(crate) fn in_sync_followers(&self) -> impl Iterator<Item = (NodeId, ReplicaId)> {
         let counts = |follower: &&Follower| follower.in_sync && self.conf.voters.contains(&follower.replica);

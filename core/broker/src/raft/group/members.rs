@@ -138,10 +138,12 @@ impl RaftGroup {
         }
         let progress = self.raw.raft.prs();
         let caught_up = |replica: ReplicaId| progress.get(replica.0).is_some_and(|member| self.is_within_lag(member));
-        let Some(change) = Change::towards(&self.conf, (target, controller_index), self.setup.replica, caught_up)
-        else {
-            return;
-        };
+        if let Some(change) = Change::towards(&self.conf, (target, controller_index), self.setup.replica, caught_up) {
+            self.propose_change(&change);
+        }
+    }
+
+    pub(super) fn propose_change(&mut self, change: &Change) {
         let mut entry = Entry::default();
         entry.set_entry_type(EntryType::EntryConfChangeV2);
         entry.data = change.encode();
@@ -163,6 +165,10 @@ impl RaftGroup {
     pub(super) fn apply_conf_change(&mut self, entry: &Entry) {
         let change = Change::decode(entry.data.clone()).expect("configuration changes in the log have been validated");
         self.addresses.extend(change.nodes.iter().map(|(node, replica)| (*replica, *node)));
+        let is_confirmation = change.learning.is_empty()
+            && change.removed.is_empty()
+            && matches!(change.promoted[..], [voter] if self.conf.voters.contains(&voter));
+        self.confirmed_at = if is_confirmation { change.asked } else { Index(0) };
         // An inapplicable change is ignored. That is safe, because every replica ignores it.
         if let Ok(state) = self.raw.apply_conf_change(&change.to_raft()) {
             let asked = self.conf.asked.max(change.asked);

@@ -22,8 +22,8 @@ impl RaftGroup {
         let GroupMessage { group, from, to, raft } = message;
         self.validate_sender(node, group, from, to)?;
         self.learn_address(node, from);
-        if self.frozen {
-            // Drop the message: the snapshot is about to replace the state that a response would describe.
+        // A snapshot is about to replace the state that a frozen replica's response would describe.
+        if self.frozen || self.stopped {
             return Ok(());
         }
         let leading = self.is_elected().then(|| self.term());

@@ -29,6 +29,9 @@ impl RaftGroup {
     ) -> Result<Admission, Refused> {
         self.validate_sender(node, self.setup.group, from, to)?;
         self.learn_address(node, from);
+        if self.stopped {
+            return Ok(Admission::Late);
+        }
         if self.frozen {
             return Ok(Admission::Held);
         }
@@ -66,7 +69,7 @@ impl RaftGroup {
         // persisted once the replica is frozen.
         let settled = !self.raw.has_ready();
         let follows = !self.leading() && leader_term == self.term();
-        !self.frozen && settled && follows && (self.needs(index, term) || regress)
+        !self.frozen && !self.stopped && settled && follows && (self.needs(index, term) || regress)
     }
 
     /// Freezes the replica until [`RaftGroup::install`]. Call this when appending the snapshot's checkpoint record.
@@ -106,6 +109,7 @@ impl RaftGroup {
         self.set_timeout();
         self.conf = offer.conf.clone();
         self.conf_index = offer.index;
+        self.confirmed_at = Index(0);
         self.addresses.extend(offer.conf.nodes.iter().map(|(node, replica)| (*replica, *node)));
         self.applied = offer.index;
         self.persisted = offer.index;

@@ -12,6 +12,7 @@
 mod check;
 mod receive;
 mod send;
+mod throttle;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,13 +23,14 @@ use crate::event::Event;
 use crate::id::{FileId, FileIds, Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::journal::Ticket;
 use crate::limits::PINNED_WINDOW_BUDGETS;
-use crate::log::Progress;
+use crate::log::{Progress, SnapshotReceiver};
 use crate::peer::{SnapshotBody, SnapshotMessage};
 use crate::raft::RaftGroup;
 pub(crate) use receive::Installed;
 use receive::{Download, Installing};
 pub(crate) use send::Pulls;
 use send::{Lease, Pull};
+pub(crate) use throttle::Throttles;
 
 /// The snapshot transfers of one replica, as leader or as follower.
 #[derive(Debug, Default)]
@@ -71,6 +73,11 @@ impl Transfer {
                 Progress::Failed(_) => false,
             }
         })
+    }
+
+    /// Returns the receiver of the snapshot that is being downloaded.
+    pub(crate) fn download_files(&self) -> Option<&SnapshotReceiver> {
+        self.download.as_ref().map(|download| &download.files)
     }
 
     /// Returns a member's lease: whether it is for a repair, and its snapshot index.

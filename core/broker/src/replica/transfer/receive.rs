@@ -6,6 +6,7 @@ use bytes::Bytes;
 use super::super::checkpoint_body::CheckpointBody;
 use super::super::{Cx, Replicas, Tokens};
 use super::message;
+use super::throttle::QueuedOffer;
 use crate::coverage;
 use crate::disk::{DiskError, DiskResult};
 use crate::event::Event;
@@ -57,14 +58,8 @@ impl Replicas {
         offer: &Offer,
         cx: &mut Cx<'_>,
     ) -> bool {
-        // A stalled download does not count towards the limit on concurrent downloads, because its leader may never
-        // return.
-        let limit = cx.config.settings.election_ticks_max.saturating_mul(LEASE_ELECTIONS);
-        let running = &self.running;
-        let download = |group: &RaftGroupId| running.get(group).and_then(|replica| replica.transfer.download.as_ref());
-        self.downloading.retain(|group| download(group).is_some());
-        let is_active = |group: &&RaftGroupId| download(group).is_some_and(|download| download.idle_ticks < limit);
-        let active_downloads = self.downloading.iter().filter(is_active).count();
+        let is_for_move = self.download_class(group).is_some();
+        let active_downloads = self.active_downloads(is_for_move, cx);
         let name = self.name_of(group);
         let piece_bytes = cx.config.settings.copy_piece_bytes.min(COPY_PIECE_BYTES_MAX);
         let Some(replica) = self.running.get_mut(&group) else { return true };
@@ -98,7 +93,12 @@ impl Replicas {
                 (download.node, download.from, download.offered, download.manifest) = (node, from, offered, manifest);
                 (download.idle_ticks, download.tenths_reported) = (0, 0);
             }
-            None if active_downloads >= COPIES_IN_MAX => return true,
+            None if active_downloads >= COPIES_IN_MAX => {
+                if is_for_move {
+                    self.queue_offer(QueuedOffer { group, parties: (node, from, to), index, offer: offer.clone() });
+                }
+                return true;
+            }
             None => {
                 let mut files = SnapshotReceiver::new(manifest.clone(), piece_bytes);
                 files.plant(cx.config.mutants);
@@ -160,7 +160,8 @@ impl Replicas {
     }
 
     /// Advances a download: requests more pieces and logs progress, starts the installation, or reports a failure.
-    fn advance_download(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) {
+    pub(super) fn advance_download(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) {
+        let class = self.download_class(group);
         self.disk_pending.insert(group);
         let (local_node, name) = (cx.config.node, self.name_of(group));
         let Some(replica) = self.running.get_mut(&group) else { return };
@@ -169,7 +170,8 @@ impl Replicas {
         let (from, node, index) = (download.from, download.node, download.offered.index);
         match download.files.progress() {
             Progress::Going => {
-                let asks = download.files.chunk_requests();
+                let limiter = &mut self.throttles.incoming;
+                let asks = download.files.chunk_requests_within(|len| class.is_none_or(|it| limiter.admit(it, len)));
                 let (copied, total) = download.files.bytes();
                 let tenths = (copied.saturating_mul(10)).checked_div(total).unwrap_or(0);
                 // Log progress only for large snapshots. Small ones are logged when they finish.
@@ -204,10 +206,13 @@ impl Replicas {
         }
     }
 
-    /// Returns whether any download waits for disk space.
+    /// Returns whether any download waits for space on a disk that is known to be short of it. A download for a move
+    /// also counts while it retries, so that its leader gets a steady report.
     pub(crate) fn download_lacks_space(&self) -> bool {
-        let mut downloads = self.downloading.iter().filter_map(|group| self.get(*group)?.transfer.download.as_ref());
-        downloads.any(|download| download.files.lacks_space())
+        self.downloading.iter().any(|group| {
+            let download = self.get(*group).and_then(|replica| replica.transfer.download.as_ref());
+            download.is_some_and(|download| download.files.lacks_space() || self.download_class(*group).is_some())
+        })
     }
 
     /// Aborts a download that waits for space for segments below `deleted_below`. It pins them on both brokers, and the
@@ -221,6 +226,19 @@ impl Replicas {
             .filter(|it| it.files.lacks_space() && it.files.has_segment_below(deleted_below))
         {
             download.files.abort("the disk is full, and some of its records were deleted", &mut replica.machine.log);
+            self.advance_download(group, cx);
+        }
+    }
+
+    /// Aborts the download of a stopped replica. Its files are removed over the next steps.
+    pub(crate) fn abort_download(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) {
+        let Some(replica) = self.running.get_mut(&group) else { return };
+        let Some(download) = &mut replica.transfer.download else { return };
+        if download.files.is_cleaned_up() {
+            replica.transfer.download = None;
+        } else {
+            download.tenths_reported = u64::MAX;
+            download.files.abort("the replica has stopped", &mut replica.machine.log);
             self.advance_download(group, cx);
         }
     }
@@ -284,7 +302,7 @@ impl Replicas {
         };
         let (version, manifest) = (loaded.version, received.manifest.clone());
         let body = CheckpointBody { version, manifest, conf: offered.conf.clone() };
-        let mark = Mark { applied: index, applied_term: index_term, body: body.encode() };
+        let mark = Mark { applied: index, applied_term: index_term, body: body.encode(replica.owner) };
         let journal = &mut *cx.journal;
         cx.out.event(Event::Installing { group, index, term: index_term, repairs_files });
         let ticket = if repairs_files {
@@ -307,6 +325,7 @@ impl Replicas {
     /// Replaces the replica's state and log with the snapshot whose checkpoint record is durable. The caller must
     /// already have failed all reads of the old log.
     pub(crate) fn install(&mut self, group: RaftGroupId, cx: &mut Cx<'_>) -> Option<Installed> {
+        self.start_queued_offers(cx);
         let replica = self.running.get_mut(&group)?;
         let Installing { node, from, repairs_files, offered, received, loaded, copied, .. } =
             *replica.transfer.installing.take()?;

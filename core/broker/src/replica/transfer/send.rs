@@ -7,14 +7,16 @@ use bytes::Bytes;
 
 use super::super::{Cx, Replicas};
 use super::message;
+use super::throttle::CopyClass;
 use crate::coverage;
 use crate::event::Event;
-use crate::id::{FileId, Index, NodeId, RaftGroupId, ReplicaId, Term};
+use crate::id::{FileId, Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 use crate::limits::{COPY_PIECE_BYTES_MAX, COPY_PULLS_MAX, COPY_READS_MAX, COPY_RETRY_TICKS, LEASE_ELECTIONS};
 use crate::log::{PinnedSnapshot, SnapshotReadId};
 use crate::mutants::Mutant;
 use crate::peer::{Offer, SnapshotBody};
 use crate::raft::Conf;
+use crate::time::Instant;
 
 /// A snapshot pinned for one member.
 #[derive(Debug)]
@@ -29,6 +31,9 @@ pub(crate) struct Lease {
     pub(crate) repairs_files: bool,
     /// Ticks since the member's last message.
     pub(crate) silent_ticks: u32,
+    /// Where the log's segments began when the lease started, and since when retention is known to have passed that.
+    pub(super) first_base: Offset,
+    pub(super) outdated_since: Option<Instant>,
 }
 
 /// A member's request for a byte range of a snapshot file.
@@ -46,6 +51,8 @@ pub(crate) struct Pull {
 #[derive(Debug, Default)]
 pub(crate) struct Pulls {
     waiting: VecDeque<Pull>,
+    /// The pulls for moves that the throttle has not admitted yet, by [`CopyClass`].
+    throttled: [VecDeque<Pull>; 2],
     reading: BTreeMap<SnapshotReadId, Pull>,
     next: u64,
     /// The number of snapshot messages rejected as invalid.
@@ -60,8 +67,12 @@ impl Pulls {
 
     /// Drops the pulls of a removed replica.
     pub(crate) fn forget(&mut self, group: RaftGroupId) {
-        self.waiting.retain(|pull| pull.group != group);
+        self.retain_queued(|pull| pull.group != group);
         self.reading.retain(|_, pull| pull.group != group);
+    }
+
+    fn retain_queued(&mut self, keep: impl Fn(&Pull) -> bool) {
+        self.throttled.iter_mut().chain([&mut self.waiting]).for_each(|queue| queue.retain(&keep));
     }
 }
 
@@ -85,7 +96,9 @@ impl Replicas {
         };
         let (index, index_term, conf) =
             (replica.checkpoint_index, replica.checkpoint_term, replica.checkpoint_conf.clone());
-        let lease = Lease { node, index, index_term, conf, pinned, repairs_files, silent_ticks: 0 };
+        let (first_base, outdated_since) = (replica.machine.log.first_base(), None);
+        let lease =
+            Lease { node, index, index_term, conf, pinned, repairs_files, silent_ticks: 0, first_base, outdated_since };
         replica.transfer.leases.insert(to, lease);
         // Even a quiescent leader needs ticks to repeat the offer and to expire the lease.
         self.ticking.insert(group);
@@ -113,7 +126,7 @@ impl Replicas {
 
     /// Ends a member's lease and unpins its files.
     pub(crate) fn end_lease(&mut self, group: RaftGroupId, to: ReplicaId) {
-        self.pulls.waiting.retain(|pull| (pull.group, pull.to) != (group, to));
+        self.pulls.retain_queued(|pull| (pull.group, pull.to) != (group, to));
         let Some(replica) = self.running.get_mut(&group) else { return };
         if let Some(lease) = replica.transfer.leases.remove(&to) {
             replica.horizon.forget(to);
@@ -173,6 +186,7 @@ impl Replicas {
 
     /// Queues a member's pull and renews its lease. Returns `false` if the pull is invalid.
     pub(crate) fn handle_pull(&mut self, pull: Pull) -> bool {
+        let class = self.copy_class(pull.group, pull.to);
         let Some(replica) = self.running.get_mut(&pull.group) else { return true };
         let Some(lease) = replica.transfer.leases.get_mut(&pull.to).filter(|lease| lease.index == pull.index) else {
             // The pull is stale or its lease has ended. The member will get a new offer.
@@ -183,16 +197,22 @@ impl Replicas {
         }
         lease.silent_ticks = 0;
         let same = |other: &&Pull| (other.group, other.to) == (pull.group, pull.to);
-        let mut of_lease = self.pulls.waiting.iter().chain(self.pulls.reading.values()).filter(same);
+        let Pulls { waiting, throttled, reading, .. } = &mut self.pulls;
+        let mut of_lease = waiting.iter().chain(throttled.iter().flatten()).chain(reading.values()).filter(same);
         let known = of_lease.clone().any(|other| *other == pull);
         if !known && of_lease.nth(2 * COPY_PULLS_MAX).is_none() {
-            self.pulls.waiting.push_back(pull);
+            class.map_or(waiting, |class| &mut throttled[class as usize]).push_back(pull);
         }
         true
     }
 
     /// Starts reading queued pulls, up to `COPY_READS_MAX` at a time.
     pub(crate) fn serve_pulls(&mut self) {
+        for (queue, class) in self.pulls.throttled.iter_mut().zip([CopyClass::Requested, CopyClass::Automatic]) {
+            while queue.front().is_some_and(|pull| self.throttles.outgoing.admit(class, pull.len)) {
+                self.pulls.waiting.extend(queue.pop_front());
+            }
+        }
         while self.pulls.reading.len() < COPY_READS_MAX {
             let Some(pull) = self.pulls.waiting.pop_front() else { return };
             let Some(replica) = self.running.get_mut(&pull.group) else { continue };

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use tidelog_protocol::security::AclOperation::{Alter, AlterConfigs, Describe, DescribeConfigs, Read, Write};
 
 use super::connections::Reply;
+use super::reassignments::log_dir_results;
 use super::{Caller, Cx};
 use crate::kafka::batch::Batch;
 use crate::kafka::messages::*;
@@ -147,6 +148,7 @@ fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) 
         Api::DescribeQuorum(_) => denied!(check.cluster(Describe), DescribeQuorumResponse),
         Api::DescribeUserScramCredentials(_) => denied!(check.cluster(Describe), DescribeUserScramCredentialsResponse),
         Api::ListPartitionReassignments(_) => denied!(check.cluster(Describe), ListPartitionReassignmentsResponse),
+        Api::DescribeMoves(_) => denied!(check.cluster(Describe), ListPartitionReassignmentsResponse),
         Api::DescribeClientQuotas(_) => denied!(check.cluster(DescribeConfigs), DescribeClientQuotasResponse),
         Api::UpdateFeatures(_) => denied!(check.cluster(Alter), UpdateFeaturesResponse),
         Api::AddRaftVoter(_) => denied!(check.cluster(Alter), AddRaftVoterResponse),
@@ -158,6 +160,9 @@ fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) 
         Api::AlterClientQuotas(it) => Decision::whole(check.cluster(AlterConfigs), |code| cluster::quotas(it, code)),
         Api::AlterPartitionReassignments(it) => {
             Decision::whole(check.cluster(Alter), |code| cluster::reassignments(it, code))
+        }
+        Api::AlterReplicaLogDirs(it) => {
+            Decision::whole(check.cluster(Alter), |code| log_dir_results(it, |_, _, _| code))
         }
         Api::ElectLeaders(it) => Decision::whole(check.cluster(Alter), |code| cluster::elections(it, code)),
     }

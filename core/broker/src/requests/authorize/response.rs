@@ -98,6 +98,8 @@ pub(super) fn filter(cx: &Cx<'_>, authorizer: Authorizer<'_>, body: &mut Respons
         | Api::IncrementalAlterConfigs(_)
         | Api::AlterPartitionReassignments(_)
         | Api::ListPartitionReassignments(_)
+        | Api::DescribeMoves(_)
+        | Api::AlterReplicaLogDirs(_)
         | Api::OffsetDelete(_)
         | Api::DescribeClientQuotas(_)
         | Api::AlterClientQuotas(_)

@@ -10,6 +10,25 @@ use crate::id::{Index, RaftGroupId, Term};
 use crate::peer::{TxnBody, TxnMessage};
 use crate::requests::Cx;
 use crate::requests::resend::Resend;
+use crate::requests::view::View;
+
+/// Returns the marker for an operator's abort of a transaction that is open in a partition, but not at its coordinator.
+///
+/// Only a forced recovery leaves such a transaction: the partition has lost the marker, or the coordinator has lost the
+/// transaction. No other marker will come for it, because the coordinator has applied the entry that began it.
+pub(super) fn for_orphan(view: &dyn View, message: &TxnMessage) -> Option<TxnMessage> {
+    let TxnBody::Abort { sequence } = message.body else { return None };
+    let TxnMessage { coordinator, partition, producer, .. } = *message;
+    let (image, table) = view.image().zip(view.transactions(coordinator))?;
+    let term = view.partition(coordinator).and_then(|replica| replica.serving_term).ok()?;
+    let is_open = table.open_of(producer).and_then(|id| table.get(id)).is_some_and(|open| open.sequence == sequence);
+    let was_recovered = image.was_recovered(partition) || image.was_recovered(coordinator);
+    if is_open || !was_recovered || sequence > view.applied_index(coordinator) {
+        return None;
+    }
+    let coordinator_epoch = i32::try_from(term.0).unwrap_or(i32::MAX);
+    Some(message.with(TxnBody::Marker { sequence, epoch: 0, committed: false, coordinator_epoch }))
+}
 
 /// The markers of one transaction that are not known to be applied.
 #[derive(Debug)]

@@ -80,6 +80,9 @@ impl TransactionCoordinator {
     /// coordinator ignores it, and the sender repeats it.
     pub(super) fn receive(&mut self, cx: &mut Cx<'_>, from: NodeId, message: TxnMessage) {
         let TxnMessage { coordinator, partition, producer, .. } = message;
+        if let Some(marker) = markers::for_orphan(cx.view, &message) {
+            return cx.actions.push(Action::Send { to: from, message: marker });
+        }
         self.with_shard(cx, coordinator, |shard, cx, shared| match message.body {
             TxnBody::Verify { call, ref transactional_id, epoch, ref add } => {
                 let producer = ProducerIdAndEpoch { id: producer, epoch };

@@ -10,6 +10,8 @@ use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 pub struct AlterPartitionReassignmentsRequest {
     /// How long the broker may take to complete the request, in milliseconds.
     pub timeout_ms: i32,
+    /// Whether a partition may get more or fewer replicas than it has (KIP-860). From version 1.
+    pub allow_replication_factor_change: bool,
     /// The topics.
     pub topics: Vec<ReassignableTopic>,
 }
@@ -18,6 +20,7 @@ impl Default for AlterPartitionReassignmentsRequest {
     fn default() -> Self {
         Self {
             timeout_ms: 60000,
+            allow_replication_factor_change: true,
             topics: Vec::new(),
         }
     }
@@ -25,14 +28,20 @@ impl Default for AlterPartitionReassignmentsRequest {
 
 impl Wire for AlterPartitionReassignmentsRequest {
     fn write(&self, w: &mut Writer) {
+        let v = w.version();
         w.put(&self.timeout_ms);
+        if v >= 1 {
+            w.put(&self.allow_replication_factor_change);
+        }
         w.put(&self.topics);
         w.no_tags();
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let v = r.version();
         let this = Self {
             timeout_ms: r.get()?,
+            allow_replication_factor_change: r.get_if(v >= 1, true)?,
             topics: r.get()?,
         };
         r.no_tags()?;
@@ -75,31 +84,53 @@ pub struct ReassignablePartition {
     pub partition_index: i32,
     /// The brokers to place the replicas on, or null to cancel a reassignment.
     pub replicas: Option<Vec<i32>>,
+    /// With an empty `replicas`: the number of replicas, whose brokers the cluster chooses. Kafka has no such field.
+    pub replication_factor: i16,
+    /// With an empty `replicas`: whether to let the balancer move the partition again. Kafka has no such field.
+    pub unpin: bool,
 }
 
 impl Wire for ReassignablePartition {
     fn write(&self, w: &mut Writer) {
         w.put(&self.partition_index);
         w.put(&self.replicas);
-        w.no_tags();
+        w.tags(|tags| {
+            if self.replication_factor != 0 {
+                tags.put(10000, &self.replication_factor);
+            }
+            if self.unpin {
+                tags.put(10001, &self.unpin);
+            }
+        });
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
-        let this = Self {
+        let mut this = Self {
             partition_index: r.get()?,
             replicas: r.get()?,
+            replication_factor: 0,
+            unpin: false,
         };
-        r.no_tags()?;
+        r.tags(|tag, r| {
+            match tag {
+                10000 => this.replication_factor = r.get()?,
+                10001 => this.unpin = r.get()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
         Ok(this)
     }
 }
 
 /// The response to [`AlterPartitionReassignmentsRequest`].
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct AlterPartitionReassignmentsResponse {
     /// How long the client is throttled, in milliseconds.
     pub throttle_time_ms: i32,
+    /// The value in the request. From version 1.
+    pub allow_replication_factor_change: bool,
     /// The top-level error code, or 0 on success.
     pub error_code: i16,
     /// The error message, if any.
@@ -108,9 +139,25 @@ pub struct AlterPartitionReassignmentsResponse {
     pub responses: Vec<ReassignableTopicResponse>,
 }
 
+impl Default for AlterPartitionReassignmentsResponse {
+    fn default() -> Self {
+        Self {
+            throttle_time_ms: 0,
+            allow_replication_factor_change: true,
+            error_code: 0,
+            error_message: None,
+            responses: Vec::new(),
+        }
+    }
+}
+
 impl Wire for AlterPartitionReassignmentsResponse {
     fn write(&self, w: &mut Writer) {
+        let v = w.version();
         w.put(&self.throttle_time_ms);
+        if v >= 1 {
+            w.put(&self.allow_replication_factor_change);
+        }
         w.put(&self.error_code);
         w.put(&self.error_message);
         w.put(&self.responses);
@@ -118,8 +165,10 @@ impl Wire for AlterPartitionReassignmentsResponse {
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let v = r.version();
         let this = Self {
             throttle_time_ms: r.get()?,
+            allow_replication_factor_change: r.get_if(v >= 1, true)?,
             error_code: r.get()?,
             error_message: r.get()?,
             responses: r.get()?,

@@ -8,7 +8,7 @@ use crate::kafka::wire::{Flaw, Reader, Wire, Writer};
 #[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct ElectLeadersRequest {
-    /// 0 to elect the preferred replica, 1 for an unclean election. From version 1.
+    /// 0 to elect the preferred replica, 1 for an unclean election. tidelog adds 100 for a dry run of the latter, 101 to allow an empty partition, and 102 for both. From version 1.
     pub election_type: i8,
     /// The requested partitions by topic, or null for all.
     pub topic_partitions: Option<Vec<ElectLeadersTopic>>,
@@ -139,7 +139,7 @@ impl Wire for ElectLeadersTopicResult {
 }
 
 /// The result for one partition.
-#[derive(Clone, Debug, PartialEq, Default)]
+#[derive(Clone, Debug, PartialEq)]
 #[non_exhaustive]
 pub struct ElectLeadersPartitionResult {
     /// The partition index.
@@ -148,21 +148,101 @@ pub struct ElectLeadersPartitionResult {
     pub error_code: i16,
     /// The error message, if any.
     pub error_message: Option<String>,
+    /// The broker that an unclean election chose, or -1. Kafka has no such field. From version 2.
+    pub new_leader: i32,
+    /// The replicas from which an unclean election chose. Kafka has no such field. From version 2.
+    pub replicas: Vec<ElectLeadersReplica>,
+}
+
+impl Default for ElectLeadersPartitionResult {
+    fn default() -> Self {
+        Self {
+            partition_id: 0,
+            error_code: 0,
+            error_message: None,
+            new_leader: -1,
+            replicas: Vec::new(),
+        }
+    }
 }
 
 impl Wire for ElectLeadersPartitionResult {
     fn write(&self, w: &mut Writer) {
+        let v = w.version();
         w.put(&self.partition_id);
         w.put(&self.error_code);
         w.put(&self.error_message);
+        w.tags(|tags| {
+            if v >= 2 && self.new_leader != -1 {
+                tags.put(10000, &self.new_leader);
+            }
+            if v >= 2 && !self.replicas.is_empty() {
+                tags.put(10001, &self.replicas);
+            }
+        });
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let v = r.version();
+        let mut this = Self {
+            partition_id: r.get()?,
+            error_code: r.get()?,
+            error_message: r.get()?,
+            new_leader: -1,
+            replicas: Vec::new(),
+        };
+        r.tags(|tag, r| {
+            match tag {
+                10000 if v >= 2 => this.new_leader = r.get()?,
+                10001 if v >= 2 => this.replicas = r.get()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
+        Ok(this)
+    }
+}
+
+/// A replica of a partition without a leader.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct ElectLeadersReplica {
+    /// The broker id.
+    pub broker_id: i32,
+    /// Whether the broker is running.
+    pub is_running: bool,
+    /// The highest possible end of the replica's log, or -1 if the partition cannot be recovered from it.
+    pub log_end_offset: i64,
+    /// Whether some of its data is unreadable.
+    pub is_damaged: bool,
+}
+
+impl Default for ElectLeadersReplica {
+    fn default() -> Self {
+        Self {
+            broker_id: 0,
+            is_running: false,
+            log_end_offset: -1,
+            is_damaged: false,
+        }
+    }
+}
+
+impl Wire for ElectLeadersReplica {
+    fn write(&self, w: &mut Writer) {
+        w.put(&self.broker_id);
+        w.put(&self.is_running);
+        w.put(&self.log_end_offset);
+        w.put(&self.is_damaged);
         w.no_tags();
     }
 
     fn read(r: &mut Reader) -> Result<Self, Flaw> {
         let this = Self {
-            partition_id: r.get()?,
-            error_code: r.get()?,
-            error_message: r.get()?,
+            broker_id: r.get()?,
+            is_running: r.get()?,
+            log_end_offset: r.get()?,
+            is_damaged: r.get()?,
         };
         r.no_tags()?;
         Ok(this)

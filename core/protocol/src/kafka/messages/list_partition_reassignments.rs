@@ -158,3 +158,226 @@ impl Wire for OngoingPartitionReassignment {
         Ok(this)
     }
 }
+
+/// A [`ListPartitionReassignmentsRequest`] that can include the progress of each move.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct DescribeMovesRequest {
+    /// How long the broker may take to complete the request, in milliseconds.
+    pub timeout_ms: i32,
+    /// The requested partitions by topic, or null for all.
+    pub topics: Option<Vec<ListPartitionReassignmentsTopics>>,
+    /// Whether to describe the moves and the balancer. Kafka has no such field.
+    pub include_progress: bool,
+}
+
+impl Default for DescribeMovesRequest {
+    fn default() -> Self {
+        Self {
+            timeout_ms: 60000,
+            topics: None,
+            include_progress: false,
+        }
+    }
+}
+
+impl Wire for DescribeMovesRequest {
+    fn write(&self, w: &mut Writer) {
+        w.put(&self.timeout_ms);
+        w.put(&self.topics);
+        w.tags(|tags| {
+            if self.include_progress {
+                tags.put(10000, &self.include_progress);
+            }
+        });
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let mut this = Self {
+            timeout_ms: r.get()?,
+            topics: r.get()?,
+            include_progress: false,
+        };
+        r.tags(|tag, r| {
+            match tag {
+                10000 => this.include_progress = r.get()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
+        Ok(this)
+    }
+}
+
+/// The response to [`DescribeMovesRequest`].
+#[derive(Clone, Debug, PartialEq, Default)]
+#[non_exhaustive]
+pub struct DescribeMovesResponse {
+    /// How long the client is throttled, in milliseconds.
+    pub throttle_time_ms: i32,
+    /// The error code, or 0 on success.
+    pub error_code: i16,
+    /// The error message, if any.
+    pub error_message: Option<String>,
+    /// The topics.
+    pub topics: Vec<DescribeMovesTopic>,
+    /// What the balancer is doing, or null if the progress was not requested. Kafka has no such field.
+    pub balancer: Option<String>,
+    /// Whether the balancer needs an operator's help. Kafka has no such field.
+    pub is_balancer_blocked: bool,
+    /// The number of partitions that the balancer does not move, because an operator placed them. Kafka has no such field.
+    pub pinned_partitions: i32,
+}
+
+impl Wire for DescribeMovesResponse {
+    fn write(&self, w: &mut Writer) {
+        w.put(&self.throttle_time_ms);
+        w.put(&self.error_code);
+        w.put(&self.error_message);
+        w.put(&self.topics);
+        w.tags(|tags| {
+            if self.balancer.is_some() {
+                tags.put(10000, &self.balancer);
+            }
+            if self.is_balancer_blocked {
+                tags.put(10001, &self.is_balancer_blocked);
+            }
+            if self.pinned_partitions != 0 {
+                tags.put(10002, &self.pinned_partitions);
+            }
+        });
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let mut this = Self {
+            throttle_time_ms: r.get()?,
+            error_code: r.get()?,
+            error_message: r.get()?,
+            topics: r.get()?,
+            balancer: None,
+            is_balancer_blocked: false,
+            pinned_partitions: 0,
+        };
+        r.tags(|tag, r| {
+            match tag {
+                10000 => this.balancer = r.get()?,
+                10001 => this.is_balancer_blocked = r.get()?,
+                10002 => this.pinned_partitions = r.get()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
+        Ok(this)
+    }
+}
+
+/// The moves of one topic.
+#[derive(Clone, Debug, PartialEq, Default)]
+#[non_exhaustive]
+pub struct DescribeMovesTopic {
+    /// The topic name.
+    pub name: String,
+    /// The partitions.
+    pub partitions: Vec<DescribeMovesPartition>,
+}
+
+impl Wire for DescribeMovesTopic {
+    fn write(&self, w: &mut Writer) {
+        w.put(&self.name);
+        w.put(&self.partitions);
+        w.no_tags();
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let this = Self {
+            name: r.get()?,
+            partitions: r.get()?,
+        };
+        r.no_tags()?;
+        Ok(this)
+    }
+}
+
+/// The move of one partition.
+#[derive(Clone, Debug, PartialEq)]
+#[non_exhaustive]
+pub struct DescribeMovesPartition {
+    /// The partition index.
+    pub partition_index: i32,
+    /// The brokers that have a replica.
+    pub replicas: Vec<i32>,
+    /// The replicas being added.
+    pub adding_replicas: Vec<i32>,
+    /// The replicas being removed.
+    pub removing_replicas: Vec<i32>,
+    /// What started the move. Kafka has no such field.
+    pub cause: String,
+    /// What the move is doing, or why it waits. Kafka has no such field.
+    pub state: String,
+    /// Whether the move will not finish unless something changes. Kafka has no such field.
+    pub is_stalled: bool,
+    /// The bytes that the new replicas have yet to copy, or -1. Kafka has no such field.
+    pub remaining_bytes: i64,
+}
+
+impl Default for DescribeMovesPartition {
+    fn default() -> Self {
+        Self {
+            partition_index: 0,
+            replicas: Vec::new(),
+            adding_replicas: Vec::new(),
+            removing_replicas: Vec::new(),
+            cause: String::new(),
+            state: String::new(),
+            is_stalled: false,
+            remaining_bytes: -1,
+        }
+    }
+}
+
+impl Wire for DescribeMovesPartition {
+    fn write(&self, w: &mut Writer) {
+        w.put(&self.partition_index);
+        w.put(&self.replicas);
+        w.put(&self.adding_replicas);
+        w.put(&self.removing_replicas);
+        w.tags(|tags| {
+            if !self.cause.is_empty() {
+                tags.put(10000, &self.cause);
+            }
+            if !self.state.is_empty() {
+                tags.put(10001, &self.state);
+            }
+            if self.is_stalled {
+                tags.put(10002, &self.is_stalled);
+            }
+            if self.remaining_bytes != -1 {
+                tags.put(10003, &self.remaining_bytes);
+            }
+        });
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        let mut this = Self {
+            partition_index: r.get()?,
+            replicas: r.get()?,
+            adding_replicas: r.get()?,
+            removing_replicas: r.get()?,
+            cause: String::new(),
+            state: String::new(),
+            is_stalled: false,
+            remaining_bytes: -1,
+        };
+        r.tags(|tag, r| {
+            match tag {
+                10000 => this.cause = r.get()?,
+                10001 => this.state = r.get()?,
+                10002 => this.is_stalled = r.get()?,
+                10003 => this.remaining_bytes = r.get()?,
+                _ => return Ok(false),
+            }
+            Ok(true)
+        })?;
+        Ok(this)
+    }
+}

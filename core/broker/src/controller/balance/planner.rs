@@ -1,0 +1,300 @@
+//! The steps of one plan. Each partition changes at most once in a plan.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::brokers::Brokers;
+use super::{Obstacle, Pause, Plan, Policy, Usage};
+use crate::controller::command::TopicKind;
+use crate::controller::image::{Image, PartitionInfo, TopicInfo};
+use crate::controller::moves::{Cause, MoveChange, PARTITIONS_PER_COMMAND_MAX};
+use crate::id::{NodeId, RaftGroupId, TopicId};
+
+/// The replication factor that the internal topics get once the cluster is large enough.
+const INTERNAL_TOPIC_REPLICAS: usize = 3;
+/// The number of a broker's partitions among which the one to move is chosen.
+const CANDIDATES_MAX: usize = 256;
+
+type Partition<'a> = (&'a TopicInfo, &'a PartitionInfo);
+
+pub(super) struct Planner<'a> {
+    image: &'a Image,
+    policy: &'a Policy,
+    usage: Option<&'a Usage>,
+    brokers: Brokers,
+    planned: BTreeSet<RaftGroupId>,
+    plan: Plan,
+}
+
+/// The replicas of one kind of topic, for evening out their counts.
+struct Placement<'a> {
+    movable: BTreeMap<NodeId, Vec<Partition<'a>>>,
+    per_topic: BTreeMap<(TopicId, NodeId), i64>,
+}
+
+fn partitions(image: &Image) -> impl Iterator<Item = Partition<'_>> {
+    image.topics().values().flat_map(|topic| topic.partitions.iter().map(move |partition| (topic, partition)))
+}
+
+/// Returns a partition's brokers with `to` in the place of `from`.
+fn replaced(partition: &PartitionInfo, from: NodeId, to: NodeId) -> Vec<NodeId> {
+    partition.nodes().map(|node| if node == from { to } else { node }).collect()
+}
+
+impl<'a> Planner<'a> {
+    pub(super) fn new(image: &'a Image, policy: &'a Policy, usage: Option<&'a Usage>) -> Self {
+        let mut brokers = Brokers::new(image);
+        usage.into_iter().for_each(|usage| brokers.limit(image, policy, usage));
+        Self { image, policy, usage, brokers, planned: BTreeSet::new(), plan: Plan::default() }
+    }
+
+    pub(super) fn run(mut self, is_settled: bool) -> Plan {
+        self.cancel_moves_to_fenced_brokers();
+        self.drain();
+        let is_draining = self.plan.has_work || self.image.moves().any(|(_, it)| it.cause == Cause::Drain);
+        self.grow_internal_topics();
+        self.plan.pause = if is_draining { Some(Pause::Draining) } else { self.pause(is_settled) };
+        if self.plan.pause.is_some() {
+            return self.plan;
+        }
+        self.repair_racks();
+        for kind in [TopicKind::Records, TopicKind::Offsets, TopicKind::Transactions] {
+            self.even_out_replicas(kind);
+        }
+        if self.plan.changes.is_empty() && self.image.moves().len() == 0 {
+            self.even_out_leaders();
+        }
+        self.plan
+    }
+
+    fn pause(&self, is_settled: bool) -> Option<Pause> {
+        let fenced = self.brokers.all.iter().find(|(_, broker)| broker.is_host && broker.is_fenced);
+        if !self.policy.is_enabled {
+            Some(Pause::Off)
+        } else if let Some((node, _)) = fenced {
+            Some(Pause::Fenced(*node))
+        } else if self.image.moves().any(|(_, running)| !running.cause.is_automatic()) {
+            Some(Pause::OperatorMoves)
+        } else {
+            (!is_settled).then_some(Pause::Delay)
+        }
+    }
+
+    /// Without usage, one change is enough to show that there is work.
+    fn is_full(&self) -> bool {
+        self.plan.changes.len() >= if self.usage.is_some() { PARTITIONS_PER_COMMAND_MAX } else { 1 }
+    }
+
+    fn size(&self, partition: &PartitionInfo) -> Result<u64, Obstacle> {
+        self.usage.map_or(Ok(0), |usage| usage.sizes.get(&partition.group).copied().ok_or(Obstacle::NoLeader))
+    }
+
+    fn is_movable(&self, group: RaftGroupId) -> bool {
+        !self.image.is_pinned(group) && self.image.move_of(group).is_none() && !self.planned.contains(&group)
+    }
+
+    /// Adds a move to the plan, or records why it cannot start.
+    fn start(&mut self, (topic, partition): Partition<'_>, target: Result<Vec<NodeId>, Obstacle>, cause: Cause) {
+        self.plan.has_work = true;
+        let expected: Vec<NodeId> = partition.nodes().collect();
+        let admitted = target.and_then(|target| {
+            let size = self.size(partition)?;
+            let has_turn = target.iter().all(|node| expected.contains(node) || self.brokers.has_turn(*node, size));
+            if has_turn && !self.is_full() { Ok((target, size)) } else { Err(Obstacle::Busy) }
+        });
+        match admitted {
+            Ok((target, size)) => {
+                self.brokers.assign(topic.kind, partition, &target, size);
+                self.planned.insert(partition.group);
+                self.plan.changes.push((partition.group, MoveChange::Reassign { target, expected, cause }));
+            }
+            Err(Obstacle::Busy) => {}
+            Err(obstacle) => self.plan.blocked = self.plan.blocked.or(Some((partition.group, obstacle))),
+        }
+    }
+
+    /// Returns whether `node` is fenced, and the partition's automatic move is still to give it a replica.
+    fn is_fenced_destination(&self, group: RaftGroupId, node: NodeId) -> bool {
+        let is_automatic = self.image.move_of(group).is_some_and(|running| running.cause.is_automatic());
+        is_automatic && self.image.is_adding(group, node) && self.image.is_fenced(node)
+    }
+
+    fn cancel_moves_to_fenced_brokers(&mut self) {
+        let image = self.image;
+        for (group, _) in image.moves().filter(|(_, running)| running.cause == Cause::Balance) {
+            let Some((.., partition)) = image.partition_of(group) else { continue };
+            if partition.nodes().any(|node| self.is_fenced_destination(group, node)) && !self.is_full() {
+                self.planned.insert(group);
+                self.plan.changes.push((group, MoveChange::Cancel { cause: Cause::Balance }));
+            }
+        }
+    }
+
+    /// Replaces the replicas on draining brokers, and chooses another destination for a move whose own is fenced.
+    fn drain(&mut self) {
+        if self.brokers.all.values().all(|broker| broker.can_receive()) {
+            return;
+        }
+        for (topic, partition) in partitions(self.image) {
+            let group = partition.group;
+            if self.planned.contains(&group) || self.image.recovery_of(group).is_some() {
+                continue;
+            }
+            let is_draining = |node: NodeId| !self.brokers.all[&node].is_host;
+            if partition.nodes().any(is_draining) {
+                let target = self.replace((topic, partition), is_draining);
+                self.start((topic, partition), target, Cause::Drain);
+            } else if partition.nodes().any(|node| self.is_fenced_destination(group, node))
+                && let Ok(target) = self.replace((topic, partition), |node| self.is_fenced_destination(group, node))
+                && let Some(running) = self.image.move_of(group)
+            {
+                self.start((topic, partition), Ok(target), running.cause);
+            }
+        }
+    }
+
+    /// Returns a target in which other brokers take the places of those that are `leaving`.
+    fn replace(
+        &self,
+        (topic, partition): Partition<'_>,
+        leaving: impl Fn(NodeId) -> bool,
+    ) -> Result<Vec<NodeId>, Obstacle> {
+        let size = self.size(partition)?;
+        let mut kept: Vec<NodeId> = partition.nodes().filter(|node| !leaving(*node)).collect();
+        let place = |node| {
+            if !leaving(node) {
+                return Ok(node);
+            }
+            let destination = self.brokers.destination(topic.kind, &kept, size)?;
+            kept.push(destination);
+            Ok(destination)
+        };
+        partition.nodes().map(place).collect()
+    }
+
+    fn grow_internal_topics(&mut self) {
+        if self.brokers.all.values().filter(|broker| broker.can_receive()).count() < INTERNAL_TOPIC_REPLICAS {
+            return;
+        }
+        let Policy { grows_offsets, grows_transactions, .. } = *self.policy;
+        let growing = self.image.topics().values().filter(|topic| match topic.kind {
+            TopicKind::Records => false,
+            TopicKind::Offsets => grows_offsets,
+            TopicKind::Transactions => grows_transactions,
+        });
+        for topic in growing {
+            for partition in topic.partitions.iter().filter(|it| it.replicas.len() < INTERNAL_TOPIC_REPLICAS) {
+                if !self.is_movable(partition.group) {
+                    continue;
+                }
+                let target = self.size(partition).and_then(|size| {
+                    let mut target: Vec<NodeId> = partition.nodes().collect();
+                    while target.len() < INTERNAL_TOPIC_REPLICAS {
+                        target.push(self.brokers.destination(topic.kind, &target, size)?);
+                    }
+                    Ok(target)
+                });
+                self.start((topic, partition), target, Cause::InternalTopic);
+            }
+        }
+    }
+
+    /// Moves one replica of each partition that has two in a rack, if another rack has fewer of them.
+    fn repair_racks(&mut self) {
+        if !self.brokers.has_several_racks() {
+            return;
+        }
+        for (topic, partition) in partitions(self.image) {
+            let is_spread = partition.nodes().all(|node| self.brokers.rack_mates(node, partition.nodes()) == 0);
+            if is_spread || !self.is_movable(partition.group) {
+                continue;
+            }
+            let mut kept: Vec<NodeId> = partition.nodes().collect();
+            let Some(from) = self.brokers.surplus(topic.kind, &kept).map(|at| kept.remove(at)) else { continue };
+            let mates = |node: NodeId| self.brokers.rack_mates(node, kept.iter().copied());
+            let improves = |node: &NodeId| mates(*node) < mates(from);
+            if !self.brokers.all.iter().any(|(node, it)| it.can_receive() && !kept.contains(node) && improves(node)) {
+                continue;
+            }
+            let to = self.size(partition).and_then(|size| self.brokers.destination(topic.kind, &kept, size));
+            let target =
+                to.and_then(|to| improves(&to).then(|| replaced(partition, from, to)).ok_or(Obstacle::NoSpace));
+            self.start((topic, partition), target, Cause::Balance);
+        }
+    }
+
+    /// Moves replicas from the brokers with the most to those with at least two fewer.
+    fn even_out_replicas(&mut self, kind: TopicKind) {
+        let mut placement = None;
+        let mut exhausted = BTreeSet::new();
+        while let Some((from, to)) = self.most_uneven_pair(kind, &exhausted).filter(|_| !self.is_full()) {
+            let placement = placement.get_or_insert_with(|| self.placement(kind));
+            let before = self.plan.changes.len();
+            if let Some((topic, partition)) = self.candidate(placement, from, to) {
+                let fits = self.size(partition).map(|size| self.brokers.has_space(to, size));
+                let target = fits.and_then(|fits| fits.then(|| replaced(partition, from, to)).ok_or(Obstacle::NoSpace));
+                self.start((topic, partition), target, Cause::Balance);
+                if self.plan.changes.len() > before {
+                    *placement.per_topic.entry((topic.id, from)).or_default() -= 1;
+                    *placement.per_topic.entry((topic.id, to)).or_default() += 1;
+                }
+            }
+            if self.plan.changes.len() == before {
+                exhausted.insert((from, to));
+            }
+        }
+    }
+
+    fn most_uneven_pair(&self, kind: TopicKind, exhausted: &BTreeSet<(NodeId, NodeId)>) -> Option<(NodeId, NodeId)> {
+        let hosts = self.brokers.all.iter().filter(|(_, broker)| broker.can_receive());
+        let mut counts: Vec<(i64, NodeId)> = hosts.map(|(node, broker)| (broker.replicas.of(kind), *node)).collect();
+        counts.sort_unstable();
+        counts.iter().rev().find_map(|(most, from)| {
+            let fewer = counts.iter().take_while(|(count, _)| most - count >= 2);
+            fewer.map(|(_, to)| (*from, *to)).find(|pair| !exhausted.contains(pair))
+        })
+    }
+
+    fn placement(&self, kind: TopicKind) -> Placement<'a> {
+        let mut placement = Placement { movable: BTreeMap::new(), per_topic: BTreeMap::new() };
+        for (topic, partition) in partitions(self.image).filter(|(topic, _)| topic.kind == kind) {
+            let is_movable = self.is_movable(partition.group);
+            for node in partition.nodes() {
+                *placement.per_topic.entry((topic.id, node)).or_default() += 1;
+                placement.movable.entry(node).or_default().extend(is_movable.then_some((topic, partition)));
+            }
+        }
+        placement
+    }
+
+    /// Returns the partition to move between two brokers without harm to its racks. It prefers one that fits, and then
+    /// the topic that is spread most unevenly between them.
+    fn candidate(&self, placement: &Placement<'a>, from: NodeId, to: NodeId) -> Option<Partition<'a>> {
+        let movable = placement.movable.get(&from)?;
+        let is_possible = |(_, partition): &&Partition<'a>| {
+            let mates = |node| self.brokers.rack_mates(node, partition.nodes().filter(|other| *other != from));
+            !self.planned.contains(&partition.group) && partition.nodes().all(|it| it != to) && mates(to) <= mates(from)
+        };
+        // Sample the whole list, in which the partitions of a topic are adjacent.
+        let step = movable.len().div_ceil(CANDIDATES_MAX).max(1);
+        let sample = (0..step).flat_map(|start| movable.iter().skip(start).step_by(step));
+        let count = |topic: TopicId, node| placement.per_topic.get(&(topic, node)).copied().unwrap_or(0);
+        let best = sample.filter(is_possible).take(CANDIDATES_MAX).max_by_key(|(topic, partition)| {
+            let fits = self.size(partition).is_ok_and(|size| self.brokers.has_space(to, size));
+            (fits, count(topic.id, from) - count(topic.id, to))
+        });
+        best.copied()
+    }
+
+    /// Makes a follower the preferred leader wherever its broker is preferred for at least two partitions fewer.
+    fn even_out_leaders(&mut self) {
+        for (topic, partition) in partitions(self.image) {
+            let leaders = |node: &NodeId| self.brokers.all[node].leaders.of(topic.kind);
+            let first = partition.replicas[0].0;
+            let Some(best) = partition.nodes().min_by_key(leaders) else { continue };
+            if leaders(&first) - leaders(&best) >= 2 && self.is_movable(partition.group) {
+                let target = [best].into_iter().chain(partition.nodes().filter(|node| *node != best));
+                self.start((topic, partition), Ok(target.collect()), Cause::Balance);
+            }
+        }
+    }
+}

@@ -1,0 +1,88 @@
+//! Decides whether a partition has lost its majority, and from which replica to recover it.
+
+use std::collections::BTreeMap;
+
+use super::image::{Image, PartitionInfo, Rejection};
+use super::moves::MoveChange;
+use crate::id::{Index, NodeId, Offset, ReplicaId, Term};
+use crate::kafka::ErrorCode;
+
+/// The state of a replica, as its broker reports it on request.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+pub(crate) struct ReplicaReport {
+    pub(crate) replica: ReplicaId,
+    /// Whether it is a serving leader, or is about to become one through a forced recovery.
+    pub(crate) leads: bool,
+    /// Whether an earlier forced recovery has stopped it.
+    pub(crate) is_stopped: bool,
+    /// Whether its state file is unreadable. It then still votes, but cannot serve.
+    pub(crate) is_state_lost: bool,
+    pub(crate) is_damaged: bool,
+    pub(crate) term: Term,
+    /// The term and index of its last entry.
+    pub(crate) last: (Term, Index),
+    /// The log end offset once all its entries are applied, at most.
+    pub(crate) end: Offset,
+    /// The two halves of its Raft configuration.
+    pub(crate) voters: Vec<ReplicaId>,
+    pub(crate) outgoing: Vec<ReplicaId>,
+}
+
+/// The replicas on the brokers that are not fenced.
+pub(crate) type Reports<'a> = BTreeMap<NodeId, &'a ReplicaReport>;
+
+impl ReplicaReport {
+    /// Returns whether the partition could be recovered from this replica.
+    pub(crate) fn is_survivor(&self) -> bool {
+        !self.is_state_lost && (self.last.1 > Index(0) || self.voters.contains(&self.replica))
+    }
+
+    /// Returns whether the reporting replicas would elect this one (Raft, section 5.4.1).
+    fn is_electable(&self, reports: &Reports<'_>) -> bool {
+        let grants = |voter: &&ReplicaId| {
+            reports.values().any(|other| other.replica == **voter && !other.is_stopped && other.last <= self.last)
+        };
+        let wins = |voters: &[ReplicaId]| voters.is_empty() || voters.iter().filter(grants).count() * 2 > voters.len();
+        let is_voter = self.voters.contains(&self.replica) || self.outgoing.contains(&self.replica);
+        is_voter && !self.is_stopped && !self.is_state_lost && wins(&self.voters) && wins(&self.outgoing)
+    }
+}
+
+/// Returns the change that recovers a partition, from the most advanced survivor or, with `may_be_empty`, from none.
+///
+/// # Errors
+///
+/// Fails if the partition has a leader or can elect one, or if it cannot be recovered.
+pub(crate) fn recovery(
+    image: &Image,
+    partition: &PartitionInfo,
+    reports: &Reports<'_>,
+    may_be_empty: bool,
+) -> Result<MoveChange, Rejection> {
+    if reports.values().any(|report| report.leads || report.is_electable(reports)) {
+        let message = "The partition has a leader, or enough replicas to elect one.";
+        return Err(Rejection::new(ErrorCode::ElectionNotNeeded, message));
+    }
+    let term = reports.values().map(|report| report.term).max().unwrap_or_default();
+    let is_listed = |node: NodeId, report: &ReplicaReport| image.replica_on(partition, node) == Some(report.replica);
+    let survivors = reports.iter().filter(|(node, report)| report.is_survivor() && is_listed(**node, report));
+    if let Some((node, report)) = survivors.max_by_key(|(_, report)| (report.last, !report.is_damaged)) {
+        return Ok(MoveChange::Force { node: *node, survivor: Some(report.replica), term });
+    }
+    let unavailable = |message| Rejection::new(ErrorCode::EligibleLeadersNotAvailable, message);
+    if !may_be_empty {
+        return Err(unavailable(
+            "No running broker has the partition's data. Start one that has, or restart the partition without its \
+             records with `tidelog partition recover --empty`.",
+        ));
+    }
+    // Spread the partitions of a dead broker over the others.
+    let hosts: Vec<NodeId> = image.replica_hosts().filter(|node| !image.is_fenced(*node)).collect();
+    let other = (partition.group.0 as usize).checked_rem(hosts.len()).map(|at| hosts[at]);
+    let node = partition.nodes().find(|node| hosts.contains(node)).or(other);
+    Ok(MoveChange::Force {
+        node: node.ok_or_else(|| unavailable("No broker can take a replica."))?,
+        survivor: None,
+        term,
+    })
+}

@@ -1,0 +1,97 @@
+//! Forced recovery: the survivor of a partition that has lost its majority becomes the only voter, under a new id.
+//!
+//! 1. The survivor stops taking part in Raft, and waits for its writes and checkpoints.
+//! 2. It applies its whole log, committed or not. Configuration entries have no effect, because Raft never sees them.
+//! 3. It takes a checkpoint far ahead in index and term, with itself as the only voter.
+//! 4. One checkpoint record replaces the old replica's id, configuration and entries. A crash before that record is
+//!    durable leaves the old replica, which repeats these steps.
+//! 5. The new replica elects itself. The leader's ordinary steps then finish the recovery like a move.
+
+use super::{Checkpoint, Cx, Replica, Replicas, committed};
+use crate::controller::move_queries::Owner;
+use crate::controller::moves::Recovery;
+use crate::controller::survivors::ReplicaReport;
+use crate::effect::Effects;
+use crate::event::{Event, PlacementEvent};
+use crate::id::{Offset, RaftGroupId};
+use crate::kafka::batch::Batch;
+use crate::raft::Conf;
+
+impl Replica {
+    /// Continues as the new voter, now that its checkpoint is durable.
+    pub(super) fn finish_recovery(&mut self, recovery: Recovery, out: &mut Effects) {
+        let Recovery { replica, index, term, .. } = recovery;
+        self.raft.restart_as(replica, (index, term), self.checkpoint_conf.clone());
+        self.owner = Owner(Some(replica));
+        self.rewriting = None;
+        out.event(Event::Placement(PlacementEvent::Restarted { group: self.raft.id(), replica, index, term }));
+        self.raft.emit_configured(out);
+    }
+}
+
+impl Replicas {
+    /// Schedules the local replica to become the voter of `recovery`, unless it is that voter already.
+    pub(crate) fn recover_from(&mut self, group: RaftGroupId, recovery: Recovery) {
+        self.moves.recoveries.insert(group, recovery);
+    }
+
+    /// Starts the checkpoint of each survivor that has come to rest.
+    pub(super) fn recovery_tick(&mut self, cx: &mut Cx<'_>) {
+        for (group, recovery) in std::mem::take(&mut self.moves.recoveries) {
+            let is_current = self.image().and_then(|image| image.recovery_of(group)) == Some(recovery);
+            let is_due = self.get(group).is_none_or(|replica| replica.machine.applied < recovery.index);
+            if is_current && is_due && !self.begin_recovery(group, recovery, cx) {
+                self.moves.recoveries.insert(group, recovery);
+            }
+        }
+    }
+
+    /// Returns false if the replica is not ready for it.
+    fn begin_recovery(&mut self, group: RaftGroupId, recovery: Recovery, cx: &mut Cx<'_>) -> bool {
+        let level = self.level();
+        self.abort_download(group, cx);
+        let Some(replica) = self.running.get_mut(&group) else { return false };
+        let id = replica.raft.replica();
+        let is_idle =
+            replica.checkpoint == Checkpoint::Idle && replica.removing.is_none() && replica.transfer.is_idle();
+        let can_apply = !replica.apply_is_blocked() && replica.machine.log.is_usable();
+        let is_chosen = id == recovery.replica || Some(id) == recovery.survivor;
+        if !is_chosen || !replica.raft.has_come_to_rest() || !is_idle || !can_apply {
+            return false;
+        }
+        cx.out.event(Event::Placement(PlacementEvent::Forcing { group, survivor: id, last: replica.raft.last() }));
+        let entries = replica.raft.entries_after(replica.machine.applied).iter().map(committed).collect();
+        replica.apply(entries, cx.journal, cx.out);
+        if let Some(unknown) = replica.unknown {
+            self.newer = Some((group, Some(unknown)));
+            return true;
+        }
+        (replica.machine.applied, replica.machine.applied_term) = (recovery.index, recovery.term);
+        replica.recovery = Some(recovery);
+        replica.begin_checkpoint(level);
+        replica.conf = Conf::of(&[(cx.config.node, recovery.replica, true)]);
+        self.disk_pending.insert(group);
+        true
+    }
+
+    /// Describes the local replica of a partition, for the choice of a survivor.
+    pub(crate) fn replica_report(&self, group: RaftGroupId) -> Option<ReplicaReport> {
+        let replica = self.get(group)?;
+        let (raft, log) = (&replica.raft, &replica.machine.log);
+        let unapplied = raft.entries_after(replica.machine.applied);
+        let records = unapplied.into_iter().filter_map(|entry| Batch::parse(entry.data).ok());
+        let is_chosen = self.moves.recoveries.contains_key(&group) && !replica.is_state_lost();
+        Some(ReplicaReport {
+            replica: raft.replica(),
+            leads: raft.serving() || is_chosen || replica.recovery.is_some(),
+            is_stopped: raft.is_stopped(),
+            is_state_lost: replica.is_state_lost(),
+            is_damaged: replica.is_damaged(),
+            term: raft.term(),
+            last: raft.last_entry(),
+            end: Offset(log.next_offset().0 + records.map(|batch| i64::from(batch.record_count())).sum::<i64>()),
+            voters: raft.conf().voters.clone(),
+            outgoing: raft.conf().outgoing.clone(),
+        })
+    }
+}

@@ -1,0 +1,129 @@
+//! Moves of replicas, as far as they concern the replicas on one broker. Leaders advance their moves on every tick, and
+//! new replicas report how much they have copied.
+
+use std::collections::BTreeMap;
+
+use super::{Cx, Replica, Replicas};
+use crate::controller::image::Image;
+use crate::controller::move_queries::Owner;
+use crate::controller::moves::Recovery;
+use crate::id::{Index, NodeId, RaftGroupId};
+use crate::peer::moves::CopyReport;
+use crate::raft::{Member, MoveGoal, MoveStep};
+
+/// The most learners that the leaders on one broker fill on one other broker at once. Each costs a checkpoint, pins
+/// files and keeps entries in memory.
+const LEARNERS_PER_BROKER_MAX: usize = 32;
+
+/// The moves that concern this broker's replicas.
+#[derive(Default, Debug)]
+pub(crate) struct LocalMoves {
+    /// The moves that this broker leads, each with the index of its latest change and the result of its last step.
+    pub(super) led: BTreeMap<RaftGroupId, (Index, MoveStep)>,
+    /// The forced recoveries whose survivor is on this broker, until it has become the new voter.
+    pub(super) recoveries: BTreeMap<RaftGroupId, Recovery>,
+}
+
+/// What this broker knows of the others.
+pub(crate) trait BrokerHealth {
+    fn is_up(&self, node: NodeId) -> bool;
+    fn has_full_disk(&self, node: NodeId) -> bool;
+}
+
+impl Replicas {
+    /// Returns the owner of the state that this broker holds for a Raft group, if it holds any.
+    pub(crate) fn owner(&self, group: RaftGroupId) -> Option<Owner> {
+        let recovering = || self.recovering.get(&group).map(|recovering| recovering.owner);
+        self.get(group).map(|replica| replica.owner).or_else(recovering)
+    }
+
+    /// Returns the Raft groups whose removed replica still has files or disk operations. No other replica of such a
+    /// group may start yet.
+    pub(crate) fn retiring(&self) -> impl Iterator<Item = RaftGroupId> {
+        self.retiring.keys().copied()
+    }
+
+    pub(crate) fn is_retiring(&self, group: RaftGroupId) -> bool {
+        self.retiring.contains_key(&group)
+    }
+
+    /// Takes a running replica out of its Raft group for good, but keeps its files.
+    pub(crate) fn stop(&mut self, group: RaftGroupId) {
+        if let Some(replica) = self.running.get_mut(&group).filter(|replica| !replica.raft.is_stopped()) {
+            replica.raft.stop();
+            self.dirty.insert(group);
+        }
+    }
+
+    /// Runs on each tick while the image has moves.
+    pub(crate) fn moves_tick(&mut self, health: &impl BrokerHealth, cx: &mut Cx<'_>) {
+        self.throttle_tick(cx);
+        self.recovery_tick(cx);
+        let led = std::mem::take(&mut self.moves.led);
+        let mut learners: BTreeMap<NodeId, usize> = BTreeMap::new();
+        for conf in led.keys().filter_map(|group| self.get(*group)).map(|replica| replica.raft.conf()) {
+            for (node, _) in conf.nodes.iter().filter(|(_, replica)| conf.learners.contains(replica)) {
+                *learners.entry(*node).or_default() += 1;
+            }
+        }
+        for group in led.into_keys() {
+            if let Some(state) = self.advance_move(group, health, &mut learners, cx) {
+                self.moves.led.insert(group, state);
+                self.dirty.insert(group);
+                self.renew_outdated_leases(group, cx);
+            }
+        }
+    }
+
+    /// Returns `None` if the move has ended or this broker no longer leads it.
+    fn advance_move(
+        &mut self,
+        group: RaftGroupId,
+        health: &impl BrokerHealth,
+        learners: &mut BTreeMap<NodeId, usize>,
+        cx: &Cx<'_>,
+    ) -> Option<(Index, MoveStep)> {
+        let image = self.image()?;
+        let (index, image_index) = (image.move_of(group)?.index, image.applied());
+        let target: Vec<Member> = image.partition_of(group)?.2.replicas.iter().map(|it| (it.0, it.1, true)).collect();
+        let replica = self.running.get_mut(&group).filter(|replica| replica.raft.leading())?;
+        let mut damaged = replica.damaged_members(cx.now.mono, cx.config.settings.damage_report_ttl());
+        damaged.extend(replica.is_damaged().then(|| replica.raft.replica()));
+        let may_join = |node: NodeId| {
+            let has_turn = learners.get(&node).is_none_or(|count| *count < LEARNERS_PER_BROKER_MAX);
+            has_turn && health.is_up(node) && !health.has_full_disk(node)
+        };
+        let joining = target.iter().find(|member| !replica.raft.conf().contains(member.1) && may_join(member.0));
+        let joining = joining.map(|member| member.0);
+        let goal = MoveGoal { target: &target, index, image_index, damaged: &damaged };
+        let step = replica.raft.advance_move(&goal, may_join, |node| !health.has_full_disk(node));
+        if let Some(node) = joining {
+            *learners.entry(node).or_default() += 1;
+        }
+        Some((index, step))
+    }
+
+    /// Returns the moves that this broker leads, each with the index of its latest change and its state.
+    pub(crate) fn led_moves(&self) -> impl Iterator<Item = (RaftGroupId, Index, MoveStep)> {
+        let is_current =
+            |group, index| self.image().and_then(|it| it.move_of(group)).is_some_and(|it| it.index == index);
+        let led = self.moves.led.iter().map(|(group, (index, step))| (*group, *index, *step));
+        led.filter(move |(group, index, _)| is_current(*group, *index))
+    }
+
+    /// Returns whether [`Self::moves_tick`] has anything to do.
+    pub(crate) fn has_moves(&self) -> bool {
+        !self.moves.led.is_empty() || self.image().is_some_and(|image| image.moves().len() > 0)
+    }
+
+    /// Returns the progress of the local replicas that do not vote yet in a partition that is being moved.
+    pub(crate) fn copy_reports(&self) -> BTreeMap<RaftGroupId, CopyReport> {
+        let local = self.image().into_iter().flat_map(Image::moves).filter_map(|(group, _)| self.get(group));
+        let report = |replica: &Replica| {
+            let (group, download) = (replica.raft.id(), replica.transfer.download_files());
+            let bytes = download.and_then(|files| files.held_bytes()).unwrap_or(replica.machine.log.total_bytes());
+            (group, CopyReport { bytes, is_queued: download.is_none() && self.throttles.has_queued(group) })
+        };
+        local.filter(|replica| !replica.raft.votes()).map(report).collect()
+    }
+}

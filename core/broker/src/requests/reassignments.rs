@@ -1,0 +1,312 @@
+//! AlterPartitionReassignments and ListPartitionReassignments (KIP-455), and AlterReplicaLogDirs (KIP-113).
+//!
+//! A reassignment is acknowledged once the controller has stored the new target. The replicas move afterwards.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::handler::Handler;
+use super::move_commands::{
+    MoveCommands, Position, TIMEOUT_MS_MIN, broker_id, error_fields, find_partition, repeated_partition, require_level,
+};
+use super::pending::{Key, Table, Wait};
+use super::unsupported::build;
+use super::view::View;
+use super::{Caller, Cx, Kind, Outcome, Waiter};
+use crate::controller::balance::Brokers;
+use crate::controller::command::TopicKind;
+use crate::controller::image::{Image, PartitionInfo, Rejection};
+use crate::controller::moves::{Cause, Move, MoveChange};
+use crate::id::{NodeId, RaftGroupId};
+use crate::kafka::ErrorCode;
+use crate::kafka::messages::*;
+use crate::time::Instant;
+
+/// A pending AlterPartitionReassignments request.
+#[derive(Debug)]
+struct Reassignment {
+    caller: Caller,
+    response: AlterPartitionReassignmentsResponse,
+    /// The partitions whose change has not been applied.
+    open: BTreeMap<RaftGroupId, Position>,
+    commands: MoveCommands,
+}
+
+impl Reassignment {
+    fn complete(&mut self, group: RaftGroupId, result: Result<(), Rejection>) {
+        if let Some((topic, at)) = self.open.remove(&group) {
+            let partition = &mut self.response.responses[topic].partitions[at];
+            (partition.error_code, partition.error_message) = error_fields(result);
+        }
+    }
+}
+
+/// Turns the partitions of one request into changes.
+struct Changes<'a> {
+    view: &'a dyn View,
+    image: &'a Image,
+    allows_factor_change: bool,
+    /// The load of the brokers, from the first change of a replication factor on.
+    brokers: Option<Brokers>,
+}
+
+impl Changes<'_> {
+    /// Returns `None` if the partition is as requested.
+    fn change(
+        &mut self,
+        kind: TopicKind,
+        partition: &PartitionInfo,
+        wanted: &ReassignablePartition,
+    ) -> Result<Option<MoveChange>, Rejection> {
+        if let Err(rejection) = require_level(self.image, ErrorCode::UnsupportedVersion) {
+            return match &wanted.replicas {
+                None => {
+                    Err(Rejection::new(ErrorCode::NoReassignmentInProgress, "The partition is not being reassigned."))
+                }
+                Some(target) if partition.nodes().map(broker_id).eq(target.iter().copied()) => Ok(None),
+                Some(_) => Err(rejection),
+            };
+        }
+        match wanted.replicas.as_deref() {
+            None => Ok(Some(MoveChange::Cancel { cause: Cause::Operator })),
+            Some([]) if wanted.unpin => Ok(Some(MoveChange::Unpin)),
+            Some([]) if wanted.replication_factor != 0 => self.resize(kind, partition, wanted.replication_factor),
+            Some(target) => self.reassign(partition, target).map(Some),
+        }
+    }
+
+    fn reassign(&self, partition: &PartitionInfo, target: &[i32]) -> Result<MoveChange, Rejection> {
+        let invalid = |message| Rejection::new(ErrorCode::InvalidReplicaAssignment, message);
+        let node = |id: &i32| {
+            u32::try_from(*id).map(NodeId).map_err(|_| invalid(format!("The replica list has the negative id {id}.")))
+        };
+        let target = target.iter().map(node).collect::<Result<Vec<_>, _>>()?;
+        self.image.validate_target(partition, &target)?;
+        self.validate_factor(partition, target.len())?;
+        let mut new = target.iter().filter(|node| self.image.replica_on(partition, **node).is_none());
+        if let Some(node) = new.find(|node| self.view.has_full_disk(**node)) {
+            return Err(invalid(format!(
+                "The disk of broker {node} is full. Free space there or choose another broker."
+            )));
+        }
+        Ok(MoveChange::Reassign { target, expected: Vec::new(), cause: Cause::Operator })
+    }
+
+    /// Compares with the replicas before the running move, as Kafka does (KIP-860).
+    fn validate_factor(&self, partition: &PartitionInfo, factor: usize) -> Result<(), Rejection> {
+        let current = self.image.move_of(partition.group).map_or(partition.replicas.len(), |it| it.original.len());
+        if self.allows_factor_change || factor == current {
+            return Ok(());
+        }
+        let message = format!("The request would change the replication factor from {current} to {factor}.");
+        Err(Rejection::new(ErrorCode::InvalidReplicationFactor, message))
+    }
+
+    fn resize(
+        &mut self,
+        kind: TopicKind,
+        partition: &PartitionInfo,
+        factor: i16,
+    ) -> Result<Option<MoveChange>, Rejection> {
+        let invalid = |message| Rejection::new(ErrorCode::InvalidReplicationFactor, message);
+        let factor =
+            usize::try_from(factor).map_err(|_| invalid("The replication factor must be positive.".to_owned()))?;
+        self.validate_factor(partition, factor)?;
+        if factor == partition.replicas.len() {
+            return Ok(None);
+        }
+        let in_sync = self.view.in_sync_replicas(partition.group);
+        let brokers = self.brokers.get_or_insert_with(|| Brokers::new(self.image));
+        let Some(target) = brokers.resize(kind, partition, factor, |node| in_sync.contains(&node)) else {
+            return Err(invalid(format!("Too few brokers are running for a replication factor of {factor}.")));
+        };
+        Ok(Some(MoveChange::Reassign {
+            target,
+            expected: partition.nodes().collect(),
+            cause: Cause::ReplicationFactor,
+        }))
+    }
+}
+
+/// The handler for AlterPartitionReassignments.
+#[derive(Debug, Default)]
+pub(super) struct Reassignments {
+    requests: Table<Reassignment>,
+}
+
+impl Reassignments {
+    pub(super) fn start(
+        &mut self,
+        cx: &mut Cx<'_>,
+        key: Key,
+        caller: Caller,
+        request: AlterPartitionReassignmentsRequest,
+    ) {
+        let Some(image) = cx.view.image() else {
+            return cx.close_as_starting(&caller);
+        };
+        let allows_factor_change = request.allow_replication_factor_change;
+        let mut planned = Changes { view: cx.view, image, allows_factor_change, brokers: None };
+        let mut response = AlterPartitionReassignmentsResponse::default();
+        response.allow_replication_factor_change = allows_factor_change;
+        let mut open = BTreeMap::new();
+        let mut changes = Vec::new();
+        for (topic_at, topic) in request.topics.into_iter().enumerate() {
+            let partitions = topic.partitions.iter().enumerate().map(|(at, wanted)| {
+                let result =
+                    find_partition(image, &topic.name, wanted.partition_index).and_then(|(topic, partition)| {
+                        if open.contains_key(&partition.group) {
+                            return Err(repeated_partition());
+                        }
+                        if let Some(change) = planned.change(topic.kind, partition, wanted)? {
+                            open.insert(partition.group, (topic_at, at));
+                            changes.push((partition.group, change));
+                        }
+                        Ok(())
+                    });
+                build::<ReassignablePartitionResponse>(|it| {
+                    it.partition_index = wanted.partition_index;
+                    (it.error_code, it.error_message) = error_fields(result);
+                })
+            });
+            let partitions = partitions.collect();
+            response
+                .responses
+                .push(build::<ReassignableTopicResponse>(|it| (it.name, it.partitions) = (topic.name, partitions)));
+        }
+        if changes.is_empty() {
+            return cx.respond(&caller, response);
+        }
+        let deadline = cx.deadline(request.timeout_ms.max(TIMEOUT_MS_MIN));
+        let mut commands = MoveCommands::new(Kind::Reassignments, key, deadline);
+        commands.submit(cx, &changes);
+        self.requests.insert(key, Reassignment { caller, response, open, commands }, deadline);
+    }
+}
+
+impl Handler for Reassignments {
+    fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
+        let Some(request) = self.requests.get_mut(waiter.key) else { return };
+        for (group, result) in request.commands.results(waiter, outcome) {
+            request.complete(group, result);
+        }
+        if request.open.is_empty() {
+            self.expire(cx, waiter.key);
+        }
+    }
+
+    #[inline]
+    fn first_deadline(&self) -> Option<(Instant, Key)> {
+        self.requests.first_deadline()
+    }
+
+    fn expire(&mut self, cx: &mut Cx<'_>, key: Key) {
+        let Some(mut request) = self.requests.remove(key) else { return };
+        while let Some(group) = request.open.keys().next().copied() {
+            let message = "Timed out waiting for the controller. The change may still take effect.";
+            request.complete(group, Err(Rejection::new(ErrorCode::RequestTimedOut, message)));
+        }
+        cx.respond(&request.caller, request.response);
+    }
+
+    fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
+        self.requests.check(now, |request, _| request.commands.waits().collect(), all);
+    }
+}
+
+type Moving<'a> = BTreeMap<&'a str, Vec<(OngoingPartitionReassignment, RaftGroupId, &'a Move)>>;
+
+/// Returns the running moves of the requested partitions, or all, by topic.
+fn moving<'a>(view: &dyn View, image: &'a Image, topics: Option<&[ListPartitionReassignmentsTopics]>) -> Moving<'a> {
+    let requested: Option<BTreeSet<RaftGroupId>> = topics.map(|topics| {
+        let partitions = topics.iter().flat_map(|it| it.partition_indexes.iter().map(|index| (&it.name, *index)));
+        partitions.filter_map(|(topic, index)| view.group_of(topic, index)).collect()
+    });
+    let mut moving = Moving::new();
+    for (group, running) in image.moves().filter(|(group, _)| requested.as_ref().is_none_or(|it| it.contains(group))) {
+        let Some((topic, partition_index, partition)) = image.partition_of(group) else { continue };
+        let listed = OngoingPartitionReassignment {
+            partition_index,
+            replicas: image.listed_replicas(partition).map(|(node, _)| broker_id(node)).collect(),
+            adding_replicas: partition.nodes().filter(|node| image.is_adding(group, *node)).map(broker_id).collect(),
+            removing_replicas: running.removing.iter().map(|(node, _)| broker_id(*node)).collect(),
+        };
+        moving.entry(&topic.name).or_default().push((listed, group, running));
+    }
+    moving
+}
+
+pub(super) fn list(cx: &mut Cx<'_>, caller: &Caller, request: &ListPartitionReassignmentsRequest) {
+    let Some(image) = cx.view.image() else {
+        return cx.close_as_starting(caller);
+    };
+    let topics = moving(cx.view, image, request.topics.as_deref()).into_iter().map(|(name, partitions)| {
+        OngoingTopicReassignment { name: name.to_owned(), partitions: partitions.into_iter().map(|it| it.0).collect() }
+    });
+    cx.respond(caller, ListPartitionReassignmentsResponse { topics: topics.collect(), ..Default::default() });
+}
+
+/// Lists the running moves with their progress, and the state of the balancer.
+pub(super) fn describe(cx: &mut Cx<'_>, caller: &Caller, request: &DescribeMovesRequest) {
+    let Some(image) = cx.view.image() else {
+        return cx.close_as_starting(caller);
+    };
+    let (view, reports) = (cx.view, cx.view.move_reports());
+    let describe = |(listed, group, running): (OngoingPartitionReassignment, RaftGroupId, &Move)| {
+        let leader = view.leader(group).map(|leader| leader.node);
+        let state = reports.state(leader, group, running.index);
+        let progress = leader.and_then(|leader| reports.progress(leader, group, running.index));
+        build::<DescribeMovesPartition>(|it| {
+            (it.partition_index, it.replicas) = (listed.partition_index, listed.replicas);
+            (it.adding_replicas, it.removing_replicas) = (listed.adding_replicas, listed.removing_replicas);
+            (it.cause, it.state, it.is_stalled) =
+                (running.cause.name().to_owned(), state.describe(), state.is_stalled());
+            it.remaining_bytes = progress.map_or(-1, |it| i64::try_from(it.remaining_bytes).unwrap_or(i64::MAX));
+        })
+    };
+    let mut response = DescribeMovesResponse::default();
+    for (name, partitions) in moving(view, image, request.topics.as_deref()) {
+        let partitions = partitions.into_iter().map(describe).collect();
+        response
+            .topics
+            .push(build::<DescribeMovesTopic>(|it| (it.name, it.partitions) = (name.to_owned(), partitions)));
+    }
+    let controller = view.leader(RaftGroupId::CONTROLLER).and_then(|leader| reports.of(leader.node));
+    let balancer = controller.map(|status| status.balancer.as_str()).filter(|state| !state.is_empty());
+    response.balancer = Some(balancer.unwrap_or("off").to_owned());
+    response.is_balancer_blocked = controller.is_some_and(|status| status.is_balancer_blocked);
+    response.pinned_partitions = i32::try_from(image.pinned_partitions()).unwrap_or(i32::MAX);
+    cx.respond(caller, response);
+}
+
+/// A broker has one data directory, so the request succeeds only if the replica is in the requested one already.
+pub(super) fn alter_log_dirs(cx: &mut Cx<'_>, caller: &Caller, request: &AlterReplicaLogDirsRequest) {
+    let Some(image) = cx.view.image() else {
+        return cx.close_as_starting(caller);
+    };
+    let (node, own) = (cx.config.node, cx.config.log_dir.trim_end_matches('/'));
+    let response = log_dir_results(request, |path, topic, index| match find_partition(image, topic, index) {
+        _ if path.trim_end_matches('/') != own => ErrorCode::LogDirNotFound.code(),
+        Ok((_, partition)) if image.replica_on(partition, node).is_some() => ErrorCode::None.code(),
+        // Kafka's tool repeats the request after this error, until the replica exists.
+        Ok(_) | Err(_) => ErrorCode::ReplicaNotAvailable.code(),
+    });
+    cx.respond(caller, response);
+}
+
+/// Builds a response from the error code for each directory, topic and partition.
+pub(super) fn log_dir_results(
+    request: &AlterReplicaLogDirsRequest,
+    error_code: impl Fn(&str, &str, i32) -> i16,
+) -> AlterReplicaLogDirsResponse {
+    let mut response = AlterReplicaLogDirsResponse::default();
+    for (directory, topic) in request.dirs.iter().flat_map(|it| it.topics.iter().map(move |topic| (it, topic))) {
+        let partitions = topic.partitions.iter().map(|&index| {
+            let code = error_code(&directory.path, &topic.name, index);
+            build::<AlterReplicaLogDirPartitionResult>(|it| (it.partition_index, it.error_code) = (index, code))
+        });
+        response.results.push(build::<AlterReplicaLogDirTopicResult>(|it| {
+            (it.topic_name, it.partitions) = (topic.name.clone(), partitions.collect());
+        }));
+    }
+    response
+}

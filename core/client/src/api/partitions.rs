@@ -1,0 +1,123 @@
+//! The operations that move replicas and elect leaders, and their results.
+
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::ErrorCode;
+
+/// An operation on the replicas or the leaders of partitions.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum PartitionOperation {
+    /// Changes the replicas of each topic and partition. Returns
+    /// [`Outcome::PartitionResults`](super::Outcome::PartitionResults) once the moves have started.
+    Reassign(Vec<(String, i32, Reassignment)>),
+    /// Returns [`Outcome::Moves`](super::Outcome::Moves).
+    ListMoves,
+    /// Holds an election in these partitions, or in all that need one. Returns
+    /// [`Outcome::PartitionResults`](super::Outcome::PartitionResults).
+    Elect(Election, Option<Vec<(String, i32)>>),
+    /// Returns the dynamic configs that apply to all brokers, as
+    /// [`Outcome::ClusterConfigs`](super::Outcome::ClusterConfigs).
+    DescribeClusterConfigs,
+    /// Sets such configs, or removes those without a value. Returns [`Outcome::Altered`](super::Outcome::Altered).
+    AlterClusterConfigs(Vec<(String, Option<String>)>),
+}
+
+/// A change to the replicas of a partition.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Reassignment {
+    /// Moves it to these brokers, of which the first is the preferred leader. The balancer then leaves it there.
+    Brokers(Vec<i32>),
+    /// Adds or removes replicas on brokers that the cluster chooses. Apache Kafka rejects this.
+    ReplicationFactor(i16),
+    /// Returns it to the brokers that it had before the running move.
+    Cancel,
+    /// Lets the balancer move it again. Apache Kafka rejects this.
+    Unpin,
+}
+
+/// The kind of an election.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Election {
+    /// Makes the first replica the leader, if it is in sync.
+    Preferred,
+    /// Recovers a partition that has lost its majority, which can lose acknowledged records. Apache Kafka rejects both
+    /// options.
+    Unclean {
+        /// Whether to report only what would happen.
+        is_dry_run: bool,
+        /// Whether a partition without a surviving replica restarts without its records.
+        may_be_empty: bool,
+    },
+}
+
+/// The result of a reassignment or an election in one partition.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct PartitionResult {
+    /// The topic name.
+    pub topic: String,
+    /// The partition index.
+    pub partition: i32,
+    /// [`ErrorCode::None`] on success. After [`ErrorCode::RequestTimedOut`], the change may still take effect.
+    pub error: ErrorCode,
+    /// The broker's message, or else the name of the error.
+    pub message: String,
+    /// The broker that an unclean election chose.
+    pub new_leader: Option<i32>,
+    /// The replicas from which it chose.
+    pub candidates: Vec<Candidate>,
+}
+
+/// A replica of a partition that has no leader.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Candidate {
+    /// The broker id.
+    pub broker: i32,
+    /// Whether the broker is running.
+    pub is_running: bool,
+    /// The highest possible end of its log, or `None` if the partition cannot be recovered from it.
+    pub end: Option<Offset>,
+    /// Whether some of its data is unreadable.
+    pub is_damaged: bool,
+}
+
+/// The running moves, and the state of the balancer.
+#[derive(Clone, PartialEq, Eq, Default, Debug)]
+#[non_exhaustive]
+pub struct Moves {
+    /// The moves, sorted by topic and partition.
+    pub running: Vec<PartitionMove>,
+    /// What the balancer is doing, as a phrase. `None` if the broker has no balancer.
+    pub balancer: Option<String>,
+    /// Whether the balancer needs an operator's help.
+    pub is_balancer_blocked: bool,
+    /// The number of partitions that the balancer does not move, because an operator placed them.
+    pub pinned_partitions: usize,
+}
+
+/// A running move. Apache Kafka reports only its brokers.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct PartitionMove {
+    /// The topic name.
+    pub topic: String,
+    /// The partition index.
+    pub partition: i32,
+    /// The brokers that the partition will have.
+    pub target: Vec<i32>,
+    /// Those of them that are new.
+    pub adding: Vec<i32>,
+    /// The brokers that it will leave.
+    pub removing: Vec<i32>,
+    /// What started the move, such as `operator` or `balancer`.
+    pub cause: String,
+    /// What the move is doing or why it waits, as a phrase.
+    pub state: String,
+    /// Whether it will not finish unless something changes.
+    pub is_stalled: bool,
+    /// The bytes that the new replicas have yet to copy, if known.
+    pub remaining_bytes: Option<u64>,
+}

@@ -1,0 +1,218 @@
+//! Builds the requests that move replicas and elect leaders, and interprets their responses.
+
+use std::collections::BTreeMap;
+
+use super::api::{
+    Candidate, Election, Moves, Outcome, PartitionMove, PartitionOperation, PartitionResult, Reassignment,
+};
+use super::replies::{AdminReply, classify_error, incomplete_response};
+use super::topics::alter_configs;
+use tidelog_protocol::id::Offset;
+use tidelog_protocol::kafka::messages::{
+    AlterPartitionReassignmentsRequest, DescribeConfigsRequest, DescribeConfigsResource, DescribeMovesRequest,
+    DescribeMovesResponse, ElectLeadersPartitionResult, ElectLeadersReplica, ElectLeadersRequest, ElectLeadersTopic,
+    ListPartitionReassignmentsResponse, ReassignablePartition, ReassignableTopic,
+};
+use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
+
+/// The resource type of a broker. With an empty name, it stands for all brokers.
+const BROKER: i8 = 4;
+const SUBJECT: &str = "the cluster";
+
+pub(super) fn is_mutation(operation: &PartitionOperation) -> bool {
+    match operation {
+        PartitionOperation::Elect(Election::Unclean { is_dry_run, .. }, _) => !is_dry_run,
+        PartitionOperation::ListMoves | PartitionOperation::DescribeClusterConfigs => false,
+        PartitionOperation::Reassign(_)
+        | PartitionOperation::Elect(..)
+        | PartitionOperation::AlterClusterConfigs(_) => true,
+    }
+}
+
+/// Returns all strings that the request would contain.
+pub(super) fn names(operation: &PartitionOperation) -> Vec<&String> {
+    match operation {
+        PartitionOperation::Reassign(changes) => changes.iter().map(|(topic, ..)| topic).collect(),
+        PartitionOperation::Elect(_, partitions) => partitions.iter().flatten().map(|(topic, _)| topic).collect(),
+        PartitionOperation::AlterClusterConfigs(configs) => {
+            configs.iter().flat_map(|(name, value)| [name].into_iter().chain(value)).collect()
+        }
+        PartitionOperation::ListMoves | PartitionOperation::DescribeClusterConfigs => Vec::new(),
+    }
+}
+
+/// Version 0 of ElectLeaders has no election type.
+pub(super) fn version_min(operation: &PartitionOperation) -> i16 {
+    matches!(operation, PartitionOperation::Elect(Election::Unclean { .. }, _)).into()
+}
+
+pub(super) fn to_body(operation: &PartitionOperation, timeout_ms: i32) -> RequestBody {
+    match operation {
+        PartitionOperation::Reassign(changes) => reassign_request(changes, timeout_ms).into(),
+        PartitionOperation::ListMoves => {
+            let mut request = DescribeMovesRequest::default();
+            request.timeout_ms = timeout_ms;
+            request.include_progress = true;
+            request.into()
+        }
+        PartitionOperation::Elect(election, partitions) => {
+            elect_request(*election, partitions.as_deref(), timeout_ms).into()
+        }
+        PartitionOperation::DescribeClusterConfigs => {
+            let resource = DescribeConfigsResource {
+                resource_type: BROKER,
+                resource_name: String::new(),
+                configuration_keys: None,
+            };
+            DescribeConfigsRequest { resources: vec![resource], ..DescribeConfigsRequest::default() }.into()
+        }
+        PartitionOperation::AlterClusterConfigs(configs) => alter_configs(BROKER, "", configs).into(),
+    }
+}
+
+fn reassign_request(changes: &[(String, i32, Reassignment)], timeout_ms: i32) -> AlterPartitionReassignmentsRequest {
+    let mut topics: BTreeMap<&String, ReassignableTopic> = BTreeMap::new();
+    for (name, index, change) in changes {
+        let mut partition = ReassignablePartition::default();
+        partition.partition_index = *index;
+        partition.replicas = Some(Vec::new());
+        match change {
+            Reassignment::Brokers(brokers) => partition.replicas = Some(brokers.clone()),
+            Reassignment::ReplicationFactor(factor) => partition.replication_factor = *factor,
+            Reassignment::Cancel => partition.replicas = None,
+            Reassignment::Unpin => partition.unpin = true,
+        }
+        let topic = topics.entry(name).or_default();
+        topic.name.clone_from(name);
+        topic.partitions.push(partition);
+    }
+    let mut request = AlterPartitionReassignmentsRequest::default();
+    request.timeout_ms = timeout_ms;
+    request.topics = topics.into_values().collect();
+    request
+}
+
+fn elect_request(election: Election, partitions: Option<&[(String, i32)]>, timeout_ms: i32) -> ElectLeadersRequest {
+    let mut topics: BTreeMap<&String, ElectLeadersTopic> = BTreeMap::new();
+    for (name, index) in partitions.unwrap_or_default() {
+        let topic = topics.entry(name).or_default();
+        topic.topic.clone_from(name);
+        topic.partitions.push(*index);
+    }
+    let mut request = ElectLeadersRequest::default();
+    request.timeout_ms = timeout_ms;
+    request.topic_partitions = partitions.map(|_| topics.into_values().collect());
+    request.election_type = match election {
+        Election::Preferred => 0,
+        Election::Unclean { is_dry_run: false, may_be_empty: false } => 1,
+        Election::Unclean { is_dry_run: true, may_be_empty: false } => 100,
+        Election::Unclean { is_dry_run: false, may_be_empty: true } => 101,
+        Election::Unclean { is_dry_run: true, may_be_empty: true } => 102,
+    };
+    request
+}
+
+/// Converts a response into an outcome, a rejection or a retry. The errors of single partitions are part of the outcome.
+pub(super) fn interpret(body: &ResponseBody) -> AdminReply {
+    let (code, message, outcome) = match body {
+        ResponseBody::AlterPartitionReassignments(response) => {
+            let results = response.responses.iter().flat_map(|topic| {
+                topic
+                    .partitions
+                    .iter()
+                    .map(|it| result(&topic.name, it.partition_index, it.error_code, &it.error_message))
+            });
+            (response.error_code, &response.error_message, Outcome::PartitionResults { results: results.collect() })
+        }
+        ResponseBody::ElectLeaders(response) => {
+            let topics = response.replica_election_results.iter();
+            let results =
+                topics.flat_map(|topic| topic.partition_result.iter().map(|it| election_result(&topic.topic, it)));
+            (response.error_code, &None, Outcome::PartitionResults { results: results.collect() })
+        }
+        ResponseBody::DescribeMoves(response) => {
+            (response.error_code, &response.error_message, Outcome::Moves { moves: described_moves(response) })
+        }
+        ResponseBody::ListPartitionReassignments(response) => {
+            (response.error_code, &response.error_message, Outcome::Moves { moves: listed_moves(response) })
+        }
+        ResponseBody::DescribeConfigs(response) => {
+            let Some(result) = response.results.first() else { return incomplete_response() };
+            let values = result.configs.iter().filter_map(|it| Some((it.name.clone(), it.value.clone()?)));
+            (result.error_code, &result.error_message, Outcome::ClusterConfigs { values: values.collect() })
+        }
+        ResponseBody::IncrementalAlterConfigs(response) => {
+            let Some(result) = response.responses.first() else { return incomplete_response() };
+            (result.error_code, &result.error_message, Outcome::Altered)
+        }
+        _ => return incomplete_response(),
+    };
+    classify_error(code, message.as_ref(), SUBJECT, true).unwrap_or(AdminReply::Done(outcome))
+}
+
+fn result(topic: &str, partition: i32, code: i16, message: &Option<String>) -> PartitionResult {
+    let error = ErrorCode::from_code(code).unwrap_or(ErrorCode::UnknownServerError);
+    let message = message.clone().unwrap_or_else(|| error.name().to_owned());
+    PartitionResult { topic: topic.to_owned(), partition, error, message, new_leader: None, candidates: Vec::new() }
+}
+
+fn election_result(topic: &str, partition: &ElectLeadersPartitionResult) -> PartitionResult {
+    let candidate = |replica: &ElectLeadersReplica| Candidate {
+        broker: replica.broker_id,
+        is_running: replica.is_running,
+        end: (replica.log_end_offset >= 0).then_some(Offset(replica.log_end_offset)),
+        is_damaged: replica.is_damaged,
+    };
+    PartitionResult {
+        new_leader: (partition.new_leader >= 0).then_some(partition.new_leader),
+        candidates: partition.replicas.iter().map(candidate).collect(),
+        ..result(topic, partition.partition_id, partition.error_code, &partition.error_message)
+    }
+}
+
+fn partition_move(topic: &str, partition: i32, replicas: &[i32], adding: &[i32], removing: &[i32]) -> PartitionMove {
+    PartitionMove {
+        topic: topic.to_owned(),
+        partition,
+        target: replicas.iter().copied().filter(|broker| !removing.contains(broker)).collect(),
+        adding: adding.to_vec(),
+        removing: removing.to_vec(),
+        cause: "operator".to_owned(),
+        state: "running".to_owned(),
+        is_stalled: false,
+        remaining_bytes: None,
+    }
+}
+
+fn sorted(moves: impl Iterator<Item = PartitionMove>) -> Vec<PartitionMove> {
+    let mut moves: Vec<PartitionMove> = moves.collect();
+    moves.sort_by(|a, b| (&a.topic, a.partition).cmp(&(&b.topic, b.partition)));
+    moves
+}
+
+fn listed_moves(response: &ListPartitionReassignmentsResponse) -> Moves {
+    let running = response.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|it| {
+            partition_move(&topic.name, it.partition_index, &it.replicas, &it.adding_replicas, &it.removing_replicas)
+        })
+    });
+    Moves { running: sorted(running), ..Moves::default() }
+}
+
+fn described_moves(response: &DescribeMovesResponse) -> Moves {
+    let running = response.topics.iter().flat_map(|topic| {
+        topic.partitions.iter().map(|it| PartitionMove {
+            cause: it.cause.clone(),
+            state: it.state.clone(),
+            is_stalled: it.is_stalled,
+            remaining_bytes: u64::try_from(it.remaining_bytes).ok(),
+            ..partition_move(&topic.name, it.partition_index, &it.replicas, &it.adding_replicas, &it.removing_replicas)
+        })
+    });
+    Moves {
+        running: sorted(running),
+        balancer: response.balancer.clone(),
+        is_balancer_blocked: response.is_balancer_blocked,
+        pinned_partitions: usize::try_from(response.pinned_partitions).unwrap_or(0),
+    }
+}

@@ -1,0 +1,8 @@
+//! Moves of replicas, elections, the balancer and forced recovery, on whole brokers.
+
+mod balancer;
+mod faults;
+mod recovery;
+mod requests;
+mod support;
+mod transactions;

@@ -1,0 +1,110 @@
+//! Forced recovery of partitions that have lost their majority.
+
+use tidelog_core::client::{Election, Operation, Reassignment};
+use tidelog_core::id::{DirectoryId, NodeId};
+use tidelog_core::kafka::ErrorCode;
+use tidelog_core::kafka::messages::ElectLeadersRequest;
+
+use super::support::{Fixture, MANY, assert_error, freeze_replica};
+use crate::support::disk::MemoryDisk;
+
+pub(super) const RECOVER: Election = Election::Unclean { is_dry_run: false, may_be_empty: false };
+const DRY_RUN: Election = Election::Unclean { is_dry_run: true, may_be_empty: false };
+const RESTART_EMPTY: Election = Election::Unclean { is_dry_run: false, may_be_empty: true };
+
+#[test]
+fn survivor_takes_over_and_the_lost_majority_is_rebuilt_when_it_returns() {
+    let mut fixture = Fixture::new(5, &[1, 2, 3], MANY);
+    assert_error(&fixture.elect(RECOVER), ErrorCode::ElectionNotNeeded, "");
+    fixture.cluster.spoils = freeze_replica::<3>;
+    fixture.cluster.append("t", "only the lost replicas have this");
+    let term = fixture.replica(1).expect("it leads").term;
+    let lost = fixture.stop([1, 2]);
+    fixture.cluster.spoils = |_| {};
+
+    let plan = fixture.elect(DRY_RUN);
+    let ends: Vec<_> = plan.candidates.iter().map(|it| (it.broker, it.is_running, it.end.map(|end| end.0))).collect();
+    assert_eq!(ends, [(1, false, None), (2, false, None), (3, true, Some(MANY as i64))]);
+    assert_eq!((plan.error, plan.new_leader, fixture.is_moving()), (ErrorCode::None, Some(3), false));
+
+    assert_error(&fixture.elect(RECOVER), ErrorCode::None, "");
+    assert!(fixture.replica(3).is_some_and(|it| it.serving && it.term.0 > term.0 + 1_000));
+    fixture.write(3);
+    assert!(fixture.until_state("is down"));
+    fixture.start(lost);
+    fixture.assert_ends_on(&[1, 2, 3]);
+}
+
+#[test]
+fn most_advanced_survivor_is_chosen_and_lost_brokers_can_be_replaced() {
+    let mut fixture = Fixture::new(5, &[1, 2, 3, 4], 5);
+    fixture.cluster.spoils = freeze_replica::<4>;
+    fixture.write(2);
+    let _lost = fixture.stop([1, 2]);
+    fixture.cluster.spoils = |_| {};
+    assert_eq!(fixture.elect(RECOVER).new_leader, Some(3));
+    fixture.move_to(&[3, 4, 5]);
+    fixture.assert_ends_on(&[3, 4, 5]);
+}
+
+#[test]
+fn configuration_entries_in_the_survivors_log_are_ignored() {
+    let mut fixture = Fixture::new(4, &[1, 2], 5);
+    fixture.cluster.spoils = freeze_replica::<2>;
+    fixture.move_to(&[1, 2, 3]);
+    fixture.until("the leader proposes a learner", |it| it.replica(1).is_some_and(|own| own.last > own.commit));
+    let lost = fixture.stop([2]);
+    fixture.cluster.spoils = |_| {};
+    assert_eq!(fixture.elect(RECOVER).new_leader, Some(1));
+    fixture.write(2);
+    fixture.start(lost);
+    fixture.assert_ends_on(&[1, 2, 3]);
+}
+
+#[test]
+fn recovery_survives_a_restart_of_the_survivor_at_any_moment() {
+    let mut fixture = Fixture::new(3, &[1, 2], 5);
+    for delay_ms in [0, 20, 40, 300] {
+        let lost = fixture.stop([2]);
+        fixture.pass(1_000);
+        let mut request = ElectLeadersRequest::default();
+        request.election_type = 1;
+        let conn = fixture.cluster.connect_to(NodeId(3));
+        fixture.cluster.send(NodeId(3), conn, 2, &request.into());
+        fixture.until("the recovery starts", |it| it.is_moving());
+        fixture.pass(delay_ms);
+        fixture.cluster.restart(NodeId(1));
+        fixture.until("the survivor leads", |it| it.leads(1));
+        fixture.start(lost);
+        fixture.assert_ends_on(&[1, 2]);
+    }
+}
+
+#[test]
+fn partition_without_a_survivor_restarts_empty_only_on_request() {
+    let mut fixture = Fixture::new(3, &[1], 5);
+    let lost = fixture.stop([1]);
+    assert_error(&fixture.elect(RECOVER), ErrorCode::EligibleLeadersNotAvailable, "--empty");
+    let result = fixture.elect(RESTART_EMPTY);
+    assert_error(&result, ErrorCode::None, "");
+    fixture.written.clear();
+    fixture.write(2);
+    fixture.start(lost);
+    fixture.assert_ends_on(&[result.new_leader.expect("it has a leader").cast_unsigned()]);
+}
+
+#[test]
+fn partition_with_two_replicas_is_recovered_after_a_disk_was_replaced() {
+    let mut fixture = Fixture::new(3, &[1, 2], 5);
+    let _lost = fixture.stop([2]);
+    let directory = DirectoryId([102; 16]);
+    fixture.cluster.directories.insert(NodeId(2), directory);
+    fixture.cluster.start(NodeId(2), MemoryDisk::default(), 1);
+    fixture.pass(2_000);
+    fixture.client().ok(&mut fixture.cluster, Operation::Admit { node: NodeId(2), directory });
+    fixture.pass(2_000);
+    assert_eq!(fixture.elect(RECOVER).new_leader, Some(1));
+    fixture.assert_ends_on(&[1, 2]);
+    fixture.change("t", Reassignment::ReplicationFactor(3));
+    fixture.assert_ends_on(&[1, 2, 3]);
+}

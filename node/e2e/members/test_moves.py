@@ -1,0 +1,146 @@
+"""Apache Kafka's tools and `tidelog partition` move replicas, while a transactional loop copies a topic."""
+
+import concurrent.futures
+import contextlib
+import json
+from collections.abc import Iterator
+from typing import Any
+
+import pytest
+from harness import TIMEOUT, Broker, Cluster, attempt, jars, java, run, scratch_directory, wait_until
+from harness.observer import COMMITTED, PARTITIONS, UNCOMMITTED, Observer, expect_same_records
+
+from .test_growth import SETTINGS, CopyLoop, replicas, status
+
+REASSIGN = "reassign.ReassignPartitionsCommand"
+COORDINATORS = ("__consumer_offsets", "__transaction_state")
+
+
+class Fixture:
+    """Four brokers. The topics `input` and `output` have two replicas, and `large` has one on broker 1."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self.node = cluster.nodes[4]
+        self.directory = scratch_directory()
+        for topic in ("input", "output"):
+            self.node.cli("topic", "create", topic, f"--partitions={PARTITIONS}", "--replication-factor=2")
+        self.node.cli("topic", "create", "large", "--replication-factor=1")
+        self.node.cli("partition", "move", "large", "--to=1", "--wait")
+        self.node.produce("large", ["x" * 100_000] * 30)
+        self.observer = Observer(cluster.bootstrap)
+        self.loop = CopyLoop(self.observer)
+        self.loop.run_until("the first transaction", lambda: self.loop.copied)
+
+    def tool(self, name: str, *arguments: object) -> str:
+        """Runs one of Kafka's tools, and the loop meanwhile."""
+        command = [*java(jars("tools.xml")), f"org.apache.kafka.tools.{name}", "--bootstrap-server", self.node.address]
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            output = pool.submit(run, *command, *arguments, timeout=3 * TIMEOUT)
+            self.loop.run_until(name, output.done)
+            return output.result()
+
+    def reassign(self, action: str, plan: object, *more: object) -> str:
+        file = self.directory / "plan.json"
+        file.write_text(json.dumps(plan))
+        return self.tool(REASSIGN, action, "--reassignment-json-file", file, *more)
+
+    def moves(self) -> list[Any]:
+        return [json.loads(line) for line in self.node.cli("partition", "list", "--json").splitlines()]
+
+    def await_moves(self) -> None:
+        self.loop.run_until("the end of the moves", lambda: not self.moves())
+
+    def assert_copied_once(self) -> None:
+        self.loop.write()
+        wait_until(self.loop.copy, "the rest of the input")
+        self.observer.await_stable("output")
+        expect_same_records("output", self.loop.written, self.observer.read("output", COMMITTED))
+
+
+def plan_of(topic: str, brokers: list[int]) -> object:
+    return {"version": 1, "partitions": [{"topic": topic, "partition": 0, "replicas": brokers}]}
+
+
+@pytest.fixture(scope="module")
+def fixture() -> Iterator[Fixture]:
+    with Cluster(4, lambda: Broker(settings=SETTINGS)) as cluster:
+        started = Fixture(cluster)
+        with contextlib.closing(started.loop.consumer):
+            yield started
+
+
+def test_generated_plan_empties_a_broker(fixture: Fixture) -> None:
+    names = ("input", "output", *COORDINATORS)
+    topics = fixture.directory / "topics.json"
+    topics.write_text(json.dumps({"version": 1, "topics": [{"topic": name} for name in names]}))
+    arguments = ("--generate", "--topics-to-move-json-file", topics, "--broker-list", "2,3,4")
+    plan = json.loads(fixture.tool(REASSIGN, *arguments).splitlines()[-1])
+    assert "Successfully started" in fixture.reassign("--execute", plan, "--throttle", 10_000_000)
+    fixture.await_moves()
+    verified = fixture.reassign("--verify", plan)
+    assert verified.count("is completed") == len(plan["partitions"]) and "Clearing broker-level" in verified, verified
+    for wanted in plan["partitions"]:
+        assert replicas(fixture.observer, wanted["topic"])[wanted["partition"]] == wanted["replicas"]
+    fixture.assert_copied_once()
+
+
+def test_throttled_move_is_listed_and_cancelled(fixture: Fixture) -> None:
+    plan = plan_of("large", [2])
+    fixture.reassign("--execute", plan, "--throttle", 1)
+    assert "large-0: replicas: 2,1. adding: 2. removing: 1." in fixture.tool(REASSIGN, "--list")
+    (move,) = fixture.moves()
+    assert (move["target"], move["cause"]) == ([2], "operator") and move["remaining_bytes"] > 0
+    assert status(fixture.node)["partitions"]["under_replicated"] == 0
+    assert "Successfully cancelled" in fixture.reassign("--cancel", plan)
+    fixture.await_moves()
+    assert replicas(fixture.observer, "large") == [[1]]
+
+
+def test_election_tool_makes_the_first_replica_the_leader(fixture: Fixture) -> None:
+    brokers = replicas(fixture.observer, "output")[0][::-1]
+    fixture.node.cli("partition", "move", "output", "--partition=0", "--to", ",".join(map(str, brokers)))
+    fixture.tool("LeaderElectionCommand", "--election-type=preferred", "--all-topic-partitions")
+    assert "leaders already" in fixture.node.cli("partition", "elect")
+    assert fixture.observer.admin.list_topics("output", TIMEOUT).topics["output"].partitions[0].leader == brokers[0]
+    fixture.assert_copied_once()
+
+
+def test_apply_changes_the_replication_factor(fixture: Fixture) -> None:
+    file = fixture.directory / "input.properties"
+    file.write_text("topic=input\nreplication.factor=3\n")
+    assert "sending: 50000000 bytes" in fixture.node.cli("partition", "throttle", 50_000_000)
+    assert "replication.factor" in fixture.node.cli("apply", file)
+    fixture.await_moves()
+    assert [len(brokers) for brokers in replicas(fixture.observer, "input")] == [3] * PARTITIONS
+    assert "replication.factor" not in fixture.node.cli("apply", file)
+    assert "no limit" in fixture.node.cli("partition", "throttle", "--off")
+    assert fixture.node.cli("partition", "balancer", "off") == "tidelog.balancer.enable=false\n"
+    fixture.assert_copied_once()
+    fixture.cluster.assert_healthy()
+
+
+def test_recovery_needs_consent_and_aborts_open_transactions(fixture: Fixture) -> None:
+    fixture.node.cli("partition", "move", "large", "--to=1,2", "--wait")
+    producer = fixture.observer.producer({"transactional.id": "open", "transaction.timeout.ms": "600000"})
+    producer.init_transactions(TIMEOUT)
+    producer.begin_transaction()
+    producer.produce("large", "open")
+    assert producer.flush(TIMEOUT) == 0
+    fixture.cluster.nodes[1].stop()
+
+    def dry_run() -> str | None:
+        result = attempt(fixture.node.program, "partition", "recover", "large", "-b", fixture.node.address)
+        return result.stdout if "--accept-data-loss" in result.stderr and result.returncode == 1 else None
+
+    shown = wait_until(dry_run, "the partition to lose its leader")
+    assert shown.splitlines() == [
+        "large-0  would be recovered on broker 2",
+        "  broker 1 is down",
+        "  broker 2 has records up to offset 31",
+    ]
+    assert "aborted the transaction" in fixture.node.cli("partition", "recover", "large", "--accept-data-loss")
+    observer = Observer(fixture.node.address)
+    assert observer.ends("large", COMMITTED) == observer.ends("large", UNCOMMITTED) == [32]
+    assert "no transaction" in fixture.node.cli("partition", "recover", "--transactions-only")
+    assert "broker 1 is down" in fixture.node.cli("cluster", "status")
