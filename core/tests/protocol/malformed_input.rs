@@ -120,8 +120,8 @@ proptest! {
     #[test]
     fn unknown_tagged_fields_are_skipped_and_broken_ones_refused(seed: u64) {
         for (api_key, version) in every_version().filter(|(api_key, version)| *version >= api_key.flexible_from()) {
-            // Fetch alone has tagged fields of its own at the end of the request.
-            if api_key == ApiKey::Fetch {
+            // These have tagged fields of their own at the end of the request.
+            if matches!(api_key, ApiKey::Fetch | ApiKey::UnregisterBroker) {
                 continue;
             }
             let whole = request(seed, api_key, version);
