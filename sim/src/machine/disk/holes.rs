@@ -5,7 +5,7 @@ use std::ops::Range;
 use tidelog_core::disk::{DiskCommand, DiskError, DiskOutput, DiskResult, FileRange};
 use tidelog_core::id::FileId;
 
-use super::{Disk, SECTOR, length};
+use super::{Disk, File, SECTOR, length};
 
 /// Whether `range` shares a byte with one of the `others` in `file`.
 pub(crate) fn overlaps(range: &FileRange, file: FileId, others: &[Range<u64>]) -> bool {
@@ -59,8 +59,14 @@ impl Disk {
 
     /// Returns the space that a file takes, in bytes.
     pub(crate) fn allocated(&self, file: FileId) -> u64 {
-        let Some(existing) = self.files.get(&file) else { return 0 };
-        let holes = existing.holes.range(..(existing.cache.len() / SECTOR) as u32).count();
-        (existing.cache.len() - holes * SECTOR) as u64
+        self.files.get(&file).map_or(0, File::allocated)
+    }
+}
+
+impl File {
+    pub(super) fn allocated(&self) -> u64 {
+        // Few holes lie beyond the last whole sector, so it is faster to count those.
+        let beyond = self.holes.range((self.cache.len() / SECTOR) as u32..).count();
+        (self.cache.len() - (self.holes.len() - beyond) * SECTOR) as u64
     }
 }

@@ -393,7 +393,8 @@ impl Disk {
     fn allocate(&mut self, file: FileId, len: u64) {
         let existing = self.files.entry(file).or_default();
         if existing.cache.len() < len as usize {
-            existing.cache.resize(len as usize, 0);
+            // Unlike `resize`, this is fast in a build with little optimization.
+            existing.cache.extend_from_slice(&vec![0; len as usize - existing.cache.len()]);
         }
         existing.cut.clear();
     }

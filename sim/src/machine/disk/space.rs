@@ -4,7 +4,7 @@ use tidelog_core::disk::{DiskCommand, DiskError, DiskResult};
 use tidelog_core::id::OpId;
 use tidelog_core::rng::Rng;
 
-use super::{Disk, length};
+use super::{Disk, File, length};
 
 /// The share of writes, per thousand, that fail without space. The others use space that the host has set aside.
 const REFUSED_WRITES: u64 = 600;
@@ -12,7 +12,7 @@ const REFUSED_WRITES: u64 = 600;
 impl Disk {
     /// Returns the space that all files take, in bytes.
     pub(crate) fn used(&self) -> u64 {
-        self.files().map(|file| self.allocated(file)).sum()
+        self.files.values().map(File::allocated).sum()
     }
 
     /// Fails an allocation in flight if it needs more than `free` bytes.
