@@ -52,8 +52,8 @@ pub use saved::{failure, shrink};
 pub use scenario::plan::{CorruptionTarget, Fault, IsolationDirection, Plan, TimedFault};
 pub use scenario::shape::Shape;
 pub use scenario::{
-    BulkFileSpec, ChangeSpec, ClientTimeouts, ClientTurn, ConnectClusterSpec, ConnectSpec, ConsumerSpec, GroupSpec,
-    LivenessCheck, ProducerSpec, Rates, RawSpec, SECOND, Scenario, Sizes, TableSpec, Target, TopicSpec,
+    BulkFileSpec, ChangeSpec, ClientTimeouts, ClientTurn, ConnectClusterSpec, ConnectSpec, ConsumerSpec, Feature,
+    GroupSpec, LivenessCheck, ProducerSpec, Rates, RawSpec, SECOND, Scenario, Sizes, TableSpec, Target, TopicSpec,
     TransactionBoundary, TransactionSpec, Variations, VolumeSpec,
 };
 pub use world::{Options, World};

@@ -1,14 +1,13 @@
 //! Directed runs for the oracles that check the reported cluster state and writes on full disks.
 
 use tidelog_core::mutants::Mutants;
-use tidelog_sim::{Fault, LivenessCheck, Options, Outcome, Plan, SECOND, Scenario, Target, TimedFault, Verdict, World};
+use tidelog_sim::{Fault, LivenessCheck, Options, Outcome, Plan, SECOND, Target, TimedFault, Verdict, World};
+
+use crate::fixtures::plain;
 
 /// Fills the disk of the leader of the first partition for ten seconds, and later cuts the power of one broker.
 fn run(mutants: Mutants) -> Outcome {
-    let mut scenario =
-        (1..).map(Scenario::draw).find(|it| it.brokers == 3 && !it.older).expect("a seed has three brokers");
-    (scenario.chaos, scenario.late, scenario.rates.targeted_crash) = (14 * SECOND, 0, 0);
-    scenario.topics.iter_mut().for_each(|topic| topic.replication = 3);
+    let mut scenario = plain(1, 14);
     scenario.ending = vec![LivenessCheck::Kill { target: Target::Node(2), down: 7 * SECOND, power: true }];
     let fault = Fault::Full { target: Target::Leader(1), lasts: 10 * SECOND };
     let plan = Plan { faults: vec![TimedFault { at: 4 * SECOND, fault }] };

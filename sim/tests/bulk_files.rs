@@ -6,8 +6,10 @@ use std::sync::mpsc;
 use serde_json::json;
 use tidelog_sim::{
     ChangeSpec, CorruptionTarget, Fault, IsolationDirection, Line, Options, Outcome, Plan, ProducerSpec, SECOND,
-    Scenario, Target, TimedFault, Verdict, World,
+    Scenario, Target, Verdict,
 };
+
+use crate::fixtures::{plan, run};
 
 const KIB: u64 = 1024;
 
@@ -29,17 +31,6 @@ fn scenario(seconds: u64, padding: u64) -> Scenario {
         "variations": {"bulk_files": {"batch_bytes_min": KIB, "burst": SECOND, "burst_padding": 0}},
     });
     serde_json::from_value(scenario).expect("a valid scenario")
-}
-
-/// Returns a plan from faults and their times in seconds.
-fn plan(faults: impl IntoIterator<Item = (u64, Fault)>) -> Plan {
-    Plan { faults: faults.into_iter().map(|(second, fault)| TimedFault { at: second * SECOND, fault }).collect() }
-}
-
-fn run((scenario, plan): (Scenario, Plan), options: Options) -> Outcome {
-    let mut world = World::new(scenario, plan, options);
-    world.run();
-    world.outcome()
 }
 
 #[track_caller]

@@ -68,9 +68,8 @@ fn zero_counts_are_rejected() {
 
 #[test]
 fn unknown_broker_error_lists_the_brokers() {
-    // Seed 1 has five brokers.
     assert!(
-        usage_error(&["replay", "1", "--node", "9"])
+        usage_error(&["replay", "1", "--brokers", "5", "--node", "9"])
             .contains("there is no broker 9 in this run: the brokers are 1, 2, 3, 4 and 5")
     );
     assert!(usage_error(&["replay", "1", "--node", "0"]).contains("there is no broker 0"));
@@ -78,7 +77,7 @@ fn unknown_broker_error_lists_the_brokers() {
 
 #[test]
 fn run_stopped_by_until_does_not_pass() {
-    let (code, stdout, _) = run_command(&["replay", "3", "--until", "2000"]);
+    let (code, stdout, _) = run_command(&["replay", "3", "--until", "200"]);
     assert_eq!(code, 7, "{stdout}");
     assert!(stdout.starts_with("CUT SHORT  seed 0x3 ") && !stdout.contains("PASS"), "{stdout}");
 }
@@ -126,6 +125,8 @@ fn build_without_planted_bugs_names_the_feature() {
 
 #[cfg(feature = "mutants")]
 mod planted {
+    use tidelog_sim::{Feature, Scenario};
+
     use super::*;
 
     /// Every seed catches this bug before the first record is acknowledged.
@@ -191,6 +192,17 @@ mod planted {
     }
 
     #[test]
+    fn report_names_the_focus_and_a_focused_run_shrinks() {
+        let run = ["run", "--seed", "5", "--jobs", "1", "--focus", "groups,transactions"];
+        let (code, stdout, _) = run_command(&[&run[..], &BUG[..]].concat());
+        assert!(code == 2 && stdout.contains("\nfocus:  transactions, groups\n"), "{stdout}");
+        let replay = stdout.lines().find_map(|line| line.split_once(" -- replay ")).expect("a command").1;
+        assert_eq!(replay, "0x5 --mutant ack-before-sync --focus groups,transactions");
+        let (code, _, stderr) = run_command(&["shrink"].into_iter().chain(replay.split(' ')).collect::<Vec<_>>());
+        assert!(code == 0 && stderr.contains("1-minimal"), "{stderr}");
+    }
+
+    #[test]
     fn printed_replay_command_repeats_without() {
         let run = ["run", "--seed", "2", "--without", "wipe,pause", "--without", "tables"];
         let (code, stdout, _) = run_command(&[&run[..], &BUG[..]].concat());
@@ -246,18 +258,19 @@ mod planted {
         assert_eq!((code, rows.as_str()), (0, "ack-before-sync\t0x99\tdurable-early\n"));
 
         let (code, stdout, rows) = refresh("ack-before-sync", "");
-        assert_eq!((code, rows.as_str()), (0, "ack-before-sync\t0x1\tdurable-early\n"));
-        assert!(stdout.contains("ack-before-sync: now caught at seed 0x1"), "{stdout}");
+        let focused = (1..).find(|seed| Scenario::draw(*seed).focus().contains(&Feature::Basic)).expect("a seed");
+        assert_eq!((code, rows), (0, format!("ack-before-sync\t{focused:#x}\tdurable-early\n")));
+        assert!(stdout.contains(&format!("ack-before-sync: now caught at seed {focused:#x}")), "{stdout}");
 
         // No simulated source task sends the 16 MiB that this rare bug needs.
-        let (code, stdout, rows) = refresh("credit-ignored", "credit-ignored\t0x1a\tstuck\n");
+        let (code, stdout, rows) = refresh("credit-ignored", "credit-ignored\t0x1\tstuck\n");
         assert_eq!((code, rows.as_str()), (0, ""), "{stdout}");
     }
 
     #[test]
     fn panic_report_names_the_broker_and_its_input() {
         let (code, stdout, _) =
-            run_command(&["run", "--seed", "3", "--seeds", "8", "--mutant", "recycle-early", "--json"]);
+            run_command(&["run", "--focus=basic", "--seed=1", "--seeds=40", "--mutant=recycle-early", "--json"]);
         let json: Value = serde_json::from_str(&stdout).expect("one object");
         let sentence = json["violations"][0]["sentence"].as_str().expect("a sentence");
         assert_eq!(code, 5, "{sentence}");
@@ -275,10 +288,10 @@ fn assert_expectations_are_checked(report: &str) {
     let merge = ["merge", report, "--output", merged, "--expect", list];
     let fuzz = ["fuzz", "--report", report, "--seed", "3", "--seeds", "1", "--expect", list];
     for command in [&merge[..], &fuzz] {
-        // The first situation occurs in practically every seed, and the second in one of 20,000.
-        std::fs::write(list, "reapplied\n").expect("the file is writable");
+        // The first situation occurs in every seed, and the second in one of 20,000.
+        std::fs::write(list, "record_acknowledged\n").expect("the file is writable");
         assert_eq!(run_command(command).0, 0);
-        std::fs::write(list, "reapplied\ncommand_of_former_disk\n").expect("the file is writable");
+        std::fs::write(list, "record_acknowledged\ncommand_of_former_disk\n").expect("the file is writable");
         let (code, stdout, _) = run_command(command);
         assert!(code == 7 && stdout.ends_with("expected, but never occurred: command_of_former_disk\n"), "{stdout}");
         std::fs::write(list, "reaplied\n").expect("the file is writable");

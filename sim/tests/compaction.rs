@@ -2,22 +2,21 @@
 
 use std::sync::{LazyLock, mpsc};
 
-use tidelog_sim::{Fault, Line, Options, Plan, SECOND, Scenario, Target, TimedFault, Variations, Verdict, World};
+use serde_json::json;
+use tidelog_sim::{Fault, Line, Options, Plan, SECOND, Scenario, Target, TimedFault, Verdict, World};
+
+use crate::fixtures::plain;
 
 /// Three brokers with a compacted topic and a minimal workload.
 fn scenario() -> Scenario {
-    let mut scenario = (1..).map(Scenario::draw).find(|it| it.table.is_some() && it.brokers == 3 && !it.older);
-    let scenario = scenario.as_mut().expect("some seed has a table on three brokers");
-    let table = scenario.table.as_mut().expect("the scenario has a table");
-    (table.pause, table.keys, table.deletions, table.dirty, table.segment_ms) = (SECOND / 50, 8, 100, 0, 500);
-    (table.piece, table.known, table.cuts) = (1_000_000, 1_000, 0);
-    scenario.chaos = 5 * SECOND;
-    scenario.producers.truncate(1);
-    scenario.consumers.truncate(1);
-    (scenario.groups, scenario.raw, scenario.connect, scenario.changes) = (Vec::new(), Vec::new(), None, None);
-    (scenario.inquiries, scenario.full_starts, scenario.held) = (0, 0, 0);
-    (scenario.ending, scenario.variations) = (Vec::new(), Variations::default());
-    scenario.clone()
+    let mut scenario = plain(1, 3);
+    let table = json!({
+        "pause": SECOND / 50, "keys": 8, "deletions": 100, "tombstones_stay_ms": 5_000, "dirty": 0, "segment_ms": 500,
+        "reads": SECOND, "takes": 100, "thinks": 1_000, "piece": 1_000_000, "known": 1_000,
+    });
+    scenario.table = serde_json::from_value(table).expect("a valid table");
+    (scenario.producers, scenario.consumers) = (Vec::new(), Vec::new());
+    scenario
 }
 
 /// Asserts that the run has no finding. It is small enough that a vacuous verdict is acceptable.

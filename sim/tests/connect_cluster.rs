@@ -1,16 +1,17 @@
 //! A cluster of Connect workers copies every row while its workers are killed, paused and cut off.
 
-use tidelog_sim::{ConnectClusterSpec, Options, Plan, SECOND, Scenario, TransactionBoundary, Verdict, World};
+use tidelog_sim::{ConnectClusterSpec, Options, Plan, SECOND, TransactionBoundary, Verdict, World};
+
+use crate::fixtures::plain;
 
 fn assert_passes(exactly_once: Option<TransactionBoundary>, bad_records: bool) {
-    let has_cluster = |it: &Scenario| it.variations.connect_cluster.is_some();
-    let mut scenario = (1..).map(Scenario::draw).find(has_cluster).expect("some seed has a cluster of workers");
-    (scenario.chaos, scenario.late, scenario.ending, scenario.drills) = (20 * SECOND, 0, Vec::new(), false);
-    scenario.topics.iter_mut().for_each(|topic| topic.late = 0);
+    let mut scenario = plain(1, 14);
+    (scenario.producers, scenario.consumers) = (Vec::new(), Vec::new());
+    scenario.variations = serde_json::from_str(r#"{"focus": ["connect-cluster"]}"#).expect("valid variations");
     let mut spec = ConnectClusterSpec::default();
     (spec.exactly_once, spec.session, spec.failover) = (exactly_once, 2 * SECOND, true);
     (spec.pipeline_requests, spec.request_bursts) = (2 * SECOND, SECOND);
-    (spec.kills, spec.pauses, spec.partitions) = (4 * SECOND, 4 * SECOND, 4 * SECOND);
+    (spec.kills, spec.pauses, spec.partitions) = (3 * SECOND, 3 * SECOND, 3 * SECOND);
     spec.bad_records = bad_records;
     scenario.variations.connect_cluster = Some(spec);
 

@@ -5,30 +5,29 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use tidelog_sim::{Options, Outcome, Plan, SECOND, Scenario, World, failure};
+use tidelog_sim::{Options, Plan, Scenario, Shape, failure};
 
-/// A shortened run of the seed, cheap enough for a debug build.
+use crate::fixtures::{plain, run};
+
+/// A short run with power losses and network partitions.
 fn short(seed: u64) -> (Scenario, Plan) {
-    let mut scenario = Scenario::draw(seed);
-    scenario.chaos = 8 * SECOND;
+    let mut scenario = plain(seed, 8);
+    (scenario.rates.power, scenario.rates.partition) = (20, 20);
     let plan = Plan::draw(&scenario);
     (scenario, plan)
 }
 
-fn run((scenario, plan): (Scenario, Plan), options: Options) -> Outcome {
-    let mut world = World::new(scenario, plan, options);
-    world.run();
-    world.outcome()
-}
-
 #[test]
 fn same_seed_produces_the_same_outcome() {
-    // Faults can keep a cluster unavailable for most of a shortened run, and such a run would prove little.
-    let runs = (1..=8).map(|seed| (seed, run(short(seed), Options::default())));
-    let busy: Vec<_> = runs.filter(|(_, outcome)| outcome.tally.acked > 100).take(3).collect();
-    assert_eq!(busy.len(), 3, "too few seeds acknowledge enough records");
-    for (seed, first) in busy {
-        assert_eq!(first, run(short(seed), Options::default()), "seed {seed}");
+    for names in [["transactions", "security"], ["groups", "bulk-files"], ["compaction", "connect"]] {
+        let draw = || {
+            let scenario = Shape::focused(Some(3), &names.map(str::to_owned)).unwrap().draw(1);
+            let plan = Plan::draw(&scenario);
+            (scenario, plan)
+        };
+        let first = run(draw(), Options::default());
+        assert!(first.steps > 1_000, "{names:?}: {first:?}");
+        assert_eq!(first, run(draw(), Options::default()), "{names:?}");
     }
 }
 
@@ -44,9 +43,9 @@ fn tracing_does_not_change_the_outcome() {
 
 #[test]
 fn step_limit_is_exact_and_deterministic() {
-    let stopped = || Options { until: Some(4_000), ..Options::default() };
+    let stopped = || Options { until: Some(1_000), ..Options::default() };
     let outcome = run(short(5), stopped());
-    assert_eq!(outcome.steps, 4_000);
+    assert_eq!(outcome.steps, 1_000);
     assert_eq!(outcome, run(short(5), stopped()));
 }
 

@@ -1,16 +1,20 @@
 //! The file source loses no line when its file is rotated while the worker crashes.
 
-use tidelog_sim::{Options, Plan, SECOND, Scenario, Verdict, World};
+use serde_json::json;
+use tidelog_sim::{Options, Plan, SECOND, Verdict, World};
+
+use crate::fixtures::plain;
 
 #[test]
 fn every_line_of_a_rotated_file_reaches_the_sink() {
-    let reads_a_file = |it: &Scenario| it.connect.as_ref().is_some_and(|it| it.upstream == 0 && it.partitions == 1);
-    let mut scenario = (1..).map(Scenario::draw).find(reads_a_file).expect("some seed has a file source");
-    (scenario.chaos, scenario.late, scenario.ending) = (15 * SECOND, 0, Vec::new());
-    scenario.topics.iter_mut().for_each(|topic| topic.late = 0);
+    let mut scenario = plain(1, 15);
+    (scenario.producers, scenario.consumers) = (Vec::new(), Vec::new());
     scenario.variations.file_rotations = 500;
-    let connect = scenario.connect.as_mut().expect("the seed has a worker");
-    (connect.pause, connect.lives, connect.flush_ms, connect.orders) = (SECOND / 20, 2 * SECOND, 200, 0);
+    let connect = json!({
+        "pause": SECOND / 20, "lives": 2 * SECOND, "power": 500, "full": 0, "flush_ms": 200, "restart_ms": 200,
+        "orders": 0, "format": 2,
+    });
+    scenario.connect = serde_json::from_value(connect).expect("a valid worker");
 
     let mut world = World::new(scenario, Plan::default(), Options::default());
     world.run();

@@ -27,6 +27,8 @@ mod connect_cluster;
 mod determinism;
 mod draws;
 mod file_rotation;
+mod fixtures;
+mod focus;
 mod planted_bugs;
 mod released;
 mod reports;

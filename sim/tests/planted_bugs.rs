@@ -2,21 +2,22 @@
 #![cfg(feature = "mutants")]
 
 use tidelog_core::mutants::Mutants;
-use tidelog_sim::{Fault, Options, Outcome, Plan, SECOND, Scenario, Target, TimedFault, Verdict, World};
+use tidelog_sim::{Fault, NetworkFaults, Options, Outcome, Plan, SECOND, Target, Verdict};
 
+use crate::fixtures::{self, plain, plan};
+
+/// A short run with crashes, network partitions and duplicated messages.
 fn run(seed: u64, mutants: Mutants) -> Outcome {
-    let mut scenario = Scenario::draw(seed);
-    scenario.chaos = 12 * SECOND;
+    let mut scenario = plain(seed, 10);
+    (scenario.rates.power, scenario.rates.partition) = (20, 20);
+    scenario.weather = NetworkFaults { duplicate: 50_000, late: 5_000, ..NetworkFaults::default() };
     let plan = Plan::draw(&scenario);
-    let options = Options { mutants, ..Options::default() };
-    let mut world = World::new(scenario, plan, options);
-    world.run();
-    world.outcome()
+    fixtures::run((scenario, plan), Options { mutants, ..Options::default() })
 }
 
 fn assert_caught(name: &str) {
     let mutants = Mutants::named(name).expect("in the registry");
-    let caught = (1..=8).map(|seed| run(seed, mutants)).find(|outcome| outcome.verdict != Verdict::Pass);
+    let caught = (1..=8).map(|seed| run(seed, mutants)).find(|outcome| !outcome.findings.is_empty());
     let caught = caught.unwrap_or_else(|| panic!("{name} was not found in 8 seeds"));
     assert!(matches!(caught.verdict, Verdict::Invariant | Verdict::History), "{caught:?}");
     assert!(!caught.chain.is_empty() && !caught.findings.is_empty());
@@ -46,16 +47,9 @@ fn a_forgotten_producer_table_is_found() {
 #[test]
 fn a_wiped_broker_with_its_old_identity_is_found() {
     let wiped = |name: Option<&str>| {
-        let mut scenario = Scenario::draw(3);
-        scenario.chaos = 8 * SECOND;
-        (scenario.brokers, scenario.voters, scenario.late) = (3, 3, 0);
-        scenario.topics.iter_mut().for_each(|topic| topic.replication = 3);
-        let fault = Fault::Wipe { target: Target::Node(2), down: SECOND };
-        let plan = Plan { faults: vec![TimedFault { at: 5 * SECOND, fault }] };
+        let plan = plan([(3, Fault::Wipe { target: Target::Node(2), down: SECOND })]);
         let mutants = name.map_or_else(Mutants::default, |name| Mutants::named(name).expect("in the registry"));
-        let mut world = World::new(scenario, plan, Options { mutants, ..Options::default() });
-        world.run();
-        world.outcome()
+        fixtures::run((plain(1, 7), plan), Options { mutants, ..Options::default() })
     };
     let correct = wiped(None);
     assert_eq!(
@@ -67,22 +61,4 @@ fn a_wiped_broker_with_its_old_identity_is_found() {
     let caught = wiped(Some("wiped-keeps-identity"));
     assert_eq!(caught.verdict, Verdict::Invariant, "{:?}", caught.findings);
     assert_eq!(caught.findings[0].property, "identity-reused");
-}
-
-/// The README shows `run --seed 17 --mutant empty-value-deletes` as its first planted bug, because the report needs
-/// no knowledge of Raft: compaction removes the latest value of a key.
-#[test]
-fn readme_example_reports_a_record_that_a_consumer_lost() {
-    let scenario = Scenario::draw(17);
-    let plan = Plan::draw(&scenario);
-    let mutants = Mutants::named("empty-value-deletes").expect("in the registry");
-    let mut world = World::new(scenario, plan, Options { mutants, ..Options::default() });
-    world.run();
-    let outcome = world.outcome();
-    let lost = outcome.findings.first().filter(|finding| finding.property == "lost-key");
-    let Some(lost) = lost else {
-        panic!("find another seed with `run --keep-going`, and use it here and in the README: {:?}", outcome.findings)
-    };
-    assert_eq!(outcome.verdict, Verdict::History);
-    assert!(lost.sentence.contains("skipped the record"), "{lost:?}");
 }

@@ -48,7 +48,8 @@ fn normal_build_refuses_a_run_with_a_bug_that_it_lacks() {
 
 #[test]
 fn state_is_a_table_with_the_requested_number_of_brokers() {
-    let (_, stdout, _) = run_command(&["replay", "3", "--brokers", "2", "--until", "3000", "--state"]);
+    let (_, stdout, _) =
+        run_command(&["replay", "3", "--brokers", "2", "--focus", "groups", "--until", "1000", "--state"]);
     let tables: Vec<Vec<&str>> = stdout.split("\n\n").map(|table| table.lines().collect()).collect();
     assert!(tables[0].len() == 3 && tables[0][0].starts_with("broker  connections"), "{stdout}");
     assert!(tables[1][0].ends_with("high watermark") && tables[1][1].starts_with("the metadata log"), "{stdout}");

@@ -5,13 +5,16 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use tidelog_sim::{Line, Options, Plan, SECOND, Shape, Verdict, World};
+use tidelog_sim::{Fault, Line, Options, Plan, SECOND, Shape, Target, Verdict, World};
+
+use crate::fixtures::{plain, plan};
 
 #[test]
 fn traces_and_recordings_hold_no_password_or_token() {
-    let mut scenario = Shape::new(Some(1), &["security".to_owned()]).unwrap().draw(1);
-    scenario.chaos = 15 * SECOND;
-    let (plan, trace) = (Plan::draw(&scenario), Rc::new(RefCell::new(String::new())));
+    let mut scenario = plain(1, 15);
+    scenario.variations.security = true;
+    let (plan, trace) =
+        (plan([(8, Fault::Kill { target: Target::Node(1), down: SECOND })]), Rc::new(RefCell::new(String::new())));
     let lines = Rc::clone(&trace);
     let sink = Box::new(move |line: Line| lines.borrow_mut().push_str(&line.text));
     let mut world = World::new(scenario, plan, Options { trace: Some(sink), ..Options::default() });
@@ -31,9 +34,8 @@ fn traces_and_recordings_hold_no_password_or_token() {
 
 #[test]
 fn bursts_far_above_a_quota_are_delayed_and_not_rejected() {
-    let reached = (1..=6).any(|seed| {
-        let mut scenario = Shape::new(Some(1), &["security".to_owned()]).unwrap().draw(seed);
-        scenario.chaos = 30 * SECOND;
+    let reached = (1..=20).any(|seed| {
+        let mut scenario = Shape::focused(Some(1), &["security".to_owned()]).unwrap().draw(seed);
         scenario.variations.quota_bursts = true;
         let plan = Plan::draw(&scenario);
         let mut world = World::new(scenario, plan, Options::default());

@@ -6,8 +6,7 @@ use std::process::{Output, Stdio};
 
 use tidelog_testkit::{Command, closed_pipe, full_device};
 
-/// A seed with a short run, because these tests run it many times.
-const SHORT: &str = "26";
+const SEED: &str = "1";
 
 fn program(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog-sim"));
@@ -25,12 +24,12 @@ fn closed_stdout_exits_silently_and_full_stdout_prints_one_error() {
     let commands: [&[&str]; 8] = [
         &["--help"],
         &["run", "--help"],
-        &["run", "--seed", SHORT, "--seeds", "1", "--brokers=1", "--workload=basic"],
-        &["run", "--seed", SHORT, "--seeds", "1", "--brokers=1", "--workload=basic", "--json"],
-        &["replay", SHORT, "--until", "2000", "--trace"],
-        &["replay", SHORT, "--until", "2000", "--state"],
-        &["replay", SHORT, "--until", "2000", "--story"],
-        &["profile", "--seed", SHORT, "--seeds", "1"],
+        &["run", "--seed", SEED, "--seeds", "1", "--brokers=1", "--focus=basic"],
+        &["run", "--seed", SEED, "--seeds", "1", "--brokers=1", "--focus=basic", "--json"],
+        &["replay", SEED, "--until", "2000", "--trace"],
+        &["replay", SEED, "--until", "2000", "--state"],
+        &["replay", SEED, "--until", "2000", "--story"],
+        &["profile", "--seed", SEED, "--seeds", "1"],
     ];
     for arguments in commands {
         let output = run_with_stdout(arguments, closed_pipe());
@@ -45,7 +44,7 @@ fn closed_stdout_exits_silently_and_full_stdout_prints_one_error() {
 
 #[test]
 fn closing_the_pipe_stops_a_trace() {
-    let mut child = program(&["replay", SHORT, "--trace"]).stdout(Stdio::piped()).spawn();
+    let mut child = program(&["replay", SEED, "--trace"]).stdout(Stdio::piped()).spawn();
     let mut first = String::new();
     BufReader::new(child.take_stdout()).read_line(&mut first).expect("text");
     assert!(!first.is_empty());

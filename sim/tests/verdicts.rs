@@ -1,19 +1,14 @@
-//! Verdicts: a correct cluster passes under faults, and a run without faults or without records is vacuous.
+//! Verdicts: a correct cluster passes under faults, and a run without faults or without work is vacuous.
 
-use tidelog_sim::{Fault, Options, Outcome, Plan, SECOND, Scenario, Target, TimedFault, Verdict, World};
+use serde_json::json;
+use tidelog_sim::{Fault, Options, Outcome, SECOND, Scenario, Target, Verdict};
 
-fn short(seed: u64) -> Scenario {
-    let mut scenario = Scenario::draw(seed);
-    scenario.chaos = 10 * SECOND;
-    scenario
-}
+use crate::fixtures::{self, plain, plan};
 
-fn run(scenario: Scenario, faults: &[(u64, Fault)]) -> Outcome {
-    let faults = faults.iter().map(|(second, fault)| TimedFault { at: second * SECOND, fault: fault.clone() });
-    let plan = Plan { faults: faults.collect() };
-    let mut world = World::new(scenario, plan, Options::default());
-    world.run();
-    world.outcome()
+const KILL: (u64, Fault) = (2, Fault::Kill { target: Target::Node(1), down: SECOND });
+
+fn run(scenario: Scenario, faults: impl IntoIterator<Item = (u64, Fault)>) -> Outcome {
+    fixtures::run((scenario, plan(faults)), Options::default())
 }
 
 #[test]
@@ -25,7 +20,7 @@ fn cluster_passes_under_crashes_and_power_losses() {
         (5, Fault::Kill { target: leader, down }),
         (7, Fault::Blackout { down, spread: SECOND }),
     ];
-    let outcome = run(short(11), &faults);
+    let outcome = run(plain(1, 10), faults);
     assert_eq!(outcome.verdict, Verdict::Pass, "{:?}", outcome.findings);
     assert_eq!(outcome.tally.blackouts, 1);
     assert!(outcome.tally.acked > 100 && outcome.tally.polled > 100 && outcome.tally.dirty_crashes > 0);
@@ -33,26 +28,34 @@ fn cluster_passes_under_crashes_and_power_losses() {
 
 #[test]
 fn without_a_fault_a_run_is_vacuous() {
-    let mut scenario = short(12);
-    scenario.weather = tidelog_sim::NetworkFaults::default();
-    (scenario.held, scenario.ending, scenario.variations.transactions) = (0, Vec::new(), None);
-    let outcome = run(scenario, &[]);
+    let outcome = run(plain(1, 6), []);
     assert_eq!((outcome.verdict, outcome.findings.len()), (Verdict::Vacuous, 0));
     assert!(outcome.tally.acked > 100, "the workload must have run");
 }
 
 #[test]
 fn without_producers_a_run_is_vacuous() {
-    let mut scenario = short(13);
+    let mut scenario = plain(1, 4);
     scenario.producers.clear();
-    let kill = Fault::Kill { target: Target::Node(1), down: SECOND };
-    assert_eq!(run(scenario, &[(4, kill)]).verdict, Verdict::Vacuous);
+    assert_eq!(run(scenario, [KILL]).verdict, Verdict::Vacuous);
+}
+
+#[test]
+fn focused_run_is_judged_by_the_work_of_its_feature() {
+    let mut scenario = plain(1, 6);
+    scenario.variations = serde_json::from_value(json!({"focus": ["rare-requests"]})).expect("valid variations");
+    let outcome = run(scenario.clone(), [KILL]);
+    assert!(outcome.verdict == Verdict::Vacuous && outcome.tally.acked > 100, "{outcome:?}");
+
+    scenario.producers.clear();
+    scenario.inquiries = SECOND / 10;
+    assert_eq!(run(scenario, [KILL]).verdict, Verdict::Pass);
 }
 
 #[test]
 fn broker_stops_on_a_disk_error_and_recovers() {
     let error = Fault::DiskError { target: Target::Leader(1), down: SECOND };
-    let outcome = run(short(14), &[(4, error)]);
+    let outcome = run(plain(1, 7), [(3, error)]);
     assert_eq!(outcome.verdict, Verdict::Pass, "{:?}", outcome.findings);
     assert_eq!(outcome.tally.faults.get("disk_error"), Some(&1));
 }

@@ -43,7 +43,7 @@ pub(crate) enum Command {
     Explain(Explain),
     /// Check a history of client operations from any system for lost, duplicated and reordered records.
     Check(Check),
-    /// Show what a typical run does, as medians over many seeds.
+    /// Show what a typical long run does, as medians over many seeds.
     Profile(Profile),
     /// Measure how many seeds it takes to catch each planted bug (needs `--features mutants`).
     Mutants(MutantsArgs),
@@ -107,27 +107,39 @@ pub(crate) struct ShapeArgs {
     /// Simulate this many brokers [default: chosen by the seed].
     #[arg(long, value_name = "N")]
     brokers: Option<u32>,
-    /// Run only these workloads. Separate the names with commas [default: chosen by the seed].
+    /// Make long runs with only these workloads. Separate the names with commas [default: chosen by the seed].
     #[arg(long, value_name = "NAME", value_delimiter = ',', long_help = workload_help())]
     workload: Vec<String>,
+    /// Make every run a short one that focuses on these workloads, or with `none` a long one [default: chosen by the
+    /// seed].
+    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "workload")]
+    focus: Vec<String>,
 }
 
 impl ShapeArgs {
     pub(crate) fn shape(&self) -> Result<Shape, String> {
-        Shape::new(self.brokers, &self.workload)
+        match &self.focus[..] {
+            [] => Shape::new(self.brokers, &self.workload),
+            [name] if name == "none" => Shape::focused(self.brokers, &[]),
+            names => Shape::focused(self.brokers, names),
+        }
     }
 
     /// The options as they appear in a replay command, each with a leading space.
     pub(crate) fn flags(&self) -> String {
         let brokers = self.brokers.map(|brokers| format!(" --brokers {brokers}"));
         let workloads = (!self.workload.is_empty()).then(|| format!(" --workload {}", self.workload.join(",")));
-        brokers.into_iter().chain(workloads).collect()
+        let focus = (!self.focus.is_empty()).then(|| format!(" --focus {}", self.focus.join(",")));
+        brokers.into_iter().chain(workloads).chain(focus).collect()
     }
 }
 
 fn workload_help() -> String {
     let lines: String = Shape::workloads().iter().map(|(name, about)| format!("\n{name}: {about}")).collect();
-    format!("Run only these workloads. Separate the names with commas [default: chosen by the seed].\n{lines}")
+    format!(
+        "Make long runs with only these workloads. Separate the names with commas [default: chosen by the seed].\n\
+         {lines}"
+    )
 }
 
 /// The arguments that select one run.
@@ -200,6 +212,9 @@ pub(crate) struct Run {
     /// Run seeds for this long, for example 45s, 10m or 2h.
     #[arg(long = "for", value_name = "TIME", value_parser = duration)]
     pub(crate) for_: Option<Duration>,
+    /// Run this many seeds in parallel [default: the number of cores].
+    #[arg(long, value_name = "N", value_parser = jobs)]
+    pub(crate) jobs: Option<usize>,
     /// Print one JSON object instead of text.
     #[arg(long)]
     pub(crate) json: bool,
@@ -347,7 +362,7 @@ pub(crate) struct MutantsArgs {
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) starts: u64,
     /// Count a search as a miss after this many seeds.
-    #[arg(long, value_name = "N", default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) budget: u64,
     /// Run each bug only at its seed in sim/planted.tsv, and each control (a harmless change) for 15 seeds.
     #[arg(long, conflicts_with_all = ["starts", "budget", "write"])]
@@ -368,7 +383,8 @@ pub(crate) struct MutantsArgs {
     /// Record in this table, such as sim/planted.tsv, the seed and oracle that caught each bug in its first search.
     #[arg(long, value_name = "FILE")]
     pub(crate) write: Option<PathBuf>,
-    /// Keep the seeds in the `--write` table that still catch their bugs, and search once for the other bugs. Harmless
+    /// Keep the seeds in the `--write` table that still catch their bugs, and search once for each other bug, first
+    /// in the seeds that focus on its feature. Harmless
     /// changes are skipped. A bug in sim/rare.tsv is skipped unless you name it or it already has a seed.
     #[arg(long, requires = "write", conflicts_with_all = ["starts", "json"])]
     pub(crate) refresh: bool,

@@ -8,9 +8,10 @@ use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 use tidelog_sim::shrink::Fingerprint;
-use tidelog_sim::{Outcome, Verdict};
+use tidelog_sim::{Outcome, Scenario, Verdict};
 
 use super::args::Plant;
+use super::pairs::PairTable;
 use super::report;
 
 /// The version of the report format.
@@ -52,6 +53,8 @@ pub(crate) struct Campaign {
     faults: BTreeMap<String, u64>,
     /// The number of seeds in which each rare situation occurred.
     situations: BTreeMap<String, u64>,
+    #[serde(default)]
+    pairs: PairTable,
     pub(crate) timings: Timings,
 }
 
@@ -65,6 +68,9 @@ struct Failure {
     /// The verdict of that seed.
     verdict: Verdict,
     sentence: String,
+    /// The features that it focuses on.
+    #[serde(default)]
+    focus: Vec<String>,
 }
 
 /// The part of a report that is not reproducible.
@@ -94,6 +100,7 @@ impl Campaign {
             failures: BTreeMap::new(),
             faults: BTreeMap::new(),
             situations: tidelog_core::coverage::ALL.iter().map(|name| ((*name).to_owned(), 0)).collect(),
+            pairs: PairTable::default(),
             timings: Timings::default(),
         }
     }
@@ -127,7 +134,7 @@ impl Campaign {
     /// and that no sum is close to overflowing.
     fn is_consistent(&self) -> bool {
         let failed = self.failures.values().map(|failure| failure.seeds);
-        let occurred = self.faults.values().chain(self.situations.values()).copied();
+        let occurred = self.faults.values().chain(self.situations.values()).chain(self.pairs.counts()).copied();
         let sums = [self.simulated_seconds, self.steps, self.acknowledged, self.read, self.timings.job_millis];
         let in_range = self.simulated_micros < 1_000_000 && sums.iter().all(|sum| *sum < SUM_MAX);
         let is_valid = |failure: &Failure| {
@@ -215,9 +222,11 @@ impl Campaign {
         for (name, count) in &outcome.tally.marks {
             *self.situations.entry(name.clone()).or_default() += u64::from(*count > 0);
         }
+        self.pairs.add(&outcome.tally);
         if let Some(fingerprint) = Fingerprint::of(outcome) {
+            let focus = report::focus(&Scenario::draw(outcome.seed));
             let sentence = report::sentence(outcome).to_owned();
-            let failure = Failure { seeds: 1, seed: outcome.seed, verdict: outcome.verdict, sentence };
+            let failure = Failure { seeds: 1, seed: outcome.seed, verdict: outcome.verdict, sentence, focus };
             self.failed(fingerprint.to_string(), failure);
         }
     }
@@ -227,7 +236,8 @@ impl Campaign {
         self.cover(seed, seed).expect("no seed is run twice");
         self.seeds += 1;
         let sentence = "the run did not finish within the time limit".to_owned();
-        self.failed("hangs".to_owned(), Failure { seeds: 1, seed, verdict: Verdict::Liveness, sentence });
+        let focus = report::focus(&Scenario::draw(seed));
+        self.failed("hangs".to_owned(), Failure { seeds: 1, seed, verdict: Verdict::Liveness, sentence, focus });
     }
 
     /// Adds the results of another report.
@@ -264,6 +274,7 @@ impl Campaign {
         for (fingerprint, failure) in &other.failures {
             self.failed(fingerprint.clone(), failure.clone());
         }
+        self.pairs.join(&other.pairs);
         self.timings.job_millis += other.timings.job_millis;
         Ok(())
     }
@@ -292,11 +303,15 @@ impl Campaign {
     pub(crate) fn totals(&self) -> String {
         let plant = Plant { mutant: self.mutant.clone() };
         let Self { seeds, simulated_seconds, acknowledged, vacuous, .. } = self;
-        let mut text = format!("{seeds} seeds, {simulated_seconds} s simulated, {acknowledged} records acknowledged");
+        let mut text = self.pairs.text();
+        text += &format!("{seeds} seeds, {simulated_seconds} s simulated, {acknowledged} records acknowledged");
         text += &format!("; {vacuous} vacuous\n");
-        for (fingerprint, Failure { seeds, seed, verdict, sentence }) in &self.failures {
+        for (fingerprint, Failure { seeds, seed, verdict, sentence, focus }) in &self.failures {
             let name = verdict.name().to_uppercase();
             text += &format!("{name}  {fingerprint}, {seeds} seeds, first at {seed:#x}: {sentence}\n");
+            if !focus.is_empty() {
+                text += &format!("  {}", report::focus_line(focus));
+            }
             let commands = report::Commands::of_seed(*seed, &plant);
             text += &format!("  {}\n  {}\n", commands.replay(), commands.show());
         }
@@ -346,6 +361,33 @@ mod tests {
         assert_eq!(odd.ran, [(1, 7)]);
         assert!(odd.clone().join(&before).is_err(), "no seed counts twice");
         assert_eq!((whole.next_from(1), whole.next_from(9)), (Some(8), Some(9)));
+    }
+
+    #[test]
+    fn pairs_count_the_seeds_in_which_both_features_did_work() {
+        let mut campaign = empty();
+        let work = [&["level_raised", "topic_changed"][..], &["level_raised"], &["topic_changed", "disk_damaged"]];
+        for (seed, situations) in (1..).zip(work) {
+            let mut outcome = outcome(seed);
+            outcome.tally.marks = situations.iter().map(|name| ((*name).to_owned(), 10)).collect();
+            campaign.add(&outcome);
+        }
+        let report: serde_json::Value = serde_json::from_str(&campaign.text()).unwrap();
+        let seeds =
+            ["upgrade", "topic-changes", "corruption", "connect"].map(|it| report["pairs"]["upgrade"][it].as_u64());
+        assert_eq!(seeds, [Some(2), Some(1), Some(0), None]);
+        assert!(campaign.totals().contains("- upgrade cannot meet connect: "), "{}", campaign.totals());
+    }
+
+    #[test]
+    fn report_of_an_earlier_release_loads_without_pairs_and_focus() {
+        let mut campaign = empty();
+        campaign.add(&outcome(3));
+        let mut report = serde_json::to_value(&campaign).unwrap();
+        report.as_object_mut().unwrap().remove("pairs").unwrap();
+        report["failures"]["liveness"].as_object_mut().unwrap().remove("focus").unwrap();
+        let loaded = Campaign::parse(&report.to_string()).unwrap();
+        assert!(loaded.totals().starts_with("1 seeds, "), "{}", loaded.totals());
     }
 
     #[test]

@@ -14,6 +14,7 @@ mod fuzz;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod near;
+mod pairs;
 mod pool;
 mod profile;
 #[cfg(test)]

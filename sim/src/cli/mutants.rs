@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tidelog_core::mutants::{CONTROLS, Mutants, REGISTRY};
 use tidelog_sim::shrink::Case;
-use tidelog_sim::{Outcome, Verdict};
+use tidelog_sim::{Feature, Outcome, Scenario, Verdict};
 
 use super::args::{self, MutantsArgs, Plant};
 use super::{out, pool, report, shrink};
@@ -33,6 +33,12 @@ const TABLE: &str = include_str!("../../planted.tsv");
 
 /// `sim/rare.tsv` at build time: the bugs that a search may miss, each with the reason.
 const RARE: &str = include_str!("../../rare.tsv");
+
+/// `sim/planted-features.tsv` at build time: the feature of each bug.
+const FEATURES: &str = include_str!("../../planted-features.tsv");
+
+/// `--refresh` first tries one focused seed for this many seeds of its budget.
+const BUDGET_PER_FOCUSED_SEED: u64 = 5;
 
 /// A row of `sim/planted.tsv`: a seed that catches the bug, and the oracle that reports it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -196,7 +202,7 @@ fn refresh(args: &MutantsArgs, first: u64, bugs: &mut [Bug], table: &mut Table, 
             continue;
         }
         bug.searches.clear();
-        bug.search(first, 1, args.budget)?;
+        bug.search_focused_first(first, args.budget)?;
         update_row(table, bug);
         write(file, table)?;
         let (name, budget) = (bug.name, args.budget);
@@ -274,6 +280,11 @@ fn run_recorded_seeds(bugs: &mut [Bug]) -> Result<(), String> {
     Ok(())
 }
 
+fn feature_of(bug: &str) -> Feature {
+    let row = FEATURES.lines().filter_map(|line| line.split_once('\t')).find(|(name, _)| *name == bug);
+    row.and_then(|(_, feature)| Feature::named(feature)).unwrap_or(Feature::Basic)
+}
+
 fn caught(outcome: &Outcome) -> Option<Caught> {
     let oracle = || report::oracle(outcome).to_owned();
     report::failed(outcome).then(|| Caught { seed: outcome.seed, verdict: outcome.verdict.name(), oracle: oracle() })
@@ -286,21 +297,41 @@ impl Bug {
         let started = Instant::now();
         for nth in 0..starts {
             let start = first.wrapping_add(nth.wrapping_mul(START_STRIDE.max(budget)));
-            let stop = AtomicBool::new(false);
-            let mut found: Option<Caught> = None;
-            pool::range(start, budget, &mutants.into(), &stop, |outcome| {
-                self.sim_micros += outcome.sim_micros;
-                let position = |seed: u64| seed.wrapping_sub(start);
-                let earlier = found.as_ref().is_none_or(|before| position(outcome.seed) < position(before.seed));
-                if let (Some(here), true) = (caught(&outcome), earlier) {
-                    stop.store(true, Ordering::Relaxed);
-                    found = Some(here);
-                }
-            });
-            self.searches.push(Search { start, caught: found });
+            let caught = self.first_catch(mutants, budget, |nth| start.wrapping_add(nth));
+            self.searches.push(Search { start, caught });
         }
         self.millis = started.elapsed().as_millis();
         Ok(())
+    }
+
+    /// Searches the seeds that focus on the bug's feature, and then `budget` consecutive seeds.
+    fn search_focused_first(&mut self, first: u64, budget: u64) -> Result<(), String> {
+        let mutants = args::planted(self.name)?;
+        let feature = feature_of(self.name);
+        let all = (0..).map(|nth| first.wrapping_add(nth));
+        let focused = all.filter(|seed| Scenario::draw(*seed).focus().contains(&feature));
+        let focused: Vec<u64> = focused.take(budget.div_ceil(BUDGET_PER_FOCUSED_SEED).min(10_000) as usize).collect();
+        let Some(caught) = self.first_catch(mutants, focused.len() as u64, |nth| focused[nth as usize]) else {
+            return self.search(first, 1, budget);
+        };
+        self.searches.push(Search { start: first, caught: Some(caught) });
+        Ok(())
+    }
+
+    /// Runs the seeds `seed_at(0..count)` until one catches the bug, and returns the first that does.
+    fn first_catch(&mut self, mutants: Mutants, count: u64, seed_at: impl Fn(u64) -> u64 + Sync) -> Option<Caught> {
+        let stop = AtomicBool::new(false);
+        let mut catches = BTreeMap::new();
+        let run = |nth: u64| {
+            let outcome = pool::run_seed(seed_at(nth), &mutants.into());
+            stop.fetch_or(report::failed(&outcome), Ordering::Relaxed);
+            (nth, outcome)
+        };
+        pool::each(count, &stop, run, |(nth, outcome)| {
+            self.sim_micros += outcome.sim_micros;
+            catches.extend(caught(&outcome).map(|caught| (nth, caught)));
+        });
+        catches.into_values().next()
     }
 
     /// The number of seeds that each search needed, in ascending order. Misses sort last.
@@ -477,6 +508,15 @@ mod tests {
         assert!(!table.contains_key(name));
         assert!(read("one\ttwo\n").unwrap_err().starts_with("line 1: "));
         assert!(read(TABLE).expect("sim/planted.tsv is well formed").len() > 40);
+    }
+
+    #[test]
+    fn table_of_features_names_known_bugs_and_features() {
+        for (line, _) in tidelog_text::content_lines(FEATURES) {
+            let (name, feature) = line.split_once('\t').expect("a name, a tab, a feature");
+            assert!(REGISTRY.iter().any(|(_, known, _)| *known == name), "{line}");
+            assert_eq!(feature_of(name).name(), feature);
+        }
     }
 
     #[test]

@@ -89,13 +89,20 @@ pub(crate) fn range(first: u64, count: u64, variant: &Variant, stop: &AtomicBool
 }
 
 /// Runs `work(0..count)` in parallel until `stop` is set. Results reach `on_result` in order of completion.
-pub(crate) fn each<T: Send>(
+pub(crate) fn each<T: Send>(count: u64, stop: &AtomicBool, work: impl Fn(u64) -> T + Sync, on_result: impl FnMut(T)) {
+    each_on(None, count, stop, work, on_result);
+}
+
+/// Like [`each`], on `jobs` threads, or by default on one per core.
+pub(crate) fn each_on<T: Send>(
+    jobs: Option<usize>,
     count: u64,
     stop: &AtomicBool,
     work: impl Fn(u64) -> T + Sync,
     mut on_result: impl FnMut(T),
 ) {
-    let threads = thread::available_parallelism().map_or(1, usize::from).min(usize::try_from(count).unwrap_or(1));
+    let jobs = jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, usize::from));
+    let threads = jobs.min(usize::try_from(count).unwrap_or(usize::MAX));
     let next = AtomicU64::new(0);
     let (sender, receiver) = mpsc::channel();
     thread::scope(|scope| {

@@ -1,9 +1,9 @@
-//! `profile`: prints what a typical run does, and checks that runs still exercise enough.
+//! `profile`: prints what a typical long run does, and checks that runs still exercise enough.
 
 use std::sync::atomic::AtomicBool;
 use std::time::Instant;
 
-use tidelog_sim::{Outcome, Scenario, Verdict};
+use tidelog_sim::{Outcome, Scenario, Shape, Verdict};
 
 use super::args::Profile;
 use super::pool::{self, Variant};
@@ -17,9 +17,10 @@ pub(crate) fn profile(args: &Profile) -> Result<u8, String> {
     let first = args.seed.number()?;
     let started = Instant::now();
     let mut outcomes: Vec<Outcome> = Vec::new();
-    pool::range(first, args.seeds, &Variant::default(), &AtomicBool::new(false), |outcome| outcomes.push(outcome));
+    let variant = Variant { shape: Shape::focused(None, &[])?, ..Variant::default() };
+    pool::range(first, args.seeds, &variant, &AtomicBool::new(false), |outcome| outcomes.push(outcome));
     let millis = started.elapsed().as_millis() as u64;
-    let scenarios: Vec<Scenario> = outcomes.iter().map(|outcome| Scenario::draw(outcome.seed)).collect();
+    let scenarios: Vec<Scenario> = outcomes.iter().map(|outcome| variant.shape.draw(outcome.seed)).collect();
     let all = outcomes.len() as u64;
     let median_outcome = |value: &dyn Fn(&Outcome) -> u64| median(outcomes.iter().map(value).collect());
     let median_scenario = |value: &dyn Fn(&Scenario) -> u64| median(scenarios.iter().map(value).collect());
@@ -38,7 +39,7 @@ pub(crate) fn profile(args: &Profile) -> Result<u8, String> {
         };
         println!("{label:<44} {value:>8} {unit}{verdict}");
     };
-    println!("medians over {all} seeds from {first:#x}");
+    println!("medians over the long runs of {all} seeds from {first:#x}");
     row("brokers", median_scenario(&|world| u64::from(world.brokers)), "", Some(3));
     row("clients", median_scenario(&|world| u64::from(world.clients())), "", Some(3));
     row("partitions", median_scenario(&|world| u64::from(world.partitions())), "", Some(2));

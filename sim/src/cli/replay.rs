@@ -45,8 +45,12 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
     // Dropping the world flushes the trace before the verdict is printed.
     drop(world);
     let recording = source.record_failure(&mut outcome, args.until)?;
-    let failure = report::failure(&outcome, recording.as_ref()) + &source.commands.to_string();
+    let focus = report::focus_line(&report::focus(scenario));
+    let failure = report::failure(&outcome, recording.as_ref()) + &focus + &source.commands.to_string();
     let code = print_verdict(&outcome, cut_short, &failure);
+    if outcome.verdict == Verdict::Pass {
+        print!("{focus}");
+    }
     if let Some(difference) = difference {
         println!("{difference}");
     }

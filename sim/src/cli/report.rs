@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use tidelog_sim::{Outcome, Recording, Verdict};
+use tidelog_sim::{Outcome, Recording, Scenario, Shape, Verdict};
 
 use super::args::Plant;
 
@@ -75,6 +75,16 @@ pub(crate) fn sentence(outcome: &Outcome) -> &str {
     }
 }
 
+/// The names of the features that a run focuses on.
+pub(crate) fn focus(scenario: &Scenario) -> Vec<String> {
+    scenario.focus().into_iter().map(|feature| feature.name().to_owned()).collect()
+}
+
+/// The line of a report that names the focus of a run. Empty for a long run.
+pub(crate) fn focus_line(focus: &[String]) -> String {
+    if focus.is_empty() { String::new() } else { format!("focus:  {}\n", focus.join(", ")) }
+}
+
 fn seconds(micros: u64) -> String {
     format!("{}.{:03}", micros / 1_000_000, micros / 1_000 % 1_000)
 }
@@ -94,7 +104,8 @@ pub(crate) fn failure(outcome: &Outcome, recording: Option<&Recording>) -> Strin
         }
         (None, Verdict::Vacuous) => {
             text += &format!(
-                "the run tested too little: too few records were acknowledged ({}), or no fault had any effect\n",
+                "the run tested too little: its workloads did too little ({} records acknowledged), or no fault had any \
+                 effect\n",
                 outcome.tally.acked
             );
         }
@@ -121,6 +132,7 @@ pub(crate) struct Summary {
     pub(crate) plant: Plant,
     /// The other options that a replay needs.
     pub(crate) flags: String,
+    pub(crate) shape: Shape,
     /// The recording of the first failed run.
     pub(crate) recording: Option<Recording>,
 }
@@ -138,6 +150,10 @@ impl Summary {
 
     fn commands(&self, outcome: Option<&Outcome>) -> Commands {
         Commands::of_seed(outcome.map_or(self.first, |outcome| outcome.seed), &self.plant).with(&self.flags)
+    }
+
+    fn focus(&self, outcome: &Outcome) -> Vec<String> {
+        focus(&self.shape.draw(outcome.seed))
     }
 
     fn count(&self, verdict: Verdict) -> usize {
@@ -231,13 +247,16 @@ impl Summary {
             "verdict": outcome.verdict.name(),
             "oracle": oracle(outcome),
             "sentence": sentence(outcome),
+            "focus": self.focus(outcome),
             "replay": self.commands(Some(outcome)).replay(),
         })
     }
 
     /// The report of the run `shown`, followed by the number of seeds before it.
     pub(crate) fn failure(&self, shown: &Outcome) -> String {
-        let text = failure(shown, self.recording.as_ref()) + &self.commands(Some(shown)).to_string();
+        let text = failure(shown, self.recording.as_ref())
+            + &focus_line(&self.focus(shown))
+            + &self.commands(Some(shown)).to_string();
         let (passed, vacuous) = self.before(shown);
         match (passed + vacuous, vacuous) {
             (0, _) => text,
@@ -282,9 +301,10 @@ impl Summary {
     /// The report when no seed failed.
     pub(crate) fn text(&self) -> String {
         let faults: Vec<String> = self.faults().iter().map(|(kind, count)| format!("{kind} {count}")).collect();
+        let focus = if let [only] = &self.outcomes[..] { focus_line(&self.focus(only)) } else { String::new() };
         format!(
             "{}  {} seeds from {:#x}, trace {:016x}\n{} s simulated in {}.{} s, {} steps, {} records \
-                 acknowledged, {} read, {} leader changes, {} power losses with unsynced data\nfaults: {}\n",
+                 acknowledged, {} read, {} leader changes, {} power losses with unsynced data\nfaults: {}\n{focus}",
             self.verdict().name().to_uppercase(),
             self.outcomes.len(),
             self.first,
@@ -327,7 +347,15 @@ mod tests {
 
     fn summary(verdicts: &[Verdict]) -> Summary {
         let outcomes = (7..).zip(verdicts).map(|(seed, verdict)| outcome(seed, *verdict)).collect();
-        Summary { first: 7, outcomes, millis: 1, plant: Plant::default(), flags: String::new(), recording: None }
+        Summary {
+            first: 7,
+            outcomes,
+            millis: 1,
+            plant: Plant::default(),
+            flags: String::new(),
+            shape: Shape::default(),
+            recording: None,
+        }
     }
 
     #[test]

@@ -42,7 +42,8 @@ pub(crate) fn run(args: &Run) -> Result<u8, String> {
     }
     let mut progress = Progress::new(!args.json && !args.quiet, count, args.for_);
     let mut outcomes: Vec<Outcome> = Vec::new();
-    pool::range(first, count, &variant, &stop, |outcome| {
+    let run_nth = |nth: u64| pool::run_seed(first.wrapping_add(nth), &variant);
+    pool::each_on(args.jobs, count, &stop, run_nth, |outcome| {
         let failed = report::failed(&outcome);
         if failed && args.keep_going && !args.json {
             let (name, oracle, message) =
@@ -63,7 +64,8 @@ pub(crate) fn run(args: &Run) -> Result<u8, String> {
         None => None,
     };
     let flags = args.shape.flags() + &report::without_flag(&args.without);
-    let summary = Summary { first, outcomes, millis, plant: args.plant.clone(), flags, recording };
+    let summary =
+        Summary { first, outcomes, millis, plant: args.plant.clone(), flags, shape: variant.shape, recording };
     let shown = summary.shown();
     seed::remember(shown.map_or(first, |outcome| outcome.seed));
     print(&summary, args, interrupted.load(Ordering::Relaxed));

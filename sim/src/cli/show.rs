@@ -47,7 +47,11 @@ impl RecordedRun {
             }
         }
         let mut provenance = Provenance::default();
-        let seed = format!("seed {:#x}", source.case.scenario.seed);
+        let mut seed = format!("seed {:#x}", source.case.scenario.seed);
+        let focus = report::focus(&source.case.scenario);
+        if !focus.is_empty() {
+            seed += &format!(", focused on {}", focus.join(" and "));
+        }
         provenance.source = source.file.as_ref().map_or(seed.clone(), |file| format!("{file} ({seed})"));
         if source.file.is_none() && !args.no_shrink && args.without.is_empty() {
             eprintln!("running {seed}; a failure is shrunk for up to a minute (--no-shrink skips that)");

@@ -47,7 +47,9 @@ impl Source {
             .map_err(|error| format!("{not_a_seed}; cannot read it as a file either: {error}"))?;
         let (scenario, plan) = failure::parse(&text).map_err(|error| format!("{name}: {error}"))?;
         if !args.shape.flags().is_empty() {
-            return Err(format!("--brokers and --workload apply only to a seed; edit the scenario in {name} instead"));
+            return Err(format!(
+                "--brokers, --workload and --focus apply only to a seed; edit the scenario in {name} instead"
+            ));
         }
         args.plant.mutants()?;
         let saved = SavedFailure::read_partial(&text);

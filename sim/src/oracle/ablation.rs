@@ -151,11 +151,12 @@ mod tests {
 
     #[test]
     fn only_the_named_faults_and_rules_are_disabled() {
-        let mut scenario = Scenario::draw(1);
+        let mut scenario = Scenario::example();
+        (scenario.chaos, scenario.rates.kill, scenario.rates.pause) = (10 * crate::scenario::SECOND, 1, 1);
         let mut plan = Plan::draw(&scenario);
         let kinds = |plan: &Plan| plan.faults.iter().map(|timed| timed.fault.kind()).collect::<BTreeSet<_>>();
         let mut left = kinds(&plan);
-        let gone = left.pop_first().expect("seed 1 has faults");
+        let gone = left.pop_first().expect("the plan has faults");
         let without = Without::new(&[gone, "stuck", "tables"]).expect("the names are valid");
         without.remove_faults(&mut scenario, &mut plan);
         assert_eq!(kinds(&plan), left);

@@ -116,6 +116,8 @@ pub(crate) const BRANCH: u64 = 95;
 /// Whether a run has SASL, ACLs and quotas: `[SECURITY]`. Whether it has bursts: `[SECURITY, 0]`. Its
 /// clients: `[SECURITY, client]`.
 pub(crate) const SECURITY: u64 = 96;
+/// The fault rates of a focused run: `[FOCUS, 0]`. Its sizes, and the settings of its features: `[FOCUS, 1]`.
+pub(crate) const FOCUS: u64 = 170;
 /// Whether a run has bulk files: `[BULK_FILES]`.
 pub(crate) const BULK_FILES: u64 = 97;
 /// Whether the disks of a run have a size: `[VOLUMES]`.

@@ -17,7 +17,10 @@ const SITUATIONS: &str = "command_of_former_disk disk_drilled exam_cut_short exa
     tombstone_removed unsubscribed_offsets_expired producer_fenced transaction_aborted transaction_committed \
     unknown_commit_read rest_outcome_unknown rest_read_stale worker_failover_timed logged_in login_failed \
     reauthenticated request_allowed request_denied write_far_above_quota bulk_file_written bulk_file_read \
-    active_map_verified sealed_map_verified full_disk_reclaimed write_refused";
+    active_map_verified sealed_map_verified full_disk_reclaimed write_refused \
+    transaction_ended cluster_rows_written volume_nearly_full group_records_consumed table_record_written \
+    source_lines_written level_raised topic_changed raw_produce_answered rare_request_answered disk_damaged \
+    record_acknowledged";
 
 /// The counters of one run.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
@@ -59,11 +62,16 @@ impl Tally {
     }
 
     pub(crate) fn mark(&mut self, name: &str) {
+        self.mark_times(name, 1);
+    }
+
+    pub(crate) fn mark_times(&mut self, name: &str, times: u64) {
         match self.marks.get_mut(name) {
-            Some(count) => *count += 1,
+            Some(count) => *count += times,
+            None if times == 0 => {}
             None => {
                 debug_assert!(Self::situation_names().any(|known| known == name), "add `{name}` to SITUATIONS");
-                self.marks.insert(name.to_owned(), 1);
+                self.marks.insert(name.to_owned(), times);
             }
         }
     }

@@ -3,6 +3,8 @@
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
+use super::features::Feature;
+use super::shape::Shape;
 use super::{SECOND, Scenario};
 use crate::random::streams;
 
@@ -31,9 +33,9 @@ impl BulkFileSpec {
 
 impl Scenario {
     /// Enables bulk files in two thirds of all runs.
-    pub(super) fn draw_bulk_files(&mut self) {
+    pub(super) fn draw_bulk_files(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::BULK_FILES]);
-        self.variations.bulk_files = rng.per_mille(667).then(|| BulkFileSpec {
+        self.variations.bulk_files = shape.has(Feature::BulkFiles, rng.per_mille(667)).then(|| BulkFileSpec {
             // Every batch reaches the lowest threshold, including those of transactions and compacted topics.
             batch_bytes_min: [64, 64, 128, 512, 1_024][rng.below(5) as usize],
             burst: rng.between(SECOND / 2, 4 * SECOND),

@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
-use super::shape::{Shape, Workload};
+use super::features::Feature;
+use super::shape::Shape;
 use super::{SECOND, Scenario};
 use crate::random::streams;
 
@@ -26,8 +27,7 @@ impl Scenario {
     /// retention time of seconds or a small retention size.
     pub(super) fn draw_changes(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::CHANGES]);
-        if !self.versions().1.formats().retention
-            || !shape.has(Workload::TopicChanges, rng.per_mille(CHANGES_PER_MILLE))
+        if !self.versions().1.formats().retention || !shape.has(Feature::TopicChanges, rng.per_mille(CHANGES_PER_MILLE))
         {
             return;
         }

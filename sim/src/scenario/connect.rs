@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
-use super::shape::{Shape, Workload};
+use super::features::Feature;
+use super::shape::Shape;
 use super::{SECOND, Scenario};
 use crate::random::streams;
 
@@ -59,7 +60,7 @@ impl Scenario {
     /// Adds a Connect worker to some runs. It needs consumer groups from the start, so upgrade runs have none.
     pub(super) fn draw_connect(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::CONNECT]);
-        if self.older || !shape.has(Workload::Connect, rng.per_mille(CONNECT_PER_MILLE)) {
+        if self.older || !shape.has(Feature::Connect, rng.per_mille(CONNECT_PER_MILLE)) {
             return;
         }
         self.connect = Some(ConnectSpec {

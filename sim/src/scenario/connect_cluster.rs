@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
-use super::shape::{Shape, Workload};
+use super::features::Feature;
+use super::shape::Shape;
 use super::{LivenessCheck, SECOND, Scenario};
 use crate::random::streams;
 
@@ -161,7 +162,7 @@ impl Scenario {
         // Workers need transactions from the start. Together with the transactional workloads, a run would be too slow.
         if self.older
             || self.variations.transactions.is_some()
-            || !shape.has(Workload::ConnectCluster, rng.per_mille(CLUSTER_PER_MILLE))
+            || !shape.has(Feature::ConnectCluster, rng.per_mille(CLUSTER_PER_MILLE))
         {
             return;
         }

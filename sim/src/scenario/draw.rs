@@ -2,7 +2,8 @@
 
 use tidelog_core::rng::Rng;
 
-use super::shape::{Shape, Workload};
+use super::features::Feature;
+use super::shape::Shape;
 use super::{
     ClientTimeouts, ConsumerSpec, LATE, ProducerSpec, Rates, SECOND, Scenario, Sizes, TopicSpec, liveness,
     no_timestamp_limit, raw,
@@ -11,9 +12,10 @@ use crate::network::NetworkFaults;
 use crate::random::streams;
 
 impl Scenario {
-    /// Draws the scenario of a seed.
+    /// Draws the scenario of a seed. A multiple of five gives a long run, and any other seed a short one with a
+    /// [focus](Scenario::focus).
     pub fn draw(seed: u64) -> Self {
-        Self::draw_shaped(seed, &Shape::default())
+        Shape::default().draw(seed)
     }
 
     pub(super) fn draw_shaped(seed: u64, shape: &Shape) -> Self {
@@ -39,17 +41,16 @@ impl Scenario {
             consumers,
             sizes: draw_sizes(rng),
             rates: draw_rates(rng),
-            older: shape.allows_upgrade() && Rng::stream(seed, &[streams::UPGRADE]).per_mille(150),
+            older: shape.has(Feature::Upgrade, Rng::stream(seed, &[streams::UPGRADE]).per_mille(150)),
             auto_create: Rng::stream(seed, &[streams::AUTO_CREATE]).per_mille(250),
             drills: true,
             ..Self::baseline(seed)
         };
-        scenario.draw_extra_corruption();
+        scenario.begin_focus(shape);
+        scenario.variations.full_upgrade = scenario.older && shape.features.iter().count() > 1;
+        scenario.draw_extra_corruption(shape);
         scenario.fit_small_cluster();
-        let mut full = Rng::stream(seed, &[streams::FULL_STARTS]);
-        if full.per_mille(400) {
-            scenario.full_starts = full.between(2, 6);
-        }
+        scenario.draw_full_starts();
         let lossless = scenario.rates.rot == 0 && scenario.rates.wipe == 0;
         if lossless && start.per_mille(120) {
             // The other brokers only observe the controller until they are admitted as voters.
@@ -77,9 +78,9 @@ impl Scenario {
         scenario.draw_single_broker(shape);
         scenario.draw_bad_chunks_and_voter_list();
         scenario.draw_workloads(shape);
-        scenario.draw_bulk_files();
-        scenario.draw_volumes();
-
+        scenario.draw_bulk_files(shape);
+        scenario.draw_volumes(shape);
+        scenario.finish_focus();
         scenario
     }
 
@@ -93,6 +94,7 @@ impl Scenario {
         self.draw_connect(shape);
         self.patience = ClientTimeouts::draw(self.seed, self.clients());
         self.ending = liveness::draw(self);
+        self.keep_focused_checks();
         self.draw_variations();
         self.draw_transactions(shape);
         self.draw_connect_cluster(shape);
@@ -122,9 +124,17 @@ impl Scenario {
     }
 
     /// Enables disk corruption in more runs than [`draw_rates`] does.
-    fn draw_extra_corruption(&mut self) {
-        if self.rates.rot == 0 && Rng::stream(self.seed, &[streams::DAMAGE, 0]).per_mille(350) {
+    fn draw_extra_corruption(&mut self, shape: &Shape) {
+        let drawn = !self.is_focused() && Rng::stream(self.seed, &[streams::DAMAGE, 0]).per_mille(350);
+        if shape.has(Feature::Corruption, drawn) {
             self.rates.rot = 1;
+        }
+    }
+
+    fn draw_full_starts(&mut self) {
+        let mut rng = Rng::stream(self.seed, &[streams::FULL_STARTS]);
+        if rng.per_mille(400) {
+            self.full_starts = rng.between(2, 6);
         }
     }
 
@@ -176,7 +186,7 @@ impl Scenario {
     /// Enables the rare-requests workload in half of all runs.
     fn draw_rare_requests(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::RARE_REQUESTS]);
-        if shape.has(Workload::RareRequests, rng.per_mille(500)) {
+        if shape.has(Feature::RareRequests, rng.per_mille(500)) {
             self.inquiries = rng.between(SECOND / 10, SECOND);
         }
     }

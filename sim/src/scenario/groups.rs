@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 use tidelog_core::client::Assignor;
 use tidelog_core::rng::Rng;
 
-use super::shape::{Shape, Workload};
+use super::features::Feature;
+use super::shape::Shape;
 use super::{SECOND, Scenario};
 use crate::random::streams;
 
@@ -86,7 +87,7 @@ impl Scenario {
     /// Adds consumer groups to some runs whose final feature level supports them.
     pub(super) fn draw_groups(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::GROUPS]);
-        if !self.has_groups() || !shape.has(Workload::Groups, rng.per_mille(GROUPS_PER_MILLE)) {
+        if !self.has_groups() || !shape.has(Feature::Groups, rng.per_mille(GROUPS_PER_MILLE)) {
             return;
         }
         for _ in 0..[1, 1, 1, 2][rng.below(4) as usize] {

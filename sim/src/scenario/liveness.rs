@@ -53,6 +53,13 @@ pub enum LivenessCheck {
     Exam { requests: u32 },
 }
 
+impl LivenessCheck {
+    /// Whether the check measures the latency of the cluster itself.
+    pub(super) fn is_timed(&self) -> bool {
+        matches!(self, Self::Listen { .. } | Self::Stop { .. } | Self::Kill { .. } | Self::Silence { .. })
+    }
+}
+
 const MODEL_CHECK_REQUESTS: u32 = 600;
 
 /// Draws the liveness checks of a run. Most runs end with the model check.

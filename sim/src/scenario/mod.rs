@@ -8,10 +8,13 @@ mod changes;
 mod connect;
 mod connect_cluster;
 mod draw;
+pub(crate) mod features;
+mod focus;
 mod groups;
 mod liveness;
 pub(crate) mod plan;
 mod raw;
+mod rotation;
 pub(crate) mod security;
 pub(crate) mod shape;
 mod single_broker;
@@ -26,6 +29,7 @@ pub use bulk_files::BulkFileSpec;
 pub use changes::ChangeSpec;
 pub use connect::ConnectSpec;
 pub use connect_cluster::{ConnectClusterSpec, TransactionBoundary};
+pub use features::Feature;
 pub use groups::GroupSpec;
 pub use liveness::{LivenessCheck, Target};
 pub use raw::RawSpec;
@@ -45,6 +49,9 @@ pub const SECOND: u64 = 1_000_000;
 
 /// A voter that starts at least this late, in microseconds, delays the bootstrap long enough to inject faults into it.
 pub(crate) const LATE: u64 = 3 * SECOND;
+
+/// The intervals and timeouts of a focused run are this many times shorter than those of a long run.
+const PACE: u64 = 3;
 
 /// The configuration of a run. Together with a [`Plan`](crate::Plan), it determines the run completely.
 ///
@@ -325,6 +332,55 @@ pub struct Rates {
     pub targeted_crash: u64,
 }
 
+impl Rates {
+    /// No faults.
+    pub(crate) const NONE: Self = Self {
+        kill: 0,
+        power: 0,
+        blackout: 0,
+        partition: 0,
+        storm: 0,
+        stall: 0,
+        pause: 0,
+        reset: 0,
+        clog: 0,
+        disk_error: 0,
+        clock: 0,
+        wipe: 0,
+        stop: 0,
+        rolling: 0,
+        full: 0,
+        leap: 0,
+        rot: 0,
+        client_kill: 0,
+        targeted_crash: 0,
+    };
+
+    fn each_mut(&mut self) -> [&mut u64; 19] {
+        [
+            &mut self.kill,
+            &mut self.power,
+            &mut self.blackout,
+            &mut self.partition,
+            &mut self.storm,
+            &mut self.stall,
+            &mut self.pause,
+            &mut self.reset,
+            &mut self.clog,
+            &mut self.disk_error,
+            &mut self.clock,
+            &mut self.wipe,
+            &mut self.stop,
+            &mut self.rolling,
+            &mut self.full,
+            &mut self.leap,
+            &mut self.rot,
+            &mut self.client_kill,
+            &mut self.targeted_crash,
+        ]
+    }
+}
+
 impl Scenario {
     /// Returns a three-broker scenario without faults or workloads. The shrinker moves a failing scenario towards it.
     pub(crate) fn baseline(seed: u64) -> Self {
@@ -376,6 +432,20 @@ impl Scenario {
             older: false,
             drills: false,
             turns: Vec::new(),
+        }
+    }
+
+    /// Returns the baseline with one topic, a producer and a consumer. Unlike a drawn scenario, it never changes.
+    #[cfg(test)]
+    pub(crate) fn example() -> Self {
+        let topic = r#"{"name":"topic-0","partitions":2,"replication":3,"deletions":0,"min_insync":1}"#;
+        let producer =
+            ProducerSpec { idempotent: true, acks: -1, pause: 100_000, linger: 0, padding: 40, keyed: false, skips: 0 };
+        Self {
+            topics: vec![serde_json::from_str(topic).expect("the topic is valid")],
+            producers: vec![producer],
+            consumers: vec![ConsumerSpec { pause: 200_000, seeks: 0, asks: 0 }],
+            ..Self::baseline(1)
         }
     }
 

@@ -315,7 +315,7 @@ impl Plan {
                     faults.push(TimedFault { at, fault: Fault::Wipe { target, down: rng.between(5_000, SECOND) } });
                     continue;
                 }
-                let at = rng.between(4 * SECOND, scenario.chaos - 2 * SECOND);
+                let at = moment(scenario, 4, 2, &mut rng);
                 faults.push(TimedFault { at, fault: draw(kind, scenario, &mut rng) });
             }
         }
@@ -325,6 +325,9 @@ impl Plan {
         draw_bad_reads(scenario, &mut faults);
         draw_full_starts(scenario, &mut faults);
         draw_versions(scenario, &mut faults);
+        if scenario.is_focused() {
+            faults.retain(|timed| timed.at < scenario.chaos);
+        }
         faults.sort_by_key(|timed| timed.at);
         Self { faults }
     }
@@ -333,7 +336,7 @@ impl Plan {
 /// Draws faults that occur during bootstrap.
 fn draw_early(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     let mut rng = Rng::stream(scenario.seed, &[streams::PLAN, EARLY]);
-    if !rng.per_mille(500) {
+    if !scenario.tests_bootstrap() || !rng.per_mille(500) {
         return;
     }
     for _ in 0..rng.between(1, 4) {
@@ -373,11 +376,11 @@ fn draw_bootstrap_faults(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
 /// Draws further corruption, of repaired disks and of others.
 fn draw_more_rot(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     let mut rng = Rng::stream(scenario.seed, &[streams::PLAN, MORE_ROT]);
-    if scenario.trials == 0 || scenario.rates.rot == 0 || scenario.chaos < 20 * SECOND {
+    if scenario.trials == 0 || scenario.rates.rot == 0 || scenario.chaos < scenario.paced(20 * SECOND) {
         return;
     }
     for _ in 0..rng.between(1, 3) {
-        let at = rng.between(6 * SECOND, scenario.chaos - 4 * SECOND);
+        let at = moment(scenario, 6, 4, &mut rng);
         let what = match rng.below(100) {
             0..=24 => CorruptionTarget::Journal,
             25..=39 => CorruptionTarget::Vanished,
@@ -394,11 +397,11 @@ fn draw_more_rot(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
 /// start, when the broker is a follower.
 fn draw_bad_reads(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
     let mut rng = Rng::stream(scenario.seed, &[streams::BAD_READS]);
-    if scenario.trials == 0 || scenario.rates.rot == 0 || scenario.chaos < 20 * SECOND {
+    if scenario.trials == 0 || scenario.rates.rot == 0 || scenario.chaos < scenario.paced(20 * SECOND) {
         return;
     }
     for _ in 0..rng.between(1, 3) {
-        let at = rng.between(6 * SECOND, scenario.chaos - 12 * SECOND);
+        let at = moment(scenario, 6, if scenario.is_focused() { 24 } else { 12 }, &mut rng);
         faults.push(TimedFault { at, fault: Fault::BadRead { target: target(scenario, &mut rng) } });
     }
 }
@@ -419,11 +422,11 @@ fn draw_full_starts(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
         });
     }
     for _ in 0..(scenario.full_starts * (scenario.chaos / SECOND) / 100).max(1) {
-        let at = rng.between(4 * SECOND, scenario.chaos - 2 * SECOND);
+        let at = moment(scenario, 4, 2, &mut rng);
         let fault = Fault::FullStart {
             target: target(scenario, &mut rng),
             down: rng.between(5_000, 1_500_000),
-            lasts: rng.between(2 * SECOND, 16 * SECOND),
+            lasts: rng.between(2 * SECOND, if scenario.is_focused() { 7 * SECOND } else { 16 * SECOND }),
             times: rng.between(1, 3) as u32,
         };
         faults.push(TimedFault { at, fault });
@@ -442,23 +445,30 @@ fn draw_versions(scenario: &Scenario, faults: &mut Vec<TimedFault>) {
         let fault = Fault::Version { target: Target::Node(node), newest, down: rng.between(5_000, SECOND) };
         faults.push(TimedFault { at, fault });
     };
-    let mut at = rng.between(SECOND, 12 * SECOND);
+    let mut at = scenario.paced(rng.between(SECOND, 12 * SECOND));
     for node in 1..=scenario.brokers {
         replace(at, node, newer, &mut rng);
         if rng.per_mille(500) {
-            let back = at + rng.between(2 * SECOND, 5 * SECOND);
+            let back = at + scenario.paced(rng.between(2 * SECOND, 5 * SECOND));
             replace(back, node, older, &mut rng);
-            replace(back + rng.between(SECOND, 4 * SECOND), node, newer, &mut rng);
+            replace(back + scenario.paced(rng.between(SECOND, 4 * SECOND)), node, newer, &mut rng);
         }
-        at += rng.between(SECOND, 5 * SECOND);
+        at += scenario.paced(rng.between(SECOND, 5 * SECOND));
     }
-    let late = at + 10 * SECOND;
+    let late = at + scenario.paced(10 * SECOND);
     for _ in 0..rng.below(4) {
         let node = rng.between(1, u64::from(scenario.brokers)) as u32;
-        let wrong = rng.between(late, late + 15 * SECOND);
+        let wrong = rng.between(late, late + scenario.paced(15 * SECOND));
         replace(wrong, node, older, &mut rng);
-        replace(wrong + rng.between(SECOND, 3 * SECOND), node, newer, &mut rng);
+        replace(wrong + scenario.paced(rng.between(SECOND, 3 * SECOND)), node, newer, &mut rng);
     }
+}
+
+/// Draws a time that is at least `after` seconds after the start of a long run, and `before` seconds before its faults
+/// end.
+fn moment(scenario: &Scenario, after: u64, before: u64, rng: &mut Rng) -> u64 {
+    let earliest = scenario.paced(after * SECOND);
+    rng.between(earliest, scenario.chaos.saturating_sub(scenario.paced(before * SECOND)).max(earliest))
 }
 
 fn target(scenario: &Scenario, rng: &mut Rng) -> Target {
@@ -470,7 +480,9 @@ fn target(scenario: &Scenario, rng: &mut Rng) -> Target {
 
 fn draw(kind: usize, scenario: &Scenario, rng: &mut Rng) -> Fault {
     let target = target(scenario, rng);
-    let mut ms = |low: u64, high: u64| rng.between(low * 1_000, high * 1_000);
+    // A fault of a focused run can still outlast the session of a broker, and the time that a follower may lag.
+    let longest = if scenario.is_focused() { 500 } else { 1_000 };
+    let mut ms = |low: u64, high: u64| rng.between(low * 1_000, high * longest);
     match kind {
         KILL => Fault::Kill { target, down: ms(5, 3_000) },
         POWER => Fault::Power { target, down: ms(50, 5_000) },

@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 use tidelog_core::limits::{PRODUCER_EXPIRES_AFTER_MS, PRODUCERS_MAX};
 use tidelog_core::rng::Rng;
 
-use super::shape::{Shape, Workload};
+use super::features::Feature;
+use super::shape::Shape;
 use super::{SECOND, Scenario};
 use crate::random::streams;
 
@@ -60,7 +61,7 @@ impl Scenario {
             }
         }
         let mut rng = Rng::stream(self.seed, &[streams::RAW]);
-        if shape.has(Workload::RawProducers, rng.per_mille(if self.expires_producers() { 700 } else { 280 })) {
+        if shape.has(Feature::RawProducers, rng.per_mille(if self.expires_producers() { 700 } else { 280 })) {
             self.raw.push(RawSpec {
                 pause: rng.between(SECOND / 5, SECOND / 2),
                 writers: rng.between(3, 6) as u32,

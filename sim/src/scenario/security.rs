@@ -11,7 +11,8 @@ use tidelog_core::sasl::salt_password;
 use tidelog_core::security::{ANONYMOUS, Endpoint, ScramMechanism, Secret};
 use tidelog_core::time::Duration;
 
-use super::shape::{Shape, Workload};
+use super::features::Feature;
+use super::shape::Shape;
 use super::{LivenessCheck, Scenario};
 use crate::random::streams;
 
@@ -45,7 +46,7 @@ impl Scenario {
     pub(super) fn draw_security(&mut self, shape: &Shape) {
         let is_heavy = self.variations.transactions.is_some() || self.variations.connect_cluster.is_some();
         let drawn = !is_heavy && Rng::stream(self.seed, &[streams::SECURITY]).per_mille(SECURITY_PER_MILLE);
-        self.variations.security = !self.older && shape.has(Workload::Security, drawn);
+        self.variations.security = !self.older && shape.has(Feature::Security, drawn);
         if self.variations.security {
             self.ending.retain(LivenessCheck::suits_security);
             self.variations.quota_bursts = Rng::stream(self.seed, &[streams::SECURITY, 0]).per_mille(400);

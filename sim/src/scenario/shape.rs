@@ -1,48 +1,34 @@
-//! Scenarios with a chosen number of brokers and chosen workloads.
+//! Scenarios with a chosen number of brokers, and chosen workloads or a chosen focus.
 
 use super::Scenario;
+use super::features::{Feature, FeatureSet};
+use super::rotation;
 
 /// The most brokers in a run.
 pub(crate) const BROKERS_MAX: u32 = 9;
-
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Workload {
-    Basic,
-    Groups,
-    Compaction,
-    TopicChanges,
-    RawProducers,
-    RareRequests,
-    Transactions,
-    Connect,
-    Security,
-    ConnectCluster,
-}
-
-const WORKLOADS: [(Workload, &str, &str); 10] = [
-    (Workload::Basic, "basic", "Producers, and consumers without a group. Every run has them."),
-    (Workload::Groups, "groups", "Consumer groups whose members join, leave, stall and commit offsets."),
-    (Workload::Compaction, "compaction", "A compacted topic whose keys are overwritten, deleted and read back."),
-    (Workload::TopicChanges, "topic-changes", "Retention, altered configs, new partitions and DeleteRecords."),
-    (Workload::RawProducers, "raw-producers", "Idempotent producers that repeat, skip and reorder batches."),
-    (Workload::RareRequests, "rare-requests", "Requests that ordinary clients seldom send."),
-    (Workload::Transactions, "transactions", "Transactional producers and read_committed consumers."),
-    (Workload::Connect, "connect", "A standalone Connect worker with a source and a sink."),
-    (Workload::Security, "security", "Tenants and intruders on a SASL listener, while users, ACLs and quotas change."),
-    (Workload::ConnectCluster, "connect-cluster", "Distributed Connect workers and their REST API."),
-];
 
 /// Constraints on the scenarios that seeds expand to. The default has none.
 #[derive(Clone, Default, Debug)]
 pub struct Shape {
     pub(super) brokers: Option<u32>,
-    /// If this is empty, the seed chooses the workloads.
-    workloads: Vec<Workload>,
+    /// If this is empty, the seed chooses the features.
+    pub(super) features: FeatureSet,
+    length: Length,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+enum Length {
+    /// The seed's number decides whether the run is long, or else what it focuses on.
+    #[default]
+    BySeed,
+    Long,
+    Focused,
 }
 
 impl Shape {
     /// Creates a shape with this many brokers and exactly these [workloads](Shape::workloads). The seed chooses the
-    /// number of brokers if it is `None`, and the workloads if there are none.
+    /// number of brokers if it is `None`. Runs with named workloads are long. If there are none, the seed chooses the
+    /// workloads and the focus.
     ///
     /// # Errors
     ///
@@ -51,40 +37,59 @@ impl Shape {
         if let Some(brokers) = brokers.filter(|brokers| !(1..=BROKERS_MAX).contains(brokers)) {
             return Err(format!("invalid number of brokers {brokers}: it must be between 1 and {BROKERS_MAX}"));
         }
-        let parse = |name: &String| {
-            let known = WORKLOADS.iter().find(|(_, known, _)| known == name).map(|(workload, ..)| *workload);
-            known.ok_or_else(|| {
-                format!(
-                    "unknown workload {name:?}; the workloads are {}",
-                    WORKLOADS.map(|(_, name, _)| name).join(", ")
-                )
-            })
-        };
-        let workloads = workloads.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
-        let has = |workload| workloads.contains(&workload);
-        if has(Workload::ConnectCluster) && (has(Workload::Connect) || has(Workload::Transactions)) {
-            return Err("connect-cluster cannot be combined with connect or transactions; remove one".to_owned());
+        let features = FeatureSet::parse(workloads).map_err(|name| {
+            let known: Vec<&str> = Feature::all().map(Feature::name).collect();
+            format!("unknown workload {name:?}; the workloads are {}", known.join(", "))
+        })?;
+        for feature in features.iter() {
+            let name = feature.name();
+            if let Some((other, reason)) = features.iter().find_map(|other| Some((other, feature.conflict(other)?))) {
+                return Err(format!("{name} cannot be combined with {}, because {reason}; remove one", other.name()));
+            }
+            let least = feature.entry().brokers_min;
+            if brokers.is_some_and(|brokers| brokers < least) {
+                return Err(format!("{name} needs at least {least} brokers"));
+            }
         }
-        Ok(Self { brokers, workloads })
+        Ok(Self { brokers, features, length: if features.is_empty() { Length::BySeed } else { Length::Long } })
+    }
+
+    /// Creates a shape whose runs all focus on these [features](Feature). If there are none, all its runs are long, and
+    /// the seed chooses their workloads.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Shape::new`].
+    pub fn focused(brokers: Option<u32>, features: &[String]) -> Result<Self, String> {
+        let length = if features.is_empty() { Length::Long } else { Length::Focused };
+        Ok(Self { length, ..Self::new(brokers, features)? })
     }
 
     /// Expands a seed into a scenario of this shape. For the default shape, that is [`Scenario::draw`].
     pub fn draw(&self, seed: u64) -> Scenario {
-        Scenario::draw_shaped(seed, self)
+        if self.length != Length::BySeed {
+            return Scenario::draw_shaped(seed, self);
+        }
+        let features = rotation::of_seed(seed);
+        if features.is_empty() || self.brokers.is_some_and(|brokers| brokers < features.brokers_min()) {
+            return Scenario::draw_shaped(seed, self);
+        }
+        Scenario::draw_shaped(seed, &Self { brokers: self.brokers, features, length: Length::Focused })
     }
 
     /// Returns the name and description of each workload.
     pub fn workloads() -> Vec<(&'static str, &'static str)> {
-        WORKLOADS.iter().map(|(_, name, description)| (*name, *description)).collect()
+        Feature::all().map(|feature| (feature.name(), feature.description())).collect()
     }
 
-    /// Whether a run has `workload`, given the choice of its seed.
-    pub(super) fn has(&self, workload: Workload, drawn: bool) -> bool {
-        if self.workloads.is_empty() { drawn } else { self.workloads.contains(&workload) }
+    /// Whether a run has `feature`, given the choice of its seed.
+    pub(super) fn has(&self, feature: Feature, drawn: bool) -> bool {
+        let is_open = self.features.is_empty() || feature.entry().is_background;
+        let fits = self.features.iter().all(|named| named.conflict(feature).is_none());
+        self.features.contains(feature) || drawn && is_open && fits
     }
 
-    /// Whether a run may start with older brokers, which do not support every workload.
-    pub(super) fn allows_upgrade(&self) -> bool {
-        self.workloads.is_empty()
+    pub(super) fn focus(&self) -> FeatureSet {
+        if self.length == Length::Focused { self.features } else { FeatureSet::default() }
     }
 }

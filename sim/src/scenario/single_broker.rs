@@ -8,13 +8,16 @@ use crate::random::streams;
 
 /// The share of runs that have a single broker.
 const SINGLE_BROKER_PER_MILLE: u64 = 50;
+/// The same share of focused runs.
+const FOCUSED_PER_MILLE: u64 = 120;
 
 impl Scenario {
     /// Turns some runs into single-broker runs. Disables the faults that need peers or that would inevitably lose
     /// acknowledged data.
     pub(super) fn draw_single_broker(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::SINGLE_BROKER]);
-        let drawn = rng.per_mille(SINGLE_BROKER_PER_MILLE);
+        let share = if self.is_focused() { FOCUSED_PER_MILLE } else { SINGLE_BROKER_PER_MILLE };
+        let drawn = rng.per_mille(share) && shape.features.brokers_min() == 1;
         if !shape.brokers.map_or(drawn, |brokers| brokers == 1) {
             return;
         }

@@ -3,7 +3,8 @@
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
-use super::shape::{Shape, Workload};
+use super::features::Feature;
+use super::shape::Shape;
 use super::{SECOND, Scenario};
 use crate::random::streams;
 
@@ -51,7 +52,7 @@ impl Scenario {
     /// Adds a compacted topic to some runs. It needs compaction from the start, so upgrade runs have none.
     pub(super) fn draw_table(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::TABLES]);
-        if self.older || !shape.has(Workload::Compaction, rng.per_mille(TABLES_PER_MILLE)) {
+        if self.older || !shape.has(Feature::Compaction, rng.per_mille(TABLES_PER_MILLE)) {
             return;
         }
         self.table = Some(TableSpec {

@@ -5,7 +5,8 @@ use tidelog_core::broker::TransactionSettings;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 
-use super::shape::{Shape, Workload};
+use super::features::Feature;
+use super::shape::Shape;
 use super::{ConnectClusterSpec, LivenessCheck, SECOND, Scenario};
 use crate::random::streams;
 
@@ -123,7 +124,7 @@ impl Scenario {
     /// Adds transactions to some runs. Everything else must have been drawn before.
     pub(super) fn draw_transactions(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::TRANSACTIONS]);
-        if !shape.has(Workload::Transactions, rng.per_mille(TRANSACTIONS_PER_MILLE)) {
+        if !shape.has(Feature::Transactions, rng.per_mille(TRANSACTIONS_PER_MILLE)) {
             return;
         }
         let mut spec = TransactionSpec::draw(&mut rng);

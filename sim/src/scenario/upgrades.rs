@@ -18,6 +18,7 @@ impl Scenario {
         let mut rng = Rng::stream(self.seed, &[streams::UPGRADE, 2]);
         let older = FeatureLevel(rng.below(DRAWN_MAX.0.into()) as u32);
         let newer = FeatureLevel(rng.between(u64::from(older.0) + 1, DRAWN_MAX.0.into()) as u32);
+        let newer = if self.variations.full_upgrade { DRAWN_MAX } else { newer };
         let (older, newer) = match self.variations.transactions {
             Some(_) => (if rng.per_mille(500) { DRAWN_MAX } else { older }, FeatureLevel::TRANSACTIONS),
             None => (older, newer),

@@ -7,6 +7,7 @@ use std::num::NonZeroU8;
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
+use super::features::FeatureSet;
 use super::{BulkFileSpec, ConnectClusterSpec, LivenessCheck, SECOND, Scenario, TransactionSpec, VolumeSpec};
 use crate::random::streams;
 
@@ -63,6 +64,12 @@ pub struct Variations {
     /// The size of the brokers' disks, if they have one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volume: Option<VolumeSpec>,
+    /// Whether a rolling upgrade reaches a feature level with consumer groups and retention in any case.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) full_upgrade: bool,
+    /// See [`Scenario::focus`].
+    #[serde(skip_serializing_if = "FeatureSet::is_empty")]
+    pub(crate) focus: FeatureSet,
 }
 
 impl Scenario {
@@ -84,16 +91,7 @@ impl Scenario {
             alters_retention_bytes: some(600, 1, 1) > 0,
             timestamp_spread_ms: some(400, 500, 10_000),
             resubscribe_after: some(500, 8 * SECOND, 20 * SECOND),
-            topic_codec: 0,
-            offset_write_failures: 0,
-            file_rotations: 0,
-            page_records: None,
-            transactions: None,
-            connect_cluster: None,
-            security: false,
-            quota_bursts: false,
-            bulk_files: None,
-            volume: None,
+            ..self.variations
         };
         // The deadlines of these checks leave no time for cleanup that the configs postpone.
         let is_timed = |check: &LivenessCheck| matches!(check, LivenessCheck::Compact | LivenessCheck::Silence { .. });

@@ -4,6 +4,8 @@ use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
 use super::Scenario;
+use super::features::Feature;
+use super::shape::Shape;
 use crate::random::streams;
 
 /// The volume of each broker. The broker's files can fill it, and the broker learns how much space is free. A fault
@@ -20,9 +22,9 @@ pub struct VolumeSpec {
 
 impl Scenario {
     /// Gives the disks a size in an eighth of all runs.
-    pub(super) fn draw_volumes(&mut self) {
+    pub(super) fn draw_volumes(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::VOLUMES]);
-        self.variations.volume = rng.per_mille(125).then(|| VolumeSpec {
+        self.variations.volume = shape.has(Feature::SizedDisks, rng.per_mille(125)).then(|| VolumeSpec {
             bytes: self.sizes.journal_file * rng.between(16, 64),
             overwrites_need_space: rng.per_mille(500),
         });

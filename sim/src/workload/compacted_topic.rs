@@ -220,6 +220,7 @@ impl Program for Writer {
             (WriterCall::Record { key, name, version, deletes }, Ok(outcome)) => {
                 if let Outcome::Produced { offset, .. } = outcome {
                     cx.recorder.tables().acked(&name, version, offset.map(|offset| offset.0));
+                    cx.shared.count_work("table_record_written", 1);
                     self.last = self.last.max(offset);
                 }
                 // Most deleted keys are never written again, because only then is a lost tombstone detectable.

@@ -172,6 +172,7 @@ impl Program for GroupMember {
             (Call::Commit, Ok(Outcome::Committed { .. })) => {}
             (Call::Poll, Ok(Outcome::Polled { records, progress })) => {
                 cx.recorder.reads(records.len());
+                cx.shared.count_work("group_records_consumed", records.len() as u64);
                 let values = records.iter().filter_map(|record| number(record.value.as_deref()));
                 cx.shared.add_consumed(self.slot.group, values);
                 self.progress = progress;

@@ -184,6 +184,7 @@ impl Program for RareRequests {
 
     fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
         for ((), body) in self.connections.handle(input, &mut cx.net_effects) {
+            cx.shared.count_work("rare_request_answered", 1);
             let ResponseBody::Metadata(metadata) = body else { continue };
             for topic in metadata.topics {
                 let Some(name) = topic.name else { continue };

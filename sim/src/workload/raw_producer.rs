@@ -267,7 +267,10 @@ impl Program for RawProducer {
                         self.ids.push(response.producer_id);
                     }
                 }
-                (Purpose::Batches(batches), ResponseBody::Produce(response)) => self.produced(batches, &response, cx),
+                (Purpose::Batches(batches), ResponseBody::Produce(response)) => {
+                    cx.shared.count_work("raw_produce_answered", 1);
+                    self.produced(batches, &response, cx);
+                }
                 (purpose, body) => panic!("unexpected response to a request for {purpose:?}: {body:?}"),
             }
         }

@@ -81,6 +81,8 @@ pub(crate) struct SharedState {
     pub(crate) workers: SharedWorkers,
     /// The tenants that have written and read a record after the faults.
     pub(super) finished_tenants: BTreeSet<usize>,
+    /// The work that clients have done, by the name of the situation under which it is counted.
+    pub(crate) work: BTreeMap<&'static str, u64>,
     topics: Vec<Topic>,
     few_replicas: bool,
     deletion_requested: bool,
@@ -99,6 +101,11 @@ pub(crate) struct SharedState {
 pub(crate) type RecordPosition = (String, i32, i64);
 
 impl SharedState {
+    /// Counts work that shows that a feature was tested.
+    pub(crate) fn count_work(&mut self, situation: &'static str, times: u64) {
+        *self.work.entry(situation).or_default() += times;
+    }
+
     /// Records that a topic will have fewer replicas than planned. No disk may be lost from now on.
     pub(crate) fn expect_few_replicas(&mut self) {
         self.few_replicas = true;

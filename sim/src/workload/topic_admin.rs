@@ -126,6 +126,9 @@ impl Program for TopicAdmin {
     fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
         let pending = self.pending.end(call);
         cx.wake = Some(cx.now + self.rng.between(self.spec.pause / 2, self.spec.pause * 3 / 2));
+        if matches!(result, Ok(Outcome::Altered | Outcome::RecordsDeleted { .. })) {
+            cx.shared.count_work("topic_changed", 1);
+        }
         match (pending, result) {
             (Call::End(topic, partition, op), Ok(Outcome::Offset { offset, .. })) => {
                 let offset = offset.map(|offset| offset.0);

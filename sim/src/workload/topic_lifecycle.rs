@@ -73,10 +73,11 @@ impl TopicLifecycle {
     pub(super) fn new(scenario: &Scenario, mut config: Config, mut rng: Rng) -> Self {
         config.request_timeout = Duration::from_millis(2_000);
         config.delivery_timeout = Duration::from_millis(5_000);
-        let last = scenario.chaos.saturating_sub(NO_DELETION_WINDOW).max(6 * SECOND);
+        let first = scenario.paced(5 * SECOND);
+        let last = scenario.chaos.saturating_sub(scenario.paced(NO_DELETION_WINDOW)).max(6 * SECOND);
         let replication_failures = (scenario.rates.wipe > 0 || scenario.rates.rot > 0).then_some(0);
         let topics = scenario.topics.iter().map(|spec| {
-            let mut deletion_times: Vec<u64> = (0..spec.deletions).map(|_| rng.between(5 * SECOND, last)).collect();
+            let mut deletion_times: Vec<u64> = (0..spec.deletions).map(|_| rng.between(first, last)).collect();
             deletion_times.sort_unstable_by(|a, b| b.cmp(a));
             TopicState { spec: spec.clone(), stage: Stage::ToCreate(spec.late), deletion_times, needs_recheck: false }
         });

@@ -134,19 +134,23 @@ mod tests {
     use super::super::{Options, Phase};
     use super::*;
     use crate::report::verdict::Verdict;
+    use crate::scenario::Scenario;
     use crate::scenario::plan::Plan;
-    use crate::scenario::{SECOND, Scenario};
+
+    /// Handles the next event. Panics if the run has ended or failed, so that a test cannot wait forever.
+    fn advance(world: &mut World) {
+        assert!(world.phase != Phase::Done && !world.oracles.has_findings(), "{:?}", world.outcome().findings);
+        let (at, event) = world.queue.pop().expect("the run has not ended");
+        world.now = at;
+        world.dispatch(event);
+    }
 
     /// Runs a scenario without faults until the final reader's first poll.
     fn world_in_final_reads() -> World {
-        let mut scenario = Scenario::draw(11);
-        (scenario.chaos, scenario.late, scenario.ending) = (6 * SECOND, 0, Vec::new());
-        let mut world = World::new(scenario, Plan::default(), Options::default());
+        let mut world = World::new(Scenario::example(), Plan::default(), Options::default());
         let is_final = |op: &Op| matches!(op, Op::Poll(Poll { is_final: true, .. }));
         while !world.record.history().records().iter().rev().take(20).any(|record| is_final(&record.op)) {
-            let (at, event) = world.queue.pop().expect("the run has not ended");
-            world.now = at;
-            world.dispatch(event);
+            advance(&mut world);
         }
         assert!(matches!(world.phase, Phase::Reading { .. }), "{:?}", world.phase);
         world
@@ -171,9 +175,7 @@ mod tests {
                 })
         };
         while !fetches(&world) {
-            let (at, event) = world.queue.pop().expect("the run has not ended");
-            world.now = at;
-            world.dispatch(event);
+            advance(&mut world);
         }
         for broker_index in 0..world.scenario.brokers {
             world.end_process(broker_index, true);

@@ -260,6 +260,7 @@ impl World {
             }
             Event::Sometimes(point) => self.on_coverage_point(broker_index, point),
             Event::LevelRaised { level } => {
+                self.tally.mark("level_raised");
                 self.level = self.level.max(*level);
                 self.add_to_timeline(Some(broker_index), format!("broker {node} moves to feature level {level}"));
             }

@@ -229,7 +229,7 @@ impl World {
 
     /// May make the admin client delete and recreate a topic while a broker waits for new replica ids.
     pub(super) fn maybe_delete_topic_now(&mut self) {
-        let early = self.now + 20 * SECOND < self.scenario.chaos;
+        let early = self.now + self.scenario.paced(20 * SECOND) < self.scenario.chaos;
         if self.scenario.held == 0
             || self.phase != Phase::Faults
             || !early

@@ -36,6 +36,7 @@ impl World {
         let has_changed = volume.reported.replace(space) != Some(space);
         let (incarnation, until) = (host.incarnation, host.full_until.max(self.now + FULL_LINGERS));
         if refused || space.usable_bytes < host.config.settings.journal_file_bytes {
+            self.tally.mark("volume_nearly_full");
             self.expect_full_until(broker_index, until);
         }
         if has_changed {

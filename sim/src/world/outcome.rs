@@ -12,7 +12,7 @@ use crate::report::finding::Finding;
 use crate::report::verdict::{Outcome, Verdict};
 use crate::scenario::TopicSpec;
 
-/// A run with fewer acknowledged records is vacuous.
+/// A long run with fewer acknowledged records is vacuous.
 const ACKED_MIN: u64 = 100;
 
 impl World {
@@ -21,6 +21,7 @@ impl World {
         self.tally.acked = self.record.acked();
         self.tally.polled = self.record.records_polled();
         self.tally_connect_cluster();
+        self.tally_work();
         let cut_short = self.was_cut_short();
         if !cut_short && !self.oracles.has_safety_findings() {
             self.audit(self.oracles.has_findings());
@@ -50,10 +51,26 @@ impl World {
         let verdict = match findings.first() {
             Some((verdict, _)) => *verdict,
             None if cut_short => Verdict::Pass,
-            None if self.tally.acked < ACKED_MIN || !self.tally.touched_state() => Verdict::Vacuous,
+            None if !self.did_enough_work() || !self.tally.touched_state() => Verdict::Vacuous,
             None => Verdict::Pass,
         };
         self.build_outcome(verdict, findings.into_iter().map(|(_, finding)| finding).collect())
+    }
+
+    /// Adds the work that shows which features were tested to the counters of the run.
+    fn tally_work(&mut self) {
+        let damages = ["bit_rot", "bad_read", "wipe"].iter().filter_map(|fault| self.tally.faults.get(*fault)).sum();
+        self.shared.count_work("disk_damaged", damages);
+        self.shared.count_work("record_acknowledged", self.tally.acked);
+        std::mem::take(&mut self.shared.work).into_iter().for_each(|(name, times)| self.tally.mark_times(name, times));
+    }
+
+    /// Whether a feature in focus did its work, or a long run has enough records.
+    fn did_enough_work(&self) -> bool {
+        if self.scenario.is_focused() {
+            return self.scenario.focus().iter().any(|feature| feature.did_work(&self.tally));
+        }
+        self.tally.acked >= ACKED_MIN
     }
 
     /// Checks that every consumer group processed every record. Skips topics that can lose records to retention or
@@ -210,9 +227,10 @@ mod tests {
 
     #[test]
     fn only_reports_about_connect_show_the_events_of_the_worker() {
-        let mut scenario = (1..).map(Scenario::draw).find(|it| it.connect.is_some()).expect("some seed has a worker");
-        (scenario.chaos, scenario.late, scenario.ending) = (10 * SECOND, 0, Vec::new());
-        scenario.topics.iter_mut().for_each(|topic| topic.late = 0);
+        let mut scenario = Scenario::example();
+        let connect = r#"{"pause": 100000, "lives": 0, "power": 0, "full": 0, "flush_ms": 200, "restart_ms": 100,
+            "orders": 0, "format": 2}"#;
+        scenario.connect = serde_json::from_str(connect).expect("the worker is valid");
         scenario.variations.offset_write_failures = 900;
         let mut world = World::new(scenario, Plan::default(), Options::default());
         world.run();
@@ -230,10 +248,9 @@ mod tests {
 
     #[test]
     fn reports_name_every_partition_even_of_deleted_topics() {
-        let deletes = |scenario: &Scenario| scenario.topics.iter().any(|topic| topic.deletions > 0);
-        let mut scenario = (1..).map(Scenario::draw).find(deletes).expect("some seed deletes a topic");
-        (scenario.chaos, scenario.late, scenario.ending) = (20 * SECOND, 0, Vec::new());
-        scenario.topics.iter_mut().for_each(|topic| topic.late = 0);
+        let mut scenario = Scenario::example();
+        scenario.chaos = 8 * SECOND;
+        scenario.topics[0].deletions = 1;
         let mut world = World::new(scenario, Plan::default(), Options::default());
         world.run();
         let brokers = || world.hosts.iter().filter_map(|host| Some(&host.process.as_ref()?.broker));

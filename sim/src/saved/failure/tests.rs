@@ -33,7 +33,7 @@ fn saved_failure_round_trips_through_text() {
 #[test]
 fn errors_name_the_line() {
     assert_eq!(parse(""), Err("the file is empty".to_owned()));
-    let text = write(&Scenario::draw(1), &Plan::default());
+    let text = example();
     assert!(parse(&text.replace(HEADER, "tidelog-sim 9")).unwrap_err().contains("line 1"));
     let many = parse(&text.replace("scenario brokers ", "scenario brokers 1")).unwrap_err();
     assert!(many.contains("brokers is 1"), "{many}");
@@ -60,17 +60,8 @@ fn comment_may_precede_the_header() {
 
 /// A valid saved run with three brokers, twenty seconds of faults, and an item in most lists.
 fn example() -> String {
-    let mut scenario = Scenario::draw(1);
-    (scenario.brokers, scenario.voters, scenario.chaos) = (3, 3, 20 * SECOND);
-    (scenario.spread, scenario.late) = (50_000, 0);
-    for topic in &mut scenario.topics {
-        (topic.replication, topic.min_insync, topic.late) = (3, 1, 0);
-    }
-    scenario.producers.truncate(2);
-    for producer in &mut scenario.producers {
-        (producer.idempotent, producer.acks, producer.skips) = (true, -1, 0);
-    }
-    scenario.consumers.truncate(1);
+    let mut scenario = Scenario::example();
+    scenario.chaos = 20 * SECOND;
     scenario.ending = vec![LivenessCheck::Stop { target: crate::Target::Node(2), down: SECOND }];
     let mut plan = Plan::default();
     plan.faults
@@ -187,6 +178,8 @@ fn variations_are_optional_and_validated() {
     assert_eq!(scenario.variations, crate::Variations::default());
     let error = parse(&text.replace(&variations, r#"scenario variations {"empty_values":1001}"#)).unwrap_err();
     assert!(error.starts_with(&format!("line {number}: empty_values (per thousand) is 1001")), "{error}");
+    let error = parse(&text.replace(&variations, r#"scenario variations {"focus":["group"]}"#)).unwrap_err();
+    assert!(error.starts_with(&format!("line {number}")) && error.contains(r#"unknown feature "group""#), "{error}");
 }
 
 #[test]

@@ -40,9 +40,9 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.bulk_files = None,
     |it| it.variations.volume = None,
     |it| {
-        let Variations { transactions, connect_cluster, security, bulk_files, volume, .. } = it.variations;
+        let Variations { transactions, connect_cluster, security, bulk_files, volume, focus, .. } = it.variations;
         it.variations =
-            Variations { transactions, connect_cluster, security, bulk_files, volume, ..Variations::default() };
+            Variations { transactions, connect_cluster, security, bulk_files, volume, focus, ..Variations::default() };
     },
     |it| (it.variations.table_alterations, it.variations.alters_retention_bytes) = (0, false),
     |it| (it.variations.empty_keys, it.variations.timestamp_spread_ms) = (0, 0),

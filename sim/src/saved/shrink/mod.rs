@@ -244,11 +244,15 @@ impl Shrinker<'_, '_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::scenario::plan::{Fault, Plan, TimedFault};
+    use crate::scenario::{Scenario, Target};
 
     /// Shrinks a mock run that fails as long as it has two specific faults and the `needed` turns. Allows `runs`
     /// attempts.
     fn shrunk(needed: &[ClientTurn], mut runs: u32) -> (Failing, bool) {
-        let case = Case::draw(7);
+        let kill = |nth| TimedFault { at: nth * SECOND / 2, fault: Fault::Kill { target: Target::Node(1), down: nth } };
+        let mut case = Case { scenario: Scenario::example(), plan: Plan { faults: (1..9).map(kill).collect() } };
+        case.scenario.rates.kill = 10;
         let faults = [case.plan.faults[1].fault.clone(), case.plan.faults[4].fault.clone()];
         let mut run = |case: &Case, _| {
             runs = runs.checked_sub(1)?;

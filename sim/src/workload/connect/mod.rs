@@ -257,6 +257,7 @@ impl Worker {
             let (nth, mark) = (cx.recorder.rows().count(), if refused { "!" } else { "" });
             let line = format!("{nth}{mark}{}", ".".repeat(pad as usize));
             cx.recorder.rows().written(line.as_bytes(), refused);
+            cx.shared.count_work("source_lines_written", 1);
             text.extend_from_slice(line.as_bytes());
             text.push(b'\n');
         }

@@ -91,6 +91,7 @@ pub(super) struct Instance<A> {
     is_first: bool,
     spec: TransactionSpec,
     faults_end: u64,
+    downtime_max: u64,
     config: Config,
     rng: Rng,
     pending: PendingCalls<Call>,
@@ -115,13 +116,14 @@ impl<A: Application> Instance<A> {
     ) -> Self {
         config.linger = Duration::from_millis([0, 0, 5][rng.below(3) as usize]);
         config.fetch_partition_max_bytes = config.fetch_partition_max_bytes.max(8_192);
-        let sleeps_until = rng.below(1 + u64::from(nth) * DOWNTIME_MAX).min(scenario.chaos);
+        let sleeps_until = rng.below(1 + u64::from(nth) * scenario.paced(DOWNTIME_MAX)).min(scenario.chaos);
         Self {
             application,
             transactional_id,
             is_first: nth == 0,
             spec: scenario.variations.transactions.unwrap_or_default(),
             faults_end: scenario.chaos,
+            downtime_max: scenario.paced(DOWNTIME_MAX),
             config,
             rng,
             pending: PendingCalls::default(),
@@ -203,6 +205,7 @@ impl<A: Application> Instance<A> {
             cx.transactions().committed(transaction);
             self.recovered |= self.draining;
         }
+        cx.shared.count_work("transaction_ended", 1);
         self.application.ended(committed);
         // Some transactions follow the previous one before its markers are written.
         let pause = if self.rng.per_mille(200) { 1 } else { self.rng.between(1, 2 * self.spec.pause) };
@@ -235,7 +238,7 @@ impl<A: Application> Instance<A> {
         if let Some(session) = self.session.filter(|_| is_fenced) {
             cx.transactions().fenced(session);
         }
-        let longest = if is_fenced { u64::from(self.spec.instances - 1) * DOWNTIME_MAX } else { 0 };
+        let longest = if is_fenced { u64::from(self.spec.instances - 1) * self.downtime_max } else { 0 };
         let downtime = self.rng.below(longest + SECOND).min(self.faults_end.saturating_sub(cx.now));
         self.exits_for = Some(RETRY_BACKOFF + downtime);
     }

@@ -134,6 +134,7 @@ impl Phases {
         for partition in partitions {
             let count = &mut self.setup.systems.lock().rows[partition as usize];
             cx.recorder.rows().written(row(partition, *count).as_bytes(), false);
+            cx.shared.count_work("cluster_rows_written", 1);
             *count += 1;
         }
     }

@@ -1,0 +1,341 @@
+//! The registry of features: the workloads and cluster setups that runs combine.
+//!
+//! An entry makes a feature part of the [rotation of focused seeds](super::rotation), of `--workload` and `--focus`, of the
+//! check for vacuous runs, and of a campaign's table of pairs. List a new feature first, because the rotation starts at
+//! the top.
+
+mod intensify;
+
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use tidelog_core::rng::Rng;
+
+use super::{LivenessCheck, Rates, Scenario};
+use crate::report::tally::Tally;
+
+/// An entry of the registry.
+pub(super) struct Entry {
+    /// Whether seeds still draw the feature when other features are named. That suits a setup without clients of its own.
+    pub(super) is_background: bool,
+    /// The fewest brokers with which the feature can work.
+    pub(super) brokers_min: u32,
+    /// The features that no run can have together with this one, each with the reason. One of the two lists the other.
+    excludes: &'static [(Feature, &'static str)],
+    /// The situations that show that the feature did work in a run, each with the count that it must reach.
+    work: &'static [(&'static str, u64)],
+    /// How often the feature is the only focus in one rotation.
+    pub(super) weight: u64,
+    pub(super) profile: Profile,
+}
+
+/// What a run that focuses on a feature consists of. A pair gets the larger value of each field.
+pub(super) struct Profile {
+    /// The length of the fault phase.
+    pub(super) seconds: u64,
+    /// The load of the plain producers.
+    pub(super) records_per_second: u64,
+    /// The faults that matter to the feature, at their mean rates. A run has about half of these kinds.
+    pub(super) faults: Rates,
+    /// Whether a run keeps a liveness check that its seed has drawn.
+    pub(super) has_check: fn(&LivenessCheck) -> bool,
+    /// The share of runs, per thousand, that end with the robustness tests.
+    pub(super) robustness_tests: u64,
+    /// Adapts the feature's own settings, after everything has been drawn.
+    pub(super) intensify: fn(&mut Scenario, &mut Rng),
+}
+
+const ENTRY: Entry =
+    Entry { is_background: false, brokers_min: 1, excludes: &[], work: &[], weight: 1, profile: PROFILE };
+
+const PROFILE: Profile = Profile {
+    seconds: 12,
+    records_per_second: 0,
+    faults: CRASHES,
+    has_check: |_| false,
+    robustness_tests: 100,
+    intensify: |_, _| {},
+};
+
+/// The faults that move leaders and make brokers reload their state.
+const CRASHES: Rates =
+    Rates { kill: 12, power: 12, blackout: 5, partition: 16, pause: 8, stop: 8, stall: 8, reset: 12, ..Rates::NONE };
+
+const NEEDS_CURRENT_LEVEL: &str = "the workload needs the newest feature level from the start";
+
+macro_rules! register {
+    ($($variant:ident, $name:literal, $description:literal, $entry:expr;)+) => {
+        /// A workload or a cluster setup that a run can have, and that a seed can focus on.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+        #[non_exhaustive]
+        pub enum Feature {
+            $(#[doc = $description] $variant,)+
+        }
+
+        static REGISTRY: &[(Feature, &str, &str, Entry)] = &[$((Feature::$variant, $name, $description, $entry),)+];
+    };
+}
+
+register! {
+    Transactions, "transactions", "Transactional producers and read_committed consumers.", Entry {
+        work: &[("transaction_ended", 5)],
+        weight: 4,
+        profile: Profile {
+            faults: Rates { storm: 6, clock: 5, client_kill: 12, ..CRASHES },
+            intensify: intensify::transactions,
+            ..PROFILE
+        },
+        ..ENTRY
+    };
+    Security, "security", "Tenants and intruders on a SASL listener, while users, ACLs and quotas change.", Entry {
+        excludes: &[(Feature::Upgrade, NEEDS_CURRENT_LEVEL)],
+        work: &[("logged_in", 3), ("request_allowed", 1), ("request_denied", 1)],
+        weight: 4,
+        profile: Profile { seconds: 20, intensify: intensify::security, ..PROFILE },
+        ..ENTRY
+    };
+    ConnectCluster, "connect-cluster", "Distributed Connect workers and their REST API.", Entry {
+        excludes: &[
+            (Feature::Upgrade, NEEDS_CURRENT_LEVEL),
+            (Feature::Connect, "both report to the same checker of rows"),
+            (Feature::Transactions, "a run has the transactional faults of only one of them"),
+        ],
+        work: &[("cluster_rows_written", 10)],
+        weight: 3,
+        profile: Profile {
+            seconds: 16,
+            faults: Rates { kill: 6, power: 6, partition: 8, pause: 4, reset: 12, ..Rates::NONE },
+            intensify: intensify::connect_cluster,
+            ..PROFILE
+        },
+        ..ENTRY
+    };
+    BulkFiles, "bulk-files", "Large batches that brokers write only once, to bulk files.", Entry {
+        is_background: true,
+        work: &[("bulk_file_written", 1)],
+        weight: 3,
+        profile: Profile {
+            records_per_second: 30,
+            faults: Rates { full: 8, disk_error: 5, rot: 5, targeted_crash: 4, ..CRASHES },
+            robustness_tests: 500,
+            intensify: intensify::bulk_files,
+            ..PROFILE
+        },
+        ..ENTRY
+    };
+    SizedDisks, "sized-disks", "Disks of a limited size, which the brokers and other programs fill.", Entry {
+        is_background: true,
+        work: &[("volume_nearly_full", 1)],
+        weight: 2,
+        profile: Profile {
+            seconds: 14,
+            records_per_second: 25,
+            faults: Rates { kill: 8, power: 8, stop: 6, ..Rates::NONE },
+            intensify: intensify::sized_disks,
+            ..PROFILE
+        },
+        ..ENTRY
+    };
+    Groups, "groups", "Consumer groups whose members join, leave, stall and commit offsets.", Entry {
+        work: &[("group_records_consumed", 5)],
+        weight: 2,
+        profile: Profile {
+            seconds: 14,
+            records_per_second: 10,
+            faults: Rates { client_kill: 16, clock: 5, leap: 5, ..CRASHES },
+            has_check: |check| matches!(check, LivenessCheck::Join),
+            intensify: intensify::groups,
+            ..PROFILE
+        },
+        ..ENTRY
+    };
+    Compaction, "compaction", "A compacted topic whose keys are overwritten, deleted and read back.", Entry {
+        excludes: &[(Feature::Upgrade, NEEDS_CURRENT_LEVEL)],
+        work: &[("table_record_written", 20)],
+        profile: Profile {
+            faults: Rates { clock: 5, targeted_crash: 3, ..CRASHES },
+            has_check: |check| matches!(check, LivenessCheck::Compact),
+            intensify: intensify::compaction,
+            ..PROFILE
+        },
+        ..ENTRY
+    };
+    Connect, "connect", "A standalone Connect worker with a source and a sink.", Entry {
+        excludes: &[(Feature::Upgrade, NEEDS_CURRENT_LEVEL)],
+        work: &[("source_lines_written", 10)],
+        profile: Profile { intensify: intensify::connect, ..PROFILE },
+        ..ENTRY
+    };
+    Upgrade, "upgrade", "A rolling upgrade from an older version, with rollbacks, and a new feature level.", Entry {
+        work: &[("level_raised", 1)],
+        profile: Profile {
+            seconds: 16,
+            records_per_second: 10,
+            faults: Rates { power: 8, partition: 8, storm: 6, targeted_crash: 2, ..Rates::NONE },
+            robustness_tests: 500,
+            ..PROFILE
+        },
+        ..ENTRY
+    };
+    TopicChanges, "topic-changes", "Retention, altered configs, new partitions and DeleteRecords.", Entry {
+        work: &[("topic_changed", 2)],
+        profile: Profile {
+            records_per_second: 25,
+            faults: Rates { clock: 8, targeted_crash: 3, ..CRASHES },
+            has_check: |check| matches!(check, LivenessCheck::Manage),
+            intensify: intensify::topic_changes,
+            ..PROFILE
+        },
+        ..ENTRY
+    };
+    RawProducers, "raw-producers", "Idempotent producers that repeat, skip and reorder batches.", Entry {
+        work: &[("raw_produce_answered", 10)],
+        profile: Profile { records_per_second: 10, intensify: intensify::raw_producers, ..PROFILE },
+        ..ENTRY
+    };
+    RareRequests, "rare-requests", "Requests that ordinary clients seldom send.", Entry {
+        work: &[("rare_request_answered", 10)],
+        profile: Profile {
+            seconds: 8,
+            records_per_second: 10,
+            has_check: |check| matches!(check, LivenessCheck::Mistakes | LivenessCheck::Exam { .. }),
+            intensify: intensify::rare_requests,
+            ..PROFILE
+        },
+        ..ENTRY
+    };
+    Corruption, "corruption", "Disks that are corrupted or replaced, and repaired from other replicas.", Entry {
+        is_background: true,
+        brokers_min: 3,
+        work: &[("disk_damaged", 1)],
+        profile: Profile {
+            seconds: 16,
+            records_per_second: 20,
+            faults: Rates { kill: 6, power: 6, partition: 6, storm: 6, targeted_crash: 3, ..Rates::NONE },
+            robustness_tests: 1_000,
+            ..PROFILE
+        },
+        ..ENTRY
+    };
+    Basic, "basic", "Producers, and consumers without a group. Every run has them.", Entry {
+        work: &[("record_acknowledged", 50)],
+        weight: 2,
+        profile: Profile {
+            seconds: 10,
+            records_per_second: 50,
+            faults: Rates {
+                storm: 12,
+                clog: 6,
+                disk_error: 6,
+                rolling: 3,
+                full: 6,
+                leap: 5,
+                client_kill: 6,
+                wipe: 3,
+                targeted_crash: 4,
+                ..CRASHES
+            },
+            has_check: LivenessCheck::is_timed,
+            robustness_tests: 500,
+            ..PROFILE
+        },
+        ..ENTRY
+    };
+}
+
+impl Feature {
+    /// Returns every feature, the newest first.
+    pub fn all() -> impl Iterator<Item = Self> + Clone {
+        REGISTRY.iter().map(|(feature, ..)| *feature)
+    }
+
+    /// Returns the feature with this [name](Feature::name).
+    pub fn named(name: &str) -> Option<Self> {
+        Self::all().find(|feature| feature.name() == name)
+    }
+
+    /// Returns the name that flags, saved runs and reports use.
+    pub fn name(self) -> &'static str {
+        REGISTRY[self as usize].1
+    }
+
+    /// Returns a one-sentence description.
+    pub fn description(self) -> &'static str {
+        REGISTRY[self as usize].2
+    }
+
+    /// Returns the reason why no run can have both features, if that is so.
+    pub fn conflict(self, other: Self) -> Option<&'static str> {
+        let reason = |one: Self, other| one.entry().excludes.iter().find(|(excluded, _)| *excluded == other);
+        reason(self, other).or_else(|| reason(other, self)).map(|(_, reason)| *reason)
+    }
+
+    /// Whether the feature did enough work in a run to count as tested.
+    pub fn did_work(self, tally: &Tally) -> bool {
+        self.entry().work.iter().all(|(name, least)| tally.marks.get(*name).is_some_and(|count| count >= least))
+    }
+
+    pub(super) fn entry(self) -> &'static Entry {
+        &REGISTRY[self as usize].3
+    }
+}
+
+/// A set of features. A saved run has it as a list of names.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) struct FeatureSet(u64);
+
+impl FeatureSet {
+    /// Looks up features by name. An error is the first unknown name.
+    pub(super) fn parse(names: &[String]) -> Result<Self, &str> {
+        names.iter().map(|name| Feature::named(name).ok_or(name.as_str())).collect()
+    }
+
+    pub(crate) fn contains(self, feature: Feature) -> bool {
+        self.0 & (1 << feature as u32) != 0
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0 == 0
+    }
+
+    pub(crate) fn iter(self) -> impl Iterator<Item = Feature> + Clone {
+        Feature::all().filter(move |feature| self.contains(*feature))
+    }
+
+    /// Returns the fewest brokers with which all the features can work.
+    pub(super) fn brokers_min(self) -> u32 {
+        self.iter().map(|feature| feature.entry().brokers_min).max().unwrap_or(1)
+    }
+}
+
+impl FromIterator<Feature> for FeatureSet {
+    fn from_iter<I: IntoIterator<Item = Feature>>(features: I) -> Self {
+        Self(features.into_iter().fold(0, |bits, feature| bits | (1 << feature as u32)))
+    }
+}
+
+impl Serialize for FeatureSet {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_seq(self.iter().map(Feature::name))
+    }
+}
+
+impl<'de> Deserialize<'de> for FeatureSet {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let names = Vec::<String>::deserialize(deserializer)?;
+        Self::parse(&names).map_err(|name| de::Error::custom(format!("unknown feature {name:?}")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn work_is_measured_by_known_situations() {
+        for feature in Feature::all() {
+            assert!(!feature.did_work(&Tally::default()), "{feature:?}");
+            for (name, _) in feature.entry().work {
+                assert!(Tally::situation_names().any(|known| known == *name), "add `{name}` to SITUATIONS");
+            }
+        }
+    }
+}
