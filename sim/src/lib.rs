@@ -23,6 +23,7 @@
 // Floating-point results can differ between machines, which would change traces.
 #![warn(clippy::float_arithmetic)]
 
+pub mod lab;
 mod machine;
 mod network;
 mod oracle;

@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::{Parser, Subcommand};
 use tidelog_core::mutants::Mutants;
 use tidelog_sim::Shape;
+use tidelog_sim::lab::Experiment;
 
 #[cfg(feature = "mutants")]
 use super::near;
@@ -18,7 +19,7 @@ use super::seed::{SeedArg, Shard};
     version = env!("TIDELOG_VERSION"),
     about,
     after_help = "Exit codes: 0 passed, 1 usage or I/O error, 2 invariant violated, 3 client history violated, \
-4 liveness violated, 5 panic, 6 nondeterminism, 7 vacuous (too little was tested)."
+4 liveness violated, 5 panic, 6 nondeterminism, 7 vacuous (too little was tested), 8 an expectation of a lab file failed."
 )]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -29,6 +30,8 @@ pub(crate) struct Args {
 pub(crate) enum Command {
     /// Run seeds until one fails.
     Run(Run),
+    /// Run the experiment in a lab file, and write its results as CSV and as charts.
+    Lab(Lab),
     /// Run a long campaign of seeds, and record the results in a resumable report.
     Fuzz(Fuzz),
     /// Merge the reports of a campaign's shards.
@@ -145,7 +148,7 @@ fn workload_help() -> String {
 /// The arguments that select one run.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct SourceArgs {
-    /// Use this seed (decimal, hex or `last`), or this file written by `run --save`.
+    /// Use this seed (decimal, hex or `last`), this file written by `run --save`, or this lab file.
     #[arg(value_name = "SEED|FILE")]
     pub(crate) source: String,
     #[command(flatten)]
@@ -155,6 +158,35 @@ pub(crate) struct SourceArgs {
     /// Do not enable the planted bug that the file was saved with.
     #[arg(long, conflicts_with = "mutant")]
     pub(crate) no_mutant: bool,
+    /// Run a lab file with this seed [default: 1].
+    #[arg(long, value_name = "S")]
+    pub(crate) seed: Option<SeedArg>,
+    /// Override a key of a lab file, or choose the value of a swept key.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]
+    pub(crate) set: Vec<(String, String)>,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Lab {
+    /// Run this TOML file. docs/test/lab.md describes the format.
+    pub(crate) file: PathBuf,
+    /// Write the results to this directory [default: lab-results/NAME, after the file].
+    #[arg(long, short, value_name = "DIR")]
+    pub(crate) output: Option<PathBuf>,
+    /// Start at this seed.
+    #[arg(long, value_name = "S", default_value = "1")]
+    pub(crate) seed: SeedArg,
+    /// Run each point with this many consecutive seeds [default: the file's `seeds`].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=Experiment::SEEDS_MAX))]
+    pub(crate) seeds: Option<u64>,
+    /// Override a key of the file, as in cluster.brokers=5. A key that is set is not swept.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]
+    pub(crate) set: Vec<(String, String)>,
+    /// Do this many runs in parallel [default: the number of cores].
+    #[arg(long, value_name = "N", value_parser = jobs)]
+    pub(crate) jobs: Option<usize>,
+    #[command(flatten)]
+    pub(crate) plant: Plant,
 }
 
 /// The arguments that `show` and `explain` share.
@@ -401,6 +433,11 @@ impl MutantsArgs {
 /// Translates the name that a planted bug had in an earlier release. Other names are returned unchanged.
 fn bug_name(name: &str) -> Result<String, Infallible> {
     Ok(if name == "carry-truncates" { "rewrite-truncates" } else { name }.to_owned())
+}
+
+fn key_and_value(text: &str) -> Result<(String, String), String> {
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE, such as cluster.brokers=5")?;
+    Ok((key.trim().to_owned(), value.trim().to_owned()))
 }
 
 fn jobs(text: &str) -> Result<usize, String> {

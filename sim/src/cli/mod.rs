@@ -11,6 +11,8 @@ mod check;
 mod expect;
 mod explain;
 mod fuzz;
+mod lab;
+mod lab_file;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod near;
@@ -53,6 +55,7 @@ pub(crate) fn main() -> ExitCode {
     pool::capture_panics();
     let result = match args.command {
         Command::Run(run) => run::run(&run),
+        Command::Lab(lab) => lab::lab(&lab),
         Command::Fuzz(fuzz) => fuzz::fuzz(&fuzz),
         Command::Merge(merge) => fuzz::merge(&merge),
         Command::Replay(replay) => replay::replay(&replay),

@@ -3,6 +3,7 @@
 use std::io::{BufWriter, Write};
 
 use tidelog_sim::failure::SavedFailure;
+use tidelog_sim::lab::Measure;
 use tidelog_sim::shrink::Fingerprint;
 use tidelog_sim::{Line, Options, Outcome, Sink, Tally, Verdict, World};
 
@@ -29,7 +30,7 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
     let mut world = source.world(options);
     let mut outcome = pool::finish(&mut world);
     // A shrunk run exists to reproduce one failure, so it is expected to test little else.
-    if saved_failure.is_some() && outcome.verdict == Verdict::Vacuous {
+    if saved_failure.is_some() && source.lab.is_none() && outcome.verdict == Verdict::Vacuous {
         outcome.verdict = Verdict::Pass;
     }
     if args.story {
@@ -37,6 +38,10 @@ pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
     }
     if args.state {
         print!("{}", state::tables(&world));
+    }
+    if let Some(measurements) = world.measurements() {
+        let values = Measure::ALL.iter().filter_map(|measure| Some((measure, measurements.get(*measure)?)));
+        values.for_each(|(measure, value)| println!("{:<13} {}", measure.name(), measure.format(value)));
     }
     let history = args.history.as_ref().map(|file| (file, world.history()));
     let cut_short = world.was_cut_short();
@@ -120,9 +125,9 @@ fn print_verdict(outcome: &Outcome, cut_short: bool, failure: &str) -> u8 {
             );
             Verdict::Pass.code()
         }
-        verdict => {
+        _ => {
             print!("{failure}");
-            verdict.code()
+            outcome.code()
         }
     }
 }

@@ -21,9 +21,7 @@ impl Commands {
 
     /// The path is quoted if necessary.
     pub(crate) fn of_file(file: &str, plant: &Plant) -> Self {
-        let is_plain = file.chars().all(|c| c.is_ascii_alphanumeric() || "._-+=:,@%/".contains(c));
-        let file = if is_plain { file.to_owned() } else { format!("'{}'", file.replace('\'', r"'\''")) };
-        Self { needs_mutants: plant.mutant.is_some(), arguments: file + &plant.flag() }
+        Self { needs_mutants: plant.mutant.is_some(), arguments: shell_word(file) + &plant.flag() }
     }
 
     /// Appends options, each of which has a leading space.
@@ -49,6 +47,12 @@ impl std::fmt::Display for Commands {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         writeln!(f, "show:   {}\nreplay: {}", self.show(), self.replay())
     }
+}
+
+/// Quotes an argument for the shell, if necessary.
+pub(crate) fn shell_word(text: &str) -> String {
+    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "._-+=:,@%/".contains(c));
+    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
 }
 
 /// The `--without` option as it appears in a replay command, with a leading space. Empty if nothing is disabled.
@@ -93,7 +97,7 @@ fn seconds(micros: u64) -> String {
 pub(crate) fn failure(outcome: &Outcome, recording: Option<&Recording>) -> String {
     let mut text = format!(
         "{}  seed {:#x}  at {} s of simulated time, step {}\n",
-        outcome.verdict.name().to_uppercase(),
+        outcome.name().to_uppercase(),
         outcome.seed,
         seconds(outcome.sim_micros),
         outcome.steps

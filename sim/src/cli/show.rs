@@ -61,8 +61,9 @@ impl RecordedRun {
                 source.commands = Commands::of_file(Provenance::RUN_FILE, &source.plant);
             }
         }
-        // Only the shrinker lists the turns of the clients.
-        provenance.shrunk = !source.case.scenario.turns.is_empty();
+        // Only the shrinker lists the turns of the clients, and saves the trace of a lab run.
+        let is_shrunk_lab_run = source.lab.is_some() && !source.saved.course.is_empty();
+        provenance.shrunk = !source.case.scenario.turns.is_empty() || is_shrunk_lab_run;
         provenance.version = env!("TIDELOG_VERSION").to_owned();
         provenance.replay = source.commands.replay();
         provenance.saved_run = source.text();

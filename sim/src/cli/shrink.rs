@@ -5,6 +5,7 @@ use std::time::Duration;
 use rustix::time::{ClockId, clock_gettime};
 use tidelog_core::mutants::Mutants;
 use tidelog_sim::failure::{self, SavedFailure};
+use tidelog_sim::lab::{self, LabSpec, Measure, SavedRun};
 use tidelog_sim::shrink::{self, Attempt, Case, Failing, Fingerprint};
 use tidelog_sim::{Options, Outcome, World};
 
@@ -23,11 +24,20 @@ pub(crate) fn shrink(args: &Shrink) -> Result<u8, String> {
     let source = Source::load(&args.source, &[])?;
     source.options()?;
     args.output.as_deref().map(check_writable).transpose()?;
-    let Some(shrunk) = shrink_case(&source.case, &source.plant, args.limit)? else {
+    let shrunk = match &source.lab {
+        Some(_) if args.test => {
+            return Err("--test does not apply to a lab run; replay the saved run instead".to_owned());
+        }
+        Some(run) => shrink_lab_run(run, &source.plant, args.limit)?,
+        None => shrink_case(&source.case, &source.plant, args.limit)?.map(|shrunk| {
+            let text = if args.test { shrunk.test() } else { text(&shrunk.case, Some(&shrunk.saved_failure)) };
+            (shrunk.summary, text)
+        }),
+    };
+    let Some((summary, text)) = shrunk else {
         return Err(format!("{} does not fail, so there is nothing to shrink", args.source.source));
     };
-    eprintln!("{}", shrunk.summary);
-    let text = if args.test { shrunk.test() } else { text(&shrunk.case, Some(&shrunk.saved_failure)) };
+    eprintln!("{summary}");
     match &args.output {
         Some(file) => {
             write(file, &text)?;
@@ -38,6 +48,39 @@ pub(crate) fn shrink(args: &Shrink) -> Result<u8, String> {
         None => print!("{text}"),
     }
     Ok(0)
+}
+
+/// Shrinks a lab run, and returns a summary and the saved run. Returns `None` if the run does not fail.
+fn shrink_lab_run(
+    original: &SavedRun,
+    plant: &Plant,
+    limit: Option<Duration>,
+) -> Result<Option<(String, String)>, String> {
+    let started = cpu_time();
+    let mutants = plant.mutants()?;
+    let run = |spec: &LabSpec| {
+        let mut world = World::with_lab(spec, original.seed, Options { mutants, course: true, ..Options::default() });
+        (pool::finish(&mut world), world)
+    };
+    let size = |world: &World| {
+        let measurements = world.measurements().unwrap_or_default();
+        let records = measurements.get(Measure::Sent).unwrap_or(0);
+        format!("{} faults fired, {records} records, {} steps", measurements.faults.len(), world.steps())
+    };
+    let (outcome, before) = run(&original.spec);
+    let Some(fingerprint) = Fingerprint::of(&outcome) else { return Ok(None) };
+    let (spec, minimal) = lab::shrink(original.spec.clone(), &mut |spec| {
+        let has_time = limit.is_none_or(|limit| cpu_time() - started < limit);
+        has_time.then(|| Fingerprint::of(&run(spec).0).as_ref() == Some(&fingerprint))
+    });
+    let (outcome, after) = run(&spec);
+    let minimality =
+        if minimal { "every remaining fault is needed" } else { "reached the time limit; the run may shrink further" };
+    let failure = format!("{} [{}]", report::sentence(&outcome), report::oracle(&outcome));
+    let saved_failure =
+        SavedFailure { what: fingerprint.to_string(), mutant: plant.mutant.clone(), course: after.course().to_owned() };
+    let text = SavedRun::new(spec, original.seed).write(Some(&saved_failure));
+    Ok(Some((format!("{} -> {}\n{minimality}\n{failure}", size(&before), size(&after)), text)))
 }
 
 /// A shrunk run.

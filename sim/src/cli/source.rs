@@ -3,16 +3,19 @@
 use std::path::Path;
 
 use tidelog_sim::failure::{self, SavedFailure};
+use tidelog_sim::lab::SavedRun;
 use tidelog_sim::shrink::Case;
 use tidelog_sim::{Options, Outcome, Plan, Recording, Verdict, Without, World};
 
 use super::args::{Plant, ShapeArgs, SourceArgs};
 use super::report::{self, Commands};
 use super::seed::SeedArg;
-use super::{out, pool};
+use super::{lab_file, out, pool};
 
 pub(super) struct Source {
     pub(super) case: Case,
+    /// The lab run, if it is one. `case` then has only its cluster.
+    pub(super) lab: Option<SavedRun>,
     pub(super) plant: Plant,
     without: Without,
     /// The `failed` lines of a saved run.
@@ -22,12 +25,17 @@ pub(super) struct Source {
     pub(super) commands: Commands,
 }
 
+fn lab_case(run: &SavedRun) -> Case {
+    Case { scenario: run.spec.scenario(run.seed), plan: Plan::default() }
+}
+
 impl Source {
     pub(super) fn of_seed(seed: u64, shape: &ShapeArgs, plant: &Plant, without: &[String]) -> Result<Self, String> {
         plant.mutants()?;
         let scenario = shape.shape()?.draw(seed);
         Ok(Self {
             case: Case { plan: Plan::draw(&scenario), scenario },
+            lab: None,
             plant: plant.clone(),
             without: Without::new(without)?,
             saved: SavedFailure::default(),
@@ -36,16 +44,48 @@ impl Source {
         })
     }
 
+    /// Creates the source of a lab run that is saved in `file`.
+    pub(super) fn of_lab_run(run: SavedRun, plant: &Plant, file: &str) -> Self {
+        Self {
+            case: lab_case(&run),
+            lab: Some(run),
+            plant: plant.clone(),
+            without: Without::default(),
+            saved: SavedFailure::default(),
+            file: Some(file.to_owned()),
+            commands: Commands::of_file(file, plant),
+        }
+    }
+
     /// Generates the run of a seed, or reads it from a file. Options override a file's planted bug.
     pub(super) fn load(args: &SourceArgs, without: &[String]) -> Result<Self, String> {
         let name = &args.source;
+        let has_lab_options = args.seed.is_some() || !args.set.is_empty();
         let not_a_seed = match name.parse::<SeedArg>() {
+            Ok(_) if has_lab_options => return Err("--seed and --set apply only to a lab file".to_owned()),
             Ok(seed) => return Self::of_seed(seed.number()?, &args.shape, &args.plant, without),
             Err(error) => error,
         };
         let text = out::read(Path::new(name))
             .map_err(|error| format!("{not_a_seed}; cannot read it as a file either: {error}"))?;
-        let (scenario, plan) = failure::parse(&text).map_err(|error| format!("{name}: {error}"))?;
+        let mut flags = report::without_flag(without) + if args.no_mutant { " --no-mutant" } else { "" };
+        let is_toml = name.to_lowercase().ends_with(".toml") && !lab_file::is_saved_run(&text);
+        let lab = if has_lab_options || is_toml {
+            let seed = args.seed.map_or(Ok(1), SeedArg::number)?;
+            flags += &lab_file::flags(seed, &args.set);
+            Some(lab_file::one_run(name, &text, seed, &args.set)?)
+        } else if SavedRun::is_lab_run(&text) {
+            Some(SavedRun::parse(&text).map_err(|error| format!("{name}: {error}"))?)
+        } else {
+            None
+        };
+        let case = match &lab {
+            Some(run) => lab_case(run),
+            None => {
+                let (scenario, plan) = failure::parse(&text).map_err(|error| format!("{name}: {error}"))?;
+                Case { scenario, plan }
+            }
+        };
         if !args.shape.flags().is_empty() {
             return Err(format!(
                 "--brokers, --workload and --focus apply only to a seed; edit the scenario in {name} instead"
@@ -54,9 +94,11 @@ impl Source {
         args.plant.mutants()?;
         let saved = SavedFailure::read_partial(&text);
         let plant = Plant { mutant: args.plant.mutant.clone().or(saved.mutant.clone().filter(|_| !args.no_mutant)) };
-        let flags = report::without_flag(without) + if args.no_mutant { " --no-mutant" } else { "" };
         let (commands, without) = (Commands::of_file(name, &plant).with(&flags), Without::new(without)?);
-        Ok(Self { case: Case { scenario, plan }, plant, without, saved, file: Some(name.clone()), commands })
+        if lab.is_some() && without.has_faults() {
+            return Err(format!("--without cannot disable the faults of a lab run; remove them from {name} instead"));
+        }
+        Ok(Self { case, lab, plant, without, saved, file: Some(name.clone()), commands })
     }
 
     /// Returns the options of the run. Fails if this build lacks the planted bug of a saved run.
@@ -72,13 +114,19 @@ impl Source {
     }
 
     pub(super) fn world(&self, options: Options) -> World {
-        World::new(self.case.scenario.clone(), self.case.plan.clone(), options)
+        match &self.lab {
+            Some(run) => World::with_lab(&run.spec, run.seed, options),
+            None => World::new(self.case.scenario.clone(), self.case.plan.clone(), options),
+        }
     }
 
     /// Returns the run in the saved-run format, with its planted bug.
     pub(super) fn text(&self) -> String {
         let saved = SavedFailure { mutant: self.plant.mutant.clone(), ..self.saved.clone() };
-        failure::write_with(&self.case.scenario, &self.case.plan, Some(&saved))
+        match &self.lab {
+            Some(run) => run.write(Some(&saved)),
+            None => failure::write_with(&self.case.scenario, &self.case.plan, Some(&saved)),
+        }
     }
 
     /// Runs once to find the violation, and again to record. Returns `None` if the two traces differ.

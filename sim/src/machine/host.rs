@@ -19,6 +19,7 @@ use tidelog_core::time::{Duration, Instant};
 use crate::machine::clock::{Alarm, Clock};
 use crate::machine::disk::Disk;
 use crate::machine::volume::Volume;
+use crate::random::distribution::{self, Latency};
 use crate::random::streams;
 use crate::scenario::Scenario;
 
@@ -28,7 +29,7 @@ pub(crate) struct Host {
     /// The broker index, from 0. The broker's `node.id` is `index + 1`.
     pub(crate) index: u32,
     pub(crate) config: Config,
-    options: Options,
+    pub(crate) options: Options,
     /// The highest feature level supported by the most recently started broker version.
     pub(crate) supported_level: FeatureLevel,
     pub(crate) disk: Disk,
@@ -43,6 +44,8 @@ pub(crate) struct Host {
     /// Whether the current disk belongs to a member of the cluster.
     pub(crate) member: bool,
     pub(crate) process: Option<Process>,
+    /// The duration of a sync or a durable write.
+    pub(crate) sync_latency: Latency,
     /// Disk operations are slow until this time.
     pub(crate) stalled_until: u64,
     /// Set while the next write or sync is to fail: the downtime that follows once the broker halts.
@@ -199,6 +202,7 @@ impl Host {
             wiped: 0,
             member: false,
             process: None,
+            sync_latency: Latency::Weighted(distribution::DISK_SYNC),
             stalled_until: 0,
             fail_next: None,
             last_journal_write: 0,

@@ -8,7 +8,7 @@ use tidelog_core::kafka::Response;
 use tidelog_core::rng::Rng;
 use tidelog_core::sasl::ServerSession;
 
-use crate::random::distribution;
+use crate::random::distribution::Latency;
 
 /// One of the two streams of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -34,14 +34,14 @@ pub(crate) struct Stream {
 
 impl Stream {
     /// Splits `bytes` into chunks and draws an arrival time for each. Arrival times never decrease.
-    pub(crate) fn send(&mut self, now: u64, mut bytes: Bytes, rng: &mut Rng) {
+    pub(crate) fn send(&mut self, now: u64, mut bytes: Bytes, latency: Latency, rng: &mut Rng) {
         while !self.severed && !bytes.is_empty() {
             let cut = match rng.below(8) {
                 0 => rng.between(1, bytes.len() as u64) as usize,
                 1 => bytes.len().min(rng.between(1, 9) as usize),
                 _ => bytes.len(),
             };
-            self.last = self.last.max(now + distribution::WIRE_LATENCY.draw(rng));
+            self.last = self.last.max(now + latency.draw(rng));
             self.chunks.push_back((self.last, bytes.split_to(cut)));
         }
     }
@@ -104,13 +104,15 @@ pub(crate) struct SaslState {
 mod tests {
     use super::*;
 
+    const LATENCY: Latency = Latency::Uniform(100, 3_000);
+
     #[test]
     fn chunks_keep_their_order_and_their_bytes() {
         let mut rng = Rng::stream(1, &[1]);
         let mut stream = Stream::default();
         let sent: Vec<u8> = (0..=255).collect();
         for round in 0..40 {
-            stream.send(round * 100, Bytes::from(sent.clone()), &mut rng);
+            stream.send(round * 100, Bytes::from(sent.clone()), LATENCY, &mut rng);
         }
         assert!(stream.chunks.len() > 45, "some writes must be split into several chunks");
         assert!(stream.chunks.iter().zip(stream.chunks.iter().skip(1)).all(|(a, b)| a.0 <= b.0));
@@ -122,9 +124,9 @@ mod tests {
     fn a_severed_stream_has_no_hole() {
         let mut rng = Rng::stream(1, &[2]);
         let mut stream = Stream::default();
-        stream.send(0, Bytes::from_static(b"the first half, "), &mut rng);
+        stream.send(0, Bytes::from_static(b"the first half, "), LATENCY, &mut rng);
         stream.sever();
-        stream.send(1, Bytes::from_static(b"the second half"), &mut rng);
+        stream.send(1, Bytes::from_static(b"the second half"), LATENCY, &mut rng);
         assert!(stream.chunks.is_empty());
     }
 }

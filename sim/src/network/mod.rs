@@ -7,7 +7,7 @@ pub(crate) mod connection;
 
 use tidelog_core::rng::Rng;
 
-use crate::random::distribution;
+use crate::random::distribution::{self, Latency};
 use crate::random::streams;
 
 /// A broker (numbered from 0) or a client (numbered from [`CLIENTS`]).
@@ -68,6 +68,10 @@ pub(crate) struct Net {
     storm: Option<(u64, NetworkFaults)>,
     cuts: Vec<Cut>,
     clogs: Vec<(u64, Endpoint, u64)>,
+    pub(crate) peer_latency: Latency,
+    pub(crate) client_latency: Latency,
+    /// When the latest message on each link arrives. Empty if messages may overtake each other.
+    arrivals: Vec<u64>,
 }
 
 impl Net {
@@ -75,7 +79,31 @@ impl Net {
         let links = (0..brokers * brokers)
             .map(|link| Rng::stream(seed, &[streams::LINK, u64::from(link / brokers), u64::from(link % brokers)]))
             .collect();
-        Self { links, brokers, base, storm: None, cuts: Vec::new(), clogs: Vec::new() }
+        Self {
+            links,
+            brokers,
+            base,
+            storm: None,
+            cuts: Vec::new(),
+            clogs: Vec::new(),
+            peer_latency: Latency::Weighted(distribution::PEER_LATENCY),
+            client_latency: Latency::Weighted(distribution::WIRE_LATENCY),
+            arrivals: Vec::new(),
+        }
+    }
+
+    /// Replaces the latencies, and keeps the messages of each link in order, as TCP does.
+    pub(crate) fn set_latencies(&mut self, peer: Latency, client: Latency) {
+        self.peer_latency = peer;
+        self.client_latency = client;
+        self.arrivals = vec![0; self.links.len()];
+    }
+
+    /// Returns when a message arrives that its own latency would deliver at `at`.
+    pub(crate) fn arrival(&mut self, from: Endpoint, to: Endpoint, at: u64) -> u64 {
+        let Some(latest) = self.arrivals.get_mut((from * self.brokers + to) as usize) else { return at };
+        *latest = at.max(*latest);
+        *latest
     }
 
     /// Draws the deliveries of a message from one broker to another.
@@ -88,8 +116,8 @@ impl Net {
         let rng = &mut self.links[(from * self.brokers + to) as usize];
         let latency = |rng: &mut Rng| {
             let table = match rng.per_million(faults.slow) {
-                true => distribution::PEER_LATENCY_BAD,
-                false => distribution::PEER_LATENCY,
+                true => Latency::Weighted(distribution::PEER_LATENCY_BAD),
+                false => self.peer_latency,
             };
             clog + table.draw(rng)
         };

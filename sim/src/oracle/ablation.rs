@@ -50,6 +50,16 @@ impl Without {
         !self.0.contains(property)
     }
 
+    pub(super) fn extend(&mut self, other: Self) {
+        self.0.extend(other.0);
+    }
+
+    /// Whether any kind of fault is disabled.
+    #[doc(hidden)]
+    pub fn has_faults(&self) -> bool {
+        FAULTS.split(' ').any(|fault| self.0.contains(fault))
+    }
+
     /// Whether nothing is disabled.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -80,6 +80,16 @@ impl Oracles {
         self.registered.for_each(|oracle| hook(oracle, run, &mut self.findings));
     }
 
+    /// Disables more oracles or rules.
+    pub(crate) fn disable(&mut self, names: &[&str]) {
+        self.without.extend(Without::new(names).expect("the names are those of oracles or rules"));
+    }
+
+    /// Disables every oracle.
+    pub(crate) fn disable_all(&mut self) {
+        self.disable(&super::rule_sets().map(|(oracle, _)| oracle).collect::<Vec<_>>());
+    }
+
     /// Whether no rule and no fault is disabled.
     pub(crate) fn all_enabled(&self) -> bool {
         self.without.is_empty()

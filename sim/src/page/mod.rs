@@ -46,14 +46,11 @@ impl Provenance {
 impl Recording {
     /// Renders the run as an HTML document. The same run always gives the same document.
     pub fn to_html(&self, provenance: &Provenance, explanation: Option<&Explanation>) -> String {
-        let hash = |source: &str| {
-            format!("'sha256-{}'", BASE64.encode(ring::digest::digest(&ring::digest::SHA256, source.as_bytes())))
-        };
         let policy = format!(
             "default-src 'none'; style-src {} {}; script-src {}; base-uri 'none'; form-action 'none'",
-            hash(STYLESHEET),
-            hash(STYLE),
-            hash(SCRIPT)
+            source_hash(STYLESHEET),
+            source_hash(STYLE),
+            source_hash(SCRIPT)
         );
         let rule = self.outcome.findings.first().map_or(self.outcome.verdict.name(), |finding| &finding.property);
         let title = format!("{rule}, {} - tidelog-sim", provenance.source);
@@ -77,6 +74,11 @@ impl Recording {
             .script(Asset::Inline(SCRIPT))
             .render(body)
     }
+}
+
+/// Returns the expression that allows an inline style or script in a Content Security Policy.
+pub(crate) fn source_hash(source: &str) -> String {
+    format!("'sha256-{}'", BASE64.encode(ring::digest::digest(&ring::digest::SHA256, source.as_bytes())))
 }
 
 fn headline(recording: &Recording) -> Markup {

@@ -20,6 +20,30 @@ impl Table {
     }
 }
 
+/// The distribution of a latency, in microseconds.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Latency {
+    Weighted(Table),
+    /// From the first number to the second, inclusive.
+    Uniform(u64, u64),
+}
+
+impl Latency {
+    pub(crate) fn draw(self, rng: &mut Rng) -> u64 {
+        match self {
+            Self::Weighted(table) => table.draw(rng),
+            Self::Uniform(low, high) => rng.between(low, high),
+        }
+    }
+
+    pub(crate) fn max(self) -> u64 {
+        match self {
+            Self::Weighted(table) => table.0.iter().map(|row| row.2).max().unwrap_or(0),
+            Self::Uniform(_, high) => high,
+        }
+    }
+}
+
 /// The latency of a message between two brokers, in microseconds.
 pub(crate) const PEER_LATENCY: Table =
     Table(&[(700, 80, 400), (250, 400, 1_500), (45, 1_500, 8_000), (5, 8_000, 40_000)]);

@@ -11,6 +11,7 @@ mod draw;
 pub(crate) mod features;
 mod focus;
 mod groups;
+pub(crate) mod lab;
 mod liveness;
 pub(crate) mod plan;
 mod raw;

@@ -11,6 +11,8 @@ mod group_member;
 pub(crate) mod history;
 pub(crate) mod incarnations;
 mod invalid_requests;
+pub(crate) mod lab;
+pub(crate) mod ledger;
 mod long_poll;
 mod misbehaving_members;
 mod model_check;
@@ -152,6 +154,11 @@ fn group_clients(scenario: &Scenario, group: u32, spec: &GroupSpec, mutants: Mut
         )));
     }
     programs
+}
+
+/// Creates an operator that admits the brokers whose disks were replaced.
+pub(crate) fn operator(config: Config, rng: Rng) -> Box<dyn Program> {
+    Box::new(operator::Operator::new(config, rng, None))
 }
 
 /// Creates the Connect worker, if the scenario has one.

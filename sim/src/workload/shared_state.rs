@@ -6,6 +6,8 @@ use tidelog_properties::DetailedViolation;
 use tidelog_properties::model::Cluster;
 use tidelog_properties::transactions::StableOffsets;
 
+use crate::workload::ledger::Ledger;
+
 pub(crate) const MODEL_CHECK_CLIENT_ID: &str = "examiner";
 
 /// The state that the simulator and the model check client exchange.
@@ -76,6 +78,7 @@ pub(crate) struct Topic {
 /// brokers only.
 #[derive(Debug, Default)]
 pub(crate) struct SharedState {
+    pub(crate) lab: Ledger,
     pub(crate) model_check: ModelCheck,
     pub(crate) transactions: SharedTransactions,
     pub(crate) workers: SharedWorkers,

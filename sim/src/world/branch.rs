@@ -16,7 +16,8 @@ impl World {
 
     pub(super) fn reseed(&mut self, branch: u64) {
         let mut seeds = Rng::stream(self.scenario.seed, &[streams::BRANCH, branch]);
-        self.skipped_faults = (0..self.plan.faults.len()).filter(|_| seeds.per_mille(500)).collect();
+        let faults = self.lab.as_ref().map_or(self.plan.faults.len(), |lab| lab.fault_count());
+        self.skipped_faults = (0..faults).filter(|_| seeds.per_mille(500)).collect();
         self.hosts.iter_mut().for_each(|host| host.reseed(seeds.next_u64()));
         let own = [
             &mut self.nemesis,

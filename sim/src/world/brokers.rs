@@ -311,6 +311,7 @@ impl World {
         let node = broker_index + 1;
         if self.leaders.insert(group, NodeId(node)).is_some() {
             self.tally.leader_changes += 1;
+            self.lab.iter_mut().for_each(|lab| lab.counters.on_leader_change(self.now));
         }
         self.maybe_crash_after(broker_index, 10);
         self.redeliver(Kind::Ack(group), Some(broker_index));
@@ -373,17 +374,19 @@ impl World {
             match effect {
                 Effect::Respond { conn, id, response } => {
                     let response = self.take_sasl_reply(broker_index, conn, id).unwrap_or(response);
-                    let bytes = joined(response.encode());
+                    let replacement = self.intercept_lab_response(broker_index, conn, id);
+                    let sent = replacement.as_deref().unwrap_or(&response);
+                    let bytes = joined(sent.encode());
                     self.digest.word(conn.0);
                     self.digest.word(id.0);
                     self.digest.bytes(&bytes);
                     if self.trace.is_some() {
                         self.trace_line(Some(broker_index), || {
-                            trace::clipped(format!("  respond {conn:?} {id:?}: {:?}", response.body), 400)
+                            trace::clipped(format!("  respond {conn:?} {id:?}: {:?}", sent.body), 400)
                         });
                     }
                     let request = (NodeId(broker_index + 1), conn, id);
-                    self.if_recording(|scope| scope.response(request, &response, bytes.len()));
+                    self.if_recording(|scope| scope.response(request, sent, bytes.len()));
                     self.observe_response(broker_index, conn, id, &response);
                     self.respond(broker_index, incarnation, at, conn, bytes);
                 }
@@ -450,8 +453,11 @@ impl World {
             | DiskCommand::Discard { .. }
             | DiskCommand::Remove { .. } => true,
         };
+        if let (true, Some(lab)) = (syncs, &mut self.lab) {
+            lab.counters.on_sync();
+        }
         let rng = &mut host.disk_rng;
-        let mut latency = if syncs { distribution::DISK_SYNC } else { distribution::DISK_QUICK }.draw(rng);
+        let mut latency = if syncs { host.sync_latency.draw(rng) } else { distribution::DISK_QUICK.draw(rng) };
         if at < host.stalled_until {
             latency += distribution::DISK_STALL.draw(rng);
         }
@@ -633,8 +639,9 @@ impl World {
         // The OS closes the connections of a killed process. After a power loss the peers get no notification.
         if !power {
             for other in (0..self.scenario.brokers).filter(|other| *other != broker_index) {
-                let delay = distribution::PEER_LATENCY.draw(&mut self.lost_rng);
-                self.queue.push(self.now + delay, SimEvent::Lost { from: broker_index, to: other });
+                let delay = self.net.peer_latency.draw(&mut self.lost_rng);
+                let arrival = self.net.arrival(broker_index, other, self.now + delay);
+                self.queue.push(arrival, SimEvent::Lost { from: broker_index, to: other });
             }
         }
         self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_exit(cx));

@@ -33,7 +33,7 @@ impl World {
     pub(super) fn client_wake(&mut self, client: u32, at: u64) {
         let (fires, next_at) = self.clients[client as usize].alarm.due(at);
         if let Some(at) = next_at {
-            self.queue.push(at, SimEvent::ClientWake { client, at });
+            self.queue.push(at.max(self.now), SimEvent::ClientWake { client, at });
         }
         if fires {
             self.client_step(client, client::Input::Wake);
@@ -43,7 +43,7 @@ impl World {
     pub(super) fn program_wake(&mut self, client: u32, at: u64) {
         let (fires, next_at) = self.clients[client as usize].program_alarm.due(at);
         if let Some(at) = next_at {
-            self.queue.push(at, SimEvent::ProgramWake { client, at });
+            self.queue.push(at.max(self.now), SimEvent::ProgramWake { client, at });
         }
         if fires {
             let state = &mut self.clients[client as usize];
@@ -168,7 +168,7 @@ impl World {
         trace::client_bytes(&mut self.digest, &bytes);
         if let Some(wire) = self.wires.get_mut(&id) {
             let node = wire.broker + 1;
-            wire.up.send(self.now, bytes.clone(), &mut state.rng);
+            wire.up.send(self.now, bytes.clone(), self.net.client_latency, &mut state.rng);
             self.if_recording(|scope| scope.client_sent(id, (client, node), &bytes));
         }
         self.schedule(id, Direction::Up);
@@ -192,7 +192,7 @@ impl World {
         else {
             panic!("a client tried to connect to `{host}`, which is not a broker of this run");
         };
-        let latency = distribution::WIRE_LATENCY.draw(&mut self.clients[client as usize].rng);
+        let latency = self.net.client_latency.draw(&mut self.clients[client as usize].rng);
         let cut = self.net.is_cut(CLIENTS + client, broker_index) || self.net.is_cut(broker_index, CLIENTS + client);
         let at = self.now + latency;
         match self.hosts[broker_index as usize].process {
@@ -274,7 +274,7 @@ impl World {
             return;
         };
         let (broker_index, incarnation, client) = (wire.broker, wire.incarnation, wire.client);
-        let at = self.now + distribution::WIRE_LATENCY.draw(&mut self.clients[client as usize].rng);
+        let at = self.now + self.net.client_latency.draw(&mut self.clients[client as usize].rng);
         let Some(process) = self.hosts[broker_index as usize].alive(incarnation) else {
             self.queue.push(at, SimEvent::ClientHangsUp { wire: id });
             return;
@@ -398,6 +398,7 @@ impl World {
                     if skips.is_some_and(|skips| skips.apply(&mut decoded)) {
                         self.tally.fault("skipped_sequences");
                     }
+                    let decoded = self.intercept_lab_request(id, request, decoded);
                     let Some(decoded) = self.intercept_request(id, request, decoded) else { return };
                     self.deliver(broker_index, incarnation, Input::Request { conn, id: request, request: decoded });
                 }
@@ -415,7 +416,7 @@ impl World {
             return;
         };
         let rng = &mut self.clients[wire.client as usize].rng;
-        wire.down.send(at, bytes, rng);
+        wire.down.send(at, bytes, self.net.client_latency, rng);
         self.schedule(id, Direction::Down);
     }
 
@@ -426,7 +427,7 @@ impl World {
         if let Some(id) = self.wire_of(broker_index, incarnation, conn)
             && let Some(wire) = self.wires.get(&id)
         {
-            let late = distribution::WIRE_LATENCY.draw(&mut self.clients[wire.client as usize].rng);
+            let late = self.net.client_latency.draw(&mut self.clients[wire.client as usize].rng);
             self.queue.push(wire.down.drained().max(at) + late, SimEvent::Flushed { wire: id });
         }
     }
@@ -523,7 +524,7 @@ impl World {
             wire.down.sever();
         }
         let rng = &mut self.clients[wire.client as usize].rng;
-        let soon = self.now + distribution::WIRE_LATENCY.draw(rng);
+        let soon = self.now + self.net.client_latency.draw(rng);
         let up = soon.max(wire.up.drained() + 1);
         let down = soon.max(wire.down.drained() + 1);
         self.queue.push(if delivered { up } else { soon }, SimEvent::BrokerHangsUp { wire: id });

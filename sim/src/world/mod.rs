@@ -17,6 +17,7 @@ mod clients;
 mod connect_cluster;
 mod delayed_messages;
 mod full_disk;
+pub(crate) mod lab;
 mod liveness;
 mod logins;
 mod model_check;
@@ -115,6 +116,7 @@ enum SimEvent {
     CheckBootstrap,
     CorrectVoters { broker_index: u32 },
     Transaction(transaction_faults::TransactionFault),
+    Lab(lab::LabEvent),
 }
 
 /// A client process.
@@ -233,6 +235,7 @@ pub struct World {
     liveness: liveness::Liveness,
     transaction_check: transaction_check::TransactionCheck,
     transaction_faults: transaction_faults::TransactionFaults,
+    lab: Option<Box<lab::LabRun>>,
     /// The highest feature level that any broker has reported as active.
     level: FeatureLevel,
     /// UpdateFeatures requests that have not been rejected and so may be in the metadata log, by broker index and
@@ -250,10 +253,16 @@ const CHECK_EVERY: u32 = 500;
 
 impl World {
     /// Creates a world at time zero.
-    pub fn new(mut scenario: Scenario, mut plan: Plan, options: Options) -> Self {
+    pub fn new(scenario: Scenario, plan: Plan, options: Options) -> Self {
+        let mut world = Self::without_events(scenario, plan, options);
+        world.schedule_initial_events();
+        world
+    }
+
+    fn without_events(mut scenario: Scenario, mut plan: Plan, options: Options) -> Self {
         options.without.remove_faults(&mut scenario, &mut plan);
         let seed = scenario.seed;
-        let mut world = Self {
+        Self {
             now: 0,
             steps: 0,
             queue: crate::world::queue::Queue::new(),
@@ -306,6 +315,7 @@ impl World {
             liveness: liveness::Liveness::default(),
             transaction_check: transaction_check::TransactionCheck::default(),
             transaction_faults: transaction_faults::TransactionFaults::new(&scenario),
+            lab: None,
             level: FeatureLevel::FIRST,
             level_requests: BTreeSet::new(),
             mutants: options.mutants,
@@ -314,9 +324,7 @@ impl World {
             turns: scenario.turns.iter().copied().collect(),
             scenario,
             plan,
-        };
-        world.schedule_initial_events();
-        world
+        }
     }
 
     /// Schedules the broker and client starts, the planned faults, and the end of all faults.
@@ -384,9 +392,10 @@ impl World {
             };
             debug_assert!(at >= self.now, "virtual time went backwards");
             self.now = at;
+            let Some(event) = self.unless_client_is_paused(event) else { continue };
             // Filtering out the findings of disabled rules is slow, so it is not done after every event.
-            let check_now =
-                self.oracles.all_enabled() || matches!(event, SimEvent::InjectFault { .. } | SimEvent::Check);
+            let check_now = self.oracles.all_enabled()
+                || matches!(event, SimEvent::InjectFault { .. } | SimEvent::Check | SimEvent::Lab(_));
             self.dispatch(event);
             if (check_now && self.oracles.has_findings()) || self.was_cut_short() {
                 self.phase = Phase::Done;
@@ -428,6 +437,7 @@ impl World {
             SimEvent::CheckBootstrap => self.check_bootstrapped(),
             SimEvent::CorrectVoters { broker_index } => self.correct_voters(broker_index),
             SimEvent::Transaction(fault) => self.inject_transaction_fault(fault),
+            SimEvent::Lab(event) => self.on_lab_event(event),
         }
     }
 

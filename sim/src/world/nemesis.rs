@@ -36,7 +36,10 @@ impl World {
         if self.phase != Phase::Faults || self.skipped_faults.contains(&fault) {
             return;
         }
-        let fault = self.plan.faults[fault].fault.clone();
+        self.inject(self.plan.faults[fault].fault.clone());
+    }
+
+    pub(super) fn inject(&mut self, fault: Fault) {
         let id = self.next_fault;
         self.next_fault += 1;
         match &fault {
@@ -230,6 +233,11 @@ impl World {
         if self.hosts[broker_index as usize].member && (few || self.scenario.voters < 3) {
             return;
         }
+        self.replace_disk(fault, broker_index, down);
+    }
+
+    /// Cuts a broker's power, and restarts it with an empty disk.
+    pub(super) fn replace_disk(&mut self, fault: &Fault, broker_index: u32, down: u64) {
         self.record_fault(fault, Some(broker_index));
         let incarnation = self.end_process(broker_index, true);
         self.empty_disk(broker_index);
@@ -516,7 +524,7 @@ impl World {
     }
 
     /// Ends all faults: heals the network, restores the disks, and starts every broker that is down.
-    pub(super) fn heal(&mut self) {
+    pub(super) fn end_all_faults(&mut self) {
         self.add_to_timeline(None, "all faults end".to_owned());
         self.net.heal();
         for broker_index in 0..self.scenario.brokers {
@@ -547,6 +555,11 @@ impl World {
                 self.queue.push(at, SimEvent::Step { broker_index, incarnation, at });
             }
         }
+    }
+
+    /// Ends the fault phase.
+    pub(super) fn heal(&mut self) {
+        self.end_all_faults();
         self.add_client(workload::write_probe(&self.scenario), crate::scenario::SECOND);
         self.phase = Phase::Settling {
             deadline: self.now + self.scenario.settle,

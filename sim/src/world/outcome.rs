@@ -24,7 +24,8 @@ impl World {
         self.tally_work();
         let cut_short = self.was_cut_short();
         if !cut_short && !self.oracles.has_safety_findings() {
-            self.audit(self.oracles.has_findings());
+            // The consumers of a lab run never stop, so its brokers are not idle.
+            self.audit(self.oracles.has_findings() || self.lab.is_some());
             self.notify_run(|oracle, run, findings| oracle.on_finish(run, findings));
             self.oracles.findings.situations.iter().for_each(|name| self.tally.mark(name));
             self.record.transactions(self.now).situations().for_each(|name| self.tally.mark(name));
@@ -51,6 +52,7 @@ impl World {
         let verdict = match findings.first() {
             Some((verdict, _)) => *verdict,
             None if cut_short => Verdict::Pass,
+            None if self.lab.is_some() => return self.lab_outcome(),
             None if !self.did_enough_work() || !self.tally.touched_state() => Verdict::Vacuous,
             None => Verdict::Pass,
         };
@@ -173,7 +175,7 @@ impl World {
     }
 
     /// Selects the timeline entries that explain the first finding, and then replaces Raft group ids with names.
-    fn build_outcome(&mut self, verdict: Verdict, violations: Vec<DetailedViolation>) -> Outcome {
+    pub(super) fn build_outcome(&mut self, verdict: Verdict, violations: Vec<DetailedViolation>) -> Outcome {
         // A broker that panicked may have created partitions in the step whose events were lost.
         (0..self.scenario.brokers).for_each(|broker_index| self.learn_partition_names(broker_index));
         let violations: Vec<_> = violations.into_iter().map(|it| self.attribute(it)).collect();

@@ -41,6 +41,7 @@ impl World {
             self.oracles.notify(self.now, from, |oracle, cx| oracle.on_raft_message(cx, message));
         }
         let target = to.0 - 1;
+        self.lab.iter_mut().for_each(|lab| lab.counters.on_envelope(&envelope));
         self.if_recording(|scope| scope.envelope_sent(&envelope));
         self.intercept_envelope(broker_index, target, &mut envelope);
         let deliveries = self.net.deliveries(broker_index, target);
@@ -51,7 +52,8 @@ impl World {
         self.keep_for_redelivery(broker_index, target, &envelope);
         let copies = std::iter::repeat_n(Box::new(envelope), deliveries.iter().flatten().count());
         for ((delay, how), envelope) in deliveries.into_iter().flatten().zip(copies) {
-            self.queue.push(at + delay, SimEvent::Peer { sent: at, from: broker_index, to: target, envelope, how });
+            let arrival = self.net.arrival(broker_index, target, at + delay);
+            self.queue.push(arrival, SimEvent::Peer { sent: at, from: broker_index, to: target, envelope, how });
         }
     }
 

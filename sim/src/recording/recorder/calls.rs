@@ -81,9 +81,10 @@ impl Scope<'_> {
     pub(super) fn request(&mut self, wire: u64, (node, conn, id): (NodeId, ConnId, RequestId), request: &Request) {
         let Some(mut pending) = self.connection(wire).requests.remove(&id) else { return };
         let (client, broker, cause) = (pending.client, pending.broker, pending.latest);
-        // The `skipped_sequences` fault changes a request on its way.
+        // The `skipped_sequences` fault changes a request on its way. A placeholder of another API is not shown.
         let received = self.describe().request(request);
-        if !pending.description.text.ends_with(&received.text) {
+        let is_placeholder = self.recorder.recorded.calls[pending.call].api != request.header.api_key as i16;
+        if !is_placeholder && !pending.description.text.ends_with(&received.text) {
             pending.description = received;
         }
         pending.description = pending.description.about(Subject::Request(node, conn, id));

@@ -28,9 +28,9 @@ use crate::scenario::Scenario;
 use crate::scenario::plan::{Fault, Plan, TimedFault};
 use check::Location;
 
-const HEADER: &str = "tidelog-sim 2";
+pub(crate) const HEADER: &str = "tidelog-sim 2";
 const HEADER_WITHOUT_END: &str = "tidelog-sim 1";
-const END: &str = "end";
+pub(crate) const END: &str = "end";
 
 /// The scenario fields that are lists. Each item has its own line.
 const LISTS: [&str; 7] = ["topics", "producers", "consumers", "groups", "ending", "raw", "turns"];
@@ -87,7 +87,7 @@ pub use SavedFailure as Proof;
 
 impl SavedFailure {
     /// Formats the `failed` lines.
-    fn write(&self) -> String {
+    pub(crate) fn write(&self) -> String {
         let mutant = self.mutant.iter().map(|name| format!("failed mutant {name}\n"));
         let course = self
             .course
@@ -144,6 +144,15 @@ fn fields_of(scenario: &Scenario) -> Map<String, Value> {
 ///
 /// Returns a message that names the offending line, where there is one.
 pub fn parse(text: &str) -> Result<(Scenario, Plan), String> {
+    let mut parser = Parser::new();
+    for (line, number) in body_lines(text)? {
+        parser.line(number, line).map_err(|reason| format!("line {number}{reason}"))?;
+    }
+    parser.finish()
+}
+
+/// Checks the first and the last line of a saved run, and returns the others with their numbers.
+pub(crate) fn body_lines(text: &str) -> Result<impl Iterator<Item = (&str, usize)>, String> {
     let mut lines = content_lines(text);
     let first = lines.next().map(|(line, number)| (line.split_whitespace().collect::<Vec<_>>().join(" "), number));
     match first.as_ref().map(|(line, number)| (line.as_str(), number)) {
@@ -154,15 +163,11 @@ pub fn parse(text: &str) -> Result<(Scenario, Plan), String> {
         Some((other, number)) => return Err(format!("line {number}: expected `{HEADER}`, found `{other}`")),
         None => return Err("the file is empty".to_owned()),
     }
-    let mut parser = Parser::new();
-    for (line, number) in lines.filter(|(line, _)| *line != END) {
-        parser.line(number, line).map_err(|reason| format!("line {number}{reason}"))?;
-    }
-    parser.finish()
+    Ok(lines.filter(|(line, _)| *line != END))
 }
 
 /// Splits a line into its keyword, name and value.
-fn split_line(line: &str) -> Option<(&str, &str, &str)> {
+pub(crate) fn split_line(line: &str) -> Option<(&str, &str, &str)> {
     let (keyword, rest) = line.split_once(char::is_whitespace)?;
     let (name, value) = rest.trim_start().split_once(char::is_whitespace)?;
     Some((keyword, name, value.trim_start()))

@@ -1,0 +1,152 @@
+//! `report.html`: one page without scripts that makes no request.
+
+use std::collections::BTreeMap;
+
+use maud::{Markup, html};
+use tidelog_html::{Asset, Page, STYLESHEET, escape};
+
+use super::{Report, measure_chart, timeline_chart};
+use crate::page::source_hash;
+use crate::scenario::lab::measures::Measure;
+
+const STYLE: &str = include_str!("report.css");
+
+/// The measures in the table of runs.
+const RUN_COLUMNS: [Measure; 4] = [Measure::Unavailable, Measure::LatencyP99, Measure::Lost, Measure::Duplicated];
+/// The most failed runs that are listed at the top.
+const FAILURES_MAX: usize = 5;
+
+impl Report<'_> {
+    /// Renders the page. `title` names the experiment, and `version` the simulator.
+    pub fn to_html(&self, title: &str, version: &str) -> String {
+        let policy = format!(
+            "default-src 'none'; style-src {} {}; base-uri 'none'; form-action 'none'",
+            source_hash(STYLESHEET),
+            source_hash(STYLE)
+        );
+        let body = html! {
+            main {
+                (self.header(title, version))
+                (timeline_chart::render(self))
+                (measure_chart::render(self))
+                (self.summary())
+                (self.run_table())
+                (self.settings())
+                p.muted {
+                    "The simulator models the latency of networks and disks. It does not model CPU load or bandwidth, "
+                    "so these figures say nothing about maximum throughput."
+                }
+            }
+        };
+        let title = format!("{title} - tidelog-sim lab");
+        let page = Page::new(&title).content_security_policy(&policy);
+        page.style(Asset::Inline(STYLESHEET)).style(Asset::Inline(STYLE)).render(body)
+    }
+
+    fn header(&self, title: &str, version: &str) -> Markup {
+        let failed: Vec<_> = self.runs.iter().filter(|run| run.outcome.code() != 0).collect();
+        html! {
+            header {
+                h1 { (escape(title)) }
+                p {
+                    @if failed.is_empty() {
+                        span.badge.ok { "all runs passed" }
+                    } @else {
+                        span.badge.error { (failed.len()) " of " (self.runs.len()) " runs failed" }
+                    }
+                    span.muted {
+                        " Points: " (self.experiment.points().len()) " · seeds for each: " (self.runs_of(0).len())
+                        " · tidelog-sim " (version)
+                    }
+                }
+                @for run in failed.iter().take(FAILURES_MAX) {
+                    p.failure {
+                        span.badge.error { (run.outcome.name()) } " "
+                        (escape(run.outcome.findings.first().map_or("", |finding| &finding.sentence)))
+                        br; code { (escape(&run.replay)) }
+                    }
+                }
+            }
+        }
+    }
+
+    fn summary(&self) -> Markup {
+        let points = 0..self.experiment.points().len();
+        let is_measured = |measure: &&Measure| points.clone().any(|point| self.spread(point, **measure).is_some());
+        html! {
+            section #summary {
+                h2 { "Median and range of each measure" }
+                div.scrolls tabindex="0" {
+                    table {
+                        thead { tr { th { "Measure" } @for point in points.clone() { th.number { (self.point_name(point)) } } } }
+                        tbody {
+                            @for &measure in Measure::ALL.iter().filter(is_measured) {
+                                tr {
+                                    th scope="row" title=(measure.about()) { (measure.name()) }
+                                    @for point in points.clone() {
+                                        td.number { (self.spread(point, measure).map(|it| it.format(measure)).unwrap_or_default()) }
+                                    }
+                                }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    fn run_table(&self) -> Markup {
+        html! {
+            details #runs {
+                summary { "Runs and their replay commands" }
+                div.scrolls tabindex="0" {
+                    table {
+                        thead {
+                            tr {
+                                th { "verdict" }
+                                @for measure in RUN_COLUMNS { th.number { (measure.name()) } }
+                                th { "replay" }
+                            }
+                        }
+                        tbody {
+                            @for run in &self.runs {
+                                tr {
+                                    td { span.badge.error[run.outcome.code() != 0] { (run.outcome.name()) } }
+                                    @for measure in RUN_COLUMNS {
+                                        td.number { (run.measurements.get(measure).map(|it| measure.format(it)).unwrap_or_default()) }
+                                    }
+                                    td { code { (escape(&run.replay)) } }
+                                }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Lists every effective setting, with all the values that it has in the sweep.
+    fn settings(&self) -> Markup {
+        let mut keys = Vec::new();
+        let mut values: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+        for (key, value) in self.experiment.points().iter().flat_map(|point| point.spec.settings()) {
+            let known = values.entry(key).or_default();
+            if known.is_empty() {
+                keys.push(key.as_str());
+            }
+            if !known.contains(&value.as_str()) {
+                known.push(value);
+            }
+        }
+        html! {
+            details #settings {
+                summary { "Effective settings" }
+                table {
+                    @for key in keys {
+                        tr { th scope="row" { code { (escape(key)) } } td { (escape(&values[key].join(" | "))) } }
+                    }
+                }
+            }
+        }
+    }
+}

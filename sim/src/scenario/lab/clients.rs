@@ -1,0 +1,193 @@
+//! The tables `[producer.NAME]` and `[consumer.NAME]`. Their configs start from the defaults of tidelog's client.
+
+use tidelog_core::client::{Assignor, Config, GroupConfig, IsolationLevel, OffsetSpec, TransactionConfig};
+use tidelog_core::time::Duration;
+
+use super::cluster::{Topic, find_topic};
+use super::error::{Invalid, LabError};
+use super::section::Section;
+use super::values::{self, HOUR, INT_MAX};
+
+/// The most producers and consumer instances. The network has room for some more clients, which the lab adds itself.
+pub(super) const CLIENTS_MAX: u32 = 32;
+
+/// A producer that sends records at a fixed rate.
+#[derive(Clone, Debug)]
+pub(crate) struct Producer {
+    pub(crate) name: String,
+    /// The position of its topic in the file.
+    pub(crate) topic: usize,
+    /// Records per second.
+    pub(crate) rate: u64,
+    /// The size of a record's value, in bytes.
+    pub(crate) size: usize,
+    /// The number of records after which it stops, if any.
+    pub(crate) records: Option<u64>,
+    pub(crate) config: Config,
+    pub(crate) transactions: Option<Transactions>,
+}
+
+/// The settings of a transactional producer.
+#[derive(Clone, Debug)]
+pub(crate) struct Transactions {
+    pub(crate) config: TransactionConfig,
+    /// How long a transaction stays open, in microseconds.
+    pub(crate) commit_every: u64,
+}
+
+/// A consumer, or several that share the partitions in a group.
+#[derive(Clone, Debug)]
+pub(crate) struct Consumer {
+    pub(crate) name: String,
+    /// The position of its topic in the file.
+    pub(crate) topic: usize,
+    pub(crate) instances: u32,
+    pub(crate) config: Config,
+    pub(crate) isolation: IsolationLevel,
+    pub(crate) poll_records: usize,
+    pub(crate) group: Option<Group>,
+}
+
+/// A consumer's membership in a group.
+#[derive(Clone, Debug)]
+pub(crate) struct Group {
+    pub(crate) config: GroupConfig,
+    pub(crate) commit_every: Duration,
+}
+
+fn read_topic(section: &mut Section<'_>, topics: &[Topic]) -> Result<usize, LabError> {
+    match topics {
+        [only] => section.or("topic", &only.name, |name| find_topic(name, topics)),
+        _ => section.required("topic", |name| find_topic(name, topics)),
+    }
+}
+
+/// Reads the configs that producers and consumers share.
+fn read_common(name: &str, section: &mut Section<'_>) -> Result<Config, LabError> {
+    let mut config = Config { client_id: name.to_owned(), ..Config::new(Vec::new()) };
+    section.millis("request.timeout.ms", &mut config.request_timeout, 1)?;
+    section.millis("retry.backoff.ms", &mut config.retry_backoff, 1)?;
+    section.millis("metadata.max.age.ms", &mut config.metadata_max_age, 1)?;
+    Ok(config)
+}
+
+impl Producer {
+    pub(super) fn read(name: &str, section: &mut Section<'_>, topics: &[Topic]) -> Result<Self, LabError> {
+        let topic = read_topic(section, topics)?;
+        let rate = section.or("rate", 100, |text| values::integer(text, 1, 100_000))?;
+        let size = section.or("size", 100, |text| values::integer(text, 8, 8 << 20))?;
+        let records = section.optional("records", |text| values::integer(text, 0, INT_MAX))?;
+        let (config, transaction) = section.table("config", |config| read_producer_config(name, config))?;
+        let transactions = match transaction {
+            Some(config) => {
+                let commit_every = section.or("commit_every", "100ms", |text| values::duration(text, 0, HOUR))?;
+                Some(Transactions { config, commit_every })
+            }
+            None if section.item("commit_every").is_some() => {
+                return Err(section.error("commit_every", "needs a `transactional.id` in the producer's config"));
+            }
+            None => None,
+        };
+        Ok(Self { name: name.to_owned(), topic, rate, size, records, config, transactions })
+    }
+
+    /// Returns the number of records that are due within `duration` microseconds.
+    pub(crate) fn records_in(&self, duration: u64) -> u64 {
+        (self.rate * duration).div_ceil(crate::scenario::SECOND).min(self.records.unwrap_or(u64::MAX))
+    }
+}
+
+fn read_producer_config(name: &str, it: &mut Section<'_>) -> Result<(Config, Option<TransactionConfig>), LabError> {
+    let mut config = read_common(name, it)?;
+    config.acks = it.or("acks", "all", |text| values::choice(text, &[("all", -1), ("-1", -1), ("1", 1), ("0", 0)]))?;
+    config.idempotent = it.or("enable.idempotence", config.acks == -1, values::flag)?;
+    if config.idempotent && config.acks != -1 {
+        return Err(it.error("enable.idempotence", "needs acks = \"all\""));
+    }
+    config.retries = config.retries.min(INT_MAX as u32);
+    it.number("retries", &mut config.retries, 0, INT_MAX)?;
+    it.number("max.in.flight.requests.per.connection", &mut config.max_in_flight, 1, INT_MAX)?;
+    it.millis("delivery.timeout.ms", &mut config.delivery_timeout, 1)?;
+    it.millis("linger.ms", &mut config.linger, 0)?;
+    it.number("batch.size", &mut config.batch_bytes, 0, INT_MAX)?;
+    it.number("buffer.memory", &mut config.buffer_bytes, 1, INT_MAX)?;
+    let Some(id) = it.optional("transactional.id", values::name)? else {
+        return match it.item("transaction.timeout.ms") {
+            Some(_) => Err(it.missing(&["transactional.id"], it.error("transactional.id", "is missing"))),
+            None => Ok((config, None)),
+        };
+    };
+    if !config.idempotent {
+        return Err(it.error("transactional.id", "needs acks = \"all\" and enable.idempotence = true"));
+    }
+    let mut transaction = TransactionConfig::new(id);
+    it.millis("transaction.timeout.ms", &mut transaction.timeout, 1)?;
+    Ok((config, Some(transaction)))
+}
+
+impl Consumer {
+    pub(super) fn read(name: &str, section: &mut Section<'_>, topics: &[Topic]) -> Result<Self, LabError> {
+        let topic = read_topic(section, topics)?;
+        let group = section.optional("group", values::name)?;
+        let instances = section.or("instances", 1, |text| values::integer(text, 1, CLIENTS_MAX.into()))?;
+        if instances > 1 && group.is_none() {
+            return Err(section.missing(&["group"], section.error("instances", "needs a `group`")));
+        }
+        section.table("config", |it| {
+            let mut config = read_common(name, it)?;
+            it.millis("fetch.max.wait.ms", &mut config.fetch_max_wait, 1)?;
+            it.number("fetch.min.bytes", &mut config.fetch_min_bytes, 1, INT_MAX)?;
+            it.number("fetch.max.bytes", &mut config.fetch_max_bytes, 1, INT_MAX)?;
+            it.number("max.partition.fetch.bytes", &mut config.fetch_partition_max_bytes, 1, INT_MAX)?;
+            let poll_records = it.or("max.poll.records", 500, |text| values::integer(text, 1, INT_MAX))?;
+            let levels = [IsolationLevel::ReadUncommitted, IsolationLevel::ReadCommitted].map(|it| (it.name(), it));
+            let isolation = it.or("isolation.level", levels[0].0, |text| values::choice(text, &levels))?;
+            if it.peek("group.id").is_some() {
+                return Err(it.error("group.id", "is not a config here; set the consumer's `group`"));
+            }
+            let group = match (group, GROUP_KEYS.iter().find(|key| it.peek(key).is_some())) {
+                (Some(group), _) => Some(Group::read(group, it)?),
+                (None, Some(key)) => return Err(it.error(key, "needs the consumer's `group`")),
+                (None, None) => None,
+            };
+            Ok(Self { name: name.to_owned(), topic, instances, config, isolation, poll_records, group })
+        })
+    }
+}
+
+/// The configs that [`Group::read`] reads.
+const GROUP_KEYS: [&str; 8] = [
+    "group.protocol",
+    "group.instance.id",
+    "session.timeout.ms",
+    "heartbeat.interval.ms",
+    "max.poll.interval.ms",
+    "partition.assignment.strategy",
+    "auto.offset.reset",
+    "auto.commit.interval.ms",
+];
+
+impl Group {
+    fn read(group: String, it: &mut Section<'_>) -> Result<Self, LabError> {
+        let mut config = GroupConfig::new(group);
+        it.or("group.protocol", "classic", |text| values::choice(text, &[("classic", ())]))?;
+        config.instance = it.optional("group.instance.id", values::name)?;
+        it.millis("session.timeout.ms", &mut config.session, 1)?;
+        it.millis("heartbeat.interval.ms", &mut config.heartbeat, 1)?;
+        if config.heartbeat >= config.session {
+            return Err(it.error("session.timeout.ms", "must be above `heartbeat.interval.ms`"));
+        }
+        it.millis("max.poll.interval.ms", &mut config.rebalance, 1)?;
+        let default: Vec<&str> = config.assignors.iter().map(|assignor| assignor.name()).collect();
+        config.assignors = it.or("partition.assignment.strategy", default.join(","), assignors)?;
+        let resets = [("earliest", OffsetSpec::Earliest), ("latest", OffsetSpec::Latest)];
+        config.reset = it.or("auto.offset.reset", "earliest", |text| values::choice(text, &resets))?;
+        let mut commit_every = Duration::from_secs(5);
+        it.millis("auto.commit.interval.ms", &mut commit_every, 0)?;
+        Ok(Self { config, commit_every })
+    }
+}
+
+fn assignors(text: &str) -> Result<Vec<Assignor>, Invalid> {
+    text.split(',').map(|name| values::choice(name, &Assignor::ALL.map(|it| (it.name(), it)))).collect()
+}

@@ -1,0 +1,175 @@
+//! The tables `[cluster]` and `[topic.NAME]`.
+
+use tidelog_core::broker::{GroupSettings, Options, Settings, TransactionSettings};
+use tidelog_core::controller::configs::{self, DEFINITIONS, Overrides, TopicConfig};
+use tidelog_core::level::FeatureLevel;
+use tidelog_core::time::Duration;
+
+use super::error::{Invalid, LabError, suggestion};
+use super::section::Section;
+use super::values::{self, INT_MAX};
+use crate::random::distribution::Latency;
+use crate::scenario::SECOND;
+use crate::scenario::shape::BROKERS_MAX;
+
+/// The most partitions of all topics.
+pub(super) const PARTITIONS_MAX: u32 = 1_000;
+/// Simulated disks are in memory, so journal files are smaller than a node's.
+const JOURNAL_FILE_BYTES: u64 = 4 << 20;
+/// The partitions of each internal topic. A node's 50 would take most of a run's time.
+const INTERNAL_PARTITIONS: i32 = 3;
+/// A node's default for `journal.bulk.min.batch.bytes`.
+const BULK_BATCH_BYTES_MIN: u64 = 128 * 1024;
+
+/// The brokers, their network and their disks.
+#[derive(Clone, Debug)]
+pub(crate) struct Cluster {
+    pub(crate) brokers: u32,
+    pub(crate) network_latency: Latency,
+    pub(crate) client_latency: Latency,
+    pub(crate) disk_sync: Latency,
+    pub(crate) auto_create: bool,
+    pub(crate) settings: Settings,
+    pub(crate) options: Options,
+}
+
+/// A topic that exists before time starts.
+#[derive(Clone, Debug)]
+pub(crate) struct Topic {
+    pub(crate) name: String,
+    pub(crate) partitions: i32,
+    pub(crate) replication: u32,
+    pub(crate) overrides: Overrides,
+    /// The configs that result from the overrides and the brokers' defaults.
+    pub(crate) config: TopicConfig,
+}
+
+impl Cluster {
+    pub(super) fn read(section: &mut Section<'_>) -> Result<Self, LabError> {
+        let mut settings = Settings {
+            journal_file_bytes: JOURNAL_FILE_BYTES,
+            journal_file_bytes_first: JOURNAL_FILE_BYTES / 4,
+            journal_rest_bytes: 2 * JOURNAL_FILE_BYTES,
+            sector_bytes: Settings::simulation().sector_bytes,
+            ..Settings::node()
+        };
+        let brokers = section.or("brokers", 3, |text| values::integer(text, 1, BROKERS_MAX.into()))?;
+        let ticks = u64::from(settings.election_ticks_min);
+        let default = values::show_duration(settings.tick.0 * ticks);
+        let timeout = section.or("election_timeout", default, |text| values::duration(text, 10_000, 30 * SECOND))?;
+        settings.tick = Duration::from_micros(timeout / ticks);
+        let network = section.peek("network_latency").and_then(|item| item.scalar()).unwrap_or("200us..1ms");
+        let mut cluster = Self {
+            brokers,
+            network_latency: section.or("network_latency", network, values::latency)?,
+            client_latency: section.or("client_latency", network, values::latency)?,
+            disk_sync: section.or("disk_sync", "1ms..3ms", values::latency)?,
+            auto_create: true,
+            settings,
+            options: Options::default(),
+        };
+        section.table("config", |config| cluster.read_config(config))?;
+        Ok(cluster)
+    }
+
+    /// Reads the broker settings that have an effect in a simulation.
+    fn read_config(&mut self, config: &mut Section<'_>) -> Result<(), LabError> {
+        let Self { brokers, settings, options, .. } = self;
+        config.millis("broker.session.timeout.ms", &mut options.broker_session_timeout, 1)?;
+        config.millis("replica.lag.time.max.ms", &mut options.replica_lag_time_max, 1)?;
+        let bulk_bytes = options.bulk_batch_bytes_min.insert(BULK_BATCH_BYTES_MIN);
+        config.number("journal.bulk.min.batch.bytes", bulk_bytes, 0, INT_MAX)?;
+        self.auto_create = config.or("auto.create.topics.enable", true, values::flag)?;
+        config.number("num.partitions", &mut settings.defaults.partitions, 1, PARTITIONS_MAX.into())?;
+        config.number("default.replication.factor", &mut settings.defaults.replication_factor, 1, i16::MAX.into())?;
+        config.millis("log.retention.check.interval.ms", &mut settings.retention_look_every, 1)?;
+        read_groups(config, &mut settings.groups, *brokers)?;
+        config.number("offsets.topic.segment.bytes", &mut options.offsets_segment_bytes, 1, INT_MAX)?;
+        read_transactions(config, &mut options.transactions, *brokers)?;
+        for definition in DEFINITIONS {
+            let Some(key) = definition.broker_name else { continue };
+            if let Some(value) = config.optional(key, |text| topic_config(definition.name, text))? {
+                settings.topics.insert(definition.name.to_owned(), value);
+            }
+        }
+        configs::validate_all(&settings.topics, FeatureLevel::NEWEST)
+            .map_err(|error| config.error("", format_args!("is invalid: {error}")))
+    }
+}
+
+fn read_groups(config: &mut Section<'_>, groups: &mut GroupSettings, brokers: u32) -> Result<(), LabError> {
+    let delay = groups.initial_delay.insert(Duration::from_millis(if brokers > 1 { 500 } else { 0 }));
+    config.millis("group.initial.rebalance.delay.ms", delay, 0)?;
+    config.millis("group.min.session.timeout.ms", &mut groups.session_min, 0)?;
+    config.millis("group.max.session.timeout.ms", &mut groups.session_max, 0)?;
+    config.number("group.max.size", &mut groups.size_max, 1, INT_MAX)?;
+    groups.offsets_partitions = INTERNAL_PARTITIONS;
+    config.number("offsets.topic.num.partitions", &mut groups.offsets_partitions, 1, PARTITIONS_MAX.into())?;
+    groups.offsets_replicas = brokers.min(3) as u16;
+    config.number("offsets.topic.replication.factor", &mut groups.offsets_replicas, 1, brokers.into())?;
+    let mut minutes = groups.offsets_retention.as_millis() / 60_000;
+    config.number("offsets.retention.minutes", &mut minutes, 1, INT_MAX)?;
+    groups.offsets_retention = Duration::from_secs(minutes * 60);
+    config.millis("offsets.retention.check.interval.ms", &mut groups.offsets_look_every, 1)?;
+    config.number("offset.metadata.max.bytes", &mut groups.metadata_bytes_max, 0, INT_MAX)
+}
+
+fn read_transactions(config: &mut Section<'_>, it: &mut TransactionSettings, brokers: u32) -> Result<(), LabError> {
+    config.millis("transaction.max.timeout.ms", &mut it.timeout_max, 1)?;
+    config.millis("transactional.id.expiration.ms", &mut it.id_expiration, 1)?;
+    it.log_partitions = INTERNAL_PARTITIONS;
+    config.number("transaction.state.log.num.partitions", &mut it.log_partitions, 1, PARTITIONS_MAX.into())?;
+    it.log_replicas = brokers.min(3) as u16;
+    config.number("transaction.state.log.replication.factor", &mut it.log_replicas, 1, brokers.into())?;
+    config.number("transaction.state.log.segment.bytes", &mut it.log_segment_bytes, 1, INT_MAX)
+}
+
+fn topic_config(name: &str, value: &str) -> Result<String, Invalid> {
+    configs::validate(name, value, FeatureLevel::NEWEST).map_err(|error| match error {
+        configs::ConfigError::Invalid { why, .. } => Invalid(why),
+        other => Invalid(other.to_string()),
+    })?;
+    Ok(value.to_owned())
+}
+
+impl Topic {
+    pub(super) fn read(name: &str, section: &mut Section<'_>, cluster: &Cluster) -> Result<Self, LabError> {
+        if name.starts_with("__") {
+            return Err(section.error("", "has a name that starts with `__`, which is reserved for internal topics"));
+        }
+        let defaults = &cluster.settings.defaults;
+        let partitions =
+            section.or("partitions", defaults.partitions, |text| values::integer(text, 1, PARTITIONS_MAX.into()))?;
+        let brokers = cluster.brokers;
+        let replication = section.or("replication", brokers.min(defaults.replication_factor as u32), |text| {
+            let number = if text == "all" { Ok(brokers) } else { values::integer(text, 1, brokers.into()) };
+            number.map_err(|_| Invalid(format!("expected \"all\", or 1 to {brokers}, the number of brokers")))
+        })?;
+        let overrides = section.table("config", |config| {
+            let mut overrides = Overrides::new();
+            for definition in DEFINITIONS {
+                let name = definition.name;
+                match config.optional(name, |text| topic_config(name, text))? {
+                    Some(value) => drop(overrides.insert(name.to_owned(), value)),
+                    None => {
+                        let inherited = cluster.settings.topics.get(name).map(String::as_str);
+                        config.note(name, inherited.unwrap_or(definition.default_at(FeatureLevel::NEWEST)));
+                    }
+                }
+            }
+            configs::validate_all(&overrides, FeatureLevel::NEWEST)
+                .map_err(|error| config.error("", format_args!("is invalid: {error}")))?;
+            Ok(overrides)
+        })?;
+        let config = TopicConfig::of(&overrides, &cluster.settings.topics);
+        Ok(Self { name: name.to_owned(), partitions, replication, overrides, config })
+    }
+}
+
+/// Returns the position of the topic with this name.
+pub(super) fn find_topic(name: &str, topics: &[Topic]) -> Result<usize, Invalid> {
+    topics.iter().position(|topic| topic.name == name).ok_or_else(|| {
+        let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
+        Invalid(format!("unknown topic; {}", suggestion(name, &names)))
+    })
+}

@@ -1,0 +1,118 @@
+//! The measures of a lab run, and the table `[expect]`, which bounds them.
+
+use super::error::LabError;
+use super::section::Section;
+use super::values::{self, HOUR};
+
+macro_rules! measures {
+    ($($variant:ident, $name:literal, $is_duration:literal, $about:literal;)*) => {
+        /// A number that the lab measures in each run.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+        #[non_exhaustive]
+        pub enum Measure {
+            $(#[doc = $about] $variant,)*
+        }
+
+        impl Measure {
+            /// All measures, in the order of the columns of `runs.csv`.
+            pub const ALL: &[Self] = &[$(Self::$variant),*];
+
+            /// Returns the measure's name in `[expect]`.
+            pub fn name(self) -> &'static str {
+                match self { $(Self::$variant => $name,)* }
+            }
+
+            /// Whether the measure is a time in microseconds, rather than a count.
+            pub fn is_duration(self) -> bool {
+                match self { $(Self::$variant => $is_duration,)* }
+            }
+
+            /// Returns a short description.
+            pub fn about(self) -> &'static str {
+                match self { $(Self::$variant => $about,)* }
+            }
+        }
+    };
+}
+
+measures! {
+    Unavailable, "unavailable", true, "Longest wait of a partition for an acknowledgement";
+    LatencyP50, "latency_p50", true, "Median time to the acknowledgement";
+    LatencyP99, "latency_p99", true, "99th percentile of the time to the acknowledgement";
+    LatencyMax, "latency_max", true, "Longest time to the acknowledgement";
+    DeliveryP50, "delivery_p50", true, "Median time to the consumer";
+    DeliveryP99, "delivery_p99", true, "99th percentile of the time to the consumer";
+    DeliveryMax, "delivery_max", true, "Longest time to the consumer";
+    Sent, "sent", false, "Records that producers sent";
+    Acknowledged, "acknowledged", false, "Records that were acknowledged or committed";
+    Failed, "failed", false, "Records that were rejected or aborted";
+    Unknown, "unknown", false, "Records whose outcome the producer never learned";
+    Lost, "lost", false, "Acknowledged records that are not in the log";
+    Unreadable, "unreadable", false, "Acknowledged records in partitions that cannot be read";
+    Duplicated, "duplicated", false, "Extra copies of records in the log";
+    Received, "received", false, "Records that consumers received, without repeats";
+    Redelivered, "redelivered", false, "Records that a consumer or its group received again";
+    Missed, "missed", false, "Acknowledged, stored records that a consumer never received";
+    Elections, "elections", false, "Changes of leader in all Raft groups";
+    Messages, "messages", false, "Messages between brokers";
+    Bytes, "bytes", false, "Bytes between brokers";
+    Syncs, "syncs", false, "Disk syncs of all brokers";
+}
+
+impl Measure {
+    /// Formats a value of this measure for a reader. A duration is rounded to three digits, and has a unit.
+    pub fn format(self, value: u64) -> String {
+        if !self.is_duration() {
+            return value.to_string();
+        }
+        let step = 10_u64.pow(value.max(1).ilog10().saturating_sub(2));
+        values::show_duration((value + step / 2) / step * step)
+    }
+}
+
+/// A bound on a measure, which must hold in every run.
+#[derive(Clone, Debug)]
+pub(crate) struct Expectation {
+    /// The key in `[expect]`.
+    pub(crate) key: String,
+    pub(crate) measure: Measure,
+    pub(crate) min: u64,
+    pub(crate) max: u64,
+}
+
+impl Expectation {
+    pub(super) fn read_all(section: &mut Section<'_>) -> Result<Vec<Self>, LabError> {
+        let mut all = Vec::new();
+        for &measure in Measure::ALL {
+            for suffix in ["", "_max", "_min"] {
+                let key = format!("{}{suffix}", measure.name());
+                let bound = section.optional(&key, |text| match measure.is_duration() {
+                    true => values::duration(text, 0, 24 * HOUR),
+                    false => values::integer(text, 0, i64::MAX),
+                })?;
+                let Some(bound) = bound else { continue };
+                let (min, max) = match suffix {
+                    "_min" => (bound, u64::MAX),
+                    "" if !measure.is_duration() => (bound, bound),
+                    _ => (0, bound),
+                };
+                all.push(Self { key, measure, min, max });
+            }
+        }
+        Ok(all)
+    }
+
+    /// Describes the allowed values.
+    pub(crate) fn describe(&self) -> String {
+        match (self.min, self.max) {
+            (min, max) if min == max => self.show(min),
+            (min, u64::MAX) => format!("at least {}", self.show(min)),
+            (_, max) => format!("at most {}", self.show(max)),
+        }
+    }
+
+    /// Formats a value of the measure exactly.
+    pub(crate) fn show(&self, value: u64) -> String {
+        if self.measure.is_duration() { values::show_duration(value) } else { value.to_string() }
+    }
+}

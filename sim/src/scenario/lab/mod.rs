@@ -1,0 +1,229 @@
+//! The settings of a lab run, read from a lab file.
+//!
+//! Unlike a drawn [`Scenario`], they are the same for every seed: a seed changes only timing.
+
+pub(crate) mod clients;
+pub(crate) mod cluster;
+pub(crate) mod document;
+pub(crate) mod error;
+pub(crate) mod faults;
+pub(crate) mod measures;
+pub(crate) mod section;
+pub(crate) mod values;
+
+use clients::{CLIENTS_MAX, Consumer, Producer};
+use cluster::{Cluster, PARTITIONS_MAX, Topic};
+use document::Item;
+use error::{LabError, quoted, suggestion};
+use faults::{Action, Context, LabFault, LabTarget, Trigger};
+use measures::Expectation;
+use section::{EffectiveSettings, Section};
+use values::HOUR;
+
+use super::{SECOND, Scenario, TopicSpec, no_timestamp_limit};
+
+/// The keys of a file. `seeds` and `sweep` belong to the experiment, which removes them.
+const KEYS: &[&str] = &[
+    "duration",
+    "seeds",
+    "settle",
+    "allow_data_loss",
+    "cluster",
+    "topic",
+    "producer",
+    "consumer",
+    "fault",
+    "sweep",
+    "expect",
+];
+
+/// The most records, and the most bytes of their values, in one run. All replicas are in memory.
+const RECORDS_MAX: u64 = 1_000_000;
+const BYTES_MAX: u64 = 256 << 20;
+
+/// The validated settings of a lab run: its cluster, topics, clients, faults and expectations. Together with a seed
+/// they determine the run. See [`World::with_lab`](crate::World::with_lab).
+#[derive(Clone, Debug)]
+pub struct LabSpec {
+    /// The keys as the user wrote them.
+    pub(crate) document: Item,
+    settings: EffectiveSettings,
+    /// How long producers send and faults fire, in microseconds.
+    pub(crate) duration: u64,
+    /// How long brokers and clients may take to recover afterwards, in microseconds.
+    pub(crate) settle: u64,
+    pub(crate) allow_data_loss: bool,
+    pub(crate) cluster: Cluster,
+    pub(crate) topics: Vec<Topic>,
+    pub(crate) producers: Vec<Producer>,
+    pub(crate) consumers: Vec<Consumer>,
+    pub(crate) faults: Vec<LabFault>,
+    pub(crate) expectations: Vec<Expectation>,
+}
+
+impl LabSpec {
+    /// Validates a document without a sweep.
+    pub(crate) fn new(document: Item) -> Result<Self, LabError> {
+        let mut settings = Vec::new();
+        let mut root = Section::root(&document, &mut settings);
+        root.expect_only(KEYS)?;
+        if let Some(key) = ["seeds", "sweep"].into_iter().find(|key| root.peek(key).is_some()) {
+            return Err(root.error(key, "applies to a whole experiment, so it cannot be set for one run"));
+        }
+        let duration = root.or("duration", "10s", |text| values::duration(text, SECOND / 10, HOUR))?;
+        let settle = root.or("settle", "120s", |text| values::duration(text, SECOND, HOUR))?;
+        let allow_data_loss = root.or("allow_data_loss", false, values::flag)?;
+        let cluster = root.table("cluster", Cluster::read)?;
+        let topics = root.named("topic", |name, section| Topic::read(name, section, &cluster))?;
+        if topics.iter().map(|topic| i64::from(topic.partitions)).sum::<i64>() > PARTITIONS_MAX.into() {
+            return Err(root.error("topic", format_args!("may have at most {PARTITIONS_MAX} partitions in all")));
+        }
+        let producers = root.named("producer", |name, section| Producer::read(name, section, &topics))?;
+        let consumers = root.named("consumer", |name, section| Consumer::read(name, section, &topics))?;
+        check_clients(&root, &producers, &consumers, duration)?;
+        let faults = faults::read_all(&mut root, Context { duration, brokers: cluster.brokers, topics: &topics })?;
+        let expectations = root.table("expect", Expectation::read_all)?;
+        let spec = Self {
+            document,
+            settings,
+            duration,
+            settle,
+            allow_data_loss,
+            cluster,
+            topics,
+            producers,
+            consumers,
+            faults,
+            expectations,
+        };
+        spec.check_wipes()?;
+        Ok(spec)
+    }
+
+    /// Returns a copy in which the key with this dotted path has another value. A string needs no quotes.
+    ///
+    /// # Errors
+    ///
+    /// If the key is unknown, or the value is invalid.
+    pub fn with(&self, path: &str, value: &str) -> Result<Self, LabError> {
+        let mut document = self.document.clone();
+        document.set(path, Item::parse_argument(value))?;
+        Self::new(document)
+    }
+
+    /// Returns the dotted path and the effective value of every key, including those that have their default.
+    pub fn settings(&self) -> &[(String, String)] {
+        &self.settings
+    }
+
+    /// Returns how long producers send and faults fire, in microseconds.
+    pub fn duration(&self) -> u64 {
+        self.duration
+    }
+
+    /// Checks that faults name only the file's own clients, groups and transactional ids. Call it unless other clients
+    /// will join the run.
+    ///
+    /// # Errors
+    ///
+    /// Returns the first unknown name.
+    pub fn check_names(&self) -> Result<(), LabError> {
+        let producers = self.producers.iter().map(|it| it.name.as_str());
+        let clients: Vec<&str> = producers.chain(self.consumers.iter().map(|it| it.name.as_str())).collect();
+        let groups: Vec<&str> = self.consumers.iter().flat_map(|it| &it.group).map(|it| &*it.config.group).collect();
+        let transactional = self.producers.iter().flat_map(|it| &it.transactions);
+        let ids: Vec<&str> = transactional.map(|it| it.config.transactional_id.as_str()).collect();
+        for fault in &self.faults {
+            let target = match &fault.target {
+                Some(LabTarget::Client(name)) => Some(("client", name, &clients)),
+                Some(LabTarget::GroupCoordinator(name)) => Some(("group", name, &groups)),
+                Some(LabTarget::TransactionCoordinator(name)) => Some(("transactional id", name, &ids)),
+                _ => None,
+            };
+            let sender = match &fault.trigger {
+                Trigger::On { client: Some(name), .. } => Some(("client", name, &clients)),
+                _ => None,
+            };
+            let mut names = target.into_iter().chain(sender);
+            if let Some((kind, name, known)) = names.find(|(_, name, known)| !known.contains(&name.as_str())) {
+                let message = format!("unknown {kind} {} in a fault; {}", quoted(name), suggestion(name, known));
+                return Err(LabError::new(fault.line, message));
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses more wipes than the smallest Raft group survives. Whether a disk is refilled between two wipes depends
+    /// on the seed, so all of them count.
+    fn check_wipes(&self) -> Result<(), LabError> {
+        let Cluster { settings, options, .. } = &self.cluster;
+        let internal = [settings.groups.offsets_replicas, options.transactions.log_replicas].map(u32::from);
+        let replicas = self.topics.iter().map(|topic| topic.replication).chain(internal).min().unwrap_or(1);
+        let survived = (replicas as usize - 1) / 2;
+        let mut wipes = self.faults.iter().filter(|fault| matches!(fault.action, Action::Wipe)).enumerate();
+        match wipes.find(|(earlier, fault)| *earlier >= survived || matches!(fault.trigger, Trigger::Every(_))) {
+            Some((_, fault)) if !self.allow_data_loss => Err(LabError::new(
+                fault.line,
+                format!(
+                    "this wipe can destroy a majority: a partition with a replication factor of {replicas} survives \
+                     the loss of {survived} of its disks; set `allow_data_loss = true` to count the lost records"
+                ),
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the scenario of a run: the cluster and the topics that the oracles must know, without any workload or
+    /// drawn fault.
+    pub fn scenario(&self, seed: u64) -> Scenario {
+        let topic = |topic: &Topic| TopicSpec {
+            name: topic.name.clone(),
+            partitions: topic.partitions.cast_unsigned(),
+            replication: topic.replication,
+            deletions: 0,
+            min_insync: topic.config.min_insync_replicas.cast_unsigned().min(topic.replication),
+            late: 0,
+            ahead_max_ms: no_timestamp_limit(),
+            behind_max_ms: no_timestamp_limit(),
+            kept_ms: 0,
+            kept_bytes: 0,
+        };
+        let mut scenario = Scenario::baseline(seed);
+        scenario.brokers = self.cluster.brokers;
+        scenario.voters = self.cluster.brokers;
+        scenario.chaos = self.duration;
+        scenario.settle = self.settle;
+        scenario.topics = self.topics.iter().map(topic).collect();
+        scenario.auto_create = self.cluster.auto_create;
+        scenario.sizes.tick = self.cluster.settings.tick.0;
+        scenario.sizes.journal_files = self.cluster.settings.journal_files_target;
+        scenario
+    }
+}
+
+fn check_clients(
+    root: &Section<'_>,
+    producers: &[Producer],
+    consumers: &[Consumer],
+    duration: u64,
+) -> Result<(), LabError> {
+    if producers.len() as u32 + consumers.iter().map(|it| it.instances).sum::<u32>() > CLIENTS_MAX {
+        let message = format!("a file may have at most {CLIENTS_MAX} producers and consumer instances");
+        return Err(LabError::new(root.line_of("consumer").max(root.line_of("producer")), message));
+    }
+    if let Some(both) = consumers.iter().find(|consumer| producers.iter().any(|it| it.name == consumer.name)) {
+        return Err(root.error("consumer", format_args!("uses the name `{}`, which a producer has", both.name)));
+    }
+    let records: u64 = producers.iter().map(|it| it.records_in(duration)).sum();
+    let bytes: u64 = producers.iter().map(|it| it.records_in(duration) * it.size as u64).sum();
+    if records > RECORDS_MAX || bytes > BYTES_MAX {
+        let message = format!(
+            "the producers would send {records} records of {} MiB in all, and the limits are {RECORDS_MAX} and {} MiB; \
+             lower `rate`, `size` or `duration`",
+            bytes >> 20,
+            BYTES_MAX >> 20
+        );
+        return Err(LabError::new(root.line_of("producer"), message));
+    }
+    Ok(())
+}

@@ -1,0 +1,91 @@
+//! The clients of a lab run: the producers and consumers of its file, and those that set up and read back its topics.
+
+mod admin;
+mod consumer;
+mod producer;
+mod reader;
+
+use std::collections::BTreeMap;
+
+use tidelog_core::client::{Config, Failure};
+use tidelog_core::rng::Rng;
+use tidelog_core::time::Duration;
+
+use crate::random::streams;
+use crate::scenario::lab::LabSpec;
+use crate::workload::ledger::{Ledger, Subscriber};
+use crate::workload::program::Program;
+
+/// The delay before a failed call is repeated, in microseconds.
+const RETRY_BACKOFF: u64 = 100_000;
+
+/// A producer or a consumer instance of a lab file.
+pub(crate) struct NamedProgram {
+    pub(crate) name: String,
+    pub(crate) program: Box<dyn Program>,
+    /// A consumer's position in [`Ledger::subscribers`].
+    pub(crate) subscriber: Option<usize>,
+}
+
+/// Adds the bootstrap servers and a seed to a client's config.
+pub(crate) fn connected(config: Config, spec: &LabSpec, rng: &mut Rng) -> Config {
+    let bootstrap = (1..=spec.cluster.brokers).map(|node| (format!("broker-{node}"), 9092)).collect();
+    Config { bootstrap, seed: rng.next_u64(), ..config }
+}
+
+/// Returns the config of a client that the lab adds itself. Its timeouts are short, but allow for the slowest network.
+pub(crate) fn own_config(name: &str, spec: &LabSpec, seed: u64) -> Config {
+    let cluster = &spec.cluster;
+    let round_trips = 10 * (cluster.client_latency.max() + cluster.network_latency.max() + cluster.disk_sync.max());
+    let request_timeout = Duration(Duration::from_secs(2).0 + round_trips);
+    let delivery_timeout = Duration(2 * request_timeout.0);
+    let config = Config { client_id: name.to_owned(), request_timeout, delivery_timeout, ..Config::new(Vec::new()) };
+    connected(config, spec, &mut Rng::stream(seed, &[streams::LAB, 0]))
+}
+
+pub(crate) fn topic_creator(spec: &LabSpec, seed: u64) -> Box<dyn Program> {
+    Box::new(admin::TopicCreator::new(own_config("lab-admin", spec, seed), &spec.topics))
+}
+
+pub(crate) fn final_read(spec: &LabSpec, seed: u64) -> Box<dyn Program> {
+    Box::new(reader::FinalRead::new(own_config("lab-reader", spec, seed), spec))
+}
+
+/// Creates the producers and consumers of a file, and registers the consumers in the ledger.
+pub(crate) fn programs(spec: &LabSpec, seed: u64, ledger: &mut Ledger) -> Vec<NamedProgram> {
+    let mut programs = Vec::new();
+    let mut rng = Rng::stream(seed, &[streams::LAB, 1]);
+    for (index, mut producer) in spec.producers.iter().cloned().enumerate() {
+        producer.config = connected(producer.config, spec, &mut rng);
+        let name = producer.name.clone();
+        let topic = spec.topics[producer.topic].clone();
+        let program = Box::new(producer::RateProducer::new(index, producer, topic, &mut rng));
+        programs.push(NamedProgram { name, program, subscriber: None });
+    }
+    let mut subscribers = BTreeMap::new();
+    for consumer in &spec.consumers {
+        let owner = consumer.group.as_ref().map_or((false, &consumer.name), |group| (true, &group.config.group));
+        let subscriber = *subscribers.entry((owner, consumer.topic)).or_insert_with(|| {
+            ledger.subscribers.push(Subscriber { topic: consumer.topic, ..Subscriber::default() });
+            ledger.subscribers.len() - 1
+        });
+        for instance in 1..=consumer.instances {
+            let mut own = consumer.clone();
+            own.config = connected(own.config, spec, &mut rng);
+            if let Some(id) = own.group.as_mut().and_then(|group| group.config.instance.as_mut()) {
+                *id += &format!("-{instance}");
+            }
+            let program = Box::new(consumer::SteadyConsumer::new(subscriber, own, spec.topics[consumer.topic].clone()));
+            programs.push(NamedProgram { name: consumer.name.clone(), program, subscriber: Some(subscriber) });
+        }
+    }
+    programs
+}
+
+/// Formats the result of [`Program::waiting_for`].
+fn waiting_for(awaited: &str, label: &str, last_failure: Option<&Failure>) -> String {
+    match last_failure {
+        Some(failure) => format!("{awaited} ({label}; last failure: {failure})"),
+        None => format!("{awaited} ({label})"),
+    }
+}

@@ -1,0 +1,107 @@
+//! What became of each record of the lab's producers. The measures of a run are computed from it.
+//!
+//! Times are in virtual microseconds.
+
+use std::collections::BTreeMap;
+
+use tidelog_core::client::Consumed;
+
+use crate::workload::incarnations::number;
+
+/// The position of a topic in the lab file, and a partition index.
+pub(crate) type Partition = (usize, i32);
+
+/// The result of a send, as its producer knows it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum SendResult {
+    /// Acknowledged or, in a transaction, committed. It has its offset if the broker reported one.
+    Acknowledged(Option<i64>),
+    Failed,
+    Unknown,
+    /// The producer was killed first.
+    Abandoned,
+}
+
+/// One record.
+#[derive(Debug)]
+pub(crate) struct Entry {
+    /// The position of its producer in the lab file.
+    pub(crate) producer: usize,
+    pub(crate) partition: Partition,
+    /// When the producer's rate called for it.
+    pub(crate) due: u64,
+    /// When the producer took it up. That is later than `due` only after a pause.
+    pub(crate) sent: u64,
+    pub(crate) result: Option<(u64, SendResult)>,
+    /// How often the final read found it.
+    pub(crate) copies: u64,
+}
+
+/// A consumer, or all consumers of one topic in one group.
+#[derive(Debug, Default)]
+pub(crate) struct Subscriber {
+    pub(crate) topic: usize,
+    /// When each record was first received.
+    pub(crate) received: BTreeMap<u64, u64>,
+    pub(crate) redelivered: u64,
+    /// The highest position in each partition.
+    pub(crate) positions: BTreeMap<i32, i64>,
+}
+
+/// The records of a lab run.
+#[derive(Debug, Default)]
+pub(crate) struct Ledger {
+    /// When the experiment starts and ends. `None` until it starts.
+    pub(crate) window: Option<(u64, u64)>,
+    /// The records, by the number at the start of their values.
+    pub(crate) entries: BTreeMap<u64, Entry>,
+    pub(crate) subscribers: Vec<Subscriber>,
+    /// The log start offset of each partition that the final read has completed.
+    pub(crate) log_starts: BTreeMap<Partition, i64>,
+    /// The highest acknowledged offset in each partition.
+    acknowledged: BTreeMap<Partition, i64>,
+}
+
+/// Returns the key of the record with this number.
+pub(super) fn key(id: u64) -> String {
+    format!("record-{id}")
+}
+
+impl Ledger {
+    pub(super) fn complete(&mut self, id: u64, now: u64, result: SendResult) {
+        let entry = self.entries.get_mut(&id).expect("a producer completes only the records that it has sent");
+        entry.result = Some((now, result));
+        if let SendResult::Acknowledged(Some(offset)) = result {
+            let highest = self.acknowledged.entry(entry.partition).or_default();
+            *highest = offset.max(*highest);
+        }
+    }
+
+    /// Ends the pending sends of a producer that is killed.
+    pub(crate) fn abandon(&mut self, producer: usize, now: u64) {
+        for entry in self.entries.values_mut().filter(|entry| entry.producer == producer) {
+            entry.result.get_or_insert((now, SendResult::Abandoned));
+        }
+    }
+
+    /// Returns the number of a record that was read from `topic`, unless another application wrote it.
+    pub(super) fn identify(&self, topic: usize, record: &Consumed) -> Option<u64> {
+        let id = number(record.value.as_deref())?;
+        let is_ours = self.entries.get(&id)?.partition.0 == topic && record.key.as_deref() == Some(key(id).as_bytes());
+        is_ours.then_some(id)
+    }
+
+    pub(super) fn receive(&mut self, subscriber: usize, record: &Consumed, now: u64) {
+        let Some(id) = self.identify(self.subscribers[subscriber].topic, record) else { return };
+        let subscriber = &mut self.subscribers[subscriber];
+        subscriber.redelivered += u64::from(subscriber.received.contains_key(&id));
+        subscriber.received.entry(id).or_insert(now);
+    }
+
+    /// Whether a subscriber has read past every acknowledged record.
+    pub(crate) fn has_caught_up(&self, subscriber: usize) -> bool {
+        let Subscriber { topic, positions, .. } = &self.subscribers[subscriber];
+        let mut acknowledged = self.acknowledged.range((*topic, 0)..=(*topic, i32::MAX));
+        acknowledged.all(|((_, index), offset)| positions.get(index).is_some_and(|position| position > offset))
+    }
+}

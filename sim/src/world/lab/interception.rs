@@ -1,0 +1,160 @@
+//! Watches the requests of named clients, for the triggers `on` and for the faults `lose_response` and `error`.
+//!
+//! Both faults happen outside the view of the oracles. They see a lost response as it leaves the broker. In place of a
+//! rejected request the broker gets an ApiVersions request, so that the rejection keeps its place among the responses.
+
+use std::collections::BTreeMap;
+
+use tidelog_core::id::{ConnId, RequestId};
+use tidelog_core::kafka::messages::ApiVersionsRequest;
+use tidelog_core::kafka::{ApiKey, ErrorCode, Request, RequestBody, RequestHeader, Response};
+
+use super::rejections::rejection;
+use super::targets::{Cause, Victim};
+use super::{LabEvent, Stage};
+use crate::scenario::lab::faults::{Action, LabTarget, Trigger};
+use crate::world::{SimEvent, World};
+
+/// A fault that waits for requests.
+#[derive(Debug)]
+struct Armed {
+    /// The position of the fault in the file.
+    fault: usize,
+    /// The name of the clients whose requests it takes, unless it takes those of all.
+    client: Option<String>,
+    /// The broker whose requests it takes, unless it takes those of all.
+    broker_index: Option<u32>,
+    /// The time until which it takes every request. `None` if it takes only one.
+    until: Option<u64>,
+    has_struck: bool,
+}
+
+/// What happens to the response to a request.
+#[derive(Debug)]
+enum Interception {
+    Lost,
+    Replaced(Box<Response>),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Interceptions {
+    armed: Vec<Armed>,
+    /// The intercepted requests, by connection.
+    pending: BTreeMap<(u64, RequestId), Interception>,
+}
+
+impl World {
+    /// Returns the request that the broker gets in place of one that has arrived on a connection.
+    pub(in crate::world) fn intercept_lab_request(&mut self, wire: u64, id: RequestId, request: Request) -> Request {
+        let (Some(lab), Some(connection)) = (&self.lab, self.wires.get(&wire)) else { return request };
+        let cause = Cause { client: connection.client, broker_index: connection.broker };
+        let watches = lab.stage == Stage::Running && lab.clients.name(cause.client).is_some();
+        if matches!(&request.body, RequestBody::InitProducerId(init) if init.transactional_id.is_some()) {
+            // The model of this oracle has no transaction markers, and any topic of a lab run may get some.
+            self.oracles.disable(&["producers"]);
+        }
+        if !watches {
+            return request;
+        }
+        let api = request.header.api_key;
+        self.count_request(api, cause);
+        if matches!(&request.body, RequestBody::Produce(produce) if produce.acks == 0) {
+            return request;
+        }
+        let Some(error) = self.take_armed(api, cause) else { return request };
+        let node = cause.broker_index + 1;
+        let Some(error) = error else {
+            self.add_client_fault(cause.client, &format!("will lose the {api:?} response of broker {node}"), None);
+            self.lab_mut().interceptions.pending.insert((wire, id), Interception::Lost);
+            return request;
+        };
+        self.add_client_fault(cause.client, &format!("gets {} for {api:?} from broker {node}", error.name()), None);
+        let process = self.hosts[cause.broker_index as usize].process.as_ref();
+        let response = rejection(&request, error, || process?.broker.inspect().metadata());
+        self.lab_mut().interceptions.pending.insert((wire, id), Interception::Replaced(Box::new(response)));
+        Request {
+            header: RequestHeader { api_key: ApiKey::ApiVersions, api_version: 0, ..request.header },
+            body: RequestBody::ApiVersions(ApiVersionsRequest::default()),
+            bytes: request.bytes,
+            batches: Vec::new(),
+        }
+    }
+
+    /// Fires the faults whose trigger is this request.
+    fn count_request(&mut self, api: ApiKey, cause: Cause) {
+        for fault in 0..self.lab().spec.faults.len() {
+            let lab = self.lab_mut();
+            let spec = &lab.spec.faults[fault];
+            let Trigger::On { request, nth, ref client, after } = spec.trigger else { continue };
+            if request != api || client.as_deref().is_some_and(|name| lab.clients.name(cause.client) != Some(name)) {
+                continue;
+            }
+            lab.faults.progress[fault].requests += 1;
+            if lab.faults.progress[fault].requests != nth {
+                continue;
+            }
+            // An interception must start in time for this request. Other faults must not end the broker or the
+            // connection while the request is being delivered.
+            if after == 0 && matches!(spec.action, Action::Intercept { .. }) {
+                self.fire_lab_fault(fault, Some(cause));
+            } else {
+                self.queue.push(self.now + after, SimEvent::Lab(LabEvent::Fire { fault, cause: Some(cause) }));
+            }
+        }
+    }
+
+    pub(super) fn start_interception(&mut self, fault: usize, victim: Option<Victim>) {
+        let now = self.now;
+        let lab = self.lab_mut();
+        let spec = &lab.spec.faults[fault];
+        let client = match (&spec.target, &spec.trigger) {
+            (Some(LabTarget::Client(name)), _) => Some(name.clone()),
+            (_, Trigger::On { client, .. }) => client.clone(),
+            _ => None,
+        };
+        let broker_index = if let Some(Victim::Broker(index)) = victim { Some(index) } else { None };
+        let until = (spec.lasts > 0).then_some(now + spec.lasts);
+        // A repeated fault does not pile up while no request comes.
+        lab.interceptions.armed.retain(|armed| armed.fault != fault);
+        lab.interceptions.armed.push(Armed { fault, client, broker_index, until, has_struck: false });
+    }
+
+    /// Returns the error of the first fault that takes a request, or `Some(None)` if that fault loses the response.
+    fn take_armed(&mut self, api: ApiKey, cause: Cause) -> Option<Option<ErrorCode>> {
+        let now = self.now;
+        let lab = self.lab_mut();
+        let all = &mut lab.interceptions.armed;
+        all.retain(|armed| armed.until.map_or(!armed.has_struck, |until| now < until));
+        let (armed, error) = all.iter_mut().find_map(|armed| {
+            let Action::Intercept { request, error } = lab.spec.faults[armed.fault].action else { return None };
+            let takes = request == api
+                && armed.broker_index.is_none_or(|index| index == cause.broker_index)
+                && armed.client.as_deref().is_none_or(|name| lab.clients.name(cause.client) == Some(name));
+            takes.then_some((armed, error))
+        })?;
+        let Armed { fault, until, .. } = *armed;
+        if !std::mem::replace(&mut armed.has_struck, true) {
+            self.note_fired(fault, until.map_or(0, |until| until - now));
+        }
+        Some(error)
+    }
+
+    /// Returns the response that the client gets in place of the broker's, if a fault replaces it.
+    pub(in crate::world) fn intercept_lab_response(
+        &mut self,
+        broker_index: u32,
+        conn: ConnId,
+        id: RequestId,
+    ) -> Option<Box<Response>> {
+        let pending = &mut self.lab.as_mut()?.interceptions.pending;
+        let wire = *self.hosts[broker_index as usize].process.as_ref()?.connections.get(&conn)?;
+        match pending.remove(&(wire, id))? {
+            Interception::Replaced(response) => Some(response),
+            Interception::Lost => {
+                // The severed stream drops the response.
+                self.break_wire(wire, false);
+                None
+            }
+        }
+    }
+}

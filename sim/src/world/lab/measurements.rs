@@ -1,0 +1,248 @@
+//! Computes the measures and the timeline of a lab run from its ledger and from the world's counters.
+
+use std::collections::BTreeMap;
+
+use tidelog_core::peer::Envelope;
+
+use crate::scenario::lab::measures::Measure;
+use crate::workload::ledger::{Entry, Ledger, Partition, SendResult};
+
+/// The results of a lab run. Times are in microseconds since the start of the experiment.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Measurements {
+    values: BTreeMap<Measure, u64>,
+    /// One entry for each [`Interval::LENGTH`] of the experiment.
+    pub timeline: Vec<Interval>,
+    /// The faults that fired, in order.
+    pub faults: Vec<FiredFault>,
+}
+
+/// What became of the records that were due in one interval, and what happened in it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Interval {
+    /// The number of records that were due.
+    pub sent: u64,
+    /// The number of those that were acknowledged, at any time.
+    pub acknowledged: u64,
+    /// The median time until their acknowledgement.
+    pub latency_p50: Option<u64>,
+    /// The longest time until their acknowledgement.
+    pub latency_max: Option<u64>,
+    /// The longest time until a consumer first received one of them.
+    pub delivery_max: Option<u64>,
+    /// The number of acknowledgements that arrived in the interval, for records of any interval.
+    pub throughput: u64,
+    /// The number of changes of leader.
+    pub elections: u64,
+    /// The number of faults that were active at some time in the interval.
+    pub faults: u64,
+}
+
+impl Interval {
+    /// The length of an interval, in microseconds.
+    pub const LENGTH: u64 = 100_000;
+}
+
+/// A fault that fired.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct FiredFault {
+    /// Its kind and target as the file spells them.
+    pub label: String,
+    /// When it fired.
+    pub at: u64,
+    /// How long it lasted.
+    pub lasts: u64,
+}
+
+/// Counts the work of the brokers during the experiment.
+#[derive(Debug, Default)]
+pub(in crate::world) struct Counters {
+    pub(super) is_counting: bool,
+    elections: Vec<u64>,
+    messages: u64,
+    bytes: u64,
+    syncs: u64,
+}
+
+impl Counters {
+    pub(in crate::world) fn on_leader_change(&mut self, now: u64) {
+        self.elections.extend(self.is_counting.then_some(now));
+    }
+
+    pub(in crate::world) fn on_envelope(&mut self, envelope: &Envelope) {
+        if self.is_counting {
+            self.messages += 1;
+            self.bytes += envelope.encode().iter().map(|slice| slice.len() as u64).sum::<u64>();
+        }
+    }
+
+    pub(in crate::world) fn on_sync(&mut self) {
+        self.syncs += u64::from(self.is_counting);
+    }
+}
+
+impl Measurements {
+    /// Returns the value of a measure, or `None` if the run has none, such as a latency without any acknowledgement.
+    pub fn get(&self, measure: Measure) -> Option<u64> {
+        self.values.get(&measure).copied()
+    }
+
+    /// Measures a run at the time `now`. `was_read` says whether its final read is over.
+    pub(super) fn new(ledger: &Ledger, counters: &Counters, fired: &[FiredFault], now: u64, was_read: bool) -> Self {
+        let mut it = Self::default();
+        let Some((start, end)) = ledger.window else { return it };
+        let end = end.min(now);
+        let relative = |fault: &FiredFault| FiredFault {
+            label: fault.label.clone(),
+            at: fault.at - start,
+            lasts: fault.lasts.min(end - fault.at),
+        };
+        it.faults = fired.iter().map(relative).collect();
+        it.timeline = timeline(ledger, counters, &it.faults, start, end);
+        it.measure_sends(ledger, now);
+        it.measure_deliveries(ledger, was_read);
+        if was_read {
+            it.measure_log(ledger);
+        }
+        it.values.extend([
+            (Measure::Elections, counters.elections.len() as u64),
+            (Measure::Messages, counters.messages),
+            (Measure::Bytes, counters.bytes),
+            (Measure::Syncs, counters.syncs),
+        ]);
+        it
+    }
+
+    fn measure_sends(&mut self, ledger: &Ledger, now: u64) {
+        let entries = || ledger.entries.values();
+        let latencies: Vec<u64> = entries().filter_map(latency).collect();
+        let sent = ledger.entries.len() as u64;
+        let acknowledged = latencies.len() as u64;
+        let failed = entries().filter(|entry| matches!(entry.result, Some((_, SendResult::Failed)))).count() as u64;
+        self.values.extend([
+            (Measure::Sent, sent),
+            (Measure::Acknowledged, acknowledged),
+            (Measure::Failed, failed),
+            (Measure::Unknown, sent - acknowledged - failed),
+        ]);
+        self.add_percentiles([Measure::LatencyP50, Measure::LatencyP99, Measure::LatencyMax], latencies);
+        let mut partitions: BTreeMap<Partition, Vec<&Entry>> = BTreeMap::new();
+        entries().for_each(|entry| partitions.entry(entry.partition).or_default().push(entry));
+        let longest = partitions.values().map(|entries| longest_wait(entries, now)).max();
+        self.values.extend(longest.map(|longest| (Measure::Unavailable, longest)));
+    }
+
+    fn measure_deliveries(&mut self, ledger: &Ledger, was_read: bool) {
+        if ledger.subscribers.is_empty() {
+            return;
+        }
+        let delays: Vec<u64> = deliveries(ledger).map(|(entry, at)| at - entry.due).collect();
+        self.values.insert(Measure::Received, delays.len() as u64);
+        self.values.insert(Measure::Redelivered, ledger.subscribers.iter().map(|it| it.redelivered).sum());
+        self.add_percentiles([Measure::DeliveryP50, Measure::DeliveryP99, Measure::DeliveryMax], delays);
+        if was_read {
+            let stored = ledger.entries.iter().filter(|(_, entry)| entry.copies > 0 && latency(entry).is_some());
+            let missed = stored.map(|(id, entry)| {
+                let readers = ledger.subscribers.iter().filter(|it| it.topic == entry.partition.0);
+                readers.filter(|it| !it.received.contains_key(id)).count() as u64
+            });
+            self.values.insert(Measure::Missed, missed.sum());
+        }
+    }
+
+    fn measure_log(&mut self, ledger: &Ledger) {
+        let [mut lost, mut unreadable, mut duplicated] = [0; 3];
+        for entry in ledger.entries.values() {
+            duplicated += entry.copies.saturating_sub(1);
+            let (Some((_, SendResult::Acknowledged(offset))), 0) = (entry.result, entry.copies) else { continue };
+            match ledger.log_starts.get(&entry.partition) {
+                None => unreadable += 1,
+                // Retention has deleted the record, or may have if its offset is unknown.
+                Some(start) if offset.unwrap_or(0) < *start => {}
+                Some(_) => lost += 1,
+            }
+        }
+        self.values.extend([
+            (Measure::Lost, lost),
+            (Measure::Unreadable, unreadable),
+            (Measure::Duplicated, duplicated),
+        ]);
+    }
+
+    fn add_percentiles(&mut self, measures: [Measure; 3], mut values: Vec<u64>) {
+        values.sort_unstable();
+        for (measure, percent) in measures.into_iter().zip([50, 99, 100]) {
+            self.values.extend(percentile(&values, percent).map(|value| (measure, value)));
+        }
+    }
+}
+
+/// Returns the nearest-rank percentile of sorted values.
+pub(crate) fn percentile(sorted: &[u64], percent: usize) -> Option<u64> {
+    sorted.get((sorted.len() * percent).div_ceil(100).checked_sub(1)?).copied()
+}
+
+fn latency(entry: &Entry) -> Option<u64> {
+    if let Some((at, SendResult::Acknowledged(_))) = entry.result { Some(at - entry.due) } else { None }
+}
+
+/// Returns each first delivery of a record to a subscriber, with its time.
+fn deliveries(ledger: &Ledger) -> impl Iterator<Item = (&Entry, u64)> {
+    ledger.subscribers.iter().flat_map(|it| &it.received).map(|(id, at)| (&ledger.entries[id], *at))
+}
+
+/// Returns the longest time in which a partition had been sent a record and acknowledged none. A failed send does not
+/// end that time, but the death of the last waiting producer does.
+fn longest_wait(entries: &[&Entry], now: u64) -> u64 {
+    let ends = entries.iter().map(|entry| entry.result.unwrap_or((now, SendResult::Unknown)));
+    let mut events: Vec<(u64, Option<SendResult>)> = entries.iter().map(|entry| (entry.sent, None)).collect();
+    events.extend(ends.map(|(at, result)| (at, Some(result))));
+    // The sort is stable, so a send stays before its own end.
+    events.sort_by_key(|(at, _)| *at);
+    let mut longest = 0;
+    let mut pending = 0;
+    let mut since = None;
+    for (at, result) in events {
+        longest = longest.max(at - *since.get_or_insert(at));
+        pending += if result.is_some() { -1 } else { 1 };
+        match result {
+            Some(SendResult::Acknowledged(_) | SendResult::Abandoned) if pending == 0 => since = None,
+            Some(SendResult::Acknowledged(_)) => since = Some(at),
+            _ => {}
+        }
+    }
+    longest
+}
+
+fn timeline(ledger: &Ledger, counters: &Counters, faults: &[FiredFault], start: u64, end: u64) -> Vec<Interval> {
+    let mut timeline = vec![Interval::default(); (end - start).div_ceil(Interval::LENGTH) as usize];
+    let mut latencies = vec![Vec::new(); timeline.len()];
+    let index = |at: u64| ((at - start) / Interval::LENGTH) as usize;
+    let mut update =
+        |index: usize, change: &dyn Fn(&mut Interval)| timeline.get_mut(index).into_iter().for_each(change);
+    for entry in ledger.entries.values() {
+        update(index(entry.due), &|it| it.sent += 1);
+        if let Some((latency, latencies)) = latency(entry).zip(latencies.get_mut(index(entry.due))) {
+            latencies.push(latency);
+            update(index(entry.due + latency), &|it| it.throughput += 1);
+        }
+    }
+    for (entry, at) in deliveries(ledger) {
+        update(index(entry.due), &|it| it.delivery_max = it.delivery_max.max(Some(at - entry.due)));
+    }
+    counters.elections.iter().for_each(|at| update(index(*at), &|it| it.elections += 1));
+    for fault in faults {
+        let last = start + fault.at + fault.lasts.saturating_sub(1);
+        (index(start + fault.at)..=index(last)).for_each(|index| update(index, &|it| it.faults += 1));
+    }
+    for (interval, mut latencies) in timeline.iter_mut().zip(latencies) {
+        latencies.sort_unstable();
+        interval.acknowledged = latencies.len() as u64;
+        interval.latency_p50 = percentile(&latencies, 50);
+        interval.latency_max = latencies.last().copied();
+    }
+    timeline
+}

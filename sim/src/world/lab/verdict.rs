@@ -1,0 +1,120 @@
+//! The verdict on a lab run. A failed oracle comes first, then an experiment that did not happen as written, then a
+//! failed expectation.
+
+use tidelog_properties::{DetailedViolation, Details, Fact};
+
+use super::Stage;
+use super::measurements::Measurements;
+use crate::report::verdict::{Outcome, Verdict};
+use crate::scenario::lab::faults::{Action, LabFault, Trigger};
+use crate::scenario::lab::values::show_duration;
+use crate::world::World;
+
+/// The start of the property of a finding that is a failed expectation of the user, not a failure of tidelog.
+const EXPECTATION: &str = "expect:";
+
+/// The exit code for a failed expectation.
+const EXPECTATION_CODE: u8 = 8;
+
+impl Outcome {
+    /// Whether this is a lab run in which tidelog kept its guarantees, but an expectation of the user failed. The verdict
+    /// is then [`Verdict::History`].
+    pub fn failed_expectation(&self) -> bool {
+        self.findings.first().is_some_and(|finding| finding.property.starts_with(EXPECTATION))
+    }
+
+    /// Returns the simulator's exit code for this outcome: 8 for a failed expectation, or else that of the verdict.
+    pub fn code(&self) -> u8 {
+        if self.failed_expectation() { EXPECTATION_CODE } else { self.verdict.code() }
+    }
+
+    /// Returns the name of the result in reports: `expectation`, or that of the verdict.
+    pub fn name(&self) -> &'static str {
+        if self.failed_expectation() { "expectation" } else { self.verdict.name() }
+    }
+}
+
+impl World {
+    /// Returns the results of a lab run so far, or `None` for any other run.
+    pub fn measurements(&self) -> Option<Measurements> {
+        let lab = self.lab.as_ref()?;
+        let was_read = lab.stage == Stage::Finished;
+        Some(Measurements::new(&self.shared.lab, &lab.counters, &lab.faults.fired, self.now, was_read))
+    }
+
+    /// Returns the outcome of a lab run in which no oracle has failed.
+    pub(in crate::world) fn lab_outcome(&mut self) -> Outcome {
+        if let Some(problem) = self.lab().setup_failure.clone() {
+            let message =
+                format!("The experiment did not start: after {} s, {}.", self.now / 1_000_000, problem.observed);
+            return self.build_outcome(Verdict::Vacuous, vec![DetailedViolation::new("not-started", message, problem)]);
+        }
+        let unfired = self.unfired_faults();
+        if !unfired.is_empty() {
+            return self.build_outcome(Verdict::Vacuous, unfired);
+        }
+        let failed = self.failed_expectations();
+        self.outcome_of_expectations(failed)
+    }
+
+    /// Builds an outcome from failed expectations, each with the name that becomes its fingerprint.
+    fn outcome_of_expectations(&mut self, failed: Vec<(String, DetailedViolation)>) -> Outcome {
+        let (names, violations): (Vec<_>, Vec<_>) = failed.into_iter().unzip();
+        let verdict = if names.is_empty() { Verdict::Pass } else { Verdict::History };
+        let mut outcome = self.build_outcome(verdict, violations);
+        for (finding, name) in outcome.findings.iter_mut().zip(names) {
+            finding.property = format!("{EXPECTATION}{name}");
+        }
+        outcome
+    }
+
+    fn failed_expectations(&self) -> Vec<(String, DetailedViolation)> {
+        let measurements = self.measurements().unwrap_or_default();
+        let mut failed = Vec::new();
+        for expectation in &self.lab().spec.expectations {
+            let value = measurements.get(expectation.measure);
+            if value.is_some_and(|value| (expectation.min..=expectation.max).contains(&value)) {
+                continue;
+            }
+            let name = expectation.measure.name();
+            let observed = value.map_or("not measured".to_owned(), |value| expectation.show(value));
+            let message = format!("The measure {name} is {observed}, and the file expects {}", expectation.describe());
+            let faults = self.lab().faults.fired.iter().take(5);
+            let details = Details::new(format!("{name} is {}", expectation.describe()), format!("it is {observed}"))
+                .facts(faults.map(|fault| Fact::new(fault.at, format!("The fault `{}` fires", fault.label))))
+                .fact(Fact::new(self.now, &message));
+            failed.push((expectation.key.clone(), DetailedViolation::new("expectation", message + ".", details)));
+        }
+        failed
+    }
+
+    fn unfired_faults(&self) -> Vec<DetailedViolation> {
+        let lab = self.lab();
+        let start = self.shared.lab.window.map_or(0, |(start, _)| start);
+        let mut unfired = Vec::new();
+        for (position, (fault, progress)) in lab.spec.faults.iter().zip(&lab.faults.progress).enumerate() {
+            if progress.has_fired || self.skipped_faults.contains(&position) {
+                continue;
+            }
+            let reason = match progress.missed_at {
+                Some(at) => format!("no running broker or client was its target at {}", show_duration(at - start)),
+                None => why_unfired(fault, progress.requests),
+            };
+            let line = if fault.line > 0 { format!(" in line {}", fault.line) } else { String::new() };
+            let label = tidelog_text::escape(&fault.label);
+            let message = format!("Fault {} ({label}){line} never fired: {reason}.", position + 1);
+            unfired.push(DetailedViolation::new("unfired-fault", message, Details::new("every fault fires", reason)));
+        }
+        unfired
+    }
+}
+
+fn why_unfired(fault: &LabFault, requests: u64) -> String {
+    match (&fault.trigger, fault.action) {
+        (Trigger::On { request, nth, .. }, _) if requests < *nth => {
+            format!("it waits for {request:?} request number {nth}, and only {requests} arrived")
+        }
+        (_, Action::Intercept { request, .. }) => format!("no matching {request:?} request with a response arrived"),
+        _ => "the experiment ended before its time".to_owned(),
+    }
+}
