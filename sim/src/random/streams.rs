@@ -122,6 +122,6 @@ pub(crate) const FOCUS: u64 = 170;
 pub(crate) const BULK_FILES: u64 = 97;
 /// Whether the disks of a run have a size: `[VOLUMES]`.
 pub(crate) const VOLUMES: u64 = 162;
-/// The clients that the lab adds itself: `[LAB, 0]`. Those of its file: `[LAB, 1]`. Its operator: `[LAB, 2]`. The times of
-/// a fault: `[LAB, 3, fault, twin]`. Its targets: `[LAB, 4, fault, twin]`.
+/// The clients that the lab adds itself: `[LAB, 0]`. Those of its file: `[LAB, 1]`. Its operator: `[LAB, 2]`. The
+/// times of a fault: `[LAB, 3, fault, twin]`. Its targets: `[LAB, 4, fault, twin]`.
 pub(crate) const LAB: u64 = 640;

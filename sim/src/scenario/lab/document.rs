@@ -136,6 +136,8 @@ impl Item {
             }
             item = match item.value {
                 Value::List(_) => item.numbered(key),
+                // The file has no faults.
+                _ if parent == "fault" => None,
                 _ => item.entry(key, Self::empty_table(line)),
             }
             .ok_or_else(|| fail(format!("{} has no part {}", quoted(&parent), quoted(key))))?;

@@ -1,6 +1,7 @@
 //! The tables `[[fault]]`: what happens, to which target, and when.
 //!
-//! To add a kind of fault, add a variant to [`Action`] and a row to [`KINDS`], and carry it out in `world/lab/faults.rs`.
+//! To add a kind of fault, add a variant to [`Action`] and a row to [`KINDS`], and carry it out in
+//! `world/lab/faults.rs`.
 
 use tidelog_core::kafka::{ApiKey, ErrorCode, SUPPORTED};
 

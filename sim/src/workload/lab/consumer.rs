@@ -24,6 +24,7 @@ enum Call {
     Subscribe,
     Poll,
     Commit,
+    Leave,
 }
 
 #[derive(Debug)]
@@ -83,18 +84,22 @@ impl SteadyConsumer {
 
     /// Returns the call that follows a failed one.
     fn on_failure(&mut self, call: Call, failure: Failure) -> Call {
-        let error = if let Failure::Definite { error, .. } = failure { Some(error) } else { None };
-        self.last_failure = Some(failure);
-        match error {
-            // Retention has overtaken the consumer. A group member resets its position by itself.
-            Some(ErrorCode::OffsetOutOfRange) if self.spec.group.is_none() => {
-                self.positions.clear();
-                Call::Subscribe
-            }
-            // An error has ended the membership.
-            Some(ErrorCode::FencedInstanceId | ErrorCode::InvalidRequest) => Call::Subscribe,
-            _ => call,
+        let is_out_of_range = matches!(failure, Failure::Definite { error: ErrorCode::OffsetOutOfRange, .. });
+        if call == Call::Leave {
+            return Call::Subscribe;
         }
+        self.last_failure = Some(failure);
+        if self.spec.group.is_some() {
+            // The client retries what it can, so the error may have ended the membership. An application would restart
+            // its consumer.
+            return Call::Leave;
+        }
+        if is_out_of_range {
+            // Retention has overtaken the consumer.
+            self.positions.clear();
+            return Call::Subscribe;
+        }
+        call
     }
 }
 
@@ -119,6 +124,7 @@ impl Program for SteadyConsumer {
         let operation = match call {
             Call::SetIsolation => Operation::SetIsolationLevel { level: self.spec.isolation },
             Call::Subscribe => self.subscription(),
+            Call::Leave => Operation::Unsubscribe { for_good: false },
             Call::Poll | Call::Commit => {
                 if self.commit_at.take_if(|at| *at <= cx.now).is_some() {
                     self.pending.begin(Call::Commit, Operation::Commit { at: None }, cx);
@@ -137,7 +143,7 @@ impl Program for SteadyConsumer {
         cx.wake = Some(if result.is_ok() { cx.now } else { cx.now + RETRY_BACKOFF });
         self.next = Some(match (call, result) {
             (_, Err(failure)) => self.on_failure(call, failure),
-            (Call::SetIsolation, Ok(_)) => Call::Subscribe,
+            (Call::SetIsolation | Call::Leave, Ok(_)) => Call::Subscribe,
             (_, Ok(Outcome::Polled { records, progress })) => {
                 cx.recorder.reads(records.len());
                 records.iter().for_each(|record| cx.shared.lab.receive(self.subscriber, record, cx.now));

@@ -27,6 +27,8 @@ pub(super) struct LabClients {
     producers: Vec<u32>,
     /// The position of each of the file's consumers in the ledger's subscribers.
     subscribers: BTreeMap<u32, usize>,
+    /// The index of the client of the final read, once that has started.
+    reader: Option<usize>,
     /// The paused clients, each with the end of its pause and the events that it has missed.
     paused: BTreeMap<u32, (u64, Vec<SimEvent>)>,
 }
@@ -82,6 +84,24 @@ impl World {
     pub(super) fn busy_client(&mut self) -> Option<Details> {
         self.clients.iter_mut().for_each(|client| client.program.drain());
         self.clients.iter().position(|client| !client.program.idle()).map(|client| self.waiting_client(client))
+    }
+
+    pub(super) fn start_final_read(&mut self) {
+        // Only a run that may lose data gets here with a busy producer. A record that is acknowledged after the read
+        // would count as lost.
+        for (producer, client) in self.lab().clients.producers.clone().into_iter().enumerate() {
+            if !self.clients[client as usize].program.idle() {
+                self.shared.lab.abandon(producer, self.now);
+                self.kill_client(client, u64::MAX);
+            }
+        }
+        self.lab_mut().clients.reader = Some(self.clients.len());
+        self.add_client(workload::lab::final_read(&self.lab().spec, self.scenario.seed), 1);
+    }
+
+    pub(super) fn busy_reader(&self) -> Option<Details> {
+        let reader = self.lab().clients.reader?;
+        (!self.clients[reader].program.idle()).then(|| self.waiting_client(reader))
     }
 
     pub(super) fn lagging_consumer(&self) -> Option<Details> {

@@ -198,7 +198,7 @@ impl World {
             Stage::CreatingTopics | Stage::JoiningClients => self.unready_client().or_else(|| self.stuck_brokers()),
             Stage::Running | Stage::Finished => None,
             Stage::Settling => self.stuck_brokers().or_else(|| self.busy_client()).or_else(|| self.lagging_consumer()),
-            Stage::Reading => self.busy_client(),
+            Stage::Reading => self.busy_reader(),
         };
         match waiting {
             None => self.complete_stage(stage),
@@ -231,7 +231,7 @@ impl World {
             Stage::JoiningClients => self.start_experiment(),
             Stage::Running | Stage::Finished => {}
             Stage::Settling => {
-                self.add_client(workload::lab::final_read(&self.lab().spec, seed), 1);
+                self.start_final_read();
                 self.enter_stage(Stage::Reading);
             }
             Stage::Reading => self.enter_stage(Stage::Finished),

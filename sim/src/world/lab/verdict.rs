@@ -17,8 +17,8 @@ const EXPECTATION: &str = "expect:";
 const EXPECTATION_CODE: u8 = 8;
 
 impl Outcome {
-    /// Whether this is a lab run in which tidelog kept its guarantees, but an expectation of the user failed. The verdict
-    /// is then [`Verdict::History`].
+    /// Whether this is a lab run in which tidelog kept its guarantees, but an expectation of the user failed. The
+    /// verdict is then [`Verdict::History`].
     pub fn failed_expectation(&self) -> bool {
         self.findings.first().is_some_and(|finding| finding.property.starts_with(EXPECTATION))
     }
