@@ -110,14 +110,18 @@ fn chart(report: &Report<'_>, layout: &Layout, measure: Measure) -> Markup {
             }
             @for (series, name) in layout.series.iter().enumerate() {
                 @let own = spreads.iter().skip(series).step_by(layout.series.len()).enumerate();
-                @let marks: Vec<_> = own.filter_map(|(slot, it)| Some((slot, layout.mark_x(slot, series), (*it)?))).collect();
+                @let marks: Vec<_> =
+                    own.filter_map(|(slot, it)| Some((slot, layout.mark_x(slot, series), (*it)?))).collect();
                 @let medians: Vec<_> = marks.iter().map(|(_, x, it)| format!("{x},{}", axis.y(it.median))).collect();
                 g class=(format!("series-{}", series % COLOURS)) {
                     @if is_swept { polyline.line points=(medians.join(" ")) {} }
                     @for (slot, x, spread) in marks {
                         line.range x1=(x) x2=(x) y1=(axis.y(spread.min)) y2=(axis.y(spread.max)) {}
                         circle cx=(x) cy=(axis.y(spread.median)) r="4" {
-                            title { (escape(&layout.key)) " = " (layout.labels[slot]) " " (name) ": " (spread.format(measure)) }
+                            title {
+                                (escape(&layout.key)) " = " (layout.labels[slot]) " " (name) ": "
+                                (spread.format(measure))
+                            }
                         }
                     }
                 }

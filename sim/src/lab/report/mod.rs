@@ -6,6 +6,8 @@ mod measure_chart;
 mod page;
 mod timeline_chart;
 
+use maud::{Markup, html};
+
 use super::experiment::Experiment;
 use crate::report::verdict::Outcome;
 use crate::scenario::lab::measures::Measure;
@@ -91,6 +93,12 @@ impl<'a> Report<'a> {
     /// Names a point by its swept values. The name is empty without a sweep.
     pub fn point_name(&self, point: usize) -> String {
         self.name_from(point, 0)
+    }
+
+    /// Names a point with a line for each swept key.
+    fn point_heading(&self, point: usize) -> Markup {
+        let pairs = self.experiment.keys().iter().zip(&self.experiment.points()[point].values);
+        html! { @for (key, value) in pairs { div { (tidelog_text::escape(&format!("{key} = {value}"))) } } }
     }
 
     /// Names a point by the values of the swept keys from position `first` on.

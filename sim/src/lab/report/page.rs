@@ -72,19 +72,28 @@ impl Report<'_> {
 
     fn summary(&self) -> Markup {
         let points = 0..self.experiment.points().len();
+        let is_swept = !self.experiment.keys().is_empty();
         let is_measured = |measure: &&Measure| points.clone().any(|point| self.spread(point, **measure).is_some());
         html! {
             section #summary {
                 h2 { "Median and range of each measure" }
                 div.scrolls tabindex="0" {
                     table {
-                        thead { tr { th { "Measure" } @for point in points.clone() { th.number { (self.point_name(point)) } } } }
+                        thead {
+                            tr {
+                                th { "Measure" }
+                                @for point in points.clone() {
+                                    th.number { @if is_swept { (self.point_heading(point)) } @else { "All seeds" } }
+                                }
+                            }
+                        }
                         tbody {
                             @for &measure in Measure::ALL.iter().filter(is_measured) {
                                 tr {
                                     th scope="row" title=(measure.about()) { (measure.name()) }
                                     @for point in points.clone() {
-                                        td.number { (self.spread(point, measure).map(|it| it.format(measure)).unwrap_or_default()) }
+                                        @let spread = self.spread(point, measure);
+                                        td.number { @if let Some(it) = spread { (it.format(measure)) } }
                                     }
                                 }
                             }
@@ -113,7 +122,8 @@ impl Report<'_> {
                                 tr {
                                     td { span.badge.error[run.outcome.code() != 0] { (run.outcome.name()) } }
                                     @for measure in RUN_COLUMNS {
-                                        td.number { (run.measurements.get(measure).map(|it| measure.format(it)).unwrap_or_default()) }
+                                        @let value = run.measurements.get(measure);
+                                        td.number { @if let Some(it) = value { (measure.format(it)) } }
                                     }
                                     td { code { (escape(&run.replay)) } }
                                 }

@@ -20,8 +20,8 @@ struct Column {
     right: u64,
     latency: Option<Spread>,
     delivery: Option<Spread>,
-    /// The percentage of seeds with an active fault.
-    faults: usize,
+    /// The opacity of the shade, in percent. It is 50 with one fault in every seed, and 100 with more.
+    faults: u64,
 }
 
 pub(super) fn render(report: &Report<'_>) -> Markup {
@@ -47,7 +47,7 @@ pub(super) fn render(report: &Report<'_>) -> Markup {
             div.charts.wide {
                 @for point in 0..points.len().min(CHARTS_MAX) {
                     figure {
-                        figcaption { (report.point_name(point)) }
+                        figcaption { (report.point_heading(point)) }
                         (chart(report.runs_of(point), &axis))
                     }
                 }
@@ -66,13 +66,13 @@ fn chart(runs: &[RunResult], axis: &Axis) -> Markup {
         let intervals = || runs.iter().map(|run| run.measurements.timeline.iter().skip(first).take(merged));
         let slowest =
             |time: fn(&Interval) -> Option<u64>| Spread::of(intervals().filter_map(|it| it.filter_map(time).max()));
-        let disturbed = intervals().filter(|it| it.clone().any(|interval| interval.faults > 0)).count();
+        let faults: u64 = intervals().filter_map(|it| it.map(|interval| interval.faults.min(2)).max()).sum();
         Column {
             left: x(first as u64 * Interval::LENGTH),
             right: x((first + merged) as u64 * Interval::LENGTH),
             latency: slowest(|it| it.latency_max),
             delivery: slowest(|it| it.delivery_max),
-            faults: (100 * disturbed).div_ceil(runs.len().max(1)),
+            faults: (50 * faults).div_ceil(runs.len().max(1) as u64),
         }
     };
     let columns: Vec<Column> = (0..length).step_by(merged).map(column).collect();
