@@ -29,6 +29,7 @@ mod draws;
 mod file_rotation;
 mod fixtures;
 mod focus;
+mod lab;
 mod planted_bugs;
 mod released;
 mod reports;

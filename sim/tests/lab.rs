@@ -1,0 +1,301 @@
+//! Tests of the lab: its file, faults, measures, output and saved runs.
+#![allow(clippy::disallowed_methods, reason = "the tests write the binary's input files and read its output")]
+
+use std::fs;
+
+use tidelog_sim::lab::{Experiment, LabSpec, Measure, Measurements, SavedRun};
+use tidelog_sim::{Options, Outcome, SECOND, World};
+
+use crate::command::{file, run_command, usage_error};
+
+/// Four lines that send 40 records.
+const BASE: &str = "duration = \"2s\"\n[topic.orders]\n[producer.shop]\nrate = 20\n";
+
+const GROUP: &str = r#"
+    [cluster.config]
+    group.min.session.timeout.ms = 100
+    group.initial.rebalance.delay.ms = 0
+    [consumer.billing]
+    group = "billing"
+    config = { session.timeout.ms = 600, heartbeat.interval.ms = 100, isolation.level = "read_committed" }
+"#;
+
+/// Returns the settings of [`BASE`] and `more`, with overrides of the form `KEY=VALUE`.
+fn spec(more: &str, overrides: &[&str]) -> LabSpec {
+    let pairs = overrides.iter().map(|it| it.split_once('=').expect("KEY=VALUE"));
+    let overrides: Vec<_> = pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+    let experiment = Experiment::parse(&format!("{BASE}{more}"), &overrides).unwrap_or_else(|error| panic!("{error}"));
+    experiment.points()[0].spec.clone()
+}
+
+fn run(spec: &LabSpec) -> (Outcome, Measurements) {
+    let mut world = World::with_lab(spec, 1, Options::default());
+    world.run();
+    (world.outcome(), world.measurements().expect("a lab run"))
+}
+
+/// Runs with these faults, which are inline tables, and returns the measures of a run that must pass.
+fn measure(more: &str, faults: &str, overrides: &[&str]) -> impl Fn(Measure) -> u64 + use<> {
+    let (outcome, measurements) = run(&spec(more, &[overrides, &[&format!("fault=[{faults}]")]].concat()));
+    assert_eq!(outcome.code(), 0, "{faults}: {:?}", outcome.findings);
+    move |measure| measurements.get(measure).unwrap_or_else(|| panic!("{measure:?} was not measured"))
+}
+
+fn error(more: &str) -> String {
+    let parsed = Experiment::parse(&format!("{BASE}{more}"), &[]);
+    parsed.and_then(|it| it.points()[0].spec.check_names()).expect_err(more).to_string()
+}
+
+#[test]
+fn latency_follows_from_the_network_and_the_disk() {
+    let get = measure("[cluster]\nnetwork_latency = \"5ms\"\ndisk_sync = \"10ms\"\n[consumer.audit]", "", &[]);
+    // Client to leader, leader to follower, the follower's sync, and both ways back.
+    assert!((30_000..31_000).contains(&get(Measure::LatencyP50)), "{}", get(Measure::LatencyP50));
+    assert_eq!([Measure::Sent, Measure::Acknowledged, Measure::Received].map(&get), [40; 3]);
+    assert_eq!([Measure::Lost, Measure::Duplicated, Measure::Missed, Measure::Elections].map(&get), [0; 4]);
+}
+
+#[test]
+fn producer_keeps_its_rate_while_a_partition_is_unavailable() {
+    let fault = r#"{ at = "500ms", kind = "pause", target = "leader:orders-0" }"#;
+    let get = measure("", fault, &["cluster.brokers=1", "producer.shop.rate=300"]);
+    assert_eq!(get(Measure::Acknowledged), 600);
+    assert!((990_000..1_020_000).contains(&get(Measure::Unavailable)), "{}", get(Measure::Unavailable));
+    assert!(get(Measure::LatencyP99) > 950_000);
+}
+
+#[test]
+fn isolated_leader_is_replaced_after_the_election_timeout() {
+    let fault = r#"{ at = "200ms", kind = "isolate", target = "leader:orders-0", for = "2s" }"#;
+    for (timeout, micros) in [("100ms", 100_000), ("600ms", 600_000)] {
+        let timeout = format!("cluster.election_timeout={timeout}");
+        let get = measure("", fault, &[&timeout, "producer.shop.config.request.timeout.ms=50"]);
+        let unavailable = get(Measure::Unavailable);
+        assert!((micros * 3 / 4..2 * micros + 300_000).contains(&unavailable), "{timeout}: {unavailable}");
+    }
+}
+
+#[test]
+fn lost_response_duplicates_a_record_unless_the_producer_is_idempotent() {
+    let fault = r#"{ on = { request = "Produce", nth = 5 }, kind = "lose_response" }"#;
+    for (is_idempotent, duplicated) in [(true, 0), (false, 1)] {
+        let get = measure("", fault, &[&format!("producer.shop.config.enable.idempotence={is_idempotent}")]);
+        assert_eq!([Measure::Acknowledged, Measure::Duplicated].map(get), [40, duplicated]);
+    }
+}
+
+#[test]
+fn rejected_request_is_not_applied() {
+    let fault = |error: &str| format!(r#"{{ at = "1s", kind = "error", request = "Produce", error = "{error}" }}"#);
+    let plain = ["producer.shop.config.acks=1"];
+    let get = measure("[consumer.audit]", &fault("NOT_LEADER_OR_FOLLOWER"), &plain);
+    assert_eq!([Measure::Acknowledged, Measure::Duplicated].map(get), [40, 0]);
+    let get = measure("[consumer.audit]", &fault("INVALID_RECORD"), &plain);
+    assert_eq!([Measure::Failed, Measure::Received].map(get), [1, 39]);
+}
+
+#[test]
+fn clients_recover_from_an_error_in_each_of_their_requests() {
+    let fault = |(request, error)| format!(r#"{{ on.request = "{request}", kind = "error", error = "{error}" }}"#);
+    let groups = ["Heartbeat", "OffsetCommit", "JoinGroup", "SyncGroup", "OffsetFetch", "InitProducerId", "EndTxn"];
+    let others = [
+        ("Fetch", "NOT_LEADER_OR_FOLLOWER"),
+        ("Metadata", "LEADER_NOT_AVAILABLE"),
+        ("FindCoordinator", "COORDINATOR_NOT_AVAILABLE"),
+    ];
+    let mut faults: Vec<String> =
+        groups.map(|it| (it, "NOT_COORDINATOR")).into_iter().chain(others).map(fault).collect();
+    let kill = |name| format!(r#"{{ at = "700ms", kind = "kill", target = "client:{name}", for = "0s" }}"#);
+    faults.extend(["shop", "billing"].map(kill));
+    let overrides = [
+        "duration=4s",
+        "producer.shop.config.transactional.id=t",
+        "consumer.billing.config.auto.commit.interval.ms=100",
+    ];
+    let get = measure(GROUP, &faults.join(", "), &overrides);
+    assert_eq!(get(Measure::Received), get(Measure::Acknowledged));
+    assert!(get(Measure::Acknowledged) > 70);
+}
+
+#[test]
+fn client_faults_delay_or_repeat_deliveries() {
+    let fault = |kind: &str| format!(r#"{{ at = "500ms", kind = "{kind}", target = "client:billing" }}"#);
+    for kind in ["pause", "isolate"] {
+        let get = measure(GROUP, &fault(kind), &[]);
+        assert!(get(Measure::DeliveryMax) > 900_000 && get(Measure::LatencyMax) < 100_000, "{kind}");
+        assert_eq!(get(Measure::Missed), 0);
+    }
+    let fatal = r#"{ on.request = "Heartbeat", kind = "error", error = "GROUP_AUTHORIZATION_FAILED" }"#;
+    assert_eq!(measure(GROUP, fatal, &[])(Measure::Received), 40);
+    // The consumer has received half a second of records, and committed none.
+    let get = measure(GROUP, &fault("kill"), &[]);
+    assert!((9..=10).contains(&get(Measure::Redelivered)), "{}", get(Measure::Redelivered));
+    let get = measure(GROUP, &fault("kill"), &["consumer.billing.config.auto.offset.reset=latest"]);
+    assert!(get(Measure::Missed) >= 20, "{}", get(Measure::Missed));
+}
+
+#[test]
+fn transaction_that_outlasts_its_timeout_is_not_delivered() {
+    let fault = r#"{ on = { request = "Produce", nth = 10 }, kind = "pause", target = "client:shop" }"#;
+    let config = r#"producer.shop.config={ transactional.id = "t", transaction.timeout.ms = 300 }"#;
+    let get = measure(GROUP, fault, &[config]);
+    assert!(get(Measure::Acknowledged) < 40);
+    assert_eq!((get(Measure::Sent), get(Measure::Received)), (40, get(Measure::Acknowledged)));
+}
+
+#[test]
+fn every_kind_of_broker_fault_fires_and_loses_nothing() {
+    let faults = [
+        r#"kind = "kill", target = "coordinator:billing""#,
+        r#"kind = "power_loss", target = "controller""#,
+        r#"kind = "stop", target = "leader:orders-0""#,
+        r#"kind = "split", brokers = [1]"#,
+        r#"kind = "blackout""#,
+        r#"kind = "rolling_restart", gap = "100ms""#,
+        r#"kind = "slow_network", target = "any", delay = "20ms""#,
+        r#"kind = "message_loss", percent = 2.5"#,
+        r#"kind = "slow_disk", target = "broker:2", disk_sync = "20ms""#,
+        r#"kind = "full_disk", target = "follower:orders-0""#,
+        r#"kind = "disk_error", target = "any""#,
+        r#"kind = "wipe", target = "any""#,
+    ];
+    let timed = |(index, fault)| format!(r#"{{ at = "{}s", for = "300ms", {fault} }}"#, 2 * index);
+    let mut faults: Vec<String> = faults.iter().enumerate().map(timed).collect();
+    faults.push(r#"{ every = "5s", kind = "clock_jump", target = "any", by = "-5s" }"#.to_owned());
+    faults.push(r#"{ on.request = "Produce", kind = "reset", target = "receiver" }"#.to_owned());
+    let get = measure(GROUP, &faults.join(", "), &["duration=24s", "producer.shop.rate=5"]);
+    assert_eq!([Measure::Acknowledged, Measure::Received, Measure::Lost].map(get), [120, 120, 0]);
+}
+
+#[test]
+fn wipe_of_a_majority_must_be_allowed_and_is_then_counted() {
+    let wipes = "[[fault]]\nat = \"1s\"\nkind = \"wipe\"\ntarget = \"any\"\n".repeat(2);
+    assert!(error(&wipes).starts_with("line 9: this wipe can destroy a majority"), "{}", error(&wipes));
+    let (outcome, measurements) = run(&spec(&wipes, &["allow_data_loss=true", "settle=1s"]));
+    assert_eq!((outcome.code(), measurements.get(Measure::Unreadable)), (0, Some(20)));
+}
+
+#[test]
+fn fault_that_never_fires_is_named() {
+    let sentence = |faults: &str| {
+        let (outcome, _) = run(&spec(faults, &["duration=200ms"]));
+        assert_eq!(outcome.code(), 7);
+        outcome.findings[0].sentence.clone()
+    };
+    assert_eq!(
+        sentence("[[fault]]\non = { request = \"Produce\", nth = 9 }\nkind = \"lose_response\""),
+        "Fault 1 (lose_response) in line 5 never fired: it waits for Produce request number 9, and only 4 arrived."
+    );
+    assert_eq!(
+        sentence(&"[[fault]]\nat = \"100ms\"\nkind = \"kill\"\ntarget = \"broker:1\"\n".repeat(2)),
+        "Fault 2 (kill broker:1) in line 9 never fired: no running broker or client was its target at 100ms."
+    );
+}
+
+#[test]
+fn mistakes_are_reported_with_their_line_and_the_nearest_name() {
+    let kill = "[[fault]]\nkind = \"kill\"\n";
+    let cases = [
+        ("[cluster]\nelection_timout = \"1s\"".to_owned(), 6, "did you mean `election_timeout`?"),
+        ("topic = \"order\"".to_owned(), 5, "unknown topic; did you mean `orders`?"),
+        ("config = { linger_ms = 5 }".to_owned(), 5, "did you mean `linger.ms`?"),
+        ("[topic.orders.config]\n\"retention.ms\" = \"long\"".to_owned(), 6, "Not a number"),
+        (format!("{kill}at = \"1sec\""), 7, "unknown unit `sec`"),
+        (format!("{kill}at = \"2s\""), 7, "the experiment ends at 2s"),
+        (format!("{kill}at = 1s"), 7, "invalid TOML"),
+        (format!("{kill}at = \"1s\"\ntaget = \"any\""), 8, "did you mean `target`?"),
+        (format!("{kill}at = \"1s\"\ntarget = \"leader:orders-1\""), 8, "the partitions of orders are 0 to 0"),
+        (format!("{kill}at = \"1s\"\ntarget = \"client:shp\""), 5, "did you mean `shop`?"),
+        ("[sweep]\n\"cluster.broker\" = [1, 3]".to_owned(), 6, "did you mean `brokers`?"),
+        ("[sweep]\n\"fault.1.for\" = [\"1s\"]".to_owned(), 6, "cannot set `fault.1.for`"),
+        ("[expect]\nlots = 0".to_owned(), 6, "did you mean `lost`?"),
+    ];
+    for (more, line, part) in cases {
+        let message = error(&more);
+        assert!(message.starts_with(&format!("line {line}: ")) && message.contains(part), "{more}: {message}");
+    }
+}
+
+#[test]
+fn sweeps_multiply_and_reach_configs() {
+    let sweep = "[sweep]\ntopic.orders.config.min.insync.replicas = [1, 2]\n\"cluster.config.num.partitions\" = [3, 4]";
+    let experiment = Experiment::parse(&format!("{BASE}{sweep}"), &[]).expect("a valid file");
+    let value = |spec: &LabSpec, key| spec.settings().iter().find(|(known, _)| known == key).expect(key).1.clone();
+    let keys = ["topic.orders.config.min.insync.replicas", "topic.orders.partitions"];
+    let values: Vec<_> = experiment.points().iter().map(|it| keys.map(|key| value(&it.spec, key)).join(" ")).collect();
+    assert_eq!(values, ["1 3", "1 4", "2 3", "2 4"]);
+}
+
+#[test]
+fn worked_experiments_are_valid() {
+    for entry in fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/experiments")).expect("the directory exists") {
+        let path = entry.expect("an entry").path();
+        let experiment = Experiment::parse(&fs::read_to_string(&path).expect("a text file"), &[]);
+        let mut spec = experiment.unwrap_or_else(|error| panic!("{path:?}: {error}")).points()[0].spec.clone();
+        spec = spec.with("producer.shop.rate", "5").expect("each has this producer");
+        assert_eq!(run(&spec).0.code(), 0, "{path:?}");
+    }
+}
+
+#[test]
+fn saved_run_repeats_its_trace() {
+    let more = format!("{GROUP}[topic.\"a.b\"]\n[[fault]]\nevery = \"500ms\"\nkind = \"pause\"\ntarget = \"any\"");
+    let original = spec(&more, &["producer.shop.topic=a.b", "consumer.billing.topic=a.b", "fault.1.for=100ms"]);
+    let saved = SavedRun::parse(&SavedRun::new(original.clone(), 1).write(None)).expect("a valid run");
+    assert_eq!((saved.seed, saved.spec.duration()), (1, 2 * SECOND));
+    assert_eq!(run(&saved.spec), run(&original));
+}
+
+/// Writes a lab file with a byte order mark and CRLF, and returns its path and a directory for the results.
+fn lab_file(name: &str, more: &str) -> [String; 2] {
+    let paths = [format!("{name}.toml"), name.to_owned()].map(|name| file(&name).display().to_string());
+    fs::write(&paths[0], format!("\u{feff}{BASE}{more}").replace('\n', "\r\n")).expect("a writable directory");
+    paths
+}
+
+#[test]
+fn results_do_not_depend_on_threads_and_each_row_replays() {
+    let [path, directory] = lab_file("lab-sweep", "[sweep]\n\"cluster.disk_sync\" = [\"1ms\", \"2ms..4ms\"]");
+    let results = |jobs: &str| {
+        let (code, stdout, _) = run_command(&["lab", &path, "--seeds", "2", "--jobs", jobs, "-o", &directory]);
+        assert!(code == 0 && stdout.ends_with("PASS  4 of 4 runs\n"), "{stdout}");
+        ["runs.csv", "timeline.csv", "report.html"].map(|it| fs::read_to_string(format!("{directory}/{it}")).expect(it))
+    };
+    let files = results("1");
+    assert!(files == results("2"));
+    assert_eq!([0, 1].map(|index| files[index].lines().count()), [1 + 4, 1 + 4 * 20]);
+
+    let row = files[0].lines().last().expect("a row");
+    let trace = row.split(',').find_map(|field| field.strip_prefix("0x")).expect("a trace hash");
+    let (_, options) = row.split_once(" --seed ").expect("a replay command");
+    let arguments: Vec<&str> = ["replay", &path, "--seed"].into_iter().chain(options.split(' ')).collect();
+    assert!(run_command(&arguments).1.contains(&format!("PASS  seed 0x2  trace {trace}")));
+    assert!(usage_error(&["replay", &path]).contains("--seed 1 --set cluster.disk_sync=1ms"));
+}
+
+#[test]
+fn failed_expectation_exits_with_8_and_shrinks_to_its_fault() {
+    let faults = "[[fault]]\nat = \"100ms\"\nkind = \"slow_disk\"\ntarget = \"any\"\ndisk_sync = \"5ms\"\n\
+                  [[fault]]\non = { request = \"Produce\", nth = 3 }\nkind = \"lose_response\"\n";
+    let [path, directory] = lab_file("lab-expect", &format!("config.acks = 1\n{faults}[expect]\nduplicated = 0"));
+    let (code, stdout, _) = run_command(&["lab", &path, "--seeds", "1", "-o", &directory]);
+    assert!(code == 8 && stdout.contains("The measure duplicated is 1, and the file expects 0."), "{stdout}");
+
+    let [saved, small, page] = ["failure.txt", "small.txt", "page.html"].map(|name| format!("{directory}/{name}"));
+    assert_eq!(run_command(&["shrink", &saved, "-o", &small]).0, 0);
+    let text = fs::read_to_string(&small).expect("the shrunk run");
+    assert!(text.contains("lose_response") && !text.contains("slow_disk") && text.contains("rate = 20"), "{text}");
+    let (code, stdout, _) = run_command(&["replay", &small]);
+    assert!(code == 8 && stdout.contains("\nsent          3\n"), "{stdout}");
+    assert_eq!(run_command(&["show", &small, "-o", &page]).0, 0);
+    assert_eq!(run_command(&["explain", &small, "--runs", "2"]).0, 0);
+}
+
+#[cfg(feature = "mutants")]
+#[test]
+fn oracle_failure_blames_tidelog() {
+    let [path, directory] = lab_file("lab-bug", "");
+    let (code, stdout, _) =
+        run_command(&["lab", &path, "--seeds", "1", "--mutant", "ack-before-sync", "-o", &directory]);
+    assert!(code == 2 && stdout.contains("This is a bug in tidelog"), "{stdout}");
+}
