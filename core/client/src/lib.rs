@@ -4,7 +4,7 @@
 //! [`Client`] is a producer, a consumer and an admin client. The host performs TLS, and supplies the SASL credentials
 //! of each connection with [`Input::Authenticate`].
 //! [`Operation::InitTransactions`] makes the producer transactional. The module [`call`] pairs operations with the
-//! types of their results.
+//! types of their results. Applications use the trait [`Kafka`], which hosts implement.
 //!
 //! - Every call completes exactly once, when its outcome is known or it times out.
 //! - A failed operation that may have taken effect is reported as [`Failure::Unknown`].
@@ -31,6 +31,7 @@
 mod aborted;
 mod admin;
 mod api;
+mod application;
 mod assignors;
 mod authenticator;
 pub mod call;
@@ -77,7 +78,12 @@ pub use api::{
 
 #[doc(hidden)]
 pub use api::{OffsetSpec as Position, OffsetToCommit as Done, RetriableError as Trouble};
+pub use application::Kafka;
 pub use assignors::{Subscription, decode_assignment};
+// So that an application depends only on this crate.
+pub use tidelog_protocol::id::Offset;
+pub use tidelog_protocol::kafka::ErrorCode;
+pub use tidelog_protocol::time;
 
 use admin::AdminRequest;
 use calls::{Calls, Owner};
@@ -94,9 +100,9 @@ use transaction_admin::TransactionRequest;
 use transactions::Transactions;
 use validate::validate;
 
-use tidelog_protocol::id::{Offset, TopicId};
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::batch::Compressor;
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::time::{Instant, Now};
 
 // Labels of the independent random streams derived from the client's seed.

@@ -4,6 +4,7 @@
 //! slow caller applies backpressure to the broker instead of buffering its responses. Protocol logic belongs in the
 //! sans-IO client, not here.
 
+mod application;
 mod connection;
 #[cfg(not(madsim))]
 mod credentials;
@@ -49,7 +50,7 @@ pub type OperationResult = Result<Outcome, Failure>;
 #[doc(hidden)]
 pub use OperationResult as Ending;
 
-/// A client and its connections.
+/// A client and its connections. Applications use it through [`Kafka`](tidelog_client::Kafka).
 pub struct Driver {
     client: Client,
     clock: Clock,
@@ -222,6 +223,15 @@ impl Driver {
         call
     }
 
+    /// Starts operations in one step, and returns the position of each call among them.
+    fn start_all(&mut self, operations: Vec<Operation>) -> BTreeMap<CallId, usize> {
+        let calls: Vec<_> = (self.last_call + 1..).map(CallId).zip(operations).collect();
+        let positions = calls.iter().map(|(call, _)| *call).zip(0..).collect();
+        self.last_call += calls.len() as u64;
+        self.step(Input::Calls(calls));
+        positions
+    }
+
     /// Runs a typed call to completion. Discards the results of any other pending operations.
     pub async fn request<T: Output>(&mut self, call: Call<T>) -> Result<T, Failure> {
         T::from_result(self.run(call.into_operation()).await)
@@ -257,10 +267,7 @@ impl Driver {
     #[cfg(not(madsim))]
     async fn run_all(&mut self, operations: Vec<Operation>, wait: Duration) -> Vec<Option<OperationResult>> {
         let mut results = vec![None; operations.len()];
-        let calls: Vec<_> = (self.last_call + 1..).map(CallId).zip(operations).collect();
-        let mut pending: BTreeMap<CallId, usize> = calls.iter().map(|(call, _)| *call).zip(0..).collect();
-        self.last_call += calls.len() as u64;
-        self.step(Input::Calls(calls));
+        let mut pending = self.start_all(operations);
         let mut check = std::pin::pin!(tokio::time::sleep(wait));
         let mut give_up_at = tokio::time::Instant::now();
         while !pending.is_empty() {
