@@ -3,7 +3,7 @@
 //! [`Scenario::draw`] and [`Plan::draw`] expand a seed into a cluster, a workload and a schedule of faults. [`World`]
 //! runs them on one thread in virtual time, with the same broker code as a real node, and returns an [`Outcome`]. The
 //! library uses no clocks, files, environment variables or threads, so the same inputs always produce the same trace in
-//! a given version of tidelog.
+//! a given version of tidelog. Only [`lab::Lab`], which runs a user's test, reads and writes files.
 //!
 //! ```no_run
 //! use tidelog_sim::{Options, Plan, SECOND, Scenario, World};
@@ -58,6 +58,14 @@ pub use scenario::{
     TransactionBoundary, TransactionSpec, Variations, VolumeSpec,
 };
 pub use world::{Options, World};
+
+// For the command line.
+#[doc(hidden)]
+pub use {
+    recording::text::{failure_sentence, failure_text},
+    report::panics::catch_panic,
+    report::text::shell_word,
+};
 
 // Former names, kept for compatibility.
 #[doc(hidden)]

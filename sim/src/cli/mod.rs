@@ -52,7 +52,6 @@ pub(crate) fn main() -> ExitCode {
             return ExitCode::from(if is_help { 0 } else { USAGE });
         }
     };
-    pool::capture_panics();
     let result = match args.command {
         Command::Run(run) => run::run(&run),
         Command::Lab(lab) => lab::lab(&lab),

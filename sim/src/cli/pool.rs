@@ -1,53 +1,19 @@
 //! Runs seeds on one thread per core. Seeds are independent, so the number of threads does not affect their outcomes.
 
-use std::cell::{Cell, RefCell};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::thread;
 
 use tidelog_core::mutants::Mutants;
-use tidelog_sim::{Options, Outcome, Plan, Shape, Verdict, Without, World};
-
-thread_local! {
-    static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
-    static SIMULATING: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Installs a panic hook that captures panics inside a simulation for the report instead of printing them.
-pub(crate) fn capture_panics() {
-    let print = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |info| {
-        if !SIMULATING.get() {
-            return print(info);
-        }
-        let payload = info.payload();
-        let message = match (payload.downcast_ref::<&str>(), payload.downcast_ref::<String>()) {
-            (Some(message), _) => (*message).to_owned(),
-            (None, Some(message)) => message.clone(),
-            (None, None) => "panic without a message".to_owned(),
-        };
-        let location = info.location().map_or(String::new(), |at| format!(" ({}:{})", at.file(), at.line()));
-        PANIC.with(|panic| *panic.borrow_mut() = Some(message + &location));
-    }));
-}
+use tidelog_sim::{Options, Outcome, Plan, Shape, Verdict, Without, World, catch_panic};
 
 /// Runs a world to completion, and turns a panic into a verdict.
 pub(crate) fn finish(world: &mut World) -> Outcome {
-    let run = AssertUnwindSafe(|| {
+    let run = || {
         world.run();
         world.outcome()
-    });
-    SIMULATING.set(true);
-    let ran = catch_unwind(run);
-    SIMULATING.set(false);
-    match ran {
-        Ok(outcome) => outcome,
-        Err(_) => {
-            let message = PANIC.with(|panic| panic.borrow_mut().take());
-            world.panicked(&message.unwrap_or_else(|| "panic without a message".to_owned()))
-        }
-    }
+    };
+    catch_panic(run).unwrap_or_else(|message| world.panicked(&message))
 }
 
 /// Deviations from the default way to run a seed.

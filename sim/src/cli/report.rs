@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 use tidelog_sim::{Outcome, Recording, Scenario, Shape, Verdict};
+pub(crate) use tidelog_sim::{failure_sentence as sentence, failure_text as failure, shell_word};
 
 use super::args::Plant;
 
@@ -49,12 +50,6 @@ impl std::fmt::Display for Commands {
     }
 }
 
-/// Quotes an argument for the shell, if necessary.
-pub(crate) fn shell_word(text: &str) -> String {
-    let is_plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "._-+=:,@%/".contains(c));
-    if is_plain { text.to_owned() } else { format!("'{}'", text.replace('\'', r"'\''")) }
-}
-
 /// The `--without` option as it appears in a replay command, with a leading space. Empty if nothing is disabled.
 pub(crate) fn without_flag(names: &[String]) -> String {
     if names.is_empty() { String::new() } else { format!(" --without {}", names.join(",")) }
@@ -70,15 +65,6 @@ pub(crate) fn oracle(outcome: &Outcome) -> &str {
     outcome.findings.first().map_or(outcome.verdict.name(), |finding| finding.property.as_str())
 }
 
-/// A one-sentence description of the failure.
-pub(crate) fn sentence(outcome: &Outcome) -> &str {
-    match (outcome.findings.first(), outcome.verdict) {
-        (Some(finding), _) => &finding.sentence,
-        (None, Verdict::Nondeterminism) => "the same seed produced a different trace when it ran again",
-        (None, _) => "",
-    }
-}
-
 /// The names of the features that a run focuses on.
 pub(crate) fn focus(scenario: &Scenario) -> Vec<String> {
     scenario.focus().into_iter().map(|feature| feature.name().to_owned()).collect()
@@ -87,41 +73,6 @@ pub(crate) fn focus(scenario: &Scenario) -> Vec<String> {
 /// The line of a report that names the focus of a run. Empty for a long run.
 pub(crate) fn focus_line(focus: &[String]) -> String {
     if focus.is_empty() { String::new() } else { format!("focus:  {}\n", focus.join(", ")) }
-}
-
-fn seconds(micros: u64) -> String {
-    format!("{}.{:03}", micros / 1_000_000, micros / 1_000 % 1_000)
-}
-
-/// The report of a failed run: the finding, and from the recording its details and key events.
-pub(crate) fn failure(outcome: &Outcome, recording: Option<&Recording>) -> String {
-    let mut text = format!(
-        "{}  seed {:#x}  at {} s of simulated time, step {}\n",
-        outcome.name().to_uppercase(),
-        outcome.seed,
-        seconds(outcome.sim_micros),
-        outcome.steps
-    );
-    match (outcome.findings.first(), outcome.verdict) {
-        (Some(finding), _) => {
-            text += &format!("{} [{}]\n", finding.sentence, finding.property);
-        }
-        (None, Verdict::Vacuous) => {
-            text += &format!(
-                "the run tested too little: its workloads did too little ({} records acknowledged), or no fault had any \
-                 effect\n",
-                outcome.tally.acked
-            );
-        }
-        (None, _) => text += &format!("{}\n", sentence(outcome)),
-    }
-    if let Some(recording) = recording {
-        let details = recording.details();
-        text.extend(recording.consequence().map(|consequence| format!("{consequence}\n")));
-        text += &format!("expected: {}\nobserved: {}\n", details.expected, details.observed);
-        text.extend((1..).zip(recording.key_events()).map(|(number, event)| format!("{number:>3}. {event}\n")));
-    }
-    text
 }
 
 /// With at least this many seeds, `run` lists the rare situations that never occurred.

@@ -9,6 +9,7 @@ pub(crate) mod focus;
 pub(crate) mod key_events;
 pub(crate) mod recorder;
 pub(crate) mod state;
+pub(crate) mod text;
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
