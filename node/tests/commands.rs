@@ -1,5 +1,6 @@
 //! The commands that talk to a cluster, as a user meets them: a real node, real processes, their output and exit codes.
 
+mod application;
 mod apply;
 mod causes;
 mod export;

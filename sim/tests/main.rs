@@ -19,6 +19,7 @@ macro_rules! sharded_test {
     };
 }
 
+mod billing_example;
 mod broker_state;
 mod bulk_files;
 mod command;
@@ -33,8 +34,10 @@ mod lab;
 mod planted_bugs;
 mod released;
 mod reports;
+mod rust_applications;
 mod saved_runs;
 mod security;
+mod serve;
 mod shapes;
 mod unread_output;
 mod verdicts;

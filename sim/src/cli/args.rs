@@ -19,7 +19,7 @@ use super::seed::{SeedArg, Shard};
     version = env!("TIDELOG_VERSION"),
     about,
     after_help = "Exit codes: 0 passed, 1 usage or I/O error, 2 invariant violated, 3 client history violated, \
-4 liveness violated, 5 panic, 6 nondeterminism, 7 vacuous (too little was tested), 8 an expectation of a lab file failed."
+4 liveness violated, 5 panic, 6 nondeterminism, 7 vacuous (too little was tested), 8 an expectation of a lab file or the command of `serve` failed."
 )]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -32,6 +32,8 @@ pub(crate) enum Command {
     Run(Run),
     /// Run the experiment in a lab file, and write its results as CSV and as charts.
     Lab(Lab),
+    /// Serve the cluster of a lab file on loopback ports, to test an application in any language under its faults.
+    Serve(Serve),
     /// Run a long campaign of seeds, and record the results in a resumable report.
     Fuzz(Fuzz),
     /// Merge the reports of a campaign's shards.
@@ -185,6 +187,43 @@ pub(crate) struct Lab {
     /// Do this many runs in parallel [default: the number of cores].
     #[arg(long, value_name = "N", value_parser = jobs)]
     pub(crate) jobs: Option<usize>,
+    #[command(flatten)]
+    pub(crate) plant: Plant,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Serve {
+    /// Serve the cluster in this TOML file. docs/test/applications.md describes how to test an application.
+    pub(crate) file: PathBuf,
+    /// Run this command with the addresses in BOOTSTRAP_SERVERS. Its exit status decides the test [default: serve until
+    /// Ctrl-C].
+    #[arg(last = true, value_name = "COMMAND")]
+    pub(crate) command: Vec<std::ffi::OsString>,
+    /// Write the recordings and logs to this directory [default: lab-results/NAME, after the file].
+    #[arg(long, short, value_name = "DIR")]
+    pub(crate) output: Option<PathBuf>,
+    /// Start at this seed.
+    #[arg(long, value_name = "S", default_value = "1")]
+    pub(crate) seed: SeedArg,
+    /// Run the command with this many consecutive seeds, until it fails.
+    #[arg(long, value_name = "N", default_value_t = 1, requires = "command")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=Experiment::SEEDS_MAX))]
+    pub(crate) seeds: u64,
+    /// Override a key of the file, or choose the value of a swept key.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]
+    pub(crate) set: Vec<(String, String)>,
+    /// Listen on this port for broker 1, and on the next ones for the others [default: free ports].
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) port: Option<u16>,
+    /// Fail a run whose command is still running after this many seconds.
+    #[arg(long, value_name = "SECONDS", requires = "command")]
+    pub(crate) timeout: Option<u64>,
+    /// After a failure, run the command again to find the faults that the failure needs.
+    #[arg(long, requires = "command")]
+    pub(crate) shrink: bool,
+    /// Stop when the simulator holds this many MiB of memory.
+    #[arg(long, value_name = "MIB", default_value_t = 1_024)]
+    pub(crate) memory_limit: u64,
     #[command(flatten)]
     pub(crate) plant: Plant,
 }

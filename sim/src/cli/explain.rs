@@ -17,6 +17,7 @@ const BAR_LENGTH: u64 = 40;
 
 pub(crate) fn explain(args: &Explain) -> Result<u8, String> {
     let run = RecordedRun::new(&args.report, args.output.as_deref())?;
+    run.source.refuse_recording("explain")?;
     let Some(fingerprint) = Fingerprint::of(&run.outcome) else {
         return Err(format!("{} does not fail, so there is nothing to explain", args.report.source.source));
     };

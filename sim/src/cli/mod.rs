@@ -25,6 +25,7 @@ mod replay;
 mod report;
 mod run;
 mod seed;
+mod serve;
 mod show;
 mod shrink;
 mod source;
@@ -55,6 +56,7 @@ pub(crate) fn main() -> ExitCode {
     let result = match args.command {
         Command::Run(run) => run::run(&run),
         Command::Lab(lab) => lab::lab(&lab),
+        Command::Serve(serve) => serve::serve(&serve),
         Command::Fuzz(fuzz) => fuzz::fuzz(&fuzz),
         Command::Merge(merge) => fuzz::merge(&merge),
         Command::Replay(replay) => replay::replay(&replay),

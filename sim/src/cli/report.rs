@@ -11,6 +11,8 @@ use super::args::Plant;
 /// The shell commands that replay and show one run.
 #[derive(Clone, Debug)]
 pub(crate) struct Commands {
+    /// The simulator's executable. Without it, the commands use `cargo run`.
+    pub(crate) program: Option<String>,
     needs_mutants: bool,
     arguments: String,
 }
@@ -22,7 +24,7 @@ impl Commands {
 
     /// The path is quoted if necessary.
     pub(crate) fn of_file(file: &str, plant: &Plant) -> Self {
-        Self { needs_mutants: plant.mutant.is_some(), arguments: shell_word(file) + &plant.flag() }
+        Self { program: None, needs_mutants: plant.mutant.is_some(), arguments: shell_word(file) + &plant.flag() }
     }
 
     /// Appends options, each of which has a leading space.
@@ -32,7 +34,8 @@ impl Commands {
 
     fn command(&self, verb: &str) -> String {
         let features = if self.needs_mutants { " --features mutants" } else { "" };
-        format!("cargo run --release -p tidelog-sim{features} -- {verb} {}", self.arguments)
+        let program = self.program.clone().unwrap_or(format!("cargo run --release -p tidelog-sim{features} --"));
+        format!("{program} {verb} {}", self.arguments)
     }
 
     pub(crate) fn replay(&self) -> String {

@@ -12,6 +12,8 @@ use super::{out, shrink};
 
 /// The CPU time for shrinking a seed.
 const SHRINK_LIMIT: Duration = Duration::from_secs(60);
+/// The largest saved run that a page contains. Only a recording of `serve` can be larger.
+const EMBEDDED_BYTES_MAX: usize = 8 << 20;
 
 pub(crate) fn show(args: &Show) -> Result<u8, String> {
     let run = RecordedRun::new(&args.report, Some(&args.output))?;
@@ -38,7 +40,7 @@ pub(super) struct RecordedRun {
 impl RecordedRun {
     /// Loads, shrinks and records a run. Fails early if the page cannot be written to `output`.
     pub(super) fn new(args: &ReportArgs, output: Option<&Path>) -> Result<Self, String> {
-        let mut source = Source::load(&args.source, &args.without)?;
+        let source = Source::load(&args.source, &args.without)?;
         if let Some(output) = output {
             out::check_writable(output)?;
             let input = source.file.as_ref().and_then(|file| std::fs::canonicalize(file).ok());
@@ -46,6 +48,12 @@ impl RecordedRun {
                 return Err(format!("the page would replace the saved run {}; choose another file", output.display()));
             }
         }
+        let shrinks = source.file.is_none() && !args.no_shrink && args.without.is_empty();
+        Self::of_source(source, shrinks)
+    }
+
+    /// Records a run, after it has shrunk it if `shrinks` is set.
+    pub(super) fn of_source(mut source: Source, shrinks: bool) -> Result<Self, String> {
         let mut provenance = Provenance::default();
         let mut seed = format!("seed {:#x}", source.case.scenario.seed);
         let focus = report::focus(&source.case.scenario);
@@ -53,7 +61,7 @@ impl RecordedRun {
             seed += &format!(", focused on {}", focus.join(" and "));
         }
         provenance.source = source.file.as_ref().map_or(seed.clone(), |file| format!("{file} ({seed})"));
-        if source.file.is_none() && !args.no_shrink && args.without.is_empty() {
+        if shrinks {
             eprintln!("running {seed}; a failure is shrunk for up to a minute (--no-shrink skips that)");
             if let Some(shrunk) = shrink::shrink_case(&source.case, &source.plant, Some(SHRINK_LIMIT))? {
                 eprintln!("shrunk {}", shrunk.summary.lines().next().unwrap_or_default());
@@ -67,6 +75,9 @@ impl RecordedRun {
         provenance.version = env!("TIDELOG_VERSION").to_owned();
         provenance.replay = source.commands.replay();
         provenance.saved_run = source.text();
+        if provenance.saved_run.len() > EMBEDDED_BYTES_MAX {
+            provenance.saved_run = format!("# The run is too large for the page. It is in {}.\n", provenance.source);
+        }
         let (outcome, recording) =
             source.record(None)?.ok_or("the run gave another trace the second time, so it cannot be recorded")?;
         Ok(Self { source, outcome, recording, provenance })

@@ -23,6 +23,7 @@ fn run(run: &Case, mutants: Mutants, until: Option<u64>) -> (Outcome, World) {
 pub(crate) fn shrink(args: &Shrink) -> Result<u8, String> {
     let source = Source::load(&args.source, &[])?;
     source.options()?;
+    source.refuse_recording("shrink")?;
     args.output.as_deref().map(check_writable).transpose()?;
     let shrunk = match &source.lab {
         Some(_) if args.test => {

@@ -10,7 +10,7 @@ use tidelog_sim::{Options, Outcome, Plan, Recording, Verdict, Without, World};
 use super::args::{Plant, ShapeArgs, SourceArgs};
 use super::report::{self, Commands};
 use super::seed::SeedArg;
-use super::{lab_file, out, pool};
+use super::{lab_file, pool};
 
 pub(super) struct Source {
     pub(super) case: Case,
@@ -66,7 +66,7 @@ impl Source {
             Ok(seed) => return Self::of_seed(seed.number()?, &args.shape, &args.plant, without),
             Err(error) => error,
         };
-        let text = out::read(Path::new(name))
+        let text = lab_file::read_run(Path::new(name))
             .map_err(|error| format!("{not_a_seed}; cannot read it as a file either: {error}"))?;
         let mut flags = report::without_flag(without) + if args.no_mutant { " --no-mutant" } else { "" };
         let is_toml = name.to_lowercase().ends_with(".toml") && !lab_file::is_saved_run(&text);
@@ -75,7 +75,7 @@ impl Source {
             flags += &lab_file::flags(seed, &args.set);
             Some(lab_file::one_run(name, &text, seed, &args.set)?)
         } else if SavedRun::is_lab_run(&text) {
-            Some(SavedRun::parse(&text).map_err(|error| format!("{name}: {error}"))?)
+            Some(lab_file::saved_run(name, &text)?)
         } else {
             None
         };
@@ -115,8 +115,16 @@ impl Source {
 
     pub(super) fn world(&self, options: Options) -> World {
         match &self.lab {
-            Some(run) => World::with_lab(&run.spec, run.seed, options),
+            Some(run) => run.world(options),
             None => World::new(self.case.scenario.clone(), self.case.plan.clone(), options),
+        }
+    }
+
+    /// Fails for a recording of `serve`. Its clients cannot react to another run, so `command` would mislead.
+    pub(super) fn refuse_recording(&self, command: &str) -> Result<(), String> {
+        match self.lab.as_ref().is_some_and(|run| run.traffic.is_some()) {
+            true => Err(format!("`{command}` cannot vary a recording without its application; use `serve --shrink`")),
+            false => Ok(()),
         }
     }
 

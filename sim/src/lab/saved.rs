@@ -10,10 +10,13 @@
 
 use tidelog_text::content_lines;
 
+use super::traffic::{self, TrafficReader};
 use crate::saved::failure::{self, END, HEADER, SavedFailure};
 use crate::scenario::lab::LabSpec;
 use crate::scenario::lab::document::{Item, NAMED_TABLES, Value};
 use crate::scenario::lab::error::{LabError, quoted};
+use crate::world::lab::outside::Traffic;
+use crate::world::{Options, World};
 
 /// One point of an experiment and one seed.
 #[derive(Clone, Debug)]
@@ -23,12 +26,29 @@ pub struct SavedRun {
     pub spec: LabSpec,
     /// The seed.
     pub seed: u64,
+    /// What outside clients have sent, if `tidelog-sim serve` recorded the run.
+    #[doc(hidden)]
+    pub traffic: Option<Traffic>,
+    /// The name of the Rust test that has saved the run. Only that test has the application to replay it with.
+    pub test: Option<String>,
 }
 
 impl SavedRun {
     /// Combines settings with a seed.
     pub fn new(spec: LabSpec, seed: u64) -> Self {
-        Self { spec, seed }
+        Self { spec, seed, traffic: None, test: None }
+    }
+
+    /// The first line of a run that `tidelog-sim serve` has recorded. Such a file can be large.
+    #[doc(hidden)]
+    pub const RECORDING_COMMENT: &str = "# Recorded by tidelog-sim serve.\n";
+
+    /// Creates the world of this run.
+    pub fn world(&self, options: Options) -> World {
+        match &self.traffic {
+            Some(traffic) => World::with_traffic(&self.spec, self.seed, traffic.clone(), options),
+            None => World::with_lab(&self.spec, self.seed, options),
+        }
     }
 
     /// Whether a saved run has `lab` lines, so that [`SavedRun::parse`] must read it instead of [`failure::parse`].
@@ -51,8 +71,11 @@ impl SavedRun {
         if lines.is_empty() {
             lines.push("lab cluster {}\n".to_owned());
         }
+        lines.extend(self.test.iter().map(|name| format!("application test {}\n", tidelog_text::escape(name))));
+        lines.extend(self.traffic.iter().map(traffic::write));
+        let comment = if self.traffic.is_some() { Self::RECORDING_COMMENT } else { "" };
         let failed = saved_failure.map(SavedFailure::write).unwrap_or_default();
-        format!("{HEADER}\nscenario seed {}\n{}{failed}{END}\n", self.seed, lines.concat())
+        format!("{comment}{HEADER}\nscenario seed {}\n{}{failed}{END}\n", self.seed, lines.concat())
     }
 
     /// Parses and validates a saved lab run. [`SavedFailure::read`] reads its `failed` lines.
@@ -63,6 +86,8 @@ impl SavedRun {
     pub fn parse(text: &str) -> Result<Self, LabError> {
         let mut document = Item::empty_table(0);
         let mut seed = None;
+        let mut test = None;
+        let mut traffic = TrafficReader::default();
         for (line, number) in failure::body_lines(text).map_err(|message| LabError::new(0, message))? {
             let unexpected = || {
                 let message = format!("expected `scenario seed NUMBER`, `lab` or `failed`, found {}", quoted(line));
@@ -73,13 +98,16 @@ impl SavedRun {
                     seed = Some(value.parse().map_err(|_| unexpected())?);
                 }
                 Some(("failed", "by" | "mutant" | "course", _)) => {}
+                Some(("application", "test", name)) => test = Some(name.to_owned()),
+                Some(("serve", name, value)) => traffic.line(name, value, number)?,
                 Some(("lab", key, value)) => insert(&mut document, key, Item::parse_value(value, number)?)
                     .ok_or_else(|| LabError::new(number, format!("{} is already set", quoted(key))))?,
                 _ => return Err(unexpected()),
             }
         }
         let seed = seed.ok_or_else(|| LabError::new(0, "the run has no line `scenario seed NUMBER`"))?;
-        Ok(Self { spec: LabSpec::new(document)?, seed })
+        let spec = LabSpec::new(document)?;
+        Ok(Self { traffic: traffic.finish(spec.cluster.brokers)?, spec, seed, test })
     }
 }
 

@@ -1,11 +1,14 @@
 //! Shrinks a failing lab run. It removes faults, time and records, and never changes a setting.
 
 use crate::scenario::lab::LabSpec;
-use crate::scenario::lab::document::Value;
+use crate::scenario::lab::document::{Item, Value};
+use crate::scenario::lab::faults::Trigger;
 use crate::scenario::lab::values::show_duration;
 
 /// The shrinker does not try to shorten a run by less than this many microseconds.
 const TIME_STEP: u64 = 100_000;
+/// The number of times at which a repeated fault is tried as a single one.
+const SINGLE_TIMES: u64 = 24;
 
 /// Returns a smaller run for which `fails` is true, and whether every remaining fault is needed. `fails` returns `None`
 /// to stop, for example at a time limit.
@@ -15,9 +18,19 @@ pub fn shrink(original: LabSpec, fails: &mut dyn FnMut(&LabSpec) -> Option<bool>
     // Any run without records would miss a lower bound, such as `acknowledged_min`.
     if shrinker.best.expectations.iter().all(|expectation| expectation.min == 0) {
         shrinker.shorten();
+        if (0..shrinker.best.faults.len()).filter(|position| shrinker.fire_once(*position)).count() > 0 {
+            shrinker.shorten();
+        }
         (0..shrinker.best.producers.len()).for_each(|producer| shrinker.remove_records(producer));
         shrinker.remove_faults();
     }
+    (shrinker.best, !shrinker.has_stopped)
+}
+
+/// Like [`shrink`], but removes only faults.
+pub fn remove_faults(original: LabSpec, fails: &mut dyn FnMut(&LabSpec) -> Option<bool>) -> (LabSpec, bool) {
+    let mut shrinker = Shrinker { best: original, fails, has_stopped: false };
+    shrinker.remove_faults();
     (shrinker.best, !shrinker.has_stopped)
 }
 
@@ -56,6 +69,20 @@ impl Shrinker<'_> {
                 return;
             }
         }
+    }
+
+    /// Replaces `every` with the earliest `at` that is found to suffice. Returns whether there is one.
+    fn fire_once(&mut self, position: usize) -> bool {
+        let is_repeated = matches!(self.best.faults[position].trigger, Trigger::Every(_));
+        let with_time = |spec: &LabSpec, part: u64| {
+            let mut document = spec.document.clone();
+            let Value::List(faults) = &mut document.entry("fault", Item::empty_table(0))?.value else { return None };
+            let at = show_duration(spec.duration * part / (SINGLE_TIMES + 1) / 1_000 * 1_000);
+            faults[position].take("every");
+            faults[position].entry("at", Item { value: Value::Text(at), line: 0 });
+            LabSpec::new(document).ok()
+        };
+        is_repeated && (1..=SINGLE_TIMES).any(|part| self.keep(with_time(&self.best, part)))
     }
 
     fn shorten(&mut self) {

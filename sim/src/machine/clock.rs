@@ -8,7 +8,7 @@ use tidelog_core::time::{Instant, Now, Timestamp};
 
 const MILLION: i64 = 1_000_000;
 /// The wall time at virtual time zero, in milliseconds since 1970.
-const EPOCH_MS: i64 = 1_750_000_000_000;
+pub(crate) const EPOCH_MS: i64 = 1_750_000_000_000;
 
 /// Both clocks of one incarnation of a process.
 #[derive(Clone, Debug)]

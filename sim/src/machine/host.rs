@@ -94,6 +94,8 @@ pub(crate) struct Host {
     /// The process is paused until this time.
     pub(crate) paused_until: u64,
     pub(crate) wall_offset_ms: i64,
+    /// How far the true wall time is from the simulator's usual one. It is the same on all machines.
+    pub(crate) epoch_shift_ms: i64,
     pub(crate) step_rng: Rng,
     pub(crate) disk_rng: Rng,
     pub(crate) crash_rng: Rng,
@@ -227,6 +229,7 @@ impl Host {
             lost: false,
             paused_until: 0,
             wall_offset_ms: clock_rng.below(401) as i64 - 200,
+            epoch_shift_ms: 0,
             step_rng: Rng::stream(seed, &[streams::PROCESS, at]),
             disk_rng: Rng::stream(seed, &[streams::DISK, at]),
             crash_rng: Rng::stream(seed, &[streams::CRASH, at]),
@@ -253,7 +256,7 @@ impl Host {
             broker: Broker::with_options(self.config.clone(), self.options.clone(), boot),
             booted_at: now,
             wrote_formation: false,
-            clock: Clock::draw(now, self.wall_offset_ms, &mut clock_rng),
+            clock: Clock::draw(now, self.epoch_shift_ms + self.wall_offset_ms, &mut clock_rng),
             inbox: VecDeque::new(),
             next_step: None,
             stepped_at: None,

@@ -85,9 +85,14 @@ impl Oracles {
         self.without.extend(Without::new(names).expect("the names are those of oracles or rules"));
     }
 
+    /// Disables every oracle but those with these names.
+    pub(crate) fn disable_all_except(&mut self, kept: &[&str]) {
+        self.disable(&super::rule_sets().map(|(name, _)| name).filter(|name| !kept.contains(name)).collect::<Vec<_>>());
+    }
+
     /// Disables every oracle.
     pub(crate) fn disable_all(&mut self) {
-        self.disable(&super::rule_sets().map(|(oracle, _)| oracle).collect::<Vec<_>>());
+        self.disable_all_except(&[]);
     }
 
     /// Whether no rule and no fault is disabled.

@@ -125,3 +125,5 @@ pub(crate) const VOLUMES: u64 = 162;
 /// The clients that the lab adds itself: `[LAB, 0]`. Those of its file: `[LAB, 1]`. Its operator: `[LAB, 2]`. The
 /// times of a fault: `[LAB, 3, fault, twin]`. Its targets: `[LAB, 4, fault, twin]`.
 pub(crate) const LAB: u64 = 640;
+/// The clients of a Rust application in the lab: `[APPLICATION]`.
+pub(crate) const APPLICATION: u64 = 650;

@@ -18,6 +18,7 @@ mod misbehaving_members;
 mod model_check;
 mod multi_client;
 mod operator;
+pub(crate) mod outside_connections;
 mod pager;
 mod producer;
 pub(crate) mod program;

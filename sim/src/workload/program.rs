@@ -88,6 +88,12 @@ pub(crate) trait Program: std::fmt::Debug {
     fn exits_for(&self) -> Option<u64> {
         None
     }
+    /// Offers the program to choose the moment of a kill. If it returns true, it is woken, and must soon return `down`
+    /// from [`Program::exits_for`].
+    fn defer_kill(&mut self, now: u64, down: u64) -> bool {
+        let _ = (now, down);
+        false
+    }
 
     /// Tells the program to finish its pending work and start nothing new.
     fn drain(&mut self);

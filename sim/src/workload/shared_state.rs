@@ -7,6 +7,7 @@ use tidelog_properties::model::Cluster;
 use tidelog_properties::transactions::StableOffsets;
 
 use crate::workload::ledger::Ledger;
+use crate::workload::outside_connections::OutsideConnections;
 
 pub(crate) const MODEL_CHECK_CLIENT_ID: &str = "examiner";
 
@@ -79,6 +80,7 @@ pub(crate) struct Topic {
 #[derive(Debug, Default)]
 pub(crate) struct SharedState {
     pub(crate) lab: Ledger,
+    pub(crate) outside: OutsideConnections,
     pub(crate) model_check: ModelCheck,
     pub(crate) transactions: SharedTransactions,
     pub(crate) workers: SharedWorkers,

@@ -33,6 +33,9 @@ impl World {
         id: RequestId,
         request: &Request,
     ) {
+        if self.is_application_connection(broker_index, conn) {
+            return;
+        }
         self.observe_access(broker_index, conn, Access::Request(id, request));
         if self.uses_sasl(broker_index, conn) {
             return;
@@ -71,6 +74,9 @@ impl World {
 
     /// Records a response that a broker sends.
     pub(super) fn observe_response(&mut self, broker_index: u32, conn: ConnId, id: RequestId, response: &Response) {
+        if self.is_application_connection(broker_index, conn) {
+            return;
+        }
         self.observe_access(broker_index, conn, Access::Response(id, response));
         if self.uses_sasl(broker_index, conn) {
             return;

@@ -13,6 +13,7 @@ use super::brokers::joined;
 use super::logins::new_session;
 use super::{Phase, SimEvent, World};
 use crate::machine::clock::{Alarm, Clock};
+use crate::machine::host::Host;
 use crate::network::CLIENTS;
 use crate::network::connection::{ClientConnection, Direction, Stream};
 use crate::random::distribution;
@@ -69,7 +70,7 @@ impl World {
     }
 
     /// Runs `action` on a client's program, and passes the resulting calls to its Kafka client.
-    fn run_program(&mut self, client: u32, action: impl FnOnce(&mut dyn Program, &mut WorkloadContext<'_>)) {
+    pub(super) fn run_program(&mut self, client: u32, action: impl FnOnce(&mut dyn Program, &mut WorkloadContext<'_>)) {
         let state = &mut self.clients[client as usize];
         // A restarted client is a new process in the history: its operations are not ordered after those that it left
         // pending.
@@ -186,7 +187,10 @@ impl World {
     }
 
     fn connect(&mut self, client: u32, name: u64, host: &str, port: u16) {
-        let broker_index = host.strip_prefix("broker-").and_then(|number| number.parse::<u32>().ok());
+        let named = host.strip_prefix("broker-").and_then(|number| number.parse::<u32>().ok());
+        // Under `serve`, brokers advertise loopback addresses.
+        let advertises = |it: &&Host| it.config.host == host && it.config.port == port;
+        let broker_index = named.or_else(|| self.hosts.iter().find(advertises).map(|it| it.index + 1));
         let Some(broker_index) =
             broker_index.filter(|node| (1..=self.scenario.brokers).contains(node)).map(|node| node - 1)
         else {
@@ -221,7 +225,8 @@ impl World {
                 muted: false,
                 frames: FrameReader::new(),
                 next_request: 1,
-                sasl: (port == SASL_PORT).then(|| new_session(&mut self.clients[client as usize].rng)),
+                sasl: (port == SASL_PORT && named.is_some())
+                    .then(|| new_session(&mut self.clients[client as usize].rng)),
             },
         );
         self.clients[client as usize].wires.insert(name, wire);
@@ -263,7 +268,7 @@ impl World {
         let state = &mut self.clients[client as usize];
         if state.incarnation == incarnation && std::mem::take(&mut state.down) {
             let mut rng = Rng::stream(self.scenario.seed, &[streams::CONNECTION, u64::from(client), incarnation]);
-            state.clock = Clock::draw(self.now, 0, &mut rng);
+            state.clock = Clock::draw(self.now, self.hosts[0].epoch_shift_ms, &mut rng);
             self.run_program(client, |program, cx| program.wake(cx));
         }
     }
@@ -285,6 +290,7 @@ impl World {
         process.sasl_connections.extend(wire.sasl.is_some().then_some(conn));
         wire.conn = Some(conn);
         wire.broker_open = true;
+        self.note_application_connection(client, broker_index, conn);
         self.if_recording(|scope| scope.accepted(broker_index + 1, conn, id, client));
         self.deliver(broker_index, incarnation, Input::Opened { conn, peer: format!("client-{client}") });
         self.queue.push(at, SimEvent::Connected { wire: id });
@@ -374,7 +380,7 @@ impl World {
             let frame = match wire.frames.next_frame() {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return,
-                Err(error) => panic!("cannot read the frame of a client's request: {error}"),
+                Err(error) => return self.reject_request(id, &error.to_string()),
             };
             let Some(conn) = wire.conn else {
                 return;
@@ -402,9 +408,22 @@ impl World {
                     let Some(decoded) = self.intercept_request(id, request, decoded) else { return };
                     self.deliver(broker_index, incarnation, Input::Request { conn, id: request, request: decoded });
                 }
-                Err(error) => panic!("cannot decode a client's request: {error:?}"),
+                Err(error) => return self.reject_request(id, &error.to_string()),
             }
         }
+    }
+
+    /// Closes a connection whose bytes are no valid request, as a node does: the broker still gets the earlier
+    /// requests, and the client the responses that were already sent.
+    fn reject_request(&mut self, id: u64, reason: &str) {
+        let Some(wire) = self.wires.get_mut(&id) else { return };
+        wire.down.finished = true;
+        wire.up.sever();
+        let (client, broker_index) = (wire.client, wire.broker);
+        assert!(self.is_application_client(client), "cannot decode a client's request: {reason}");
+        self.report_invalid_request(client, broker_index, reason);
+        self.schedule(id, Direction::Down);
+        self.closed_at_broker(id);
     }
 
     /// Sends a response. Responses arrive in the order of the broker's effects.

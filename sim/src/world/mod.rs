@@ -358,7 +358,7 @@ impl World {
     fn add_client(&mut self, program: Box<dyn Program>, within: u64) {
         let client = self.clients.len() as u32;
         let mut rng = Rng::stream(self.scenario.seed, &[streams::CONNECTION, u64::from(client)]);
-        let clock = Clock::draw(self.now, 0, &mut rng);
+        let clock = Clock::draw(self.now, self.hosts[0].epoch_shift_ms, &mut rng);
         let mut program_alarm = Alarm::default();
         let first = self.now + rng.below(within);
         if let Some(at) = program_alarm.set(first) {
@@ -382,8 +382,19 @@ impl World {
 
     /// Runs until the scenario ends, an oracle finds a violation, or [`Options::until`] is reached.
     pub fn run(&mut self) {
+        self.replay_traffic();
+        self.run_until(u64::MAX);
+    }
+
+    /// Like [`World::run`], but returns once the virtual time is `end`.
+    #[doc(hidden)]
+    pub fn run_until(&mut self, end: u64) {
         self.translated_story.take();
         while self.phase != Phase::Done {
+            if self.queue.next_at() > end {
+                self.now = self.now.max(end);
+                return;
+            }
             if let Some((_, branch)) = self.branch.take_if(|(step, _)| self.steps >= *step) {
                 self.reseed(branch);
             }

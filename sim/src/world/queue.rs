@@ -46,6 +46,12 @@ impl<T> Queue<T> {
         }
     }
 
+    /// Returns the time of the next event, or `u64::MAX` if there is none.
+    #[inline]
+    pub(crate) fn next_at(&self) -> u64 {
+        self.first.or_else(|| self.keys.peek().map(|key| key.0)).map_or(u64::MAX, |key| (key >> 64) as u64)
+    }
+
     /// Removes the next event and returns it with its time.
     pub(crate) fn pop(&mut self) -> Option<(u64, T)> {
         let key = self.first.take().or_else(|| Some(self.keys.pop()?.0))?;

@@ -2,12 +2,14 @@
 //!
 //! Unlike a drawn [`Scenario`], they are the same for every seed: a seed changes only timing.
 
+mod application;
 pub(crate) mod clients;
 pub(crate) mod cluster;
 pub(crate) mod document;
 pub(crate) mod error;
 pub(crate) mod faults;
 pub(crate) mod measures;
+pub(crate) mod processes;
 pub(crate) mod section;
 pub(crate) mod values;
 
@@ -17,6 +19,7 @@ use document::Item;
 use error::{LabError, quoted, suggestion};
 use faults::{Action, Context, LabFault, LabTarget, Trigger};
 use measures::Expectation;
+use processes::ProcessSpec;
 use section::{EffectiveSettings, Section};
 use values::HOUR;
 
@@ -32,6 +35,7 @@ const KEYS: &[&str] = &[
     "topic",
     "producer",
     "consumer",
+    "process",
     "fault",
     "sweep",
     "expect",
@@ -57,6 +61,7 @@ pub struct LabSpec {
     pub(crate) topics: Vec<Topic>,
     pub(crate) producers: Vec<Producer>,
     pub(crate) consumers: Vec<Consumer>,
+    pub(crate) processes: Vec<ProcessSpec>,
     pub(crate) faults: Vec<LabFault>,
     pub(crate) expectations: Vec<Expectation>,
 }
@@ -81,6 +86,7 @@ impl LabSpec {
         let producers = root.named("producer", |name, section| Producer::read(name, section, &topics))?;
         let consumers = root.named("consumer", |name, section| Consumer::read(name, section, &topics))?;
         check_clients(&root, &producers, &consumers, duration)?;
+        let processes = root.named("process", ProcessSpec::read)?;
         let faults = faults::read_all(&mut root, Context { duration, brokers: cluster.brokers, topics: &topics })?;
         let expectations = root.table("expect", Expectation::read_all)?;
         let spec = Self {
@@ -93,10 +99,12 @@ impl LabSpec {
             topics,
             producers,
             consumers,
+            processes,
             faults,
             expectations,
         };
         spec.check_wipes()?;
+        spec.check_processes(spec.processes.iter().map(|it| (it.name.as_str(), it.instances, it.line)))?;
         Ok(spec)
     }
 
@@ -128,6 +136,9 @@ impl LabSpec {
     ///
     /// Returns the first unknown name.
     pub fn check_names(&self) -> Result<(), LabError> {
+        if let Some(process) = self.processes.first() {
+            return Err(LabError::new(process.line, "only `tidelog-sim serve` starts a [process]"));
+        }
         let producers = self.producers.iter().map(|it| it.name.as_str());
         let clients: Vec<&str> = producers.chain(self.consumers.iter().map(|it| it.name.as_str())).collect();
         let groups: Vec<&str> = self.consumers.iter().flat_map(|it| &it.group).map(|it| &*it.config.group).collect();

@@ -38,6 +38,10 @@ impl LabClients {
         self.names.get(&client).map(String::as_str)
     }
 
+    pub(super) fn is_paused(&self, client: u32) -> bool {
+        self.paused.contains_key(&client)
+    }
+
     pub(super) fn named(&self, name: &str) -> impl Iterator<Item = u32> {
         self.names.iter().filter(move |(_, known)| *known == name).map(|(client, _)| *client)
     }
@@ -96,7 +100,7 @@ impl World {
             }
         }
         self.lab_mut().clients.reader = Some(self.clients.len());
-        self.add_client(workload::lab::final_read(&self.lab().spec, self.scenario.seed), 1);
+        self.add_client(workload::lab::final_read(&self.spec_of_final_read(), self.scenario.seed), 1);
     }
 
     pub(super) fn busy_reader(&self) -> Option<Details> {

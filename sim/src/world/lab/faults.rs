@@ -86,7 +86,11 @@ impl World {
         let lasts = fault.lasts.min(self.scenario.chaos.saturating_sub(self.now));
         match (fault.action, victim) {
             (Action::Intercept { .. }, _) => return self.start_interception(position, victim),
-            (Action::Kill, Some(Victim::Client(client))) => self.kill_lab_client(client, lasts),
+            (Action::Kill, Some(Victim::Client(client))) => {
+                if !self.defers_kill(client, lasts, cause.is_none()) {
+                    self.kill_lab_client(client, lasts);
+                }
+            }
             (Action::Pause, Some(Victim::Client(client))) => self.pause_client(client, lasts),
             (Action::Isolate { direction, .. }, Some(Victim::Client(client))) => {
                 self.isolate_client(client, direction, lasts);

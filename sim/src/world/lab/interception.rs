@@ -53,6 +53,7 @@ impl World {
             // The model of this oracle has no transaction markers, and any topic of a lab run may get some.
             self.oracles.disable(&["producers"]);
         }
+        self.on_application_request(cause.client, &request.body);
         if !watches {
             return request;
         }

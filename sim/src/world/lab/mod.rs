@@ -4,10 +4,12 @@
 //! [`LabRun`] holds all state of a lab run. A world without one takes exactly the steps that it would take without
 //! this module.
 
+pub(crate) mod application;
 mod clients;
 mod faults;
 mod interception;
 pub(crate) mod measurements;
+pub(crate) mod outside;
 mod rejections;
 mod targets;
 pub(crate) mod verdict;
@@ -22,10 +24,12 @@ use crate::scenario::lab::LabSpec;
 use crate::scenario::lab::faults::Action;
 use crate::scenario::plan::Plan;
 use crate::workload;
+use application::Application;
 use clients::LabClients;
 use faults::FaultSchedule;
 use interception::Interceptions;
 use measurements::Counters;
+use outside::Outside;
 use targets::Cause;
 
 /// The interval between checks of the run's progress before and after the start, in microseconds.
@@ -87,6 +91,8 @@ pub(super) struct LabRun {
     pub(super) counters: Counters,
     /// What the setup was still waiting for at its deadline.
     setup_failure: Option<Details>,
+    application: Option<Application>,
+    outside: Option<Outside>,
 }
 
 impl LabRun {
@@ -122,6 +128,8 @@ impl World {
             interceptions: Interceptions::default(),
             counters: Counters::default(),
             setup_failure: None,
+            application: None,
+            outside: None,
         }));
         world.enter_stage(Stage::FormingCluster);
         world.queue.push(SETUP_INTERVAL, SimEvent::Lab(LabEvent::Poll));
@@ -188,6 +196,7 @@ impl World {
         self.stale_leaders_until = u64::MAX;
         self.lab_mut().stage = stage;
         self.lab_mut().deadline = deadline;
+        self.start_application(stage);
     }
 
     /// Moves on to the next stage if the current one is complete or overdue.
@@ -198,16 +207,22 @@ impl World {
             Stage::CreatingTopics | Stage::JoiningClients => self.unready_client().or_else(|| self.stuck_brokers()),
             Stage::Running | Stage::Finished => None,
             Stage::Settling => self.stuck_brokers().or_else(|| self.busy_client()).or_else(|| self.lagging_consumer()),
-            Stage::Reading => self.busy_reader(),
+            Stage::Reading => self.busy_reader().or_else(|| self.busy_observer()),
         };
         match waiting {
+            // This renews the deadline.
+            None if self.waits_for_outside(stage) => self.enter_stage(stage),
             None => self.complete_stage(stage),
             Some(_) if self.now < deadline => {}
             Some(problem) if stage < Stage::Running => {
                 self.lab_mut().setup_failure = Some(problem);
                 self.phase = Phase::Done;
             }
-            Some(_) if self.lab().spec.allow_data_loss => self.complete_stage(stage),
+            Some(_) if self.lab().spec.allow_data_loss || self.has_application_interfered() => {
+                if !self.waits_for_outside(stage) {
+                    self.complete_stage(stage);
+                }
+            }
             Some(problem) => {
                 self.report_stuck(problem);
                 self.phase = Phase::Done;

@@ -44,6 +44,10 @@ impl World {
 
     /// Returns the outcome of a lab run in which no oracle has failed.
     pub(in crate::world) fn lab_outcome(&mut self) -> Outcome {
+        // An application that fails early leaves faults unfired, and that is not the news.
+        if let Some(application) = self.application().filter(|it| !it.failures.is_empty()) {
+            return self.outcome_of_expectations(application.failures.clone());
+        }
         if let Some(problem) = self.lab().setup_failure.clone() {
             let message =
                 format!("The experiment did not start: after {} s, {}.", self.now / 1_000_000, problem.observed);

@@ -1,0 +1,1 @@
+"""Real clients against the simulated cluster of `tidelog-sim serve`."""

@@ -1,0 +1,226 @@
+//! One run of `serve`: advances virtual time with the wall clock, and carries bytes between the sockets and the world.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::IsTerminal;
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::{Duration, Instant, SystemTime};
+
+use rustix::process::Signal;
+use tidelog_sim::lab::SavedRun;
+use tidelog_sim::lab::serve::{Input, Output, Traffic};
+use tidelog_sim::{Options, Outcome, World, catch_panic};
+
+use super::children::ProcessGroup;
+use super::processes::{self, Environment, Processes};
+use super::sockets::Sockets;
+use crate::cli::args::Serve;
+use crate::cli::pool;
+
+/// The most virtual time between two looks at the sockets, in microseconds.
+const SLICE: u64 = 50_000;
+/// The interval at which exits and the use of memory are checked.
+const CHECK_INTERVAL: Duration = Duration::from_millis(20);
+/// The lag from which the user is warned, in microseconds.
+const LAG_MAX: u64 = 1_000_000;
+/// How long the command may take to exit after an interrupt.
+const GRACE: Duration = Duration::from_secs(3);
+/// The most warnings about invalid requests.
+const WARNINGS_MAX: usize = 20;
+
+/// Why the application's part of a run has ended.
+enum Ending {
+    /// The command has exited, or the server was stopped. It has a description of the command's failure.
+    Finished(Option<String>),
+    /// An oracle has failed.
+    Violation,
+    Interrupted,
+}
+
+/// What all runs of one `serve` command share.
+pub(super) struct Server<'a> {
+    pub(super) args: &'a Serve,
+    /// The number of the signal that has interrupted `serve`, or 0.
+    pub(super) signal: &'a AtomicUsize,
+}
+
+impl Server<'_> {
+    /// Runs the application once, with its files in `directory`. Returns `None` if the command was interrupted.
+    pub(super) fn run(
+        &self,
+        run: &SavedRun,
+        directory: &Path,
+        is_quiet: bool,
+    ) -> Result<Option<(SavedRun, Outcome)>, String> {
+        let sockets = Sockets::reserve(run.spec.scenario(run.seed).brokers, self.args.port)?;
+        let wall = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+        let traffic = Traffic::new(sockets.ports(), i64::try_from(wall.as_millis()).unwrap_or(0));
+        let options = Options { mutants: self.args.plant.mutants()?, ..Options::default() };
+        let mut world = World::with_traffic(&run.spec, run.seed, traffic, options);
+        let environment: Environment = vec![
+            ("BOOTSTRAP_SERVERS", sockets.bootstrap_servers().into()),
+            ("TIDELOG_LAB_SEED", run.seed.to_string().into()),
+            ("TIDELOG_LAB_DIR", directory.join("data").into()),
+        ];
+        let beside_file = self.args.file.parent().filter(|parent| !parent.as_os_str().is_empty());
+        let processes =
+            Processes::new(&run.spec, beside_file.unwrap_or(Path::new(".")), directory, environment.clone());
+        let mut session =
+            Session { server: self, sockets, processes, command: None, warnings: BTreeSet::new(), has_lagged: false };
+        let ending = catch_panic(|| {
+            world.run_until_ready();
+            if world.has_ended() {
+                return Ok(Ending::Violation);
+            }
+            session.sockets.listen(|broker| world.accepts_clients(broker))?;
+            session.start_command(environment, is_quiet.then(|| directory.join("command.log")).as_deref())?;
+            session.follow_wall_clock(&mut world)
+        });
+        if self.signal.load(Ordering::Relaxed) != 0 {
+            session.terminate();
+        }
+        drop(session);
+        let outcome = match ending {
+            Err(message) => world.panicked(&message),
+            Ok(ending) => {
+                match ending? {
+                    Ending::Finished(failure) => world.apply(Input::Finish { failure }),
+                    Ending::Violation => {}
+                    Ending::Interrupted => return Ok(None),
+                }
+                pool::finish(&mut world)
+            }
+        };
+        let mut recorded = run.clone();
+        recorded.traffic = Some(world.traffic());
+        Ok(Some((recorded, outcome)))
+    }
+}
+
+struct Session<'a> {
+    server: &'a Server<'a>,
+    command: Option<ProcessGroup>,
+    processes: Processes,
+    sockets: Sockets,
+    /// The warnings about invalid requests so far. Each is printed once.
+    warnings: BTreeSet<String>,
+    has_lagged: bool,
+}
+
+impl Session<'_> {
+    /// Starts the command with its output in `log`, if that is given. Without a command, prints the addresses.
+    fn start_command(&mut self, environment: Environment, log: Option<&Path>) -> Result<(), String> {
+        let Some((program, arguments)) = self.server.args.command.split_first() else {
+            println!("BOOTSTRAP_SERVERS={}", self.sockets.bootstrap_servers());
+            eprintln!("The faults start with the first connection. Press Ctrl-C to stop.");
+            return Ok(());
+        };
+        let spawn = || {
+            let mut command = Command::new(program);
+            command.args(arguments).envs(environment);
+            // A process outside the foreground group is stopped when it reads from the terminal.
+            if std::io::stdin().is_terminal() {
+                command.stdin(Stdio::null());
+            }
+            if let Some(log) = log.map(File::create).transpose()? {
+                command.stdout(log.try_clone()?).stderr(log);
+            }
+            ProcessGroup::spawn(&mut command)
+        };
+        self.command = Some(spawn().map_err(|error| format!("cannot run {}: {error}", program.display()))?);
+        Ok(())
+    }
+
+    fn follow_wall_clock(&mut self, world: &mut World) -> Result<Ending, String> {
+        let started = Instant::now();
+        let origin = world.now();
+        let wall_clock = || origin + started.elapsed().as_micros() as u64;
+        let mut checked = started;
+        let mut inputs = Vec::new();
+        loop {
+            world.run_until(wall_clock().min(world.now() + SLICE));
+            inputs.into_iter().for_each(|input| world.apply(input));
+            if world.has_ended() {
+                return Ok(Ending::Violation);
+            }
+            self.carry_out(world)?;
+            if wall_clock() > world.now() + LAG_MAX && !std::mem::replace(&mut self.has_lagged, true) {
+                eprintln!(
+                    "warning: the simulated cluster is more than a second behind the clock, so clients may time out \
+                     without a fault. Send less, free a core, or use a release build."
+                );
+            }
+            if checked.elapsed() >= CHECK_INTERVAL {
+                checked = Instant::now();
+                if let Some(ending) = self.check(world, started)? {
+                    return Ok(ending);
+                }
+            }
+            let timeout = Duration::from_micros(world.next_event_at().saturating_sub(wall_clock()));
+            inputs = self.sockets.poll(timeout.min(CHECK_INTERVAL), |from, to| self.processes.owner(from, to))?;
+        }
+    }
+
+    /// Makes the processes and sockets follow the world.
+    fn carry_out(&mut self, world: &mut World) -> Result<(), String> {
+        // A process that is killed or paused must not get another response.
+        self.processes.follow(world)?;
+        self.sockets.listen(|broker| world.accepts_clients(broker))?;
+        for output in world.take_outputs() {
+            match output {
+                Output::Bytes { conn, bytes } => self.sockets.send(conn, &bytes),
+                Output::Close { conn } => self.sockets.close(conn),
+                Output::Rejected { message } => {
+                    if self.warnings.len() < WARNINGS_MAX && self.warnings.insert(message.clone()) {
+                        eprintln!("warning: {message}");
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Looks for exits, signals and exceeded limits.
+    fn check(&mut self, world: &mut World, started: Instant) -> Result<Option<Ending>, String> {
+        let args = self.server.args;
+        if self.server.signal.load(Ordering::Relaxed) != 0 {
+            return Ok(Some(if self.command.is_some() { Ending::Interrupted } else { Ending::Finished(None) }));
+        }
+        for text in self.processes.exits()? {
+            eprintln!("{text}");
+            world.apply(Input::Note { text });
+        }
+        if resident_mib().is_some_and(|mib| mib > args.memory_limit) {
+            return Err(format!(
+                "stopped at the limit of {} MiB. The disks of all brokers and the recording are in memory; send less, \
+                 or raise --memory-limit",
+                args.memory_limit
+            ));
+        }
+        if let Some(status) = self.command.as_mut().and_then(ProcessGroup::status) {
+            return Ok(Some(Ending::Finished((!status.success()).then(|| processes::describe(status)))));
+        }
+        let exceeded = args.timeout.filter(|timeout| started.elapsed() >= Duration::from_secs(*timeout));
+        Ok(exceeded.map(|timeout| Ending::Finished(Some(format!("was still running after {timeout} s")))))
+    }
+
+    /// Lets the programs clean up after an interrupt. Dropping them kills what is left.
+    fn terminate(&mut self) {
+        for group in self.processes.groups().chain(&self.command) {
+            group.signal(Signal::TERM);
+            group.signal(Signal::CONT);
+        }
+        let deadline = Instant::now() + GRACE;
+        while self.command.as_mut().is_some_and(|it| it.status().is_none()) && Instant::now() < deadline {
+            std::thread::sleep(CHECK_INTERVAL);
+        }
+    }
+}
+
+fn resident_mib() -> Option<u64> {
+    let status = fs::read_to_string("/proc/self/status").ok()?;
+    let kib = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?.split_whitespace().next()?;
+    Some(kib.parse::<u64>().ok()? / 1_024)
+}

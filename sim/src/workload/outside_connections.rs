@@ -1,0 +1,79 @@
+//! The connections of clients outside the simulator, between their sockets and the simulated network.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use tidelog_core::client::{Effect, Input};
+
+/// What the host of `serve` must do.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "the comment of each variant explains its fields")]
+pub enum Output {
+    /// Send these bytes to the client.
+    Bytes { conn: u64, bytes: Bytes },
+    /// Close the connection after the bytes so far.
+    Close { conn: u64 },
+    /// Tell the user why a broker has closed a connection.
+    Rejected { message: String },
+}
+
+#[derive(Debug)]
+struct Connection {
+    client: u32,
+    /// What the client has done while the simulated connection is being established. `None` afterwards.
+    queued: Option<Vec<Effect>>,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct OutsideConnections {
+    connections: BTreeMap<u64, Connection>,
+    pub(crate) outputs: Vec<Output>,
+}
+
+impl OutsideConnections {
+    pub(crate) fn open(&mut self, conn: u64, client: u32) {
+        self.connections.insert(conn, Connection { client, queued: Some(Vec::new()) });
+    }
+
+    /// Returns the client that must carry out an effect now, with the effect. Queues it if that is too early.
+    pub(crate) fn submit(&mut self, conn: u64, effect: Effect) -> Option<(u32, Effect)> {
+        let connection = self.connections.get_mut(&conn)?;
+        if let Some(queued) = &mut connection.queued {
+            queued.push(effect);
+            return None;
+        }
+        let client = connection.client;
+        if matches!(effect, Effect::Disconnect { .. }) {
+            self.connections.remove(&conn);
+        }
+        Some((client, effect))
+    }
+
+    /// Handles an event of the simulated network, and returns the effects that it releases.
+    pub(crate) fn on_network_input(&mut self, input: Input) -> Vec<Effect> {
+        match input {
+            Input::Connected { conn } => {
+                let queued = self.connections.get_mut(&conn).and_then(|it| it.queued.take()).unwrap_or_default();
+                return queued.into_iter().filter_map(|effect| Some(self.submit(conn, effect)?.1)).collect();
+            }
+            Input::Received { conn, bytes } => self.outputs.push(Output::Bytes { conn, bytes }),
+            Input::Disconnected { conn } => {
+                self.connections.remove(&conn);
+                self.outputs.push(Output::Close { conn });
+            }
+            other => unreachable!("an outside client has no Kafka client and no login, but received {other:?}"),
+        }
+        Vec::new()
+    }
+
+    /// Closes the sockets of a client that is killed.
+    pub(crate) fn close_all_of(&mut self, client: u32) {
+        let closed = self.connections.iter().filter(|(_, it)| it.client == client);
+        self.outputs.extend(closed.map(|(conn, _)| Output::Close { conn: *conn }));
+        self.connections.retain(|_, it| it.client != client);
+    }
+
+    pub(crate) fn ids(&self) -> Vec<u64> {
+        self.connections.keys().copied().collect()
+    }
+}

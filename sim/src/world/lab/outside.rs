@@ -1,0 +1,305 @@
+//! Connects a lab run to clients outside the simulator. The host of `serve` owns their sockets and processes, and
+//! passes bytes in and out.
+//!
+//! Every [`Input`] is recorded with its virtual time. The inputs, the seed and the settings determine the run, so a
+//! [`Traffic`] replays the cluster's side exactly without the application.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use tidelog_core::client::{self, CallId, Config, Effect, Failure};
+use tidelog_properties::Details;
+use tidelog_text::escape;
+
+use super::Stage;
+use super::application::ApplicationFailure;
+use crate::machine::clock::EPOCH_MS;
+use crate::scenario::lab::LabSpec;
+use crate::workload::outside_connections::Output;
+use crate::workload::program::{Program, WorkloadContext};
+use crate::world::{Options, Phase, World};
+
+/// The address that brokers advertise.
+const HOST: &str = "127.0.0.1";
+/// With this many clients, new client ids that no fault names share one. The network has room for a few more.
+const CLIENTS_MAX: usize = 36;
+/// The same limit for the client ids that faults name.
+const NAMED_CLIENTS_MAX: usize = 44;
+const OTHER_CLIENTS: &str = "other clients";
+/// The step in which virtual time advances until the cluster is set up, in microseconds.
+const SETUP_STEP: u64 = 10_000;
+
+/// What the application has done.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "the comment of each variant explains its fields")]
+pub enum Input {
+    /// A client has connected to the broker with this id. `client` is the name of a process instance, or a `client.id`.
+    Open { conn: u64, broker: u32, client: String },
+    /// A client has sent bytes.
+    Bytes { conn: u64, bytes: Bytes },
+    /// A client has closed its connection.
+    Close { conn: u64 },
+    /// Something has happened to a process that belongs in the timeline.
+    Note { text: String },
+    /// The application has ended. `failure` is a clause that follows "The command".
+    Finish { failure: Option<String> },
+}
+
+/// Everything from outside the simulator that has gone into a run.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Traffic {
+    /// The port that each broker advertises.
+    pub(crate) ports: Vec<u16>,
+    /// The wall-clock time at which the run began, in milliseconds since 1970.
+    pub(crate) wall_ms: i64,
+    pub(crate) inputs: Vec<(u64, Input)>,
+}
+
+impl Traffic {
+    /// Starts a recording. Real clients put the real time into their records, so the brokers' clocks must show it too.
+    pub fn new(ports: Vec<u16>, wall_ms: i64) -> Self {
+        Self { ports, wall_ms, inputs: Vec::new() }
+    }
+}
+
+/// The state that the faults require of a process instance.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ProcessState {
+    /// The number of times that it was killed.
+    pub kills: u64,
+    /// Whether it has not been restarted since.
+    pub is_down: bool,
+    /// Whether it is paused.
+    pub is_paused: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Outside {
+    traffic: Traffic,
+    /// The inputs of a recording that are still to be replayed.
+    unplayed: Vec<(u64, Input)>,
+    /// The index of each process instance and `client.id`.
+    clients: BTreeMap<String, u32>,
+    /// Whether the cluster is set up and waits for the first connection.
+    is_ready: bool,
+    has_finished: bool,
+}
+
+/// Stands for a client outside the simulator.
+#[derive(Debug)]
+struct OutsideClient {
+    name: String,
+}
+
+impl Program for OutsideClient {
+    fn label(&self) -> String {
+        if self.name.is_empty() { "no client id".to_owned() } else { escape(&self.name).to_string() }
+    }
+
+    fn config(&self) -> Config {
+        Config::new(Vec::new())
+    }
+
+    fn is_raw(&self) -> bool {
+        true
+    }
+
+    fn wake(&mut self, _: &mut WorkloadContext<'_>) {}
+
+    fn on_network_input(&mut self, input: client::Input, cx: &mut WorkloadContext<'_>) {
+        cx.net_effects = cx.shared.outside.on_network_input(input);
+    }
+
+    fn completed(&mut self, call: CallId, _: Result<client::Outcome, Failure>, _: &mut WorkloadContext<'_>) {
+        unreachable!("a raw program makes no calls, but {call:?} completed");
+    }
+
+    fn drain(&mut self) {}
+
+    fn idle(&self) -> bool {
+        true
+    }
+
+    fn waiting_for(&self) -> String {
+        "its application".to_owned()
+    }
+}
+
+#[doc(hidden)]
+impl World {
+    /// Creates the world of a lab run with outside clients. [`World::run`] first replays the inputs of `traffic`.
+    pub fn with_traffic(spec: &LabSpec, seed: u64, mut traffic: Traffic, options: Options) -> Self {
+        let mut world = Self::with_lab(spec, seed, options);
+        for (host, port) in world.hosts.iter_mut().zip(&traffic.ports) {
+            HOST.clone_into(&mut host.config.host);
+            host.config.port = *port;
+            host.epoch_shift_ms = traffic.wall_ms - EPOCH_MS;
+        }
+        world.add_application(Vec::new(), None);
+        let mut outside = Outside { unplayed: std::mem::take(&mut traffic.inputs), traffic, ..Outside::default() };
+        for process in &spec.processes {
+            for name in process.instance_names() {
+                let program = Box::new(OutsideClient { name: name.clone() });
+                let client = world.add_application_client(&process.name, program);
+                outside.clients.insert(name, client.expect("a file has few enough clients"));
+            }
+        }
+        world.lab_mut().outside = Some(outside);
+        world
+    }
+
+    /// Runs until the cluster waits for the first connection, or the run has ended.
+    pub fn run_until_ready(&mut self) {
+        while !self.has_ended() && !self.outside().is_ready {
+            self.run_until(self.now + SETUP_STEP);
+        }
+    }
+
+    /// Whether the run is over. Before [`Input::Finish`], that means that an oracle has failed.
+    pub fn has_ended(&self) -> bool {
+        self.phase == Phase::Done
+    }
+
+    /// Returns the time of the next event.
+    pub fn next_event_at(&self) -> u64 {
+        self.queue.next_at()
+    }
+
+    /// Whether the broker with this id would accept a connection.
+    pub fn accepts_clients(&self, broker: u32) -> bool {
+        self.hosts[broker as usize - 1].process.as_ref().is_some_and(|process| process.broker.accepts_clients())
+    }
+
+    /// Returns the state that a process instance must be in.
+    pub fn process_state(&self, instance: &str) -> ProcessState {
+        let client = self.outside().clients[instance];
+        let state = &self.clients[client as usize];
+        ProcessState { kills: state.incarnation, is_down: state.down, is_paused: self.lab().clients.is_paused(client) }
+    }
+
+    /// Returns what the host must do since the last call.
+    pub fn take_outputs(&mut self) -> Vec<Output> {
+        std::mem::take(&mut self.shared.outside.outputs)
+    }
+
+    /// Returns the recording of all inputs so far.
+    pub fn traffic(&self) -> Traffic {
+        let mut traffic = self.outside().traffic.clone();
+        // An oracle has ended the run. A replay ends there too, unless it is with a version that has fixed the bug.
+        if !self.outside().has_finished {
+            traffic.inputs.push((self.now, Input::Finish { failure: None }));
+        }
+        traffic
+    }
+
+    /// Records an input, and applies it at the current time.
+    pub fn apply(&mut self, input: Input) {
+        // A replay cannot know which inputs of one moment came together, so each follows all events of that moment.
+        let now = self.now;
+        self.run_until(now);
+        if self.has_ended() {
+            return;
+        }
+        self.outside_mut().traffic.inputs.push((now, input.clone()));
+        self.queue.cause = None;
+        match input {
+            Input::Open { conn, broker, client } => self.open_from_outside(conn, broker, &client),
+            Input::Bytes { conn, bytes } => self.submit(conn, Effect::Transmit { conn, bytes: vec![bytes] }),
+            Input::Close { conn } => self.submit(conn, Effect::Disconnect { conn }),
+            Input::Note { text } => self.add_to_timeline(None, escape(&text).to_string()),
+            Input::Finish { failure } => self.finish_outside(failure),
+        }
+    }
+}
+
+impl World {
+    fn outside(&self) -> &Outside {
+        self.lab().outside.as_ref().expect("the run has outside clients")
+    }
+
+    fn outside_mut(&mut self) -> &mut Outside {
+        self.lab.as_mut().and_then(|lab| lab.outside.as_mut()).expect("the run has outside clients")
+    }
+
+    /// Replays the recorded inputs, if the run has any.
+    pub(in crate::world) fn replay_traffic(&mut self) {
+        let Some(outside) = self.lab.as_mut().and_then(|lab| lab.outside.as_mut()) else { return };
+        for (at, input) in std::mem::take(&mut outside.unplayed) {
+            self.run_until(at);
+            self.apply(input);
+            self.take_outputs();
+        }
+        // Someone may have cut the recording short, and without this input the run would never end.
+        if !self.outside().has_finished {
+            self.apply(Input::Finish { failure: None });
+        }
+    }
+
+    /// Whether a stage that is otherwise complete must go on, for the first connection or for the application's end.
+    pub(super) fn waits_for_outside(&mut self, stage: Stage) -> bool {
+        let Some(outside) = self.lab.as_mut().and_then(|lab| lab.outside.as_mut()) else { return false };
+        outside.is_ready |= stage == Stage::JoiningClients;
+        matches!(stage, Stage::JoiningClients | Stage::Settling) && !outside.has_finished
+    }
+
+    /// Reports that a broker has closed the connection of an application's client because of its bytes.
+    pub(in crate::world) fn report_invalid_request(&mut self, client: u32, broker_index: u32, reason: &str) {
+        let name = self.clients[client as usize].program.label();
+        let message = format!("broker {} closes a connection of client {client} ({name}): {reason}", broker_index + 1);
+        self.add_to_timeline(Some(broker_index), message.clone());
+        self.shared.outside.outputs.push(Output::Rejected { message });
+    }
+
+    fn open_from_outside(&mut self, conn: u64, broker: u32, name: &str) {
+        if self.lab().stage == Stage::JoiningClients {
+            self.start_experiment();
+        }
+        let client = self.outside_client(name);
+        if self.clients[client as usize].down {
+            return self.shared.outside.outputs.push(Output::Close { conn });
+        }
+        self.shared.outside.open(conn, client);
+        let effect = Effect::Connect { conn, host: format!("broker-{broker}"), port: 9092 };
+        self.run_program(client, |_, cx| cx.net_effects.push(effect));
+    }
+
+    /// Returns the client that carries the connections of a process instance or `client.id`, and adds it if it is new.
+    fn outside_client(&mut self, name: &str) -> u32 {
+        if let Some(client) = self.outside().clients.get(name) {
+            return *client;
+        }
+        let is_target = self.lab().spec.client_names_in_faults().any(|(_, known)| known == name);
+        if self.clients.len() >= if is_target { NAMED_CLIENTS_MAX } else { CLIENTS_MAX } && name != OTHER_CLIENTS {
+            return self.outside_client(OTHER_CLIENTS);
+        }
+        let program = Box::new(OutsideClient { name: name.to_owned() });
+        let client = self.add_application_client(name, program).expect("the limits leave room for one more client");
+        self.outside_mut().clients.insert(name.to_owned(), client);
+        client
+    }
+
+    fn submit(&mut self, conn: u64, effect: Effect) {
+        if let Some((client, effect)) = self.shared.outside.submit(conn, effect) {
+            self.run_program(client, |_, cx| cx.net_effects.push(effect));
+        }
+    }
+
+    fn finish_outside(&mut self, failure: Option<String>) {
+        self.outside_mut().has_finished = true;
+        if let Some(failure) = failure {
+            let failure = escape(&failure);
+            self.fail_application(ApplicationFailure {
+                name: "command".to_owned(),
+                message: format!("The command {failure}"),
+                details: Details::new("the command exits with status 0", format!("it {failure}")),
+            });
+        }
+        self.shared.outside.ids().into_iter().for_each(|conn| self.submit(conn, Effect::Disconnect { conn }));
+        if !self.has_started() {
+            let problem = Details::new("a client connects", "no client had connected to BOOTSTRAP_SERVERS");
+            self.lab_mut().setup_failure = Some(problem);
+            self.phase = Phase::Done;
+        }
+        self.end_experiment();
+    }
+}

@@ -1,0 +1,158 @@
+//! `serve` with plain sockets and shell commands. node/e2e/serve runs it with real Kafka clients.
+#![allow(clippy::disallowed_types, clippy::disallowed_methods, reason = "the tests use the binary's sockets and files")]
+
+use std::fs;
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpStream};
+
+use bytes::Bytes;
+use tidelog_core::kafka::{ApiKey, ErrorCode, ResponseBody, decode_response};
+use tidelog_testkit::{Command, Process, Scratch, Signal, connect, wait_until};
+
+use crate::command::{run_command, usage_error};
+
+fn serve(scratch: &Scratch, file: &str) -> Command {
+    fs::write(scratch.join("lab.toml"), file).expect("the file is written");
+    let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog-sim"));
+    command.args(["serve", "lab.toml", "--output", "out"]).current_dir(scratch.path());
+    command
+}
+
+fn addresses(server: &mut Process) -> Vec<SocketAddr> {
+    let stdout = server.await_stdout("BOOTSTRAP_SERVERS=");
+    let list = stdout.trim().strip_prefix("BOOTSTRAP_SERVERS=").expect("the addresses are printed");
+    list.split(',').map(|address| address.parse().expect("an address")).collect()
+}
+
+/// Sends a request with an empty body, whose header has the client id `test`.
+fn send(address: SocketAddr, api: i16, version: i16, body: &[u8]) -> TcpStream {
+    let frame = [&api.to_be_bytes()[..], &version.to_be_bytes(), &[0, 0, 0, 7, 0, 4], b"test", body].concat();
+    let mut socket = connect(address).expect("the broker listens");
+    socket.write_all(&[&(frame.len() as u32).to_be_bytes()[..], &frame].concat()).expect("the broker reads");
+    socket
+}
+
+fn receive(mut socket: TcpStream, api: ApiKey, version: i16) -> ResponseBody {
+    let mut length = [0; 4];
+    socket.read_exact(&mut length).expect("the broker responds");
+    let mut frame = vec![0; u32::from_be_bytes(length) as usize];
+    socket.read_exact(&mut frame).expect("the response is complete");
+    decode_response(Bytes::from(frame), api, version).expect("the response is valid").body
+}
+
+fn is_closed(mut socket: TcpStream) -> bool {
+    socket.read(&mut [0]).is_ok_and(|length| length == 0)
+}
+
+/// Returns the state of a process as a letter, or `None` if it has ended.
+fn state_of(pid: &str) -> Option<char> {
+    let stat = fs::read_to_string(format!("/proc/{}/stat", pid.trim())).ok()?;
+    stat.rsplit_once(") ")?.1.chars().next().filter(|state| *state != 'Z')
+}
+
+fn await_line(scratch: &Scratch, file: &str, number: usize) -> String {
+    let line = || fs::read_to_string(scratch.join(file)).ok()?.split_inclusive('\n').nth(number - 1).map(str::to_owned);
+    wait_until(|| line().is_some_and(|line| line.ends_with('\n')));
+    line().expect("the line stays")
+}
+
+#[test]
+fn invalid_requests_get_the_nodes_responses_and_the_run_replays() {
+    let scratch = Scratch::new();
+    let mut server = serve(&scratch, "topic.orders = {}").spawn();
+    let addresses = addresses(&mut server);
+    let ResponseBody::ApiVersions(versions) = receive(send(addresses[0], 18, 99, &[0]), ApiKey::ApiVersions, 0) else {
+        panic!("another response");
+    };
+    assert_eq!(versions.error_code, ErrorCode::UnsupportedVersion.code());
+    // An unsupported version, an unknown API, a truncated body, and HTTP.
+    for (api, version) in [(3, 99), (999, 0), (3, 1)] {
+        assert!(is_closed(send(addresses[1], api, version, &[])), "API {api}, version {version}");
+    }
+    let mut socket = connect(addresses[2]).expect("the broker listens");
+    socket.write_all(b"GET / HTTP/1.1\r\n\r\n").expect("the broker reads");
+    assert!(is_closed(socket));
+    server.await_stderr("warning: broker 3 closes a connection");
+
+    let ResponseBody::Metadata(metadata) = receive(send(addresses[1], 3, 1, &[0xff; 4]), ApiKey::Metadata, 1) else {
+        panic!("another response");
+    };
+    let advertised: Vec<String> = metadata.brokers.iter().map(|it| format!("{}:{}", it.host, it.port)).collect();
+    assert_eq!(advertised, addresses.iter().map(SocketAddr::to_string).collect::<Vec<_>>());
+    server.signal(Signal::INT);
+    let output = server.output();
+    assert_eq!(output.status.code(), Some(0), "{output:?}");
+    let stdout = String::from_utf8(output.stdout).expect("text");
+    let trace = stdout.split("  ").find(|part| part.starts_with("trace ")).expect("the trace hash is printed");
+
+    let file = scratch.join("out/seed-1/run.txt");
+    let file = file.to_str().expect("text");
+    let (code, replayed, _) = run_command(&["replay", file, "--story"]);
+    assert!(code == 0 && replayed.contains(trace) && replayed.contains("(test)"), "{replayed}");
+    assert!(usage_error(&["shrink", file]).contains("serve --shrink"));
+    let damaged = fs::read_to_string(file).expect("the run is saved").replacen("serve open ", "serve open 9", 2);
+    fs::write(file, damaged).expect("the file is written");
+    assert!(usage_error(&["replay", file]).contains("`serve` line is damaged"));
+}
+
+#[test]
+fn faults_pause_kill_and_restart_a_process_and_close_a_port() {
+    let scratch = Scratch::new();
+    let file = r#"
+        duration = "1h"
+        process.worker = { command = "sleep 1000 & echo $! >> pids; wait" }
+        fault = [
+            { on = { request = "ApiVersions", nth = 1 }, kind = "pause", target = "client:worker", for = "1h" },
+            { on = { request = "ApiVersions", nth = 2 }, kind = "kill", target = "client:worker", for = "10ms" },
+            { on = { request = "ApiVersions", nth = 3 }, kind = "kill", target = "broker:2", for = "1h" },
+        ]
+    "#;
+    let mut server = serve(&scratch, file).spawn();
+    let addresses = addresses(&mut server);
+    let trigger = || receive(send(addresses[0], 18, 0, &[]), ApiKey::ApiVersions, 0);
+    let first = await_line(&scratch, "pids", 1);
+    trigger();
+    wait_until(|| state_of(&first) == Some('T'));
+    trigger();
+    let second = await_line(&scratch, "pids", 2);
+    wait_until(|| state_of(&first).is_none() && state_of(&second) == Some('S'));
+    trigger();
+    wait_until(|| connect(addresses[1]).is_err());
+    // Not even SIGKILL leaves a process behind.
+    server.signal(Signal::KILL);
+    wait_until(|| state_of(&second).is_none());
+}
+
+#[test]
+fn interrupt_ends_the_command_and_its_children() {
+    let scratch = Scratch::new();
+    let command = "(trap '' TERM; exec sleep 1000) & echo $! > pid; wait";
+    let mut server = serve(&scratch, "topic.orders = {}").args(["--", "sh", "-c", command]).spawn();
+    let child = await_line(&scratch, "pid", 1);
+    server.signal(Signal::INT);
+    assert_eq!(server.wait().code(), Some(130));
+    wait_until(|| state_of(&child).is_none());
+}
+
+#[test]
+fn each_way_to_fail_has_its_exit_code_and_message() {
+    let connects = "exec 3<>/dev/tcp/127.0.0.1/${BOOTSTRAP_SERVERS##*:}; \
+                    printf '\\0\\0\\0\\12\\0\\22\\0\\0\\0\\0\\0\\0\\0\\0' >&3; head -c 4 <&3 > /dev/null";
+    let late_fault = "fault = [{ on = { request = 'EndTxn' }, kind = 'lose_response' }]";
+    let cases: [(&str, &[&str], i32, &str); 8] = [
+        ("topic.a = {}", &["--", "sh", "-c", "exit 3"], 8, "The command exited with status 3"),
+        ("topic.a = {}", &["--timeout", "1", "--", "sleep", "1000"], 8, "still running after 1 s"),
+        ("topic.a = {}", &["--", "true"], 7, "no client had connected"),
+        (late_fault, &["--", "bash", "-c", connects], 7, "never fired"),
+        ("topic.a = {}", &["--memory-limit", "1"], 1, "stopped at the limit of 1 MiB"),
+        ("topic.a = {}", &["--", "./missing"], 1, "cannot run ./missing"),
+        ("process.a = { command = './missing' }", &[], 1, "the `command` of the process a-1 cannot run"),
+        ("process.a = { comand = 'true' }", &[], 1, "did you mean `command`"),
+    ];
+    for (file, arguments, code, message) in cases {
+        let scratch = Scratch::new();
+        let output = serve(&scratch, file).args(arguments).output();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
+        assert!(output.status.code() == Some(code) && text.contains(message), "{}: {text}", output.status);
+    }
+}
