@@ -64,8 +64,8 @@ struct Build {
     /// Copy the workspace at this path
     #[arg(long, default_value = ".")]
     from: PathBuf,
-    /// Test mutations with seeds 1 to this number; 40 seeds take about one CPU-minute
-    #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..=10_000))]
+    /// Test mutations with seeds 1 to this number; 120 seeds take about one CPU-minute
+    #[arg(long, default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..=10_000))]
     seeds: u64,
     /// Run this many tests or seeds in parallel
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u8).range(1..))]
