@@ -245,6 +245,8 @@ impl Jobs {
                 campaign.add(&outcome);
                 if report::failed(&outcome) {
                     println!("{:#x} {} [{}]", outcome.seed, report::sentence(&outcome), report::oracle(&outcome));
+                } else if outcome.verdict == Verdict::Vacuous {
+                    println!("{:#x} tested too little [vacuous]", outcome.seed);
                 }
             }
             JobEvent::Exited { job } => drop(self.jobs.remove(&job)),

@@ -68,7 +68,7 @@ impl Scenario {
         scenario.sizes.append = [512, 4 * 1024, 64 * 1024, 1024 * 1024][start.below(4) as usize];
         if rng.per_mille(600) {
             // A consumer that mostly sends ListOffsets requests, which expose stale leaders.
-            scenario.consumers.push(ConsumerSpec { pause: rng.between(20_000, 90_000), seeks: 0, asks: 800 });
+            scenario.consumers.push(ConsumerSpec { pause: rng.between(30_000, 140_000), seeks: 0, asks: 800 });
         }
         scenario.draw_churn(rng, lossless);
         scenario.draw_gaps();
@@ -250,7 +250,7 @@ fn draw_producers(rng: &mut Rng) -> Vec<ProducerSpec> {
             ProducerSpec {
                 idempotent,
                 acks,
-                pause: count * rng.between(6_000, 22_000),
+                pause: count * rng.between(9_000, 33_000),
                 linger: [0, 2_000, 10_000, 40_000][rng.below(4) as usize],
                 padding: [0, 40, 200, 1_500][rng.below(4) as usize],
                 keyed: false,
@@ -263,7 +263,7 @@ fn draw_producers(rng: &mut Rng) -> Vec<ProducerSpec> {
 fn draw_consumers(rng: &mut Rng) -> Vec<ConsumerSpec> {
     (0..rng.between(1, 3))
         .map(|_| ConsumerSpec {
-            pause: rng.between(20_000, 150_000),
+            pause: rng.between(40_000, 300_000),
             seeks: if rng.per_mille(500) { rng.between(5, 60) } else { 0 },
             asks: 60,
         })

@@ -17,6 +17,8 @@ const RECORDS_PER_SECOND_MIN: u64 = 3;
 const CONSUMED_FROM: u64 = 20;
 /// The share of larger clusters that are cut down to three brokers, whose runs cost about half as much.
 const SMALL_CLUSTER_PER_MILLE: u64 = 600;
+/// Faults that slow down all disks are this many times less likely than in a long run.
+const SLOWDOWN_RARITY: u64 = 5;
 /// The most liveness checks in a run.
 const CHECKS_MAX: usize = 2;
 
@@ -33,6 +35,12 @@ impl Scenario {
     /// Converts an interval of a long run to the corresponding one of this run.
     pub(crate) fn paced(&self, interval: u64) -> u64 {
         if self.is_focused() { interval / PACE } else { interval }
+    }
+
+    /// Adapts the chance of a fault that slows down the whole cluster. At its usual chance, such a fault would leave the
+    /// features of a focused run little time to work.
+    pub(crate) fn slowdown_odds(&self, odds: u64) -> u64 {
+        if self.is_focused() { odds / SLOWDOWN_RARITY } else { odds }
     }
 
     /// Whether the bootstrap of the cluster may be slow and disturbed by faults.
@@ -121,7 +129,7 @@ impl Scenario {
         // The last consumer may be the one that lists offsets.
         let spare = self.consumers.len().saturating_sub(if is_consumed { 2 } else { 0 });
         self.consumers.drain(..spare);
-        self.consumers.iter_mut().for_each(|consumer| consumer.pause *= 3);
+        self.consumers.iter_mut().for_each(|consumer| consumer.pause *= 2);
         for topic in &mut self.topics {
             topic.late /= 2 * PACE;
             topic.kept_ms /= PACE;

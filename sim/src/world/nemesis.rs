@@ -468,7 +468,7 @@ impl World {
     pub(super) fn maybe_stall_after_election(&mut self) {
         if self.phase != Phase::Faults
             || self.scenario.rates.targeted_crash == 0
-            || !self.crash_rng.per_mille(ELECTION_STALL_ODDS)
+            || !self.crash_rng.per_mille(self.scenario.slowdown_odds(ELECTION_STALL_ODDS))
         {
             return;
         }
@@ -482,7 +482,7 @@ impl World {
     pub(super) fn maybe_stall_after_admission(&mut self) {
         if self.phase != Phase::Faults
             || self.scenario.rates.targeted_crash == 0
-            || !self.formation_rng.per_mille(ADMISSION_STALL_ODDS)
+            || !self.formation_rng.per_mille(self.scenario.slowdown_odds(ADMISSION_STALL_ODDS))
         {
             return;
         }

@@ -2,16 +2,20 @@
 
 use tidelog_core::rng::Rng;
 
+use super::Feature;
 use crate::scenario::{PACE, SECOND, Scenario};
 
 pub(super) fn transactions(scenario: &mut Scenario, rng: &mut Rng) {
     let Some(spec) = &mut scenario.variations.transactions else { return };
     spec.timeout = (spec.timeout / 2).max(SECOND);
     spec.id_expiration /= 2;
-    spec.instances = spec.instances.min(3);
-    spec.stalls *= 2;
-    spec.rebalances *= 2;
-    spec.delayed_requests = spec.delayed_requests * 3 / 2;
+    spec.pause /= 2;
+    // Competing members of the copy loop spend much of a short run in rebalances.
+    spec.instances = spec.instances.min(if spec.copies { 2 } else { 3 });
+    spec.transfers |= rng.per_mille(500);
+    if rng.per_mille(700) {
+        spec.crashes = spec.crashes.max(3);
+    }
     // This check waits for a timeout of ten seconds.
     spec.abandons &= rng.per_mille(400);
 }
@@ -42,6 +46,11 @@ pub(super) fn bulk_files(scenario: &mut Scenario, rng: &mut Rng) {
     if let Some(spec) = &mut scenario.variations.bulk_files {
         spec.burst /= 2;
     }
+    // Brokers write no bulk files if recompression makes the batches small, or to a small volume.
+    scenario.variations.topic_codec = 0;
+    if let Some(volume) = &mut scenario.variations.volume {
+        volume.bytes = volume.bytes.max(64 * scenario.sizes.journal_file);
+    }
     // Only retention and deletion free the ranges of bulk files before a checkpoint does.
     for topic in scenario.topics.iter_mut().filter(|topic| topic.deletions == 0 && !scenario.older) {
         if rng.per_mille(400) {
@@ -54,8 +63,9 @@ pub(super) fn sized_disks(scenario: &mut Scenario, rng: &mut Rng) {
     scenario.rates.full = rng.between(8, 20);
     scenario.full_starts = if rng.per_mille(500) { rng.between(6, 16) } else { 0 };
     scenario.producers.iter_mut().for_each(|producer| producer.padding = producer.padding.max(1_500));
+    let has_bulk_files = scenario.variations.focus.contains(Feature::BulkFiles);
     if let Some(volume) = &mut scenario.variations.volume {
-        volume.bytes = scenario.sizes.journal_file * rng.between(16, 24);
+        volume.bytes = scenario.sizes.journal_file * rng.between(16, 24) * if has_bulk_files { 2 } else { 1 };
     }
 }
 

@@ -76,9 +76,10 @@ macro_rules! register {
 
 register! {
     Transactions, "transactions", "Transactional producers and read_committed consumers.", Entry {
-        work: &[("transaction_ended", 5)],
+        work: &[("transaction_ended", 3)],
         weight: 4,
         profile: Profile {
+            seconds: 14,
             faults: Rates { storm: 6, clock: 5, client_kill: 12, ..CRASHES },
             intensify: intensify::transactions,
             ..PROFILE
