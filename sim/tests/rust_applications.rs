@@ -44,7 +44,8 @@ async fn copy(mut kafka: LabKafka) -> Result<(), Failure> {
 
 #[test]
 fn transactional_copy_is_exact_through_kills_and_lost_responses() {
-    let file = "duration = '6s'\nseeds = 2\ntopic.orders = {}\ntopic.copies = {}\nproducer.shop = { topic = 'orders', rate = 10 }";
+    let file = "duration = '6s'\nseeds = 2\ntopic.orders = {}\ntopic.copies = {}\n\
+                producer.shop = { topic = 'orders', rate = 10 }";
     Lab::new(file).run(|run| {
         run.process("copier", 1, copy);
         run.fault(r#"{ every = "2s", kind = "kill", target = "client:copier", for = "100ms" }"#);

@@ -43,7 +43,8 @@ def copy(observer: Observer, command: list[str]) -> None:
 def administer(observer: Observer) -> None:
     """Does to the topic of the file's own producer and consumer what the simulator's own clients never do."""
     admin = observer.admin
-    admin.create_topics([NewTopic("own", 3, 3, config={"cleanup.policy": "compact", "segment.ms": "100"})])["own"].result()
+    compacted = NewTopic("own", 3, 3, config={"cleanup.policy": "compact", "segment.ms": "100"})
+    admin.create_topics([compacted])["own"].result()
     for codec in ("gzip", "snappy", "lz4", "zstd", "none"):
         producer = observer.producer({"compression.type": codec, "client.id": codec})
         for number in range(30):

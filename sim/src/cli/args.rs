@@ -19,7 +19,8 @@ use super::seed::{SeedArg, Shard};
     version = env!("TIDELOG_VERSION"),
     about,
     after_help = "Exit codes: 0 passed, 1 usage or I/O error, 2 invariant violated, 3 client history violated, \
-4 liveness violated, 5 panic, 6 nondeterminism, 7 vacuous (too little was tested), 8 an expectation of a lab file or the command of `serve` failed."
+4 liveness violated, 5 panic, 6 nondeterminism, 7 vacuous (too little was tested), 8 an expectation of a lab file or \
+the command of `serve` failed."
 )]
 pub(crate) struct Args {
     #[command(subcommand)]
