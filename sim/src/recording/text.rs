@@ -28,8 +28,8 @@ pub fn failure_text(outcome: &Outcome, recording: Option<&Recording>) -> String 
         }
         (None, Verdict::Vacuous) => {
             text += &format!(
-                "the run tested too little: its workloads did too little ({} records acknowledged), or no fault had any \
-                 effect\n",
+                "the run tested too little: its workloads did too little ({} records acknowledged), or no fault had \
+                 any effect\n",
                 outcome.tally.acked
             );
         }

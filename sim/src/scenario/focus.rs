@@ -37,8 +37,8 @@ impl Scenario {
         if self.is_focused() { interval / PACE } else { interval }
     }
 
-    /// Adapts the chance of a fault that slows down the whole cluster. At its usual chance, such a fault would leave the
-    /// features of a focused run little time to work.
+    /// Adapts the chance of a fault that slows down the whole cluster. At its usual chance, such a fault would leave
+    /// the features of a focused run little time to work.
     pub(crate) fn slowdown_odds(&self, odds: u64) -> u64 {
         if self.is_focused() { odds / SLOWDOWN_RARITY } else { odds }
     }

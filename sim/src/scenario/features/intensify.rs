@@ -13,6 +13,7 @@ pub(super) fn transactions(scenario: &mut Scenario, rng: &mut Rng) {
     // Competing members of the copy loop spend much of a short run in rebalances.
     spec.instances = spec.instances.min(if spec.copies { 2 } else { 3 });
     spec.transfers |= rng.per_mille(500);
+    spec.rebalances *= PACE;
     if rng.per_mille(700) {
         spec.crashes = spec.crashes.max(3);
     }

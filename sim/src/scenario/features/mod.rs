@@ -1,8 +1,8 @@
 //! The registry of features: the workloads and cluster setups that runs combine.
 //!
-//! An entry makes a feature part of the [rotation of focused seeds](super::rotation), of `--workload` and `--focus`, of the
-//! check for vacuous runs, and of a campaign's table of pairs. List a new feature first, because the rotation starts at
-//! the top.
+//! An entry makes a feature part of the [rotation of focused seeds](super::rotation), of `--workload` and `--focus`, of
+//! the check for vacuous runs, and of a campaign's table of pairs. List a new feature first, because the rotation
+//! starts at the top.
 
 mod intensify;
 
@@ -14,7 +14,7 @@ use crate::report::tally::Tally;
 
 /// An entry of the registry.
 pub(super) struct Entry {
-    /// Whether seeds still draw the feature when other features are named. That suits a setup without clients of its own.
+    /// Whether seeds still draw the feature when other features are named. That suits a setup without clients.
     pub(super) is_background: bool,
     /// The fewest brokers with which the feature can work.
     pub(super) brokers_min: u32,
