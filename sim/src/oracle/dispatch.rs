@@ -122,10 +122,4 @@ impl Oracles {
     pub(crate) fn retain_enabled(&self, findings: &mut Vec<(Verdict, DetailedViolation)>) {
         findings.retain(|(_, finding)| self.without.is_enabled(finding.kind));
     }
-
-    /// Returns the oldest request without a response on each connection.
-    #[cfg(test)]
-    pub(crate) fn pending_requests(&self) -> Vec<super::hooks::RequestKey> {
-        self.registered.responses.pending()
-    }
 }

@@ -129,6 +129,7 @@ impl World {
 
 #[cfg(test)]
 mod tests {
+    use tidelog_core::kafka::RequestBody;
     use tidelog_properties::history::{Op, Poll};
 
     use super::super::{Options, Phase};
@@ -163,16 +164,16 @@ mod tests {
     #[test]
     fn stuck_reader_is_reported_with_its_last_errors() {
         let mut world = world_in_final_reads();
-        // Run until the reader's first Fetch is pending on a leader. It is request 2 on its connection, after
-        // ApiVersions.
+        // Run until a Fetch of the reader has reached a broker, which has not handled it yet.
         let reader = world.clients.len() as u32 - 1;
         let fetches = |world: &World| {
-            let of_reader = world.wires.values().filter(|wire| wire.client == reader);
-            let fetching = of_reader.filter(|wire| wire.next_request == 3).count();
-            fetching > 0
-                && world.oracles.pending_requests().iter().any(|(_, conn, id)| {
-                    id.0 == 2 && world.wires.values().any(|wire| wire.client == reader && wire.conn == Some(*conn))
+            world.wires.values().filter(|wire| wire.client == reader).any(|wire| {
+                let process = world.hosts[wire.broker as usize].process.as_ref().expect("every broker runs");
+                process.inbox.iter().any(|input| {
+                    matches!(input, Input::Request { conn, request, .. }
+                        if wire.conn == Some(*conn) && matches!(request.body, RequestBody::Fetch(_)))
                 })
+            })
         };
         while !fetches(&world) {
             advance(&mut world);
