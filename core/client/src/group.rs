@@ -586,6 +586,7 @@ impl GroupConsumer {
         let known: BTreeMap<TopicPartition, i64> = several.chain(one).filter(|(_, offset)| *offset >= 0).collect();
         let out_of_range = std::mem::take(&mut self.out_of_range);
         let from = |tp: &TopicPartition| match known.get(tp) {
+            _ if out_of_range.contains(tp) && self.mutants.planted(Mutant::OutOfRangeSkipsLog) => OffsetSpec::Latest,
             _ if out_of_range.contains(tp) => self.out_of_range_reset,
             Some(offset) => OffsetSpec::Offset(Offset(*offset)),
             None => self.config.reset,

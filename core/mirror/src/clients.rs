@@ -58,6 +58,7 @@ impl Clients {
     pub(crate) fn new(configs: &ClientConfigs, worker: &Config) -> Self {
         let links = configs.by_role.iter().zip(0..).map(|(client, number)| {
             let mut config = Config { seed: worker.seed.wrapping_add(number), ..client.config.clone() };
+            config.mutants = worker.mutants;
             if config.bootstrap.is_empty() {
                 config.bootstrap.clone_from(&worker.bootstrap);
             }

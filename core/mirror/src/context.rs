@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use tidelog_connect::builtin::connector::TaskIdentity;
+use tidelog_protocol::mutants::Mutant;
 use tidelog_protocol::rng::mix;
 use tidelog_protocol::time::{Duration, Instant};
 use tidelog_spi::{FromConnector, Outbox, SourceRecord};
@@ -71,6 +72,10 @@ impl Context {
     pub(crate) fn owns(&self, name: &str, partition: i32) -> bool {
         let hash = name.bytes().fold(0, |hash, byte| mix(hash ^ u64::from(byte))) >> 1;
         (hash + u64::from(partition.unsigned_abs())) % u64::from(self.task.count.max(1)) == u64::from(self.task.index)
+    }
+
+    pub(crate) fn planted(&self, mutant: Mutant) -> bool {
+        self.clients.client(Role::Worker).config().mutants.planted(mutant)
     }
 
     pub(crate) fn offset_syncs_topic(&self) -> String {

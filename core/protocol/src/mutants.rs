@@ -489,6 +489,14 @@ pub enum Mutant {
     ExpiredExtentsKept,
     /// Space in bulk files is not freed while the disk is full.
     FullDiskNotReclaimed,
+    /// A transaction may commit the offsets of a group that its user may only describe.
+    TxnOffsetsNeedDescribe,
+    /// A restarted mirror task resumes one record too far.
+    MirrorResumesAhead,
+    /// The mirror translates a group's offset one record too far.
+    MirrorTranslatesAhead,
+    /// A consumer whose position is out of range always continues at the end of the log.
+    OutOfRangeSkipsLog,
 }
 
 /// Selects the planted bug, if any.

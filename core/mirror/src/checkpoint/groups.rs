@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_client::{GroupOffset, Operation, Outcome};
 use tidelog_connect::SourceOffsets;
 use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::mutants::Mutant;
 
 use super::emitter::{Emitter, Translation};
 use super::store::SyncStore;
@@ -136,6 +137,7 @@ impl GroupSync {
     fn translate(&self, mut offset: GroupOffset, store: &SyncStore, cx: &Context) -> Option<Translation> {
         let (source, ids) = (offset.next.0, *self.topics.get(&offset.topic)?);
         offset.next.0 = store.translate(&offset.topic, offset.partition, ids, source)?;
+        offset.next.0 += i64::from(cx.planted(Mutant::MirrorTranslatesAhead));
         offset.topic = cx.config.naming.target_topic(&offset.topic);
         Some(Translation { source, target: offset, ids })
     }

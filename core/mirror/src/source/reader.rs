@@ -10,6 +10,7 @@ use tidelog_client::{Assignment, Consumed, OffsetSpec, Operation, Outcome, Progr
 use tidelog_connect::SourceOffsets;
 use tidelog_protocol::id::{Offset, TopicId};
 use tidelog_protocol::kafka::ErrorCode;
+use tidelog_protocol::mutants::Mutant;
 use tidelog_spi::{SourceOffset, SourcePartition, SourceRecord};
 
 use super::limits::Raise;
@@ -56,9 +57,12 @@ impl Reader {
     pub(super) fn new(stored: &SourceOffsets, cx: &mut Context) -> Result<Self, Error> {
         let mut cursors = BTreeMap::new();
         for (partition, offset) in stored {
-            let (cluster, key, position) = offsets::parse(partition, offset).ok_or_else(|| {
+            let (cluster, key, mut position) = offsets::parse(partition, offset).ok_or_else(|| {
                 Error::config(format!("a stored offset is invalid ({}): reset the offsets", offsets::EXPECTED))
             })?;
+            if let OffsetSpec::Offset(Offset(next @ 1..)) = &mut position.next {
+                *next += i64::from(cx.planted(Mutant::MirrorResumesAhead));
+            }
             if cluster == cx.config.naming.source && cx.owns(&key.0, key.1) {
                 let is_imported = position.ids == [TopicId::ZERO; 2];
                 cursors.insert(key, Cursor { source: Arc::new(partition.clone()), position, is_imported });

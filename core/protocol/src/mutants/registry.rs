@@ -579,6 +579,22 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
         "produce-by-id-unchecked",
         "Produce skips authorization for topics that are given by id",
     ),
+    (
+        Mutant::TxnOffsetsNeedDescribe,
+        "txn-offsets-need-describe",
+        "a transaction may commit the offsets of a group that its user may only describe",
+    ),
+    (Mutant::MirrorResumesAhead, "mirror-resumes-ahead", "a restarted mirror task resumes one record too far"),
+    (
+        Mutant::MirrorTranslatesAhead,
+        "mirror-translates-ahead",
+        "the mirror translates a group's offset one record too far",
+    ),
+    (
+        Mutant::OutOfRangeSkipsLog,
+        "out-of-range-skips-log",
+        "a consumer whose position is out of range always continues at the end of the log",
+    ),
     (Mutant::QuotaMuteNeverEnds, "quota-mute-never-ends", "a connection that exceeded a quota is never read again"),
     (Mutant::ExtentEpochLost, "extent-epoch-lost", "an extent map omits the leader epoch of its batches"),
     (

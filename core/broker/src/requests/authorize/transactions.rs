@@ -6,6 +6,7 @@ use tidelog_protocol::security::ResourceType;
 use super::check::{Access, Check, Decision, denied};
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::*;
+use crate::mutants::Mutant;
 use crate::requests::unsupported::build;
 
 /// From this version on, Kafka reserves AddPartitionsToTxn for brokers.
@@ -54,7 +55,8 @@ pub(super) fn add_partitions(check: &mut Check<'_>, request: &AddPartitionsToTxn
 
 /// Checks that a transaction may commit the offsets of a group.
 pub(super) fn offsets(check: &mut Check<'_>, transactional_id: &str, group: &str) -> Access {
-    check.transactional_id(Write, transactional_id).and_then(|()| check.group(Read, group))
+    let operation = if check.config.mutants.planted(Mutant::TxnOffsetsNeedDescribe) { Describe } else { Read };
+    check.transactional_id(Write, transactional_id).and_then(|()| check.group(operation, group))
 }
 
 pub(super) fn commit_offsets(check: &mut Check<'_>, request: &mut TxnOffsetCommitRequest) -> Decision {
