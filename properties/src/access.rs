@@ -4,6 +4,7 @@
 //! a request, and checks that a response shows only what its client may see.
 
 mod rights;
+mod shown;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,6 +14,7 @@ use tidelog_core::kafka::{ErrorCode, Request, RequestBody, Response};
 use tidelog_core::security::{AclOperation, AclPermission, PatternType, ResourceType};
 
 use rights::Right;
+pub use shown::has_content_despite_denial;
 
 /// The authorization error of each resource type.
 const ERRORS: [(ResourceType, ErrorCode); 4] = [
@@ -30,7 +32,8 @@ pub type Topics = BTreeMap<TopicId, String>;
 #[derive(Clone, Debug, Default)]
 pub struct AccessModel {
     acls: Vec<AclCreation>,
-    credentials: BTreeSet<(String, i8)>,
+    /// The salt of each user's credential for each mechanism.
+    credentials: BTreeMap<(String, i8), Vec<u8>>,
     quotas: BTreeMap<(String, String), u64>,
 }
 
@@ -38,13 +41,17 @@ impl AccessModel {
     /// Applies a valid admin request. Filters must not use MATCH.
     pub fn apply(&mut self, request: &RequestBody) {
         match request {
-            RequestBody::CreateAcls(request) => self.acls.extend(request.creations.iter().cloned()),
+            RequestBody::CreateAcls(request) => {
+                self.acls.retain(|acl| !request.creations.contains(acl));
+                self.acls.extend(request.creations.iter().cloned());
+            }
             RequestBody::DeleteAcls(request) => {
                 self.acls.retain(|acl| !request.filters.iter().any(|it| selects(it, acl)))
             }
             RequestBody::AlterUserScramCredentials(request) => {
                 request.deletions.iter().for_each(|it| _ = self.credentials.remove(&(it.name.clone(), it.mechanism)));
-                self.credentials.extend(request.upsertions.iter().map(|it| (it.name.clone(), it.mechanism)));
+                self.credentials
+                    .extend(request.upsertions.iter().map(|it| ((it.name.clone(), it.mechanism), it.salt.to_vec())));
             }
             RequestBody::AlterClientQuotas(request) => {
                 for (entry, operation) in request.entries.iter().flat_map(|it| it.ops.iter().map(move |op| (it, op))) {
@@ -62,7 +69,12 @@ impl AccessModel {
 
     /// Whether the user has a credential.
     pub fn has_user(&self, user: &str) -> bool {
-        self.credentials.iter().any(|(name, _)| name == user)
+        self.credentials.keys().any(|(name, _)| name == user)
+    }
+
+    /// Whether a current credential of the user has this salt.
+    pub fn has_salt(&self, user: &str, salt: &[u8]) -> bool {
+        self.credentials.iter().any(|((name, _), known)| name == user && known == salt)
     }
 
     /// A user's quota, such as `producer_byte_rate`, in bytes per second.
@@ -79,9 +91,10 @@ impl AccessModel {
         };
         let has = |permission: AclPermission, operations: &[AclOperation]| {
             self.acls.iter().any(|acl| {
-                (acl.resource_type, acl.permission_type, acl.host.as_str()) == (resource.code(), permission.code(), "*")
-                    && [Some(user), Some("*")].contains(&acl.principal.strip_prefix("User:"))
+                (acl.resource_type, acl.permission_type) == (resource.code(), permission.code())
                     && operations.iter().any(|it| it.code() == acl.operation)
+                    && acl.host == "*"
+                    && [Some(user), Some("*")].contains(&acl.principal.strip_prefix("User:"))
                     && covers(acl)
             })
         };
@@ -122,7 +135,7 @@ impl AccessModel {
 
     /// Describes a right that the user lacks, although the response shows or confirms something that needs it.
     pub fn missing_right(&self, user: &str, response: &Response) -> Option<String> {
-        let mut shown = rights::shown(&response.body).into_iter();
+        let mut shown = shown::rights(&response.body).into_iter();
         let Right { operation, resource, name } =
             shown.find(|any| !any.iter().any(|it| self.has_right(user, it)))?.remove(0);
         Some(format!("{operation:?} on {resource:?} {}", name.unwrap_or_default()))

@@ -1,13 +1,19 @@
-//! The rights that each request needs, and those that the content of a response implies.
+//! The rights that each request needs. The match has no wildcard arm, so a new API must be added here.
 
 use tidelog_core::id::TopicId;
-use tidelog_core::kafka::{Request, RequestBody, ResponseBody};
+use tidelog_core::kafka::messages::{FindCoordinatorRequest, MetadataRequest, OffsetFetchRequest};
+use tidelog_core::kafka::{Request, RequestBody};
 use tidelog_core::security::AclOperation::{
     self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
 };
 use tidelog_core::security::{CLUSTER_RESOURCE, ResourceType};
 
 use super::Topics;
+
+/// The first version of AddPartitionsToTxn that only brokers may send.
+const ADD_PARTITIONS_FOR_BROKERS_FROM: i16 = 4;
+/// The first version of FindCoordinator with a list of keys.
+const SEVERAL_KEYS_FROM: i16 = 4;
 
 #[derive(Clone, Debug)]
 pub(super) struct Right {
@@ -18,31 +24,31 @@ pub(super) struct Right {
 }
 
 /// One of these rights is enough. The first determines the error.
-type AnyOf = Vec<Right>;
+pub(super) type AnyOf = Vec<Right>;
 /// The conditions of one item of a request, in the order in which they are checked.
 type Item = Vec<AnyOf>;
 
-fn right(operation: AclOperation, resource: ResourceType, name: &str) -> AnyOf {
+pub(super) fn right(operation: AclOperation, resource: ResourceType, name: &str) -> AnyOf {
     vec![Right { operation, resource, name: Some(name.to_owned()) }]
 }
 
-fn topic(operation: AclOperation, name: &str) -> AnyOf {
+pub(super) fn topic(operation: AclOperation, name: &str) -> AnyOf {
     right(operation, ResourceType::Topic, name)
 }
 
-fn group(operation: AclOperation, name: &str) -> AnyOf {
+pub(super) fn group(operation: AclOperation, name: &str) -> AnyOf {
     right(operation, ResourceType::Group, name)
 }
 
-fn transaction(operation: AclOperation, name: &str) -> AnyOf {
+pub(super) fn transaction(operation: AclOperation, name: &str) -> AnyOf {
     right(operation, ResourceType::TransactionalId, name)
 }
 
-fn cluster(operation: AclOperation) -> AnyOf {
+pub(super) fn cluster(operation: AclOperation) -> AnyOf {
     right(operation, ResourceType::Cluster, CLUSTER_RESOURCE)
 }
 
-fn config(operation: AclOperation, kind: i8, name: &str) -> AnyOf {
+pub(super) fn config(operation: AclOperation, kind: i8, name: &str) -> AnyOf {
     if kind == ResourceType::Topic.code() { topic(operation, name) } else { cluster(operation) }
 }
 
@@ -50,44 +56,44 @@ fn each<T>(items: &[T], condition: impl Fn(&T) -> AnyOf) -> Vec<Item> {
     items.iter().map(|item| vec![condition(item)]).collect()
 }
 
-/// The items of a request. It must name at least one partition of each topic.
-pub(super) fn required(request: &Request, topics: &Topics, auto_create: bool) -> Vec<Item> {
-    use RequestBody as Api;
-    // An unknown id needs no right: it gets UNKNOWN_TOPIC_ID.
-    let resolved = |operation, name: &str, id: TopicId| match id {
+fn whole(condition: AnyOf) -> Vec<Item> {
+    vec![vec![condition]]
+}
+
+/// One item for each topic, which first needs the conditions of the whole request.
+fn within(conditions: &[AnyOf], topics: impl Iterator<Item = Option<AnyOf>>) -> Vec<Item> {
+    topics.map(|topic| conditions.iter().cloned().chain(topic).collect()).collect()
+}
+
+/// The right on a topic that is given by name or by id. An unknown id needs none: it gets UNKNOWN_TOPIC_ID.
+fn resolved(topics: &Topics, operation: AclOperation, name: &str, id: TopicId) -> Option<AnyOf> {
+    match id {
         TopicId::ZERO => Some(topic(operation, name)),
         id => topics.get(&id).map(|name| topic(operation, name)),
-    };
-    let is_missing = |name: &str| topics.values().all(|known| known != name);
-    let deletion = |name: &str| match is_missing(name) {
+    }
+}
+
+fn is_missing(topics: &Topics, name: &str) -> bool {
+    topics.values().all(|known| known != name)
+}
+
+/// The items of a request. It must name at least one partition of each topic.
+#[expect(clippy::too_many_lines, reason = "one arm for each API")]
+pub(super) fn required(request: &Request, topics: &Topics, auto_create: bool) -> Vec<Item> {
+    use RequestBody as Api;
+    let deletion = |name: &str| match is_missing(topics, name) {
         true => vec![[topic(Describe, name), cluster(Delete)].concat()],
         false => [Describe, Delete].map(|operation| [topic(operation, name), cluster(Delete)].concat()).to_vec(),
     };
+    let offsets = |id: &str, name: &str| vec![transaction(Write, id), group(Read, name)];
     match &request.body {
         Api::Produce(it) => {
-            let id = it.transactional_id.iter().map(|id| transaction(Write, id));
-            it.topic_data.iter().map(|it| id.clone().chain(resolved(Write, &it.name, it.topic_id)).collect()).collect()
+            let id = Vec::from_iter(it.transactional_id.iter().map(|id| transaction(Write, id)));
+            // UNKNOWN_TOPIC_ID also takes the place of the transactional id's error.
+            within(&id, it.topic_data.iter().filter_map(|it| resolved(topics, Write, &it.name, it.topic_id)).map(Some))
         }
-        Api::Fetch(it) => it.topics.iter().map(|it| Item::from_iter(resolved(Read, &it.topic, it.topic_id))).collect(),
-        Api::Metadata(request) => {
-            let item = |name: &str, id| {
-                let creates =
-                    auto_create && request.allow_auto_topic_creation && id == TopicId::ZERO && is_missing(name);
-                let creation = creates.then(|| [topic(Create, name), cluster(Create)].concat());
-                resolved(Describe, name, id).into_iter().chain(creation).collect()
-            };
-            request
-                .topics
-                .iter()
-                .flatten()
-                .map(|it| item(it.name.as_deref().unwrap_or_default(), it.topic_id))
-                .collect()
-        }
-        Api::OffsetCommit(request) => {
-            let item =
-                |name, id| [group(Read, &request.group_id)].into_iter().chain(resolved(Read, name, id)).collect();
-            request.topics.iter().map(|it| item(&it.name, it.topic_id)).collect()
-        }
+        Api::Fetch(it) => within(&[], it.topics.iter().map(|it| resolved(topics, Read, &it.topic, it.topic_id))),
+        Api::Metadata(it) => metadata(it, topics, auto_create),
         Api::DeleteTopics(it) => {
             let named = it.topics.iter().filter_map(|it| it.name.as_ref().or(topics.get(&it.topic_id)));
             named.chain(&it.topic_names).map(|name| deletion(name)).collect()
@@ -104,49 +110,103 @@ pub(super) fn required(request: &Request, topics: &Topics, auto_create: bool) ->
             each(&it.resources, |it| config(DescribeConfigs, it.resource_type, &it.resource_name))
         }
         Api::AlterConfigs(it) => each(&it.resources, |it| config(AlterConfigs, it.resource_type, &it.resource_name)),
+        Api::IncrementalAlterConfigs(it) => {
+            each(&it.resources, |it| config(AlterConfigs, it.resource_type, &it.resource_name))
+        }
+
+        Api::FindCoordinator(it) => coordinators(it, request.header.api_version),
+        Api::JoinGroup(it) => whole(group(Read, &it.group_id)),
+        Api::SyncGroup(it) => whole(group(Read, &it.group_id)),
+        Api::Heartbeat(it) => whole(group(Read, &it.group_id)),
+        Api::LeaveGroup(it) => whole(group(Read, &it.group_id)),
+        Api::ConsumerGroupHeartbeat(it) => whole(group(Read, &it.group_id)),
+        Api::ShareGroupHeartbeat(it) => whole(group(Read, &it.group_id)),
+        Api::OffsetCommit(it) => within(
+            &[group(Read, &it.group_id)],
+            it.topics.iter().map(|it| resolved(topics, Read, &it.name, it.topic_id)),
+        ),
+        Api::OffsetFetch(it) => offset_fetch(it, topics),
+        Api::OffsetDelete(it) => {
+            within(&[group(Delete, &it.group_id)], it.topics.iter().map(|it| Some(topic(Read, &it.name))))
+        }
         Api::DescribeGroups(it) => each(&it.groups, |name| group(Describe, name)),
         Api::DeleteGroups(it) => each(&it.groups_names, |name| group(Delete, name)),
-        Api::DescribeTransactions(it) => each(&it.transactional_ids, |id| transaction(Describe, id)),
-        body => whole(body).into_iter().map(|condition| vec![condition]).collect(),
-    }
-}
 
-/// The condition of a request that is allowed or denied as a whole. APIs that the model does not list need no right.
-fn whole(body: &RequestBody) -> Option<AnyOf> {
-    use RequestBody as Api;
-    Some(match body {
-        Api::Heartbeat(it) => group(Read, &it.group_id),
-        Api::SyncGroup(it) => group(Read, &it.group_id),
-        Api::EndTxn(it) => transaction(Write, &it.transactional_id),
-        Api::InitProducerId(it) => match &it.transactional_id {
+        Api::InitProducerId(it) => whole(match &it.transactional_id {
             Some(id) => transaction(Write, id),
             None => {
                 [cluster(IdempotentWrite), vec![Right { operation: Write, resource: ResourceType::Topic, name: None }]]
                     .concat()
             }
-        },
-        Api::DescribeAcls(_) | Api::DescribeQuorum(_) | Api::DescribeUserScramCredentials(_) => cluster(Describe),
-        Api::DescribeClientQuotas(_) => cluster(DescribeConfigs),
-        Api::AlterClientQuotas(_) => cluster(AlterConfigs),
-        Api::CreateAcls(_) | Api::DeleteAcls(_) | Api::AlterUserScramCredentials(_) => cluster(Alter),
-        _ => return None,
+        }),
+        Api::AddPartitionsToTxn(_) if request.header.api_version >= ADD_PARTITIONS_FOR_BROKERS_FROM => {
+            whole(cluster(ClusterAction))
+        }
+        Api::AddPartitionsToTxn(it) => within(
+            &[transaction(Write, &it.v3_and_below_transactional_id)],
+            it.v3_and_below_topics.iter().map(|it| Some(topic(Write, &it.name))),
+        ),
+        Api::AddOffsetsToTxn(it) => vec![offsets(&it.transactional_id, &it.group_id)],
+        Api::TxnOffsetCommit(it) => {
+            within(&offsets(&it.transactional_id, &it.group_id), it.topics.iter().map(|it| Some(topic(Read, &it.name))))
+        }
+        Api::EndTxn(it) => whole(transaction(Write, &it.transactional_id)),
+        Api::WriteTxnMarkers(_) => whole([cluster(Alter), cluster(ClusterAction)].concat()),
+        Api::DescribeTransactions(it) => each(&it.transactional_ids, |id| transaction(Describe, id)),
+
+        Api::DescribeAcls(_)
+        | Api::DescribeLogDirs(_)
+        | Api::DescribeQuorum(_)
+        | Api::DescribeUserScramCredentials(_)
+        | Api::ListPartitionReassignments(_) => whole(cluster(Describe)),
+        Api::DescribeClientQuotas(_) => whole(cluster(DescribeConfigs)),
+        Api::AlterClientQuotas(_) => whole(cluster(AlterConfigs)),
+        Api::CreateAcls(_)
+        | Api::DeleteAcls(_)
+        | Api::AlterUserScramCredentials(_)
+        | Api::AlterPartitionReassignments(_)
+        | Api::ElectLeaders(_)
+        | Api::UpdateFeatures(_)
+        | Api::AddRaftVoter(_) => whole(cluster(Alter)),
+        Api::ApiVersions(_)
+        | Api::ApiVersionsUnsupported
+        | Api::SaslHandshake(_)
+        | Api::SaslAuthenticate(_)
+        | Api::DescribeCluster(_)
+        | Api::DescribeClusterV2(_)
+        | Api::ListGroups(_)
+        | Api::ListTransactions(_) => Vec::new(),
+    }
+}
+
+fn metadata(request: &MetadataRequest, topics: &Topics, auto_create: bool) -> Vec<Item> {
+    let item = |name: &str, id| {
+        let creates =
+            auto_create && request.allow_auto_topic_creation && id == TopicId::ZERO && is_missing(topics, name);
+        let creation = creates.then(|| [topic(Create, name), cluster(Create)].concat());
+        resolved(topics, Describe, name, id).into_iter().chain(creation).collect()
+    };
+    request.topics.iter().flatten().map(|it| item(it.name.as_deref().unwrap_or_default(), it.topic_id)).collect()
+}
+
+fn coordinators(request: &FindCoordinatorRequest, version: i16) -> Vec<Item> {
+    let keys = if version < SEVERAL_KEYS_FROM { std::slice::from_ref(&request.key) } else { &request.coordinator_keys };
+    each(keys, |key| match request.key_type {
+        0 => group(Describe, key),
+        1 => transaction(Describe, key),
+        _ => cluster(ClusterAction),
     })
 }
 
-/// The rights without which a client must not receive this response.
-pub(super) fn shown(body: &ResponseBody) -> Vec<AnyOf> {
-    match body {
-        ResponseBody::Fetch(it) => {
-            let served = it.responses.iter().filter(|it| it.partitions.iter().any(|it| it.high_watermark >= 0));
-            served.map(|it| topic(Read, &it.topic)).collect()
-        }
-        ResponseBody::Metadata(it) => {
-            let described = it.topics.iter().filter(|it| !it.partitions.is_empty());
-            described.map(|it| topic(Describe, it.name.as_deref().unwrap_or_default())).collect()
-        }
-        ResponseBody::ListGroups(it) => {
-            it.groups.iter().map(|it| [group(Describe, &it.group_id), cluster(Describe)].concat()).collect()
-        }
-        _ => Vec::new(),
+fn offset_fetch(request: &OffsetFetchRequest, topics: &Topics) -> Vec<Item> {
+    // The item without a topic stands for the group itself.
+    if request.groups.is_empty() {
+        let named = request.topics.iter().flatten().map(|it| Some(topic(Describe, &it.name)));
+        return within(&[group(Describe, &request.group_id)], named.chain([None]));
     }
+    let items = request.groups.iter().flat_map(|of| {
+        let named = of.topics.iter().flatten().map(|it| resolved(topics, Describe, &it.name, it.topic_id));
+        within(&[group(Describe, &of.group_id)], named.chain([None]))
+    });
+    items.collect()
 }
