@@ -54,8 +54,8 @@ pub use scenario::plan::{CorruptionTarget, Fault, IsolationDirection, Plan, Time
 pub use scenario::shape::Shape;
 pub use scenario::{
     BulkFileSpec, ChangeSpec, ClientTimeouts, ClientTurn, ConnectClusterSpec, ConnectSpec, ConsumerSpec, Feature,
-    GroupSpec, LivenessCheck, ProducerSpec, Rates, RawSpec, SECOND, Scenario, Sizes, TableSpec, Target, TopicSpec,
-    TransactionBoundary, TransactionSpec, Variations, VolumeSpec,
+    GroupSpec, LivenessCheck, LoginSpec, MirrorSpec, ProducerSpec, Rates, RawSpec, SECOND, Scenario, Sizes, TableSpec,
+    Target, TopicSpec, TransactionBoundary, TransactionSpec, Variations, VolumeSpec,
 };
 pub use world::{Options, World};
 

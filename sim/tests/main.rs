@@ -31,6 +31,7 @@ mod file_rotation;
 mod fixtures;
 mod focus;
 mod lab;
+mod pairs;
 mod planted_bugs;
 mod released;
 mod reports;

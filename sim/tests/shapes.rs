@@ -20,6 +20,7 @@ fn optional_workloads(scenario: &Scenario) -> Vec<(&'static str, bool)> {
         ("connect", scenario.connect.is_some()),
         ("security", scenario.variations.security),
         ("connect-cluster", scenario.variations.connect_cluster.is_some()),
+        ("mirror", scenario.variations.mirror.is_some()),
         ("upgrade", scenario.older),
     ]
 }

@@ -130,6 +130,8 @@ pub(crate) struct Process {
     pub(crate) users: Users,
     /// The open and closed connections of the SASL listener.
     pub(crate) sasl_connections: BTreeSet<ConnId>,
+    /// Those of them that belong to tenants and guests, whose traffic only the access oracle sees.
+    pub(crate) guest_connections: BTreeSet<ConnId>,
 }
 
 /// A gap this long between two steps means that the process was paused or its clock leapt.
@@ -269,6 +271,7 @@ impl Host {
             effects: Effects::default(),
             users: Users::new(Secret::new(self.config.directory.0)),
             sasl_connections: BTreeSet::new(),
+            guest_connections: BTreeSet::new(),
         })
     }
 

@@ -17,7 +17,7 @@ pub(crate) type Endpoint = u32;
 pub(crate) const CLIENTS: Endpoint = 16;
 
 /// A bit set of endpoints.
-pub(crate) type EndpointSet = u64;
+pub(crate) type EndpointSet = u128;
 
 /// Returns the set that contains only `endpoint`.
 pub(crate) const fn only(endpoint: Endpoint) -> EndpointSet {

@@ -11,13 +11,14 @@ use tidelog_core::id::{ConnId, Index, NodeId, RaftGroupId, RequestId};
 use tidelog_core::kafka::{ApiKey, ErrorCode, Request, RequestBody, Response, ResponseBody, encode_request};
 use tidelog_core::security::{AclOperation, Login, ResourceType, Secret};
 use tidelog_core::time::Instant;
-use tidelog_properties::access::{AccessModel, Topics, authorization_errors};
+use tidelog_properties::access::{AccessModel, Topics, authorization_errors, has_content_despite_denial};
 use tidelog_properties::{Details, Fact};
 
-use super::hooks::{Access, Context, Emitted, Oracle};
+use super::forbidden_changes;
+use super::hooks::{Access, Context, Emitted, Oracle, Responded};
 use crate::machine::host::Process;
 use crate::scenario::security::{
-    INTRUDER_CLIENT_ID, SALTED_PASSWORDS, SASL_PORT, SECRET_MARKER, SESSION_LIFETIME, TENANT_TOPICS,
+    INTRUDER_CLIENT_ID, MIRROR_USER, SALTED_PASSWORDS, SASL_PORT, SECRET_MARKER, SESSION_LIFETIME, TENANT_TOPICS,
 };
 use crate::scenario::{SECOND, Scenario};
 
@@ -37,6 +38,10 @@ struct Violation {
 
 fn require(holds: bool, rule: &'static str, expected: &str, action: impl FnOnce() -> String) -> Result<(), Violation> {
     if holds { Ok(()) } else { Err(Violation { rule, expected: expected.to_owned(), action: action() }) }
+}
+
+fn forbid(change: Option<String>) -> Result<(), Violation> {
+    require(change.is_none(), "unauthorized-change", "no change", || change.unwrap_or_default())
 }
 
 /// A connection whose client has logged in. Times are on the broker's clock.
@@ -68,6 +73,8 @@ struct BrokerState {
     /// The last step that applied controller entries, and the index before it.
     last_applying_step: (u64, Index),
     sessions: BTreeMap<ConnId, Session>,
+    /// For each login with an account's password: its salt, and the index that was applied when the login began.
+    logins: BTreeMap<ConnId, (String, Index)>,
     /// For each user, quota and rate: when the bytes so far will have been earned.
     earned_at: BTreeMap<(String, &'static str, u64), u64>,
 }
@@ -92,6 +99,16 @@ fn applied(broker: &Broker) -> Index {
 fn states(models: &BTreeMap<Index, AccessModel>, from: Index, to: Index) -> Vec<&AccessModel> {
     let first = models.range(..=from.min(to)).next_back().map_or(Index(0), |(index, _)| *index);
     models.range(first..=to).map(|(_, model)| model).collect()
+}
+
+/// Returns the ports of the brokers that a response names.
+fn ports(response: &ResponseBody) -> Vec<i32> {
+    match response {
+        ResponseBody::Metadata(it) => it.brokers.iter().map(|it| it.port).collect(),
+        ResponseBody::DescribeCluster(it) => it.brokers.iter().map(|it| it.port).collect(),
+        ResponseBody::FindCoordinator(it) => it.coordinators.iter().map(|it| it.port).chain([it.port]).collect(),
+        _ => Vec::new(),
+    }
 }
 
 fn contains_secret(request: &Request) -> bool {
@@ -134,6 +151,22 @@ impl BrokerState {
         if states(models, session.muted_at, applied).iter().map(quotas).collect::<BTreeSet<_>>().len() > 1 {
             session.muted_until = Instant::default();
         }
+    }
+
+    fn check_password(
+        &mut self,
+        conn: ConnId,
+        models: &BTreeMap<Index, AccessModel>,
+        applied: Index,
+    ) -> Result<(), Violation> {
+        let Some(((salt, since), session)) = self.logins.remove(&conn).zip(self.sessions.get(&conn)) else {
+            return Ok(());
+        };
+        let is_current =
+            states(models, since, applied).iter().any(|model| model.has_salt(&session.user, salt.as_bytes()));
+        require(is_current, "unauthenticated", "a failed login", || {
+            format!("accepts a former password of {}", session.user)
+        })
     }
 
     fn admitted(&self, conn: ConnId, now: Instant) -> Result<(), Violation> {
@@ -184,7 +217,15 @@ impl AccessOracle {
         let topics: Topics = image.topics().values().map(|topic| (topic.id, topic.name.clone())).collect();
         let errors = model.expected_errors(user, request, &topics, self.auto_create);
         let throttled_write = (api == ApiKey::Produce && model.quota(user, PRODUCE_QUOTA).is_some()).then_some(now);
-        session.pending.insert(id, Pending { errors, applied, is_first: session.pending.is_empty(), throttled_write });
+        if let (MIRROR_USER, RequestBody::CreateAcls(acls), true) = (user.as_str(), &request.body, errors.is_empty()) {
+            forbid(forbidden_changes::in_mirrored_acls(acls))?;
+            self.proposed.insert(broker.inspect().next_origin(), request.body.clone());
+        }
+        if !matches!(&request.body, RequestBody::Produce(it) if it.acks == 0) {
+            session
+                .pending
+                .insert(id, Pending { errors, applied, is_first: session.pending.is_empty(), throttled_write });
+        }
         if let RequestBody::Produce(produce) = &request.body {
             let targets = produce.topic_data.iter().flat_map(|it| it.partition_data.iter().map(move |_| it));
             for (topic, batch) in targets.zip(&request.batches) {
@@ -216,10 +257,27 @@ impl AccessOracle {
         require(missing.is_none(), "unauthorized-read", "only what the ACLs allow", || {
             format!("sends {user} a {api:?} response that needs {}", missing.unwrap_or_default()[0])
         })?;
+        require(!has_content_despite_denial(&response.body), "unauthorized-read", "only the error", || {
+            format!("denies {user} a {api:?} request, but also sends what it asked for")
+        })?;
         let errors = authorization_errors(response);
         // A fetch is checked again after it has waited, and is left empty while its client is far above the quota.
-        let may_differ = matches!(&response.body, ResponseBody::Fetch(it)
-            if it.responses.is_empty() || states(&self.models, pending.applied, applied).len() > 1);
+        let may_differ = match &response.body {
+            ResponseBody::Fetch(it) => {
+                it.responses.is_empty() || states(&self.models, pending.applied, applied).len() > 1
+            }
+            // Older versions have no error code. As in Kafka, a denied client gets an empty list.
+            ResponseBody::DescribeLogDirs(it) => {
+                response.api_version < 3 && it.results.is_empty() && it.error_code != 0
+            }
+            // As in Kafka, an error of the whole group replaces those of its topics.
+            ResponseBody::OffsetDelete(it) => {
+                it.error_code != 0
+                    && errors.is_empty()
+                    && !pending.errors.contains(&ErrorCode::GroupAuthorizationFailed)
+            }
+            _ => false,
+        };
         require(
             errors == pending.errors || may_differ,
             "wrong-authorization",
@@ -227,13 +285,11 @@ impl AccessOracle {
             || format!("responds to {api:?} of {user} with the authorization errors {errors:?}"),
         )?;
         cx.findings.situations.insert(if errors.is_empty() { "request_allowed" } else { "request_denied" });
+        let port = ports(&response.body).into_iter().find(|port| *port > 0 && *port != i32::from(SASL_PORT));
+        require(port.is_none(), "wrong-listener", "the SASL port", || {
+            format!("sends {user} port {} in a {api:?} response", port.unwrap_or_default())
+        })?;
         match (&response.body, &models[..]) {
-            (ResponseBody::Metadata(it), _) => {
-                let is_right = it.brokers.iter().all(|broker| broker.port == i32::from(SASL_PORT));
-                require(is_right, "wrong-listener", "the SASL port", || {
-                    format!("sends {user} the brokers {:?}", it.brokers)
-                })?;
-            }
             (ResponseBody::Produce(it), _) => {
                 if it.throttle_time_ms.unsigned_abs() > (FETCH_MUTE_MAX / 1_000) as u32 {
                     cx.findings.situations.insert("write_far_above_quota");
@@ -246,7 +302,11 @@ impl AccessOracle {
             }
             (ResponseBody::Fetch(it), [model]) if pending.is_first => {
                 let records = it.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.records);
-                state.charge(conn, (applied, model), FETCH_QUOTA, records.map(|it| it.len() as u64).sum(), now);
+                let bytes = records.map(|it| it.len() as u64).sum();
+                // A denied fetch gets no records, so its client gains nothing if it is not muted.
+                if bytes > 0 || errors.is_empty() {
+                    state.charge(conn, (applied, model), FETCH_QUOTA, bytes, now);
+                }
             }
             _ => {}
         }
@@ -256,6 +316,9 @@ impl AccessOracle {
     /// No ACL ever allows a change to the tenants' topics, other than writing records.
     fn check_topics(&self, broker: &Broker, group: RaftGroupId, start: i64, end: i64) -> Result<(), Violation> {
         let Some(image) = broker.inspect().image() else { return Ok(()) };
+        if group == RaftGroupId::CONTROLLER {
+            forbid(forbidden_changes::in_metadata(image))?;
+        }
         for name in TENANT_TOPICS {
             let is_intact = image.last_deletion(name).is_none()
                 && image.topic_named(name).is_none_or(|topic| {
@@ -323,18 +386,29 @@ impl Oracle for AccessOracle {
                 }
                 self.report(cx, self.check_topics(emitted.broker, group, log_start.0, next_offset.0));
             }
+            Event::Judged { ref judged, .. } => self.report(cx, forbid(forbidden_changes::in_batch(judged))),
             _ => {}
+        }
+    }
+
+    fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {
+        if self.is_enabled {
+            self.report(cx, forbid(forbidden_changes::in_response(&sent.response.body)));
         }
     }
 
     fn on_access(&mut self, cx: &mut Context<'_>, process: &Process, conn: ConnId, access: Access<'_>) {
         let (state, now) = (self.brokers.entry(cx.node).or_default(), process.clock.read(cx.now).mono);
         let result = match access {
+            Access::LoginBegan { salt } => {
+                state.logins.insert(conn, (salt.to_owned(), applied(&process.broker)));
+                Ok(())
+            }
             Access::LoggedIn(identity) => {
                 let session = state.sessions.entry(conn).or_default();
                 session.user = identity.principal.trim_start_matches("User:").to_owned();
                 (session.is_stored, session.expires) = (identity.login == Login::Stored, now + SESSION_LIFETIME);
-                Ok(())
+                state.check_password(conn, &self.models, applied(&process.broker))
             }
             Access::Admitted => {
                 state.excuse_mute(conn, &self.models, applied(&process.broker));

@@ -62,6 +62,9 @@ impl Oracle for FieldsOracle {
     fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {
         self.checker.at(cx.stamp());
 
+        if sent.is_filtered {
+            return;
+        }
         let node = cx.node;
         self.checker.answered((node, sent.conn), sent.id, sent.response, sent.leaders_known_until, sent.raft_groups);
         if let ResponseBody::Metadata(metadata) = &sent.response.body

@@ -1,6 +1,8 @@
 //! Checks consumer groups: generations, assignments, committed offsets and their expiry, and the reasons for removing a
 //! member.
 
+use std::collections::BTreeSet;
+
 use tidelog_core::broker::Inspection;
 use tidelog_core::event::{Event, Missed};
 use tidelog_core::id::{ConnId, RaftGroupId};
@@ -10,7 +12,7 @@ use tidelog_properties::groups::ConsumerGroups;
 use tidelog_properties::{DetailedViolation, Details, Subject};
 
 use super::findings::Findings;
-use super::hooks::{Context, Emitted, Oracle, Received, Responded, Run};
+use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded, Run};
 use super::offset_expiry::{Incarnations, OffsetsLog};
 use crate::scenario::Scenario;
 
@@ -19,6 +21,8 @@ pub(super) struct GroupsOracle {
     /// Set if offsets can expire during the run.
     offsets_log: Option<OffsetsLog>,
     incarnations: Incarnations,
+    /// The pending requests for all offsets of a group.
+    unnamed_fetches: BTreeSet<RequestKey>,
 }
 
 impl GroupsOracle {
@@ -46,7 +50,7 @@ impl Oracle for GroupsOracle {
         let checker = ConsumerGroups::new().dropping_empty_groups();
         let checker = if offsets_expire { checker.expiring_as_reported() } else { checker };
         let offsets_log = offsets_expire.then(|| OffsetsLog::new(scenario));
-        Self { checker, offsets_log, incarnations: Incarnations::new() }
+        Self { checker, offsets_log, incarnations: Incarnations::new(), unnamed_fetches: BTreeSet::new() }
     }
 
     fn on_exit(&mut self, cx: &mut Context<'_>) {
@@ -93,6 +97,10 @@ impl Oracle for GroupsOracle {
             }
             _ => (received.raft_groups)(topic, partition),
         };
+        if matches!(&received.request.body, RequestBody::OffsetFetch(it) if it.groups.iter().any(|it| it.topics.is_none()))
+        {
+            self.unnamed_fetches.insert((cx.node, received.conn, received.id));
+        }
         if !received.is_model_check() {
             self.checker.asked((cx.node, received.conn), received.id, received.request, &raft_groups);
         }
@@ -100,6 +108,10 @@ impl Oracle for GroupsOracle {
 
     fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {
         self.checker.at(cx.now);
+        // Such a response leaves out the topics that the client may not describe.
+        if self.unnamed_fetches.remove(&(cx.node, sent.conn, sent.id)) && sent.is_filtered {
+            return;
+        }
         self.checker.answered((cx.node, sent.conn), sent.id, sent.response, sent.raft_groups);
     }
 

@@ -53,8 +53,8 @@ pub(crate) trait Oracle {
     /// A broker sent a response to a client.
     fn on_response(&mut self, cx: &mut Context<'_>, sent: &Responded<'_>) {}
 
-    /// Something happened on a client connection in a run with security. The requests and responses of the SASL
-    /// listener reach only this hook.
+    /// Something happened on a client connection in a run with security. The requests and responses of tenants
+    /// and guests reach only this hook.
     fn on_access(&mut self, cx: &mut Context<'_>, process: &Process, conn: ConnId, access: Access<'_>) {}
 
     /// A client connection closed. Called twice if the broker closed it: then, and when the broker is notified.
@@ -150,6 +150,10 @@ pub(crate) struct Run<'a> {
 /// The argument of [`Oracle::on_access`].
 #[derive(Clone, Copy)]
 pub(crate) enum Access<'a> {
+    /// The client is about to log in with the password that belongs to this salt.
+    LoginBegan {
+        salt: &'a str,
+    },
     /// The client authenticated, for the first time or again.
     LoggedIn(&'a Identity),
     /// The host read a request on the SASL listener and queued it for the broker.
@@ -197,6 +201,8 @@ pub(crate) struct Responded<'a> {
     pub(crate) conn: ConnId,
     pub(crate) id: RequestId,
     pub(crate) response: &'a Response,
+    /// Whether ACLs and quotas apply to the client, so that the response may leave something out.
+    pub(crate) is_filtered: bool,
     pub(crate) broker: &'a Broker,
     pub(crate) topics: &'a [TopicSpec],
     /// Resolves a partition to its Raft group with the broker's metadata.

@@ -26,9 +26,11 @@ mod dispatch;
 mod durability;
 mod fields;
 mod findings;
+mod forbidden_changes;
 mod full_disks;
 mod groups;
 mod hooks;
+mod min_insync;
 mod offset_expiry;
 mod producers;
 mod readiness;
@@ -55,6 +57,7 @@ dispatch::register! {
     readiness: readiness::Readiness,
     disks: disks::DisksOracle,
     isr: cluster_state::ClusterStateOracle,
+    min_isr: min_insync::MinInsyncOracle,
     space: full_disks::FullDisksOracle,
     access: access::AccessOracle,
     bulk: bulk_files::BulkFilesOracle,
@@ -91,6 +94,8 @@ const OTHER_RULE_SETS: &[(&str, &str)] = &[
         "torn-transaction aborted-read intermediate-read transaction-duplicate zombie-write fenced-without-cause \
          unbalanced-accounts copied-twice not-copied hanging-transaction stuck-lso",
     ),
+    ("mirror", "mirror-lost mirror-extra mirror-repeated mirror-offset-skips mirror-untranslated"),
+    ("readers", "reader-skip wrong-reset"),
     ("progress", "stuck lost-leader-awaited"),
     (
         "acts",

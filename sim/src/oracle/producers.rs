@@ -1,8 +1,7 @@
 //! Checks idempotent producers: the decision on each batch, the responses, the producer ids, and the sequence numbers
 //! of the stored batches.
 //!
-//! The checker's model has no markers, so it skips the partitions of the transactional workloads and of the
-//! cluster of Connect workers.
+//! The checker's model has no markers, so it skips the partitions that transactions write to.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,8 +18,8 @@ use tidelog_properties::producers::Producers;
 
 use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded, Run};
-use crate::scenario::Scenario;
-use crate::workload::transactions::TOPIC_PREFIX;
+use crate::scenario::{Scenario, Variations};
+use crate::workload::topic_names::{LINES_TOPIC, TOPIC_PREFIX};
 
 pub(super) struct ProducersOracle {
     checker: Producers,
@@ -29,7 +28,8 @@ pub(super) struct ProducersOracle {
     id_requests: BTreeMap<RequestKey, InitProducerIdRequest>,
     /// The producer ids that each transactional id has had. A coordinator may return them more than once.
     transactional: BTreeSet<(String, i64)>,
-    has_transactions: bool,
+    /// The prefixes of the names of the partitions that may have markers.
+    marked: Vec<&'static str>,
 }
 
 impl ProducersOracle {
@@ -57,15 +57,12 @@ impl Oracle for ProducersOracle {
 
     fn new(scenario: &Scenario) -> Self {
         let checker = Producers::new(scenario.sizes.producers as usize, scenario.sizes.producer_silence / 1_000);
-        let has_transactions =
-            scenario.variations.transactions.is_some() || scenario.variations.connect_cluster.is_some();
-        Self {
-            checker,
-            gaps: Gaps::new(),
-            id_requests: BTreeMap::new(),
-            transactional: BTreeSet::new(),
-            has_transactions,
-        }
+        let Variations { transactions, connect_cluster, mirror, shared_topics, .. } = scenario.variations;
+        let mut marked = Vec::new();
+        marked
+            .extend((transactions.is_some() || connect_cluster.is_some() || mirror.is_some()).then_some(TOPIC_PREFIX));
+        marked.extend((transactions.is_some() && shared_topics).then_some(LINES_TOPIC));
+        Self { checker, gaps: Gaps::new(), id_requests: BTreeMap::new(), transactional: BTreeSet::new(), marked }
     }
 
     fn on_exit(&mut self, cx: &mut Context<'_>) {
@@ -77,7 +74,7 @@ impl Oracle for ProducersOracle {
         if let Event::Judged { group, index, judged } = emitted.event {
             let broker = emitted.broker.inspect();
             let has_markers =
-                self.has_transactions && broker.partition_name(*group).is_some_and(|it| it.starts_with(TOPIC_PREFIX));
+                self.marked.iter().any(|prefix| broker.partition_name(*group).is_some_and(|it| it.starts_with(prefix)));
             self.checker.at(cx.stamp());
             self.checker.judged(*group, *index, judged, broker.partition(*group).filter(|_| !has_markers));
         }

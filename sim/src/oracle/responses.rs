@@ -62,7 +62,9 @@ impl Oracle for ResponsesOracle {
         self.checker.at(cx.stamp());
 
         self.checker.response(cx.node, sent.conn, sent.id);
-        if let Some(late) = self.deadlines.responded(cx.now, (cx.node, sent.conn), sent.id, sent.excused_until) {
+        // A quota may delay a response, and so those behind it.
+        let excused_until = if sent.is_filtered { cx.now } else { sent.excused_until };
+        if let Some(late) = self.deadlines.responded(cx.now, (cx.node, sent.conn), sent.id, excused_until) {
             report_late(&late, cx.findings);
         }
     }

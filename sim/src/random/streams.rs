@@ -118,6 +118,11 @@ pub(crate) const BRANCH: u64 = 95;
 pub(crate) const SECURITY: u64 = 96;
 /// The fault rates of a focused run: `[FOCUS, 0]`. Its sizes, and the settings of its features: `[FOCUS, 1]`.
 pub(crate) const FOCUS: u64 = 170;
+/// How the workloads of a run meet: `[PAIRS]`. The auditor of shared topics: `[PAIRS, 1]`. The lagging group member:
+/// `[PAIRS, 2]`.
+pub(crate) const PAIRS: u64 = 190;
+/// Whether a run has a mirror: `[MIRROR]`. Its clients: `[MIRROR, client]`.
+pub(crate) const MIRROR: u64 = 191;
 /// Whether a run has bulk files: `[BULK_FILES]`.
 pub(crate) const BULK_FILES: u64 = 97;
 /// Whether the disks of a run have a size: `[VOLUMES]`.

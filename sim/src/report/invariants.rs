@@ -90,6 +90,46 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
         "The client could not connect to the other brokers.",
     ),
     (
+        "refused-despite-replicas",
+        Some("A partition refused a write although enough of its replicas were in sync."),
+        "Producers would fail while the cluster is healthy.",
+    ),
+    (
+        "reader-skip",
+        Some("A consumer group or a sink connector skipped a committed record."),
+        "An application would never process that record.",
+    ),
+    (
+        "wrong-reset",
+        Some("A consumer continued at the wrong offset after its position was out of range."),
+        "An application would miss records, or not learn that it had missed some.",
+    ),
+    (
+        "mirror-lost",
+        Some("The mirror did not copy a committed record, or copied it out of order."),
+        "Consumers of the copy would miss that record.",
+    ),
+    (
+        "mirror-extra",
+        Some("The mirror copied a record that was not the next committed one."),
+        "Consumers of the copy would see aborted or reordered records.",
+    ),
+    (
+        "mirror-repeated",
+        Some("An exactly-once mirror copied a record twice."),
+        "Consumers of the copy would process that record twice.",
+    ),
+    (
+        "mirror-offset-skips",
+        Some("The mirror translated a group's offset to one after an unread record."),
+        "The group would miss that record after a failover to the copy.",
+    ),
+    (
+        "mirror-untranslated",
+        Some("The mirror did not translate a group's offsets."),
+        "The group could not fail over to the copy.",
+    ),
+    (
         "shown-otherwise",
         Some("A consumer received a record that the partition has not committed at that offset."),
         "Applications could process records that later disappear.",

@@ -20,7 +20,7 @@ const SITUATIONS: &str = "command_of_former_disk disk_drilled exam_cut_short exa
     active_map_verified sealed_map_verified full_disk_reclaimed write_refused \
     transaction_ended cluster_rows_written volume_nearly_full group_records_consumed table_record_written \
     source_lines_written level_raised topic_changed raw_produce_answered rare_request_answered disk_damaged \
-    record_acknowledged";
+    record_acknowledged record_mirrored shared_topics_audited offset_reset account_changed write_below_min_isr";
 
 /// The counters of one run.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]

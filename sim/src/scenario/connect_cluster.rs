@@ -9,7 +9,7 @@ use super::{LivenessCheck, SECOND, Scenario};
 use crate::random::streams;
 
 /// The share of runs that have a cluster of workers, among those that can.
-const CLUSTER_PER_MILLE: u64 = 250;
+const CLUSTER_PER_MILLE: u64 = 170;
 
 /// A cluster of distributed Connect workers. Durations are in microseconds, and zero disables a fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -159,11 +159,8 @@ impl Scenario {
     /// Adds a cluster of workers to some runs. Everything else must have been drawn before.
     pub(super) fn draw_connect_cluster(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::CONNECT_CLUSTER]);
-        // Workers need transactions from the start. Together with the transactional workloads, a run would be too slow.
-        if self.older
-            || self.variations.transactions.is_some()
-            || !shape.has(Feature::ConnectCluster, rng.per_mille(CLUSTER_PER_MILLE))
-        {
+        // Workers need transactions from the start.
+        if self.older || !shape.has(Feature::ConnectCluster, rng.per_mille(CLUSTER_PER_MILLE)) {
             return;
         }
         let mut spec = ConnectClusterSpec::draw(&mut rng);
@@ -171,8 +168,7 @@ impl Scenario {
             spec.tombstone_retention = 0;
         }
         self.variations.connect_cluster = Some(spec);
-        // The cluster takes the place of the standalone worker and of half of the other records.
-        self.connect = None;
+        // The cluster takes the place of half of the other records.
         self.producers.iter_mut().for_each(|producer| producer.pause *= 2);
         // Compaction and the expiry of transactional ids are writes that follow the last worker by seconds.
         self.ending.retain(|check| !matches!(check, LivenessCheck::Silence { .. }));

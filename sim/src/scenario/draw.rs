@@ -80,6 +80,7 @@ impl Scenario {
         scenario.draw_workloads(shape);
         scenario.draw_bulk_files(shape);
         scenario.draw_volumes(shape);
+        scenario.draw_pairs();
         scenario.finish_focus();
         scenario
     }
@@ -98,6 +99,7 @@ impl Scenario {
         self.draw_variations();
         self.draw_transactions(shape);
         self.draw_connect_cluster(shape);
+        self.draw_mirror(shape);
         self.draw_security(shape);
     }
 

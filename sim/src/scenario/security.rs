@@ -1,7 +1,6 @@
 //! Runs with SASL, ACLs and quotas: their users, topics and broker settings.
 //!
-//! Every broker gets a second listener that requires SASL. The other workloads stay on the plaintext listener, where
-//! they are super users.
+//! Every broker gets a second listener that requires SASL. Clients on the plaintext listener are super users.
 
 use std::sync::LazyLock;
 
@@ -27,6 +26,16 @@ pub(crate) const USERS: [(&str, ScramMechanism); 3] =
 pub(crate) const TENANT_TOPICS: [&str; 2] = ["team-a", "team-b"];
 /// The client id of a client that never has valid credentials.
 pub(crate) const INTRUDER_CLIENT_ID: &str = "intruder";
+pub(crate) const MIRROR_USER: &str = "mirror";
+/// The prefix of the topics, groups and transactional ids that ACLs may allow a guest to change.
+pub(crate) const SANDBOX_PREFIX: &str = "team-";
+
+// The marks that a guest's request leaves if it takes effect although it is denied.
+pub(crate) const FORBIDDEN_TOPIC: &str = "forbidden";
+pub(crate) const FORBIDDEN_PARTITIONS: i32 = 23;
+pub(crate) const FORBIDDEN_CONFIG: &str = "max.message.bytes";
+/// A value of [`FORBIDDEN_CONFIG`], a committed offset or a producer id.
+pub(crate) const FORBIDDEN_NUMBER: i64 = 777_777_777;
 
 /// Every password and token is this prefix followed by the user's name.
 pub(crate) const SECRET_MARKER: &str = "marked-secret-";
@@ -35,7 +44,7 @@ pub(crate) const ITERATIONS: u32 = 4_096;
 pub(crate) static SALTED_PASSWORDS: LazyLock<[Secret; 3]> =
     LazyLock::new(|| USERS.map(|(user, mechanism)| salt_password(mechanism, &password(user), SALT, ITERATIONS)));
 
-const SECURITY_PER_MILLE: u64 = 300;
+const SECURITY_PER_MILLE: u64 = 200;
 
 pub(crate) fn password(user: &str) -> Secret {
     Secret::new(format!("{SECRET_MARKER}{user}"))
@@ -44,8 +53,7 @@ pub(crate) fn password(user: &str) -> Secret {
 impl Scenario {
     /// Adds security to some runs. Everything else must have been drawn before.
     pub(super) fn draw_security(&mut self, shape: &Shape) {
-        let is_heavy = self.variations.transactions.is_some() || self.variations.connect_cluster.is_some();
-        let drawn = !is_heavy && Rng::stream(self.seed, &[streams::SECURITY]).per_mille(SECURITY_PER_MILLE);
+        let drawn = Rng::stream(self.seed, &[streams::SECURITY]).per_mille(SECURITY_PER_MILLE);
         self.variations.security = !self.older && shape.has(Feature::Security, drawn);
         if self.variations.security {
             self.ending.retain(LivenessCheck::suits_security);

@@ -60,6 +60,10 @@ pub struct TransactionSpec {
     pub clock_shift: bool,
     /// Whether a producer abandons a transaction after the faults have ended, and its coordinator is then killed.
     pub abandons: bool,
+    /// Whether the ledger has a short retention, loses records to DeleteRecords and gets a second partition.
+    pub topic_changes: bool,
+    /// Whether large records without a transaction, and tombstones, are written between the transactional ones.
+    pub plain_records: bool,
 }
 
 impl Default for TransactionSpec {
@@ -84,6 +88,8 @@ impl Default for TransactionSpec {
             full_disks: 0,
             clock_shift: false,
             abandons: false,
+            topic_changes: false,
+            plain_records: false,
         }
     }
 }
@@ -100,7 +106,6 @@ impl TransactionSpec {
             copies,
             raw: some(600, 1, 1) > 0,
             operator: some(400, 1, 1) > 0,
-            // The network has endpoints for 48 clients.
             instances: some(1_000, 2, if transfers && copies { 3 } else { 4 }) as u32,
             old_protocol: some(850, 300, 1_000),
             timeout: some(1_000, SECOND, 5 * SECOND),
@@ -116,6 +121,7 @@ impl TransactionSpec {
             full_disks: some(250, 1, 2),
             clock_shift: some(500, 1, 1) > 0,
             abandons: some(500, 1, 1) > 0,
+            ..Self::default()
         }
     }
 }

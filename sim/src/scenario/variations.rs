@@ -8,7 +8,10 @@ use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
 use super::features::FeatureSet;
-use super::{BulkFileSpec, ConnectClusterSpec, LivenessCheck, SECOND, Scenario, TransactionSpec, VolumeSpec};
+use super::{
+    BulkFileSpec, ConnectClusterSpec, LivenessCheck, LoginSpec, MirrorSpec, SECOND, Scenario, TransactionSpec,
+    VolumeSpec,
+};
 use crate::random::streams;
 
 /// Variations of the workloads. Each is disabled by default.
@@ -64,6 +67,18 @@ pub struct Variations {
     /// The size of the brokers' disks, if they have one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volume: Option<VolumeSpec>,
+    /// The mirror, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mirror: Option<MirrorSpec>,
+    /// How the clients of the other workloads log in, in a run with security. With `None` they are super users.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub logins: Option<LoginSpec>,
+    /// Whether consumer groups, sinks, the mirror and transactions also use the topics of the other workloads.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub shared_topics: bool,
+    /// Whether a group member starts from committed offsets that are out of range.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub offset_resets: bool,
     /// Whether a rolling upgrade reaches a feature level with consumer groups and retention in any case.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) full_upgrade: bool,

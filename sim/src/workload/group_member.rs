@@ -6,7 +6,9 @@
 
 use std::collections::BTreeMap;
 
-use tidelog_core::client::{CallId, Config, Failure, GroupConfig, OffsetSpec, Operation, Outcome, Progress};
+use tidelog_core::client::{
+    CallId, Config, Consumed, Failure, GroupConfig, IsolationLevel, OffsetSpec, Operation, Outcome, Progress,
+};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
@@ -21,6 +23,7 @@ const RETRY_BACKOFF: u64 = 100_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Call {
+    Isolate,
     Subscribe,
     Poll,
     Commit,
@@ -98,6 +101,20 @@ impl GroupMember {
         Operation::Subscribe { topics: self.topics.clone(), group }
     }
 
+    fn reader_name(&self) -> String {
+        format!("consumer group group-{}", self.slot.group)
+    }
+
+    fn consume(&self, records: &[Consumed], cx: &mut WorkloadContext<'_>) {
+        cx.recorder.reads(records.len());
+        cx.shared.count_work("group_records_consumed", records.len() as u64);
+        let (shared, plain): (Vec<_>, Vec<_>) =
+            records.iter().partition(|it| self.subscriptions.shared.contains(&it.topic));
+        cx.shared.add_consumed(self.slot.group, plain.iter().filter_map(|record| number(record.value.as_deref())));
+        let reception = cx.shared.reader(&self.reader_name());
+        shared.iter().for_each(|record| reception.receive(&record.topic, record.partition, record.offset.0, cx.now));
+    }
+
     /// Returns a partition whose end offset the final member has yet to list.
     fn unknown_end(&self, cx: &WorkloadContext<'_>) -> Option<(String, i32)> {
         let lasting = |(topic, _): &(String, i32)| cx.shared.topic(topic).is_some_and(|topic| !topic.recreated);
@@ -146,6 +163,10 @@ impl Program for GroupMember {
         } else if self.draining && !self.subscribed {
             return;
         } else if !self.subscribed {
+            if !self.subscriptions.shared.is_empty() {
+                let level = IsolationLevel::ReadCommitted;
+                self.pending.begin(Call::Isolate, Operation::SetIsolationLevel { level }, cx);
+            }
             (Call::Subscribe, self.subscription(cx.now))
         } else if self.draining
             || self.is_outdated(cx.now)
@@ -169,15 +190,14 @@ impl Program for GroupMember {
                 self.subscribed = false;
                 pause = self.rng.between(1, self.spec.session);
             }
-            (Call::Commit, Ok(Outcome::Committed { .. })) => {}
+            (Call::Isolate, Ok(_)) | (Call::Commit, Ok(Outcome::Committed { .. })) => {}
             (Call::Poll, Ok(Outcome::Polled { records, progress })) => {
-                cx.recorder.reads(records.len());
-                cx.shared.count_work("group_records_consumed", records.len() as u64);
-                let values = records.iter().filter_map(|record| number(record.value.as_deref()));
-                cx.shared.add_consumed(self.slot.group, values);
+                self.consume(&records, cx);
                 self.progress = progress;
                 if self.slot.nth.is_none() {
-                    self.draining = self.unread().is_none();
+                    let reception = cx.shared.reader(&self.reader_name());
+                    self.draining =
+                        self.unread().is_none() && reception.await_audit(&self.subscriptions.shared, cx.now);
                     pause = 1;
                 } else if self.rng.per_mille(self.spec.sleeps) {
                     pause = self.spec.rebalance + self.spec.session;

@@ -32,6 +32,7 @@ pub(crate) struct Recorder {
     connect_events: Vec<ConnectEvent>,
     /// The checker for Connect.
     rows: Rows,
+    cluster_rows: Rows,
     workers: ClusterCheckers,
     transactions: Transactions,
     open_transactions: OpenTransactions,
@@ -73,7 +74,12 @@ impl ConnectEvent {
 struct Actor(u64);
 
 /// Hashes the parts of a record that consumers must receive unchanged.
-fn digest(key: Option<&[u8]>, value: Option<&[u8]>, headers: &[(String, Option<bytes::Bytes>)], timestamp: i64) -> u64 {
+pub(super) fn digest(
+    key: Option<&[u8]>,
+    value: Option<&[u8]>,
+    headers: &[(String, Option<bytes::Bytes>)],
+    timestamp: i64,
+) -> u64 {
     let mut digest = Digest::default();
     let mut part = |bytes: Option<&[u8]>| match bytes {
         Some(bytes) => {
@@ -163,9 +169,16 @@ impl Recorder {
         &mut self.rows
     }
 
+    /// Like [`Recorder::rows`], for the cluster of Connect workers.
+    pub(crate) fn cluster_rows(&mut self) -> &mut Rows {
+        self.cluster_rows.at(self.stamp());
+        &mut self.cluster_rows
+    }
+
     /// Checks a committed row that a task read from a source partition at the time `read_at`.
     pub(crate) fn row_committed(&mut self, row: &[u8], partition: u64, read_at: u64) {
-        self.rows.committed_from(row, read_at, |reads, details| {
+        self.cluster_rows.at(self.stamp());
+        self.cluster_rows.committed_from(row, read_at, |reads, details| {
             self.workers.offsets.explain_reread(partition, reads, details)
         });
     }
@@ -350,6 +363,7 @@ impl Recorder {
             self.reported.clone(),
             self.workers.violations(),
             self.rows.detailed_violations(),
+            self.cluster_rows.detailed_violations(),
             self.open_transactions.violations(),
             self.transactions.detailed_violations(),
         ]

@@ -13,10 +13,12 @@ pub(crate) mod incarnations;
 mod invalid_requests;
 pub(crate) mod lab;
 pub(crate) mod ledger;
+mod log_reader;
 mod long_poll;
 mod misbehaving_members;
 mod model_check;
 mod multi_client;
+mod offset_reset;
 mod operator;
 pub(crate) mod outside_connections;
 mod pager;
@@ -26,14 +28,17 @@ mod rare_requests;
 mod raw_connections;
 mod raw_member;
 mod raw_producer;
-mod security;
+mod resources;
+pub(crate) mod security;
 pub(crate) mod sequence_gaps;
 pub(crate) mod shared_state;
+mod shared_topics;
 mod stalled_rebalance;
 mod static_member_fencing;
 mod subscriptions;
 mod topic_admin;
 mod topic_lifecycle;
+pub(crate) mod topic_names;
 mod topic_round_trip;
 pub(crate) mod transactions;
 mod write_probe;
@@ -82,13 +87,8 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
         let mut config = client_config(scenario, "producer", &mut rng);
         apply_long_timeouts(programs.len(), &mut config);
         let unusual = producer::UnusualRecords::new(scenario, nth);
-        programs.push(Box::new(producer::Producer::new(
-            spec.clone(),
-            config,
-            rng,
-            unusual,
-            scenario.expires_producers(),
-        )));
+        let producer = producer::Producer::new(spec.clone(), config, rng, unusual, scenario.expires_producers());
+        programs.push(Box::new(producer));
     }
     for spec in &scenario.consumers {
         let mut rng = stream();
@@ -127,6 +127,8 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     programs.extend(cluster.flat_map(|spec| connect::cluster::programs(scenario, spec, mutants)));
     programs.extend(pager::program(scenario));
     programs.extend(security::programs(scenario));
+    programs.extend(connect::mirror::programs(scenario, mutants));
+    programs.extend(shared_topics::program(scenario).into_iter().chain(offset_reset::program(scenario, mutants)));
     programs
 }
 

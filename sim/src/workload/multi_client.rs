@@ -8,7 +8,7 @@ use tidelog_core::client::{CallId, Client, Config, Effect, Failure, Input, Outco
 use tidelog_core::mutants::Mutants;
 use tidelog_core::time::Instant;
 
-use crate::workload::program::{Program, WorkloadContext};
+use crate::workload::program::{Program, WorkloadContext, conn_of};
 
 /// A program and its Kafka client.
 #[derive(Debug)]
@@ -73,7 +73,7 @@ impl MultiClientProcess {
                 }
                 Effect::Transmit { conn, bytes } => cx.net_effects.push(Effect::Transmit { conn: outer(conn), bytes }),
                 Effect::Disconnect { conn } => cx.net_effects.push(Effect::Disconnect { conn: outer(conn) }),
-                Effect::RenewLogin { .. } => unreachable!("this host supplies no login"),
+                Effect::RenewLogin { conn } => cx.net_effects.push(Effect::RenewLogin { conn: outer(conn) }),
                 Effect::WakeAt(moment) => self.parts[nth].alarm = Some(moment),
                 Effect::Completed { call, result } => {
                     self.run_program(nth, cx, |program, cx| program.completed(call, result, cx));
@@ -114,18 +114,11 @@ impl Program for MultiClientProcess {
         self.run_due(cx);
     }
 
-    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
+    fn on_network_input(&mut self, mut input: Input, cx: &mut WorkloadContext<'_>) {
         let count = self.parts.len() as u64;
-        let inner = |conn: u64| (conn / count, (conn % count) as usize);
-        let (nth, input) = match input {
-            Input::Connected { conn } => (inner(conn).1, Input::Connected { conn: inner(conn).0 }),
-            Input::Received { conn, bytes } => (inner(conn).1, Input::Received { conn: inner(conn).0, bytes }),
-            Input::Disconnected { conn } => (inner(conn).1, Input::Disconnected { conn: inner(conn).0 }),
-            Input::Authenticate { .. } | Input::Rejected { .. } => unreachable!("this host uses neither TLS nor SASL"),
-            Input::Wake | Input::Call { .. } | Input::Calls(_) => {
-                unreachable!("a raw program receives only network input")
-            }
-        };
+        let conn = conn_of(&mut input);
+        let nth = (*conn % count) as usize;
+        *conn /= count;
         self.step(nth, input, cx);
         self.run_due(cx);
     }

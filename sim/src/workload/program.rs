@@ -131,6 +131,18 @@ pub(crate) fn config_for_incarnation(config: &Config, incarnation: u64) -> Confi
     Config { seed: Rng::stream(config.seed, &[incarnation]).next_u64(), ..config.clone() }
 }
 
+/// Returns the connection of a raw program's input.
+pub(crate) fn conn_of(input: &mut Input) -> &mut u64 {
+    match input {
+        Input::Connected { conn }
+        | Input::Authenticate { conn, .. }
+        | Input::Received { conn, .. }
+        | Input::Rejected { conn, .. }
+        | Input::Disconnected { conn } => conn,
+        Input::Wake | Input::Call { .. } | Input::Calls(_) => unreachable!("a raw program receives only network input"),
+    }
+}
+
 /// Allocates call ids.
 #[derive(Debug, Default)]
 pub(crate) struct Calls {

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_properties::DetailedViolation;
 use tidelog_properties::model::Cluster;
-use tidelog_properties::transactions::StableOffsets;
+use tidelog_properties::transactions::{Partition, StableOffsets};
+
+use super::resources::Resources;
 
 use crate::workload::ledger::Ledger;
 use crate::workload::outside_connections::OutsideConnections;
@@ -37,6 +39,10 @@ pub(crate) struct SharedTransactions {
     pub(super) has_topics: bool,
     /// Whether the raw producer wants its unchecked topic to be recreated.
     pub(super) recreation_requested: bool,
+    /// Whether the ledger has got its second partition.
+    pub(crate) has_grown: bool,
+    /// The topics of the Connect workloads that exist, and to which aborted transactions may write.
+    pub(super) connect_topics: BTreeSet<&'static str>,
     /// The broker that coordinates the abandoned transaction, and when that transaction began.
     pub(crate) abandoned: Option<(i32, u64)>,
     /// The checker to which the monitor reports last stable offsets, while the simulator waits for them.
@@ -64,6 +70,60 @@ pub(crate) struct SharedWorkers {
     pub(crate) situations: BTreeSet<&'static str>,
 }
 
+/// The state that the clients of the mirror workload share.
+#[derive(Debug, Default)]
+pub(super) struct SharedMirror {
+    pub(super) has_topics: bool,
+    /// The offset after the last acknowledged record in each partition of the mirror's own topic.
+    pub(super) ends: BTreeMap<i32, i64>,
+    /// Whether the last transaction in that topic is committed.
+    pub(super) is_written: bool,
+    /// Whether the verification is over, so that the workers can stop.
+    pub(super) is_finished: bool,
+}
+
+/// Which of its two passwords each user has.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Passwords(BTreeMap<&'static str, usize>);
+
+impl Passwords {
+    pub(super) fn of(&self, user: &str) -> usize {
+        self.0.get(user).copied().unwrap_or(0)
+    }
+
+    pub(super) fn change(&mut self, user: &'static str) {
+        self.0.insert(user, 1 - self.of(user));
+    }
+}
+
+/// What a consumer group or a sink has received from the topics of other workloads.
+#[derive(Debug, Default)]
+pub(super) struct Reception {
+    pub(super) offsets: BTreeMap<Partition, BTreeSet<i64>>,
+    /// The topics to compare `offsets` with, once the reader waits for that.
+    pub(super) topics: Option<Vec<String>>,
+    /// When the reader last received a new record, or began to wait.
+    pub(super) progressed_at: u64,
+    pub(super) compared_at: u64,
+    pub(super) is_audited: bool,
+}
+
+impl Reception {
+    pub(super) fn receive(&mut self, topic: &str, partition: i32, offset: i64, now: u64) {
+        if self.offsets.entry((topic.to_owned(), partition)).or_default().insert(offset) {
+            self.progressed_at = now;
+        }
+    }
+
+    /// Asks for the comparison with `topics`, and returns whether it is over. The reader must keep reading until then.
+    pub(super) fn await_audit(&mut self, topics: &[String], now: u64) -> bool {
+        if self.topics.is_none() {
+            (self.topics, self.progressed_at, self.is_audited) = (Some(topics.to_vec()), now, topics.is_empty());
+        }
+        self.is_audited
+    }
+}
+
 /// A topic that has been created.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct Topic {
@@ -84,6 +144,12 @@ pub(crate) struct SharedState {
     pub(crate) model_check: ModelCheck,
     pub(crate) transactions: SharedTransactions,
     pub(crate) workers: SharedWorkers,
+    pub(super) mirror: SharedMirror,
+    /// The passwords with which the clients log in.
+    pub(crate) passwords: Passwords,
+    pub(super) resources: Resources,
+    /// The readers of shared topics, each by a name that can follow "the".
+    pub(super) readers: BTreeMap<String, Reception>,
     /// The tenants that have written and read a record after the faults.
     pub(super) finished_tenants: BTreeSet<usize>,
     /// The work that clients have done, by the name of the situation under which it is counted.
@@ -109,6 +175,10 @@ impl SharedState {
     /// Counts work that shows that a feature was tested.
     pub(crate) fn count_work(&mut self, situation: &'static str, times: u64) {
         *self.work.entry(situation).or_default() += times;
+    }
+
+    pub(super) fn reader(&mut self, name: &str) -> &mut Reception {
+        self.readers.entry(name.to_owned()).or_default()
     }
 
     /// Records that a topic will have fewer replicas than planned. No disk may be lost from now on.

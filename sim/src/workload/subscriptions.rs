@@ -4,6 +4,7 @@ use tidelog_core::rng::Rng;
 
 use crate::random::streams;
 use crate::scenario::Scenario;
+use crate::workload::shared_topics::workload_topics;
 
 /// The share of periods in which each member has its own subscription. In the others all members have the same, so that
 /// the group abandons some topics for long enough that their offsets can expire.
@@ -14,14 +15,17 @@ pub(super) struct Subscriptions {
     seed: u64,
     group: u32,
     topics: Vec<String>,
+    /// The topics of other workloads, which are also among `topics`.
+    pub(super) shared: Vec<String>,
     /// The time between two changes, in microseconds. 0 if the subscriptions never change.
     period: u64,
 }
 
 impl Subscriptions {
     pub(super) fn new(scenario: &Scenario, group: u32) -> Self {
-        let topics = scenario.topics.iter().map(|topic| topic.name.clone()).collect();
-        Self { seed: scenario.seed, group, topics, period: scenario.variations.resubscribe_after }
+        let shared = workload_topics(scenario);
+        let topics = scenario.topics.iter().map(|topic| topic.name.clone()).chain(shared.clone()).collect();
+        Self { seed: scenario.seed, group, topics, shared, period: scenario.variations.resubscribe_after }
     }
 
     /// Whether subscriptions ever change.

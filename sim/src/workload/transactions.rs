@@ -25,16 +25,12 @@ use tidelog_properties::transactions::Partition;
 use crate::random::streams;
 use crate::scenario::{Scenario, TransactionSpec};
 use crate::workload::program::{Program, client_config};
+use crate::workload::topic_names::{ACCOUNTS, LEDGER, OUTPUT};
 pub(crate) use abandoned::ABANDONED_TIMEOUT;
 
-pub(crate) const ACCOUNTS: &str = "txn-accounts";
-const LEDGER: &str = "txn-ledger";
 const INPUT: &str = "txn-input";
-const OUTPUT: &str = "txn-output";
 const SCRATCH: &str = "txn-scratch";
-/// The prefix of the names of these topics.
-pub(crate) const TOPIC_PREFIX: &str = "txn-";
-/// The partition count of [`ACCOUNTS`] and [`INPUT`]. The other topics have one partition.
+/// The partition count of [`ACCOUNTS`] and [`INPUT`]. The other topics start with one partition.
 const PARTITIONS: i32 = 2;
 
 const TRANSFER_IDS: [&str; 2] = ["transfer-0", "transfer-1"];
@@ -50,10 +46,11 @@ const RETRY_BACKOFF: u64 = 200_000;
 const ABANDONED_STREAM: u64 = 100;
 const FINAL_READER_STREAM: u64 = 101;
 
-/// Returns the partitions whose transactional records are checked.
-pub(crate) fn checked_partitions(spec: &TransactionSpec) -> Vec<Partition> {
+/// Returns the partitions whose transactional records are checked. `has_grown` adds the ledger's second partition.
+pub(crate) fn checked_partitions(spec: &TransactionSpec, has_grown: bool) -> Vec<Partition> {
     let accounts = (0..PARTITIONS).filter(|_| spec.transfers).map(|index| (ACCOUNTS.to_owned(), index));
-    accounts.chain([(LEDGER.to_owned(), 0)]).chain(spec.copies.then(|| (OUTPUT.to_owned(), 0))).collect()
+    let ledger = (0..=has_grown.into()).map(|index| (LEDGER.to_owned(), index));
+    accounts.chain(ledger).chain(spec.copies.then(|| (OUTPUT.to_owned(), 0))).collect()
 }
 
 /// Builds a record whose value starts with the unique number `value` and a balance.
@@ -74,7 +71,7 @@ fn client(scenario: &Scenario, name: &str, nth: u64) -> (Config, Rng) {
 /// Creates the clients that run during the fault phase.
 pub(super) fn programs(scenario: &Scenario, spec: TransactionSpec) -> Vec<Box<dyn Program>> {
     let mut programs: Vec<Box<dyn Program>> = vec![
-        Box::new(admin::Admin::new(spec, scenario.brokers, client(scenario, "txn-admin", 0))),
+        Box::new(admin::Admin::new(spec, scenario, client(scenario, "txn-admin", 0))),
         Box::new(reader::Reader::new(spec, client(scenario, "txn-reader", 1))),
         Box::new(monitor::Monitor::new(scenario, &spec, client(scenario, "txn-monitor", 2))),
     ];
@@ -103,7 +100,7 @@ pub(crate) fn abandoning_producer(scenario: &Scenario) -> Box<dyn Program> {
 }
 
 /// Creates the consumer that reads the transactional topics and the copy loop's offsets at the end of a run.
-pub(crate) fn final_reader(scenario: &Scenario) -> Option<Box<dyn Program>> {
+pub(crate) fn final_reader(scenario: &Scenario, has_grown: bool) -> Option<Box<dyn Program>> {
     let (config, _) = client(scenario, "txn-final-reader", FINAL_READER_STREAM);
-    Some(Box::new(reader::FinalReader::new(scenario.variations.transactions?, config)))
+    Some(Box::new(reader::FinalReader::new(scenario.variations.transactions?, has_grown, config)))
 }

@@ -13,7 +13,7 @@ use crate::oracle::{Findings, IdleAudit, disk_usage};
 use crate::report::invariants;
 use crate::scenario::SECOND;
 use crate::workload::connect::cluster::WORKER_TOPICS;
-use crate::workload::transactions::ACCOUNTS;
+use crate::workload::topic_names::ACCOUNTS;
 
 /// The most journal writes allowed after the final reads. No records are produced, but leaders may still change.
 const CLOSING_WRITES_MAX: u64 = 200;
@@ -29,7 +29,10 @@ impl World {
         // Segment boundaries may differ between replicas after corruption, which closes a segment early, and up to
         // feature level 1, where each replica rolls on its own. Time-based rolling creates many small segments.
         let same_boundaries = !self.scenario.older && self.hosts.iter().all(|host| !host.corrupted);
-        let timed = self.scenario.changes.is_some() || self.scenario.table.is_some();
+        let timed = self.scenario.changes.is_some()
+            || self.scenario.table.is_some()
+            || self.scenario.variations.mirror.is_some()
+            || self.scenario.transaction_spec().topic_changes;
         let limit = crate::machine::host::segment_bytes(&self.scenario, 1);
         for host in &self.hosts {
             let Some(process) = &host.process else { continue };

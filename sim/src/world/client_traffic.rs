@@ -37,7 +37,7 @@ impl World {
             return;
         }
         self.observe_access(broker_index, conn, Access::Request(id, request));
-        if self.uses_sasl(broker_index, conn) {
+        if self.is_guest(broker_index, conn) {
             return;
         }
         self.oracles.transactions.on_request(self.now, (NodeId(broker_index + 1), conn, id), request);
@@ -78,7 +78,7 @@ impl World {
             return;
         }
         self.observe_access(broker_index, conn, Access::Response(id, response));
-        if self.uses_sasl(broker_index, conn) {
+        if self.is_guest(broker_index, conn) {
             return;
         }
         let host = &self.hosts[broker_index as usize];
@@ -101,6 +101,7 @@ impl World {
             conn,
             id,
             response,
+            is_filtered: process.sasl_connections.contains(&conn),
             broker,
             topics,
             raft_groups: &raft_groups(broker, topics),

@@ -98,17 +98,19 @@ impl World {
             self.trace_line(None, || format!("*** Connect: {text}"));
             self.story.record_connect(self.now, self.steps, client, is_failure, &text);
         }
+        let mut renewals = Vec::new();
         for effect in wires {
             match effect {
                 client::Effect::Connect { conn, host, port } => self.connect(client, conn, &host, port),
                 client::Effect::Transmit { conn, bytes } => self.transmit(client, conn, joined(bytes)),
                 client::Effect::Disconnect { conn } => self.client_closes(client, conn),
-                client::Effect::RenewLogin { .. } => unreachable!("a raw program logs in by itself"),
+                client::Effect::RenewLogin { conn } => renewals.push(conn),
                 client::Effect::WakeAt(_) | client::Effect::Completed { .. } => {
                     unreachable!("a program sets timers through its context and does not complete calls")
                 }
             }
         }
+        self.renew_logins(client, renewals);
         for (call, operation) in calls {
             self.client_step(client, client::Input::Call { call, operation });
         }
@@ -148,16 +150,20 @@ impl World {
             }
         }
         self.client_effects = client_effects;
-        for conn in renewals {
-            let login = self.login_input(client, conn);
-            self.client_step(client, login);
-        }
+        self.renew_logins(client, renewals);
         for (call, result) in ended {
             if self.trace.is_some() {
                 let text = format!("client {client}   completed {call:?}: {}", short(&result));
                 self.trace_line(None, || text);
             }
             self.run_program(client, |program, cx| program.completed(call, result, cx));
+        }
+    }
+
+    fn renew_logins(&mut self, client: u32, conns: Vec<u64>) {
+        for conn in conns {
+            let login = self.login_input(client, conn);
+            self.client_step(client, login);
         }
     }
 
@@ -210,6 +216,8 @@ impl World {
         }
         let wire = self.next_wire;
         self.next_wire += 1;
+        // Settings that name the plaintext port serve a client with an account as well.
+        let uses_sasl = port == SASL_PORT || self.clients[client as usize].user.is_some();
         self.wires.insert(
             wire,
             ClientConnection {
@@ -225,8 +233,7 @@ impl World {
                 muted: false,
                 frames: FrameReader::new(),
                 next_request: 1,
-                sasl: (port == SASL_PORT && named.is_some())
-                    .then(|| new_session(&mut self.clients[client as usize].rng)),
+                sasl: (uses_sasl && named.is_some()).then(|| new_session(&mut self.clients[client as usize].rng)),
             },
         );
         self.clients[client as usize].wires.insert(name, wire);
@@ -288,6 +295,9 @@ impl World {
         process.next_conn += 1;
         process.connections.insert(conn, id);
         process.sasl_connections.extend(wire.sasl.is_some().then_some(conn));
+        if wire.sasl.is_some() && self.clients[client as usize].user.is_none() {
+            process.guest_connections.insert(conn);
+        }
         wire.conn = Some(conn);
         wire.broker_open = true;
         self.note_application_connection(client, broker_index, conn);

@@ -16,6 +16,7 @@ use super::brokers::joined;
 use crate::network::connection::SaslState;
 use crate::oracle::Access;
 use crate::scenario::security::{SASL_LISTENER, SECRET_MARKER, SESSION_LIFETIME};
+use crate::workload::security::accounts;
 
 fn nonce(rng: &mut Rng) -> [u8; 32] {
     std::array::from_fn(|_| rng.next_u64() as u8)
@@ -39,8 +40,17 @@ fn verify_token(token: &Secret, now: Now) -> Verdict {
 impl World {
     /// The input that lets a client use a connection: a login if the client has credentials.
     pub(super) fn login_input(&mut self, client: u32, conn: u64) -> client::Input {
+        let account = self.clients[client as usize].user.zip(self.scenario.variations.logins);
+        let account = account.map(|(user, spec)| accounts::credentials(user, &self.shared.passwords, spec));
+        let wire = self.clients[client as usize].wires.get(&conn).and_then(|id| self.wires.get(id));
+        if let (Some((_, Some(salt))), Some(wire)) = (&account, wire.filter(|wire| wire.broker_open))
+            && let Some(conn) = wire.conn
+            && self.hosts[wire.broker as usize].incarnation == wire.incarnation
+        {
+            self.observe_access(wire.broker, conn, Access::LoginBegan { salt });
+        }
         let state = &mut self.clients[client as usize];
-        match state.program.credentials() {
+        match account.map(|(credentials, _)| credentials).or_else(|| state.program.credentials()) {
             Some(it) => {
                 client::Input::Authenticate { conn, login: Box::new(client::Login::new(it, nonce(&mut state.rng))) }
             }
@@ -98,12 +108,12 @@ impl World {
         placeholder
     }
 
-    /// Whether a connection of a running broker is on the SASL listener.
-    pub(super) fn uses_sasl(&self, broker_index: u32, conn: ConnId) -> bool {
+    /// Whether a connection of a running broker belongs to a tenant or a guest.
+    pub(super) fn is_guest(&self, broker_index: u32, conn: ConnId) -> bool {
         self.hosts[broker_index as usize]
             .process
             .as_ref()
-            .is_some_and(|process| process.sasl_connections.contains(&conn))
+            .is_some_and(|process| process.guest_connections.contains(&conn))
     }
 
     /// Returns the response that replaces the broker's response to a placeholder.

@@ -131,6 +131,8 @@ struct Client {
     turns: u64,
     /// Whether the program encodes its own requests instead of using `client`.
     raw: bool,
+    /// The account with which it logs in, if any. The tenants and guests bring their own credentials.
+    user: Option<&'static str>,
     client: client::Client,
     clock: Clock,
     alarm: Alarm,
@@ -369,6 +371,7 @@ impl World {
             down: false,
             client: client::Client::new(client::Config { mutants: self.mutants, ..program.config() }),
             raw: program.is_raw(),
+            user: crate::workload::security::accounts::user_of(&self.scenario, &program.config().client_id),
             program,
             turns: 0,
             clock,

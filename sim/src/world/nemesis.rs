@@ -57,7 +57,7 @@ impl World {
                 self.end_fault_after(id, *lasts);
             }
             Fault::Split { side, lasts } => {
-                self.split(id, *side);
+                self.split(id, (*side).into());
                 self.record_fault(&fault, None);
                 self.end_fault_after(id, *lasts);
             }

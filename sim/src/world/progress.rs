@@ -78,7 +78,8 @@ impl World {
             self.poll_liveness_check();
             if self.liveness_checks_done() {
                 self.add_client(workload::final_reader(&self.scenario), 1_000);
-                let transactional = workload::transactions::final_reader(&self.scenario);
+                let transactional =
+                    workload::transactions::final_reader(&self.scenario, self.shared.transactions.has_grown);
                 for reader in workload::last_members(&self.scenario).into_iter().chain(transactional) {
                     self.add_client(reader, 1_000);
                 }

@@ -99,7 +99,8 @@ impl World {
         let (_, offsets) = brokers.find_map(|broker| broker.inspect().topic(OFFSETS_TOPIC)).unwrap_or_default();
         let offsets = (0..offsets.len() as i32).map(|index| (OFFSETS_TOPIC.to_owned(), index));
         let limit = timeout + timeout / DRIFT + 2 * self.longest_election() + MARKER_TIME;
-        let partitions = transactions::checked_partitions(spec).into_iter().chain(offsets);
+        let partitions =
+            transactions::checked_partitions(spec, self.shared.transactions.has_grown).into_iter().chain(offsets);
         self.shared.transactions.stable_offsets = Some(StableOffsets::new(partitions, limit));
     }
 

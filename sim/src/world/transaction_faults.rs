@@ -17,6 +17,7 @@ use tidelog_core::rng::Rng;
 
 use super::{Phase, SimEvent, World};
 use crate::network::Delivery;
+use crate::network::connection::ClientConnection;
 use crate::random::{distribution, streams};
 use crate::scenario::plan::IsolationDirection;
 use crate::scenario::{SECOND, Scenario, TransactionSpec};
@@ -118,8 +119,10 @@ impl World {
         let Some(transactional_id) = transactional_id(&request.body).filter(|_| self.phase == Phase::Faults) else {
             return Some(request);
         };
+        let is_workload =
+            |wire: &&ClientConnection| wire.sasl.is_none() || self.clients[wire.client as usize].user.is_some();
         let Some((broker_index, client)) =
-            self.wires.get(&wire).filter(|wire| wire.sasl.is_none()).map(|wire| (wire.broker, wire.client))
+            self.wires.get(&wire).filter(is_workload).map(|wire| (wire.broker, wire.client))
         else {
             return Some(request);
         };

@@ -14,7 +14,7 @@ use crate::scenario::{
     ConnectClusterSpec, ConsumerSpec, GroupSpec, LivenessCheck, ProducerSpec, RawSpec, SECOND, Scenario, TopicSpec,
     TransactionSpec, Variations,
 };
-use crate::workload::transactions::TOPIC_PREFIX;
+use crate::workload::topic_names::TOPIC_PREFIX;
 
 /// The location of an invalid value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -54,6 +54,7 @@ pub(super) fn check(scenario: &Scenario, plan: &Plan) -> Result<(), Invalid> {
         let reason = "security cannot be combined with older, or with the checks mistakes and exam; remove one";
         return Err((Location::Field("variations"), reason.to_owned()));
     }
+    check_pairs(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     if let Some(spec) = &scenario.variations.connect_cluster {
         check_connect_cluster(scenario, spec).map_err(|reason| (Location::Field("variations"), reason))?;
     }
@@ -185,11 +186,28 @@ fn check_reserved_topics(scenario: &Scenario) -> Result<(), String> {
     }
 }
 
+fn check_pairs(scenario: &Scenario) -> Result<(), String> {
+    let Variations { connect_cluster, mirror, logins, security, offset_resets, .. } = scenario.variations;
+    if scenario.older && (connect_cluster.is_some() || mirror.is_some() || offset_resets) {
+        return Err("older cannot be combined with connect_cluster, mirror or offset_resets; remove one".to_owned());
+    }
+    if logins.is_some() && !security {
+        return Err("logins needs security".to_owned());
+    }
+    let Some(spec) = mirror else { return Ok(()) };
+    if spec.exactly_once && spec.workers == 0 {
+        return Err("exactly_once needs distributed workers; set workers to 1 or more".to_owned());
+    }
+    check_reserved_topics(scenario)?;
+    within("workers", spec.workers.into(), 0..=8)?;
+    within("faults (microseconds)", spec.faults, 0..=DURATION_MAX)?;
+    within("flush_ms", spec.flush_ms, 1..=10_000)?;
+    within("offset_lag", spec.offset_lag, 0..=1_000_000)?;
+    within("pause (microseconds)", spec.pause, 1_000..=2 * SECOND)
+}
+
 fn check_connect_cluster(scenario: &Scenario, spec: &ConnectClusterSpec) -> Result<(), String> {
     check_reserved_topics(scenario)?;
-    if scenario.older || scenario.connect.is_some() || scenario.variations.transactions.is_some() {
-        return Err("connect_cluster cannot be combined with older, connect or transactions; remove one".to_owned());
-    }
     let all = [
         ("workers", spec.workers.into(), if spec.missing_class { 3..=8 } else { 2..=8 }),
         ("session (microseconds)", spec.session, 2 * SECOND..=6 * SECOND),

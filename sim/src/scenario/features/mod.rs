@@ -75,6 +75,16 @@ macro_rules! register {
 }
 
 register! {
+    Mirror, "mirror", "MirrorMaker 2's connectors, which copy the other workloads' topics and group offsets.", Entry {
+        excludes: &[(Feature::Upgrade, NEEDS_CURRENT_LEVEL)],
+        work: &[("record_mirrored", 10)],
+        weight: 2,
+        profile: Profile {
+            faults: Rates { kill: 8, power: 8, partition: 8, pause: 4, reset: 12, client_kill: 6, ..Rates::NONE },
+            ..PROFILE
+        },
+        ..ENTRY
+    };
     Transactions, "transactions", "Transactional producers and read_committed consumers.", Entry {
         work: &[("transaction_ended", 3)],
         weight: 4,
@@ -94,11 +104,7 @@ register! {
         ..ENTRY
     };
     ConnectCluster, "connect-cluster", "Distributed Connect workers and their REST API.", Entry {
-        excludes: &[
-            (Feature::Upgrade, NEEDS_CURRENT_LEVEL),
-            (Feature::Connect, "both report to the same checker of rows"),
-            (Feature::Transactions, "a run has the transactional faults of only one of them"),
-        ],
+        excludes: &[(Feature::Upgrade, NEEDS_CURRENT_LEVEL)],
         work: &[("cluster_rows_written", 10)],
         weight: 3,
         profile: Profile {

@@ -8,8 +8,10 @@
 pub(crate) mod cluster;
 mod disk;
 mod log_rotation;
+pub(crate) mod mirror;
 mod offsets_file;
 mod server;
+mod shared_sink;
 mod upstream;
 
 use std::collections::BTreeMap;
@@ -28,11 +30,13 @@ use tidelog_spi::contract::ToConnector;
 
 use crate::scenario::{ConnectSpec, Scenario};
 use crate::workload::history::ConnectEvent;
-use crate::workload::program::{Program, WorkloadContext, config_for_incarnation};
+use crate::workload::program::{Program, WorkloadContext, config_for_incarnation, conn_of};
+use crate::workload::topic_names::LINES_TOPIC;
 use disk::Disk;
 use log_rotation::LogRotation;
 use offsets_file::OffsetsFile;
 use server::Server;
+use shared_sink::{SHARED_SINK_SETTINGS, SharedSink};
 use upstream::{Lines, System};
 
 /// Each task of each worker incarnation has a range of this many connection ids.
@@ -48,6 +52,15 @@ const SAVE_DELAY_MAX: u64 = 40_000;
 const STALE_MESSAGE_DELAY_MAX: u64 = 4_000_000;
 /// This many task steps in one second indicate a busy loop.
 const SPIN_STEPS: u64 = 50_000;
+/// The delay before a task that was denied a request is restarted, in microseconds.
+const RESTART_DELAY: u64 = 400_000;
+/// The dead letter queue of the sink.
+pub(super) const LETTERS_TOPIC: &str = "letters";
+
+/// Whether the failure of a worker or a task is a rejected login or a denied request.
+fn is_denial(why: &str) -> bool {
+    ["not authorized", "Authentication failed", "AUTHORIZATION_FAILED"].iter().any(|text| why.contains(text))
+}
 
 /// The file and the HTTP server that a connector uses.
 struct SimulatedIo<'a>(&'a mut Disk, &'a mut Server);
@@ -116,6 +129,9 @@ pub(super) struct Worker {
     sink: Disk,
     /// The file to which a second sink copies the dead letter queue of the first.
     letters: Disk,
+    shared_sink: SharedSink,
+    /// Whether logins and requests may be denied for a while.
+    logs_in: bool,
     server: Server,
     offsets: OffsetsFile,
     machine: Option<Machine>,
@@ -156,6 +172,8 @@ impl Worker {
             confirmed: 0,
             sink: Disk::default(),
             letters: Disk::default(),
+            shared_sink: SharedSink::new(scenario),
+            logs_in: scenario.variations.logins.is_some(),
             offsets: OffsetsFile::new(scenario),
             machine: None,
             tasks: Vec::new(),
@@ -210,10 +228,14 @@ impl Worker {
                 Event::Saved(bytes, anew) => self.saved(&bytes, anew, cx),
             }
         }
+        let audit = self.shared_sink.next_poll(cx.now).filter(|_| !self.arrived && self.machine.is_some());
+        if audit.is_some() && self.shared_sink.await_audit(cx) {
+            self.stop_if_complete(cx);
+        }
         let writes = (!self.draining || !self.partial_line.is_empty()).then_some(self.next_write_at);
         let next = self.due.first_key_value().map(|((at, _), _)| *at);
         let orders = orders.then_some(self.next_rest_request_at);
-        cx.wake = writes.into_iter().chain(next).chain(self.start_or_crash_at).chain(orders).min();
+        cx.wake = writes.into_iter().chain(next).chain(self.start_or_crash_at).chain(orders).chain(audit).min();
     }
 
     /// Sends a random REST request, regardless of the state of the connectors.
@@ -272,16 +294,17 @@ impl Worker {
         self.next_write_at = cx.now + self.rng.between(self.spec.pause / 2, self.spec.pause * 3 / 2);
     }
 
-    fn start_process(&mut self, cx: &mut WorkloadContext<'_>) {
+    fn worker_settings(&self) -> String {
         let format = match self.spec.format {
             0 => "org.apache.kafka.connect.json.JsonConverter",
             1 => "org.apache.kafka.connect.json.JsonConverter\nvalue.converter.schemas.enable=false",
             _ => "org.apache.kafka.connect.storage.StringConverter",
         };
         let (flush, restart) = (self.spec.flush_ms, self.spec.restart_ms);
-        let worker = format!(
-            "offset.flush.interval.ms={flush}\ntidelog.restart.pause.max.ms={restart}\nvalue.converter={format}"
-        );
+        format!("offset.flush.interval.ms={flush}\ntidelog.restart.pause.max.ms={restart}\nvalue.converter={format}")
+    }
+
+    fn start_process(&mut self, cx: &mut WorkloadContext<'_>) {
         let settings = |text: &str| Settings::read(text).expect("settings");
         // Broker clocks may be hours behind.
         let new = format!(
@@ -291,7 +314,7 @@ impl Worker {
         );
         let partitions = self.spec.partitions;
         let source = format!(
-            "file=in\ntopic=connect\ntopic.creation.default.partitions={partitions}\ntopic.creation.default.{new}"
+            "file=in\ntopic={LINES_TOPIC}\ntopic.creation.default.partitions={partitions}\ntopic.creation.default.{new}"
         );
         let heartbeats = upstream::HEARTBEATS;
         let drops = format!(
@@ -318,7 +341,10 @@ impl Worker {
         };
         let source = format!("FileStreamSource\n{source}");
         let letters = (self.spec.outlet != 0).then(|| "FileStreamSink\nfile=letters\ntopics=letters".to_owned());
-        let connectors = [("source", Some(source)), ("sink", Some(sink)), ("letters", letters)].into_iter();
+        let (sink, shared) = (sink + self.shared_sink.main_sink_settings(), self.shared_sink.settings());
+        let connectors =
+            [("source", Some(source)), ("sink", Some(sink)), ("letters", letters), (shared_sink::NAME, shared)]
+                .into_iter();
         let connector = |(name, more): (&str, Option<String>)| {
             let text = format!("name={name}\nconnector.class={}", more?);
             let (config, _) =
@@ -326,7 +352,7 @@ impl Worker {
             Some((config, TargetState::Started))
         };
         let connectors: Vec<_> = connectors.filter_map(connector).collect();
-        let (worker, _) = WorkerConfig::read(&settings(&worker)).expect("the worker config is valid");
+        let (worker, _) = WorkerConfig::read(&settings(&self.worker_settings())).expect("the worker config is valid");
         let client = config_for_incarnation(&self.config, self.incarnation);
         // The host syncs the offsets file when it loads it.
         self.offsets.disk.durable = self.offsets.disk.bytes.len();
@@ -467,6 +493,7 @@ impl Worker {
                     (task.attempt, task.connector, task.inbox) = (attempt, Some(code), Vec::new());
                 }
                 TaskEffect::Connector { attempt, message } => {
+                    self.shared_sink.observe(&self.tasks[nth].id.connector, &message, cx);
                     self.tasks[nth].inbox.push(message);
                     let at = cx.now + self.rng.between(1, MESSAGE_DELAY_MAX);
                     self.schedule(at, Event::Connector(nth, attempt));
@@ -498,7 +525,7 @@ impl Worker {
                 self.conns.retain(|known| *known != outer + conn);
                 Effect::Disconnect { conn: outer + conn }
             }
-            Effect::RenewLogin { .. } => unreachable!("this host supplies no login"),
+            Effect::RenewLogin { conn } => Effect::RenewLogin { conn: outer + conn },
             Effect::WakeAt(_) | Effect::Completed { .. } => {
                 unreachable!("tasks handle their own timers and call results")
             }
@@ -533,6 +560,11 @@ impl Worker {
                         .about(Subject::Connector(id.connector.clone())),
                 );
             }
+            // As in Kafka, an operator restarts a task that has failed for lack of a right.
+            FromTask::Is(State::Failed { why }) if self.logs_in && is_denial(why) => {
+                let path = format!("/connectors/{}/tasks/{}/restart", id.connector, id.nth);
+                self.rest_request(cx.now + RESTART_DELAY, "POST", &path, "");
+            }
             FromTask::Stopped => cx.recorder.connect_event(
                 ConnectEvent::new(false, format!("task {id} has stopped"))
                     .about(Subject::Connector(id.connector.clone())),
@@ -546,6 +578,7 @@ impl Worker {
         match self.tasks[nth].id.connector.as_str() {
             "sink" => &mut self.sink,
             "letters" => &mut self.letters,
+            shared_sink::NAME => &mut self.shared_sink.disk,
             _ => &mut self.source,
         }
     }
@@ -562,6 +595,7 @@ impl Worker {
         let disk = match self.tasks[nth].id.connector.as_str() {
             "sink" => &mut self.sink,
             "letters" => &mut self.letters,
+            shared_sink::NAME => &mut self.shared_sink.disk,
             _ => &mut self.source,
         };
         disk.full = full;
@@ -612,11 +646,17 @@ impl Worker {
             return;
         }
         let output = self.outlet();
-        let ordered = self.spec.partitions == 1;
+        // Records that were in flight may overtake one that was denied, until the task sends them all again.
+        let ordered = self.spec.partitions == 1 && !self.logs_in;
         let rows = cx.recorder.rows();
         let all = |file: &[u8], refused| if ordered { rows.ends(file, refused) } else { rows.is_whole(file, refused) };
-        if !self.server.needs_retry && all(&output, false) && all(&self.letters.bytes, true) {
+        if !self.server.needs_retry
+            && all(&output, false)
+            && all(&self.letters.bytes, true)
+            && self.shared_sink.await_audit(cx)
+        {
             self.arrived = true;
+            let rows = cx.recorder.rows();
             rows.arrived(&output, ordered);
             rows.letters(&self.letters.bytes);
             self.schedule(cx.now, Event::Worker(WorkerInput::Stop));
@@ -649,17 +689,11 @@ impl Program for Worker {
         self.run_due(cx);
     }
 
-    fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
-        let (Input::Connected { conn } | Input::Received { conn, .. } | Input::Disconnected { conn }) = input else {
-            unreachable!("a raw program receives only network input")
-        };
-        let (task, conn) = (conn / CONN_ID_STRIDE, conn % CONN_ID_STRIDE);
+    fn on_network_input(&mut self, mut input: Input, cx: &mut WorkloadContext<'_>) {
+        let conn = conn_of(&mut input);
+        let task = *conn / CONN_ID_STRIDE;
+        *conn %= CONN_ID_STRIDE;
         if task / TASKS_MAX == self.incarnation && self.machine.is_some() {
-            let input = match input {
-                Input::Received { bytes, .. } => Input::Received { conn, bytes },
-                Input::Connected { .. } => Input::Connected { conn },
-                _ => Input::Disconnected { conn },
-            };
             match task % TASKS_MAX {
                 WORKER_SLOT => self.step_worker(WorkerInput::Net(input), cx),
                 nth => self.step_task(nth as usize, TaskInput::Net(input), cx),

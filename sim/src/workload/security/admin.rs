@@ -10,6 +10,7 @@ use crate::scenario::SECOND;
 use crate::scenario::security::TENANT_TOPICS;
 use crate::workload::program::{Program, WorkloadContext};
 use crate::workload::raw_connections::RawConnections;
+use crate::workload::resources;
 
 #[derive(Debug)]
 pub(super) struct Admin {
@@ -68,7 +69,10 @@ impl Program for Admin {
         // A change that timed out can still take effect, so the rights are restored until the tenants have finished.
         let mut requests = match self.is_draining || !self.has_topics {
             true => changes::restore().to_vec(),
-            false => vec![changes::draw(&mut self.rng)],
+            false => {
+                let rights = changes::redraw_rights(&cx.shared.resources, &mut self.rng);
+                [changes::draw(&mut self.rng), resources::listing(&mut self.rng)].into_iter().chain(rights).collect()
+            }
         };
         if self.has_bursts && (self.is_draining || !self.has_topics) {
             requests.insert(0, changes::guest_quota(if self.is_draining { 0 } else { 600 }));
@@ -92,10 +96,11 @@ impl Program for Admin {
             if is_late && let ResponseBody::AlterClientQuotas(response) = &response {
                 self.has_bursts &= response.entries.iter().any(|entry| entry.error_code != 0);
             }
-            if let ResponseBody::CreateTopics(response) = response {
+            if let ResponseBody::CreateTopics(response) = &response {
                 let exists = [ErrorCode::None, ErrorCode::TopicAlreadyExists].map(ErrorCode::code);
                 self.has_topics |= response.topics.iter().all(|topic| exists.contains(&topic.error_code));
             }
+            cx.shared.resources.learn(response);
         }
     }
 

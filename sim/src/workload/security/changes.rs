@@ -3,37 +3,49 @@
 use tidelog_core::kafka::RequestBody;
 use tidelog_core::kafka::messages::*;
 use tidelog_core::rng::Rng;
-use tidelog_core::security::AclOperation::{self, All, Describe, DescribeConfigs, IdempotentWrite, Read, Write};
+use tidelog_core::security::AclOperation::{
+    self, All, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read,
+    Write,
+};
 use tidelog_core::security::PatternType::{self, Literal, Prefixed};
 use tidelog_core::security::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
-use tidelog_core::security::{AclPermission, CLUSTER_RESOURCE};
+use tidelog_core::security::{AclPermission, CLUSTER_RESOURCE, ScramMechanism};
 
 use super::{build, one};
-use crate::scenario::security::{ITERATIONS, SALT, SALTED_PASSWORDS, TENANT_TOPICS, USERS};
+use crate::scenario::security::{ITERATIONS, SALT, SALTED_PASSWORDS, SANDBOX_PREFIX, TENANT_TOPICS, USERS};
+use crate::workload::resources::Resources;
 
 /// A topic that never exists, so every operation on it may be allowed.
 pub(super) const MISSING_TOPIC: &str = "team-missing";
 
-type Pattern = (ResourceType, PatternType, &'static str);
+pub(super) const TENANT: &str = USERS[0].0;
+/// The guest that aims at the resources of the other workloads. It may at most read or describe them.
+pub(super) const OUTSIDER: &str = "outsider";
+/// The guest that may have any right on the cluster, and sends only requests that change nothing.
+pub(super) const DEPUTY: &str = "deputy";
+pub(super) const PRODUCE_QUOTA: &str = "producer_byte_rate";
+pub(super) const FETCH_QUOTA: &str = "consumer_byte_rate";
+
+pub(super) type Pattern<'a> = (ResourceType, PatternType, &'a str);
 
 /// The operations that may be allowed. None of them can disturb another workload.
-const GRANTS: &[(Pattern, &[AclOperation])] = &[
+const GRANTS: &[(Pattern<'static>, &[AclOperation])] = &[
     ((Topic, Literal, TENANT_TOPICS[0]), &[Read, Write, Describe, DescribeConfigs]),
     ((Topic, Literal, TENANT_TOPICS[1]), &[Read, Write]),
     ((Topic, Prefixed, "team-"), &[Read, Write]),
     ((Topic, Prefixed, "te"), &[Read, Describe]),
     ((Topic, Literal, "*"), &[Read, Describe, DescribeConfigs]),
-    ((Topic, Literal, MISSING_TOPIC), &[All, AclOperation::Alter, AclOperation::AlterConfigs, AclOperation::Delete]),
+    ((Topic, Literal, MISSING_TOPIC), &[All, Alter, AlterConfigs, Delete]),
     ((Group, Prefixed, "team-"), &[All, Read, Describe]),
     ((TransactionalId, Prefixed, "team-"), &[Write, Describe]),
     ((Cluster, Literal, CLUSTER_RESOURCE), &[Describe, DescribeConfigs, IdempotentWrite]),
 ];
 
-fn acl(
+pub(super) fn acl(
     user: &str,
     permission: AclPermission,
     operation: AclOperation,
-    (resource, pattern, name): Pattern,
+    (resource, pattern, name): Pattern<'_>,
 ) -> AclCreation {
     build::<AclCreation>(|it| {
         (it.resource_type, it.resource_pattern_type, it.resource_name) = (resource.code(), pattern.code(), name.into());
@@ -42,17 +54,39 @@ fn acl(
     })
 }
 
-fn create_acls(acls: impl Iterator<Item = AclCreation>) -> RequestBody {
+pub(super) fn create_acls(acls: impl Iterator<Item = AclCreation>) -> RequestBody {
     build::<CreateAclsRequest>(|it| it.creations = acls.collect()).into()
 }
 
-fn delete_acls(user: Option<&str>, permission: AclPermission, operation: AclOperation) -> RequestBody {
+pub(super) fn delete_acls(user: Option<&str>, permission: AclPermission, operation: AclOperation) -> RequestBody {
     let filter = build::<DeleteAclsFilter>(|it| {
         (it.resource_type_filter, it.pattern_type_filter) = (ResourceType::Any.code(), PatternType::Any.code());
         (it.operation, it.permission_type) = (operation.code(), permission.code());
         it.principal_filter = user.map(|user| format!("User:{user}"));
     });
     build::<DeleteAclsRequest>(|it| it.filters.push(filter)).into()
+}
+
+pub(super) fn delete_all_acls(user: Option<&str>) -> RequestBody {
+    delete_acls(user, AclPermission::Any, AclOperation::Any)
+}
+
+pub(super) fn describe_acls() -> RequestBody {
+    build::<DescribeAclsRequest>(|it| {
+        (it.resource_type_filter, it.pattern_type_filter) = (ResourceType::Any.code(), PatternType::Any.code());
+        (it.operation, it.permission_type) = (AclOperation::Any.code(), AclPermission::Any.code());
+    })
+    .into()
+}
+
+pub(super) fn allow_everything() -> RequestBody {
+    let patterns = [(Topic, Literal, "*"), (Group, Literal, "*"), (Cluster, Literal, CLUSTER_RESOURCE)];
+    create_acls(patterns.into_iter().map(|pattern| acl("*", AclPermission::Allow, All, pattern)))
+}
+
+pub(super) fn delete_user(user: &str, mechanism: ScramMechanism) -> RequestBody {
+    let deletion = build::<ScramCredentialDeletion>(|it| (it.name, it.mechanism) = (user.into(), mechanism.code()));
+    build::<AlterUserScramCredentialsRequest>(|it| it.deletions.push(deletion)).into()
 }
 
 fn create_users() -> RequestBody {
@@ -66,7 +100,7 @@ fn create_users() -> RequestBody {
 }
 
 /// Sets a quota, or removes it if `rate` is zero.
-fn set_quota(user: &str, key: &str, rate: u32) -> RequestBody {
+pub(super) fn set_quota(user: &str, key: &str, rate: u32) -> RequestBody {
     let value = f64::from(rate).to_bits().cast_signed();
     let entry = build::<ClientQuotaAlteration>(|it| {
         it.entity.push(EntityData { entity_type: "user".to_owned(), entity_name: Some(user.to_owned()) });
@@ -79,7 +113,7 @@ fn set_quota(user: &str, key: &str, rate: u32) -> RequestBody {
 
 /// Sets the guest's produce quota, or removes it if `rate` is zero.
 pub(super) fn guest_quota(rate: u32) -> RequestBody {
-    set_quota(USERS[2].0, "producer_byte_rate", rate)
+    set_quota(USERS[2].0, PRODUCE_QUOTA, rate)
 }
 
 /// The requests after which each tenant can use its topic.
@@ -104,13 +138,40 @@ pub(super) fn draw(rng: &mut Rng) -> RequestBody {
             acl
         })),
         6..=8 => delete_acls(Some(principal), AclPermission::Any, one(rng, &[AclOperation::Any, Read, Write])),
-        9 => {
-            let deletion =
-                build::<ScramCredentialDeletion>(|it| (it.name, it.mechanism) = (user.into(), mechanism.code()));
-            build::<AlterUserScramCredentialsRequest>(|it| it.deletions.push(deletion)).into()
-        }
-        10 | 11 => set_quota(user, one(rng, &["producer_byte_rate", "consumer_byte_rate"]), one(rng, &[0, 600, 1_500])),
+        9 => delete_user(user, mechanism),
+        10 | 11 => set_quota(user, one(rng, &[PRODUCE_QUOTA, FETCH_QUOTA]), one(rng, &[0, 600, 1_500])),
         12 => create_users(),
         _ => restore()[rng.below(3) as usize].clone(),
     }
+}
+
+/// The requests that replace all rights of the outsider or of the deputy.
+pub(super) fn redraw_rights(resources: &Resources, rng: &mut Rng) -> [RequestBody; 2] {
+    let user = one(rng, &[OUTSIDER, DEPUTY]);
+    let cluster = (Cluster, Literal, CLUSTER_RESOURCE);
+    let mut choices: Vec<(Pattern<'_>, &[AclOperation])> = vec![
+        ((Group, Prefixed, SANDBOX_PREFIX), &[Read, Describe, Delete]),
+        ((TransactionalId, Prefixed, SANDBOX_PREFIX), &[Write, Describe]),
+    ];
+    if user == DEPUTY {
+        choices
+            .push((cluster, &[Alter, AlterConfigs, ClusterAction, Create, Describe, DescribeConfigs, IdempotentWrite]));
+        choices.push((
+            (Topic, Literal, MISSING_TOPIC),
+            &[Alter, AlterConfigs, Create, Delete, Describe, DescribeConfigs, Read, Write],
+        ));
+    } else {
+        choices.push((cluster, &[Describe, DescribeConfigs, IdempotentWrite]));
+        choices.extend(resources.topics().map(|name| ((Topic, Literal, name), &[Read, Describe, DescribeConfigs][..])));
+        choices.extend(resources.groups().take(8).map(|name| ((Group, Literal, name), &[Describe][..])));
+        choices.extend(resources.transactional_ids().map(|name| ((TransactionalId, Literal, name), &[Describe][..])));
+    }
+    let mut acls = vec![acl(user, AclPermission::Allow, Describe, (Group, Literal, MISSING_TOPIC))];
+    for (pattern, operations) in choices {
+        let odds = if user == DEPUTY || pattern.2 == SANDBOX_PREFIX { 350 } else { 200 };
+        for operation in operations {
+            acls.extend(rng.per_mille(odds).then(|| acl(user, AclPermission::Allow, *operation, pattern)));
+        }
+    }
+    [delete_all_acls(Some(user)), create_acls(acls.into_iter())]
 }

@@ -1,38 +1,62 @@
-//! Sends random requests to the SASL listener.
+//! Sends random requests of all served APIs to the SASL listener.
 //!
-//! The guest logs in with PLAIN or a token, and sometimes lets its login expire. The intruder sends wrong credentials,
-//! or the right ones out of order.
-
-use std::collections::BTreeMap;
+//! A guest logs in with PLAIN or a token, and sometimes lets its login expire. The intruder sends wrong credentials, or
+//! the right ones out of order.
 
 use tidelog_core::client::{CallId, Config, Failure, Input, Outcome};
-use tidelog_core::id::TopicId;
 use tidelog_core::kafka::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
-use tidelog_core::kafka::{RequestBody, ResponseBody};
+use tidelog_core::kafka::{ApiKey, RequestBody, SUPPORTED};
 use tidelog_core::rng::Rng;
 use tidelog_core::security::Secret;
 
-use super::{build, requests};
-use crate::scenario::SECOND;
-use crate::scenario::security::{INTRUDER_CLIENT_ID, SASL_PORT, SECRET_MARKER, USERS};
+use super::changes::{DEPUTY, MISSING_TOPIC, OUTSIDER};
+use super::requests::{self, Targets};
+use super::{build, one};
+use crate::scenario::security::{FORBIDDEN_TOPIC, INTRUDER_CLIENT_ID, SASL_PORT, SECRET_MARKER, TENANT_TOPICS, USERS};
+use crate::scenario::{SECOND, Scenario};
 use crate::workload::program::{Program, WorkloadContext};
 use crate::workload::raw_connections::RawConnections;
+use crate::workload::resources::Resources;
 
 const USER: &str = USERS[2].0;
 const VALUE_BYTES: usize = 300;
 /// Two of these exceed 25 seconds of the lowest quota.
 const BURST_BYTES: usize = 9_000;
+/// The groups and transactional ids that a guest may be allowed to change.
+const SANDBOX: [&str; 2] = ["team-x", "team-y"];
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Role {
+    /// Mostly writes and reads the tenants' topics, under changing quotas.
+    Guest,
+    /// See [`OUTSIDER`].
+    Outsider,
+    /// See [`DEPUTY`].
+    Deputy,
+    Intruder,
+}
+
+impl Role {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Guest => USER,
+            Self::Outsider => OUTSIDER,
+            Self::Deputy => DEPUTY,
+            Self::Intruder => INTRUDER_CLIENT_ID,
+        }
+    }
+}
 
 #[derive(Debug)]
 pub(super) struct Guest {
     brokers: u32,
-    is_intruder: bool,
+    role: Role,
+    /// The longest pause between two requests, in microseconds.
+    pause_max: u64,
     has_bursts: bool,
     config: Config,
     rng: Rng,
     connections: RawConnections<()>,
-    /// The ids of the topics that the guest was once allowed to describe.
-    ids: BTreeMap<String, TopicId>,
     is_draining: bool,
 }
 
@@ -53,29 +77,61 @@ fn bearer(token: &str) -> Vec<RequestBody> {
 }
 
 impl Guest {
-    pub(super) fn new(brokers: u32, is_intruder: bool, (config, rng): (Config, Rng)) -> Self {
-        let connections = RawConnections::named(if is_intruder { INTRUDER_CLIENT_ID } else { USER }).on_port(SASL_PORT);
+    pub(super) fn new(scenario: &Scenario, role: Role, (config, rng): (Config, Rng)) -> Self {
+        let pause_max = match role {
+            Role::Guest => SECOND / 5,
+            Role::Outsider | Role::Deputy => scenario.paced(SECOND / 5),
+            Role::Intruder => 2 * SECOND,
+        };
         Self {
-            brokers,
-            is_intruder,
-            has_bursts: false,
+            brokers: scenario.brokers,
+            role,
+            pause_max,
+            has_bursts: role == Role::Guest && scenario.variations.quota_bursts,
             config,
             rng,
-            connections,
-            ids: BTreeMap::new(),
+            connections: RawConnections::named(role.name()).on_port(SASL_PORT),
             is_draining: false,
         }
     }
 
-    pub(super) fn with_bursts(self, has_bursts: bool) -> Self {
-        Self { has_bursts, ..self }
+    /// Draws one or two distinct names. Only the outsider and the intruder use those of the other workloads.
+    fn names<'a>(&mut self, own: &[&'a str], others: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+        let others: Vec<&str> = others.collect();
+        let aims = matches!(self.role, Role::Outsider | Role::Intruder) && !others.is_empty();
+        let mut draw = || {
+            let from = if aims && self.rng.per_mille(700) { &others } else { own };
+            one(&mut self.rng, from)
+        };
+        let mut names = vec![draw(), draw()];
+        names.truncate(self.rng.between(1, 2) as usize);
+        names.dedup();
+        names
+    }
+
+    fn targets(&mut self, known: &Resources) -> Targets {
+        let [first, second] = TENANT_TOPICS;
+        let own: &[&str] = match self.role {
+            Role::Guest => &[first, first, second, MISSING_TOPIC],
+            Role::Outsider | Role::Intruder => &[first, MISSING_TOPIC, FORBIDDEN_TOPIC],
+            Role::Deputy => &[MISSING_TOPIC],
+        };
+        let topics = self.names(own, known.topics());
+        let ids = self.names(&SANDBOX, known.transactional_ids());
+        Targets {
+            topics: topics.into_iter().map(|name| (name.to_owned(), known.topic_id(name))).collect(),
+            groups: self.names(&SANDBOX, known.groups()).into_iter().map(str::to_owned).collect(),
+            transactions: ids.into_iter().map(|id| (id.to_owned(), known.producer_id(id))).collect(),
+            is_harmless: self.role == Role::Deputy,
+            value_bytes: if self.has_bursts && self.rng.per_mille(500) { BURST_BYTES } else { VALUE_BYTES },
+        }
     }
 
     fn login(&mut self, conn: u64) -> Vec<RequestBody> {
         let scram = || vec![handshake("SCRAM-SHA-256"), message(format!("n,,n={USER},r=nonce"))];
-        match (self.is_intruder, self.rng.below(8)) {
-            (false, _) if conn.is_multiple_of(2) => vec![handshake("PLAIN"), plain(USER)],
-            (false, _) => bearer(&format!("{SECRET_MARKER}{USER}")),
+        match (self.role == Role::Intruder, self.rng.below(8)) {
+            (false, _) if self.role == Role::Guest && conn.is_multiple_of(2) => vec![handshake("PLAIN"), plain(USER)],
+            (false, _) => bearer(&format!("{SECRET_MARKER}{}", self.role.name())),
             (true, 0) => Vec::new(),
             (true, 1) => vec![handshake("PLAIN")],
             (true, 2) => vec![plain(USER)],
@@ -90,7 +146,7 @@ impl Guest {
 
 impl Program for Guest {
     fn label(&self) -> String {
-        (if self.is_intruder { INTRUDER_CLIENT_ID } else { USER }).to_owned()
+        self.role.name().to_owned()
     }
 
     fn config(&self) -> Config {
@@ -108,30 +164,31 @@ impl Program for Guest {
         }
         let open = self.connections.all();
         let conn = self.connections.get_or_open(self.rng.between(1, self.brokers.into()) as i32, &mut cx.net_effects);
-        cx.wake = Some(cx.now + self.rng.between(1, if self.is_intruder { 2 * SECOND } else { SECOND / 5 }));
-        if self.connections.pending_on(conn) > usize::from(!self.is_intruder) {
+        cx.wake = Some(cx.now + self.rng.between(1, self.pause_max));
+        if self.connections.pending_on(conn) > usize::from(self.role != Role::Intruder) {
             if self.has_bursts && self.rng.per_mille(200) {
                 self.connections.close(conn, &mut cx.net_effects);
             }
             return;
         }
-        if !open.contains(&conn) || self.rng.per_mille(50) {
+        let api = match self.role == Role::Guest && self.rng.per_mille(500) {
+            true => one(&mut self.rng, &[ApiKey::Produce, ApiKey::Fetch]),
+            false => one(&mut self.rng, SUPPORTED).0,
+        };
+        let targets = self.targets(&cx.shared.resources);
+        let request = requests::draw(api, &targets, &mut self.rng);
+        if !open.contains(&conn) || request.is_none() {
             self.login(conn)
                 .iter()
                 .for_each(|request| self.connections.send(conn, 1, request, (), &mut cx.net_effects));
         }
-        let value_bytes = if self.has_bursts && self.rng.per_mille(500) { BURST_BYTES } else { VALUE_BYTES };
-        let (version, request) = requests::draw(&self.ids, value_bytes, &mut self.rng);
-        self.connections.send(conn, version, &request, (), &mut cx.net_effects);
+        if let Some((version, request)) = request {
+            self.connections.send(conn, version, &request, (), &mut cx.net_effects);
+        }
     }
 
     fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {
-        for ((), response) in self.connections.handle(input, &mut cx.net_effects) {
-            if let ResponseBody::Metadata(response) = response {
-                let with_id = response.topics.into_iter().filter(|topic| topic.topic_id != TopicId::ZERO);
-                self.ids.extend(with_id.filter_map(|topic| Some((topic.name?, topic.topic_id))));
-            }
-        }
+        self.connections.handle(input, &mut cx.net_effects);
     }
 
     fn completed(&mut self, _: CallId, _: Result<Outcome, Failure>, _: &mut WorkloadContext<'_>) {

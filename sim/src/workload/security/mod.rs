@@ -1,8 +1,11 @@
 //! The workloads of a run with SASL, ACLs and quotas.
 //!
 //! An administrator changes users, ACLs and quotas during the faults. Two tenants produce and consume with the Kafka
-//! client. A guest sends random requests, and an intruder tries to do so without valid credentials.
+//! client. Guests send random requests, and an intruder tries to do so without valid credentials. The clients of the
+//! other workloads log in with [accounts] of their own.
 
+mod account_admin;
+pub(crate) mod accounts;
 mod admin;
 mod changes;
 mod guest;
@@ -14,6 +17,7 @@ use tidelog_core::rng::Rng;
 use super::program::{Program, client_config};
 use crate::random::streams;
 use crate::scenario::Scenario;
+use guest::Role;
 
 pub(super) fn programs(scenario: &Scenario) -> Vec<Box<dyn Program>> {
     if !scenario.variations.security {
@@ -23,14 +27,18 @@ pub(super) fn programs(scenario: &Scenario) -> Vec<Box<dyn Program>> {
         let mut rng = Rng::stream(scenario.seed, &[streams::SECURITY, nth]);
         (client_config(scenario, "tenant", &mut rng), rng)
     };
-    let has_bursts = scenario.variations.quota_bursts;
-    vec![
-        Box::new(admin::Admin::new(scenario.brokers, has_bursts, client(1))),
+    let mut programs: Vec<Box<dyn Program>> = vec![
+        Box::new(admin::Admin::new(scenario.brokers, scenario.variations.quota_bursts, client(1))),
         Box::new(tenant::Tenant::new(0, client(2))),
         Box::new(tenant::Tenant::new(1, client(3))),
-        Box::new(guest::Guest::new(scenario.brokers, false, client(4)).with_bursts(has_bursts)),
-        Box::new(guest::Guest::new(scenario.brokers, true, client(5))),
-    ]
+    ];
+    for (nth, role) in (4..).zip([Role::Guest, Role::Intruder, Role::Outsider, Role::Deputy]) {
+        programs.push(Box::new(guest::Guest::new(scenario, role, client(nth))));
+    }
+    if let Some(spec) = scenario.variations.logins {
+        programs.push(Box::new(account_admin::AccountAdmin::new(scenario, spec, client(8))));
+    }
+    programs
 }
 
 fn one<T: Copy>(rng: &mut Rng, items: &[T]) -> T {

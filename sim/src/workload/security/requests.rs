@@ -1,169 +1,366 @@
-//! Draws the guest's requests. Each names one or two resources, so that many are partly allowed.
+//! Draws a request of any served API for a guest.
+//!
+//! [`body`] matches all APIs without a wildcard arm, so the simulator does not compile until a new API has a request.
+//! Each request names one or two resources of a kind, so that many are partly allowed.
+//!
+//! A request would do damage if it were allowed by mistake, and leave one of the marks of
+//! [`scenario::security`](crate::scenario::security) where it can. The exception is a request that ACLs may allow: one
+//! for a [sandbox](is_sandbox) resource, or any request of a guest whose [`Targets`] are harmless.
 
-use std::collections::BTreeMap;
-
-use tidelog_core::id::TopicId;
-use tidelog_core::kafka::RequestBody;
+use tidelog_core::id::{ProducerId, TopicId};
 use tidelog_core::kafka::batch::Builder;
 use tidelog_core::kafka::messages::*;
+use tidelog_core::kafka::{ApiKey, RequestBody};
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Timestamp;
 
 use super::changes::{self, MISSING_TOPIC};
 use super::{build, one};
-use crate::scenario::security::TENANT_TOPICS;
+use crate::scenario::security::{FORBIDDEN_CONFIG, FORBIDDEN_NUMBER, FORBIDDEN_PARTITIONS, SANDBOX_PREFIX, USERS};
 
 const TIMEOUT_MS: i32 = 1_000;
 const TOPIC_CONFIGS: i8 = 2;
+const BROKER_CONFIGS: i8 = 4;
+/// The name of a member or a user that does not exist.
+const UNKNOWN: &str = "unknown";
 
-/// Names of topics, groups or transactional ids, each with a topic id.
-struct Names(Vec<(String, TopicId)>);
+/// The resources that one request may name. No list is empty.
+#[derive(Debug)]
+pub(super) struct Targets {
+    pub(super) topics: Vec<(String, TopicId)>,
+    pub(super) groups: Vec<String>,
+    /// Transactional ids, each with its producer id.
+    pub(super) transactions: Vec<(String, i64)>,
+    /// Whether requests about the whole cluster must change nothing, because they may be allowed.
+    pub(super) is_harmless: bool,
+    /// The size of a produced record's value.
+    pub(super) value_bytes: usize,
+}
 
-impl Names {
-    fn map<T>(&self, item: impl Fn(String, TopicId) -> T) -> Vec<T> {
-        self.0.iter().map(|(name, id)| item(name.clone(), *id)).collect()
+/// Whether ACLs may allow a guest to change this resource.
+fn is_sandbox(name: &str) -> bool {
+    name.starts_with(SANDBOX_PREFIX)
+}
+
+impl Targets {
+    fn topics<T>(&self, item: impl Fn(String, TopicId) -> T) -> Vec<T> {
+        self.topics.iter().map(|(name, id)| item(name.clone(), *id)).collect()
+    }
+
+    fn txn_topics(&self) -> Vec<TxnTopic> {
+        self.topics(|name, _| build::<TxnTopic>(|it| (it.name, it.partitions) = (name, vec![0])))
+    }
+
+    fn may_create_topic(&self) -> bool {
+        self.topics.iter().any(|(name, _)| name == MISSING_TOPIC)
+    }
+
+    fn group(&self) -> String {
+        self.groups[0].clone()
+    }
+
+    /// Returns the generation and the member id with which the group accepts a request, unless it is in the sandbox.
+    fn member(&self) -> (i32, String) {
+        if is_sandbox(&self.groups[0]) { (1, UNKNOWN.to_owned()) } else { (-1, String::new()) }
+    }
+
+    fn transaction(&self) -> (String, i64) {
+        self.transactions[0].clone()
+    }
+
+    /// Returns the types and names of config resources.
+    fn configs(&self, rng: &mut Rng) -> Vec<(i8, String)> {
+        let mut all = self.topics(|name, _| (TOPIC_CONFIGS, name));
+        all.extend(rng.per_mille(400).then(|| (BROKER_CONFIGS, "1".to_owned())));
+        all
     }
 }
 
-/// Returns a version and a request. The encoding keeps a topic's name or its id, depending on the version.
-pub(super) fn draw(ids: &BTreeMap<String, TopicId>, value_bytes: usize, rng: &mut Rng) -> (i16, RequestBody) {
-    let choices = [TENANT_TOPICS[0], TENANT_TOPICS[0], TENANT_TOPICS[1], MISSING_TOPIC, "elsewhere"];
-    let mut names: Vec<&str> = (0..rng.between(1, 2)).map(|_| one(rng, &choices)).collect();
-    names.dedup();
-    let id = |name: &str| ids.get(name).copied().unwrap_or(TopicId([7; 16]));
-    let names = Names(names.into_iter().map(|name| (name.to_owned(), id(name))).collect());
-    let request = match rng.below(8) {
-        0..=3 => records(&names, value_bytes, rng),
-        4 | 5 => topics(&names, rng),
-        6 => coordinators(&names, rng),
-        _ => cluster(rng),
-    };
-    let (oldest, newest) = request.api_key().served().into_inner();
-    // Older versions of Metadata would create the missing topic.
-    let oldest = if matches!(request, RequestBody::Metadata(_)) { 4 } else { oldest };
-    (if rng.per_mille(400) { newest } else { rng.between(oldest as u64, newest as u64) as i16 }, request)
-}
-
-fn records(names: &Names, value_bytes: usize, rng: &mut Rng) -> RequestBody {
-    match rng.below(4) {
-        0 => {
-            let mut batch = Builder::new();
-            batch.push(Timestamp(0), None, Some(&vec![b'g'; value_bytes][..]), &[]);
-            let partition = PartitionProduceData { index: 0, records: Some(batch.build().into()) };
-            let topic_data = names.map(|name, topic_id| TopicProduceData {
-                name,
-                topic_id,
-                partition_data: vec![partition.clone()],
-            });
-            ProduceRequest { acks: -1, timeout_ms: TIMEOUT_MS, topic_data, transactional_id: None }.into()
-        }
-        1 | 2 => {
-            let partition = FetchPartition { partition_max_bytes: 500, ..Default::default() };
-            let topics =
-                names.map(|topic, topic_id| FetchTopic { topic, topic_id, partitions: vec![partition.clone()] });
-            // A minimum that cannot be reached makes the fetch wait while ACLs change.
-            let (min_bytes, replica_id) = (one(rng, &[1, 5_000]), one(rng, &[-1, -1, 1]));
-            FetchRequest { topics, min_bytes, replica_id, max_wait_ms: TIMEOUT_MS, ..Default::default() }.into()
-        }
-        _ => {
-            let topics = rng
-                .per_mille(500)
-                .then(|| names.map(|name, _| MetadataRequestTopic { name: Some(name), topic_id: TopicId::ZERO }));
-            MetadataRequest { topics, allow_auto_topic_creation: false, ..Default::default() }.into()
-        }
+/// Returns a version and a request, or `None` for the APIs of a login. The encoding keeps the fields that the version
+/// has, such as a topic's name or its id.
+pub(super) fn draw(api: ApiKey, targets: &Targets, rng: &mut Rng) -> Option<(i16, RequestBody)> {
+    let (mut oldest, newest) = api.served().into_inner();
+    if api == ApiKey::Metadata {
+        // Older versions always ask for the creation of a missing topic, and version 0 has no null list.
+        oldest = if targets.may_create_topic() { 4 } else { 1 };
     }
+    let version = if rng.per_mille(300) { newest } else { rng.between(oldest as u64, newest as u64) as i16 };
+    Some((version, body(api, version, targets, rng)?))
 }
 
-fn topics(names: &Names, rng: &mut Rng) -> RequestBody {
-    let (timeout_ms, resource_type) = (TIMEOUT_MS, TOPIC_CONFIGS);
-    match rng.below(8) {
-        0 => {
-            let topics = names.map(|name, _| ListOffsetsTopic { name, partitions: vec![Default::default()] });
+#[expect(clippy::too_many_lines, reason = "one arm for each API")]
+fn body(api: ApiKey, version: i16, on: &Targets, rng: &mut Rng) -> Option<RequestBody> {
+    let timeout_ms = TIMEOUT_MS;
+    let group_id = on.group();
+    let (generation_id, member_id) = on.member();
+    let (transactional_id, producer_id) = on.transaction();
+    Some(match api {
+        ApiKey::SaslHandshake | ApiKey::SaslAuthenticate => return None,
+        ApiKey::ApiVersions => ApiVersionsRequest::default().into(),
+
+        ApiKey::Produce => produce(on, rng),
+        ApiKey::Fetch => fetch(on, rng),
+        ApiKey::Metadata => metadata(version, on, rng),
+        ApiKey::ListOffsets => {
+            let topics = on.topics(|name, _| ListOffsetsTopic { name, partitions: vec![Default::default()] });
             ListOffsetsRequest { topics, ..Default::default() }.into()
         }
-        1 => {
-            DescribeProducersRequest { topics: names.map(|name, _| TopicRequest { name, partition_indexes: vec![0] }) }
-                .into()
+        ApiKey::OffsetForLeaderEpoch => {
+            let topics = on.topics(|topic, _| OffsetForLeaderTopic { topic, partitions: vec![Default::default()] });
+            OffsetForLeaderEpochRequest { replica_id: one(rng, &[-1, 1]), topics }.into()
         }
-        2 => {
-            let topics = names.map(|name, _| CreatableTopic {
-                name,
-                num_partitions: 1,
-                replication_factor: 1,
-                ..Default::default()
-            });
-            CreateTopicsRequest { topics, timeout_ms, validate_only: true }.into()
+        ApiKey::DescribeProducers => {
+            let topics = on.topics(|name, _| TopicRequest { name, partition_indexes: vec![0] });
+            DescribeProducersRequest { topics }.into()
         }
-        3 => {
-            let topics = names.map(|_, topic_id| DeleteTopicState { name: None, topic_id });
-            DeleteTopicsRequest { topics, topic_names: names.map(|name, _| name), timeout_ms }.into()
+        ApiKey::CreateTopics => {
+            let topic = CreatableTopic { num_partitions: 1, replication_factor: 1, ..Default::default() };
+            let topics = on.topics(|name, _| CreatableTopic { name, ..topic.clone() });
+            CreateTopicsRequest { topics, timeout_ms, validate_only: on.may_create_topic() }.into()
         }
-        4 => {
+        ApiKey::DeleteTopics => {
+            let topics = match rng.per_mille(500) {
+                true => on.topics(|_, topic_id| DeleteTopicState { name: None, topic_id }),
+                false => on.topics(|name, _| DeleteTopicState { name: Some(name), topic_id: TopicId::ZERO }),
+            };
+            DeleteTopicsRequest { topics, topic_names: on.topics(|name, _| name), timeout_ms }.into()
+        }
+        ApiKey::DeleteRecords => {
             let all = || vec![DeleteRecordsPartition { partition_index: 0, offset: -1 }];
-            DeleteRecordsRequest {
-                topics: names.map(|name, _| DeleteRecordsTopic { name, partitions: all() }),
-                timeout_ms,
-            }
-            .into()
+            let topics = on.topics(|name, _| DeleteRecordsTopic { name, partitions: all() });
+            DeleteRecordsRequest { topics, timeout_ms }.into()
         }
-        5 => {
-            let topics = names.map(|name, _| CreatePartitionsTopic { name, count: 2, assignments: None });
+        ApiKey::CreatePartitions => {
+            let topics =
+                on.topics(|name, _| CreatePartitionsTopic { name, count: FORBIDDEN_PARTITIONS, assignments: None });
             CreatePartitionsRequest { topics, timeout_ms, validate_only: false }.into()
         }
-        6 => {
-            let resources = names.map(|resource_name, _| DescribeConfigsResource {
+        ApiKey::DescribeConfigs => {
+            let resource = |(resource_type, resource_name)| DescribeConfigsResource {
                 resource_type,
                 resource_name,
-                configuration_keys: None,
-            });
+                configuration_keys: Some(vec![FORBIDDEN_CONFIG.to_owned()]),
+            };
+            let resources = on.configs(rng).into_iter().map(resource).collect();
             DescribeConfigsRequest { resources, ..Default::default() }.into()
         }
-        _ => {
-            let resources = names.map(|resource_name, _| AlterConfigsResource {
+        ApiKey::AlterConfigs => {
+            let config =
+                AlterableConfig { name: FORBIDDEN_CONFIG.to_owned(), value: Some(FORBIDDEN_NUMBER.to_string()) };
+            let resource = |(resource_type, resource_name)| AlterConfigsResource {
                 resource_type,
                 resource_name,
-                configs: Vec::new(),
-            });
-            AlterConfigsRequest { resources, validate_only: false }.into()
+                configs: vec![config.clone()],
+            };
+            let resources = on.configs(rng).into_iter().map(resource).collect();
+            AlterConfigsRequest { resources, validate_only: on.is_harmless }.into()
         }
-    }
-}
+        ApiKey::IncrementalAlterConfigs => {
+            let value = Some(FORBIDDEN_NUMBER.to_string());
+            let config = IncrementalAlterableConfig { name: FORBIDDEN_CONFIG.to_owned(), config_operation: 0, value };
+            let resource = |(resource_type, resource_name)| IncrementalAlterConfigsResource {
+                resource_type,
+                resource_name,
+                configs: vec![config.clone()],
+            };
+            let resources = on.configs(rng).into_iter().map(resource).collect();
+            IncrementalAlterConfigsRequest { resources, validate_only: on.is_harmless }.into()
+        }
 
-fn coordinators(names: &Names, rng: &mut Rng) -> RequestBody {
-    let (all, id) = (names.map(|name, _| name), one(rng, &["team-x", "elsewhere"]).to_owned());
-    match rng.below(9) {
-        0 => HeartbeatRequest { group_id: id, ..Default::default() }.into(),
-        1 => SyncGroupRequest { group_id: id, ..Default::default() }.into(),
-        2 => {
-            let topics = names.map(|name, topic_id| OffsetCommitRequestTopic {
+        ApiKey::FindCoordinator => {
+            let key_type = one(rng, &[0, 0, 1, 1, 2]);
+            let ids = on.transactions.iter().map(|(id, _)| id.clone());
+            let coordinator_keys: Vec<String> = if key_type == 1 { ids.collect() } else { on.groups.clone() };
+            FindCoordinatorRequest { key: coordinator_keys[0].clone(), key_type, coordinator_keys }.into()
+        }
+        ApiKey::JoinGroup => JoinGroupRequest {
+            group_id,
+            member_id,
+            session_timeout_ms: 6_000,
+            rebalance_timeout_ms: timeout_ms,
+            protocol_type: "consumer".to_owned(),
+            protocols: vec![JoinGroupRequestProtocol { name: "range".to_owned(), ..Default::default() }],
+            ..Default::default()
+        }
+        .into(),
+        ApiKey::SyncGroup => SyncGroupRequest { group_id, generation_id, member_id, ..Default::default() }.into(),
+        ApiKey::Heartbeat => HeartbeatRequest { group_id, generation_id, member_id, ..Default::default() }.into(),
+        ApiKey::LeaveGroup => {
+            // The first static member of each consumer group has this instance id.
+            let member = MemberIdentity { group_instance_id: Some("member-0".to_owned()), ..Default::default() };
+            LeaveGroupRequest { group_id, member_id, members: vec![member] }.into()
+        }
+        ApiKey::ConsumerGroupHeartbeat => build::<ConsumerGroupHeartbeatRequest>(|it| it.group_id = group_id).into(),
+        ApiKey::ShareGroupHeartbeat => build::<ShareGroupHeartbeatRequest>(|it| it.group_id = group_id).into(),
+        ApiKey::OffsetCommit => {
+            let offset = OffsetCommitRequestPartition { committed_offset: FORBIDDEN_NUMBER, ..Default::default() };
+            let topics = on.topics(|name, topic_id| OffsetCommitRequestTopic {
                 name,
                 topic_id,
-                partitions: vec![Default::default()],
+                partitions: vec![offset.clone()],
             });
-            OffsetCommitRequest {
-                group_id: id,
-                generation_id: 1,
-                member_id: "unknown".into(),
-                topics,
-                ..Default::default()
-            }
+            OffsetCommitRequest { group_id, generation_id, member_id, topics, ..Default::default() }.into()
+        }
+        ApiKey::OffsetFetch => offset_fetch(version, on, rng),
+        ApiKey::OffsetDelete => {
+            let topics = on.topics(|name, _| OffsetDeleteRequestTopic { name, partitions: vec![Default::default()] });
+            OffsetDeleteRequest { group_id, topics }.into()
+        }
+        ApiKey::DescribeGroups => {
+            DescribeGroupsRequest { groups: on.groups.clone(), include_authorized_operations: true }.into()
+        }
+        ApiKey::DeleteGroups => DeleteGroupsRequest { groups_names: on.groups.clone() }.into(),
+        ApiKey::ListGroups => ListGroupsRequest::default().into(),
+
+        ApiKey::InitProducerId => InitProducerIdRequest {
+            transactional_id: rng.per_mille(700).then_some(transactional_id),
+            transaction_timeout_ms: timeout_ms,
+            ..Default::default()
+        }
+        .into(),
+        ApiKey::AddPartitionsToTxn => add_partitions(on),
+        ApiKey::AddOffsetsToTxn => build::<AddOffsetsToTxnRequest>(|it| {
+            (it.transactional_id, it.producer_id, it.group_id) = (transactional_id, producer_id, group_id);
+        })
+        .into(),
+        ApiKey::TxnOffsetCommit => txn_offset_commit(on),
+        ApiKey::EndTxn => {
+            build::<EndTxnRequest>(|it| (it.transactional_id, it.producer_id) = (transactional_id, producer_id)).into()
+        }
+        ApiKey::WriteTxnMarkers => {
+            let marker = build::<WritableTxnMarker>(|it| (it.producer_id, it.topics) = (producer_id, on.txn_topics()));
+            build::<WriteTxnMarkersRequest>(|it| it.markers.push(marker)).into()
+        }
+        ApiKey::DescribeTransactions => build::<DescribeTransactionsRequest>(|it| {
+            it.transactional_ids = on.transactions.iter().map(|(id, _)| id.clone()).collect();
+        })
+        .into(),
+        ApiKey::ListTransactions => ListTransactionsRequest::default().into(),
+
+        ApiKey::DescribeCluster if version < 2 => {
+            DescribeClusterRequest { include_cluster_authorized_operations: true, endpoint_type: 1 }.into()
+        }
+        ApiKey::DescribeCluster => build::<DescribeClusterV2Request>(|it| {
+            (it.include_cluster_authorized_operations, it.endpoint_type) = (true, 1);
+        })
+        .into(),
+        ApiKey::DescribeQuorum => DescribeQuorumRequest::default().into(),
+        ApiKey::DescribeLogDirs => DescribeLogDirsRequest { topics: None }.into(),
+        ApiKey::ListPartitionReassignments => ListPartitionReassignmentsRequest { timeout_ms, topics: None }.into(),
+        ApiKey::AlterPartitionReassignments => {
+            let partition = build::<ReassignablePartition>(|it| it.replicas = Some(vec![1]));
+            let topic =
+                |name, _| build::<ReassignableTopic>(|it| (it.name, it.partitions) = (name, vec![partition.clone()]));
+            build::<AlterPartitionReassignmentsRequest>(|it| {
+                (it.timeout_ms, it.topics) = (timeout_ms, on.topics(topic))
+            })
             .into()
         }
-        3 => DescribeGroupsRequest { groups: all, include_authorized_operations: true }.into(),
-        4 => DeleteGroupsRequest { groups_names: all }.into(),
-        5 => ListGroupsRequest::default().into(),
-        6 => InitProducerIdRequest::default().into(),
-        7 => build::<EndTxnRequest>(|it| it.transactional_id = id).into(),
-        _ => build::<DescribeTransactionsRequest>(|it| it.transactional_ids = all).into(),
-    }
+        ApiKey::ElectLeaders => {
+            let topics =
+                on.topics(|name, _| build::<ElectLeadersTopic>(|it| (it.topic, it.partitions) = (name, vec![0])));
+            build::<ElectLeadersRequest>(|it| (it.timeout_ms, it.topic_partitions) = (timeout_ms, Some(topics))).into()
+        }
+        ApiKey::UpdateFeatures => {
+            let update = FeatureUpdateKey { feature: UNKNOWN.to_owned(), ..Default::default() };
+            UpdateFeaturesRequest { timeout_ms, feature_updates: vec![update], validate_only: false }.into()
+        }
+        ApiKey::AddRaftVoter => {
+            let voter_id = if on.is_harmless { -1 } else { 1 };
+            AddRaftVoterRequest { timeout_ms, voter_id, voter_directory_id: TopicId([7; 16]), ..Default::default() }
+                .into()
+        }
+
+        ApiKey::DescribeAcls => changes::describe_acls(),
+        ApiKey::CreateAcls if on.is_harmless => {
+            build::<CreateAclsRequest>(|it| it.creations.push(Default::default())).into()
+        }
+        ApiKey::CreateAcls => changes::allow_everything(),
+        ApiKey::DeleteAcls => changes::delete_all_acls(on.is_harmless.then_some(UNKNOWN)),
+        ApiKey::DescribeUserScramCredentials => DescribeUserScramCredentialsRequest { users: None }.into(),
+        ApiKey::AlterUserScramCredentials => {
+            changes::delete_user(if on.is_harmless { UNKNOWN } else { changes::TENANT }, USERS[0].1)
+        }
+        ApiKey::DescribeClientQuotas => DescribeClientQuotasRequest::default().into(),
+        ApiKey::AlterClientQuotas if on.is_harmless => changes::set_quota(UNKNOWN, changes::PRODUCE_QUOTA, 0),
+        ApiKey::AlterClientQuotas => changes::set_quota(changes::TENANT, changes::PRODUCE_QUOTA, 1),
+    })
 }
 
-fn cluster(rng: &mut Rng) -> RequestBody {
-    match rng.below(8) {
-        0 => DescribeAclsRequest::default().into(),
-        1 => DescribeQuorumRequest::default().into(),
-        2 => DescribeUserScramCredentialsRequest::default().into(),
-        3 => DescribeClientQuotasRequest::default().into(),
-        _ => changes::draw(rng),
+fn produce(on: &Targets, rng: &mut Rng) -> RequestBody {
+    let topic_data = on.topics(|name, topic_id| {
+        let mut batch = Builder::new();
+        if !is_sandbox(&name) {
+            batch = batch.producer(ProducerId(FORBIDDEN_NUMBER), 0, 0);
+        }
+        batch.push(Timestamp(0), None, Some(&vec![b'g'; on.value_bytes][..]), &[]);
+        let partition = PartitionProduceData { index: 0, records: Some(batch.build().into()) };
+        TopicProduceData { name, topic_id, partition_data: vec![partition] }
+    });
+    let transactional_id = rng.per_mille(300).then(|| on.transaction().0);
+    ProduceRequest { acks: one(rng, &[-1, 1]), timeout_ms: TIMEOUT_MS, topic_data, transactional_id }.into()
+}
+
+fn fetch(on: &Targets, rng: &mut Rng) -> RequestBody {
+    let partition = FetchPartition { partition_max_bytes: 500, ..Default::default() };
+    let topics = on.topics(|topic, topic_id| FetchTopic { topic, topic_id, partitions: vec![partition.clone()] });
+    // A minimum that cannot be reached makes the fetch wait while ACLs change.
+    let min_bytes = one(rng, &[1, 5_000]);
+    let replica_id = one(rng, &[-1, -1, 1]);
+    FetchRequest { topics, min_bytes, replica_id, max_wait_ms: TIMEOUT_MS, ..Default::default() }.into()
+}
+
+fn metadata(version: i16, on: &Targets, rng: &mut Rng) -> RequestBody {
+    let topics = match rng.below(3) {
+        0 => None,
+        1 if version >= 12 => Some(on.topics(|_, topic_id| MetadataRequestTopic { name: None, topic_id })),
+        _ => Some(on.topics(|name, _| MetadataRequestTopic { name: Some(name), topic_id: TopicId::ZERO })),
+    };
+    MetadataRequest {
+        topics,
+        allow_auto_topic_creation: !on.may_create_topic(),
+        include_cluster_authorized_operations: true,
+        include_topic_authorized_operations: true,
     }
+    .into()
+}
+
+fn offset_fetch(version: i16, on: &Targets, rng: &mut Rng) -> RequestBody {
+    let names_topics = version < 2 || rng.per_mille(500);
+    let topics = on.topics(|name, _| OffsetFetchRequestTopic { name, partition_indexes: vec![0] });
+    let with_ids = on.topics(|name, topic_id| OffsetFetchRequestTopics { name, topic_id, partition_indexes: vec![0] });
+    let groups = on.groups.iter().map(|group| OffsetFetchRequestGroup {
+        group_id: group.clone(),
+        topics: names_topics.then(|| with_ids.clone()),
+        ..Default::default()
+    });
+    let groups = groups.collect();
+    OffsetFetchRequest { group_id: on.group(), topics: names_topics.then_some(topics), groups, require_stable: false }
+        .into()
+}
+
+fn add_partitions(on: &Targets) -> RequestBody {
+    let transaction = build::<AddPartitionsToTxnTransaction>(|it| {
+        (it.transactional_id, it.producer_id) = on.transaction();
+        it.topics = on.txn_topics();
+    });
+    build::<AddPartitionsToTxnRequest>(|it| {
+        (it.v3_and_below_transactional_id, it.v3_and_below_producer_id) = on.transaction();
+        it.v3_and_below_topics = on.txn_topics();
+        it.transactions.push(transaction);
+    })
+    .into()
+}
+
+fn txn_offset_commit(on: &Targets) -> RequestBody {
+    let offset = build::<TxnOffsetCommitRequestPartition>(|it| it.committed_offset = FORBIDDEN_NUMBER);
+    let topic =
+        |name, _| build::<TxnOffsetCommitRequestTopic>(|it| (it.name, it.partitions) = (name, vec![offset.clone()]));
+    build::<TxnOffsetCommitRequest>(|it| {
+        (it.transactional_id, it.producer_id) = on.transaction();
+        (it.generation_id, it.member_id) = on.member();
+        it.group_id = on.group();
+        it.topics = on.topics(topic);
+    })
+    .into()
 }

@@ -15,7 +15,7 @@ use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 use tidelog_properties::transactions::{Content, Partition, Session, Transaction};
 
-use super::RETRY_BACKOFF;
+use super::{RETRY_BACKOFF, record};
 use crate::scenario::{SECOND, Scenario, TransactionSpec};
 use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
 
@@ -165,6 +165,12 @@ impl<A: Application> Instance<A> {
             self.steps.insert(rng.between(1, self.steps.len() as u64) as usize, Step::Sleep(pause));
         }
         if rng.per_mille(self.spec.aborts) && !self.draining {
+            // The Connect sinks must skip these records.
+            for topic in &cx.shared.transactions.connect_topics {
+                let value = cx.recorder.value();
+                let record = record(None, value, 0, rng);
+                self.steps.push_front(Step::Write(value, ((*topic).to_owned(), 0), Content::Plain, record));
+            }
             self.steps.extend(rng.per_mille(800).then_some(Step::Sleep(1)).into_iter().chain([Step::Abort]));
         } else {
             self.steps.push_back(Step::Commit);

@@ -104,7 +104,7 @@ impl Monitor {
         let offsets = (0..scenario.settings().groups.offsets_partitions).map(|it| (OFFSETS_TOPIC.to_owned(), it));
         Self {
             brokers: scenario.brokers as i32,
-            partitions: checked_partitions(spec).into_iter().chain(offsets).collect(),
+            partitions: checked_partitions(spec, spec.topic_changes).into_iter().chain(offsets).collect(),
             config,
             rng,
             connections: RawConnections::named("txn-monitor"),

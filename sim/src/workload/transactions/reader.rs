@@ -155,11 +155,12 @@ impl Program for Reader {
         if self.draining || !self.pending.is_idle() {
             return;
         }
+        let partitions = checked_partitions(&self.spec, cx.shared.transactions.has_grown);
         if !cx.shared.transactions.has_topics {
             cx.wake = Some(cx.now + RETRY_BACKOFF);
-        } else if self.positions.0.is_empty() {
+        } else if self.positions.0.len() < partitions.len() {
             self.pending.begin((), READ_COMMITTED, cx);
-            self.pending.begin((), assign(&checked_partitions(&self.spec)), cx);
+            self.pending.begin((), assign(&partitions), cx);
         } else {
             let seek = if self.rng.per_mille(SEEKS_PER_MILLE) { self.seek() } else { None };
             let (max_records, max_wait) = (self.rng.between(1, 300) as usize, Duration::from_millis(300));
@@ -203,9 +204,9 @@ pub(super) struct FinalReader {
 }
 
 impl FinalReader {
-    pub(super) fn new(spec: TransactionSpec, mut config: Config) -> Self {
+    pub(super) fn new(spec: TransactionSpec, has_grown: bool, mut config: Config) -> Self {
         config.fetch_partition_max_bytes = config.fetch_partition_max_bytes.max(8_192);
-        let (scan, last_failure) = (Scan::new(checked_partitions(&spec)), "no call has failed".to_owned());
+        let (scan, last_failure) = (Scan::new(checked_partitions(&spec, has_grown)), "no call has failed".to_owned());
         Self { spec, config, pending: PendingCalls::default(), scan, last_failure, finished: false }
     }
 
@@ -250,7 +251,7 @@ impl Program for FinalReader {
             Ok(Outcome::Positions { positions }) => self.finish(positions, cx),
             Ok(outcome) => self.scan.completed(outcome, cx),
             Err(failure) => {
-                (self.scan, self.last_failure) = (Scan::new(checked_partitions(&self.spec)), failure.to_string());
+                (self.scan, self.last_failure) = (Scan::new(self.scan.partitions.clone()), failure.to_string());
             }
         }
     }

@@ -70,7 +70,8 @@ impl Application for Transfer {
             steps.push(Step::Write(value, partition, Content::Balance { account, balance }, record));
         }
         let value = cx.recorder.value();
-        let entry = Step::Write(value, (LEDGER.to_owned(), 0), Content::Plain, record(None, value, amount, rng));
+        let index = if cx.shared.transactions.has_grown { rng.below(2) as i32 } else { 0 };
+        let entry = Step::Write(value, (LEDGER.to_owned(), index), Content::Plain, record(None, value, amount, rng));
         steps.insert(rng.below(3) as usize, entry);
         Next::Transact(steps)
     }

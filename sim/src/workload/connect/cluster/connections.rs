@@ -9,14 +9,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use tidelog_core::client::{Effect, Input};
 use tidelog_core::rng::Rng;
 
+use crate::workload::program::conn_of;
+
 /// A connection id modulo this number is the index of its worker.
-pub(super) const WORKERS_MAX: u64 = 8;
+pub(in crate::workload::connect) const WORKERS_MAX: u64 = 8;
 /// The most connections that one incarnation of a worker opens.
 const CONNECTIONS_MAX: u64 = 1 << 32;
 
 /// The state machine that uses a connection.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Owner {
+pub(in crate::workload::connect) enum Owner {
     Worker,
     /// A task, by its key in the process.
     Task(u64),
@@ -34,7 +36,7 @@ struct Connection {
 }
 
 #[derive(Debug)]
-pub(super) struct Connections {
+pub(in crate::workload::connect) struct Connections {
     next_id: u64,
     all: BTreeMap<u64, Connection>,
     /// The connections that their owners have not closed.
@@ -45,24 +47,15 @@ pub(super) struct Connections {
     cuts: BTreeMap<String, u64>,
 }
 
-/// Returns the connection of a network input.
-pub(super) fn conn_of(input: &mut Input) -> &mut u64 {
-    match input {
-        Input::Connected { conn } | Input::Received { conn, .. } | Input::Disconnected { conn } => conn,
-        Input::Authenticate { .. } | Input::Rejected { .. } => unreachable!("this host uses neither TLS nor SASL"),
-        Input::Wake | Input::Call { .. } | Input::Calls(_) => unreachable!("a raw program receives only network input"),
-    }
-}
-
 impl Connections {
-    pub(super) fn new(worker: usize, incarnation: u64) -> Self {
+    pub(in crate::workload::connect) fn new(worker: usize, incarnation: u64) -> Self {
         let next_id = incarnation * CONNECTIONS_MAX * WORKERS_MAX + worker as u64;
         let (all, ids, backlogged, cuts) = Default::default();
         Self { next_id, all, ids, backlogged, cuts }
     }
 
     /// Queues a network effect of `owner`.
-    pub(super) fn send(&mut self, owner: Owner, mut effect: Effect) {
+    pub(in crate::workload::connect) fn send(&mut self, owner: Owner, mut effect: Effect) {
         let (conn, id) = match &mut effect {
             Effect::Connect { conn, host, .. } => {
                 self.next_id += WORKERS_MAX;
@@ -73,7 +66,7 @@ impl Connections {
                 assert_eq!(previous, None, "{owner:?} reuses the connection id {inner}");
                 (conn, Some(self.next_id))
             }
-            Effect::Transmit { conn, .. } => {
+            Effect::Transmit { conn, .. } | Effect::RenewLogin { conn } => {
                 let id = self.ids.get(&(owner, *conn)).copied();
                 (conn, id)
             }
@@ -81,7 +74,6 @@ impl Connections {
                 let id = self.ids.remove(&(owner, *conn));
                 (conn, id)
             }
-            Effect::RenewLogin { .. } => unreachable!("this host supplies no login"),
             Effect::WakeAt(_) | Effect::Completed { .. } => unreachable!("{effect:?} is not a network effect"),
         };
         if let Some((id, connection)) = id.and_then(|id| Some((id, self.all.get_mut(&id)?))) {
@@ -92,7 +84,7 @@ impl Connections {
     }
 
     /// Queues a network input. Ignores it if its connection is closed.
-    pub(super) fn receive(&mut self, mut input: Input) {
+    pub(in crate::workload::connect) fn receive(&mut self, mut input: Input) {
         let conn = conn_of(&mut input);
         if let Some(connection) = self.all.get_mut(conn) {
             self.backlogged.insert(std::mem::replace(conn, connection.inner));
@@ -101,7 +93,7 @@ impl Connections {
     }
 
     /// Delivers the traffic of the connections that are not blocked: appends the effects to `out`, and returns the inputs.
-    pub(super) fn flush(&mut self, now: u64, out: &mut Vec<Effect>) -> Vec<(Owner, Input)> {
+    pub(in crate::workload::connect) fn flush(&mut self, now: u64, out: &mut Vec<Effect>) -> Vec<(Owner, Input)> {
         let mut inputs = Vec::new();
         for id in std::mem::take(&mut self.backlogged) {
             let connection = self.all.get_mut(&id).expect("a connection is removed only here");
@@ -123,7 +115,7 @@ impl Connections {
     }
 
     /// Returns when the next blocked traffic can be delivered.
-    pub(super) fn next_flush(&self) -> Option<u64> {
+    pub(in crate::workload::connect) fn next_flush(&self) -> Option<u64> {
         self.backlogged.iter().map(|id| self.all[id].blocked_until).min()
     }
 
@@ -132,8 +124,14 @@ impl Connections {
         self.ids.range((owner, 0)..=(owner, u64::MAX)).next().is_some()
     }
 
+    /// Closes the connections of `owner`.
+    pub(in crate::workload::connect) fn close(&mut self, owner: Owner) {
+        let open: Vec<u64> = self.ids.range((owner, 0)..=(owner, u64::MAX)).map(|((_, conn), _)| *conn).collect();
+        open.into_iter().for_each(|conn| self.send(owner, Effect::Disconnect { conn }));
+    }
+
     /// Closes all connections, because the process has ended. Blocked traffic is lost.
-    pub(super) fn close_all(&mut self, now: u64, out: &mut Vec<Effect>) {
+    pub(in crate::workload::connect) fn close_all(&mut self, now: u64, out: &mut Vec<Effect>) {
         self.flush(now, out);
         out.extend(std::mem::take(&mut self.all).into_keys().map(|conn| Effect::Disconnect { conn }));
     }
@@ -148,7 +146,7 @@ impl Connections {
     }
 
     /// Blocks each current connection with a chance of one half.
-    pub(super) fn stall_some(&mut self, until: u64, rng: &mut Rng) {
+    pub(in crate::workload::connect) fn stall_some(&mut self, until: u64, rng: &mut Rng) {
         for connection in self.all.values_mut().filter(|_| rng.per_mille(500)) {
             connection.blocked_until = connection.blocked_until.max(until);
         }

@@ -17,7 +17,7 @@ use tidelog_core::time::Duration;
 use tidelog_properties::connect::{self as checkers, Attempt, Config};
 use tidelog_spi::Outbox;
 use tidelog_spi::connector::Descriptor;
-use tidelog_spi::contract::{FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector};
+use tidelog_spi::contract::{FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector, TopicPartition};
 use tidelog_spi::data::{Datum, Kind, Schema, Value};
 use tidelog_spi::definition::{Importance, Key, Type};
 
@@ -69,6 +69,8 @@ pub(super) struct SystemState {
     pub(super) rows: [u64; PARTITIONS as usize],
     /// The lines that the sink has written.
     pub(super) output: Vec<u8>,
+    /// The records of other workloads that the sink has written since this list was last emptied.
+    pub(super) shared_records: Vec<(TopicPartition, i64)>,
     /// The virtual time of the connector step in progress.
     pub(super) now: u64,
     /// The number of the latest attempt. It stays 0 in at-least-once mode, where only assignments fence each other.
@@ -176,7 +178,11 @@ impl Connector for Model {
 
     fn start(&self) -> Box<dyn ConnectorTask> {
         if self.role == Role::Sink {
-            return Box::new(SinkTask { systems: self.systems.clone(), buffer: Vec::new() });
+            return Box::new(SinkTask {
+                systems: self.systems.clone(),
+                buffer: Vec::new(),
+                shared_records: Vec::new(),
+            });
         }
         let attempt = self.systems.lock().attempt;
         Box::new(SourceTask { model: self.clone(), attempt, outbox: Outbox::default(), next: Vec::new(), batches: 0 })
@@ -279,6 +285,7 @@ impl ConnectorTask for SourceTask {
 struct SinkTask {
     systems: Systems,
     buffer: Vec<u8>,
+    shared_records: Vec<(TopicPartition, i64)>,
 }
 
 impl ConnectorTask for SinkTask {
@@ -288,13 +295,20 @@ impl ConnectorTask for SinkTask {
                 ToConnector::Open { .. } => out.push(FromConnector::Opened),
                 ToConnector::Put { id, records } => {
                     for record in records {
-                        let Value::String(text) = record.value.value else { panic!("{record:?} is not a row") };
-                        self.buffer.extend(text.as_bytes().iter().chain(b"\n"));
+                        match &record.value.value {
+                            _ if *record.topic != *ROWS_TOPIC => {
+                                self.shared_records.push((record.place, record.offset))
+                            }
+                            Value::String(row) => self.buffer.extend(row.as_bytes().iter().chain(b"\n")),
+                            Value::Bytes(row) => self.buffer.extend(row.iter().chain(b"\n")),
+                            _ => panic!("{record:?} is not a row"),
+                        }
                     }
                     out.push(FromConnector::Accepted { id, refused: Vec::new() });
                 }
                 ToConnector::Flush => {
                     self.systems.lock().output.append(&mut self.buffer);
+                    self.systems.lock().shared_records.append(&mut self.shared_records);
                     out.push(FromConnector::Flushed);
                 }
                 ToConnector::Close => {

@@ -7,7 +7,7 @@
 //! The simulator sees two clients: one that hosts all workers, and an observer that reads their topics. They report to
 //! the checkers of [`tidelog_properties::connect`] and to [`tidelog_properties::Rows`].
 
-mod connections;
+pub(super) mod connections;
 mod connectors;
 mod faults;
 mod observer;
@@ -25,9 +25,12 @@ use tidelog_core::rng::Rng;
 use tidelog_properties::{DetailedViolation, Details, Subject};
 
 use crate::random::streams;
-use crate::scenario::{ConnectClusterSpec, Scenario};
-use crate::workload::program::{Program, WorkloadContext, client_config};
-use connections::{WORKERS_MAX, conn_of};
+use crate::scenario::{ConnectClusterSpec, SECOND, Scenario};
+use crate::workload::connect::is_denial;
+use crate::workload::history::ConnectEvent;
+use crate::workload::program::{Program, WorkloadContext, client_config, conn_of};
+use crate::workload::topic_names::ROWS_TOPIC;
+use connections::WORKERS_MAX;
 use faults::Faults;
 use observer::Observer;
 use phases::Phases;
@@ -36,6 +39,8 @@ use rest::RestClient;
 use settings::Setup;
 use workers::Workers;
 
+/// Identifies the workers' client in the simulator. The workers choose the ids that they send.
+pub(in crate::workload) const CLIENT_ID: &str = "connect-workers";
 /// The workers' `group.id`.
 pub(crate) const GROUP: &str = "workers";
 
@@ -44,9 +49,11 @@ const CONFIG_TOPIC: &str = "txn-connect-configs";
 const OFFSETS_TOPIC: &str = "txn-connect-offsets";
 const STATUS_TOPIC: &str = "txn-connect-status";
 pub(crate) const WORKER_TOPICS: [&str; 3] = [CONFIG_TOPIC, OFFSETS_TOPIC, STATUS_TOPIC];
-const ROWS_TOPIC: &str = "txn-connect-rows";
 /// The partition count of [`OFFSETS_TOPIC`] and [`ROWS_TOPIC`].
 const TOPIC_PARTITIONS: i32 = 2;
+/// The name of the sink as a reader of shared topics.
+const READER: &str = "sink of the Connect cluster";
+const DOWNTIME_AFTER_DENIAL: u64 = SECOND / 2;
 
 /// Creates the client that hosts the workers, and the observer.
 pub(in crate::workload) fn programs(
@@ -58,7 +65,8 @@ pub(in crate::workload) fn programs(
     let setup = Setup::new(scenario, spec, mutants);
     let config = client_config(scenario, "connect-observer", &mut stream(1));
     let cluster = Cluster {
-        config: config.clone(),
+        config: Config { client_id: CLIENT_ID.to_owned(), ..config.clone() },
+        logs_in: scenario.variations.logins.is_some(),
         workers: Workers::new(&setup, stream(2)),
         faults: Faults::new(&setup, stream(3)),
         rest: RestClient::new(&setup, stream(4)),
@@ -78,8 +86,9 @@ fn around(mean: u64, rng: &mut Rng) -> u64 {
 
 #[derive(Debug)]
 struct Cluster {
-    /// Unused, but every program must have one.
     config: Config,
+    /// Whether logins and requests may be denied for a while.
+    logs_in: bool,
     workers: Workers,
     faults: Faults,
     rest: RestClient,
@@ -129,6 +138,12 @@ impl Cluster {
                 match report {
                     Report::Response { id, response, is_stale } => {
                         self.rest.on_response(id, &response, is_stale, cx)?
+                    }
+                    // As in Kafka, an operator or a supervisor restarts what has failed for lack of a right.
+                    Report::Failed(problem) if self.logs_in && is_denial(&problem) => {
+                        let text = format!("{} is killed, because it {problem}", worker_name(worker));
+                        cx.recorder.connect_event(ConnectEvent::new(true, text).on(worker));
+                        self.workers.kill(worker, Some(DOWNTIME_AFTER_DENIAL), cx);
                     }
                     Report::Failed(problem) => return Err(problem),
                     // An aimed fault has just killed the worker.

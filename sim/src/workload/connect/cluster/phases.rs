@@ -13,7 +13,7 @@ use super::connectors::{PARTITIONS, row};
 use super::rest::{Call, RestClient};
 use super::settings::{EXTRA, IDLE, SINK, SOURCE, Setup};
 use super::workers::Workers;
-use super::{around, worker_name};
+use super::{READER, around, worker_name};
 use crate::scenario::SECOND;
 use crate::workload::history::ConnectEvent;
 use crate::workload::program::WorkloadContext;
@@ -133,7 +133,7 @@ impl Phases {
     fn write_rows(&self, partitions: impl IntoIterator<Item = u64>, cx: &mut WorkloadContext<'_>) {
         for partition in partitions {
             let count = &mut self.setup.systems.lock().rows[partition as usize];
-            cx.recorder.rows().written(row(partition, *count).as_bytes(), false);
+            cx.recorder.cluster_rows().written(row(partition, *count).as_bytes(), false);
             cx.shared.count_work("cluster_rows_written", 1);
             *count += 1;
         }
@@ -209,10 +209,13 @@ impl Phases {
 
     fn await_delivery(&self, deadline: u64, workers: &mut Workers, cx: &mut WorkloadContext<'_>) -> Phase {
         let output = &self.setup.systems.lock().output;
-        if cx.now < deadline && !cx.recorder.rows().is_whole(output, false) {
+        if cx.now < deadline && !cx.recorder.cluster_rows().is_whole(output, false) {
             return self.phase;
         }
-        cx.recorder.rows().arrived(output, false);
+        if !cx.shared.reader(READER).await_audit(&self.setup.shared_topics, cx.now) {
+            return self.phase;
+        }
+        cx.recorder.cluster_rows().arrived(output, false);
         workers.running().into_iter().for_each(|worker| workers.stop(worker, None, cx.now));
         Phase::Stopping
     }

@@ -12,6 +12,8 @@ use tidelog_properties::connect::Config;
 use super::connectors::{Model, ROW_BYTES_MAX, Role, SETTINGS, Systems};
 use super::{CONFIG_TOPIC, GROUP, OFFSETS_TOPIC, ROWS_TOPIC, STATUS_TOPIC, TOPIC_PARTITIONS};
 use crate::scenario::{ConnectClusterSpec, Scenario, TransactionBoundary};
+use crate::workload::connect::SHARED_SINK_SETTINGS;
+use crate::workload::shared_topics::sink_topics;
 
 pub(super) const SOURCE: &str = "source";
 pub(super) const SINK: &str = "sink";
@@ -31,6 +33,8 @@ pub(super) struct Setup {
     /// When all faults end.
     pub(super) faults_end: u64,
     pub(super) systems: Systems,
+    /// The topics of other workloads that the sink also reads.
+    pub(super) shared_topics: Vec<String>,
     mutants: Mutants,
 }
 
@@ -62,7 +66,15 @@ pub(super) fn parse_config(config: &Json) -> Option<Config> {
 
 impl Setup {
     pub(super) fn new(scenario: &Scenario, spec: ConnectClusterSpec, mutants: Mutants) -> Self {
-        Self { spec, brokers: scenario.brokers, faults_end: scenario.chaos, systems: Systems::default(), mutants }
+        let shared_topics = sink_topics(scenario, ROWS_TOPIC);
+        Self {
+            spec,
+            brokers: scenario.brokers,
+            faults_end: scenario.chaos,
+            systems: Systems::default(),
+            shared_topics,
+            mutants,
+        }
     }
 
     pub(super) fn has_class(&self, worker: usize, role: Role) -> bool {
@@ -143,7 +155,11 @@ impl Setup {
                     ]);
                 }
             }
-            Role::Sink => lines.push(format!("topics={ROWS_TOPIC}")),
+            Role::Sink if self.shared_topics.is_empty() => lines.push(format!("topics={ROWS_TOPIC}")),
+            Role::Sink => {
+                lines.push(format!("topics={ROWS_TOPIC},{}", self.shared_topics.join(",")));
+                lines.extend(SHARED_SINK_SETTINGS.map(str::to_owned));
+            }
             Role::Idle => {}
         }
         let entries = lines.iter().filter_map(|line| line.split_once('='));

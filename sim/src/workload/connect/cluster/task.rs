@@ -10,7 +10,7 @@ use tidelog_spi::contract::{Class, FromConnector, ToConnector};
 
 use super::connectors::{Model, NoIo, parse_offset};
 use super::settings::Setup;
-use super::worker_name;
+use super::{READER, ROWS_TOPIC, worker_name};
 use crate::workload::connect::MESSAGE_DELAY_MAX;
 use crate::workload::history::ConnectEvent;
 use crate::workload::program::WorkloadContext;
@@ -162,7 +162,11 @@ impl HostedTask {
             Next::Listen | Next::End => None,
         };
         instance.connector.take_if(|_| next == Next::End);
+        for (place, offset) in std::mem::take(&mut setup.systems.lock().shared_records) {
+            cx.shared.reader(READER).receive(&place.topic, place.partition, offset, cx.now);
+        }
         if setup.systems.lock().output.len() > written {
+            cx.shared.transactions.connect_topics.extend((!setup.shared_topics.is_empty()).then_some(ROWS_TOPIC));
             // No lease can stop a write that a pause has interrupted.
             let at = if instance.inbox_since < resumed_at { instance.inbox_since } else { cx.now };
             self.acted(at, "wrote to the sink", cx);

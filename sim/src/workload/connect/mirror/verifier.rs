@@ -1,0 +1,257 @@
+//! Advances the offsets of a group in the mirrored topic, and checks the copies and the translations at the end.
+//!
+//! A running mirror may be behind, or in the middle of repeating records. The final check therefore reads all topics
+//! again until it passes, and fails once the copies have stopped growing.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Buf;
+use tidelog_core::client::{CallId, Config, Consumed, Failure, Operation, Outcome};
+use tidelog_core::id::Offset;
+use tidelog_core::rng::Rng;
+use tidelog_properties::transactions::Partition;
+use tidelog_properties::{DetailedViolation, Details, Subject};
+
+use super::copies::{self, Delivery, Entry};
+use super::{CHECKPOINTS_TOPIC, GROUP, PARTITIONS, copy_of, source_topics};
+use crate::scenario::{MirrorSpec, SECOND, Scenario};
+use crate::workload::log_reader::{Log, LogReader};
+use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::topic_names::{MIRRORED_TOPIC, is_compacted};
+
+/// How long the copies may stay incomplete without growing, in microseconds.
+const PROGRESS_TIMEOUT: u64 = 15 * SECOND;
+/// The pause between two rounds, in microseconds.
+const PAUSE: u64 = SECOND / 2;
+
+/// For each partition of a copy: source offsets, each with its translation.
+type Translations = BTreeMap<Partition, BTreeSet<(i64, i64)>>;
+
+#[derive(Debug)]
+enum Stage {
+    Commit,
+    FetchOffsets,
+    Read(LogReader),
+}
+
+/// A broken rule, with a sentence and the expectation.
+struct Problem {
+    rule: &'static str,
+    partition: Partition,
+    message: String,
+    expected: String,
+}
+
+#[derive(Debug)]
+pub(super) struct Verifier {
+    sources: Vec<String>,
+    recreated: BTreeSet<String>,
+    delivery: Delivery,
+    config: Config,
+    rng: Rng,
+    pending: PendingCalls<()>,
+    stage: Stage,
+    /// The highest offset that was ever sent in a commit, by partition.
+    committed: BTreeMap<i32, i64>,
+    /// The translated offsets that were committed for the group, each with an offset that is not below its origin.
+    synced: Translations,
+    /// Whether the current round began after the last write.
+    is_final: bool,
+    /// The number of records in the copies, and since when they have had it.
+    progress: Option<(usize, u64)>,
+    last_problem: String,
+    is_finished: bool,
+}
+
+/// Decodes a checkpoint into the partition of the copy, the source offset and its translation.
+fn checkpoint(record: &Consumed) -> Option<(Partition, (i64, i64))> {
+    let (mut key, mut value) = (record.key.as_deref()?, record.value.as_deref()?.get(2..)?);
+    let group_bytes = key.try_get_u16().ok()?;
+    let mut key = key.get(group_bytes.into()..)?;
+    let topic_bytes = key.try_get_u16().ok()?;
+    let (topic, mut index) = key.split_at_checked(topic_bytes.into())?;
+    let partition = (String::from_utf8_lossy(topic).into_owned(), index.try_get_i32().ok()?);
+    Some((partition, (value.try_get_i64().ok()?, value.try_get_i64().ok()?)))
+}
+
+impl Verifier {
+    pub(super) fn new(scenario: &Scenario, spec: MirrorSpec, (config, rng): (Config, Rng)) -> Self {
+        let delivery = match (spec.exactly_once, scenario.variations.logins) {
+            (true, _) => Delivery::ExactlyOnce,
+            (false, None) => Delivery::InOrder,
+            (false, Some(_)) => Delivery::AtLeastOnce,
+        };
+        Self {
+            sources: source_topics(scenario),
+            recreated: scenario.topics.iter().filter(|it| it.deletions > 0).map(|it| it.name.clone()).collect(),
+            delivery,
+            config: LogReader::configure(config),
+            rng,
+            pending: PendingCalls::default(),
+            stage: Stage::Commit,
+            committed: BTreeMap::new(),
+            synced: Translations::new(),
+            is_final: false,
+            progress: None,
+            last_problem: "the last transaction is not committed".to_owned(),
+            is_finished: false,
+        }
+    }
+
+    fn commit(&mut self, cx: &WorkloadContext<'_>) -> Operation {
+        self.is_final = cx.shared.mirror.is_written;
+        for (partition, end) in &cx.shared.mirror.ends {
+            let offset = self.committed.entry(*partition).or_default();
+            let behind = if self.is_final { 0 } else { self.rng.below(12) as i64 };
+            *offset = (end - behind).max(*offset);
+        }
+        let offsets = self.committed.iter().map(|(index, offset)| (MIRRORED_TOPIC.to_owned(), *index, Offset(*offset)));
+        Operation::SetGroupPositions { group: GROUP.to_owned(), positions: offsets.collect() }
+    }
+
+    fn check_partition(
+        &self,
+        partition: &Partition,
+        source: &Log,
+        copy: &[Entry],
+        translations: &BTreeSet<(i64, i64)>,
+    ) -> Option<Problem> {
+        let (topic, index) = partition;
+        let name = format!("{topic}-{index}");
+        let problem = |rule, message, expected| Some(Problem { rule, partition: partition.clone(), message, expected });
+        let records = copies::entries(source.lasting_records(is_compacted(topic)));
+        if let Some(offset) = copies::first_missing(&records, copy) {
+            let message = format!("The mirror did not copy offset {offset} of {name} after the records before it.");
+            return problem("mirror-lost", message, format!("offset {offset} is in the copy"));
+        }
+        // The copy of a recreated topic and its translations also cover the earlier incarnations.
+        if self.recreated.contains(topic) {
+            return None;
+        }
+        let is_whole = source.start == 0 && !is_compacted(topic);
+        if is_whole && let Some((rule, offset)) = copies::first_extra(&records, copy, self.delivery) {
+            let flaw = if rule == "mirror-repeated" { "repeats a record" } else { "is not its next committed record" };
+            let message = format!("Offset {offset} of the copy of {name} {flaw}.");
+            return problem(rule, message, "the committed records of the source, in order".to_owned());
+        }
+        translations.iter().find_map(|&(offset, translated)| {
+            let skipped = copies::first_skipped(&records, copy, (offset, translated))?;
+            let message = format!(
+                "The mirror translated offset {offset} of {name} to {translated}, which skips offset {skipped}."
+            );
+            problem("mirror-offset-skips", message, format!("a translation at or before the copy of offset {skipped}"))
+        })
+    }
+
+    fn check(&self, logs: &BTreeMap<Partition, Log>) -> Option<Problem> {
+        let mut translations = Translations::new();
+        for record in logs.get(&(CHECKPOINTS_TOPIC.to_owned(), 0)).into_iter().flat_map(|log| &log.records) {
+            let (partition, offsets) = checkpoint(record).expect("the topic holds checkpoints");
+            translations.entry(partition).or_default().insert(offsets);
+        }
+        let untranslated = (0..PARTITIONS as i32).find(|index| {
+            let copy = (copy_of(MIRRORED_TOPIC), *index);
+            !translations.contains_key(&copy) || !self.synced.contains_key(&copy)
+        });
+        let mut sources = logs.iter().filter(|((topic, _), _)| self.sources.contains(topic));
+        let problem = sources.find_map(|(partition, source)| {
+            let target = (copy_of(&partition.0), partition.1);
+            let copy = copies::entries(logs.get(&target).into_iter().flat_map(|log| &log.records));
+            let mut translations = translations.remove(&target).unwrap_or_default();
+            translations.extend(self.synced.get(&target).into_iter().flatten());
+            self.check_partition(partition, source, &copy, &translations)
+        });
+        problem.or(untranslated.map(|index| Problem {
+            rule: "mirror-untranslated",
+            partition: (MIRRORED_TOPIC.to_owned(), index),
+            message: format!("The mirror did not translate the offset of group {GROUP} in {MIRRORED_TOPIC}-{index}."),
+            expected: "a checkpoint and a committed offset for the copy".to_owned(),
+        }))
+    }
+
+    fn finish_round(&mut self, logs: &BTreeMap<Partition, Log>, cx: &mut WorkloadContext<'_>) {
+        let copies = logs.iter().filter(|((topic, _), _)| !self.sources.contains(topic) && topic != CHECKPOINTS_TOPIC);
+        let copied = copies.map(|(_, log)| log.records.len()).sum();
+        self.progress.take_if(|(before, _)| *before != copied);
+        let (_, since) = *self.progress.get_or_insert((copied, cx.now));
+        if let Some(Problem { rule, partition, message, expected }) = self.check(logs) {
+            if cx.now < since + PROGRESS_TIMEOUT && !["mirror-extra", "mirror-repeated"].contains(&rule) {
+                self.last_problem = message;
+                cx.wake = Some(cx.now + PAUSE.max((cx.now - since) / 2));
+                return;
+            }
+            let details = Details::new(expected, &message)
+                .about([Subject::Partition(partition.0, partition.1), Subject::Connect])
+                .fact(cx.recorder.stamp().fact("A consumer reads the source and its copy to their ends"));
+            cx.recorder.report(DetailedViolation::new(rule, message, details));
+        }
+        cx.shared.count_work("record_mirrored", copied as u64);
+        (self.is_finished, cx.shared.mirror.is_finished) = (true, true);
+    }
+}
+
+impl Program for Verifier {
+    fn label(&self) -> String {
+        "mirror verifier".to_owned()
+    }
+
+    fn config(&self) -> Config {
+        self.config.clone()
+    }
+
+    fn restarted(&mut self, incarnation: u64) -> Config {
+        (self.pending, self.stage) = (PendingCalls::default(), Stage::Commit);
+        config_for_incarnation(&self.config, incarnation)
+    }
+
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        // If a broker was lost before it registered, the topics may be impossible to create.
+        cx.shared.mirror.is_finished |= cx.shared.has_few_replicas();
+        self.is_finished = cx.shared.mirror.is_finished;
+        let operation = match &self.stage {
+            _ if self.is_finished => return,
+            _ if cx.shared.mirror.ends.is_empty() => {
+                cx.wake = Some(cx.now + PAUSE);
+                return;
+            }
+            Stage::Commit => Some(self.commit(cx)),
+            Stage::FetchOffsets => Some(Operation::GroupPositions { group: GROUP.to_owned() }),
+            Stage::Read(read) => read.next(),
+        };
+        if let Some(operation) = operation {
+            self.pending.begin((), operation, cx);
+        } else if let Stage::Read(read) = std::mem::replace(&mut self.stage, Stage::Commit) {
+            self.finish_round(&read.logs, cx);
+        }
+    }
+
+    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
+        self.pending.end(call);
+        match (&mut self.stage, result) {
+            (_, Err(_)) => self.stage = Stage::Commit,
+            (Stage::Commit, Ok(_)) => self.stage = Stage::FetchOffsets,
+            (Stage::FetchOffsets, Ok(Outcome::Positions { positions })) => {
+                for (topic, index, translated) in positions.into_iter().filter(|(topic, ..)| topic != MIRRORED_TOPIC) {
+                    let origin = self.committed.get(&index).copied().unwrap_or(0);
+                    self.synced.entry((topic, index)).or_default().insert((origin, translated.0));
+                }
+                let topics = self.sources.iter().flat_map(|topic| [topic.clone(), copy_of(topic)]);
+                let read = LogReader::new(topics.chain([CHECKPOINTS_TOPIC.to_owned()]).collect());
+                self.stage = if self.is_final { Stage::Read(read) } else { Stage::Commit };
+            }
+            (Stage::FetchOffsets, Ok(other)) => panic!("unexpected outcome for a fetch of offsets: {other:?}"),
+            (Stage::Read(read), Ok(outcome)) => read.completed(outcome),
+        }
+        cx.wake = Some(cx.now + if matches!(self.stage, Stage::Commit) { PAUSE } else { 1 });
+    }
+
+    fn drain(&mut self) {}
+
+    fn idle(&self) -> bool {
+        self.is_finished
+    }
+
+    fn waiting_for(&self) -> String {
+        format!("the mirror to catch up ({})", self.last_problem.trim_end_matches('.'))
+    }
+}

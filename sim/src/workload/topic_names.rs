@@ -1,0 +1,19 @@
+//! The topics that one workload writes to and others may use.
+
+use crate::scenario::TableSpec;
+
+/// The prefix of the topics that hold transaction markers.
+pub(crate) const TOPIC_PREFIX: &str = "txn-";
+pub(crate) const ACCOUNTS: &str = "txn-accounts";
+pub(super) const LEDGER: &str = "txn-ledger";
+pub(super) const OUTPUT: &str = "txn-output";
+/// The topic between the source and the sink of the standalone Connect worker.
+pub(crate) const LINES_TOPIC: &str = "connect";
+/// The topic between the source and the sink of the distributed workers.
+pub(super) const ROWS_TOPIC: &str = "txn-connect-rows";
+/// The topic that the mirror copies in every run.
+pub(super) const MIRRORED_TOPIC: &str = "txn-mirrored";
+
+pub(super) fn is_compacted(topic: &str) -> bool {
+    [TableSpec::TOPIC, ACCOUNTS].contains(&topic)
+}
