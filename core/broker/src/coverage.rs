@@ -1,7 +1,7 @@
 //! Names of rare situations that simulations should reach. A situation that is never reached is a gap in test coverage.
 //!
 //! The broker reports each one as [`Event::Sometimes`](crate::event::Event::Sometimes), and campaigns count them
-//! against [`ALL`].
+//! against [`ALL`] and [`DEFENSIVE`].
 
 /// Recovery found a torn last block in the journal and truncated it.
 pub const JOURNAL_CUT: &str = "journal-cut";
@@ -82,7 +82,7 @@ pub(crate) const BULK_FILE_REMOVED: &str = "bulk-file-removed";
 /// Holes were punched into a bulk file.
 pub(crate) const BULK_RANGES_DISCARDED: &str = "bulk-ranges-discarded";
 
-/// All coverage names.
+/// All coverage names, except those of [`DEFENSIVE`].
 pub const ALL: &[&str] = &[
     JOURNAL_CUT,
     CONFLICT_TRUNCATED,
@@ -122,3 +122,97 @@ pub const ALL: &[&str] = &[
     BULK_FILE_REMOVED,
     BULK_RANGES_DISCARDED,
 ];
+
+/// Defines a constant for each defensive branch, and the list of them.
+macro_rules! defensive_branches {
+    ($($(#[$doc:meta])* $visibility:vis $constant:ident = $name:literal;)*) => {
+        $($(#[$doc])* $visibility const $constant: &str = $name;)*
+
+        /// The names of defensive branches: code that runs only after a race, a timeout or damage. The simulator's
+        /// trace hash and the node's recordings leave them out, so that marking another branch changes neither.
+        pub const DEFENSIVE: &[&str] = &[$($constant),*];
+    };
+}
+
+defensive_branches! {
+    /// A transaction coordinator failed requests because their write took too long.
+    pub(crate) TXN_ROUND_TIMED_OUT = "txn-round-timed-out";
+    /// A transactional request waited too long for the previous transaction to end.
+    pub(crate) TXN_QUEUE_TIMED_OUT = "txn-queue-timed-out";
+    /// A transaction coordinator lost its leadership with requests pending.
+    pub(crate) TXN_COORDINATOR_DEPOSED = "txn-coordinator-deposed";
+    /// A new transaction coordinator took over open transactions.
+    pub(crate) TXN_RESUMED = "txn-resumed";
+    /// The write or the read barrier of a transaction coordinator failed.
+    pub(crate) TXN_WRITE_LOST = "txn-write-lost";
+    /// A timeout, an operator's abort or an expiry found that its transactional id had moved on.
+    pub(crate) TXN_TASK_OUTDATED = "txn-task-outdated";
+    /// An unused transactional id was deleted.
+    pub(crate) TXN_ID_EXPIRED = "txn-id-expired";
+    /// A transaction coordinator ended a transaction while its disk was full.
+    pub(crate) TXN_WRITTEN_ON_FULL_DISK = "txn-written-on-full-disk";
+    /// A transactional request arrived on a connection that its client may have given up.
+    pub(crate) TXN_CONNECTION_STALE = "txn-connection-stale";
+    /// A batch was committed after the transaction for which it was verified had ended.
+    pub(crate) TXN_BATCH_OUTDATED = "txn-batch-outdated";
+    /// A partition was asked for a marker that it had applied before.
+    pub(crate) MARKER_REPEATED = "marker-repeated";
+    /// A leader lost its leadership while it proposed a marker.
+    pub(crate) MARKER_LOST = "marker-lost";
+    /// A coordinator received the response to the marker of an earlier transaction.
+    pub(crate) MARKER_RESPONSE_STALE = "marker-response-stale";
+    /// A coordinator gave up on a marker because its topic was deleted.
+    pub(crate) MARKER_TOPIC_DELETED = "marker-topic-deleted";
+    /// A leader received the response to an earlier verification while another was pending.
+    pub(crate) VERIFICATION_STALE = "verification-stale";
+    /// A transactional write failed because its coordinator did not respond.
+    pub(crate) VERIFICATION_TIMED_OUT = "verification-timed-out";
+    /// Compaction replaced a segment during a `read_committed` read from disk.
+    pub(crate) COMMITTED_READ_RESTARTED = "committed-read-restarted";
+    /// Retention or DeleteRecords removed the records of a read from disk.
+    pub(crate) READ_OVERTAKEN = "read-overtaken";
+    /// A read completed after its segment had left the log.
+    pub(crate) READ_OF_DROPPED_SEGMENT = "read-of-dropped-segment";
+    /// A disk operation completed after a snapshot had replaced its log.
+    pub(crate) OPERATION_OUTLIVED_LOG = "operation-outlived-log";
+    /// A replica was removed while a fetch waited for its disk.
+    pub(crate) FETCH_PARTITION_GONE = "fetch-partition-gone";
+    /// A compaction ended early, for example because retention dropped its input.
+    pub(crate) COMPACTION_ABANDONED = "compaction-abandoned";
+    /// A compaction job completed after its compaction or its replica had ended.
+    pub(crate) COMPACTION_JOB_OUTDATED = "compaction-job-outdated";
+    /// Compaction found a damaged segment.
+    pub(crate) COMPACTION_INPUT_DAMAGED = "compaction-input-damaged";
+    /// Compaction could not read the aborted transactions of its input.
+    pub(crate) COMPACTION_ABORTS_UNREADABLE = "compaction-aborts-unreadable";
+    /// A read of a log's file failed or returned damaged data.
+    pub READ_DAMAGED = "read-damaged";
+    /// A read found a damaged index file.
+    pub(crate) INDEX_DAMAGED = "index-damaged";
+    /// The stored extent map of a segment was damaged.
+    pub(crate) EXTENT_MAP_DAMAGED = "extent-map-damaged";
+    /// A segment referred to a bulk file that is missing or truncated.
+    pub(crate) BULK_FILE_LOST = "bulk-file-lost";
+    /// A downloaded snapshot failed its checksums or could not be decoded.
+    pub SNAPSHOT_DAMAGED = "snapshot-damaged";
+    /// A download that reused local segments failed its checksums.
+    pub SNAPSHOT_REUSE_FAILED = "snapshot-reuse-failed";
+    /// Bulk files were kept because an extent map that may refer to them is damaged.
+    pub(crate) RECLAIM_MAP_DAMAGED = "reclaim-map-damaged";
+    /// A replica was removed before the pass that frees bulk files had read its maps.
+    pub(crate) RECLAIM_REPLICA_GONE = "reclaim-replica-gone";
+    /// Freeing bulk files waited for a replica that is being removed.
+    pub(crate) RECLAIM_AWAITS_RETIRING = "reclaim-awaits-retiring";
+    /// Bulk files of earlier incarnations were kept because a replica has lost its checkpoint.
+    pub(crate) RECLAIM_KEEPS_OLDER = "reclaim-keeps-older";
+    /// Freeing the space of a bulk file failed.
+    pub(crate) RECLAIM_FAILED = "reclaim-failed";
+    /// A lagging follower left the ISR early because its disk is full.
+    pub(crate) FULL_FOLLOWER_REMOVED = "full-follower-removed";
+    /// The first response on a new connection was delayed because of its client's debt.
+    pub(crate) QUOTA_RESPONSE_HELD = "quota-response-held";
+    /// A fetch returned nothing because of its client's debt.
+    pub(crate) QUOTA_FETCH_EMPTIED = "quota-fetch-emptied";
+    /// A connection was closed because its user was deleted.
+    pub(crate) DELETED_USER_DISCONNECTED = "deleted-user-disconnected";
+}

@@ -42,6 +42,8 @@ pub mod compacted;
 mod connections;
 mod consumer;
 mod coordinator;
+#[doc(hidden)]
+pub mod coverage;
 mod decode;
 mod deliver;
 mod fetch;
@@ -178,6 +180,12 @@ impl Client {
     /// Returns the positions that the group member has given up since the last call, because they were out of range.
     pub fn take_abandoned_positions(&mut self) -> BTreeMap<(String, i32), Offset> {
         self.group.as_mut().map(|group| std::mem::take(&mut group.abandoned_positions)).unwrap_or_default()
+    }
+
+    /// Moves the defensive branches that the client has reached to `reached`.
+    #[doc(hidden)]
+    pub fn take_reached(&mut self, reached: &mut coverage::Reached) {
+        reached.append(&mut self.transactions.reached);
     }
 
     /// Returns the number of pending calls.

@@ -40,6 +40,8 @@ mod config;
 mod connectors;
 mod convert;
 mod converter_settings;
+#[doc(hidden)]
+pub mod coverage;
 mod credentials;
 mod delivery;
 mod herder;

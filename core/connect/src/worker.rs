@@ -111,6 +111,14 @@ impl Worker {
         }
     }
 
+    /// Moves the defensive branches that the worker and its clients have reached to `reached`.
+    #[doc(hidden)]
+    pub fn take_reached(&mut self, reached: &mut client::coverage::Reached) {
+        if let Mode::Distributed(herder) = &mut self.mode {
+            herder.take_reached(reached);
+        }
+    }
+
     /// Returns whether a connection in [`WorkerEffect::Net`] belongs to the admin client, which `admin.*` configures.
     pub fn is_admin_connection(conn: u64) -> bool {
         conn < crate::link::CONN_IDS

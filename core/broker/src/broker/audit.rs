@@ -104,7 +104,7 @@ impl Write for Digest {
 /// Metadata comes from this broker's own image, which may lag behind the controller.
 #[derive(Clone, Copy, Debug)]
 pub struct Inspection<'a> {
-    broker: &'a Broker,
+    pub(super) broker: &'a Broker,
 }
 
 impl<'a> Inspection<'a> {

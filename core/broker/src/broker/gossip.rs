@@ -42,7 +42,7 @@ impl Broker {
         let (now, status) = (self.now.mono, self.own_status());
         // A follower without disk space cannot catch up, so writes that need it should fail without delay.
         for node in self.cluster.peers.with_full_disk() {
-            self.replicas.remove_from_isr_if_lagging(node);
+            self.replicas.remove_from_isr_if_lagging(node, out);
         }
         self.cluster.announce(None, &status, &self.replicas, &self.config);
         self.cluster.report_high_watermarks(&self.replicas, &self.config);

@@ -74,6 +74,7 @@ mod settle;
 mod status;
 mod storage;
 mod view;
+mod work;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -88,6 +89,7 @@ pub use audit::{Audit, Cleanup, DiskUsage, GroupAudit, Inspection};
 pub use check::BeforeStep;
 pub use metrics::{ConsumerLag, Metrics, MetricsScan, TopicMetrics};
 pub use status::{GroupStatus, Status};
+pub use work::{ReplicaVersions, Work};
 
 #[doc(hidden)]
 pub use self::{audit::DiskUsage as Space, check::BeforeStep as Before};

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use super::Broker;
 use crate::controller::command::{Command, RegisterListeners};
+use crate::coverage;
 use crate::effect::{Effect, Effects};
+use crate::event::Event;
 use crate::halt::Halt;
 use crate::id::ConnId;
 use crate::level::FeatureLevel;
@@ -89,6 +91,7 @@ impl Broker {
             && !self.config.mutants.planted(Mutant::DeletedUserServed)
         {
             self.connections.close(conn, "the user was deleted", out);
+            out.event(Event::Sometimes(coverage::DELETED_USER_DISCONNECTED));
         }
     }
 }

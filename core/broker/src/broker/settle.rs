@@ -372,7 +372,7 @@ impl Broker {
         let files = &mut self.storage.files;
         let of_formation = self.cluster.disk_commands(files).into_iter();
         let mut commands: Vec<_> = of_formation.map(|(tag, command)| (Owner::Formation(tag), command)).collect();
-        let of_groups = self.replicas.disk_commands(&self.config, free_space, files).into_iter();
+        let of_groups = self.replicas.disk_commands(&self.config, free_space, files, out).into_iter();
         commands.extend(of_groups.map(|(group, part, tag, command)| (Owner::Group(group, part, tag), command)));
         if let Some(journal) = &mut self.storage.journal {
             let mut wanted = Vec::new();

@@ -127,6 +127,11 @@ impl Storage {
         }
     }
 
+    /// For checks: the owner of an operation in flight.
+    pub(super) fn owner_of(&self, op: OpId) -> Option<Owner> {
+        self.operations.get(&op).copied()
+    }
+
     /// Returns the number of operations in flight for a Raft group.
     pub(super) fn outstanding(&self, group: RaftGroupId) -> u64 {
         let of_group = |owner: &&Owner| matches!(owner, Owner::Group(of, ..) if *of == group);

@@ -27,6 +27,7 @@ use super::plan::{AbortScan, Goal, ReadError, ReadId};
 use super::segment::{Appended, Segment};
 use super::{Condition, Log};
 use crate::compute::{Job, Output};
+use crate::coverage;
 use crate::disk::{DiskCommand, DiskError, DiskResult};
 use crate::id::{FileId, FileIds, FileKind, Offset};
 use crate::kafka::batch::{Check, Damage, Header, LastOffsets, Survivors, views};
@@ -199,6 +200,7 @@ impl Log {
     pub(super) fn abandon_compaction(&mut self) {
         if let Some(compaction) = &mut self.compaction {
             compaction.abandoned = true;
+            self.reached.insert(coverage::COMPACTION_ABANDONED);
             self.finish_if_abandoned();
         }
     }
@@ -234,6 +236,7 @@ impl Log {
         };
         if compaction.abandoned {
             // Ignore the result, because the input files may have been replaced.
+            self.reached.insert(coverage::COMPACTION_JOB_OUTDATED);
             compaction.step = Step::Next;
             return self.finish_if_abandoned();
         }
@@ -290,6 +293,7 @@ impl Log {
 
     /// Reports the current input as damaged and aborts the compaction.
     fn report_input_damage(&mut self, damage: impl std::fmt::Display) {
+        self.reached.insert(coverage::COMPACTION_INPUT_DAMAGED);
         let file = self.input().and_then(|segment| segment.file);
         if let Some(file) = file {
             self.record_damage(file, &ReadError::Damaged { file, what: damage.to_string() });
@@ -364,7 +368,10 @@ impl Log {
         compaction.step = Step::Next;
         match aborted {
             Some(aborted) => compaction.transactions.start_input(aborted),
-            None => self.abandon_compaction(),
+            None => {
+                self.reached.insert(coverage::COMPACTION_ABORTS_UNREADABLE);
+                self.abandon_compaction();
+            }
         }
     }
 

@@ -16,6 +16,7 @@ use super::op::{Op, bytes_of};
 use super::plan::ReadError;
 use super::segment::{Companion, Segment};
 use super::{Condition, Log};
+use crate::coverage;
 use crate::disk::{DiskCommand, DiskError, DiskResult};
 use crate::id::{FileId, FileKind, Offset};
 use crate::limits::SCRUB_BYTES;
@@ -132,11 +133,15 @@ impl Log {
     /// Records `file` as damaged if `error` is a failed or corrupt read.
     pub(super) fn record_damage(&mut self, file: FileId, error: &ReadError) {
         let what = match error {
-            ReadError::OutOfRange => return,
+            ReadError::OutOfRange => {
+                self.reached.insert(coverage::READ_OVERTAKEN);
+                return;
+            }
             ReadError::Damaged { file: _, what } => what.clone(),
             ReadError::Disk(DiskError::Missing) => "the file is missing".to_owned(),
             ReadError::Disk(error) => format!("read failed: {error:?}"),
         };
+        self.reached.insert(coverage::READ_DAMAGED);
         // Damage to a file that is no longer part of the log does not matter.
         if self.condition != Condition::Failed && self.files().any(|own| own == file) {
             self.damaged.insert(file, what);

@@ -8,6 +8,7 @@ use super::Log;
 use super::extent_map::{Extents, MapContent, MappedRead, StoredExtents};
 use super::op::bytes_of;
 use super::plan::ReadError;
+use crate::coverage;
 use crate::disk::{DiskCommand, DiskError, DiskResult, FileRange};
 
 #[derive(Debug)]
@@ -65,6 +66,9 @@ impl Log {
         let file = stored.range.file;
         let damaged = || ReadError::Damaged { file, what: "the extent map has a checksum or length mismatch".into() };
         let decoded = result.map_err(ReadError::Disk).and_then(|it| stored.decode(&bytes_of(it)).ok_or_else(damaged));
+        if decoded.is_err() {
+            self.reached.insert(coverage::EXTENT_MAP_DAMAGED);
+        }
         decoded.inspect_err(|error| self.record_damage(file, error)).ok()
     }
 }

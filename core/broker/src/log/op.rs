@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::Log;
 use super::extent_map::StoredExtents;
 use super::plan::ReadId;
 use crate::disk::DiskOutput;
@@ -32,6 +33,24 @@ pub(super) enum Op {
     CompactionRead { file: FileId },
     CompactionAllocate { len: u64 },
     CompactionWrite,
+}
+
+impl Log {
+    /// For checks: describes what the command with this tag is for.
+    pub(crate) fn purpose_of(&self, tag: u64) -> Option<&'static str> {
+        Some(match self.ops.get(&tag)? {
+            Op::AllocateSegment { .. } | Op::WriteSegment { .. } | Op::Trim => "appended batches",
+            Op::AllocateIndex | Op::WriteIndex => "a sealed segment",
+            Op::Sync { .. } | Op::AllocateState | Op::WriteState => "a checkpoint",
+            Op::ReadState => "recovery",
+            Op::Remove | Op::Mark => "cleanup",
+            Op::Read { id, .. } => self.reads.purpose(*id),
+            Op::Copy { .. } => "a follower's snapshot",
+            Op::ReadMap { .. } => "freeing bulk files",
+            Op::Scrub { .. } => "a scrub",
+            Op::CompactionRead { .. } | Op::CompactionAllocate { .. } | Op::CompactionWrite => "compaction",
+        })
+    }
 }
 
 /// Returns the bytes of a completed read. Panics on any other output, which means that the host mixed up commands.

@@ -13,6 +13,7 @@ use super::op::{Op, bytes_of};
 use super::plan::{BatchRange, Fetch, Goal, Need, Outcome, Purpose, ReadError, ReadId};
 use super::segment::{Companion, Entry, Index, IndexFile, Segment, decode_index, floor};
 use super::{Done, Log};
+use crate::coverage;
 use crate::disk::{DiskCommand, DiskResult};
 use crate::id::{FileId, Offset};
 use crate::kafka::batch::{Check, Damage, HEADER_BYTES, Header, views};
@@ -51,6 +52,16 @@ struct Pending {
 }
 
 impl Reads {
+    /// Describes what a pending read is for.
+    pub(super) fn purpose(&self, id: ReadId) -> &'static str {
+        match self.pending.get(&id).map(|pending| &pending.goal) {
+            Some(Goal::Fetch(_)) | None => "a fetch",
+            Some(Goal::Committed(_)) => "a read_committed fetch",
+            Some(Goal::Find(_)) => "a search by timestamp",
+            Some(Goal::Aborted(_)) => "the aborted transactions of a compaction",
+        }
+    }
+
     pub(super) fn is_reading(&self, file: FileId) -> bool {
         self.outstanding.contains_key(&file)
     }
@@ -148,6 +159,12 @@ impl Log {
     pub(super) fn read_done(&mut self, id: ReadId, file: FileId, result: DiskResult) -> Option<Done> {
         self.reads.release(file);
         let Pending { mut goal, need } = self.reads.pending.remove(&id).expect("a completed read was pending");
+        if self.obsolete.contains(&file) || self.removable.contains(&file) {
+            self.reached.insert(coverage::READ_OF_DROPPED_SEGMENT);
+        }
+        if matches!(&goal, Goal::Committed(read) if read.replacements != self.replacements) {
+            self.reached.insert(coverage::COMMITTED_READ_RESTARTED);
+        }
         let outcome = match result {
             Ok(output) => self.advance(&mut goal, &need, bytes_of(output)),
             Err(error) => Outcome::Failed(ReadError::Disk(error)),
@@ -193,7 +210,10 @@ impl Log {
                         Goal::Aborted(scan) => self.scan_aborted(scan).map_or_else(Outcome::Need, Outcome::Aborted),
                     }
                 }
-                Err(what) => need.damaged(what),
+                Err(what) => {
+                    self.reached.insert(coverage::INDEX_DAMAGED);
+                    need.damaged(what)
+                }
             },
             Purpose::Batches(range) => match goal {
                 Goal::Fetch(fetch) => self.take_batches(fetch, need, range, &bytes),

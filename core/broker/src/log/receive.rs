@@ -186,6 +186,8 @@ pub struct SnapshotReceiver {
     pinned: BTreeSet<FileId>,
     /// Set when a transfer that reused local data fails. Later attempts fetch everything.
     distrust: bool,
+    /// Whether the transfer was aborted because data failed its verification.
+    found_damage: bool,
     copied: u64,
     total: u64,
     segments: bool,
@@ -224,6 +226,7 @@ impl SnapshotReceiver {
             discards: Vec::new(),
             pinned: BTreeSet::new(),
             distrust: false,
+            found_damage: false,
             copied: 0,
             total: 0,
             segments: false,
@@ -272,6 +275,7 @@ impl SnapshotReceiver {
         self.discards.extend(std::mem::take(&mut self.items).iter().map(|item| item.file));
         self.discards.extend(std::mem::take(&mut self.salvage).values().map(|item| item.file));
         self.stage = Stage::Failed(reason);
+        self.found_damage = false;
     }
 
     #[doc(hidden)]
@@ -313,6 +317,11 @@ impl SnapshotReceiver {
     /// Returns whether a transfer that reused local data failed verification. If so, later attempts fetch everything.
     pub fn distrusts(&self) -> bool {
         self.distrust
+    }
+
+    /// Returns whether the transfer was aborted because data failed its verification.
+    pub(crate) fn has_found_damage(&self) -> bool {
+        self.found_damage
     }
 
     /// Returns the state of the transfer.
@@ -474,6 +483,7 @@ impl SnapshotReceiver {
                             // `plan` failed before it pinned these files, so they must not be unpinned.
                             self.pinned.clear();
                             self.abort(reason, local);
+                            self.found_damage = true;
                         }
                         return;
                     }
@@ -625,6 +635,7 @@ impl SnapshotReceiver {
     fn fail(&mut self, reason: &'static str, local: &mut Log) {
         self.distrust = self.reused;
         self.abort(reason, local);
+        self.found_damage = true;
     }
 
     /// Builds the local state blob, with local file ids, after all files are synced.

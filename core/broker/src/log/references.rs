@@ -12,6 +12,7 @@ use super::extent_map::{ExtentMap, Extents, StoredExtents};
 use super::op::Op;
 use super::plan::ReadError;
 use super::segment::Segment;
+use crate::coverage;
 use crate::disk::{DiskCommand, DiskResult, FileRange};
 use crate::id::{FileId, FileKind};
 
@@ -99,6 +100,7 @@ impl Log {
 
     /// Records a segment as damaged because of a bulk file that it refers to.
     pub(crate) fn record_lost_bulk_file(&mut self, segment: FileId, bulk: FileId) {
+        self.reached.insert(coverage::BULK_FILE_LOST);
         let what = format!("{bulk}, which holds some of its batches, is missing or truncated");
         self.record_damage(segment, &ReadError::Damaged { file: segment, what });
     }

@@ -10,6 +10,7 @@ use super::extent_map::{Extents, MapContent, StoredExtents};
 use super::op::{Op, bytes_of};
 use super::segment::{Companion, Index, encode_index};
 use super::{Condition, Done, Log};
+use crate::coverage;
 use crate::disk::{DiskCommand, DiskError, DiskResult, FileRange};
 use crate::id::{FileId, FileIds, FileKind, Offset};
 use crate::mutants::Mutant;
@@ -101,6 +102,7 @@ impl Log {
             return Vec::new();
         }
         if self.stale.remove(&tag) {
+            self.reached.insert(coverage::OPERATION_OUTLIVED_LOG);
             return self.stale_done(op, result);
         }
         match op {

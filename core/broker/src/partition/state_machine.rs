@@ -82,6 +82,7 @@ impl Outcome {
         match self {
             Self::Produced(Ok(info)) if info.duplicate => Some(coverage::DUPLICATE_ANSWERED),
             Self::Produced(Err(ErrorCode::OutOfOrderSequenceNumber)) => Some(coverage::SEQUENCE_GAP),
+            Self::Produced(Err(ErrorCode::ConcurrentTransactions)) => Some(coverage::TXN_BATCH_OUTDATED),
             Self::Produced(Ok(_) | Err(_))
             | Self::Nothing
             | Self::Command(..)

@@ -41,6 +41,12 @@ pub(crate) struct LogJob {
     number: u64,
 }
 
+impl LogJob {
+    pub(crate) fn group(self) -> RaftGroupId {
+        self.group
+    }
+}
+
 /// The broker's compaction queue.
 #[derive(Default, Debug)]
 pub(super) struct Compactions {

@@ -192,6 +192,7 @@ impl Reclaimer {
             }
             Err(error) => {
                 self.candidates.insert(id);
+                out.event(Event::Sometimes(coverage::RECLAIM_FAILED));
                 let reason = format!("{error:?}").replace(&id.name(), "a bulk file");
                 self.warn(format!("failed to free unused disk space: {reason}"), out);
             }
@@ -236,6 +237,9 @@ impl Replicas {
             self.keeps_unreferenced_files() && !cx.config.mutants.planted(Mutant::DiscardIgnoresLostReplicas);
         let is_kept = |file: &FileId| keeps_older && !cx.files.has_minted(*file);
         let reclaimer = &mut self.reclaimer;
+        if reclaimer.candidates.first().is_some_and(is_kept) {
+            cx.out.event(Event::Sometimes(coverage::RECLAIM_KEEPS_OLDER));
+        }
         if reclaimer.lacks_space && reclaimer.candidates.first().is_some_and(is_kept) {
             reclaimer.warn_of_kept_files("a replica whose journal entries or state file are damaged", cx.out);
         }
@@ -278,14 +282,18 @@ impl Replicas {
                 }
                 // The map is damaged. Its files become candidates again when the segment is repaired or deleted.
                 Some(Poll::Ready(None)) => {
+                    out.event(Event::Sometimes(coverage::RECLAIM_MAP_DAMAGED));
                     self.reclaimer.pass.retain(|file, _| !files.contains(file));
                     let owner = format!("{}, whose extent map is damaged,", self.name_of(group));
                     self.reclaimer.warn_of_kept_files(&owner, out);
                 }
-                None => {}
+                None => out.event(Event::Sometimes(coverage::RECLAIM_REPLICA_GONE)),
             }
             self.reclaimer.unread.pop();
             self.reclaimer.listed.take_if(|_| self.reclaimer.unread.is_empty());
+        }
+        if !self.retiring.is_empty() && !self.reclaimer.pass.is_empty() {
+            out.event(Event::Sometimes(coverage::RECLAIM_AWAITS_RETIRING));
         }
         // The ranges of a retiring replica are not marked, but it may have reads in flight, or return after a crash.
         if self.reclaimer.in_flight.is_some() || !self.retiring.is_empty() {

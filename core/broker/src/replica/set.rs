@@ -23,6 +23,7 @@ use crate::config::Config;
 use crate::controller::image::Image;
 use crate::coverage;
 use crate::disk::DiskCommand;
+use crate::effect::Effects;
 use crate::event::Event;
 use crate::id::{FileId, FileIds, NodeId, RaftGroupId};
 use crate::journal::Ticket;
@@ -308,6 +309,7 @@ impl Replicas {
         config: &Config,
         free_space: Option<u64>,
         files: &mut FileIds,
+        out: &mut Effects,
     ) -> Vec<GroupCommand> {
         let mut commands = Vec::new();
         let mut wanted = Vec::new();
@@ -327,6 +329,9 @@ impl Replicas {
             };
             log.set_free_space(free_space.unwrap_or(u64::MAX));
             log.commands(files, &mut wanted);
+            while let Some(point) = log.take_reached() {
+                out.event(Event::Sometimes(point));
+            }
             // Do this after `commands`, which discards the unwritten data of expired segments.
             log.evict_tail(tail_bytes);
             self.reclaimer.add_candidates(log.take_freed_bulk_files(), false);

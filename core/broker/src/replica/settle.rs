@@ -3,7 +3,9 @@
 
 use super::{Cx, Replicas};
 use crate::config::Config;
+use crate::coverage;
 use crate::disk::DiskResult;
+use crate::effect::Effects;
 use crate::event::Event;
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId, Term};
 use crate::journal::Ticket;
@@ -112,10 +114,11 @@ impl Replicas {
     }
 
     /// Removes a broker from the ISR of the Raft groups in which it lags, without waiting for the lag limit.
-    pub(crate) fn remove_from_isr_if_lagging(&mut self, node: NodeId) {
+    pub(crate) fn remove_from_isr_if_lagging(&mut self, node: NodeId, out: &mut Effects) {
         // A quiescent group is in `ticking` briefly after disk work. Its followers have the whole log.
         for group in self.ticking.iter().filter(|group| !self.quiescence.leads(**group)) {
             if let Some(replica) = self.running.get_mut(group).filter(|replica| replica.raft.is_lagging(node)) {
+                out.event(Event::Sometimes(coverage::FULL_FOLLOWER_REMOVED));
                 replica.raft.remove_from_isr(node);
                 self.follower_lag.update(&replica.raft);
             }

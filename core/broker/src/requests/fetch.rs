@@ -358,6 +358,7 @@ impl Handler for Fetches {
                 self.progress(cx, key);
             }
             Outcome::PartitionGone => {
+                cx.out.event(Event::Sometimes(coverage::FETCH_PARTITION_GONE));
                 (part.state, part.error) = (State::Done, ErrorCode::UnknownTopicOrPartition);
                 self.progress(cx, key);
             }

@@ -16,6 +16,8 @@ use super::transactions::{partition_result, topic_result};
 use super::unsupported::build;
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
 use crate::coordinator::sequence::TxnSequence;
+use crate::coverage;
+use crate::event::Event;
 use crate::id::{Index, NodeId, ProducerId, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::Marker;
@@ -102,6 +104,7 @@ impl Markers {
         let sequence = TxnSequence { coordinator, index };
         let response = message.with(TxnBody::MarkerApplied { sequence: index });
         if producers.has_ended(producer, sequence) {
+            cx.out.event(Event::Sometimes(coverage::MARKER_REPEATED));
             cx.actions.push(Action::Send { to: from, message: response });
         } else if self.in_flight.insert((partition, producer, index)) {
             self.proposed.insert(key, (from, response));
@@ -161,6 +164,8 @@ impl Handler for Markers {
         if matches!(outcome, Outcome::TransactionApplied(_)) {
             self.metadata_changed(cx);
             cx.actions.push(Action::Send { to, message });
+        } else {
+            cx.out.event(Event::Sometimes(coverage::MARKER_LOST));
         }
     }
 

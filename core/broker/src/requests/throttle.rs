@@ -159,6 +159,7 @@ pub(super) fn charge_produce(cx: &mut Cx<'_>, caller: &Caller, bytes: u32, timeo
         if let Some(mute) = cx.buckets.mutes.get_mut(&caller.conn) {
             mute.responses_from = Some(now + excess.min(half_timeout).min(LONG_DEBT));
             cx.connections.hold_responses(caller.conn);
+            cx.out.event(Event::Sometimes(coverage::QUOTA_RESPONSE_HELD));
         }
     }
 }
@@ -169,6 +170,7 @@ pub(super) fn limit_fetch(cx: &mut Cx<'_>, caller: &Caller, request: &mut FetchR
     request.max_bytes = request.max_bytes.min(key.rate.try_into().unwrap_or(i32::MAX));
     if cx.buckets.take(key, 0, cx.now.mono) > LONG_DEBT {
         request.topics.clear();
+        cx.out.event(Event::Sometimes(coverage::QUOTA_FETCH_EMPTIED));
     }
 }
 

@@ -11,6 +11,8 @@ use super::coordinator::partition_of;
 use super::resend::Resend;
 use crate::controller::command::TopicKind;
 use crate::coordinator::sequence::TxnSequence;
+use crate::coverage;
+use crate::event::Event;
 use crate::id::{Index, ProducerId, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::mutants::Mutant;
@@ -111,7 +113,9 @@ impl<T> Verifications<T> {
     pub(super) fn receive(&mut self, cx: &mut Cx<'_>, message: &TxnMessage) -> Verified<T> {
         let (writer, coordinator) = ((message.partition, message.producer), message.coordinator);
         let TxnBody::Verified { call, result } = message.body else { return Vec::new() };
-        if self.queues.get(&writer).is_none_or(|queue| queue.call.id != call) {
+        let Some(queue) = self.queues.get(&writer) else { return Vec::new() };
+        if queue.call.id != call {
+            cx.out.event(Event::Sometimes(coverage::VERIFICATION_STALE));
             return Vec::new();
         }
         let result = match result {
@@ -131,6 +135,7 @@ impl<T> Verifications<T> {
             if queue.call.until <= cx.now.mono {
                 queue.call.covers = queue.writes.len();
                 expired.push(*writer);
+                cx.out.event(Event::Sometimes(coverage::VERIFICATION_TIMED_OUT));
             } else {
                 queue.send(cx, *writer);
             }

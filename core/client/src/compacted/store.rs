@@ -23,6 +23,7 @@ use tidelog_protocol::time::{Duration, Instant};
 use super::notice::{Notices, Problem};
 use super::table::{End, Table, Ticket};
 use super::topic::TableError;
+use crate::coverage::{self, Reached};
 use crate::link::Link;
 use crate::{CallId, Failure, Operation, Outcome, Record, TransactionConfig};
 
@@ -83,6 +84,8 @@ pub struct Store {
     demand: Demand,
     rng: Rng,
     problem: Problem,
+    /// The defensive branches that the store has reached.
+    pub reached: Reached,
 }
 
 impl Store {
@@ -101,6 +104,7 @@ impl Store {
             demand: Demand::None,
             rng,
             problem: Problem::default(),
+            reached: Reached::new(),
         }
     }
 
@@ -184,8 +188,10 @@ impl Store {
         if let Phase::Reading(ticket, deadline) = self.phase {
             if self.table.has_reached(ticket) {
                 self.phase = Phase::Deciding;
+                self.reached.extend(self.in_doubt.map(|_| coverage::STORE_WRITE_NOT_FOUND));
                 written = written.or(self.in_doubt.take().map(|_| Written::Aborted));
             } else if deadline <= now {
+                self.reached.insert(coverage::STORE_READ_TIMED_OUT);
                 self.back_off(now);
             }
         }
@@ -218,7 +224,10 @@ impl Store {
             (Phase::Committing(own), Ok(_)) if *own == call && self.in_doubt.is_some() => {
                 self.phase = Phase::ReadingBack
             }
-            (Phase::Committing(own), _) if *own == call => self.back_off(now),
+            (Phase::Committing(own), _) if *own == call => {
+                self.reached.insert(coverage::STORE_COMMIT_FAILED);
+                self.back_off(now);
+            }
             _ => {}
         }
         None
@@ -249,7 +258,11 @@ impl Store {
                 self.problem.report(format!("cannot write to topic {}: {failure}", self.table.name()), out);
                 Some(Written::Aborted)
             }
-            _ => Some(Written::Aborted),
+            (Ok(_), _) => {
+                self.reached.insert(coverage::STORE_WRITE_OVERTAKEN);
+                Some(Written::Aborted)
+            }
+            (Err(_), _) => Some(Written::Aborted),
         };
         if written.is_some() {
             // The next writer aborts the transaction, or else its timeout does.

@@ -16,6 +16,7 @@ use super::api::{
     TransactionProtocol,
 };
 use super::connections::{Channel, Connections, Lost};
+use super::coverage::{self, Reached};
 use super::metadata::Metadata;
 use super::producer::{Completion, Identity, Producer, TopicPartition};
 use coordinators::Coordinators;
@@ -81,6 +82,7 @@ pub(super) struct Transactions {
     /// The request in flight, unless its result no longer matters.
     awaited: Option<Request>,
     coordinators: Coordinators,
+    pub(super) reached: Reached,
 }
 
 impl Transactions {
@@ -96,6 +98,7 @@ impl Transactions {
             call: None,
             awaited: None,
             coordinators: Coordinators::new(config),
+            reached: Reached::new(),
         }
     }
 
@@ -302,12 +305,14 @@ impl Transactions {
         if !offsets_are_late && self.call.is_none_or(|(_, deadline)| now < deadline) {
             return;
         }
+        self.reached.insert(coverage::TRANSACTION_TIMED_OUT);
         let why = match self.coordinators.last_error() {
             Some((_, message)) => format!("timed out waiting for the coordinator; last error: {message}"),
             None => "timed out waiting for the coordinator".to_owned(),
         };
         if let (State::Committing { in_doubt }, Some(Request::EndTxn { .. })) = (&mut self.state, self.awaited.take()) {
             *in_doubt = true;
+            self.reached.insert(coverage::COMMIT_IN_DOUBT);
         }
         match self.state {
             State::Open | State::Committing { in_doubt: false } => self.fail_transaction(why, producer, done),
@@ -338,7 +343,10 @@ impl Transactions {
         (producer, metadata): (&mut Producer, &mut Metadata),
         done: &mut Vec<Completion>,
     ) {
-        let Some(request) = self.awaited.take() else { return self.coordinators.on_finished() };
+        let Some(request) = self.awaited.take() else {
+            self.reached.insert(coverage::TRANSACTION_RESULT_IGNORED);
+            return self.coordinators.on_finished();
+        };
         match requests::interpret(result, self.protocol) {
             Reply::Done(identity) => {
                 self.coordinators.on_finished();
@@ -349,6 +357,7 @@ impl Transactions {
                 if let (State::Committing { in_doubt }, Request::EndTxn { .. }) = (&mut self.state, &request) {
                     // A deposed coordinator returns an error for a decision that its successor may carry out.
                     *in_doubt |= error != ErrorCode::ConcurrentTransactions;
+                    self.reached.extend(in_doubt.then_some(coverage::COMMIT_IN_DOUBT));
                 }
                 if error == ErrorCode::UnknownTopicOrPartition {
                     metadata.mark_stale();
@@ -371,6 +380,7 @@ impl Transactions {
             }
             Request::EndTxn { .. } if self.state == (State::Aborting { needs_epoch: true }) => {
                 self.state = State::BumpingEpoch;
+                self.reached.insert(coverage::ABORT_BUMPS_EPOCH);
             }
             Request::EndTxn { .. } | Request::InitProducerId => self.complete_call(done),
         }
@@ -394,7 +404,10 @@ impl Transactions {
                 // That code would classify the failure as abortable.
                 let error = if error == ErrorCode::TransactionAbortable { ErrorCode::InvalidTxnState } else { error };
                 let failure = match self.state {
-                    State::Committing { in_doubt: true } => Failure::unknown(&message),
+                    State::Committing { in_doubt: true } => {
+                        self.reached.insert(coverage::COMMIT_UNKNOWN);
+                        Failure::unknown(&message)
+                    }
                     _ => Failure::definite(error, &message),
                 };
                 self.fail_writes(error, &message, producer, done);

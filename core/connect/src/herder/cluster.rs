@@ -11,6 +11,7 @@ use super::statuses::Statuses;
 use crate::TaskId;
 use crate::api::WorkerEffect;
 use crate::client::compacted::{Store, Table};
+use crate::client::coverage::Reached;
 use crate::cluster_config::ClusterConfig;
 use crate::connectors::{Connector, Connectors};
 use crate::link::Link;
@@ -30,6 +31,7 @@ pub(super) struct Cluster {
     pub(super) committer: Committer,
     pub(super) statuses: Statuses,
     pub(super) members: Members,
+    pub(super) reached: Reached,
 }
 
 impl Cluster {
@@ -50,6 +52,7 @@ impl Cluster {
             statuses: Statuses::new(&config.statuses, &mut links),
             members: Members::new(config, &own, &mut links),
             links,
+            reached: Reached::new(),
         }
     }
 

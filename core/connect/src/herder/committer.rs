@@ -11,7 +11,9 @@ use super::records::worker_transactional_id;
 use crate::TaskId;
 use crate::api::WorkerEffect;
 use crate::client::compacted::{End, Problem, RETRY, Table, Ticket, is_fencing};
+use crate::client::coverage::Reached;
 use crate::client::{CallId, Failure, Operation, Outcome, Record, TransactionConfig};
+use crate::coverage;
 use crate::kafka::ErrorCode;
 use crate::link::Link;
 use crate::time::{Duration, Instant};
@@ -70,6 +72,7 @@ pub(super) struct Committer {
     queue: VecDeque<Commit>,
     in_flight: usize,
     problem: Problem,
+    pub(super) reached: Reached,
 }
 
 /// The commits that have ended. An error means that the brokers do not accept the offsets.
@@ -78,7 +81,16 @@ pub(super) type Finished = Vec<(Commit, Result<(), String>)>;
 impl Committer {
     pub(super) fn new(group: &str, links: &mut Links) -> Self {
         let (link, group, phase) = (links.open("offsets-writer"), group.to_owned(), Phase::Uninitialized(Instant(0)));
-        Self { link, group, member: None, phase, queue: VecDeque::new(), in_flight: 0, problem: Problem::default() }
+        Self {
+            link,
+            group,
+            member: None,
+            phase,
+            queue: VecDeque::new(),
+            in_flight: 0,
+            problem: Problem::default(),
+            reached: Reached::new(),
+        }
     }
 
     /// Queues a commit. The task must have no other.
@@ -130,7 +142,11 @@ impl Committer {
             self.phase = Phase::Ready;
         }
         if self.deadline().is_some_and(|at| at <= now) {
+            let queued = self.queue.len();
             self.queue.retain(|commit| holds(&commit.task, commit.epoch));
+            if self.queue.len() < queued {
+                self.reached.insert(coverage::OFFSETS_OF_FORMER_OWNER);
+            }
             match (&self.phase, &self.member) {
                 (Phase::Ready, _) => self.commit(now),
                 (_, Some(member)) => {
@@ -186,6 +202,7 @@ impl Committer {
             }
             _ => return,
         }
+        self.reached.insert(coverage::OFFSETS_COMMIT_FAILED);
         // An idle transactional id expires, which is no problem.
         if !is_fencing(error) && error != ErrorCode::InvalidProducerIdMapping {
             self.problem.report(format!("cannot commit source offsets: {failure}"), out);

@@ -12,9 +12,11 @@ use super::records::{Assignment, AssignmentState, Assignments};
 use crate::TaskId;
 use crate::api::WorkerEffect;
 use crate::client::compacted::Problem;
+use crate::client::coverage::Reached;
 use crate::client::{CallId, Failure, Operation};
 use crate::cluster_config::ClusterConfig;
 use crate::connectors::Connectors;
+use crate::coverage;
 use crate::kafka::ErrorCode;
 use crate::link::Link;
 use crate::mutants::{Mutant, Mutants};
@@ -49,6 +51,7 @@ pub(super) struct Leader {
     balanced: Option<i32>,
     has_changes: bool,
     problem: Problem,
+    pub(super) reached: Reached,
 }
 
 impl Leader {
@@ -66,6 +69,7 @@ impl Leader {
             balanced: None,
             has_changes: false,
             problem: Problem::default(),
+            reached: Reached::new(),
         }
     }
 
@@ -92,6 +96,7 @@ impl Leader {
                     let why = failure.err().map(|failure| failure.to_string()).unwrap_or_default();
                     self.problem.report(format!("cannot fence the former owner of a source task: {why}"), out);
                     self.retry_at = Some(now + FENCE_RETRY);
+                    self.reached.insert(coverage::FENCING_FAILED);
                 }
             }
         }

@@ -26,8 +26,10 @@ mod writes;
 use std::sync::Arc;
 
 use crate::api::{RestRequest, RestResponse, WorkerEffect};
+use crate::client::coverage::Reached;
 use crate::cluster_config::ClusterConfig;
 use crate::connectors::{Change, Connectors, TargetState};
+use crate::coverage;
 use crate::offset_admin::{OffsetRequest, SourceChange};
 use crate::rest::{self, Reply, Tasks};
 use crate::time::{Duration, Instant, Now};
@@ -132,6 +134,15 @@ impl Herder {
     /// Returns the state of a task if it is assigned to this worker.
     pub(crate) fn own_state(&self, task: &TaskId, connectors: &Connectors) -> Option<&'static str> {
         self.cluster.held(task).map(|_| self.tasks(Instant(0), connectors).report(task).state)
+    }
+
+    pub(crate) fn take_reached(&mut self, reached: &mut Reached) {
+        let Cluster { store, committer, reached: own, .. } = &mut self.cluster;
+        store.link.client.take_reached(reached);
+        committer.link.client.take_reached(reached);
+        let parts =
+            [own, &mut store.reached, &mut committer.reached, &mut self.leader.reached, &mut self.owner.reached];
+        parts.into_iter().for_each(|part| reached.append(part));
     }
 
     /// Returns what the worker is waiting for, or `None` once it has started.
@@ -365,6 +376,7 @@ impl Herder {
         self.owes_since = is_needed.then(|| self.owes_since.unwrap_or(now));
         if self.owes_since.is_some_and(|since| since + self.write_timeout() <= now) {
             self.owes_since = None;
+            self.cluster.reached.insert(coverage::WRITER_STEPPED_ASIDE);
             let obstacle = self.cluster.store.obstacle();
             out.push(WorkerEffect::Warning(format!(
                 "leaving the group for a while, so that others can take over: {obstacle}"

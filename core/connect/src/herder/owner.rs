@@ -11,7 +11,9 @@ use super::resolver::Resolver;
 use super::source_offsets::Read;
 use crate::api::WorkerEffect;
 use crate::client::compacted::{End, Ticket};
+use crate::client::coverage::Reached;
 use crate::connectors::{Connector, Connectors, TargetState, TaskReport};
+use crate::coverage;
 use crate::mutants::Mutant;
 use crate::offsets::topic::StoredOffsets;
 use crate::task::{ExactlyOnce, Ownership};
@@ -62,6 +64,7 @@ pub(super) struct Owner {
     is_suspended: bool,
     /// Whether all tasks must stop, because the worker is about to leave the group.
     pub(super) is_draining: bool,
+    pub(super) reached: Reached,
 }
 
 impl Owner {
@@ -145,7 +148,10 @@ impl Owner {
         }
         let is_suspended = self.lease <= now && cluster.members.own_id().is_some() && connectors.has_live_tasks();
         match (std::mem::replace(&mut self.is_suspended, is_suspended), is_suspended) {
-            (false, true) => out.push(WorkerEffect::Warning(format!("all tasks are suspended, because {SUSPENDED}"))),
+            (false, true) => {
+                self.reached.insert(coverage::LEASE_EXPIRED);
+                out.push(WorkerEffect::Warning(format!("all tasks are suspended, because {SUSPENDED}")));
+            }
             (true, false) if now < self.lease => out.push(WorkerEffect::Note("the tasks continue".to_owned())),
             _ => {}
         }
@@ -205,6 +211,7 @@ impl Owner {
     /// Writes the state of a task again if another worker has overwritten it.
     pub(super) fn repair_status(&self, now: Instant, task: &TaskId, cluster: &mut Cluster, connectors: &Connectors) {
         if self.owned.get(task).is_some_and(|owned| cluster.statuses.task(task, owned.epoch).is_none()) {
+            cluster.reached.insert(coverage::STATUS_REPAIRED);
             self.publish(now, task, cluster, connectors);
         }
     }
@@ -237,7 +244,10 @@ impl Owner {
             let Some(epoch) = self.owned.get(&task).map(|owned| owned.epoch) else { continue };
             let held = cluster.held(&task).filter(|it| it.epoch == epoch);
             // Otherwise the task is being stopped.
-            let Some(connector) = held.and_then(|it| self.wanted(&task, it, connectors)) else { continue };
+            let Some(connector) = held.and_then(|it| self.wanted(&task, it, connectors)) else {
+                self.reached.insert(coverage::CONFIRMATION_DROPPED);
+                continue;
+            };
             match confirmation.advance(&task, connector, (cluster, connectors), out) {
                 Ok(Some((topics, offsets))) => {
                     let message =

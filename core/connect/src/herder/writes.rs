@@ -12,6 +12,7 @@ use crate::TaskId;
 use crate::api::{RestResponse, WorkerEffect};
 use crate::client::compacted::{Demand, Written};
 use crate::connectors::{Change, Connectors};
+use crate::coverage;
 use crate::mutants::Mutant;
 use crate::time::{Duration, Instant};
 
@@ -78,6 +79,9 @@ impl Herder {
             assigns = self.cluster.members.confirmed_at().is_some_and(|at| since <= at);
             if !assigns && now < since + CONFIRM_WAIT {
                 return;
+            }
+            if !assigns {
+                self.cluster.reached.insert(coverage::LEADER_UNCONFIRMED);
             }
         }
         self.confirming_since = None;

@@ -56,7 +56,7 @@ enum Writes {
 pub(super) struct Attempt {
     pub(super) number: u32,
     pub(super) started_at: Instant,
-    link: Link,
+    pub(super) link: Link,
     /// The remaining prerequisites. The first one is in progress.
     prerequisites: Vec<Prerequisite>,
     /// The offsets to open the connector with, until it is launched.

@@ -29,7 +29,9 @@ use std::sync::Arc;
 use tidelog_spi::contract::{Class, ToConnector};
 
 use super::{SourceOffset, SourceOffsets, SourcePartition};
+use crate::client::coverage::Reached;
 use crate::client::{CallId, Operation};
+use crate::coverage;
 use crate::mutants::Mutant;
 use crate::time::{Duration, Instant, Now};
 pub(crate) use api::ExactlyOnce;
@@ -120,6 +122,7 @@ pub struct Task {
     goal: Goal,
     stop_deadline: Option<Instant>,
     alarm: Option<Instant>,
+    reached: Reached,
 }
 
 impl Task {
@@ -139,6 +142,16 @@ impl Task {
             goal: Goal::Run,
             stop_deadline: None,
             alarm: None,
+            reached: Reached::new(),
+        }
+    }
+
+    /// Moves the defensive branches that the task and its client have reached to `reached`.
+    #[doc(hidden)]
+    pub fn take_reached(&mut self, reached: &mut Reached) {
+        reached.append(&mut self.reached);
+        if let Phase::Active(attempt) = &mut self.phase {
+            attempt.link.client.take_reached(reached);
         }
     }
 
@@ -165,6 +178,7 @@ impl Task {
                 return self.suspend(now, input, out);
             }
             if lease.suspended_at.take().is_some() {
+                self.reached.extend(lease.deferred.first().map(|_| coverage::SUSPENDED_TASK_CONTINUED));
                 std::mem::take(&mut lease.deferred).into_iter().for_each(|input| self.handle(now, input, out));
             }
         }
@@ -179,6 +193,7 @@ impl Task {
         }
         if self.goal == Goal::Stop || matches!(input, TaskInput::Worker(ToTask::Stop { .. })) {
             lease.deferred.clear();
+            self.reached.insert(coverage::SUSPENDED_TASK_STOPPED);
             (self.goal, self.stop_deadline) = (Goal::Stop, Some(now.mono));
             return self.finish(now, out);
         }
@@ -186,6 +201,7 @@ impl Task {
         lease.deferred.extend(Some(input).filter(|input| !matches!(input, TaskInput::Wake)));
         let Phase::Active(attempt) = &self.phase else { return };
         if attempt.has_unflushed_records() || end_at <= now.mono {
+            self.reached.insert(coverage::SUSPENDED_SINK_ENDED);
             self.end(now, out);
             self.phase = Phase::Backoff(now.mono);
         } else {
@@ -254,7 +270,10 @@ impl Task {
         let skips_check = self.spec.client.mutants.planted(Mutant::AttemptNotChecked);
         match &mut self.phase {
             Phase::Active(attempt) if attempt.number == number || skips_check => Some(attempt),
-            _ => None,
+            _ => {
+                self.reached.insert(coverage::ATTEMPT_OUTDATED);
+                None
+            }
         }
     }
 
@@ -296,9 +315,13 @@ impl Task {
             End::Replaced(why) if self.lease.is_none() => (self.restarts.replaced(uptime), why),
             // The next attempt runs only if the task is still assigned here, so two owners cannot keep fencing each other.
             End::Replaced(_) => {
+                self.reached.insert(coverage::SINK_REPLACED);
                 (Some(self.restarts.fenced()), "another worker has joined the consumer group as this task".to_owned())
             }
-            End::Fenced(why) => (Some(self.restarts.fenced()), why),
+            End::Fenced(why) => {
+                self.reached.insert(coverage::TASK_FENCED);
+                (Some(self.restarts.fenced()), why)
+            }
         };
         let no_backoff = self.spec.client.mutants.planted(Mutant::NoBackoff);
         let pause = pause.map(|pause| if no_backoff { Duration::ZERO } else { pause });
@@ -312,7 +335,8 @@ impl Task {
 
     /// Ends the current attempt, if any, and returns how long it ran.
     fn end(&mut self, now: Now, out: &mut Vec<TaskEffect>) -> Option<Duration> {
-        let Phase::Active(attempt) = std::mem::replace(&mut self.phase, Phase::Idle) else { return None };
+        let Phase::Active(mut attempt) = std::mem::replace(&mut self.phase, Phase::Idle) else { return None };
+        attempt.link.client.take_reached(&mut self.reached);
         attempt.end(out);
         self.has_produced |= matches!(&attempt.flow, Flow::Source(source) if source.probation.is_over);
         Some(now.mono.since(attempt.started_at))
@@ -341,6 +365,9 @@ impl Task {
         };
         if !over {
             return;
+        }
+        if matches!(&self.phase, Phase::Active(attempt) if !attempt.is_finished()) {
+            self.reached.insert(coverage::GRACE_EXPIRED);
         }
         self.end(now, out);
         (self.phase, self.stop_deadline) = (Phase::Idle, None);

@@ -2,8 +2,10 @@
 
 use bytes::{BufMut, Bytes};
 use tidelog_core::compute::Job;
+use tidelog_core::coverage;
 use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::{Effect, Effects};
+use tidelog_core::event::Event;
 use tidelog_core::halt::Halt;
 use tidelog_core::rng::mix;
 
@@ -28,11 +30,14 @@ impl Outcome {
         let mut effects = Digest::default();
         out.effects.iter().for_each(|each| effect(&mut effects, each));
         let mut events = Digest::default();
-        out.events.iter().for_each(|event| events.bytes(format!("{event:?}").as_bytes()));
+        // Recordings of versions that marked fewer defensive branches must still match.
+        let is_compared =
+            |event: &&Event| !matches!(event, Event::Sometimes(name) if coverage::DEFENSIVE.contains(name));
+        out.events.iter().filter(is_compared).for_each(|event| events.bytes(format!("{event:?}").as_bytes()));
         Self {
             effects: out.effects.len() as u64,
             effects_digest: effects.0,
-            events: out.events.len() as u64,
+            events: out.events.iter().filter(is_compared).count() as u64,
             events_digest: events.0,
         }
     }

@@ -187,6 +187,11 @@ impl Replicas {
             Progress::Ready => self.begin_install(group, cx),
             Progress::Failed(reason) => {
                 let already_reported = std::mem::replace(&mut download.tenths_reported, u64::MAX) == u64::MAX;
+                if !already_reported && download.files.has_found_damage() {
+                    let reused = download.files.distrusts();
+                    let point = if reused { coverage::SNAPSHOT_REUSE_FAILED } else { coverage::SNAPSHOT_DAMAGED };
+                    cx.out.event(Event::Sometimes(point));
+                }
                 // If local data turned out to be corrupt, keep the download, so that the next offer does not reuse that
                 // data.
                 let needs = repairs_files || replica.raft.needs(index, download.offered.index_term);
@@ -274,6 +279,8 @@ impl Replicas {
             Err(detail) => {
                 if matches!(detail, Unreadable::Newer(_)) {
                     self.newer = Some((group, None));
+                } else {
+                    cx.out.event(Event::Sometimes(coverage::SNAPSHOT_DAMAGED));
                 }
                 replica.machine.log.discard_snapshot(&received);
                 let name = self.name_of(group);

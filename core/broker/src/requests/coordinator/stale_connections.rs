@@ -14,6 +14,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::coverage;
+use crate::event::Event;
 use crate::kafka::{ApiKey, ErrorCode, RequestHeader};
 use crate::mutants::Mutant;
 use crate::requests::connections::Reply;
@@ -112,6 +114,7 @@ impl NewestConnections {
             // The client may have given up a newer connection for this one.
             known.trusted_from = cx.connections.next_number();
         } else {
+            cx.out.event(Event::Sometimes(coverage::TXN_CONNECTION_STALE));
             let reason = "a transactional request may be stale; the client will retry on a new connection";
             cx.connections.reply(caller.conn, caller.id, Reply::Close(reason.into()), cx.out);
             return Admission::Closed;

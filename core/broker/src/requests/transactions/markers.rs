@@ -6,6 +6,8 @@
 use std::collections::BTreeMap;
 
 use crate::coordinator::transactions::metadata::{Metadata, ProducerIdAndEpoch, State};
+use crate::coverage;
+use crate::event::Event;
 use crate::id::{Index, RaftGroupId, Term};
 use crate::peer::{TxnBody, TxnMessage};
 use crate::requests::Cx;
@@ -41,7 +43,11 @@ impl PendingMarkers {
     pub(super) fn poll(&mut self, cx: &mut Cx<'_>) {
         let Self { coordinator: (coordinator, term), sequence, producer, committed, .. } = *self;
         let (image, coordinator_epoch) = (cx.view.image(), i32::try_from(term.0).unwrap_or(i32::MAX));
+        let pending = self.partitions.len();
         self.partitions.retain(|partition, _| !image.is_some_and(|image| image.has_deleted_partition(*partition)));
+        if self.partitions.len() < pending {
+            cx.out.event(Event::Sometimes(coverage::MARKER_TOPIC_DELETED));
+        }
         for (&partition, resend) in &mut self.partitions {
             let body = TxnBody::Marker { sequence, epoch: producer.epoch, committed, coordinator_epoch };
             resend.poll(cx, partition, || TxnMessage { coordinator, partition, producer: producer.id, body });

@@ -18,6 +18,8 @@ use super::{Action, Cx, Kind, Outcome, Waiter};
 use crate::controller::command::TopicKind;
 use crate::coordinator::TransactionMetrics;
 use crate::coordinator::transactions::metadata::{Partitions, ProducerIdAndEpoch};
+use crate::coverage;
+use crate::event::Event;
 use crate::id::{NodeId, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::limits::TRANSACTIONAL_ID_BYTES_MAX;
@@ -70,8 +72,14 @@ impl TransactionCoordinator {
         }
         if let Some(shard) = self.shards.remove(&partition) {
             shard.resign(&mut self.shared);
+            if !self.shared.results.is_empty() {
+                cx.out.event(Event::Sometimes(coverage::TXN_COORDINATOR_DEPOSED));
+            }
         }
         if let Some((term, table)) = term.zip(cx.view.transactions(partition)) {
+            if table.open().next().is_some() {
+                cx.out.event(Event::Sometimes(coverage::TXN_RESUMED));
+            }
             self.shards.insert(partition, Shard::new(cx, partition, term, table));
         }
     }

@@ -16,6 +16,8 @@ use crate::coordinator::transactions::draft::{Conditions, Draft, NewProducerId, 
 use crate::coordinator::transactions::metadata::{Partitions, ProducerIdAndEpoch, State};
 use crate::coordinator::transactions::table::{Transaction, Transactions};
 use crate::coordinator::transactions::write::TxnWrite;
+use crate::coverage;
+use crate::effect::Effects;
 use crate::event::Event;
 use crate::id::{Index, NodeId, ProducerId, RaftGroupId, Term};
 use crate::kafka::ErrorCode;
@@ -202,11 +204,17 @@ impl Active {
     }
 
     /// Fails the operations that have waited too long. The write of a round may still be applied.
-    fn expire(&mut self, now: Instant, shared: &mut Shared) {
+    fn expire(&mut self, now: Instant, shared: &mut Shared, out: &mut Effects) {
         if let Some(round) = self.round.as_mut().filter(|round| round.until <= now) {
+            if !round.results.is_empty() {
+                out.event(Event::Sometimes(coverage::TXN_ROUND_TIMED_OUT));
+            }
             shared.fail(round.results.drain(..).map(|(recipient, _)| recipient), ErrorCode::CoordinatorNotAvailable);
         }
         let expired = self.queue.iter().take_while(|queued| queued.until <= now).count();
+        if expired > 0 {
+            out.event(Event::Sometimes(coverage::TXN_QUEUE_TIMED_OUT));
+        }
         shared.fail(self.queue.drain(..expired).map(|queued| queued.recipient), ErrorCode::ConcurrentTransactions);
     }
 }
@@ -304,10 +312,12 @@ impl Shard {
     ) {
         let Some(id) = cx.view.transactions(self.partition).and_then(|table| table.open_of(producer)) else { return };
         let markers = self.active.get_mut(id).and_then(|active| active.markers.as_mut());
-        if let Some(markers) = markers.filter(|markers| markers.sequence == sequence) {
-            markers.applied(partition);
-            self.advance(cx, shared, id);
+        let Some(markers) = markers else { return };
+        if markers.sequence != sequence {
+            return cx.out.event(Event::Sometimes(coverage::MARKER_RESPONSE_STALE));
         }
+        markers.applied(partition);
+        self.advance(cx, shared, id);
     }
 
     /// Aborts a transaction for an operator, if it is still ongoing.
@@ -329,7 +339,7 @@ impl Shard {
         self.schedule_expiries(cx);
         for id in self.busy.clone() {
             let active = self.active.get_mut(&id).expect("a busy id is active");
-            active.expire(cx.now.mono, shared);
+            active.expire(cx.now.mono, shared, cx.out);
             if let Some(markers) = &mut active.markers {
                 markers.poll(cx);
             }
@@ -369,7 +379,10 @@ impl Shard {
                 cx.out.event(Event::Note(LIMIT_REACHED.to_owned()));
                 ErrorCode::PolicyViolation
             }
-            _ => ErrorCode::NotCoordinator,
+            _ => {
+                cx.out.event(Event::Sometimes(coverage::TXN_WRITE_LOST));
+                ErrorCode::NotCoordinator
+            }
         };
         // The id stays busy, so the next poll continues. An immediate retry would fail again during a leader transfer.
         shared.fail(results.into_iter().map(|(recipient, _)| recipient), error);
@@ -446,9 +459,11 @@ impl Shard {
             Some(Task::Expire(version)) if stored.is_some_and(|it| it.version == version) => {
                 if active.queue.is_empty() && !is_full {
                     draft.delete();
+                    cx.out.event(Event::Sometimes(coverage::TXN_ID_EXPIRED));
                 }
             }
-            Some(_) | None => {}
+            Some(_) => cx.out.event(Event::Sometimes(coverage::TXN_TASK_OUTDATED)),
+            None => {}
         }
         let results = run_queue(cx, shared, &mut active.queue, &mut draft);
         let write = draft.into_write(id);
@@ -468,6 +483,9 @@ impl Shard {
             if let (Some(metadata), Some(stored), true) = (decided, stored, cx.planted(Mutant::MarkerBeforePrepare)) {
                 let partitions = stored.partitions.keys().copied();
                 PendingMarkers::start(cx, (group, self.term), &metadata, stored.sequence, partitions);
+            }
+            if is_full {
+                cx.out.event(Event::Sometimes(coverage::TXN_WRITTEN_ON_FULL_DISK));
             }
             let ends = only_ends_transaction(&write, stored);
             cx.actions.push(Action::ProposeTxnWrite { group, waiter, write: write.encode(), ends });
