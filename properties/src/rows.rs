@@ -33,6 +33,8 @@ pub struct Rows {
     replayed: u64,
     /// The lines that an exactly-once source has committed to its topic, each with the time of its read.
     committed: BTreeMap<Vec<u8>, u64>,
+    /// The number of the first line that was found to be skipped or lost.
+    first_lost: Option<usize>,
     violations: Violations,
 }
 
@@ -50,8 +52,19 @@ impl Rows {
 
     /// Whether `file` contains all lines that were written with this value of `refused`.
     pub fn is_whole(&self, file: &[u8], refused: bool) -> bool {
+        self.first_missing(file, refused).is_none()
+    }
+
+    /// Returns the first line that was written with this value of `refused` and that `file` lacks.
+    pub fn first_missing(&self, file: &[u8], refused: bool) -> Option<&[u8]> {
         let present: BTreeSet<&[u8]> = lines(file).collect();
-        self.written.iter().filter(|row| row.refused == refused).all(|row| present.contains(&row.line[..]))
+        let expected = self.written.iter().filter(|row| row.refused == refused);
+        expected.map(|row| &row.line[..]).find(|line| !present.contains(line))
+    }
+
+    /// Returns the line of the first violation that is about a skipped or lost line, if there is one.
+    pub fn first_lost(&self) -> Option<&[u8]> {
+        self.first_lost.map(|nth| &self.written[nth].line[..])
     }
 
     /// Returns the number of lines written.
@@ -75,6 +88,7 @@ impl Rows {
         let present: BTreeSet<&[u8]> = file.split(|byte| *byte == b'\n').collect();
         let is_lost = |row: &Row| row.refused && !present.contains(&row.line[..]);
         let lost = self.written.iter().filter(|row| is_lost(row)).count();
+        self.first_lost = self.first_lost.or(self.written.iter().position(is_lost));
         if lost > 0 {
             self.violations.add("letter-lost", String::new(), || {
                 (
@@ -107,6 +121,7 @@ impl Rows {
                 continue;
             };
             if ordered && nth > next {
+                self.first_lost.get_or_insert(next);
                 self.violations.add("row-skipped", String::new(), || {
                     (
                         format!("Line {nth} reached the sink before line {next}."),
@@ -122,6 +137,7 @@ impl Rows {
         }
         let lost = (0..self.written.len()).find(|nth| !self.written[*nth].refused && !present.contains(nth));
         if let Some(lost) = lost {
+            self.first_lost.get_or_insert(lost);
             self.violations.add("row-lost", String::new(), || {
                 (
                     format!("Line {lost} of {} never reached the sink.", self.written.len()),

@@ -57,7 +57,8 @@ pub use scenario::{
     GroupSpec, LivenessCheck, LoginSpec, MirrorSpec, ProducerSpec, Rates, RawSpec, SECOND, Scenario, Sizes, TableSpec,
     Target, TopicSpec, TransactionBoundary, TransactionSpec, Variations, VolumeSpec,
 };
-pub use world::{Options, World};
+pub use scenario::{DiskFaultSpec, LastingFault, LastingFaultKind, LastingWorkerFault};
+pub use world::{Options, StepWatch, World};
 
 // For the command line.
 #[doc(hidden)]

@@ -19,6 +19,7 @@ macro_rules! sharded_test {
     };
 }
 
+mod aimed_faults;
 mod billing_example;
 mod broker_state;
 mod bulk_files;

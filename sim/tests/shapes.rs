@@ -26,9 +26,10 @@ fn optional_workloads(scenario: &Scenario) -> Vec<(&'static str, bool)> {
 }
 
 /// Lists the features that a seed may also draw when they are not named.
-fn background(scenario: &Scenario) -> [(&'static str, bool); 3] {
+fn background(scenario: &Scenario) -> [(&'static str, bool); 4] {
     [
         ("bulk-files", scenario.variations.bulk_files.is_some()),
+        ("lasting-fault", scenario.variations.lasting_fault.is_some()),
         ("sized-disks", scenario.variations.volume.is_some()),
         ("corruption", scenario.rates.rot > 0),
     ]

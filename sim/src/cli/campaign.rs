@@ -99,7 +99,7 @@ impl Campaign {
             vacuous: 0,
             failures: BTreeMap::new(),
             faults: BTreeMap::new(),
-            situations: tidelog_core::coverage::ALL.iter().map(|name| ((*name).to_owned(), 0)).collect(),
+            situations: report::marked_situations().map(|name| (name.to_owned(), 0)).collect(),
             pairs: PairTable::default(),
             timings: Timings::default(),
         }
@@ -315,7 +315,7 @@ impl Campaign {
             let commands = report::Commands::of_seed(*seed, &plant);
             text += &format!("  {}\n  {}\n", commands.replay(), commands.show());
         }
-        text
+        text + &report::unreached(self.seeds, |name| self.occurred(name))
     }
 }
 

@@ -260,11 +260,19 @@ impl Jobs {
 
     /// Records the seeds that exceeded `limit` as hung, and replaces their jobs.
     fn abandon_hung_jobs(&mut self, campaign: &mut Campaign, now: Instant, limit: Duration) {
-        let late = |job: &Job| job.seed.filter(|(_, since)| now - *since >= limit).map(|(seed, _)| seed);
+        let hung = super::watchdog::hung_runs();
+        let outcome_of = |seed: u64| hung.iter().find(|outcome| outcome.seed == seed);
+        let is_late = |(seed, since): &(u64, Instant)| now - *since >= limit || outcome_of(*seed).is_some();
+        let late = |job: &Job| job.seed.filter(is_late).map(|(seed, _)| seed);
         let late: Vec<_> = self.jobs.iter().filter_map(|(nth, job)| Some((*nth, late(job)?))).collect();
         for (job, seed) in late {
-            println!("{seed:#x} did not finish within the time limit (--hang)");
-            campaign.add_hung_seed(seed);
+            if let Some(outcome) = outcome_of(seed) {
+                println!("{seed:#x} {} [{}]", report::sentence(outcome), report::oracle(outcome));
+                campaign.add(outcome);
+            } else {
+                println!("{seed:#x} did not finish within the time limit (--hang)");
+                campaign.add_hung_seed(seed);
+            }
             if let Some(job) = self.jobs.remove(&job) {
                 job.abandoned.store(true, Ordering::Relaxed);
             }

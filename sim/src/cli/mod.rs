@@ -30,6 +30,7 @@ mod show;
 mod shrink;
 mod source;
 mod state;
+mod watchdog;
 
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -53,6 +54,10 @@ pub(crate) fn main() -> ExitCode {
             return ExitCode::from(if is_help { 0 } else { USAGE });
         }
     };
+    // A campaign continues after a seed that hangs, and `serve` must stop the processes that it has started.
+    if !matches!(args.command, Command::Fuzz(_) | Command::Serve(_)) {
+        watchdog::exit_on_hang();
+    }
     let result = match args.command {
         Command::Run(run) => run::run(&run),
         Command::Lab(lab) => lab::lab(&lab),

@@ -9,6 +9,7 @@ use tidelog_sim::{Options, Outcome, Plan, Shape, Verdict, Without, World, catch_
 
 /// Runs a world to completion, and turns a panic into a verdict.
 pub(crate) fn finish(world: &mut World) -> Outcome {
+    let _watched = super::watchdog::watch(world);
     let run = || {
         world.run();
         world.outcome()

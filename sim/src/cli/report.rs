@@ -81,6 +81,23 @@ pub(crate) fn focus_line(focus: &[String]) -> String {
 /// With at least this many seeds, `run` lists the rare situations that never occurred.
 const COVERAGE_SEEDS_MIN: usize = 100;
 
+/// The situations that the code under test marks. Reports list them even if they never occurred.
+pub(crate) fn marked_situations() -> impl Iterator<Item = &'static str> {
+    tidelog_core::coverage::ALL.iter().copied().chain(tidelog_sim::Tally::defensive_branches())
+}
+
+/// Lists the situations and the defensive branches that none of `seeds` seeds reached. Empty if too few seeds ran.
+pub(crate) fn unreached(seeds: u64, occurred: impl Fn(&str) -> bool) -> String {
+    let line = |heading: &str, mut names: Vec<&str>| {
+        names.retain(|name| !occurred(name));
+        names.sort_unstable();
+        let is_listed = !names.is_empty() && seeds >= COVERAGE_SEEDS_MIN as u64;
+        if is_listed { format!("{heading}: {}\n", names.join(", ")) } else { String::new() }
+    };
+    line("situations that never occurred", tidelog_core::coverage::ALL.to_vec())
+        + &line("defensive branches that no seed reached", tidelog_sim::Tally::defensive_branches().collect())
+}
+
 /// The outcomes of one `run` command.
 pub(crate) struct Summary {
     pub(crate) first: u64,
@@ -144,7 +161,7 @@ impl Summary {
 
     /// How often each rare situation occurred, including registered ones that never did.
     fn marks(&self) -> BTreeMap<&str, u64> {
-        let mut marks: BTreeMap<&str, u64> = tidelog_core::coverage::ALL.iter().map(|name| (*name, 0)).collect();
+        let mut marks: BTreeMap<&str, u64> = marked_situations().map(|name| (name, 0)).collect();
         for (name, count) in self.outcomes.iter().flat_map(|outcome| &outcome.tally.marks) {
             *marks.entry(name).or_default() += count;
         }
@@ -246,14 +263,10 @@ impl Summary {
         text
     }
 
-    /// A line that lists the rare situations that never occurred. Empty if there are none or too few seeds ran.
+    /// The lines that list the rare situations that never occurred. Empty if there are none or too few seeds ran.
     pub(crate) fn missing_situations(&self) -> String {
-        let missed: Vec<&str> =
-            self.marks().into_iter().filter(|(_, count)| *count == 0).map(|(name, _)| name).collect();
-        if missed.is_empty() || self.outcomes.len() < COVERAGE_SEEDS_MIN {
-            return String::new();
-        }
-        format!("situations that never occurred: {}\n", missed.join(", "))
+        let marks = self.marks();
+        unreached(self.outcomes.len() as u64, |name| marks.get(name).is_some_and(|count| *count > 0))
     }
 
     /// The report when no seed failed.

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use tidelog_sim::shrink::Fingerprint;
-use tidelog_sim::{Outcome, Without};
+use tidelog_sim::{Outcome, Shape, Without};
 
 use super::args::Run;
 use super::pool::{self, Variant};
@@ -33,6 +33,7 @@ pub(crate) fn run(args: &Run) -> Result<u8, String> {
         // Fail on an unwritable file before running any seed.
         super::out::write(file, &source(first)?.text())?;
     }
+    report_hangs(first, args, variant.shape.clone());
     let started = Instant::now();
     let stop = Arc::new(AtomicBool::new(false));
     let interrupted = Arc::new(AtomicBool::new(false));
@@ -78,6 +79,18 @@ pub(crate) fn run(args: &Run) -> Result<u8, String> {
         return Ok(if code == 0 { super::USAGE } else { code });
     }
     Ok(code)
+}
+
+/// Has a step that never returns reported like any other failure. The results of the other seeds are lost.
+fn report_hangs(first: u64, args: &Run, shape: Shape) {
+    let (plant, json) = (args.plant.clone(), args.json);
+    let flags = args.shape.flags() + &report::without_flag(&args.without);
+    super::watchdog::set_report(move |outcome| {
+        seed::remember(outcome.seed);
+        let (plant, flags, shape) = (plant.clone(), flags.clone(), shape.clone());
+        let summary = Summary { first, outcomes: vec![outcome], millis: 0, plant, flags, shape, recording: None };
+        print!("{}", if json { format!("{}\n", summary.json()) } else { summary.failure(&summary.outcomes[0]) });
+    });
 }
 
 /// Returns the seed given with `--seed`, or picks a random one and prints it.

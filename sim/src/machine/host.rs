@@ -21,7 +21,7 @@ use crate::machine::disk::Disk;
 use crate::machine::volume::Volume;
 use crate::random::distribution::{self, Latency};
 use crate::random::streams;
-use crate::scenario::Scenario;
+use crate::scenario::{LastingFaultKind, Scenario};
 
 /// One machine.
 #[derive(Debug)]
@@ -48,6 +48,12 @@ pub(crate) struct Host {
     pub(crate) sync_latency: Latency,
     /// Disk operations are slow until this time.
     pub(crate) stalled_until: u64,
+    /// Some disk operation or job is held until this time at most, or was until then.
+    pub(crate) held_until: u64,
+    /// When the disk last refused an operation for lack of space.
+    pub(crate) refused_at: Option<u64>,
+    /// The fault that stays on this machine during a liveness check.
+    pub(crate) impairment: Option<Impairment>,
     /// Set while the next write or sync is to fail: the downtime that follows once the broker halts.
     pub(crate) fail_next: Option<u64>,
     /// The time of the last journal write.
@@ -100,6 +106,13 @@ pub(crate) struct Host {
     pub(crate) disk_rng: Rng,
     pub(crate) crash_rng: Rng,
     seed: u64,
+}
+
+/// A fault that stays, and when it began.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Impairment {
+    pub(crate) kind: LastingFaultKind,
+    pub(crate) since: u64,
 }
 
 /// One incarnation of a broker.
@@ -208,6 +221,9 @@ impl Host {
             process: None,
             sync_latency: Latency::Weighted(distribution::DISK_SYNC),
             stalled_until: 0,
+            held_until: 0,
+            refused_at: None,
+            impairment: None,
             fail_next: None,
             last_journal_write: 0,
             journal_writes: 0,
@@ -294,10 +310,15 @@ impl Host {
         self.config.directory = directory(self.seed, self.index + 1, self.wiped);
     }
 
+    /// Returns until when disk operations are slow or held.
+    pub(crate) fn slow_until(&self) -> u64 {
+        self.stalled_until.max(self.held_until)
+    }
+
     /// Whether the process has been running since `at` without any process or disk fault, other than a full disk.
     pub(crate) fn is_healthy_since(&self, at: u64) -> bool {
         let sound = !self.corrupted && !self.lost && self.fail_next.is_none() && self.failed.is_none();
-        let steady = self.stalled_until <= at && self.paused_until <= at;
+        let steady = self.slow_until() <= at && self.paused_until <= at;
         self.process.is_some() && self.booted_at <= at && sound && steady
     }
 

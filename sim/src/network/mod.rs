@@ -19,9 +19,9 @@ pub(crate) const CLIENTS: Endpoint = 16;
 /// A bit set of endpoints.
 pub(crate) type EndpointSet = u128;
 
-/// Returns the set that contains only `endpoint`.
+/// Returns the set that contains only `endpoint`. The clients beyond the last bit share it.
 pub(crate) const fn only(endpoint: Endpoint) -> EndpointSet {
-    1 << endpoint
+    1 << if endpoint < EndpointSet::BITS { endpoint } else { EndpointSet::BITS - 1 }
 }
 
 /// Fault rates of the links between brokers, in messages per million.

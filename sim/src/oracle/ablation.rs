@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use super::rule_sets;
-use crate::scenario::Scenario;
 use crate::scenario::plan::{Fault, Plan};
+use crate::scenario::{Scenario, Variations};
 
 /// The kinds of faults: scheduled ones ([`crate::scenario::plan::Fault::kind`]) and those triggered by events.
 const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause reset clog disk_error clock_jump wipe stop \
          rolling_restart disk_full full_start clock_leap bit_rot client_kill version targeted-crash kept_message \
          bad_piece bad_read wrong_list duplicate_message late_message clock_glitch skipped_sequences slow_deletion trial \
     delayed_request stale_marker transaction_crash worker_kill worker_stop worker_pause worker_partition \
-    worker_suspension worker_clock_jump";
+    held_operation damaged_read lasting_fault worker_suspension worker_clock_jump";
 
 /// The kinds of faults and the oracle rules that are disabled in a run.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -114,6 +114,7 @@ impl Without {
             ];
             faults.into_iter().filter(|(name, _)| self.0.contains(name)).for_each(|(_, rate)| *rate = 0);
         }
+        self.remove_aimed_faults(&mut scenario.variations);
         let storms = plan
             .faults
             .iter_mut()
@@ -125,6 +126,21 @@ impl Without {
             if self.0.contains("late_message") {
                 weather.late = 0;
             }
+        }
+    }
+
+    fn remove_aimed_faults(&self, variations: &mut Variations) {
+        if let Some(spec) = &mut variations.disk_faults {
+            let faults = [
+                ("held_operation", &mut spec.hold_interval),
+                ("partition", &mut spec.isolations),
+                ("damaged_read", &mut spec.damaged_reads),
+            ];
+            faults.into_iter().filter(|(name, _)| self.0.contains(name)).for_each(|(_, rate)| *rate = 0);
+        }
+        if self.0.contains("lasting_fault") {
+            variations.lasting_fault = None;
+            variations.connect_cluster.iter_mut().for_each(|spec| spec.lasting_fault = None);
         }
     }
 

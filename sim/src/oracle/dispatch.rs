@@ -118,6 +118,11 @@ impl Oracles {
         all.filter(|(_, finding)| self.without.is_enabled(finding.kind))
     }
 
+    /// Whether a broker's report of the cluster's state was wrong at the last progress check.
+    pub(crate) fn has_wrong_reports(&self) -> bool {
+        self.registered.isr.has_mistakes() && self.without.is_enabled("wrong-cluster-state")
+    }
+
     /// Removes the findings of disabled rules.
     pub(crate) fn retain_enabled(&self, findings: &mut Vec<(Verdict, DetailedViolation)>) {
         findings.retain(|(_, finding)| self.without.is_enabled(finding.kind));

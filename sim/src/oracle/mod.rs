@@ -17,7 +17,7 @@ pub(crate) mod ablation;
 mod access;
 mod bulk_files;
 mod cleanup;
-mod cluster_state;
+pub(crate) mod cluster_state;
 mod consensus;
 mod deadlines;
 pub(crate) mod disk_usage;
@@ -96,11 +96,11 @@ const OTHER_RULE_SETS: &[(&str, &str)] = &[
     ),
     ("mirror", "mirror-lost mirror-extra mirror-repeated mirror-offset-skips mirror-untranslated"),
     ("readers", "reader-skip wrong-reset"),
-    ("progress", "stuck lost-leader-awaited"),
+    ("progress", "stuck lost-leader-awaited runaway"),
     (
         "acts",
         "born-late busy-idle does-not-wait elected-idle heard-late leaderless listens-late managed-late nobody-there \
-         not-at-rest not-handed-over producers-stand ready-late slept stopped-late",
+         not-at-rest not-handed-over producers-stand ready-late slept stalled-in-fault stopped-late",
     ),
 ];
 
@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn every_rule_has_a_consequence() {
-        for rule in super::rule_sets().flat_map(|(_, rules)| rules.split(' ')).chain(["no-panic"]) {
+        for rule in super::rule_sets().flat_map(|(_, rules)| rules.split(' ')).chain(["no-panic", "endless-step"]) {
             assert!(consequence_of(rule).is_some_and(|text| text.ends_with('.')), "{rule}");
         }
     }

@@ -118,6 +118,9 @@ pub(crate) const BRANCH: u64 = 95;
 pub(crate) const SECURITY: u64 = 96;
 /// The fault rates of a focused run: `[FOCUS, 0]`. Its sizes, and the settings of its features: `[FOCUS, 1]`.
 pub(crate) const FOCUS: u64 = 170;
+/// Whether a run has aimed disk faults and a lasting fault: `[AIMED_FAULTS]`. The operations that they hit:
+/// `[AIMED_FAULTS, 1]`. The clients of the lasting fault: `[AIMED_FAULTS, 2, client]`.
+pub(crate) const AIMED_FAULTS: u64 = 171;
 /// How the workloads of a run meet: `[PAIRS]`. The auditor of shared topics: `[PAIRS, 1]`. The lagging group member:
 /// `[PAIRS, 2]`.
 pub(crate) const PAIRS: u64 = 190;

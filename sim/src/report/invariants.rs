@@ -368,6 +368,9 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
         "Partitions would be unavailable for longer than necessary.",
     ),
     ("heard-late listens-late slept", None, "Consumers would receive records late."),
+    ("stalled-in-fault", None, "Applications would wait until an operator has repaired a single broker."),
+    ("wrong-metric", None, "An operator would miss a problem, or be alerted without one."),
+    ("runaway endless-step", None, "A process would use a whole core and stop serving."),
     ("ready-late stopped-late", None, "A rolling restart would stall."),
 ];
 

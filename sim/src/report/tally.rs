@@ -7,6 +7,7 @@ use serde::Serialize;
 /// The keys of [`Tally::faults`].
 const FAULTS: &str = "bad_piece bad_read bit_rot blackout broker_lost client_kill clock_glitch clock_jump clock_leap \
     clog delayed_request disk_error disk_full disk_replaced disk_stall duplicate_message full_kill full_start full_start_judged \
+    damaged_read held_operation \
     kept_message kill late_message partition pause power_loss reset rolling_restart skipped_sequences slow_change \
     slow_deletion slow_start stale_marker stop storm targeted-crash transaction_crash trial unsettled_mark version wipe \
     worker_clock_jump worker_kill worker_partition worker_pause worker_stop worker_suspension";
@@ -20,7 +21,9 @@ const SITUATIONS: &str = "command_of_former_disk disk_drilled exam_cut_short exa
     active_map_verified sealed_map_verified full_disk_reclaimed write_refused \
     transaction_ended cluster_rows_written volume_nearly_full group_records_consumed table_record_written \
     source_lines_written level_raised topic_changed raw_produce_answered rare_request_answered disk_damaged \
-    record_acknowledged record_mirrored shared_topics_audited offset_reset account_changed write_below_min_isr";
+    record_acknowledged record_mirrored shared_topics_audited offset_reset account_changed write_below_min_isr \
+    held_past_leader_change held_past_truncation held_past_removal held_past_checkpoint lasting_fault \
+    lasting_worker_fault";
 
 /// The counters of one run.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
@@ -53,7 +56,14 @@ impl Tally {
 
     /// Every key that can occur in [`Tally::marks`].
     pub fn situation_names() -> impl Iterator<Item = &'static str> {
-        tidelog_core::coverage::ALL.iter().copied().chain(SITUATIONS.split(' '))
+        let of_brokers = tidelog_core::coverage::ALL.iter().copied();
+        of_brokers.chain(Self::defensive_branches()).chain(SITUATIONS.split(' '))
+    }
+
+    /// The keys of [`Tally::marks`] that name a defensive branch of the broker, the client or Connect.
+    pub fn defensive_branches() -> impl Iterator<Item = &'static str> {
+        use tidelog_core::{client, connect, coverage};
+        [coverage::DEFENSIVE, client::coverage::ALL, connect::coverage::ALL].into_iter().flatten().copied()
     }
 
     pub(crate) fn fault(&mut self, kind: &str) {

@@ -254,6 +254,7 @@ pub(crate) fn event(digest: &mut Digest, event: &Event) {
                 digest.word(replica.0);
             });
         }
+        Event::Sometimes(name) if tidelog_core::coverage::DEFENSIVE.contains(name) => {}
         Event::Sometimes(name) => {
             hash(&[12]);
             digest.bytes(name.as_bytes());

@@ -68,6 +68,9 @@ pub struct ConnectClusterSpec {
     pub failover: bool,
     /// Whether the source also sends records that the brokers reject, which its tasks must skip.
     pub bad_records: bool,
+    /// The fault that stays after the cluster has recovered, if there is one. It takes the place of `failover`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lasting_fault: Option<super::LastingWorkerFault>,
 }
 
 /// When an exactly-once source commits.
@@ -111,6 +114,7 @@ impl Default for ConnectClusterSpec {
             delayed_requests: 0,
             failover: false,
             bad_records: false,
+            lasting_fault: None,
         }
     }
 }
@@ -151,6 +155,7 @@ impl ConnectClusterSpec {
             delayed_requests: some(400, 5, 30),
             failover: some(500, 1, 1) > 0,
             bad_records: some(400, 1, 1) > 0,
+            lasting_fault: None,
         }
     }
 }

@@ -82,6 +82,7 @@ impl Scenario {
         scenario.draw_volumes(shape);
         scenario.draw_pairs();
         scenario.finish_focus();
+        scenario.draw_aimed_faults(shape);
         scenario
     }
 

@@ -3,6 +3,7 @@
 //! Each seed disables some faults and features (swarm testing), so that common behaviour does not always mask rare
 //! combinations. The field names of these types are keys in saved runs and must not change.
 
+mod aimed_faults;
 mod bulk_files;
 mod changes;
 mod connect;
@@ -28,6 +29,7 @@ mod upgrades;
 mod variations;
 mod volumes;
 
+pub use aimed_faults::{DiskFaultSpec, LastingFault, LastingFaultKind, LastingWorkerFault};
 pub use bulk_files::BulkFileSpec;
 pub use changes::ChangeSpec;
 pub use connect::ConnectSpec;

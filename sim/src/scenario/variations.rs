@@ -85,6 +85,12 @@ pub struct Variations {
     /// See [`Scenario::focus`].
     #[serde(skip_serializing_if = "FeatureSet::is_empty")]
     pub(crate) focus: FeatureSet,
+    /// The faults that are aimed at single disk operations, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disk_faults: Option<super::DiskFaultSpec>,
+    /// The fault that stays during the first liveness check, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lasting_fault: Option<super::LastingFault>,
 }
 
 impl Scenario {

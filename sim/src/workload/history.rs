@@ -8,11 +8,12 @@ use tidelog_core::kafka::ErrorCode;
 use tidelog_properties::connect::ClusterCheckers;
 use tidelog_properties::history::{Op, OpId, Outcome, Poll, Process, Seen, Send, Which};
 use tidelog_properties::transactions::OpenTransactions;
-use tidelog_properties::{DetailedViolation, History, Rows, Stamp, Subject, Tables, Transactions};
+use tidelog_properties::{DetailedViolation, Details, History, Rows, Stamp, Subject, Tables, Transactions};
 
 use crate::report::digest::Digest;
 use crate::scenario::TableSpec;
 use crate::workload::incarnations::{TopicIncarnations, label, number};
+use crate::workload::row_trail::RowTrail;
 
 /// Records the invocation and the completion of each operation.
 #[derive(Debug, Default)]
@@ -32,7 +33,9 @@ pub(crate) struct Recorder {
     connect_events: Vec<ConnectEvent>,
     /// The checker for Connect.
     rows: Rows,
+    pub(crate) row_trail: RowTrail,
     cluster_rows: Rows,
+    pub(crate) cluster_trail: RowTrail,
     workers: ClusterCheckers,
     transactions: Transactions,
     open_transactions: OpenTransactions,
@@ -173,6 +176,17 @@ impl Recorder {
     pub(crate) fn cluster_rows(&mut self) -> &mut Rows {
         self.cluster_rows.at(self.stamp());
         &mut self.cluster_rows
+    }
+
+    /// Adds to the details of a violation where the first row that the sink lacks was skipped.
+    pub(crate) fn explain_lost_row(&self, details: Details) -> Details {
+        if let Some(row) = self.cluster_rows.first_lost() {
+            return self.cluster_trail.explain(row, details);
+        }
+        match self.rows.first_lost().or(self.row_trail.awaited.as_deref()) {
+            Some(line) => self.row_trail.explain(line, details),
+            None => details,
+        }
     }
 
     /// Checks a committed row that a task read from a source partition at the time `read_at`.

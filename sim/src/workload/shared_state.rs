@@ -2,9 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_properties::DetailedViolation;
+use tidelog_core::client::coverage::Reached;
 use tidelog_properties::model::Cluster;
 use tidelog_properties::transactions::{Partition, StableOffsets};
+use tidelog_properties::{DetailedViolation, Details};
 
 use super::resources::Resources;
 
@@ -56,6 +57,8 @@ pub(crate) struct SharedTransactions {
 pub(crate) struct SharedWorkers {
     /// When the simulator first found the brokers idle after the faults.
     pub(crate) brokers_idle_since: Option<u64>,
+    /// Whether all tasks run, and the workload waits for the end of the fault that stays on a broker.
+    pub(crate) awaits_broker_fault: bool,
     /// Whether all workers have shut down, so that the observer can read their topics to the end.
     pub(super) have_stopped: bool,
     /// Whether the observer has done so, or the workload has ended with `violation`.
@@ -68,6 +71,17 @@ pub(crate) struct SharedWorkers {
     /// The injected faults and the rare situations, by the names under which they are counted.
     pub(crate) faults: Vec<&'static str>,
     pub(crate) situations: BTreeSet<&'static str>,
+}
+
+/// The state that the check with a lasting fault shares with its probes and with the Connect workers.
+#[derive(Debug, Default)]
+pub(crate) struct SharedLastingFault {
+    /// The time limit that a probe has missed, and what it was waiting for.
+    pub(crate) overdue: Option<(u64, Details)>,
+    /// Whether Connect has yet to deliver new rows during the fault.
+    pub(crate) rows_due: bool,
+    /// Whether the check is over, or the run has none.
+    pub(crate) is_over: bool,
 }
 
 /// The state that the clients of the mirror workload share.
@@ -144,6 +158,9 @@ pub(crate) struct SharedState {
     pub(crate) model_check: ModelCheck,
     pub(crate) transactions: SharedTransactions,
     pub(crate) workers: SharedWorkers,
+    pub(crate) lasting_fault: SharedLastingFault,
+    /// The defensive branches that clients and Connect workers have reached.
+    pub(crate) reached: Reached,
     pub(super) mirror: SharedMirror,
     /// The passwords with which the clients log in.
     pub(crate) passwords: Passwords,

@@ -6,9 +6,10 @@ use tidelog_core::effect::Input;
 use tidelog_core::id::{ConnId, NodeId, OpId, RaftGroupId, RequestId};
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 
-use super::World;
+use super::{Phase, World};
 use crate::report::finding::subject_name;
 use crate::report::invariants;
+use crate::report::verdict::Verdict;
 
 /// The broker or client that is taking a step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,6 +48,21 @@ impl From<&Input> for Cause {
 }
 
 impl World {
+    /// Notes which broker or client takes a step, for the report of a panic or a loop.
+    #[inline]
+    pub(super) fn begin_step_of(&mut self, actor: Actor) {
+        self.running = Some(actor);
+        self.loops.begin_step(actor);
+    }
+
+    /// Reports a loop, and ends the run at once. The next progress check may never come.
+    pub(super) fn report_loop(&mut self, violation: DetailedViolation) {
+        self.oracles.findings.push(Verdict::Liveness, violation);
+        if self.oracles.has_findings() {
+            self.phase = Phase::Done;
+        }
+    }
+
     /// Describes which broker or client panicked, and on which input. The first `: ` of the sentence precedes the panic
     /// message, which fingerprints rely on.
     pub(super) fn describe_panic(&self, message: &str) -> DetailedViolation {
@@ -132,7 +148,7 @@ mod tests {
     use tidelog_core::kafka::RequestBody;
     use tidelog_properties::history::{Op, Poll};
 
-    use super::super::{Options, Phase};
+    use super::super::Options;
     use super::*;
     use crate::report::verdict::Verdict;
     use crate::scenario::Scenario;

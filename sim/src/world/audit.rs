@@ -146,7 +146,7 @@ impl World {
         };
         let lengths = host.disk.lengths();
         let settled = host.started_at.is_some_and(|at| self.now.saturating_sub(at) > disk_usage::SETTLED);
-        let disk_healthy = self.now.saturating_sub(host.stalled_until.max(host.full_until)) > disk_usage::SETTLED;
+        let disk_healthy = self.now.saturating_sub(host.slow_until().max(host.full_until)) > disk_usage::SETTLED;
         let journal = disk_usage::check_busy_journal(&lengths, host.journal_needed);
         let logs = || disk_usage::check_busy_logs(&lengths, &process.broker.inspect().space(), &host.config.settings);
         if let Some(excess) = journal.or_else(|| if settled && disk_healthy { logs() } else { None }) {

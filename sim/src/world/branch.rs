@@ -28,6 +28,7 @@ impl World {
             &mut self.deletion_rng,
             &mut self.chunk_rng,
             &mut self.delayed.rng,
+            &mut self.disk_faults.rng,
             &mut self.transaction_faults.rng,
         ];
         let connections = self.clients.iter_mut().map(|client| &mut client.rng);

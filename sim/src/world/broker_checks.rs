@@ -84,6 +84,7 @@ impl World {
                 .fact(Fact::broker(self.now, node, "finds corrupt files"));
             self.oracles.findings.invariant("damage-made", node, message, details);
         }
+        self.check_damage_report(broker_index, point);
         // With a small key map, compaction takes many passes, and each writes a checkpoint for every segment. A broker
         // reports this point only if the compacted offset advanced, so it cannot excuse a loop.
         if point == coverage::COMPACTED {
@@ -106,6 +107,28 @@ impl World {
                 );
             }
         }
+    }
+
+    /// Checks that an injected fault explains a failed checksum. The broker retries after one, which would hide a bug.
+    fn check_damage_report(&mut self, broker_index: u32, point: &str) {
+        const DOWNLOADS: [&str; 2] = [coverage::SNAPSHOT_DAMAGED, coverage::SNAPSHOT_REUSE_FAILED];
+        let action = if point == coverage::READ_DAMAGED && !self.hosts[broker_index as usize].corrupted {
+            "reads damaged data from one of its files"
+        } else if DOWNLOADS.contains(&point) && self.hosts.iter().all(|host| !host.corrupted) {
+            let failed: u64 = DOWNLOADS.iter().filter_map(|name| self.tally.marks.get(*name)).sum();
+            if failed <= self.scenario.bad_pieces - self.bad_chunks_left {
+                return;
+            }
+            "downloads a snapshot that fails its checksums"
+        } else {
+            return;
+        };
+        let node = NodeId(broker_index + 1);
+        let message = format!("Broker {node} {action}, although no injected fault has damaged that data.");
+        let details = Details::new("valid checksums", format!("it {action}"))
+            .fact(self.start_fact(broker_index))
+            .fact(Fact::broker(self.now, node, action));
+        self.oracles.findings.invariant("damage-made", node, message, details);
     }
 
     /// Reports a broker that halted without a cause.

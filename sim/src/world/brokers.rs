@@ -146,11 +146,9 @@ impl World {
         let host = &mut self.hosts[broker_index as usize];
         let cost = distribution::STEP_COST.draw(&mut host.step_rng);
         host.steps += 1;
-        host.excused_until = host.excused_until.max(host.paused_until).max(host.stalled_until);
-        let Some(process) = host.alive(incarnation) else {
-            return;
-        };
-        self.running = Some(Actor::Broker(broker_index, Cause::from(&input)));
+        host.excused_until = host.excused_until.max(host.paused_until).max(host.slow_until());
+        self.begin_step_of(Actor::Broker(broker_index, Cause::from(&input)));
+        let process = self.hosts[broker_index as usize].alive(incarnation).expect("the process was found above");
         let mut effects = std::mem::take(&mut process.effects);
         let was_ready = process.broker.has_caught_up();
         // Requests on a connection that the broker has since closed are dropped.
@@ -214,6 +212,9 @@ impl World {
     }
 
     fn handle_events(&mut self, broker_index: u32, clocks: Now, paused: bool, effects: &mut Effects) {
+        if !self.disk_faults.holds.is_empty() {
+            self.release_after_change(broker_index, &effects.events);
+        }
         for event in effects.events.drain(..) {
             trace::event(&mut self.digest, &event);
             if self.trace.is_some() {
@@ -267,7 +268,8 @@ impl World {
             Event::Note(text) | Event::Progress(text) => {
                 self.story.record(self.now, self.steps, Some(node), format!("broker {node}: {text}"))
             }
-            Event::Recovered { .. } | Event::Persisted { .. } | Event::Judged { .. } | Event::Audit(_) => {}
+            Event::Recovered { .. } | Event::Persisted { .. } | Event::Audit(_) => {}
+            Event::Judged { group, judged, .. } => self.observe_connect_batch(broker_index, *group, judged.fate),
             Event::Appended { group, index, .. } => self.liveness_on_appended(broker_index, *group, *index),
             Event::Commanded { ruling, origin, .. } => self.on_command_decided(*origin, *ruling),
             Event::Serving { group, .. } => self.liveness_on_serving(broker_index, *group),
@@ -417,7 +419,8 @@ impl World {
                         self.if_recording(|scope| compacted.iter().for_each(|it| scope.compacted(&input, it)));
                         self.maybe_crash_in_compaction(broker_index);
                     }
-                    self.queue.push(at + COMPUTE_MICROS, SimEvent::Computed { broker_index, incarnation, job, output });
+                    let completion = SimEvent::Computed { broker_index, incarnation, job, output };
+                    self.complete_or_hold(broker_index, at + COMPUTE_MICROS, completion);
                 }
                 Effect::WakeAt(moment) => {
                     let now = self.now;
@@ -488,7 +491,7 @@ impl World {
             host.journal_needed = host.journal_needed.max(needed);
             self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_journal_write(cx, op));
         }
-        self.queue.push(at + latency, SimEvent::DiskDone { broker_index, incarnation, op });
+        self.complete_or_hold(broker_index, at + latency, SimEvent::DiskDone { broker_index, incarnation, op });
     }
 
     pub(super) fn disk_done(&mut self, broker_index: u32, incarnation: u64, op: OpId) {
@@ -496,6 +499,9 @@ impl World {
             return;
         }
         self.maybe_corrupt_read(broker_index, op);
+        if let Some(result) = self.maybe_damage_read(broker_index, op) {
+            return self.deliver(broker_index, incarnation, Input::DiskDone { op, result });
+        }
         let host = &mut self.hosts[broker_index as usize];
         let written: Vec<FileId> = match host.disk.in_flight(op) {
             Some(DiskCommand::Write { file, .. }) => vec![*file],
@@ -516,6 +522,9 @@ impl World {
         let fails = host.fail_next.is_some() && can_fail;
         let full = if fails { None } else { host.refuse_for_space(op, self.now) };
         let refused = full.is_some();
+        if refused {
+            host.refused_at = Some(self.now);
+        }
         if refused && !written.is_empty() {
             self.oracles.findings.situations.insert("write_refused");
         }
@@ -612,6 +621,7 @@ impl World {
         self.if_recording(|scope| scope.exited(broker_index + 1));
         self.hang_up_all(broker_index);
         self.check_space(broker_index);
+        self.drop_held(broker_index);
         let host = &mut self.hosts[broker_index as usize];
         if let Some(process) = &host.process {
             let before = self.running.replace(Actor::Broker(broker_index, Cause::Other));

@@ -7,6 +7,7 @@ use tidelog_core::kafka::messages::ProduceRequest;
 use tidelog_core::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::time::Timestamp;
+use tidelog_properties::Stamp;
 use tidelog_properties::fields::Topic;
 use tidelog_properties::producers::Offer;
 
@@ -43,6 +44,11 @@ impl World {
         self.oracles.transactions.on_request(self.now, (NodeId(broker_index + 1), conn, id), request);
         self.observe_fencing(&request.body);
         self.observe_lease_request(broker_index, &request.body);
+        if let RequestBody::OffsetCommit(commit) = &request.body {
+            let now = Stamp::broker(self.now, NodeId(broker_index + 1));
+            self.record.row_trail.on_offset_commit(now, commit);
+            self.record.cluster_trail.on_offset_commit(now, commit);
+        }
         let Some(process) = &self.hosts[broker_index as usize].process else { return };
         let (broker, topics) = (&process.broker, self.scenario.topics.as_slice());
         let batches = match &request.body {

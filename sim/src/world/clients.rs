@@ -71,6 +71,7 @@ impl World {
 
     /// Runs `action` on a client's program, and passes the resulting calls to its Kafka client.
     pub(super) fn run_program(&mut self, client: u32, action: impl FnOnce(&mut dyn Program, &mut WorkloadContext<'_>)) {
+        self.begin_step_of(Actor::Client(client));
         let state = &mut self.clients[client as usize];
         // A restarted client is a new process in the history: its operations are not ordered after those that it left
         // pending.
@@ -84,7 +85,6 @@ impl World {
             net_effects: Vec::new(),
             wake: None,
         };
-        self.running = Some(Actor::Client(client));
         action(state.program.as_mut(), &mut cx);
         self.running = None;
         let WorkloadContext { calls, net_effects: wires, wake, .. } = cx;
@@ -112,7 +112,11 @@ impl World {
         }
         self.renew_logins(client, renewals);
         for (call, operation) in calls {
+            if let Some(violation) = self.loops.begin_call(client, self.now) {
+                return self.report_loop(violation);
+            }
             self.client_step(client, client::Input::Call { call, operation });
+            self.loops.end_call();
         }
     }
 
@@ -129,8 +133,9 @@ impl World {
             return self.run_program(client, |program, cx| program.on_network_input(input, cx));
         }
         let mut client_effects = std::mem::take(&mut self.client_effects);
-        self.running = Some(Actor::Client(client));
+        self.begin_step_of(Actor::Client(client));
         self.clients[client as usize].client.step(now, input, &mut client_effects);
+        self.clients[client as usize].client.take_reached(&mut self.shared.reached);
         self.running = None;
         let (mut ended, mut renewals) = (Vec::new(), Vec::new());
         for effect in client_effects.drain(..) {

@@ -1,7 +1,8 @@
 //! The simulator's part in the workload of a cluster of Connect workers: it reports the broker faults that break leases,
 //! and waits for the workload's own checks before the other liveness checks start.
 
-use tidelog_core::id::NodeId;
+use tidelog_core::event::BatchOutcome;
+use tidelog_core::id::{NodeId, RaftGroupId};
 use tidelog_core::kafka::RequestBody;
 use tidelog_properties::model::{OFFSETS_TOPIC, partition_of_key};
 use tidelog_properties::{Details, Subject};
@@ -42,6 +43,22 @@ impl World {
         }
     }
 
+    /// Passes a batch that a broker has applied to the trail of the rows, if it belongs to their topic.
+    pub(super) fn observe_connect_batch(&mut self, broker_index: u32, group: RaftGroupId, outcome: BatchOutcome) {
+        let BatchOutcome::Appended(base) = outcome else { return };
+        let host = &self.hosts[broker_index as usize];
+        let Some(broker) = host.process.as_ref().map(|process| process.broker.inspect()) else { return };
+        for trail in [&mut self.record.row_trail, &mut self.record.cluster_trail] {
+            if let Some(name) = trail.topic
+                && let Some((topic, partition, _)) = broker.image().and_then(|image| image.partition_of(group))
+                && topic.name == name
+            {
+                let bytes = || broker.applied_batch(group, base, |file| host.disk.content(file));
+                trail.on_batch(self.now, NodeId(broker_index + 1), (partition, base.0), bytes);
+            }
+        }
+    }
+
     /// Returns whether the workload is over, and ends the run if it has failed. Called at every progress check.
     pub(super) fn poll_connect_cluster(&mut self) -> bool {
         if self.scenario.variations.connect_cluster.is_none() || self.shared.workers.was_awaited {
@@ -51,7 +68,8 @@ impl World {
             let verdict = if violation.kind == "recovery" { Verdict::Liveness } else { Verdict::Invariant };
             self.oracles.findings.push(verdict, violation);
         }
-        if self.shared.workers.brokers_idle_since.is_none() && self.why_not_idle().is_none() {
+        let awaits_idle = self.shared.workers.brokers_idle_since.is_none() && self.shared.lasting_fault.is_over;
+        if awaits_idle && self.why_not_idle().is_none() {
             self.shared.workers.brokers_idle_since = Some(self.now);
         }
         if self.shared.workers.finished {

@@ -16,10 +16,12 @@ mod client_traffic;
 mod clients;
 mod connect_cluster;
 mod delayed_messages;
+mod disk_faults;
 mod full_disk;
 pub(crate) mod lab;
 mod liveness;
 mod logins;
+mod loops;
 mod model_check;
 mod nemesis;
 mod outcome;
@@ -67,6 +69,7 @@ use crate::workload::history::Recorder;
 use crate::workload::program::Program;
 use crate::workload::sequence_gaps::SequenceGaps;
 use crate::workload::shared_state::SharedState;
+pub use loops::StepWatch;
 
 /// Settings of a run that are not part of its scenario or plan.
 #[derive(Default)]
@@ -111,6 +114,7 @@ enum SimEvent {
     FullKill { broker_index: u32, down: u64 },
     FullCheck { broker_index: u32, incarnation: u64 },
     RestartClient { client: u32, incarnation: u64 },
+    ReleaseHeld { id: u64 },
     Heal,
     Check,
     CheckBootstrap,
@@ -234,6 +238,8 @@ pub struct World {
     replaced_disks: Vec<(DirectoryId, u64)>,
     /// The clusters that have been bootstrapped.
     bootstrapped: BTreeSet<ClusterId>,
+    disk_faults: disk_faults::DiskFaults,
+    loops: loops::LoopGuard,
     liveness: liveness::Liveness,
     transaction_check: transaction_check::TransactionCheck,
     transaction_faults: transaction_faults::TransactionFaults,
@@ -314,6 +320,8 @@ impl World {
             joint_replicas: BTreeSet::new(),
             replaced_disks: Vec::new(),
             bootstrapped: BTreeSet::new(),
+            disk_faults: disk_faults::DiskFaults::new(&scenario),
+            loops: loops::LoopGuard::new(seed),
             liveness: liveness::Liveness::default(),
             transaction_check: transaction_check::TransactionCheck::default(),
             transaction_faults: transaction_faults::TransactionFaults::new(&scenario),
@@ -366,6 +374,7 @@ impl World {
         if let Some(at) = program_alarm.set(first) {
             self.queue.push(at, SimEvent::ProgramWake { client, at });
         }
+        self.loops.name_client(client, program.label());
         self.clients.push(Client {
             incarnation: 0,
             down: false,
@@ -406,6 +415,12 @@ impl World {
             };
             debug_assert!(at >= self.now, "virtual time went backwards");
             self.now = at;
+            // An experiment chooses its own load, which may be far higher.
+            if let Some(violation) = self.loops.begin_event(at, self.steps)
+                && self.lab.is_none()
+            {
+                self.report_loop(violation);
+            }
             let Some(event) = self.unless_client_is_paused(event) else { continue };
             // Filtering out the findings of disabled rules is slow, so it is not done after every event.
             let check_now = self.oracles.all_enabled()
@@ -446,6 +461,7 @@ impl World {
             SimEvent::FullKill { broker_index, down } => self.kill_on_full_disk(broker_index, down),
             SimEvent::FullCheck { broker_index, incarnation } => self.check_full_start(broker_index, incarnation),
             SimEvent::RestartClient { client, incarnation } => self.restart_client(client, incarnation),
+            SimEvent::ReleaseHeld { id } => self.release_held(id),
             SimEvent::Heal => self.heal(),
             SimEvent::Check => self.check_progress(),
             SimEvent::CheckBootstrap => self.check_bootstrapped(),
@@ -453,6 +469,11 @@ impl World {
             SimEvent::Transaction(fault) => self.inject_transaction_fault(fault),
             SimEvent::Lab(event) => self.on_lab_event(event),
         }
+    }
+
+    /// Returns a handle with which another thread can tell that a step of this run never returns.
+    pub fn step_watch(&self) -> std::sync::Arc<StepWatch> {
+        std::sync::Arc::clone(&self.loops.watch)
     }
 
     /// Returns the virtual time since the start, in microseconds.

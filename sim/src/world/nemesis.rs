@@ -23,7 +23,7 @@ const ELECTION_STALL_ODDS: u64 = 250;
 const ADMISSION_STALL_ODDS: u64 = 400;
 
 /// The longest time that a broker keeps running after its files were corrupted, in microseconds.
-const RUNS_CORRUPT_MAX: u64 = 5 * SECOND;
+pub(super) const RUNS_CORRUPT_MAX: u64 = 5 * SECOND;
 
 /// Chance that a pending [`Fault::BadRead`] hits a given read, per mille.
 const BAD_READ_ODDS: u64 = 300;
@@ -523,6 +523,16 @@ impl World {
         self.boot(broker_index, incarnation);
     }
 
+    /// Moves up the next step of a broker whose pause has ended early.
+    pub(super) fn resume_steps(&mut self, broker_index: u32) {
+        let host = &mut self.hosts[broker_index as usize];
+        if let Some(process) = host.process.as_mut().filter(|process| process.next_step.is_some()) {
+            let at = self.now.max(process.busy_until);
+            process.next_step = Some(at);
+            self.queue.push(at, SimEvent::Step { broker_index, incarnation: host.incarnation, at });
+        }
+    }
+
     /// Ends all faults: heals the network, restores the disks, and starts every broker that is down.
     pub(super) fn end_all_faults(&mut self) {
         self.add_to_timeline(None, "all faults end".to_owned());
@@ -547,12 +557,8 @@ impl World {
             let (incarnation, down) = (host.incarnation, host.process.is_none());
             if down {
                 self.boot(broker_index, incarnation);
-            } else if let Some(process) = host.alive(incarnation)
-                && process.next_step.is_some()
-            {
-                let at = now.max(process.busy_until);
-                process.next_step = Some(at);
-                self.queue.push(at, SimEvent::Step { broker_index, incarnation, at });
+            } else {
+                self.resume_steps(broker_index);
             }
         }
     }

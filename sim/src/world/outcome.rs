@@ -20,8 +20,10 @@ impl World {
     pub fn outcome(&mut self) -> Outcome {
         self.tally.acked = self.record.acked();
         self.tally.polled = self.record.records_polled();
+        self.loops.begin_final_checks();
         self.tally_connect_cluster();
         self.tally_work();
+        std::mem::take(&mut self.shared.reached).into_iter().for_each(|name| self.tally.mark(name));
         let cut_short = self.was_cut_short();
         if !cut_short && !self.oracles.has_safety_findings() {
             // The consumers of a lab run never stop, so its brokers are not idle.
@@ -148,6 +150,15 @@ impl World {
     /// Adds what only the simulator knows to a violation, and identifies clients by index and topics by name.
     fn attribute(&self, mut violation: DetailedViolation) -> DetailedViolation {
         let mut details = self.oracles.transactions.explain(violation.kind, violation.details);
+        let is_stuck_worker = violation.kind == "stuck"
+            && self.story.connect_client().is_some_and(|client| {
+                let is_worker =
+                    |it: &Subject| matches!(it, Subject::Client(it) if it % INCARNATION_STRIDE == u64::from(client));
+                details.subjects.iter().any(is_worker)
+            });
+        if is_stuck_worker || ["row-lost", "row-skipped", "letter-lost"].contains(&violation.kind) {
+            details = self.record.explain_lost_row(details);
+        }
         if let Some(client) = self.story.connect_client().filter(|_| details.subjects.contains(&Subject::Connect)) {
             for fact in &mut details.facts {
                 fact.actor.get_or_insert(Subject::Client(client.into()));

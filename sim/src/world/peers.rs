@@ -84,6 +84,10 @@ impl World {
         let Some(process) = host.process.as_ref().filter(|_| !self.net.is_cut(from, to)) else {
             return self.record_loss(&envelope, "because the receiver is down");
         };
+        // A late envelope would start the session of a silent broker over, and with it every deadline.
+        if how != Delivery::Normal && self.hosts[from as usize].impairment.is_some_and(|it| it.kind.is_silent()) {
+            return self.record_loss(&envelope, "because the sender stays silent");
+        }
         if sent < process.booted_at {
             self.oracles.notify(self.now, NodeId(to + 1), |oracle, cx| oracle.on_stale_envelope(cx));
         }

@@ -74,7 +74,7 @@ impl World {
                 _,
             ) => {}
         }
-        if self.phase == Phase::Liveness && self.poll_connect_cluster() && self.poll_transaction_check() {
+        if self.phase == Phase::Liveness && self.poll_workload_checks() {
             self.poll_liveness_check();
             if self.liveness_checks_done() {
                 self.add_client(workload::final_reader(&self.scenario), 1_000);
@@ -87,6 +87,13 @@ impl World {
             }
         }
         self.queue.push(self.now + POLL_INTERVAL, SimEvent::Check);
+    }
+
+    /// Advances the checks that precede those of [`Scenario::ending`](crate::Scenario::ending). Returns whether they are
+    /// over. The Connect workers keep running during the fault that stays.
+    fn poll_workload_checks(&mut self) -> bool {
+        let is_fault_over = self.poll_lasting_fault();
+        self.poll_connect_cluster() && is_fault_over && self.poll_transaction_check()
     }
 
     /// Calls a hook about the whole run on every oracle.

@@ -1,6 +1,7 @@
 //! Damages stored data: flips bits, and truncates or removes files.
 
 use bytes::Bytes;
+use tidelog_core::disk::FileRange;
 use tidelog_core::id::{FileId, FileKind};
 use tidelog_core::kafka::batch::{Check, views};
 use tidelog_core::rng::Rng;
@@ -91,6 +92,21 @@ impl Disk {
         let at = detectable_position(cache, rng.between(bytes.start, last));
         cache[at as usize] ^= 1 << rng.below(8);
         Some(at)
+    }
+
+    /// Flips a bit in a journal block that lies within `range` and is followed by a later block. Returns its position.
+    pub(crate) fn flip_bit_in_sealed_block(&mut self, range: FileRange, rng: &mut Rng) -> Option<u64> {
+        let sealed = self.journal.iter().rev().skip_while(|extent| self.is_blank(**extent)).skip(1);
+        let end = range.at.saturating_add(range.len);
+        let is_read = |block: &&Extent| block.file == range.file && range.at <= block.from && block.to <= end;
+        let blocks: Vec<Extent> = sealed.filter(is_read).copied().collect();
+        let block = rng.pick(&blocks)?;
+        let bytes = &mut self.files.get_mut(&block.file)?.cache;
+        // Much of a block is zero padding, where a flip is harmless.
+        let mut positions = (0..8).map(|_| rng.between(block.from, block.to - 1) as usize);
+        let at = positions.find(|at| bytes.get(*at).is_some_and(|byte| *byte != 0))?;
+        bytes[at] ^= 1 << rng.below(8);
+        Some(at as u64)
     }
 
     /// Removes or truncates a random file of the given kind, as an operator's mistake would. Returns the file and its

@@ -204,7 +204,7 @@ impl Oracle for BulkFilesOracle {
         let indexes = host.disk.files().filter(|file| file.kind() == FileKind::SegmentIndex).count() as u64;
         observed.indexes_max = observed.indexes_max.max(indexes);
         let timeout = RECLAIM_TIMEOUT_MIN.max((RECLAIM_TICKS + observed.indexes_max) * self.tick);
-        let was_slow = host.stalled_until.max(host.paused_until) > std::mem::replace(&mut observed.measured_at, cx.now);
+        let was_slow = host.slow_until().max(host.paused_until) > std::mem::replace(&mut observed.measured_at, cx.now);
         let before = std::mem::take(&mut observed.wasteful);
         if was_slow || host.started_at.is_none() || has_injected_damage(host) || broker.is_damaged() {
             return;

@@ -58,6 +58,7 @@ pub(super) fn check(scenario: &Scenario, plan: &Plan) -> Result<(), Invalid> {
     if let Some(spec) = &scenario.variations.connect_cluster {
         check_connect_cluster(scenario, spec).map_err(|reason| (Location::Field("variations"), reason))?;
     }
+    check_aimed_faults(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     for (nth, topic) in scenario.topics.iter().enumerate() {
         let location = Location::Item("topics", nth);
         check_topic(scenario, topic).map_err(|reason| (location, reason))?;
@@ -175,6 +176,17 @@ fn check_variations(variations: &Variations) -> Result<(), String> {
         within("burst_padding (bytes)", spec.burst_padding, 0..=64 * KIB)?;
     }
     all.into_iter().try_for_each(|(label, value, range)| within(label, value, range))
+}
+
+fn check_aimed_faults(scenario: &Scenario) -> Result<(), String> {
+    if let Some(spec) = scenario.variations.disk_faults {
+        within("hold_interval (microseconds)", spec.hold_interval, 0..=DURATION_MAX)?;
+        within("isolations (per thousand)", spec.isolations, PER_MILLE)?;
+        within("damaged_reads (per thousand)", spec.damaged_reads, PER_MILLE)?;
+    }
+    let Some(fault) = scenario.variations.lasting_fault else { return Ok(()) };
+    check_reserved_topics(scenario)?;
+    check_target(scenario, fault.target)
 }
 
 fn check_reserved_topics(scenario: &Scenario) -> Result<(), String> {

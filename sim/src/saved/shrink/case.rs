@@ -43,11 +43,19 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.quota_bursts = false,
     |it| it.variations.bulk_files = None,
     |it| it.variations.volume = None,
+    |it| it.variations.lasting_fault = None,
+    |it| it.variations.disk_faults = None,
+    |it| it.variations.disk_faults.iter_mut().for_each(|spec| spec.hold_interval = 0),
+    |it| it.variations.disk_faults.iter_mut().for_each(|spec| spec.isolations = 0),
+    |it| it.variations.disk_faults.iter_mut().for_each(|spec| spec.damaged_reads = 0),
+    |it| cluster(it, |spec| spec.lasting_fault = None),
     |it| {
+        let Variations { disk_faults, lasting_fault, .. } = it.variations;
         let Variations { transactions, connect_cluster, security, bulk_files, volume, focus, .. } = it.variations;
         let Variations { mirror, logins, shared_topics, offset_resets, .. } = it.variations;
         let pairs = Variations { mirror, logins, shared_topics, offset_resets, ..Variations::default() };
         it.variations = Variations { transactions, connect_cluster, security, bulk_files, volume, focus, ..pairs };
+        (it.variations.disk_faults, it.variations.lasting_fault) = (disk_faults, lasting_fault);
     },
     |it| (it.variations.table_alterations, it.variations.alters_retention_bytes) = (0, false),
     |it| (it.variations.empty_keys, it.variations.timestamp_spread_ms) = (0, 0),

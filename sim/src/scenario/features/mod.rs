@@ -128,6 +128,15 @@ register! {
         },
         ..ENTRY
     };
+    LastingFault, "lasting-fault", "A broker stays faulty while reports and progress are checked.", Entry {
+        is_background: true,
+        brokers_min: 3,
+        excludes: &[(Feature::Upgrade, "older brokers do not report each other's state")],
+        work: &[("lasting_fault", 1)],
+        weight: 3,
+        profile: Profile { seconds: 6, records_per_second: 10, ..PROFILE },
+        ..ENTRY
+    };
     SizedDisks, "sized-disks", "Disks of a limited size, which the brokers and other programs fill.", Entry {
         is_background: true,
         work: &[("volume_nearly_full", 1)],

@@ -28,7 +28,7 @@ use tidelog_core::time::Duration;
 use tidelog_properties::Subject;
 use tidelog_spi::contract::ToConnector;
 
-use crate::scenario::{ConnectSpec, Scenario};
+use crate::scenario::{ConnectSpec, SECOND, Scenario};
 use crate::workload::history::ConnectEvent;
 use crate::workload::program::{Program, WorkloadContext, config_for_incarnation, conn_of};
 use crate::workload::topic_names::LINES_TOPIC;
@@ -154,6 +154,8 @@ pub(super) struct Worker {
     draining: bool,
     /// Whether all lines have reached the sink and a shutdown was requested.
     arrived: bool,
+    /// When the first line that the sink lacks was last looked up.
+    missing_checked_at: u64,
     halted: bool,
 }
 
@@ -189,6 +191,7 @@ impl Worker {
             partial_line: Vec::new(),
             draining: false,
             arrived: false,
+            missing_checked_at: 0,
             halted: false,
         }
     }
@@ -226,6 +229,10 @@ impl Worker {
                 Event::Task(nth, input) => self.step_task(nth, input, cx),
                 Event::Connector(nth, attempt) => self.step_connector(nth, attempt, cx),
                 Event::Saved(bytes, anew) => self.saved(&bytes, anew, cx),
+            }
+            // Tasks that spin while no time passes would never let the simulator report that.
+            if self.busy.1 >= SPIN_STEPS && self.busy.0 == cx.now / SECOND {
+                break;
             }
         }
         let audit = self.shared_sink.next_poll(cx.now).filter(|_| !self.arrived && self.machine.is_some());
@@ -271,6 +278,9 @@ impl Worker {
 
     /// Appends lines to the source. Sometimes holds back the second half of the data until the next call.
     fn write_lines(&mut self, cx: &mut WorkloadContext<'_>) {
+        let sink_group =
+            if self.shared_sink.main_sink_settings().is_empty() { "connect-sink" } else { "connect-lines" };
+        cx.recorder.row_trail.follow(LINES_TOPIC, sink_group);
         let mut text = std::mem::take(&mut self.partial_line);
         let count = if self.draining { 0 } else { self.rng.between(1, 5) };
         for _ in 0..count {
@@ -473,6 +483,8 @@ impl Worker {
         }
         let mut effects = Vec::new();
         self.tasks[nth].task.step(cx.clocks, input, &mut effects);
+        self.tasks[nth].task.take_reached(&mut cx.shared.reached);
+        let now = cx.recorder.stamp();
         for effect in effects {
             match effect {
                 TaskEffect::WakeAt(at) => self.schedule(cx.when(at), Event::Task(nth, TaskInput::Wake)),
@@ -493,6 +505,11 @@ impl Worker {
                     (task.attempt, task.connector, task.inbox) = (attempt, Some(code), Vec::new());
                 }
                 TaskEffect::Connector { attempt, message } => {
+                    cx.recorder.row_trail.on_task_message(now, &message);
+                    // A source that keeps its own position discards these records.
+                    if let ToConnector::Committed { through } = message {
+                        cx.recorder.row_trail.on_save(now, through);
+                    }
                     self.shared_sink.observe(&self.tasks[nth].id.connector, &message, cx);
                     self.tasks[nth].inbox.push(message);
                     let at = cx.now + self.rng.between(1, MESSAGE_DELAY_MAX);
@@ -555,6 +572,8 @@ impl Worker {
         let id = self.tasks[nth].id.clone();
         match &message {
             FromTask::Save { through, .. } => {
+                let now = cx.recorder.stamp();
+                cx.recorder.row_trail.on_save(now, *through);
                 cx.recorder.connect_event(
                     ConnectEvent::new(false, format!("task {id} submits the offsets of its first {through} records"))
                         .about(Subject::Connector(id.connector.clone())),
@@ -610,6 +629,8 @@ impl Worker {
             }
         };
         if !outbox.is_empty() {
+            let now = cx.recorder.stamp();
+            cx.recorder.row_trail.on_connector_messages(now, &outbox);
             let at = (cx.now + self.rng.between(1, MESSAGE_DELAY_MAX)).max(self.tasks[nth].last_message_at + 1);
             self.tasks[nth].last_message_at = at;
             self.schedule(at, Event::Task(nth, TaskInput::Connector { attempt, said: outbox }));
@@ -659,7 +680,13 @@ impl Worker {
             let rows = cx.recorder.rows();
             rows.arrived(&output, ordered);
             rows.letters(&self.letters.bytes);
+            cx.recorder.row_trail.awaited = None;
             self.schedule(cx.now, Event::Worker(WorkerInput::Stop));
+        } else if self.missing_checked_at + SECOND <= cx.now {
+            self.missing_checked_at = cx.now;
+            let rows = cx.recorder.rows();
+            let missing = rows.first_missing(&output, false).or_else(|| rows.first_missing(&self.letters.bytes, true));
+            cx.recorder.row_trail.awaited = missing.map(<[u8]>::to_vec);
         }
     }
 }

@@ -117,7 +117,7 @@ impl World {
     }
 
     /// Counts the voters of each Raft group on all other brokers.
-    fn voters_without(&self, broker_index: u32) -> BTreeMap<RaftGroupId, u32> {
+    pub(super) fn voters_without(&self, broker_index: u32) -> BTreeMap<RaftGroupId, u32> {
         let mut voters = BTreeMap::new();
         for host in &self.hosts {
             let groups = host.process.as_ref().map(|process| process.broker.status().groups).unwrap_or_default();
@@ -179,6 +179,7 @@ impl World {
 
     /// Records that a broker in controlled shutdown stepped down as a leader.
     pub(in crate::world) fn liveness_on_deposed(&mut self, broker_index: u32, group: RaftGroupId) {
+        self.liveness.lasting.on_deposed(broker_index);
         let now = self.now;
         if let Step::Stopping { broker_index: from, failovers } = &mut self.liveness.step
             && *from == broker_index

@@ -18,7 +18,7 @@ impl World {
     }
 
     /// Describes a partition that a broker reports as under-replicated, unless a broker has halted for good.
-    fn short_isr(&self) -> Option<Details> {
+    pub(super) fn short_isr(&self) -> Option<Details> {
         let complete = self.hosts.iter().all(|host| !host.lost);
         self.hosts.iter().filter(|_| complete).find_map(|host| {
             host.process.as_ref()?.broker.inspect().metadata()?.topics.into_iter().find_map(|topic| {
@@ -35,7 +35,7 @@ impl World {
     }
 
     /// Describes a voter that lacks committed entries. Until it catches up, losing another broker would block commits.
-    fn lagging_voter(&self) -> Option<Details> {
+    pub(super) fn lagging_voter(&self) -> Option<Details> {
         let running =
             || self.hosts.iter().filter_map(|host| Some((host.index + 1, host.process.as_ref()?.broker.status())));
         let mut committed = BTreeMap::new();

@@ -6,6 +6,7 @@
 
 mod failover;
 mod idle;
+mod lasting;
 mod long_poll;
 mod silence;
 
@@ -63,6 +64,7 @@ pub(super) struct Liveness {
     since: u64,
     /// Since when the cluster has been idle, while the next check waits to start.
     idle_since: Option<u64>,
+    lasting: lasting::LastingCheck,
 }
 
 #[derive(Debug, Default)]

@@ -145,6 +145,12 @@ impl Connections {
         *cut = until.max(*cut);
     }
 
+    /// Ends all cuts and stalls at the time `now`.
+    pub(super) fn unblock(&mut self, now: u64) {
+        self.cuts.clear();
+        self.all.values_mut().for_each(|connection| connection.blocked_until = connection.blocked_until.min(now));
+    }
+
     /// Blocks each current connection with a chance of one half.
     pub(in crate::workload::connect) fn stall_some(&mut self, until: u64, rng: &mut Rng) {
         for connection in self.all.values_mut().filter(|_| rng.per_mille(500)) {

@@ -75,6 +75,8 @@ pub(super) struct SystemState {
     pub(super) now: u64,
     /// The number of the latest attempt. It stays 0 in at-least-once mode, where only assignments fence each other.
     pub(super) attempt: u64,
+    /// While the systems are unreachable, the number of attempts that have failed for that.
+    pub(super) refused_attempts: Option<u64>,
 }
 
 /// The external systems, which all connectors share.

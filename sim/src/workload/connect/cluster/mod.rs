@@ -10,6 +10,7 @@
 pub(super) mod connections;
 mod connectors;
 mod faults;
+mod lasting;
 mod observer;
 mod phases;
 mod process;

@@ -1,8 +1,10 @@
 //! Takes the cluster through the checks that follow the faults.
 //!
 //! 1. The connectors are restored and resumed. All their tasks must run within [`RECOVERY_LIMIT`].
+//!    If a fault then stays on a broker, new rows must reach the sink during it, and all tasks must run after it.
 //! 2. Once brokers and workers are stable, another connector is created, changed and deleted. Nothing else may change.
 //! 3. In some runs a worker is killed, and its tasks must run elsewhere within [`FAILOVER_MARGIN`] of its session's end.
+//!    In others a fault [stays](super::lasting), and all tasks must run after it.
 //! 4. All rows must reach the sink, and the workers then shut down.
 
 use tidelog_core::rng::Rng;
@@ -10,10 +12,11 @@ use tidelog_properties::connect::{ConfigRequest, Recovery};
 use tidelog_properties::{DetailedViolation, Fact};
 
 use super::connectors::{PARTITIONS, row};
+use super::lasting::LastingCheck;
 use super::rest::{Call, RestClient};
 use super::settings::{EXTRA, IDLE, SINK, SOURCE, Setup};
 use super::workers::Workers;
-use super::{READER, around, worker_name};
+use super::{READER, ROWS_TOPIC, around, worker_name};
 use crate::scenario::SECOND;
 use crate::workload::history::ConnectEvent;
 use crate::workload::program::WorkloadContext;
@@ -36,10 +39,14 @@ enum Phase {
     /// Waiting until the requests of the fault phase have been answered.
     Draining(Recovery),
     Recovering(Recovery),
+    /// A fault stays on a broker. Holds the deadline for the rows that were written during it.
+    BrokerFault(Option<u64>),
     Stabilizing,
     /// Holds the time at which the script ended, once it has.
     Changing(Option<u64>),
     FailingOver(Recovery),
+    /// A fault of the cluster stays. Holds the deadline for the rows that were written during it.
+    WorkerFault(Option<u64>),
     Delivering {
         deadline: u64,
     },
@@ -55,11 +62,13 @@ pub(super) struct Phases {
     next_poll: u64,
     /// The tasks that must run, once the recovery is complete.
     tasks: Vec<String>,
+    /// The check with a lasting fault of the cluster, once it has begun.
+    lasting: Option<LastingCheck>,
 }
 
 impl Phases {
     pub(super) fn new(setup: &Setup, rng: Rng) -> Self {
-        Self { setup: setup.clone(), rng, phase: Phase::Faults, next_poll: 0, tasks: Vec::new() }
+        Self { setup: setup.clone(), rng, phase: Phase::Faults, next_poll: 0, tasks: Vec::new(), lasting: None }
     }
 
     pub(super) fn next_poll(&self) -> Option<u64> {
@@ -100,7 +109,9 @@ impl Phases {
                 Phase::Recovering(recovery)
             }
             Phase::Draining(recovery) => recovery.check(cx.now, None, &[]).map(|_| self.phase)?,
-            Phase::Recovering(recovery) => self.await_recovery(recovery, workers, rest, cx.now)?,
+            Phase::Recovering(recovery) => self.await_recovery(recovery, workers, rest, cx)?,
+            Phase::BrokerFault(deadline) => self.await_broker_fault(deadline, workers, rest, cx),
+            Phase::WorkerFault(deadline) => self.await_worker_fault(deadline, workers, rest, cx)?,
             Phase::Stabilizing => self.await_stability(workers, rest, cx),
             Phase::Changing(None) => Phase::Changing(rest.is_idle().then_some(cx.now)),
             Phase::Changing(Some(ended)) if cx.now < ended + CHANGE_EFFECT_TIME + self.setup.spec.grace => self.phase,
@@ -123,6 +134,7 @@ impl Phases {
             Phase::Faults | Phase::Draining(_) | Phase::Changing(_) => "the responses to REST requests",
             Phase::Recovering(_) | Phase::FailingOver(_) => "all tasks to run",
             Phase::Stabilizing => "the brokers to become idle and the workers to stop rebalancing",
+            Phase::BrokerFault(_) | Phase::WorkerFault(_) => "the end of a fault that stays",
             Phase::Delivering { .. } => "the sink to receive all rows",
             Phase::Stopping => "the workers to shut down",
             Phase::Done => "the final read of their topics",
@@ -131,6 +143,7 @@ impl Phases {
 
     /// Appends a row to each of these partitions of the source system.
     fn write_rows(&self, partitions: impl IntoIterator<Item = u64>, cx: &mut WorkloadContext<'_>) {
+        cx.recorder.cluster_trail.follow(ROWS_TOPIC, "connect-sink");
         for partition in partitions {
             let count = &mut self.setup.systems.lock().rows[partition as usize];
             cx.recorder.cluster_rows().written(row(partition, *count).as_bytes(), false);
@@ -145,8 +158,9 @@ impl Phases {
         recovery: Recovery,
         workers: &Workers,
         rest: &mut RestClient,
-        now: u64,
+        cx: &mut WorkloadContext<'_>,
     ) -> Result<Phase, Box<DetailedViolation>> {
+        let now = cx.now;
         if rest.is_idle() {
             rest.enqueue(Call::Survey);
         }
@@ -163,7 +177,69 @@ impl Phases {
             return Ok(self.phase);
         }
         self.tasks = reported.to_vec();
-        Ok(Phase::Stabilizing)
+        Ok(if self.lasting.is_some() {
+            self.start_delivery(cx)
+        } else if self.setup.has_broker_fault && !cx.shared.lasting_fault.is_over {
+            cx.shared.workers.awaits_broker_fault = true;
+            Phase::BrokerFault(None)
+        } else {
+            Phase::Stabilizing
+        })
+    }
+
+    /// Starts to wait for all tasks again.
+    fn recover(rest: &mut RestClient, now: u64) -> Phase {
+        rest.survey = None;
+        Phase::Recovering(Recovery::new("a lasting fault ended", now, RECOVERY_LIMIT))
+    }
+
+    /// Writes new rows unless there is a `deadline` for them already. Returns that, or `None` once they have arrived.
+    fn deliver_during_fault(&self, deadline: Option<u64>, cx: &mut WorkloadContext<'_>) -> Option<u64> {
+        let Some(deadline) = deadline else {
+            self.write_rows(0..PARTITIONS, cx);
+            return Some(cx.now + DELIVERY_LIMIT);
+        };
+        (!cx.recorder.rows().is_whole(&self.setup.systems.lock().output, false)).then_some(deadline)
+    }
+
+    fn await_broker_fault(
+        &self,
+        deadline: Option<u64>,
+        workers: &mut Workers,
+        rest: &mut RestClient,
+        cx: &mut WorkloadContext<'_>,
+    ) -> Phase {
+        if cx.shared.lasting_fault.is_over {
+            return Self::recover(rest, cx.now);
+        }
+        if !cx.shared.lasting_fault.rows_due {
+            return self.phase;
+        }
+        let deadline = self.deliver_during_fault(deadline, cx);
+        cx.shared.lasting_fault.rows_due = deadline.is_some_and(|at| cx.now < at);
+        match deadline {
+            Some(deadline) if cx.now >= deadline => self.await_delivery(deadline, workers, cx),
+            _ => Phase::BrokerFault(deadline),
+        }
+    }
+
+    fn await_worker_fault(
+        &mut self,
+        deadline: Option<u64>,
+        workers: &mut Workers,
+        rest: &mut RestClient,
+        cx: &mut WorkloadContext<'_>,
+    ) -> Result<Phase, Box<DetailedViolation>> {
+        let check = self.lasting.as_mut().expect("the phase began with the check");
+        if !check.poll(&self.tasks, (&self.setup, workers), rest, cx.now)? {
+            return Ok(self.phase);
+        }
+        let deadline = if check.allows_delivery() { self.deliver_during_fault(deadline, cx) } else { None };
+        if deadline.is_some_and(|at| cx.now < at) {
+            return Ok(Phase::WorkerFault(deadline));
+        }
+        self.lasting.iter().for_each(|check| check.end(&self.setup, workers, rest, cx));
+        Ok(deadline.map_or_else(|| Self::recover(rest, cx.now), |_| Phase::Delivering { deadline: cx.now }))
     }
 
     /// Waits until no session of a former member can be left, and then starts the changes.
@@ -191,13 +267,18 @@ impl Phases {
         cx.recorder.workers().disturbances.end_changes();
         let spec = &self.setup.spec;
         let owners: Vec<usize> = workers.running_tasks().map(|(worker, _)| worker).collect();
-        let Some(&victim) = self.rng.pick(&owners).filter(|_| spec.failover) else { return self.start_delivery(cx) };
+        let victim = self.rng.pick(&owners).copied();
+        let limit = spec.session + spec.reassign_delay + FAILOVER_MARGIN;
+        if let Some(fault) = spec.lasting_fault.zip(victim) {
+            self.lasting = Some(LastingCheck::begin(fault, limit, &self.setup, workers, cx));
+            return Phase::WorkerFault(None);
+        }
+        let Some(victim) = victim.filter(|_| spec.failover) else { return self.start_delivery(cx) };
         cx.recorder.connect_event(
             ConnectEvent::new(true, format!("liveness check: {} is killed", worker_name(victim))).on(victim),
         );
         cx.shared.workers.situations.insert("worker_failover_timed");
         workers.kill(victim, None, cx);
-        let limit = spec.session + spec.reassign_delay + FAILOVER_MARGIN;
         Phase::FailingOver(Recovery::new("one worker was killed", cx.now, limit))
     }
 

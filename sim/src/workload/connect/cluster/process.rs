@@ -180,6 +180,7 @@ impl Process {
     fn step_worker(&mut self, input: WorkerInput, cx: &mut WorkloadContext<'_>) {
         let mut effects = Vec::new();
         self.worker.step(self.clock.read(cx.now), input, &mut effects);
+        self.worker.take_reached(&mut cx.shared.reached);
         for effect in effects {
             match effect {
                 WorkerEffect::WakeAt(at) => self.alarm = Some(at),
@@ -216,6 +217,7 @@ impl Process {
         let Some(task) = self.tasks.get_mut(&key) else { return };
         let mut effects = Vec::new();
         task.machine.step(self.clock.read(cx.now), input, &mut effects);
+        task.machine.take_reached(&mut cx.shared.reached);
         for effect in effects {
             let Some(task) = self.tasks.get_mut(&key) else { return };
             match effect {

@@ -32,6 +32,8 @@ pub(super) enum Call {
     },
     /// Reads the configs and the statuses of all connectors.
     Survey,
+    /// The same from one worker, which may respond without asking the brokers.
+    SurveyOf(usize),
 }
 
 impl Call {
@@ -40,7 +42,7 @@ impl Call {
         let (connector, request) = match self {
             Self::Config(connector, request) => (connector, request.to_string()),
             Self::Restart { connector, .. } => (connector, "restart tasks".to_owned()),
-            Self::Survey => return,
+            Self::Survey | Self::SurveyOf(_) => return,
         };
         let text = format!("{} {action} the request to {request} of {connector}", worker_name(worker));
         cx.recorder
@@ -52,7 +54,7 @@ impl Call {
         use ConfigRequest::{Create, Patch, Put, ReadConfig};
         match self {
             Self::Config(name, Create(_) | Put(_) | Patch(_) | ReadConfig) => Some(settings::role(name)),
-            Self::Survey => Some(Role::Idle),
+            Self::Survey | Self::SurveyOf(_) => Some(Role::Idle),
             Self::Config(..) | Self::Restart { .. } => None,
         }
     }
@@ -75,6 +77,16 @@ struct Pending {
 pub(super) struct Survey {
     pub(super) configured: Vec<String>,
     pub(super) running: Vec<String>,
+    pub(super) reports: Vec<TaskReport>,
+}
+
+/// The status of one task.
+#[derive(Debug)]
+pub(super) struct TaskReport {
+    pub(super) task: String,
+    pub(super) state: String,
+    pub(super) worker: String,
+    pub(super) trace: String,
 }
 
 #[derive(Debug)]
@@ -91,6 +103,8 @@ pub(super) struct RestClient {
     /// The time of the next request of a burst, its connector, and the number of requests that the burst has left.
     burst: (u64, &'static str, u64),
     pub(super) survey: Option<Survey>,
+    /// A worker that gets only the requests which name it.
+    pub(super) avoided: Option<usize>,
     /// When a write last ended with an unknown outcome.
     pub(super) lost_request_at: Option<u64>,
 }
@@ -116,6 +130,7 @@ impl RestClient {
             pipeline_at: 4 * SECOND,
             burst: (2 * SECOND, IDLE[0], 0),
             survey: None,
+            avoided: None,
             lost_request_at: None,
         };
         [SOURCE, SINK].into_iter().for_each(|connector| client.create(connector));
@@ -222,12 +237,16 @@ impl RestClient {
         let mut candidates = workers.running();
         candidates.retain(|worker| call.needed_class().is_none_or(|role| self.setup.has_class(*worker, role)));
         candidates.retain(|worker| self.pending.values().filter(|it| it.worker == *worker).count() < PENDING_MAX);
+        candidates.retain(|worker| match call {
+            Call::SurveyOf(named) => *worker == named,
+            _ => Some(*worker) != self.avoided,
+        });
         let Some(&worker) = self.rng.pick(&candidates) else { return };
         let recorded = match call {
             Call::Config(connector, request) => {
                 Some(cx.recorder.workers().configs.sent(connector, &worker_name(worker), request, cx.now))
             }
-            Call::Restart { .. } | Call::Survey => None,
+            Call::Restart { .. } | Call::Survey | Call::SurveyOf(_) => None,
         };
         self.counter += 1;
         self.pending.insert(self.counter, Pending { call, worker, recorded, is_scripted });
@@ -237,7 +256,7 @@ impl RestClient {
 
     fn encode(&self, call: Call) -> RestRequest {
         let (method, path, body) = match call {
-            Call::Survey => ("GET", "?expand=info&expand=status".to_owned(), None),
+            Call::Survey | Call::SurveyOf(_) => ("GET", "?expand=info&expand=status".to_owned(), None),
             Call::Restart { connector, all_tasks: true } => {
                 ("POST", format!("/{connector}/restart?includeTasks=true"), None)
             }
@@ -304,7 +323,7 @@ impl RestClient {
         let is_write = call.is_config_write();
         match (call, response.code) {
             _ if is_stale && is_write => return Err(unexpected()),
-            _ if is_stale => {
+            _ if is_stale && !matches!(call, Call::SurveyOf(_)) => {
                 cx.shared.workers.situations.insert("rest_read_stale");
                 return Ok(());
             }
@@ -330,8 +349,8 @@ impl RestClient {
                 recorded.into_iter().for_each(|id| cx.recorder.workers().configs.answered(id, decoded, cx.now));
             }
             (Call::Restart { .. }, 202 | 204 | 404) => {}
-            (Call::Survey, 200) => self.survey = Some(decode_survey(body).ok_or_else(unexpected)?),
-            (Call::Restart { .. } | Call::Survey, _) => return Err(unexpected()),
+            (Call::Survey | Call::SurveyOf(_), 200) => self.survey = Some(decode_survey(body).ok_or_else(unexpected)?),
+            (Call::Restart { .. } | Call::Survey | Call::SurveyOf(_), _) => return Err(unexpected()),
         }
         if is_scripted {
             self.script.pop_front();
@@ -362,8 +381,12 @@ fn decode_survey(body: &Json) -> Option<Survey> {
         let config = settings::parse_config(&connector["info"]["config"])?;
         let count = settings::task_count(name, config[0]);
         survey.configured.extend((0..count).map(|index| task::describe(name, index, config)));
-        for status in connector["status"]["tasks"].as_array()?.iter().filter(|status| status["state"] == "RUNNING") {
-            survey.running.push(task::describe(name, status["id"].as_u64()?, config));
+        for status in connector["status"]["tasks"].as_array()? {
+            let task = task::describe(name, status["id"].as_u64()?, config);
+            let [state, worker, trace] =
+                ["state", "worker_id", "trace"].map(|key| status[key].as_str().unwrap_or_default().to_owned());
+            survey.running.extend((state == "RUNNING").then(|| task.clone()));
+            survey.reports.push(TaskReport { task, state, worker, trace });
         }
     }
     Some(survey)

@@ -33,6 +33,8 @@ pub(super) struct Setup {
     /// When all faults end.
     pub(super) faults_end: u64,
     pub(super) systems: Systems,
+    /// Whether a fault stays on a broker during a liveness check.
+    pub(super) has_broker_fault: bool,
     /// The topics of other workloads that the sink also reads.
     pub(super) shared_topics: Vec<String>,
     mutants: Mutants,
@@ -66,12 +68,14 @@ pub(super) fn parse_config(config: &Json) -> Option<Config> {
 
 impl Setup {
     pub(super) fn new(scenario: &Scenario, spec: ConnectClusterSpec, mutants: Mutants) -> Self {
+        let has_broker_fault = scenario.variations.lasting_fault.is_some();
         let shared_topics = sink_topics(scenario, ROWS_TOPIC);
         Self {
             spec,
             brokers: scenario.brokers,
             faults_end: scenario.chaos,
             systems: Systems::default(),
+            has_broker_fault,
             shared_topics,
             mutants,
         }
@@ -79,6 +83,10 @@ impl Setup {
 
     pub(super) fn has_class(&self, worker: usize, role: Role) -> bool {
         role != Role::Idle || !self.spec.missing_class || worker + 1 < self.spec.workers as usize
+    }
+
+    pub(super) fn has_all_classes(&self, worker: usize) -> bool {
+        self.has_class(worker, Role::Idle)
     }
 
     fn worker_settings(&self) -> Settings {

@@ -8,12 +8,15 @@ use tidelog_properties::Subject;
 use tidelog_properties::connect::{Attempt, Config, TaskInstance};
 use tidelog_spi::contract::{Class, FromConnector, ToConnector};
 
-use super::connectors::{Model, NoIo, parse_offset};
+use super::connectors::{Model, NoIo, Role, parse_offset};
 use super::settings::Setup;
 use super::{READER, ROWS_TOPIC, worker_name};
 use crate::workload::connect::MESSAGE_DELAY_MAX;
 use crate::workload::history::ConnectEvent;
 use crate::workload::program::WorkloadContext;
+
+/// The error of a connector that cannot reach its system.
+pub(super) const UNAVAILABLE: &str = "the external system is unavailable";
 
 /// A running connector.
 #[derive(Debug)]
@@ -46,6 +49,11 @@ pub(super) struct HostedTask {
 /// Describes a task with its config, for [`Recovery`](tidelog_properties::connect::Recovery).
 pub(super) fn describe(connector: &str, index: u64, config: Config) -> String {
     format!("task {connector}-{index} with the config {config:?}")
+}
+
+/// Returns whether a result of [`describe`] is about a task of this connector.
+pub(super) fn is_of(description: &str, connector: &str) -> bool {
+    description.starts_with(&format!("task {connector}-"))
 }
 
 impl HostedTask {
@@ -114,6 +122,8 @@ impl HostedTask {
                 opened.push(format!("partition {partition} at position {}", read.map_or(0, |it| it.position())));
             }
         }
+        let now = cx.recorder.stamp();
+        cx.recorder.cluster_trail.on_task_message(now, &message);
         if instance.inbox.is_empty() {
             instance.inbox_since = cx.now;
         }
@@ -145,9 +155,11 @@ impl HostedTask {
             instance.busy_until = (cx.now + rng.between(1, 2 * setup.spec.grace)).min(setup.faults_end);
             return None;
         }
-        if has_faults && rng.per_mille(setup.spec.failed_steps) {
+        let is_refused = self.model.role != Role::Idle && setup.systems.lock().refused_attempts.is_some();
+        if is_refused || (has_faults && rng.per_mille(setup.spec.failed_steps)) {
+            setup.systems.lock().refused_attempts.iter_mut().for_each(|refused| *refused += 1);
             instance.connector = None;
-            let why = "the external system is unavailable".to_owned();
+            let why = UNAVAILABLE.to_owned();
             return Some(TaskInput::Connector {
                 attempt,
                 said: vec![FromConnector::Failed { class: Class::Retriable, why }],
@@ -171,6 +183,8 @@ impl HostedTask {
             let at = if instance.inbox_since < resumed_at { instance.inbox_since } else { cx.now };
             self.acted(at, "wrote to the sink", cx);
         }
+        let now = cx.recorder.stamp();
+        cx.recorder.cluster_trail.on_connector_messages(now, &said);
         (!said.is_empty()).then_some(TaskInput::Connector { attempt, said })
     }
 }

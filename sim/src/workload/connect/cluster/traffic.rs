@@ -125,6 +125,8 @@ fn observe_offsets(records: impl Iterator<Item = Record>, cx: &mut WorkloadConte
     let mut positions = Vec::new();
     for (partition, offset) in records.filter_map(|record| parse_offset_record(&record.key?, &record.value?)) {
         cx.recorder.workers().offsets.sent(partition, offset, cx.now);
+        let now = cx.recorder.stamp();
+        cx.recorder.cluster_trail.on_source_offset(now, partition, offset.position());
         positions.push(format!("position {} of source partition {partition}", offset.position()));
     }
     format!("writes to the offsets topic: {}", positions.join(", "))

@@ -1,0 +1,191 @@
+//! Compares the reports of one broker with the state of the hosts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidelog_core::broker::{GroupStatus, Status};
+use tidelog_core::id::{Index, NodeId, RaftGroupId};
+use tidelog_core::kafka::messages::{MetadataResponse, MetadataResponsePartition};
+use tidelog_core::level::FeatureLevel;
+
+use super::metrics;
+use crate::machine::host::Host;
+use crate::oracle::Run;
+use crate::report::invariants;
+use crate::scenario::LastingFaultKind;
+
+/// A false statement about one broker. A broker is down if the reporting broker receives nothing from it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Mistake {
+    Listed,
+    Omitted,
+    Leader(RaftGroupId),
+    InSync(RaftGroupId),
+    NotOffline(RaftGroupId),
+    OutOfSync(RaftGroupId),
+    Offline(RaftGroupId),
+    NotLeader(RaftGroupId),
+    /// The replica is in the ISR, although its log has ended at this index while the leader's has grown.
+    Lagging(RaftGroupId, Index),
+    /// The reporting broker serves a partition although most of its replicas are down.
+    Serving(RaftGroupId),
+    Ready(RaftGroupId),
+    Unready,
+    Metric(&'static str),
+}
+
+impl Mistake {
+    pub(super) fn group(self) -> Option<RaftGroupId> {
+        match self {
+            Self::Listed | Self::Omitted | Self::Unready | Self::Metric(_) => None,
+            Self::Leader(group)
+            | Self::InSync(group)
+            | Self::NotOffline(group)
+            | Self::OutOfSync(group)
+            | Self::Offline(group)
+            | Self::NotLeader(group)
+            | Self::Lagging(group, _)
+            | Self::Serving(group)
+            | Self::Ready(group) => Some(group),
+        }
+    }
+
+    pub(super) fn presents_as_alive(self) -> bool {
+        matches!(self, Self::Listed | Self::Leader(_) | Self::InSync(_) | Self::NotOffline(_))
+    }
+
+    /// Completes the sentence "Broker 1 ...".
+    fn describe(self, node: NodeId) -> String {
+        let name = self.group().map(invariants::group_name).unwrap_or_default();
+        match self {
+            Self::Listed => format!("lists broker {node}, which is down"),
+            Self::Omitted => format!("omits broker {node}, which is ready"),
+            Self::Leader(_) => format!("reports broker {node}, which is down, as the leader of {name}"),
+            Self::InSync(_) => format!("has broker {node}, which is down, in the ISR of {name}"),
+            Self::NotOffline(_) => format!("omits broker {node}, which is down, from the offline replicas of {name}"),
+            Self::OutOfSync(_) => format!("omits broker {node}, which is caught up, from the ISR of {name}"),
+            Self::Offline(_) => format!("has broker {node}, which is ready, in the offline replicas of {name}"),
+            Self::NotLeader(_) => format!("does not report broker {node} as the leader of {name}, which it serves"),
+            Self::Lagging(..) => format!("has broker {node}, which stores no new entries, in the ISR of {name}"),
+            Self::Serving(_) => format!("serves {name} without a majority of its replicas"),
+            Self::Ready(_) => format!("reports that it is ready, although {name} has no leader"),
+            Self::Unready => "reports that it is not ready, although all its partitions have leaders".to_owned(),
+            Self::Metric(name) => format!("reports a wrong value for {name}"),
+        }
+    }
+}
+
+/// The real state of the brokers, as far as a broker can know it.
+pub(super) struct Truth<'a> {
+    hosts: &'a [Host],
+    now: u64,
+    down: BTreeSet<NodeId>,
+    running: BTreeMap<NodeId, Status>,
+}
+
+impl<'a> Truth<'a> {
+    /// Returns the truth for the broker that is `isolated`, or else for all others.
+    pub(super) fn of(run: &Run<'a>, isolated: Option<NodeId>) -> Self {
+        let mut truth = Self { hosts: run.hosts, now: run.now, down: BTreeSet::new(), running: BTreeMap::new() };
+        for host in run.hosts {
+            let node = host.config.node;
+            let is_reachable = match isolated {
+                Some(isolated) => node == isolated,
+                None => host.impairment.is_none_or(|it| !it.kind.is_silent()),
+            };
+            match &host.process {
+                Some(process) if is_reachable => drop(truth.running.insert(node, process.broker.status())),
+                _ => drop(truth.down.insert(node)),
+            }
+        }
+        truth
+    }
+
+    fn replica(&self, node: NodeId, group: RaftGroupId) -> Option<&GroupStatus> {
+        self.running.get(&node)?.groups.iter().find(|replica| replica.group == group)
+    }
+
+    fn leader(&self, group: RaftGroupId) -> Option<(NodeId, &GroupStatus)> {
+        let replicas = self.running.keys().filter_map(|node| Some((*node, self.replica(*node, group)?)));
+        replicas.filter(|(_, replica)| replica.serving).max_by_key(|(_, replica)| replica.term)
+    }
+
+    fn impairment(&self, node: NodeId) -> Option<LastingFaultKind> {
+        self.hosts[node.0 as usize - 1].impairment.map(|it| it.kind)
+    }
+
+    /// Returns a broker's mistakes, each with the broker that it is about and its description.
+    pub(super) fn mistakes_of(&self, host: &Host) -> Vec<(NodeId, Mistake, String)> {
+        let Some(broker) = host.process.as_ref().map(|process| process.broker.inspect()) else { return Vec::new() };
+        let has_fencing = broker.image().is_some_and(|image| image.level() >= FeatureLevel::BROKER_STATE);
+        let Some(metadata) = broker.metadata().filter(|_| has_fencing) else { return Vec::new() };
+        let reporter = host.config.node;
+        let mut mistakes = self.broker_mistakes(&metadata);
+        mistakes.extend(self.readiness_mistake(reporter).map(|mistake| (reporter, mistake)));
+        for (topic, partition) in metadata.topics.iter().flat_map(|it| it.partitions.iter().map(move |one| (it, one))) {
+            let Some(group) = broker.partition_group(topic.topic_id, partition.partition_index) else { continue };
+            let nodes = || partition.replica_nodes.iter().map(|id| NodeId(id.cast_unsigned()));
+            mistakes.extend(nodes().filter_map(|node| Some((node, self.replica_mistake(node, group, partition)?))));
+            let has_majority = 2 * nodes().filter(|node| !self.down.contains(node)).count() > nodes().count();
+            if !has_majority && self.replica(reporter, group).is_some_and(|replica| replica.serving) {
+                mistakes.push((reporter, Mistake::Serving(group)));
+            }
+        }
+        let fenced = self.leader(RaftGroupId::CONTROLLER).map(|_| &self.down);
+        let wrong = metrics::wrong_metrics(host, &self.running[&reporter], &metadata, fenced, self.now);
+        let wrong = wrong.into_iter().map(|(name, text)| (reporter, Mistake::Metric(name), text));
+        mistakes.into_iter().map(|(node, mistake)| (node, mistake, mistake.describe(node))).chain(wrong).collect()
+    }
+
+    fn broker_mistakes(&self, metadata: &MetadataResponse) -> Vec<(NodeId, Mistake)> {
+        // Only a controller with a leader can fence and unfence.
+        if self.leader(RaftGroupId::CONTROLLER).is_none() {
+            return Vec::new();
+        }
+        let is_listed = |node: NodeId| metadata.brokers.iter().any(|listed| listed.node_id == node.0.cast_signed());
+        let listed = self.down.iter().filter(|node| is_listed(**node)).map(|node| (*node, Mistake::Listed));
+        let omitted = self.running.values().filter(|status| status.ready && !is_listed(status.node));
+        listed.chain(omitted.map(|status| (status.node, Mistake::Omitted))).collect()
+    }
+
+    fn readiness_mistake(&self, reporter: NodeId) -> Option<Mistake> {
+        // Without a fault that stays, the liveness checks wait for every broker to be ready.
+        self.hosts.iter().find(|host| host.impairment.is_some_and(|it| it.kind.is_silent()))?;
+        let status = &self.running[&reporter];
+        let leaderless = status.groups.iter().find(|replica| replica.votes && self.leader(replica.group).is_none());
+        match leaderless {
+            Some(replica) => status.ready.then_some(Mistake::Ready(replica.group)),
+            None => (!status.ready && status.groups.iter().all(|it| it.votes)).then_some(Mistake::Unready),
+        }
+    }
+
+    fn replica_mistake(
+        &self,
+        node: NodeId,
+        group: RaftGroupId,
+        partition: &MetadataResponsePartition,
+    ) -> Option<Mistake> {
+        let id = node.0.cast_signed();
+        let is_in_sync = partition.isr_nodes.contains(&id);
+        let is_offline = partition.offline_replicas.contains(&id);
+        if self.down.contains(&node) {
+            return match partition.leader_id == id {
+                true => Some(Mistake::Leader(group)),
+                false if is_in_sync => Some(Mistake::InSync(group)),
+                false => (!is_offline).then_some(Mistake::NotOffline(group)),
+            };
+        }
+        if is_offline && self.running[&node].ready {
+            return Some(Mistake::Offline(group));
+        }
+        let (replica, (leader_node, leader)) = self.replica(node, group).zip(self.leader(group))?;
+        let is_caught_up = replica.votes && replica.persisted >= leader.commit;
+        if leader_node == node && partition.leader_id != id {
+            Some(Mistake::NotLeader(group))
+        } else if self.impairment(node).is_some() {
+            let is_lagging = leader_node != node && is_in_sync && !is_caught_up;
+            is_lagging.then_some(Mistake::Lagging(group, replica.persisted))
+        } else {
+            (!is_in_sync && is_caught_up).then_some(Mistake::OutOfSync(group))
+        }
+    }
+}
