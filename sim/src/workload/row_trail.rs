@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use tidelog_core::id::NodeId;
+use tidelog_core::id::{NodeId, TopicId};
 use tidelog_core::kafka::batch::{Check, views};
 use tidelog_core::kafka::messages::OffsetCommitRequest;
 use tidelog_properties::{Details, Fact, Stamp, Subject};
@@ -50,6 +50,8 @@ struct Location {
 pub(crate) struct RowTrail {
     /// The name of the topic between the source and the sink, if the run has one.
     pub(crate) topic: Option<&'static str>,
+    /// The id of that topic, once it has a batch. Offset commits name it by this id.
+    pub(crate) topic_id: Option<TopicId>,
     sink_group: &'static str,
     /// The first row that the sink lacks while the workload waits for it.
     pub(crate) awaited: Option<Vec<u8>>,
@@ -122,7 +124,7 @@ impl RowTrail {
 
     pub(crate) fn on_offset_commit(&mut self, now: Stamp, request: &OffsetCommitRequest) {
         if request.group_id == self.sink_group {
-            let topics = request.topics.iter().filter(|topic| self.topic.is_some_and(|name| topic.name == name));
+            let topics = request.topics.iter().filter(|topic| Some(topic.topic_id) == self.topic_id);
             let partitions = topics.flat_map(|topic| &topic.partitions);
             self.sink_offsets.extend(partitions.map(|it| (now, it.partition_index, it.committed_offset)));
         }

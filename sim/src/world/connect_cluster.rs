@@ -53,6 +53,7 @@ impl World {
                 && let Some((topic, partition, _)) = broker.image().and_then(|image| image.partition_of(group))
                 && topic.name == name
             {
+                trail.topic_id = broker.topic(name).map(|(id, _)| id);
                 let bytes = || broker.applied_batch(group, base, |file| host.disk.content(file));
                 trail.on_batch(self.now, NodeId(broker_index + 1), (partition, base.0), bytes);
             }
