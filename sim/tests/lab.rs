@@ -193,6 +193,50 @@ fn fault_that_never_fires_is_named() {
 }
 
 #[test]
+fn fault_without_an_effect_has_not_fired() {
+    let cases = [
+        ("reset", "never fired: no client was connected to its target at"),
+        ("disk_error", "never fired: its target did not write or sync after"),
+    ];
+    for (kind, reason) in cases {
+        let fault = format!("fault = [{{ at = '1999ms', kind = '{kind}', target = 'broker:1' }}]");
+        let text = format!("duration = '2s'\ntopic.orders = {{}}\n{fault}");
+        let experiment = Experiment::parse(&text, &[]).expect("a valid file");
+        let (outcome, measurements) = run(&experiment.points()[0].spec);
+        assert_eq!((outcome.code(), measurements.faults.len()), (7, 0), "{kind}");
+        assert!(outcome.findings[0].sentence.contains(reason), "{:?}", outcome.findings);
+    }
+}
+
+#[test]
+fn expectation_on_records_needs_a_producer() {
+    let parse = |bound: &str| Experiment::parse(&format!("[topic.orders]\n[expect]\n{bound}"), &[]);
+    let message = parse("lost = 0").expect_err("no record can be lost").to_string();
+    assert!(message.starts_with("line 3: `expect.lost` counts only the records of the file's producers"), "{message}");
+    parse("elections = 0").expect("elections need no producer");
+}
+
+#[test]
+fn missing_measure_is_another_failure_than_an_exceeded_bound() {
+    for (records, property) in [(1, "expect:latency_max"), (0, "expect:latency_max-unmeasured")] {
+        let more = format!("records = {records}\n[expect]\nlatency_max = \"1us\"");
+        let (outcome, _) = run(&spec(&more, &["duration=200ms"]));
+        assert_eq!(outcome.findings[0].property, property);
+    }
+}
+
+#[test]
+fn override_below_a_swept_key_is_refused() {
+    let faults = "[{ at = '1s', kind = 'blackout' }]";
+    let sweep = format!("[sweep]\nfault = [[], {faults}]");
+    let overrides = [("fault.1.for".to_owned(), "2s".to_owned())];
+    let message = Experiment::parse(&format!("{BASE}{sweep}"), &overrides).expect_err("a conflict").to_string();
+    assert!(message.contains("cannot set `fault.1.for`: the sweep replaces all of `fault`"), "{message}");
+    let chosen = spec(&sweep, &[&format!("fault={faults}"), "fault.1.for=2s"]);
+    assert!(chosen.fault_texts()[0].contains("2s"), "{:?}", chosen.fault_texts());
+}
+
+#[test]
 fn mistakes_are_reported_with_their_line_and_the_nearest_name() {
     let kill = "[[fault]]\nkind = \"kill\"\n";
     let cases = [
@@ -267,6 +311,7 @@ fn results_do_not_depend_on_threads_and_each_row_replays() {
 
     let row = files[0].lines().last().expect("a row");
     let trace = row.split(',').find_map(|field| field.strip_prefix("0x")).expect("a trace hash");
+    assert!(row.contains(env!("CARGO_BIN_EXE_tidelog-sim")) && !row.contains("cargo run"), "{row}");
     let (_, options) = row.split_once(" --seed ").expect("a replay command");
     let arguments: Vec<&str> = ["replay", &path, "--seed"].into_iter().chain(options.split(' ')).collect();
     assert!(run_command(&arguments).1.contains(&format!("PASS  seed 0x2  trace {trace}")));
@@ -280,6 +325,7 @@ fn failed_expectation_exits_with_8_and_shrinks_to_its_fault() {
     let [path, directory] = lab_file("lab-expect", &format!("config.acks = 1\n{faults}[expect]\nduplicated = 0"));
     let (code, stdout, _) = run_command(&["lab", &path, "--seeds", "1", "-o", &directory]);
     assert!(code == 8 && stdout.contains("The measure duplicated is 1, and the file expects 0."), "{stdout}");
+    assert!(stdout.contains("replay: ") && !stdout.contains("cargo run"), "{stdout}");
 
     let [saved, small, page] = ["failure.txt", "small.txt", "page.html"].map(|name| format!("{directory}/{name}"));
     assert_eq!(run_command(&["shrink", &saved, "-o", &small]).0, 0);

@@ -11,6 +11,10 @@ use tidelog_testkit::{Command, Process, Scratch, Signal, connect, wait_until};
 
 use crate::command::{run_command, usage_error};
 
+/// A line for bash that sends one request and waits for the response.
+const CONNECT: &str = "exec 3<>/dev/tcp/127.0.0.1/${BOOTSTRAP_SERVERS##*:}; \
+                       printf '\\0\\0\\0\\12\\0\\22\\0\\0\\0\\0\\0\\0\\0\\0' >&3; head -c 4 <&3 > /dev/null";
+
 fn serve(scratch: &Scratch, file: &str) -> Command {
     fs::write(scratch.join("lab.toml"), file).expect("the file is written");
     let mut command = Command::new(env!("CARGO_BIN_EXE_tidelog-sim"));
@@ -135,15 +139,82 @@ fn interrupt_ends_the_command_and_its_children() {
 }
 
 #[test]
+fn signals_reach_a_descendant_in_another_process_group() {
+    let scratch = Scratch::new();
+    let file = r#"
+        duration = "1h"
+        process.worker = { command = "timeout 300 sh -c 'echo $$ >> pids; exec sleep 300' & wait" }
+        fault = [
+            { on = { request = "ApiVersions", nth = 1 }, kind = "pause", target = "client:worker", for = "1h" },
+            { on = { request = "ApiVersions", nth = 2 }, kind = "kill", target = "client:worker", for = "10ms" },
+        ]
+    "#;
+    let mut server = serve(&scratch, file).spawn();
+    let addresses = addresses(&mut server);
+    let trigger = || receive(send(addresses[0], 18, 0, &[]), ApiKey::ApiVersions, 0);
+    let first = await_line(&scratch, "pids", 1);
+    trigger();
+    wait_until(|| state_of(&first) == Some('T'));
+    trigger();
+    let second = await_line(&scratch, "pids", 2);
+    wait_until(|| state_of(&first).is_none());
+    server.signal(Signal::INT);
+    assert_eq!(server.wait().code(), Some(0));
+    wait_until(|| state_of(&second).is_none());
+}
+
+#[test]
+fn kill_of_a_process_that_has_exited_does_not_fire() {
+    let scratch = Scratch::new();
+    let file = r#"
+        duration = "1h"
+        process.worker = { command = "true" }
+        fault = [{ on = { request = "ApiVersions" }, kind = "kill", target = "client:worker" }]
+    "#;
+    let mut server = serve(&scratch, file).spawn();
+    let addresses = addresses(&mut server);
+    server.await_stderr("the process worker-1 exited with status 0");
+    receive(send(addresses[0], 18, 0, &[]), ApiKey::ApiVersions, 0);
+    server.signal(Signal::INT);
+    assert_eq!(server.wait().code(), Some(7));
+    let recording = scratch.join("out/seed-1/run.txt");
+    let (code, replayed, _) = run_command(&["replay", recording.to_str().expect("text")]);
+    assert!(code == 7 && replayed.contains("no running broker or client was its target"), "{replayed}");
+}
+
+#[test]
+fn interrupt_lets_a_process_clean_up() {
+    let scratch = Scratch::new();
+    let file = r#"
+        process.worker = { command = "trap 'sleep 0.2; echo > cleaned; exit' TERM; sleep 300 & echo > ready; wait" }
+    "#;
+    let mut server = serve(&scratch, file).spawn();
+    await_line(&scratch, "ready", 1);
+    server.signal(Signal::INT);
+    server.wait();
+    assert!(scratch.join("cleaned").exists());
+}
+
+#[test]
+fn seeds_come_from_the_flag_or_else_from_the_file() {
+    let cases: [(&str, &[&str], usize); 3] = [("", &[], 1), ("seeds = 2", &[], 2), ("seeds = 2", &["--seeds", "1"], 1)];
+    for (seeds, flags, runs) in cases {
+        let scratch = Scratch::new();
+        let file = format!("{seeds}\ncluster.brokers = 1");
+        let output = serve(&scratch, &file).args(flags).args(["--", "bash", "-c", CONNECT]).output();
+        let stdout = String::from_utf8(output.stdout).expect("text");
+        assert_eq!(stdout.matches("PASS").count(), runs, "{file} {flags:?}: {stdout}");
+    }
+}
+
+#[test]
 fn each_way_to_fail_has_its_exit_code_and_message() {
-    let connects = "exec 3<>/dev/tcp/127.0.0.1/${BOOTSTRAP_SERVERS##*:}; \
-                    printf '\\0\\0\\0\\12\\0\\22\\0\\0\\0\\0\\0\\0\\0\\0' >&3; head -c 4 <&3 > /dev/null";
     let late_fault = "fault = [{ on = { request = 'EndTxn' }, kind = 'lose_response' }]";
     let cases: [(&str, &[&str], i32, &str); 8] = [
         ("topic.a = {}", &["--", "sh", "-c", "exit 3"], 8, "The command exited with status 3"),
         ("topic.a = {}", &["--timeout", "1", "--", "sleep", "1000"], 8, "still running after 1 s"),
         ("topic.a = {}", &["--", "true"], 7, "no client had connected"),
-        (late_fault, &["--", "bash", "-c", connects], 7, "never fired"),
+        (late_fault, &["--", "bash", "-c", CONNECT], 7, "never fired"),
         ("topic.a = {}", &["--memory-limit", "1"], 1, "stopped at the limit of 1 MiB"),
         ("topic.a = {}", &["--", "./missing"], 1, "cannot run ./missing"),
         ("process.a = { command = './missing' }", &[], 1, "the `command` of the process a-1 cannot run"),

@@ -206,10 +206,10 @@ pub(crate) struct Serve {
     /// Start at this seed.
     #[arg(long, value_name = "S", default_value = "1")]
     pub(crate) seed: SeedArg,
-    /// Run the command with this many consecutive seeds, until it fails.
-    #[arg(long, value_name = "N", default_value_t = 1, requires = "command")]
+    /// Run the command with this many consecutive seeds, until it fails [default: the file's `seeds`, or 1].
+    #[arg(long, value_name = "N", requires = "command")]
     #[arg(value_parser = clap::value_parser!(u64).range(1..=Experiment::SEEDS_MAX))]
-    pub(crate) seeds: u64,
+    pub(crate) seeds: Option<u64>,
     /// Override a key of the file, or choose the value of a swept key.
     #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]
     pub(crate) set: Vec<(String, String)>,

@@ -51,7 +51,7 @@ pub(crate) fn lab(args: &Lab) -> Result<u8, String> {
         let outcome = pool::finish(&mut world);
         let swept = experiment.keys().iter().cloned().zip(points[point].values.iter().cloned());
         let overrides: Vec<_> = args.set.iter().cloned().chain(swept).collect();
-        let replay = Commands::of_file(&file, &args.plant).with(&lab_file::flags(seed, &overrides)).replay();
+        let replay = Commands::of_lab_file(&file, &args.plant).with(&lab_file::flags(seed, &overrides)).replay();
         RunResult::new(point, outcome, world.measurements().unwrap_or_default(), replay)
     };
     let mut runs = Vec::new();

@@ -18,10 +18,16 @@ pub(super) fn read(file: &str, overrides: &[(String, String)]) -> Result<Experim
     parse(file, &text, overrides)
 }
 
-/// Reads the settings for a run with an application, whose clients the file does not declare.
-pub(super) fn for_application(file: &str, seed: u64, overrides: &[(String, String)]) -> Result<LabSpec, String> {
+/// Reads the settings for a run with an application, whose clients the file does not declare. Also returns the
+/// number of seeds, if the file states one.
+pub(super) fn for_application(
+    file: &str,
+    seed: u64,
+    overrides: &[(String, String)],
+) -> Result<(LabSpec, Option<u64>), String> {
     let text = out::read(Path::new(file)).map_err(|error| format!("{file}: {error}"))?;
-    Ok(only_run(file, &parse_with_any_names(file, &text, overrides)?, seed)?.spec)
+    let experiment = parse_with_any_names(file, &text, overrides)?;
+    Ok((only_run(file, &experiment, seed)?.spec, experiment.stated_seeds()))
 }
 
 fn parse_with_any_names(file: &str, text: &str, overrides: &[(String, String)]) -> Result<Experiment, String> {

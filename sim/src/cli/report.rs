@@ -12,7 +12,7 @@ use super::args::Plant;
 #[derive(Clone, Debug)]
 pub(crate) struct Commands {
     /// The simulator's executable. Without it, the commands use `cargo run`.
-    pub(crate) program: Option<String>,
+    program: Option<String>,
     needs_mutants: bool,
     arguments: String,
 }
@@ -25,6 +25,12 @@ impl Commands {
     /// The path is quoted if necessary.
     pub(crate) fn of_file(file: &str, plant: &Plant) -> Self {
         Self { program: None, needs_mutants: plant.mutant.is_some(), arguments: shell_word(file) + &plant.flag() }
+    }
+
+    /// For a lab run, whose user is in a directory where cargo does not find the simulator.
+    pub(crate) fn of_lab_file(file: &str, plant: &Plant) -> Self {
+        let program = std::env::args_os().next().map(|program| shell_word(&program.to_string_lossy()));
+        Self { program, ..Self::of_file(file, plant) }
     }
 
     /// Appends options, each of which has a leading space.

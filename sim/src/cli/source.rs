@@ -53,7 +53,7 @@ impl Source {
             without: Without::default(),
             saved: SavedFailure::default(),
             file: Some(file.to_owned()),
-            commands: Commands::of_file(file, plant),
+            commands: Commands::of_lab_file(file, plant),
         }
     }
 
@@ -94,7 +94,9 @@ impl Source {
         args.plant.mutants()?;
         let saved = SavedFailure::read_partial(&text);
         let plant = Plant { mutant: args.plant.mutant.clone().or(saved.mutant.clone().filter(|_| !args.no_mutant)) };
-        let (commands, without) = (Commands::of_file(name, &plant).with(&flags), Without::new(without)?);
+        let of_file = if lab.is_some() { Commands::of_lab_file } else { Commands::of_file };
+        let commands = of_file(name, &plant).with(&flags);
+        let without = Without::new(without)?;
         if lab.is_some() && without.has_faults() {
             return Err(format!("--without cannot disable the faults of a lab run; remove them from {name} instead"));
         }

@@ -8,6 +8,8 @@ use crate::scenario::lab::values;
 
 /// The most combinations of swept values.
 const POINTS_MAX: usize = 1_000;
+/// The number of seeds of a file that states none.
+const SEEDS_DEFAULT: u64 = 10;
 
 /// The runs that a lab file describes: each of its points with each seed.
 #[derive(Clone, Debug)]
@@ -16,7 +18,7 @@ pub struct Experiment {
     points: Vec<Point>,
     /// The number of values of the first key.
     first_key_values: usize,
-    seeds: u64,
+    seeds: Option<u64>,
 }
 
 /// One combination of swept values.
@@ -45,14 +47,19 @@ impl Experiment {
             return Err(LabError::new(0, "the file is empty; start with a table such as [topic.orders]"));
         }
         let sweep = document.take("sweep").unwrap_or(Item::empty_table(0));
-        for (path, value) in overrides {
-            document.set(path, Item::parse_argument(value))?;
-        }
-        let seeds = Section::root(&document, &mut Vec::new())
-            .or("seeds", 10, |text| values::integer(text, 1, Self::SEEDS_MAX.cast_signed()))?;
-        document.take("seeds");
         let mut axes = axes(&sweep)?;
         axes.retain(|(key, _)| overrides.iter().all(|(path, _)| path != key));
+        for (path, value) in overrides {
+            if let Some((key, _)) = axes.iter().find(|(key, _)| path.starts_with(&format!("{key}."))) {
+                let key = quoted(key);
+                let message = format!("cannot set {}: the sweep replaces all of {key}; set {key} first", quoted(path));
+                return Err(LabError::new(sweep.line, message));
+            }
+            document.set(path, Item::parse_argument(value))?;
+        }
+        let seeds: Option<u64> = Section::root(&document, &mut Vec::new())
+            .optional("seeds", |text| values::integer(text, 1, Self::SEEDS_MAX.cast_signed()))?;
+        document.take("seeds");
         let count = axes.iter().try_fold(1_usize, |count, (_, values)| count.checked_mul(values.len()));
         let Some(count) = count.filter(|count| *count <= POINTS_MAX) else {
             return Err(LabError::new(sweep.line, format!("the sweep has more than {POINTS_MAX} combinations")));
@@ -78,6 +85,11 @@ impl Experiment {
 
     /// Returns the number of seeds that each point runs with.
     pub fn seeds(&self) -> u64 {
+        self.seeds.unwrap_or(SEEDS_DEFAULT)
+    }
+
+    /// Returns the number of seeds, if the file or an override states one.
+    pub fn stated_seeds(&self) -> Option<u64> {
         self.seeds
     }
 }

@@ -33,6 +33,8 @@ pub(super) fn write(traffic: &Traffic) -> String {
             Input::Bytes { conn, bytes } => format!("serve bytes {at} {conn} {}\n", BASE64.encode(bytes)),
             Input::Close { conn } => format!("serve close {at} {conn}\n"),
             Input::Note { text } => format!("serve note {at} {}\n", json!(text)),
+            Input::Exit { instance } => format!("serve exit {at} {}\n", json!(instance)),
+            Input::Restart { instance } => format!("serve restart {at} {}\n", json!(instance)),
             Input::Finish { failure } => format!("serve finish {at} {}\n", json!(failure)),
         };
     }
@@ -77,6 +79,8 @@ impl TrafficReader {
             "bytes" => Input::Bytes { conn: take_number(&mut value)?, bytes: BASE64.decode(value).ok()?.into() },
             "close" => Input::Close { conn: value.parse().ok()? },
             "note" => Input::Note { text: serde_json::from_str(value).ok()? },
+            "exit" => Input::Exit { instance: serde_json::from_str(value).ok()? },
+            "restart" => Input::Restart { instance: serde_json::from_str(value).ok()? },
             "finish" => Input::Finish { failure: serde_json::from_str(value).ok()? },
             _ => return None,
         };

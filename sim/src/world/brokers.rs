@@ -540,6 +540,9 @@ impl World {
             }
             false => full.or_else(|| host.disk.finish(op)),
         };
+        if fails {
+            self.on_lab_disk_error(broker_index);
+        }
         let Some(result) = result else {
             unreachable!("a running broker's disk operation stays in flight until it completes")
         };

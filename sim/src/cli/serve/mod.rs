@@ -29,7 +29,9 @@ const MARKER: &str = ".tidelog-serve";
 pub(crate) fn serve(args: &Serve) -> Result<u8, String> {
     let file = args.file.display().to_string();
     let first = args.seed.number()?;
-    let spec = lab_file::for_application(&file, first, &args.set)?;
+    let (spec, stated_seeds) = lab_file::for_application(&file, first, &args.set)?;
+    // Without a command, only an interrupt ends a run.
+    let seeds = if args.command.is_empty() { 1 } else { args.seeds.or(stated_seeds).unwrap_or(1) };
     let name = args.file.file_stem().unwrap_or_default();
     let output = args.output.clone().unwrap_or_else(|| Path::new("lab-results").join(name));
     let signal = Arc::new(AtomicUsize::new(0));
@@ -39,7 +41,7 @@ pub(crate) fn serve(args: &Serve) -> Result<u8, String> {
     }
     let server = Server { args, signal: &signal };
     let interrupted = || 128 + signal.load(Ordering::Relaxed) as u8;
-    for seed in (0..args.seeds).map(|nth| first.wrapping_add(nth)) {
+    for seed in (0..seeds).map(|nth| first.wrapping_add(nth)) {
         let directory = fresh_directory(&output.join(format!("seed-{seed}")))?;
         let Some((run, outcome)) = server.run(&SavedRun::new(spec.clone(), seed), &directory, false)? else {
             return Ok(interrupted());
@@ -76,9 +78,7 @@ fn fresh_directory(directory: &Path) -> Result<PathBuf, String> {
 
 fn save(args: &Serve, run: SavedRun, directory: &Path) -> Result<Source, String> {
     let file = directory.join("run.txt");
-    let mut source = Source::of_lab_run(run, &args.plant, &file.display().to_string());
-    // The user is in the application's directory, where cargo does not find the simulator.
-    source.commands.program = std::env::args_os().next().map(|program| report::shell_word(&program.to_string_lossy()));
+    let source = Source::of_lab_run(run, &args.plant, &file.display().to_string());
     out::write(&file, &source.text())?;
     Ok(source)
 }

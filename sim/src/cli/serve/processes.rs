@@ -31,6 +31,8 @@ struct Instance {
     state: ProcessState,
     /// When it may start. `None` once it has exited with status 0.
     starts_at: Option<Instant>,
+    /// Whether it has exited by itself, and has not restarted since.
+    has_exited: bool,
 }
 
 impl Instance {
@@ -67,56 +69,64 @@ impl Processes {
                 group: None,
                 state: ProcessState::default(),
                 starts_at: Some(Instant::now()),
+                has_exited: false,
             }));
         }
         Self { instances, directory: directory.to_owned(), environment }
     }
 
-    /// Kills, pauses, resumes and starts instances.
-    pub(super) fn follow(&mut self, world: &World) -> Result<(), String> {
+    /// Kills, pauses, resumes and starts instances. Returns the names of those that restart after their own exit.
+    pub(super) fn follow(&mut self, world: &World) -> Result<Vec<String>, String> {
+        let mut restarted = Vec::new();
         for it in &mut self.instances {
             let wanted = world.process_state(&it.name);
             let before = std::mem::replace(&mut it.state, wanted);
             if wanted.kills != before.kills {
                 it.group = None;
             }
-            if let Some(group) = it.group.as_ref().filter(|_| wanted.is_paused != before.is_paused) {
+            if let Some(group) = &mut it.group
+                && wanted.is_paused != before.is_paused
+            {
                 group.signal(if wanted.is_paused { Signal::STOP } else { Signal::CONT });
             }
             let is_due = it.starts_at.is_some_and(|at| at <= Instant::now());
             if it.group.is_none() && is_due && !wanted.is_down && !wanted.is_paused {
                 it.group = Some(it.spawn(&self.directory, &self.environment)?);
+                if std::mem::take(&mut it.has_exited) {
+                    restarted.push(it.name.clone());
+                }
             }
         }
-        Ok(())
+        Ok(restarted)
     }
 
-    /// Describes the instances that have exited by themselves since the last call.
-    pub(super) fn exits(&mut self) -> Result<Vec<String>, String> {
+    /// Returns the name and a description of each instance that has exited by itself since the last call.
+    pub(super) fn exits(&mut self) -> Result<Vec<(String, String)>, String> {
         let mut exits = Vec::new();
         for it in &mut self.instances {
             let Some(status) = it.group.as_mut().and_then(ProcessGroup::status) else { continue };
             it.group = None;
+            it.has_exited = true;
             if status.code().is_some_and(|code| NOT_STARTED.contains(&code)) {
                 return Err(format!("the `command` of the process {} cannot run; see {}", it.name, it.log.display()));
             }
             it.starts_at = (!status.success()).then(|| Instant::now() + RESTART_DELAY);
             let next = if status.success() { "" } else { ", and restarts in a second" };
-            exits.push(format!("the process {} {}{next}", it.name, describe(status)));
+            exits.push((it.name.clone(), format!("the process {} {}{next}", it.name, describe(status))));
         }
         Ok(exits)
     }
 
     /// Returns the name of the instance that has connected from port `from` to port `to`.
     pub(super) fn owner(&self, from: u16, to: u16) -> Option<String> {
-        self.groups().next()?;
+        self.instances.iter().find(|it| it.group.is_some())?;
         let inode = children::socket_inode(from, to)?;
         let owns = |it: &&Instance| it.group.as_ref().is_some_and(|group| group.sockets().contains(&inode));
         self.instances.iter().find(owns).map(|it| it.name.clone())
     }
 
-    pub(super) fn groups(&self) -> impl Iterator<Item = &ProcessGroup> {
-        self.instances.iter().filter_map(|it| it.group.as_ref())
+    pub(super) fn groups(&mut self) -> impl Iterator<Item = &mut ProcessGroup> {
+        self.instances.iter_mut().filter_map(|it| it.group.as_mut())
     }
 }
 

@@ -25,7 +25,7 @@ const SLICE: u64 = 50_000;
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 /// The lag from which the user is warned, in microseconds.
 const LAG_MAX: u64 = 1_000_000;
-/// How long the command may take to exit after an interrupt.
+/// How long the command and the processes may take to exit after an interrupt.
 const GRACE: Duration = Duration::from_secs(3);
 /// The most warnings about invalid requests.
 const WARNINGS_MAX: usize = 20;
@@ -166,7 +166,7 @@ impl Session<'_> {
     /// Makes the processes and sockets follow the world.
     fn carry_out(&mut self, world: &mut World) -> Result<(), String> {
         // A process that is killed or paused must not get another response.
-        self.processes.follow(world)?;
+        let restarted = self.processes.follow(world)?;
         self.sockets.listen(|broker| world.accepts_clients(broker))?;
         for output in world.take_outputs() {
             match output {
@@ -179,6 +179,7 @@ impl Session<'_> {
                 }
             }
         }
+        restarted.into_iter().for_each(|instance| world.apply(Input::Restart { instance }));
         Ok(())
     }
 
@@ -188,9 +189,10 @@ impl Session<'_> {
         if self.server.signal.load(Ordering::Relaxed) != 0 {
             return Ok(Some(if self.command.is_some() { Ending::Interrupted } else { Ending::Finished(None) }));
         }
-        for text in self.processes.exits()? {
+        for (instance, text) in self.processes.exits()? {
             eprintln!("{text}");
             world.apply(Input::Note { text });
+            world.apply(Input::Exit { instance });
         }
         if resident_mib().is_some_and(|mib| mib > args.memory_limit) {
             return Err(format!(
@@ -208,12 +210,13 @@ impl Session<'_> {
 
     /// Lets the programs clean up after an interrupt. Dropping them kills what is left.
     fn terminate(&mut self) {
-        for group in self.processes.groups().chain(&self.command) {
+        let mut groups: Vec<&mut ProcessGroup> = self.processes.groups().chain(&mut self.command).collect();
+        for group in &mut groups {
             group.signal(Signal::TERM);
             group.signal(Signal::CONT);
         }
         let deadline = Instant::now() + GRACE;
-        while self.command.as_mut().is_some_and(|it| it.status().is_none()) && Instant::now() < deadline {
+        while !groups.iter_mut().all(|group| group.has_ended()) && Instant::now() < deadline {
             std::thread::sleep(CHECK_INTERVAL);
         }
     }

@@ -60,6 +60,11 @@ measures! {
 }
 
 impl Measure {
+    /// Whether the measure is about the records of the file's producers.
+    fn is_about_records(self) -> bool {
+        !matches!(self, Self::Elections | Self::Messages | Self::Bytes | Self::Syncs)
+    }
+
     /// Formats a value of this measure for a reader. A duration is rounded to three digits, and has a unit.
     pub fn format(self, value: u64) -> String {
         if !self.is_duration() {
@@ -81,7 +86,7 @@ pub(crate) struct Expectation {
 }
 
 impl Expectation {
-    pub(super) fn read_all(section: &mut Section<'_>) -> Result<Vec<Self>, LabError> {
+    pub(super) fn read_all(section: &mut Section<'_>, has_producer: bool) -> Result<Vec<Self>, LabError> {
         let mut all = Vec::new();
         for &measure in Measure::ALL {
             for suffix in ["", "_max", "_min"] {
@@ -91,6 +96,11 @@ impl Expectation {
                     false => values::integer(text, 0, i64::MAX),
                 })?;
                 let Some(bound) = bound else { continue };
+                if measure.is_about_records() && !has_producer {
+                    let problem = "counts only the records of the file's producers, and the file has none; add a \
+                                   [producer.NAME], or check the application's records in your test";
+                    return Err(section.error(&key, problem));
+                }
                 let (min, max) = match suffix {
                     "_min" => (bound, u64::MAX),
                     "" if !measure.is_duration() => (bound, bound),

@@ -88,7 +88,7 @@ impl LabSpec {
         check_clients(&root, &producers, &consumers, duration)?;
         let processes = root.named("process", ProcessSpec::read)?;
         let faults = faults::read_all(&mut root, Context { duration, brokers: cluster.brokers, topics: &topics })?;
-        let expectations = root.table("expect", Expectation::read_all)?;
+        let expectations = root.table("expect", |section| Expectation::read_all(section, !producers.is_empty()))?;
         let spec = Self {
             document,
             settings,

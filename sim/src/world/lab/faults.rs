@@ -1,5 +1,7 @@
 //! Schedules the faults of a lab file and carries them out. Most become a [`Fault`] of the nemesis.
 
+use std::collections::BTreeSet;
+
 use tidelog_core::rng::Rng;
 
 use super::measurements::FiredFault;
@@ -24,8 +26,8 @@ pub(super) struct Progress {
     /// The requests that its trigger has counted.
     pub(super) requests: u64,
     pub(super) has_fired: bool,
-    /// When it last found no target.
-    pub(super) missed_at: Option<u64>,
+    /// When it last had no effect, and why, as a clause that precedes that time.
+    pub(super) missed: Option<(u64, &'static str)>,
 }
 
 #[derive(Debug)]
@@ -35,6 +37,8 @@ pub(super) struct FaultSchedule {
     pub(super) fired: Vec<FiredFault>,
     /// The slow disks: a broker index, the duration of its syncs, and the end of the fault.
     slow_disks: Vec<(u32, Latency, u64)>,
+    /// The disk errors that wait for a write or sync: a broker index, and the position of the fault.
+    disk_errors: BTreeSet<(u32, usize)>,
 }
 
 impl FaultSchedule {
@@ -46,9 +50,9 @@ impl FaultSchedule {
             label.bytes(fault.label.as_bytes());
             let twins = spec.faults[..position].iter().filter(|other| other.label == fault.label).count() as u64;
             let [times, targets] = [3, 4].map(|part| Rng::stream(seed, &[streams::LAB, part, label.value(), twins]));
-            Progress { times, targets, requests: 0, has_fired: false, missed_at: None }
+            Progress { times, targets, requests: 0, has_fired: false, missed: None }
         });
-        Self { progress: progress.collect(), fired: Vec::new(), slow_disks: Vec::new() }
+        Self { progress: progress.collect(), fired: Vec::new(), slow_disks: Vec::new(), disk_errors: BTreeSet::new() }
     }
 }
 
@@ -80,7 +84,7 @@ impl World {
         let victim = fault.target.as_ref().map(|target| self.find_victim(target, cause, &mut rng));
         self.lab_mut().faults.progress[position].targets = rng;
         let victim = match victim {
-            Some(None) => return self.lab_mut().faults.progress[position].missed_at = Some(self.now),
+            Some(None) => return self.note_missed(position, "no running broker or client was its target at"),
             found => found.flatten(),
         };
         let lasts = fault.lasts.min(self.scenario.chaos.saturating_sub(self.now));
@@ -96,10 +100,42 @@ impl World {
                 self.isolate_client(client, direction, lasts);
             }
             (action, Some(Victim::Client(_))) => unreachable!("the file gives {action:?} a client as its target"),
+            (Action::Reset, Some(Victim::Broker(index))) if !self.has_named_connection(index) => {
+                return self.note_missed(position, "no client was connected to its target at");
+            }
+            (Action::DiskError, Some(Victim::Broker(index))) => {
+                self.strike_broker(Action::DiskError, index, lasts);
+                self.lab_mut().faults.disk_errors.insert((index, position));
+                // It fires only once an operation fails.
+                return self.note_missed(position, "its target did not write or sync after");
+            }
             (action, Some(Victim::Broker(index))) => self.strike_broker(action, index, lasts),
             (action, None) => self.strike_cluster(action, lasts),
         }
         self.note_fired(position, total_length(&fault, self.scenario.brokers));
+    }
+
+    /// Whether a client that faults can name has a connection to a broker.
+    fn has_named_connection(&self, broker_index: u32) -> bool {
+        let mut open = self.wires.values().filter(|wire| wire.broker == broker_index && wire.client_open);
+        open.any(|wire| self.lab().clients.name(wire.client).is_some())
+    }
+
+    /// Counts the `disk_error` faults of a broker as fired, because one of its disk operations has failed.
+    pub(in crate::world) fn on_lab_disk_error(&mut self, broker_index: u32) {
+        let Some(lab) = &mut self.lab else { return };
+        let (fired, waiting): (BTreeSet<_>, BTreeSet<_>) =
+            std::mem::take(&mut lab.faults.disk_errors).into_iter().partition(|(index, _)| *index == broker_index);
+        lab.faults.disk_errors = waiting;
+        for (_, position) in fired {
+            let lasts = self.lab().spec.faults[position].lasts;
+            self.note_fired(position, lasts);
+        }
+    }
+
+    fn note_missed(&mut self, position: usize, reason: &'static str) {
+        let at = self.now;
+        self.lab_mut().faults.progress[position].missed = Some((at, reason));
     }
 
     pub(super) fn note_fired(&mut self, position: usize, lasts: u64) {

@@ -4,7 +4,7 @@
 //! Every [`Input`] is recorded with its virtual time. The inputs, the seed and the settings determine the run, so a
 //! [`Traffic`] replays the cluster's side exactly without the application.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use tidelog_core::client::{self, CallId, Config, Effect, Failure};
@@ -41,6 +41,10 @@ pub enum Input {
     Close { conn: u64 },
     /// Something has happened to a process that belongs in the timeline.
     Note { text: String },
+    /// A process instance has exited by itself, so no fault can strike it.
+    Exit { instance: String },
+    /// A process instance has started again after its own exit.
+    Restart { instance: String },
     /// The application has ended. `failure` is a clause that follows "The command".
     Finish { failure: Option<String> },
 }
@@ -80,9 +84,17 @@ pub(super) struct Outside {
     unplayed: Vec<(u64, Input)>,
     /// The index of each process instance and `client.id`.
     clients: BTreeMap<String, u32>,
+    /// The process instances that have exited by themselves, and have not restarted since.
+    exited: BTreeSet<String>,
     /// Whether the cluster is set up and waits for the first connection.
     is_ready: bool,
     has_finished: bool,
+}
+
+impl Outside {
+    pub(super) fn has_exited(&self, client: u32) -> bool {
+        self.exited.iter().any(|instance| self.clients.get(instance) == Some(&client))
+    }
 }
 
 /// Stands for a client outside the simulator.
@@ -207,6 +219,12 @@ impl World {
             Input::Bytes { conn, bytes } => self.submit(conn, Effect::Transmit { conn, bytes: vec![bytes] }),
             Input::Close { conn } => self.submit(conn, Effect::Disconnect { conn }),
             Input::Note { text } => self.add_to_timeline(None, escape(&text).to_string()),
+            Input::Exit { instance } => {
+                self.outside_mut().exited.insert(instance);
+            }
+            Input::Restart { instance } => {
+                self.outside_mut().exited.remove(&instance);
+            }
             Input::Finish { failure } => self.finish_outside(failure),
         }
     }

@@ -50,7 +50,8 @@ impl World {
 
     /// Chooses a running instance, and prefers the one whose request has triggered the fault.
     fn find_client(&self, name: &str, cause: Option<Cause>, rng: &mut Rng) -> Option<u32> {
-        let is_running = |client: &u32| !self.clients[*client as usize].down;
+        let has_exited = |client: u32| self.lab().outside.as_ref().is_some_and(|outside| outside.has_exited(client));
+        let is_running = |client: &u32| !self.clients[*client as usize].down && !has_exited(*client);
         let instances: Vec<u32> = self.lab().clients.named(name).filter(is_running).collect();
         let sender = cause.map(|cause| cause.client).filter(|sender| instances.contains(sender));
         sender.or_else(|| rng.pick(&instances).copied())

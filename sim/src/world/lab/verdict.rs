@@ -87,7 +87,9 @@ impl World {
             let details = Details::new(format!("{name} is {}", expectation.describe()), format!("it is {observed}"))
                 .facts(faults.map(|fault| Fact::new(fault.at, format!("The fault `{}` fires", fault.label))))
                 .fact(Fact::new(self.now, &message));
-            failed.push((expectation.key.clone(), DetailedViolation::new("expectation", message + ".", details)));
+            // The shrinker must not turn an exceeded bound into a run that measures nothing.
+            let key = if value.is_some() { expectation.key.clone() } else { format!("{}-unmeasured", expectation.key) };
+            failed.push((key, DetailedViolation::new("expectation", message + ".", details)));
         }
         failed
     }
@@ -100,8 +102,8 @@ impl World {
             if progress.has_fired || self.skipped_faults.contains(&position) {
                 continue;
             }
-            let reason = match progress.missed_at {
-                Some(at) => format!("no running broker or client was its target at {}", show_duration(at - start)),
+            let reason = match progress.missed {
+                Some((at, reason)) => format!("{reason} {}", show_duration(at - start)),
                 None => why_unfired(fault, progress.requests),
             };
             let line = if fault.line > 0 { format!(" in line {}", fault.line) } else { String::new() };
