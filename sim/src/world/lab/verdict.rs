@@ -117,8 +117,9 @@ impl World {
 
 fn why_unfired(fault: &LabFault, requests: u64) -> String {
     match (&fault.trigger, fault.action) {
-        (Trigger::On { request, nth, .. }, _) if requests < *nth => {
-            format!("it waits for {request:?} request number {nth}, and only {requests} arrived")
+        (Trigger::On { request, nth, client, .. }, _) if requests < *nth => {
+            let sender = client.as_ref().map(|name| format!(" from a client named {name:?}")).unwrap_or_default();
+            format!("it waits for {request:?} request number {nth}, and only {requests} arrived{sender}")
         }
         (_, Action::Intercept { request, .. }) => format!("no matching {request:?} request with a response arrived"),
         _ => "the experiment ended before its time".to_owned(),
