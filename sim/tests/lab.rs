@@ -339,7 +339,7 @@ fn failed_expectation_exits_with_8_and_shrinks_to_its_fault() {
 
 #[cfg(feature = "mutants")]
 #[test]
-fn oracle_failure_blames_tidelog() {
+fn planted_bug_is_blamed_on_tidelog() {
     let [path, directory] = lab_file("lab-bug", "");
     let (code, stdout, _) =
         run_command(&["lab", &path, "--seeds", "1", "--mutant", "ack-before-sync", "-o", &directory]);
