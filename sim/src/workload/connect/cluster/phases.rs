@@ -199,7 +199,7 @@ impl Phases {
             self.write_rows(0..PARTITIONS, cx);
             return Some(cx.now + DELIVERY_LIMIT);
         };
-        (!cx.recorder.rows().is_whole(&self.setup.systems.lock().output, false)).then_some(deadline)
+        (!cx.recorder.cluster_rows().is_whole(&self.setup.systems.lock().output, false)).then_some(deadline)
     }
 
     fn await_broker_fault(
@@ -218,7 +218,7 @@ impl Phases {
         let deadline = self.deliver_during_fault(deadline, cx);
         cx.shared.lasting_fault.rows_due = deadline.is_some_and(|at| cx.now < at);
         match deadline {
-            Some(deadline) if cx.now >= deadline => self.await_delivery(deadline, workers, cx),
+            Some(deadline) if cx.now >= deadline => self.end_delivery(workers, cx),
             _ => Phase::BrokerFault(deadline),
         }
     }
@@ -239,7 +239,7 @@ impl Phases {
             return Ok(Phase::WorkerFault(deadline));
         }
         self.lasting.iter().for_each(|check| check.end(&self.setup, workers, rest, cx));
-        Ok(deadline.map_or_else(|| Self::recover(rest, cx.now), |_| Phase::Delivering { deadline: cx.now }))
+        Ok(if deadline.is_some() { self.end_delivery(workers, cx) } else { Self::recover(rest, cx.now) })
     }
 
     /// Waits until no session of a former member can be left, and then starts the changes.
@@ -289,14 +289,18 @@ impl Phases {
     }
 
     fn await_delivery(&self, deadline: u64, workers: &mut Workers, cx: &mut WorkloadContext<'_>) -> Phase {
-        let output = &self.setup.systems.lock().output;
-        if cx.now < deadline && !cx.recorder.cluster_rows().is_whole(output, false) {
+        if cx.now < deadline && !cx.recorder.cluster_rows().is_whole(&self.setup.systems.lock().output, false) {
             return self.phase;
         }
         if !cx.shared.reader(READER).await_audit(&self.setup.shared_topics, cx.now) {
             return self.phase;
         }
-        cx.recorder.cluster_rows().arrived(output, false);
+        self.end_delivery(workers, cx)
+    }
+
+    /// Reports the rows that the sink has not received by now, and stops the workers.
+    fn end_delivery(&self, workers: &mut Workers, cx: &mut WorkloadContext<'_>) -> Phase {
+        cx.recorder.cluster_rows().arrived(&self.setup.systems.lock().output, false);
         workers.running().into_iter().for_each(|worker| workers.stop(worker, None, cx.now));
         Phase::Stopping
     }
