@@ -126,7 +126,7 @@ def test_filters_narrow_the_list_and_survive_a_reload(reports: Reports) -> None:
 
 def test_embedded_run_reproduces_the_shrunk_failure(reports: Reports) -> None:
     with reports.open("show", "1", "--mutant", "ack-before-sync") as page:
-        expect(page.locator("#origin")).to_contain_text("seed 0x1, shrunk")
+        expect(page.locator("#origin")).to_contain_text(re.compile(r"seed 0x1(, focused on [a-z -]+)?, shrunk"))
         with page.expect_download() as download:
             page.get_by_role("link", name="Save").click()
         download.value.save_as(reports.directory / download.value.suggested_filename)
