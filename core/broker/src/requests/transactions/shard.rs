@@ -456,11 +456,10 @@ impl Shard {
         let timed_out = matches!(task, Some(Task::TimeOut(sequence)) if is_ongoing(sequence));
         match task {
             Some(Task::TimeOut(sequence) | Task::Abort(sequence)) if is_ongoing(sequence) => draft.abort(),
+            Some(Task::Expire(_)) if !active.queue.is_empty() || is_full => {}
             Some(Task::Expire(version)) if stored.is_some_and(|it| it.version == version) => {
-                if active.queue.is_empty() && !is_full {
-                    draft.delete();
-                    cx.out.event(Event::Sometimes(coverage::TXN_ID_EXPIRED));
-                }
+                draft.delete();
+                cx.out.event(Event::Sometimes(coverage::TXN_ID_EXPIRED));
             }
             Some(_) => cx.out.event(Event::Sometimes(coverage::TXN_TASK_OUTDATED)),
             None => {}
