@@ -135,7 +135,6 @@ register! {
         work: &[("lasting_fault", 1)],
         weight: 3,
         profile: Profile { seconds: 6, records_per_second: 10, ..PROFILE },
-        ..ENTRY
     };
     SizedDisks, "sized-disks", "Disks of a limited size, which the brokers and other programs fill.", Entry {
         is_background: true,
