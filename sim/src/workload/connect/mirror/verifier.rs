@@ -34,7 +34,7 @@ enum Stage {
     Read(LogReader),
 }
 
-/// A broken rule, with a sentence and the expectation.
+/// A violation of a rule in one partition.
 struct Problem {
     rule: &'static str,
     partition: Partition,
