@@ -3,7 +3,7 @@
 //! [`Scenario::draw`] and [`Plan::draw`] expand a seed into a cluster, a workload and a schedule of faults. [`World`]
 //! runs them on one thread in virtual time, with the same broker code as a real node, and returns an [`Outcome`]. The
 //! library uses no clocks, files, environment variables or threads, so the same inputs always produce the same trace in
-//! a given version of tidelog.
+//! a given version of tidelog. Only [`lab::Lab`], which runs a user's test, reads and writes files.
 //!
 //! ```no_run
 //! use tidelog_sim::{Options, Plan, SECOND, Scenario, World};
@@ -23,6 +23,7 @@
 // Floating-point results can differ between machines, which would change traces.
 #![warn(clippy::float_arithmetic)]
 
+pub mod lab;
 mod machine;
 mod network;
 mod oracle;
@@ -52,11 +53,20 @@ pub use saved::{failure, shrink};
 pub use scenario::plan::{CorruptionTarget, Fault, IsolationDirection, Plan, TimedFault};
 pub use scenario::shape::Shape;
 pub use scenario::{
-    BulkFileSpec, ChangeSpec, ClientTimeouts, ClientTurn, ConnectClusterSpec, ConnectSpec, ConsumerSpec, GroupSpec,
-    LivenessCheck, ProducerSpec, Rates, RawSpec, SECOND, Scenario, Sizes, TableSpec, Target, TopicSpec,
-    TransactionBoundary, TransactionSpec, Variations, VolumeSpec,
+    BulkFileSpec, ChangeSpec, ClientTimeouts, ClientTurn, ConnectClusterSpec, ConnectSpec, ConsumerSpec, Feature,
+    GroupSpec, LivenessCheck, LoginSpec, MirrorSpec, ProducerSpec, Rates, RawSpec, SECOND, Scenario, Sizes, TableSpec,
+    Target, TopicSpec, TransactionBoundary, TransactionSpec, Variations, VolumeSpec,
 };
-pub use world::{Options, World};
+pub use scenario::{DiskFaultSpec, LastingFault, LastingFaultKind, LastingWorkerFault};
+pub use world::{Options, StepWatch, World};
+
+// For the command line.
+#[doc(hidden)]
+pub use {
+    recording::text::{failure_sentence, failure_text},
+    report::panics::catch_panic,
+    report::text::shell_word,
+};
 
 // Former names, kept for compatibility.
 #[doc(hidden)]

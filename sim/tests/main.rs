@@ -19,6 +19,8 @@ macro_rules! sharded_test {
     };
 }
 
+mod aimed_faults;
+mod billing_example;
 mod broker_state;
 mod bulk_files;
 mod command;
@@ -27,11 +29,17 @@ mod connect_cluster;
 mod determinism;
 mod draws;
 mod file_rotation;
+mod fixtures;
+mod focus;
+mod lab;
 mod planted_bugs;
+mod planted_pairs;
 mod released;
 mod reports;
+mod rust_applications;
 mod saved_runs;
 mod security;
+mod serve;
 mod shapes;
 mod unread_output;
 mod verdicts;

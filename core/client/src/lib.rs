@@ -4,7 +4,7 @@
 //! [`Client`] is a producer, a consumer and an admin client. The host performs TLS, and supplies the SASL credentials
 //! of each connection with [`Input::Authenticate`].
 //! [`Operation::InitTransactions`] makes the producer transactional. The module [`call`] pairs operations with the
-//! types of their results.
+//! types of their results. Applications use the trait [`Kafka`], which hosts implement.
 //!
 //! - Every call completes exactly once, when its outcome is known or it times out.
 //! - A failed operation that may have taken effect is reported as [`Failure::Unknown`].
@@ -31,6 +31,7 @@
 mod aborted;
 mod admin;
 mod api;
+mod application;
 mod assignors;
 mod authenticator;
 pub mod call;
@@ -41,6 +42,8 @@ pub mod compacted;
 mod connections;
 mod consumer;
 mod coordinator;
+#[doc(hidden)]
+pub mod coverage;
 mod decode;
 mod deliver;
 mod fetch;
@@ -81,7 +84,12 @@ pub use api::{Candidate, Election, Moves, PartitionMove, PartitionOperation, Par
 #[doc(hidden)]
 pub use api::{NodeDescription, NodeOperation};
 pub use api::{OffsetSpec as Position, OffsetToCommit as Done, RetriableError as Trouble};
+pub use application::Kafka;
 pub use assignors::{Subscription, decode_assignment};
+// So that an application depends only on this crate.
+pub use tidelog_protocol::id::Offset;
+pub use tidelog_protocol::kafka::ErrorCode;
+pub use tidelog_protocol::time;
 
 use admin::AdminRequest;
 use calls::{Calls, Owner};
@@ -98,9 +106,9 @@ use transaction_admin::TransactionRequest;
 use transactions::Transactions;
 use validate::validate;
 
-use tidelog_protocol::id::{Offset, TopicId};
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::kafka::ResponseBody;
 use tidelog_protocol::kafka::batch::Compressor;
-use tidelog_protocol::kafka::{ErrorCode, ResponseBody};
 use tidelog_protocol::time::{Instant, Now};
 
 // Labels of the independent random streams derived from the client's seed.
@@ -176,6 +184,12 @@ impl Client {
     /// Returns the positions that the group member has given up since the last call, because they were out of range.
     pub fn take_abandoned_positions(&mut self) -> BTreeMap<(String, i32), Offset> {
         self.group.as_mut().map(|group| std::mem::take(&mut group.abandoned_positions)).unwrap_or_default()
+    }
+
+    /// Moves the defensive branches that the client has reached to `reached`.
+    #[doc(hidden)]
+    pub fn take_reached(&mut self, reached: &mut coverage::Reached) {
+        reached.append(&mut self.transactions.reached);
     }
 
     /// Returns the number of pending calls.

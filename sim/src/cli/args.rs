@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::{Parser, Subcommand};
 use tidelog_core::mutants::Mutants;
 use tidelog_sim::Shape;
+use tidelog_sim::lab::Experiment;
 
 #[cfg(feature = "mutants")]
 use super::near;
@@ -18,7 +19,8 @@ use super::seed::{SeedArg, Shard};
     version = env!("TIDELOG_VERSION"),
     about,
     after_help = "Exit codes: 0 passed, 1 usage or I/O error, 2 invariant violated, 3 client history violated, \
-4 liveness violated, 5 panic, 6 nondeterminism, 7 vacuous (too little was tested)."
+4 liveness violated, 5 panic, 6 nondeterminism, 7 vacuous (too little was tested), 8 an expectation of a lab file or \
+the command of `serve` failed."
 )]
 pub(crate) struct Args {
     #[command(subcommand)]
@@ -29,6 +31,10 @@ pub(crate) struct Args {
 pub(crate) enum Command {
     /// Run seeds until one fails.
     Run(Run),
+    /// Run the experiment in a lab file, and write its results as CSV and as charts.
+    Lab(Lab),
+    /// Serve the cluster of a lab file on loopback ports, to test an application in any language under its faults.
+    Serve(Serve),
     /// Run a long campaign of seeds, and record the results in a resumable report.
     Fuzz(Fuzz),
     /// Merge the reports of a campaign's shards.
@@ -43,7 +49,7 @@ pub(crate) enum Command {
     Explain(Explain),
     /// Check a history of client operations from any system for lost, duplicated and reordered records.
     Check(Check),
-    /// Show what a typical run does, as medians over many seeds.
+    /// Show what a typical long run does, as medians over many seeds.
     Profile(Profile),
     /// Measure how many seeds it takes to catch each planted bug (needs `--features mutants`).
     Mutants(MutantsArgs),
@@ -107,33 +113,45 @@ pub(crate) struct ShapeArgs {
     /// Simulate this many brokers [default: chosen by the seed].
     #[arg(long, value_name = "N")]
     brokers: Option<u32>,
-    /// Run only these workloads. Separate the names with commas [default: chosen by the seed].
+    /// Make long runs with only these workloads. Separate the names with commas [default: chosen by the seed].
     #[arg(long, value_name = "NAME", value_delimiter = ',', long_help = workload_help())]
     workload: Vec<String>,
+    /// Make every run a short one that focuses on these workloads, or with `none` a long one [default: chosen by the
+    /// seed].
+    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "workload")]
+    focus: Vec<String>,
 }
 
 impl ShapeArgs {
     pub(crate) fn shape(&self) -> Result<Shape, String> {
-        Shape::new(self.brokers, &self.workload)
+        match &self.focus[..] {
+            [] => Shape::new(self.brokers, &self.workload),
+            [name] if name == "none" => Shape::focused(self.brokers, &[]),
+            names => Shape::focused(self.brokers, names),
+        }
     }
 
     /// The options as they appear in a replay command, each with a leading space.
     pub(crate) fn flags(&self) -> String {
         let brokers = self.brokers.map(|brokers| format!(" --brokers {brokers}"));
         let workloads = (!self.workload.is_empty()).then(|| format!(" --workload {}", self.workload.join(",")));
-        brokers.into_iter().chain(workloads).collect()
+        let focus = (!self.focus.is_empty()).then(|| format!(" --focus {}", self.focus.join(",")));
+        brokers.into_iter().chain(workloads).chain(focus).collect()
     }
 }
 
 fn workload_help() -> String {
     let lines: String = Shape::workloads().iter().map(|(name, about)| format!("\n{name}: {about}")).collect();
-    format!("Run only these workloads. Separate the names with commas [default: chosen by the seed].\n{lines}")
+    format!(
+        "Make long runs with only these workloads. Separate the names with commas [default: chosen by the seed].\n\
+         {lines}"
+    )
 }
 
 /// The arguments that select one run.
 #[derive(Clone, Debug, clap::Args)]
 pub(crate) struct SourceArgs {
-    /// Use this seed (decimal, hex or `last`), or this file written by `run --save`.
+    /// Use this seed (decimal, hex or `last`), this file written by `run --save`, or this lab file.
     #[arg(value_name = "SEED|FILE")]
     pub(crate) source: String,
     #[command(flatten)]
@@ -143,6 +161,72 @@ pub(crate) struct SourceArgs {
     /// Do not enable the planted bug that the file was saved with.
     #[arg(long, conflicts_with = "mutant")]
     pub(crate) no_mutant: bool,
+    /// Run a lab file with this seed [default: 1].
+    #[arg(long, value_name = "S")]
+    pub(crate) seed: Option<SeedArg>,
+    /// Override a key of a lab file, or choose the value of a swept key.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]
+    pub(crate) set: Vec<(String, String)>,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Lab {
+    /// Run this TOML file. docs/test/lab.md describes the format.
+    pub(crate) file: PathBuf,
+    /// Write the results to this directory [default: lab-results/NAME, after the file].
+    #[arg(long, short, value_name = "DIR")]
+    pub(crate) output: Option<PathBuf>,
+    /// Start at this seed.
+    #[arg(long, value_name = "S", default_value = "1")]
+    pub(crate) seed: SeedArg,
+    /// Run each point with this many consecutive seeds [default: the file's `seeds`].
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..=Experiment::SEEDS_MAX))]
+    pub(crate) seeds: Option<u64>,
+    /// Override a key of the file, as in cluster.brokers=5. A key that is set is not swept.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]
+    pub(crate) set: Vec<(String, String)>,
+    /// Do this many runs in parallel [default: the number of cores].
+    #[arg(long, value_name = "N", value_parser = jobs)]
+    pub(crate) jobs: Option<usize>,
+    #[command(flatten)]
+    pub(crate) plant: Plant,
+}
+
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct Serve {
+    /// Serve the cluster in this TOML file. docs/test/applications.md describes how to test an application.
+    pub(crate) file: PathBuf,
+    /// Run this command with the addresses in BOOTSTRAP_SERVERS. Its exit status decides the test [default: serve until
+    /// Ctrl-C].
+    #[arg(last = true, value_name = "COMMAND")]
+    pub(crate) command: Vec<std::ffi::OsString>,
+    /// Write the recordings and logs to this directory [default: lab-results/NAME, after the file].
+    #[arg(long, short, value_name = "DIR")]
+    pub(crate) output: Option<PathBuf>,
+    /// Start at this seed.
+    #[arg(long, value_name = "S", default_value = "1")]
+    pub(crate) seed: SeedArg,
+    /// Run the command with this many consecutive seeds, until it fails [default: the file's `seeds`, or 1].
+    #[arg(long, value_name = "N", requires = "command")]
+    #[arg(value_parser = clap::value_parser!(u64).range(1..=Experiment::SEEDS_MAX))]
+    pub(crate) seeds: Option<u64>,
+    /// Override a key of the file, or choose the value of a swept key.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = key_and_value)]
+    pub(crate) set: Vec<(String, String)>,
+    /// Listen on this port for broker 1, and on the next ones for the others [default: free ports].
+    #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
+    pub(crate) port: Option<u16>,
+    /// Fail a run whose command is still running after this many seconds.
+    #[arg(long, value_name = "SECONDS", requires = "command")]
+    pub(crate) timeout: Option<u64>,
+    /// After a failure, run the command again to find the faults that the failure needs.
+    #[arg(long, requires = "command")]
+    pub(crate) shrink: bool,
+    /// Stop when the simulator holds this many MiB of memory.
+    #[arg(long, value_name = "MIB", default_value_t = 1_024)]
+    pub(crate) memory_limit: u64,
+    #[command(flatten)]
+    pub(crate) plant: Plant,
 }
 
 /// The arguments that `show` and `explain` share.
@@ -200,6 +284,9 @@ pub(crate) struct Run {
     /// Run seeds for this long, for example 45s, 10m or 2h.
     #[arg(long = "for", value_name = "TIME", value_parser = duration)]
     pub(crate) for_: Option<Duration>,
+    /// Run this many seeds in parallel [default: the number of cores].
+    #[arg(long, value_name = "N", value_parser = jobs)]
+    pub(crate) jobs: Option<usize>,
     /// Print one JSON object instead of text.
     #[arg(long)]
     pub(crate) json: bool,
@@ -347,7 +434,7 @@ pub(crate) struct MutantsArgs {
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) starts: u64,
     /// Count a search as a miss after this many seeds.
-    #[arg(long, value_name = "N", default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..))]
     pub(crate) budget: u64,
     /// Run each bug only at its seed in sim/planted.tsv, and each control (a harmless change) for 15 seeds.
     #[arg(long, conflicts_with_all = ["starts", "budget", "write"])]
@@ -368,7 +455,8 @@ pub(crate) struct MutantsArgs {
     /// Record in this table, such as sim/planted.tsv, the seed and oracle that caught each bug in its first search.
     #[arg(long, value_name = "FILE")]
     pub(crate) write: Option<PathBuf>,
-    /// Keep the seeds in the `--write` table that still catch their bugs, and search once for the other bugs. Harmless
+    /// Keep the seeds in the `--write` table that still catch their bugs, and search once for each other bug, first
+    /// in the seeds that focus on its feature. Harmless
     /// changes are skipped. A bug in sim/rare.tsv is skipped unless you name it or it already has a seed.
     #[arg(long, requires = "write", conflicts_with_all = ["starts", "json"])]
     pub(crate) refresh: bool,
@@ -385,6 +473,11 @@ impl MutantsArgs {
 /// Translates the name that a planted bug had in an earlier release. Other names are returned unchanged.
 fn bug_name(name: &str) -> Result<String, Infallible> {
     Ok(if name == "carry-truncates" { "rewrite-truncates" } else { name }.to_owned())
+}
+
+fn key_and_value(text: &str) -> Result<(String, String), String> {
+    let (key, value) = text.split_once('=').ok_or("expected KEY=VALUE, such as cluster.brokers=5")?;
+    Ok((key.trim().to_owned(), value.trim().to_owned()))
 }
 
 fn jobs(text: &str) -> Result<usize, String> {

@@ -11,9 +11,12 @@ mod check;
 mod expect;
 mod explain;
 mod fuzz;
+mod lab;
+mod lab_file;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod near;
+mod pairs;
 mod pool;
 mod profile;
 #[cfg(test)]
@@ -22,10 +25,12 @@ mod replay;
 mod report;
 mod run;
 mod seed;
+mod serve;
 mod show;
 mod shrink;
 mod source;
 mod state;
+mod watchdog;
 
 use std::io::Write as _;
 use std::process::ExitCode;
@@ -49,9 +54,14 @@ pub(crate) fn main() -> ExitCode {
             return ExitCode::from(if is_help { 0 } else { USAGE });
         }
     };
-    pool::capture_panics();
+    // A campaign continues after a seed that hangs, and `serve` must stop the processes that it has started.
+    if !matches!(args.command, Command::Fuzz(_) | Command::Serve(_)) {
+        watchdog::exit_on_hang();
+    }
     let result = match args.command {
         Command::Run(run) => run::run(&run),
+        Command::Lab(lab) => lab::lab(&lab),
+        Command::Serve(serve) => serve::serve(&serve),
         Command::Fuzz(fuzz) => fuzz::fuzz(&fuzz),
         Command::Merge(merge) => fuzz::merge(&merge),
         Command::Replay(replay) => replay::replay(&replay),

@@ -1,53 +1,20 @@
 //! Runs seeds on one thread per core. Seeds are independent, so the number of threads does not affect their outcomes.
 
-use std::cell::{Cell, RefCell};
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc;
 use std::thread;
 
 use tidelog_core::mutants::Mutants;
-use tidelog_sim::{Options, Outcome, Plan, Shape, Verdict, Without, World};
-
-thread_local! {
-    static PANIC: RefCell<Option<String>> = const { RefCell::new(None) };
-    static SIMULATING: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Installs a panic hook that captures panics inside a simulation for the report instead of printing them.
-pub(crate) fn capture_panics() {
-    let print = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |info| {
-        if !SIMULATING.get() {
-            return print(info);
-        }
-        let payload = info.payload();
-        let message = match (payload.downcast_ref::<&str>(), payload.downcast_ref::<String>()) {
-            (Some(message), _) => (*message).to_owned(),
-            (None, Some(message)) => message.clone(),
-            (None, None) => "panic without a message".to_owned(),
-        };
-        let location = info.location().map_or(String::new(), |at| format!(" ({}:{})", at.file(), at.line()));
-        PANIC.with(|panic| *panic.borrow_mut() = Some(message + &location));
-    }));
-}
+use tidelog_sim::{Options, Outcome, Plan, Shape, Verdict, Without, World, catch_panic};
 
 /// Runs a world to completion, and turns a panic into a verdict.
 pub(crate) fn finish(world: &mut World) -> Outcome {
-    let run = AssertUnwindSafe(|| {
+    let _watched = super::watchdog::watch(world);
+    let run = || {
         world.run();
         world.outcome()
-    });
-    SIMULATING.set(true);
-    let ran = catch_unwind(run);
-    SIMULATING.set(false);
-    match ran {
-        Ok(outcome) => outcome,
-        Err(_) => {
-            let message = PANIC.with(|panic| panic.borrow_mut().take());
-            world.panicked(&message.unwrap_or_else(|| "panic without a message".to_owned()))
-        }
-    }
+    };
+    catch_panic(run).unwrap_or_else(|message| world.panicked(&message))
 }
 
 /// Deviations from the default way to run a seed.
@@ -89,13 +56,20 @@ pub(crate) fn range(first: u64, count: u64, variant: &Variant, stop: &AtomicBool
 }
 
 /// Runs `work(0..count)` in parallel until `stop` is set. Results reach `on_result` in order of completion.
-pub(crate) fn each<T: Send>(
+pub(crate) fn each<T: Send>(count: u64, stop: &AtomicBool, work: impl Fn(u64) -> T + Sync, on_result: impl FnMut(T)) {
+    each_on(None, count, stop, work, on_result);
+}
+
+/// Like [`each`], on `jobs` threads, or by default on one per core.
+pub(crate) fn each_on<T: Send>(
+    jobs: Option<usize>,
     count: u64,
     stop: &AtomicBool,
     work: impl Fn(u64) -> T + Sync,
     mut on_result: impl FnMut(T),
 ) {
-    let threads = thread::available_parallelism().map_or(1, usize::from).min(usize::try_from(count).unwrap_or(1));
+    let jobs = jobs.unwrap_or_else(|| thread::available_parallelism().map_or(1, usize::from));
+    let threads = jobs.min(usize::try_from(count).unwrap_or(usize::MAX));
     let next = AtomicU64::new(0);
     let (sender, receiver) = mpsc::channel();
     thread::scope(|scope| {

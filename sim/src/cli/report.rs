@@ -3,13 +3,16 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use tidelog_sim::{Outcome, Recording, Verdict};
+use tidelog_sim::{Outcome, Recording, Scenario, Shape, Verdict};
+pub(crate) use tidelog_sim::{failure_sentence as sentence, failure_text as failure, shell_word};
 
 use super::args::Plant;
 
 /// The shell commands that replay and show one run.
 #[derive(Clone, Debug)]
 pub(crate) struct Commands {
+    /// The simulator's executable. Without it, the commands use `cargo run`.
+    program: Option<String>,
     needs_mutants: bool,
     arguments: String,
 }
@@ -21,9 +24,13 @@ impl Commands {
 
     /// The path is quoted if necessary.
     pub(crate) fn of_file(file: &str, plant: &Plant) -> Self {
-        let is_plain = file.chars().all(|c| c.is_ascii_alphanumeric() || "._-+=:,@%/".contains(c));
-        let file = if is_plain { file.to_owned() } else { format!("'{}'", file.replace('\'', r"'\''")) };
-        Self { needs_mutants: plant.mutant.is_some(), arguments: file + &plant.flag() }
+        Self { program: None, needs_mutants: plant.mutant.is_some(), arguments: shell_word(file) + &plant.flag() }
+    }
+
+    /// For a lab run, whose user is in a directory where cargo does not find the simulator.
+    pub(crate) fn of_lab_file(file: &str, plant: &Plant) -> Self {
+        let program = std::env::args_os().next().map(|program| shell_word(&program.to_string_lossy()));
+        Self { program, ..Self::of_file(file, plant) }
     }
 
     /// Appends options, each of which has a leading space.
@@ -33,7 +40,8 @@ impl Commands {
 
     fn command(&self, verb: &str) -> String {
         let features = if self.needs_mutants { " --features mutants" } else { "" };
-        format!("cargo run --release -p tidelog-sim{features} -- {verb} {}", self.arguments)
+        let program = self.program.clone().unwrap_or(format!("cargo run --release -p tidelog-sim{features} --"));
+        format!("{program} {verb} {}", self.arguments)
     }
 
     pub(crate) fn replay(&self) -> String {
@@ -66,51 +74,35 @@ pub(crate) fn oracle(outcome: &Outcome) -> &str {
     outcome.findings.first().map_or(outcome.verdict.name(), |finding| finding.property.as_str())
 }
 
-/// A one-sentence description of the failure.
-pub(crate) fn sentence(outcome: &Outcome) -> &str {
-    match (outcome.findings.first(), outcome.verdict) {
-        (Some(finding), _) => &finding.sentence,
-        (None, Verdict::Nondeterminism) => "the same seed produced a different trace when it ran again",
-        (None, _) => "",
-    }
+/// The names of the features that a run focuses on.
+pub(crate) fn focus(scenario: &Scenario) -> Vec<String> {
+    scenario.focus().into_iter().map(|feature| feature.name().to_owned()).collect()
 }
 
-fn seconds(micros: u64) -> String {
-    format!("{}.{:03}", micros / 1_000_000, micros / 1_000 % 1_000)
-}
-
-/// The report of a failed run: the finding, and from the recording its details and key events.
-pub(crate) fn failure(outcome: &Outcome, recording: Option<&Recording>) -> String {
-    let mut text = format!(
-        "{}  seed {:#x}  at {} s of simulated time, step {}\n",
-        outcome.verdict.name().to_uppercase(),
-        outcome.seed,
-        seconds(outcome.sim_micros),
-        outcome.steps
-    );
-    match (outcome.findings.first(), outcome.verdict) {
-        (Some(finding), _) => {
-            text += &format!("{} [{}]\n", finding.sentence, finding.property);
-        }
-        (None, Verdict::Vacuous) => {
-            text += &format!(
-                "the run tested too little: too few records were acknowledged ({}), or no fault had any effect\n",
-                outcome.tally.acked
-            );
-        }
-        (None, _) => text += &format!("{}\n", sentence(outcome)),
-    }
-    if let Some(recording) = recording {
-        let details = recording.details();
-        text.extend(recording.consequence().map(|consequence| format!("{consequence}\n")));
-        text += &format!("expected: {}\nobserved: {}\n", details.expected, details.observed);
-        text.extend((1..).zip(recording.key_events()).map(|(number, event)| format!("{number:>3}. {event}\n")));
-    }
-    text
+/// The line of a report that names the focus of a run. Empty for a long run.
+pub(crate) fn focus_line(focus: &[String]) -> String {
+    if focus.is_empty() { String::new() } else { format!("focus:  {}\n", focus.join(", ")) }
 }
 
 /// With at least this many seeds, `run` lists the rare situations that never occurred.
 const COVERAGE_SEEDS_MIN: usize = 100;
+
+/// The situations that the code under test marks. Reports list them even if they never occurred.
+pub(crate) fn marked_situations() -> impl Iterator<Item = &'static str> {
+    tidelog_core::coverage::ALL.iter().copied().chain(tidelog_sim::Tally::defensive_branches())
+}
+
+/// Lists the situations and the defensive branches that none of `seeds` seeds reached. Empty if too few seeds ran.
+pub(crate) fn unreached(seeds: u64, occurred: impl Fn(&str) -> bool) -> String {
+    let line = |heading: &str, mut names: Vec<&str>| {
+        names.retain(|name| !occurred(name));
+        names.sort_unstable();
+        let is_listed = !names.is_empty() && seeds >= COVERAGE_SEEDS_MIN as u64;
+        if is_listed { format!("{heading}: {}\n", names.join(", ")) } else { String::new() }
+    };
+    line("situations that never occurred", tidelog_core::coverage::ALL.to_vec())
+        + &line("defensive branches that no seed reached", tidelog_sim::Tally::defensive_branches().collect())
+}
 
 /// The outcomes of one `run` command.
 pub(crate) struct Summary {
@@ -121,6 +113,7 @@ pub(crate) struct Summary {
     pub(crate) plant: Plant,
     /// The other options that a replay needs.
     pub(crate) flags: String,
+    pub(crate) shape: Shape,
     /// The recording of the first failed run.
     pub(crate) recording: Option<Recording>,
 }
@@ -138,6 +131,10 @@ impl Summary {
 
     fn commands(&self, outcome: Option<&Outcome>) -> Commands {
         Commands::of_seed(outcome.map_or(self.first, |outcome| outcome.seed), &self.plant).with(&self.flags)
+    }
+
+    fn focus(&self, outcome: &Outcome) -> Vec<String> {
+        focus(&self.shape.draw(outcome.seed))
     }
 
     fn count(&self, verdict: Verdict) -> usize {
@@ -170,7 +167,7 @@ impl Summary {
 
     /// How often each rare situation occurred, including registered ones that never did.
     fn marks(&self) -> BTreeMap<&str, u64> {
-        let mut marks: BTreeMap<&str, u64> = tidelog_core::coverage::ALL.iter().map(|name| (*name, 0)).collect();
+        let mut marks: BTreeMap<&str, u64> = marked_situations().map(|name| (name, 0)).collect();
         for (name, count) in self.outcomes.iter().flat_map(|outcome| &outcome.tally.marks) {
             *marks.entry(name).or_default() += count;
         }
@@ -231,13 +228,16 @@ impl Summary {
             "verdict": outcome.verdict.name(),
             "oracle": oracle(outcome),
             "sentence": sentence(outcome),
+            "focus": self.focus(outcome),
             "replay": self.commands(Some(outcome)).replay(),
         })
     }
 
     /// The report of the run `shown`, followed by the number of seeds before it.
     pub(crate) fn failure(&self, shown: &Outcome) -> String {
-        let text = failure(shown, self.recording.as_ref()) + &self.commands(Some(shown)).to_string();
+        let text = failure(shown, self.recording.as_ref())
+            + &focus_line(&self.focus(shown))
+            + &self.commands(Some(shown)).to_string();
         let (passed, vacuous) = self.before(shown);
         match (passed + vacuous, vacuous) {
             (0, _) => text,
@@ -269,22 +269,19 @@ impl Summary {
         text
     }
 
-    /// A line that lists the rare situations that never occurred. Empty if there are none or too few seeds ran.
+    /// The lines that list the rare situations that never occurred. Empty if there are none or too few seeds ran.
     pub(crate) fn missing_situations(&self) -> String {
-        let missed: Vec<&str> =
-            self.marks().into_iter().filter(|(_, count)| *count == 0).map(|(name, _)| name).collect();
-        if missed.is_empty() || self.outcomes.len() < COVERAGE_SEEDS_MIN {
-            return String::new();
-        }
-        format!("situations that never occurred: {}\n", missed.join(", "))
+        let marks = self.marks();
+        unreached(self.outcomes.len() as u64, |name| marks.get(name).is_some_and(|count| *count > 0))
     }
 
     /// The report when no seed failed.
     pub(crate) fn text(&self) -> String {
         let faults: Vec<String> = self.faults().iter().map(|(kind, count)| format!("{kind} {count}")).collect();
+        let focus = if let [only] = &self.outcomes[..] { focus_line(&self.focus(only)) } else { String::new() };
         format!(
             "{}  {} seeds from {:#x}, trace {:016x}\n{} s simulated in {}.{} s, {} steps, {} records \
-                 acknowledged, {} read, {} leader changes, {} power losses with unsynced data\nfaults: {}\n",
+                 acknowledged, {} read, {} leader changes, {} power losses with unsynced data\nfaults: {}\n{focus}",
             self.verdict().name().to_uppercase(),
             self.outcomes.len(),
             self.first,
@@ -327,7 +324,15 @@ mod tests {
 
     fn summary(verdicts: &[Verdict]) -> Summary {
         let outcomes = (7..).zip(verdicts).map(|(seed, verdict)| outcome(seed, *verdict)).collect();
-        Summary { first: 7, outcomes, millis: 1, plant: Plant::default(), flags: String::new(), recording: None }
+        Summary {
+            first: 7,
+            outcomes,
+            millis: 1,
+            plant: Plant::default(),
+            flags: String::new(),
+            shape: Shape::default(),
+            recording: None,
+        }
     }
 
     #[test]

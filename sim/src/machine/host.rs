@@ -19,8 +19,9 @@ use tidelog_core::time::{Duration, Instant};
 use crate::machine::clock::{Alarm, Clock};
 use crate::machine::disk::Disk;
 use crate::machine::volume::Volume;
+use crate::random::distribution::{self, Latency};
 use crate::random::streams;
-use crate::scenario::Scenario;
+use crate::scenario::{LastingFaultKind, Scenario};
 
 /// One machine.
 #[derive(Debug)]
@@ -28,7 +29,7 @@ pub(crate) struct Host {
     /// The broker index, from 0. The broker's `node.id` is `index + 1`.
     pub(crate) index: u32,
     pub(crate) config: Config,
-    options: Options,
+    pub(crate) options: Options,
     /// The highest feature level supported by the most recently started broker version.
     pub(crate) supported_level: FeatureLevel,
     pub(crate) disk: Disk,
@@ -43,8 +44,16 @@ pub(crate) struct Host {
     /// Whether the current disk belongs to a member of the cluster.
     pub(crate) member: bool,
     pub(crate) process: Option<Process>,
+    /// The duration of a sync or a durable write.
+    pub(crate) sync_latency: Latency,
     /// Disk operations are slow until this time.
     pub(crate) stalled_until: u64,
+    /// Some disk operation or job is held until this time at most, or was until then.
+    pub(crate) held_until: u64,
+    /// When the disk last refused an operation for lack of space.
+    pub(crate) refused_at: Option<u64>,
+    /// The fault that stays on this machine during a liveness check.
+    pub(crate) impairment: Option<Impairment>,
     /// Set while the next write or sync is to fail: the downtime that follows once the broker halts.
     pub(crate) fail_next: Option<u64>,
     /// The time of the last journal write.
@@ -91,10 +100,19 @@ pub(crate) struct Host {
     /// The process is paused until this time.
     pub(crate) paused_until: u64,
     pub(crate) wall_offset_ms: i64,
+    /// How far the true wall time is from the simulator's usual one. It is the same on all machines.
+    pub(crate) epoch_shift_ms: i64,
     pub(crate) step_rng: Rng,
     pub(crate) disk_rng: Rng,
     pub(crate) crash_rng: Rng,
     seed: u64,
+}
+
+/// A fault that stays, and when it began.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Impairment {
+    pub(crate) kind: LastingFaultKind,
+    pub(crate) since: u64,
 }
 
 /// One incarnation of a broker.
@@ -125,6 +143,8 @@ pub(crate) struct Process {
     pub(crate) users: Users,
     /// The open and closed connections of the SASL listener.
     pub(crate) sasl_connections: BTreeSet<ConnId>,
+    /// Those of them that belong to tenants and guests, whose traffic only the access oracle sees.
+    pub(crate) guest_connections: BTreeSet<ConnId>,
 }
 
 /// A gap this long between two steps means that the process was paused or its clock leapt.
@@ -200,7 +220,11 @@ impl Host {
             wiped: 0,
             member: false,
             process: None,
+            sync_latency: Latency::Weighted(distribution::DISK_SYNC),
             stalled_until: 0,
+            held_until: 0,
+            refused_at: None,
+            impairment: None,
             fail_next: None,
             last_journal_write: 0,
             journal_writes: 0,
@@ -224,6 +248,7 @@ impl Host {
             lost: false,
             paused_until: 0,
             wall_offset_ms: clock_rng.below(401) as i64 - 200,
+            epoch_shift_ms: 0,
             step_rng: Rng::stream(seed, &[streams::PROCESS, at]),
             disk_rng: Rng::stream(seed, &[streams::DISK, at]),
             crash_rng: Rng::stream(seed, &[streams::CRASH, at]),
@@ -250,7 +275,7 @@ impl Host {
             broker: Broker::with_options(self.config.clone(), self.options.clone(), boot),
             booted_at: now,
             wrote_formation: false,
-            clock: Clock::draw(now, self.wall_offset_ms, &mut clock_rng),
+            clock: Clock::draw(now, self.epoch_shift_ms + self.wall_offset_ms, &mut clock_rng),
             inbox: VecDeque::new(),
             next_step: None,
             stepped_at: None,
@@ -263,6 +288,7 @@ impl Host {
             effects: Effects::default(),
             users: Users::new(Secret::new(self.config.directory.0)),
             sasl_connections: BTreeSet::new(),
+            guest_connections: BTreeSet::new(),
         })
     }
 
@@ -285,10 +311,15 @@ impl Host {
         self.config.directory = directory(self.seed, self.index + 1, self.wiped);
     }
 
+    /// Returns until when disk operations are slow or held.
+    pub(crate) fn slow_until(&self) -> u64 {
+        self.stalled_until.max(self.held_until)
+    }
+
     /// Whether the process has been running since `at` without any process or disk fault, other than a full disk.
     pub(crate) fn is_healthy_since(&self, at: u64) -> bool {
         let sound = !self.corrupted && !self.lost && self.fail_next.is_none() && self.failed.is_none();
-        let steady = self.stalled_until <= at && self.paused_until <= at;
+        let steady = self.slow_until() <= at && self.paused_until <= at;
         self.process.is_some() && self.booted_at <= at && sound && steady
     }
 

@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use super::rule_sets;
-use crate::scenario::Scenario;
 use crate::scenario::plan::{Fault, Plan};
+use crate::scenario::{Scenario, Variations};
 
 /// The kinds of faults: scheduled ones ([`crate::scenario::plan::Fault::kind`]) and those triggered by events.
 const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause reset clog disk_error clock_jump wipe stop \
          rolling_restart disk_full full_start clock_leap bit_rot client_kill version targeted-crash kept_message \
          bad_piece bad_read wrong_list duplicate_message late_message clock_glitch skipped_sequences slow_deletion trial \
     delayed_request stale_marker transaction_crash worker_kill worker_stop worker_pause worker_partition \
-    worker_suspension worker_clock_jump";
+    held_operation damaged_read lasting_fault worker_suspension worker_clock_jump";
 
 /// The kinds of faults and the oracle rules that are disabled in a run.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -48,6 +48,16 @@ impl Without {
     /// Whether the rule `property` is enabled.
     pub fn is_enabled(&self, property: &str) -> bool {
         !self.0.contains(property)
+    }
+
+    pub(super) fn extend(&mut self, other: Self) {
+        self.0.extend(other.0);
+    }
+
+    /// Whether any kind of fault is disabled.
+    #[doc(hidden)]
+    pub fn has_faults(&self) -> bool {
+        FAULTS.split(' ').any(|fault| self.0.contains(fault))
     }
 
     /// Whether nothing is disabled.
@@ -104,6 +114,7 @@ impl Without {
             ];
             faults.into_iter().filter(|(name, _)| self.0.contains(name)).for_each(|(_, rate)| *rate = 0);
         }
+        self.remove_aimed_faults(&mut scenario.variations);
         let storms = plan
             .faults
             .iter_mut()
@@ -115,6 +126,21 @@ impl Without {
             if self.0.contains("late_message") {
                 weather.late = 0;
             }
+        }
+    }
+
+    fn remove_aimed_faults(&self, variations: &mut Variations) {
+        if let Some(spec) = &mut variations.disk_faults {
+            let faults = [
+                ("held_operation", &mut spec.hold_interval),
+                ("partition", &mut spec.isolations),
+                ("damaged_read", &mut spec.damaged_reads),
+            ];
+            faults.into_iter().filter(|(name, _)| self.0.contains(name)).for_each(|(_, rate)| *rate = 0);
+        }
+        if self.0.contains("lasting_fault") {
+            variations.lasting_fault = None;
+            variations.connect_cluster.iter_mut().for_each(|spec| spec.lasting_fault = None);
         }
     }
 
@@ -151,11 +177,12 @@ mod tests {
 
     #[test]
     fn only_the_named_faults_and_rules_are_disabled() {
-        let mut scenario = Scenario::draw(1);
+        let mut scenario = Scenario::example();
+        (scenario.chaos, scenario.rates.kill, scenario.rates.pause) = (10 * crate::scenario::SECOND, 1, 1);
         let mut plan = Plan::draw(&scenario);
         let kinds = |plan: &Plan| plan.faults.iter().map(|timed| timed.fault.kind()).collect::<BTreeSet<_>>();
         let mut left = kinds(&plan);
-        let gone = left.pop_first().expect("seed 1 has faults");
+        let gone = left.pop_first().expect("the plan has faults");
         let without = Without::new(&[gone, "stuck", "tables"]).expect("the names are valid");
         without.remove_faults(&mut scenario, &mut plan);
         assert_eq!(kinds(&plan), left);

@@ -80,6 +80,21 @@ impl Oracles {
         self.registered.for_each(|oracle| hook(oracle, run, &mut self.findings));
     }
 
+    /// Disables more oracles or rules.
+    pub(crate) fn disable(&mut self, names: &[&str]) {
+        self.without.extend(Without::new(names).expect("the names are those of oracles or rules"));
+    }
+
+    /// Disables every oracle but those with these names.
+    pub(crate) fn disable_all_except(&mut self, kept: &[&str]) {
+        self.disable(&super::rule_sets().map(|(name, _)| name).filter(|name| !kept.contains(name)).collect::<Vec<_>>());
+    }
+
+    /// Disables every oracle.
+    pub(crate) fn disable_all(&mut self) {
+        self.disable_all_except(&[]);
+    }
+
     /// Whether no rule and no fault is disabled.
     pub(crate) fn all_enabled(&self) -> bool {
         self.without.is_empty()
@@ -103,14 +118,13 @@ impl Oracles {
         all.filter(|(_, finding)| self.without.is_enabled(finding.kind))
     }
 
+    /// Whether a broker's report of the cluster's state was wrong at the last progress check.
+    pub(crate) fn has_wrong_reports(&self) -> bool {
+        self.registered.isr.has_mistakes() && self.without.is_enabled("wrong-cluster-state")
+    }
+
     /// Removes the findings of disabled rules.
     pub(crate) fn retain_enabled(&self, findings: &mut Vec<(Verdict, DetailedViolation)>) {
         findings.retain(|(_, finding)| self.without.is_enabled(finding.kind));
-    }
-
-    /// Returns the oldest request without a response on each connection.
-    #[cfg(test)]
-    pub(crate) fn pending_requests(&self) -> Vec<super::hooks::RequestKey> {
-        self.registered.responses.pending()
     }
 }

@@ -116,7 +116,22 @@ pub(crate) const BRANCH: u64 = 95;
 /// Whether a run has SASL, ACLs and quotas: `[SECURITY]`. Whether it has bursts: `[SECURITY, 0]`. Its
 /// clients: `[SECURITY, client]`.
 pub(crate) const SECURITY: u64 = 96;
+/// The fault rates of a focused run: `[FOCUS, 0]`. Its sizes, and the settings of its features: `[FOCUS, 1]`.
+pub(crate) const FOCUS: u64 = 170;
+/// Whether a run has aimed disk faults and a lasting fault: `[AIMED_FAULTS]`. The operations that they hit:
+/// `[AIMED_FAULTS, 1]`. The clients of the lasting fault: `[AIMED_FAULTS, 2, client]`.
+pub(crate) const AIMED_FAULTS: u64 = 171;
+/// How the workloads of a run meet: `[PAIRS]`. The auditor of shared topics: `[PAIRS, 1]`. The lagging group member:
+/// `[PAIRS, 2]`.
+pub(crate) const PAIRS: u64 = 190;
+/// Whether a run has a mirror: `[MIRROR]`. Its clients: `[MIRROR, client]`.
+pub(crate) const MIRROR: u64 = 191;
 /// Whether a run has bulk files: `[BULK_FILES]`.
 pub(crate) const BULK_FILES: u64 = 97;
 /// Whether the disks of a run have a size: `[VOLUMES]`.
 pub(crate) const VOLUMES: u64 = 162;
+/// The clients that the lab adds itself: `[LAB, 0]`. Those of its file: `[LAB, 1]`. Its operator: `[LAB, 2]`. The
+/// times of a fault: `[LAB, 3, fault, twin]`. Its targets: `[LAB, 4, fault, twin]`.
+pub(crate) const LAB: u64 = 640;
+/// The clients of a Rust application in the lab: `[APPLICATION]`.
+pub(crate) const APPLICATION: u64 = 650;

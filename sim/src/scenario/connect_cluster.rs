@@ -3,12 +3,13 @@
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
-use super::shape::{Shape, Workload};
+use super::features::Feature;
+use super::shape::Shape;
 use super::{LivenessCheck, SECOND, Scenario};
 use crate::random::streams;
 
 /// The share of runs that have a cluster of workers, among those that can.
-const CLUSTER_PER_MILLE: u64 = 250;
+const CLUSTER_PER_MILLE: u64 = 170;
 
 /// A cluster of distributed Connect workers. Durations are in microseconds, and zero disables a fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -67,6 +68,9 @@ pub struct ConnectClusterSpec {
     pub failover: bool,
     /// Whether the source also sends records that the brokers reject, which its tasks must skip.
     pub bad_records: bool,
+    /// The fault that stays after the cluster has recovered, if there is one. It takes the place of `failover`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lasting_fault: Option<super::LastingWorkerFault>,
 }
 
 /// When an exactly-once source commits.
@@ -110,6 +114,7 @@ impl Default for ConnectClusterSpec {
             delayed_requests: 0,
             failover: false,
             bad_records: false,
+            lasting_fault: None,
         }
     }
 }
@@ -150,6 +155,7 @@ impl ConnectClusterSpec {
             delayed_requests: some(400, 5, 30),
             failover: some(500, 1, 1) > 0,
             bad_records: some(400, 1, 1) > 0,
+            lasting_fault: None,
         }
     }
 }
@@ -158,11 +164,8 @@ impl Scenario {
     /// Adds a cluster of workers to some runs. Everything else must have been drawn before.
     pub(super) fn draw_connect_cluster(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::CONNECT_CLUSTER]);
-        // Workers need transactions from the start. Together with the transactional workloads, a run would be too slow.
-        if self.older
-            || self.variations.transactions.is_some()
-            || !shape.has(Workload::ConnectCluster, rng.per_mille(CLUSTER_PER_MILLE))
-        {
+        // Workers need transactions from the start.
+        if self.older || !shape.has(Feature::ConnectCluster, rng.per_mille(CLUSTER_PER_MILLE)) {
             return;
         }
         let mut spec = ConnectClusterSpec::draw(&mut rng);
@@ -170,8 +173,7 @@ impl Scenario {
             spec.tombstone_retention = 0;
         }
         self.variations.connect_cluster = Some(spec);
-        // The cluster takes the place of the standalone worker and of half of the other records.
-        self.connect = None;
+        // The cluster takes the place of half of the other records.
         self.producers.iter_mut().for_each(|producer| producer.pause *= 2);
         // Compaction and the expiry of transactional ids are writes that follow the last worker by seconds.
         self.ending.retain(|check| !matches!(check, LivenessCheck::Silence { .. }));

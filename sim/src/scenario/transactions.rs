@@ -5,7 +5,8 @@ use tidelog_core::broker::TransactionSettings;
 use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 
-use super::shape::{Shape, Workload};
+use super::features::Feature;
+use super::shape::Shape;
 use super::{ConnectClusterSpec, LivenessCheck, SECOND, Scenario};
 use crate::random::streams;
 
@@ -59,6 +60,10 @@ pub struct TransactionSpec {
     pub clock_shift: bool,
     /// Whether a producer abandons a transaction after the faults have ended, and its coordinator is then killed.
     pub abandons: bool,
+    /// Whether the ledger has a short retention, loses records to DeleteRecords and gets a second partition.
+    pub topic_changes: bool,
+    /// Whether large records without a transaction, and tombstones, are written between the transactional ones.
+    pub plain_records: bool,
 }
 
 impl Default for TransactionSpec {
@@ -83,6 +88,8 @@ impl Default for TransactionSpec {
             full_disks: 0,
             clock_shift: false,
             abandons: false,
+            topic_changes: false,
+            plain_records: false,
         }
     }
 }
@@ -99,7 +106,6 @@ impl TransactionSpec {
             copies,
             raw: some(600, 1, 1) > 0,
             operator: some(400, 1, 1) > 0,
-            // The network has endpoints for 48 clients.
             instances: some(1_000, 2, if transfers && copies { 3 } else { 4 }) as u32,
             old_protocol: some(850, 300, 1_000),
             timeout: some(1_000, SECOND, 5 * SECOND),
@@ -115,6 +121,7 @@ impl TransactionSpec {
             full_disks: some(250, 1, 2),
             clock_shift: some(500, 1, 1) > 0,
             abandons: some(500, 1, 1) > 0,
+            ..Self::default()
         }
     }
 }
@@ -123,7 +130,7 @@ impl Scenario {
     /// Adds transactions to some runs. Everything else must have been drawn before.
     pub(super) fn draw_transactions(&mut self, shape: &Shape) {
         let mut rng = Rng::stream(self.seed, &[streams::TRANSACTIONS]);
-        if !shape.has(Workload::Transactions, rng.per_mille(TRANSACTIONS_PER_MILLE)) {
+        if !shape.has(Feature::Transactions, rng.per_mille(TRANSACTIONS_PER_MILLE)) {
             return;
         }
         let mut spec = TransactionSpec::draw(&mut rng);

@@ -7,7 +7,11 @@ use std::num::NonZeroU8;
 use serde::{Deserialize, Serialize};
 use tidelog_core::rng::Rng;
 
-use super::{BulkFileSpec, ConnectClusterSpec, LivenessCheck, SECOND, Scenario, TransactionSpec, VolumeSpec};
+use super::features::FeatureSet;
+use super::{
+    BulkFileSpec, ConnectClusterSpec, LivenessCheck, LoginSpec, MirrorSpec, SECOND, Scenario, TransactionSpec,
+    VolumeSpec,
+};
 use crate::random::streams;
 
 /// Variations of the workloads. Each is disabled by default.
@@ -63,6 +67,30 @@ pub struct Variations {
     /// The size of the brokers' disks, if they have one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub volume: Option<VolumeSpec>,
+    /// The mirror, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mirror: Option<MirrorSpec>,
+    /// How the clients of the other workloads log in, in a run with security. With `None` they are super users.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub logins: Option<LoginSpec>,
+    /// Whether consumer groups, sinks, the mirror and transactions also use the topics of the other workloads.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub shared_topics: bool,
+    /// Whether a group member starts from committed offsets that are out of range.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub offset_resets: bool,
+    /// Whether a rolling upgrade reaches a feature level with consumer groups and retention in any case.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) full_upgrade: bool,
+    /// See [`Scenario::focus`].
+    #[serde(skip_serializing_if = "FeatureSet::is_empty")]
+    pub(crate) focus: FeatureSet,
+    /// The faults that are aimed at single disk operations, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disk_faults: Option<super::DiskFaultSpec>,
+    /// The fault that stays during the first liveness check, if there is one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lasting_fault: Option<super::LastingFault>,
 }
 
 impl Scenario {
@@ -84,16 +112,7 @@ impl Scenario {
             alters_retention_bytes: some(600, 1, 1) > 0,
             timestamp_spread_ms: some(400, 500, 10_000),
             resubscribe_after: some(500, 8 * SECOND, 20 * SECOND),
-            topic_codec: 0,
-            offset_write_failures: 0,
-            file_rotations: 0,
-            page_records: None,
-            transactions: None,
-            connect_cluster: None,
-            security: false,
-            quota_bursts: false,
-            bulk_files: None,
-            volume: None,
+            ..self.variations
         };
         // The deadlines of these checks leave no time for cleanup that the configs postpone.
         let is_timed = |check: &LivenessCheck| matches!(check, LivenessCheck::Compact | LivenessCheck::Silence { .. });

@@ -11,11 +11,17 @@ mod group_member;
 pub(crate) mod history;
 pub(crate) mod incarnations;
 mod invalid_requests;
+pub(crate) mod lab;
+pub(crate) mod lasting_fault;
+pub(crate) mod ledger;
+mod log_reader;
 mod long_poll;
 mod misbehaving_members;
 mod model_check;
 mod multi_client;
+mod offset_reset;
 mod operator;
+pub(crate) mod outside_connections;
 mod pager;
 mod producer;
 pub(crate) mod program;
@@ -23,14 +29,18 @@ mod rare_requests;
 mod raw_connections;
 mod raw_member;
 mod raw_producer;
-mod security;
+mod resources;
+mod row_trail;
+pub(crate) mod security;
 pub(crate) mod sequence_gaps;
 pub(crate) mod shared_state;
+mod shared_topics;
 mod stalled_rebalance;
 mod static_member_fencing;
 mod subscriptions;
 mod topic_admin;
 mod topic_lifecycle;
+pub(crate) mod topic_names;
 mod topic_round_trip;
 pub(crate) mod transactions;
 mod write_probe;
@@ -79,13 +89,8 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
         let mut config = client_config(scenario, "producer", &mut rng);
         apply_long_timeouts(programs.len(), &mut config);
         let unusual = producer::UnusualRecords::new(scenario, nth);
-        programs.push(Box::new(producer::Producer::new(
-            spec.clone(),
-            config,
-            rng,
-            unusual,
-            scenario.expires_producers(),
-        )));
+        let producer = producer::Producer::new(spec.clone(), config, rng, unusual, scenario.expires_producers());
+        programs.push(Box::new(producer));
     }
     for spec in &scenario.consumers {
         let mut rng = stream();
@@ -124,6 +129,8 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     programs.extend(cluster.flat_map(|spec| connect::cluster::programs(scenario, spec, mutants)));
     programs.extend(pager::program(scenario));
     programs.extend(security::programs(scenario));
+    programs.extend(connect::mirror::programs(scenario, mutants));
+    programs.extend(shared_topics::program(scenario).into_iter().chain(offset_reset::program(scenario, mutants)));
     programs
 }
 
@@ -152,6 +159,11 @@ fn group_clients(scenario: &Scenario, group: u32, spec: &GroupSpec, mutants: Mut
         )));
     }
     programs
+}
+
+/// Creates an operator that admits the brokers whose disks were replaced.
+pub(crate) fn operator(config: Config, rng: Rng) -> Box<dyn Program> {
+    Box::new(operator::Operator::new(config, rng, None))
 }
 
 /// Creates the Connect worker, if the scenario has one.

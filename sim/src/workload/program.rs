@@ -88,6 +88,12 @@ pub(crate) trait Program: std::fmt::Debug {
     fn exits_for(&self) -> Option<u64> {
         None
     }
+    /// Offers the program to choose the moment of a kill. If it returns true, it is woken, and must soon return `down`
+    /// from [`Program::exits_for`].
+    fn defer_kill(&mut self, now: u64, down: u64) -> bool {
+        let _ = (now, down);
+        false
+    }
 
     /// Tells the program to finish its pending work and start nothing new.
     fn drain(&mut self);
@@ -123,6 +129,18 @@ pub(crate) fn client_config(scenario: &Scenario, name: &str, rng: &mut Rng) -> C
 /// Returns the configuration for a new incarnation of a client. Only the seed differs.
 pub(crate) fn config_for_incarnation(config: &Config, incarnation: u64) -> Config {
     Config { seed: Rng::stream(config.seed, &[incarnation]).next_u64(), ..config.clone() }
+}
+
+/// Returns the connection of a raw program's input.
+pub(crate) fn conn_of(input: &mut Input) -> &mut u64 {
+    match input {
+        Input::Connected { conn }
+        | Input::Authenticate { conn, .. }
+        | Input::Received { conn, .. }
+        | Input::Rejected { conn, .. }
+        | Input::Disconnected { conn } => conn,
+        Input::Wake | Input::Call { .. } | Input::Calls(_) => unreachable!("a raw program receives only network input"),
+    }
 }
 
 /// Allocates call ids.

@@ -2,9 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_properties::DetailedViolation;
+use tidelog_core::client::coverage::Reached;
 use tidelog_properties::model::Cluster;
-use tidelog_properties::transactions::StableOffsets;
+use tidelog_properties::transactions::{Partition, StableOffsets};
+use tidelog_properties::{DetailedViolation, Details};
+
+use super::resources::Resources;
+
+use crate::workload::ledger::Ledger;
+use crate::workload::outside_connections::OutsideConnections;
 
 pub(crate) const MODEL_CHECK_CLIENT_ID: &str = "examiner";
 
@@ -34,6 +40,10 @@ pub(crate) struct SharedTransactions {
     pub(super) has_topics: bool,
     /// Whether the raw producer wants its unchecked topic to be recreated.
     pub(super) recreation_requested: bool,
+    /// Whether the ledger has got its second partition.
+    pub(crate) has_grown: bool,
+    /// The topics of the Connect workloads that exist, and to which aborted transactions may write.
+    pub(super) connect_topics: BTreeSet<&'static str>,
     /// The broker that coordinates the abandoned transaction, and when that transaction began.
     pub(crate) abandoned: Option<(i32, u64)>,
     /// The checker to which the monitor reports last stable offsets, while the simulator waits for them.
@@ -47,6 +57,8 @@ pub(crate) struct SharedTransactions {
 pub(crate) struct SharedWorkers {
     /// When the simulator first found the brokers idle after the faults.
     pub(crate) brokers_idle_since: Option<u64>,
+    /// Whether all tasks run, and the workload waits for the end of the fault that stays on a broker.
+    pub(crate) awaits_broker_fault: bool,
     /// Whether all workers have shut down, so that the observer can read their topics to the end.
     pub(super) have_stopped: bool,
     /// Whether the observer has done so, or the workload has ended with `violation`.
@@ -59,6 +71,71 @@ pub(crate) struct SharedWorkers {
     /// The injected faults and the rare situations, by the names under which they are counted.
     pub(crate) faults: Vec<&'static str>,
     pub(crate) situations: BTreeSet<&'static str>,
+}
+
+/// The state that the check with a lasting fault shares with its probes and with the Connect workers.
+#[derive(Debug, Default)]
+pub(crate) struct SharedLastingFault {
+    /// The time limit that a probe has missed, and what it was waiting for.
+    pub(crate) overdue: Option<(u64, Details)>,
+    /// Whether Connect has yet to deliver new rows during the fault.
+    pub(crate) rows_due: bool,
+    /// Whether the check is over, or the run has none.
+    pub(crate) is_over: bool,
+}
+
+/// The state that the clients of the mirror workload share.
+#[derive(Debug, Default)]
+pub(super) struct SharedMirror {
+    pub(super) has_topics: bool,
+    /// The offset after the last acknowledged record in each partition of the mirror's own topic.
+    pub(super) ends: BTreeMap<i32, i64>,
+    /// Whether the last transaction in that topic is committed.
+    pub(super) is_written: bool,
+    /// Whether the verification is over, so that the workers can stop.
+    pub(super) is_finished: bool,
+}
+
+/// Which of its two passwords each user has.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Passwords(BTreeMap<&'static str, usize>);
+
+impl Passwords {
+    pub(super) fn of(&self, user: &str) -> usize {
+        self.0.get(user).copied().unwrap_or(0)
+    }
+
+    pub(super) fn change(&mut self, user: &'static str) {
+        self.0.insert(user, 1 - self.of(user));
+    }
+}
+
+/// What a consumer group or a sink has received from the topics of other workloads.
+#[derive(Debug, Default)]
+pub(super) struct Reception {
+    pub(super) offsets: BTreeMap<Partition, BTreeSet<i64>>,
+    /// The topics to compare `offsets` with, once the reader waits for that.
+    pub(super) topics: Option<Vec<String>>,
+    /// When the reader last received a new record, or began to wait.
+    pub(super) progressed_at: u64,
+    pub(super) compared_at: u64,
+    pub(super) is_audited: bool,
+}
+
+impl Reception {
+    pub(super) fn receive(&mut self, topic: &str, partition: i32, offset: i64, now: u64) {
+        if self.offsets.entry((topic.to_owned(), partition)).or_default().insert(offset) {
+            self.progressed_at = now;
+        }
+    }
+
+    /// Asks for the comparison with `topics`, and returns whether it is over. The reader must keep reading until then.
+    pub(super) fn await_audit(&mut self, topics: &[String], now: u64) -> bool {
+        if self.topics.is_none() {
+            (self.topics, self.progressed_at, self.is_audited) = (Some(topics.to_vec()), now, topics.is_empty());
+        }
+        self.is_audited
+    }
 }
 
 /// A topic that has been created.
@@ -76,11 +153,24 @@ pub(crate) struct Topic {
 /// brokers only.
 #[derive(Debug, Default)]
 pub(crate) struct SharedState {
+    pub(crate) lab: Ledger,
+    pub(crate) outside: OutsideConnections,
     pub(crate) model_check: ModelCheck,
     pub(crate) transactions: SharedTransactions,
     pub(crate) workers: SharedWorkers,
+    pub(crate) lasting_fault: SharedLastingFault,
+    /// The defensive branches that clients and Connect workers have reached.
+    pub(crate) reached: Reached,
+    pub(super) mirror: SharedMirror,
+    /// The passwords with which the clients log in.
+    pub(crate) passwords: Passwords,
+    pub(super) resources: Resources,
+    /// The readers of shared topics, each by a name that can follow "the".
+    pub(super) readers: BTreeMap<String, Reception>,
     /// The tenants that have written and read a record after the faults.
     pub(super) finished_tenants: BTreeSet<usize>,
+    /// The work that clients have done, by the name of the situation under which it is counted.
+    pub(crate) work: BTreeMap<&'static str, u64>,
     topics: Vec<Topic>,
     few_replicas: bool,
     deletion_requested: bool,
@@ -99,6 +189,15 @@ pub(crate) struct SharedState {
 pub(crate) type RecordPosition = (String, i32, i64);
 
 impl SharedState {
+    /// Counts work that shows that a feature was tested.
+    pub(crate) fn count_work(&mut self, situation: &'static str, times: u64) {
+        *self.work.entry(situation).or_default() += times;
+    }
+
+    pub(super) fn reader(&mut self, name: &str) -> &mut Reception {
+        self.readers.entry(name.to_owned()).or_default()
+    }
+
     /// Records that a topic will have fewer replicas than planned. No disk may be lost from now on.
     pub(crate) fn expect_few_replicas(&mut self) {
         self.few_replicas = true;

@@ -6,9 +6,10 @@ use tidelog_core::effect::Input;
 use tidelog_core::id::{ConnId, NodeId, OpId, RaftGroupId, RequestId};
 use tidelog_properties::{DetailedViolation, Details, Fact, Subject};
 
-use super::World;
+use super::{Phase, World};
 use crate::report::finding::subject_name;
 use crate::report::invariants;
+use crate::report::verdict::Verdict;
 
 /// The broker or client that is taking a step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -48,6 +49,21 @@ impl From<&Input> for Cause {
 }
 
 impl World {
+    /// Notes which broker or client takes a step, for the report of a panic or a loop.
+    #[inline]
+    pub(super) fn begin_step_of(&mut self, actor: Actor) {
+        self.running = Some(actor);
+        self.loops.begin_step(actor);
+    }
+
+    /// Reports a loop, and ends the run at once. The next progress check may never come.
+    pub(super) fn report_loop(&mut self, violation: DetailedViolation) {
+        self.oracles.findings.push(Verdict::Liveness, violation);
+        if self.oracles.has_findings() {
+            self.phase = Phase::Done;
+        }
+    }
+
     /// Describes which broker or client panicked, and on which input. The first `: ` of the sentence precedes the panic
     /// message, which fingerprints rely on.
     pub(super) fn describe_panic(&self, message: &str) -> DetailedViolation {
@@ -130,24 +146,29 @@ impl World {
 
 #[cfg(test)]
 mod tests {
+    use tidelog_core::kafka::RequestBody;
     use tidelog_properties::history::{Op, Poll};
 
-    use super::super::{Options, Phase};
+    use super::super::Options;
     use super::*;
     use crate::report::verdict::Verdict;
+    use crate::scenario::Scenario;
     use crate::scenario::plan::Plan;
-    use crate::scenario::{SECOND, Scenario};
+
+    /// Handles the next event. Panics if the run has ended or failed, so that a test cannot wait forever.
+    fn advance(world: &mut World) {
+        assert!(world.phase != Phase::Done && !world.oracles.has_findings(), "{:?}", world.outcome().findings);
+        let (at, event) = world.queue.pop().expect("the run has not ended");
+        world.now = at;
+        world.dispatch(event);
+    }
 
     /// Runs a scenario without faults until the final reader's first poll.
     fn world_in_final_reads() -> World {
-        let mut scenario = Scenario::draw(11);
-        (scenario.chaos, scenario.late, scenario.ending) = (6 * SECOND, 0, Vec::new());
-        let mut world = World::new(scenario, Plan::default(), Options::default());
+        let mut world = World::new(Scenario::example(), Plan::default(), Options::default());
         let is_final = |op: &Op| matches!(op, Op::Poll(Poll { is_final: true, .. }));
         while !world.record.history().records().iter().rev().take(20).any(|record| is_final(&record.op)) {
-            let (at, event) = world.queue.pop().expect("the run has not ended");
-            world.now = at;
-            world.dispatch(event);
+            advance(&mut world);
         }
         assert!(matches!(world.phase, Phase::Reading { .. }), "{:?}", world.phase);
         world
@@ -160,21 +181,19 @@ mod tests {
     #[test]
     fn stuck_reader_is_reported_with_its_last_errors() {
         let mut world = world_in_final_reads();
-        // Run until the reader's first Fetch is pending on a leader. It is request 2 on its connection, after
-        // ApiVersions.
+        // Run until a Fetch of the reader has reached a broker, which has not handled it yet.
         let reader = world.clients.len() as u32 - 1;
         let fetches = |world: &World| {
-            let of_reader = world.wires.values().filter(|wire| wire.client == reader);
-            let fetching = of_reader.filter(|wire| wire.next_request == 3).count();
-            fetching > 0
-                && world.oracles.pending_requests().iter().any(|(_, conn, id)| {
-                    id.0 == 2 && world.wires.values().any(|wire| wire.client == reader && wire.conn == Some(*conn))
+            world.wires.values().filter(|wire| wire.client == reader).any(|wire| {
+                let process = world.hosts[wire.broker as usize].process.as_ref().expect("every broker runs");
+                process.inbox.iter().any(|input| {
+                    matches!(input, Input::Request { conn, request, .. }
+                        if wire.conn == Some(*conn) && matches!(request.body, RequestBody::Fetch(_)))
                 })
+            })
         };
         while !fetches(&world) {
-            let (at, event) = world.queue.pop().expect("the run has not ended");
-            world.now = at;
-            world.dispatch(event);
+            advance(&mut world);
         }
         for broker_index in 0..world.scenario.brokers {
             world.end_process(broker_index, true);

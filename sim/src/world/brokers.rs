@@ -146,11 +146,9 @@ impl World {
         let host = &mut self.hosts[broker_index as usize];
         let cost = distribution::STEP_COST.draw(&mut host.step_rng);
         host.steps += 1;
-        host.excused_until = host.excused_until.max(host.paused_until).max(host.stalled_until);
-        let Some(process) = host.alive(incarnation) else {
-            return;
-        };
-        self.running = Some(Actor::Broker(broker_index, Cause::from(&input)));
+        host.excused_until = host.excused_until.max(host.paused_until).max(host.slow_until());
+        self.begin_step_of(Actor::Broker(broker_index, Cause::from(&input)));
+        let process = self.hosts[broker_index as usize].alive(incarnation).expect("the process was found above");
         let mut effects = std::mem::take(&mut process.effects);
         let was_ready = process.broker.has_caught_up();
         // Requests on a connection that the broker has since closed are dropped.
@@ -215,6 +213,9 @@ impl World {
     }
 
     fn handle_events(&mut self, broker_index: u32, clocks: Now, paused: bool, effects: &mut Effects) {
+        if !self.disk_faults.holds.is_empty() {
+            self.release_after_change(broker_index, &effects.events);
+        }
         for event in effects.events.drain(..) {
             trace::event(&mut self.digest, &event);
             if self.trace.is_some() {
@@ -261,13 +262,15 @@ impl World {
             }
             Event::Sometimes(point) => self.on_coverage_point(broker_index, point),
             Event::LevelRaised { level } => {
+                self.tally.mark("level_raised");
                 self.level = self.level.max(*level);
                 self.add_to_timeline(Some(broker_index), format!("broker {node} moves to feature level {level}"));
             }
             Event::Note(text) | Event::Progress(text) => {
                 self.story.record(self.now, self.steps, Some(node), format!("broker {node}: {text}"))
             }
-            Event::Recovered { .. } | Event::Persisted { .. } | Event::Judged { .. } | Event::Audit(_) => {}
+            Event::Recovered { .. } | Event::Persisted { .. } | Event::Audit(_) => {}
+            Event::Judged { group, judged, .. } => self.observe_connect_batch(broker_index, *group, judged.fate),
             Event::MembershipChanged(_) | Event::Placement(_) => {}
             Event::Appended { group, index, .. } => self.liveness_on_appended(broker_index, *group, *index),
             Event::Commanded { ruling, origin, .. } => self.on_command_decided(*origin, *ruling),
@@ -312,6 +315,7 @@ impl World {
         let node = broker_index + 1;
         if self.leaders.insert(group, NodeId(node)).is_some() {
             self.tally.leader_changes += 1;
+            self.lab.iter_mut().for_each(|lab| lab.counters.on_leader_change(self.now));
         }
         self.maybe_crash_after(broker_index, 10);
         self.redeliver(Kind::Ack(group), Some(broker_index));
@@ -374,17 +378,19 @@ impl World {
             match effect {
                 Effect::Respond { conn, id, response } => {
                     let response = self.take_sasl_reply(broker_index, conn, id).unwrap_or(response);
-                    let bytes = joined(response.encode());
+                    let replacement = self.intercept_lab_response(broker_index, conn, id);
+                    let sent = replacement.as_deref().unwrap_or(&response);
+                    let bytes = joined(sent.encode());
                     self.digest.word(conn.0);
                     self.digest.word(id.0);
                     self.digest.bytes(&bytes);
                     if self.trace.is_some() {
                         self.trace_line(Some(broker_index), || {
-                            trace::clipped(format!("  respond {conn:?} {id:?}: {:?}", response.body), 400)
+                            trace::clipped(format!("  respond {conn:?} {id:?}: {:?}", sent.body), 400)
                         });
                     }
                     let request = (NodeId(broker_index + 1), conn, id);
-                    self.if_recording(|scope| scope.response(request, &response, bytes.len()));
+                    self.if_recording(|scope| scope.response(request, sent, bytes.len()));
                     self.observe_response(broker_index, conn, id, &response);
                     self.respond(broker_index, incarnation, at, conn, bytes);
                 }
@@ -416,7 +422,8 @@ impl World {
                         self.if_recording(|scope| compacted.iter().for_each(|it| scope.compacted(&input, it)));
                         self.maybe_crash_in_compaction(broker_index);
                     }
-                    self.queue.push(at + COMPUTE_MICROS, SimEvent::Computed { broker_index, incarnation, job, output });
+                    let completion = SimEvent::Computed { broker_index, incarnation, job, output };
+                    self.complete_or_hold(broker_index, at + COMPUTE_MICROS, completion);
                 }
                 Effect::WakeAt(moment) => {
                     let now = self.now;
@@ -452,8 +459,11 @@ impl World {
             | DiskCommand::Discard { .. }
             | DiskCommand::Remove { .. } => true,
         };
+        if let (true, Some(lab)) = (syncs, &mut self.lab) {
+            lab.counters.on_sync();
+        }
         let rng = &mut host.disk_rng;
-        let mut latency = if syncs { distribution::DISK_SYNC } else { distribution::DISK_QUICK }.draw(rng);
+        let mut latency = if syncs { host.sync_latency.draw(rng) } else { distribution::DISK_QUICK.draw(rng) };
         if at < host.stalled_until {
             latency += distribution::DISK_STALL.draw(rng);
         }
@@ -484,7 +494,7 @@ impl World {
             host.journal_needed = host.journal_needed.max(needed);
             self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_journal_write(cx, op));
         }
-        self.queue.push(at + latency, SimEvent::DiskDone { broker_index, incarnation, op });
+        self.complete_or_hold(broker_index, at + latency, SimEvent::DiskDone { broker_index, incarnation, op });
     }
 
     pub(super) fn disk_done(&mut self, broker_index: u32, incarnation: u64, op: OpId) {
@@ -492,6 +502,9 @@ impl World {
             return;
         }
         self.maybe_corrupt_read(broker_index, op);
+        if let Some(result) = self.maybe_damage_read(broker_index, op) {
+            return self.deliver(broker_index, incarnation, Input::DiskDone { op, result });
+        }
         let host = &mut self.hosts[broker_index as usize];
         let written: Vec<FileId> = match host.disk.in_flight(op) {
             Some(DiskCommand::Write { file, .. }) => vec![*file],
@@ -512,6 +525,9 @@ impl World {
         let fails = host.fail_next.is_some() && can_fail;
         let full = if fails { None } else { host.refuse_for_space(op, self.now) };
         let refused = full.is_some();
+        if refused {
+            host.refused_at = Some(self.now);
+        }
         if refused && !written.is_empty() {
             self.oracles.findings.situations.insert("write_refused");
         }
@@ -527,6 +543,9 @@ impl World {
             }
             false => full.or_else(|| host.disk.finish(op)),
         };
+        if fails {
+            self.on_lab_disk_error(broker_index);
+        }
         let Some(result) = result else {
             unreachable!("a running broker's disk operation stays in flight until it completes")
         };
@@ -608,6 +627,7 @@ impl World {
         self.if_recording(|scope| scope.exited(broker_index + 1));
         self.hang_up_all(broker_index);
         self.check_space(broker_index);
+        self.drop_held(broker_index);
         let host = &mut self.hosts[broker_index as usize];
         if let Some(process) = &host.process {
             let before = self.running.replace(Actor::Broker(broker_index, Cause::Other));
@@ -635,8 +655,9 @@ impl World {
         // The OS closes the connections of a killed process. After a power loss the peers get no notification.
         if !power {
             for other in (0..self.scenario.brokers).filter(|other| *other != broker_index) {
-                let delay = distribution::PEER_LATENCY.draw(&mut self.lost_rng);
-                self.queue.push(self.now + delay, SimEvent::Lost { from: broker_index, to: other });
+                let delay = self.net.peer_latency.draw(&mut self.lost_rng);
+                let arrival = self.net.arrival(broker_index, other, self.now + delay);
+                self.queue.push(arrival, SimEvent::Lost { from: broker_index, to: other });
             }
         }
         self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_exit(cx));

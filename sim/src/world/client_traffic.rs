@@ -7,6 +7,7 @@ use tidelog_core::kafka::messages::ProduceRequest;
 use tidelog_core::kafka::{ErrorCode, Request, RequestBody, Response, ResponseBody};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::time::Timestamp;
+use tidelog_properties::Stamp;
 use tidelog_properties::fields::Topic;
 use tidelog_properties::producers::Offer;
 
@@ -33,13 +34,21 @@ impl World {
         id: RequestId,
         request: &Request,
     ) {
+        if self.is_application_connection(broker_index, conn) {
+            return;
+        }
         self.observe_access(broker_index, conn, Access::Request(id, request));
-        if self.uses_sasl(broker_index, conn) {
+        if self.is_guest(broker_index, conn) {
             return;
         }
         self.oracles.transactions.on_request(self.now, (NodeId(broker_index + 1), conn, id), request);
         self.observe_fencing(&request.body);
         self.observe_lease_request(broker_index, &request.body);
+        if let RequestBody::OffsetCommit(commit) = &request.body {
+            let now = Stamp::broker(self.now, NodeId(broker_index + 1));
+            self.record.row_trail.on_offset_commit(now, commit);
+            self.record.cluster_trail.on_offset_commit(now, commit);
+        }
         let Some(process) = &self.hosts[broker_index as usize].process else { return };
         let (broker, topics) = (&process.broker, self.scenario.topics.as_slice());
         let batches = match &request.body {
@@ -71,8 +80,11 @@ impl World {
 
     /// Records a response that a broker sends.
     pub(super) fn observe_response(&mut self, broker_index: u32, conn: ConnId, id: RequestId, response: &Response) {
+        if self.is_application_connection(broker_index, conn) {
+            return;
+        }
         self.observe_access(broker_index, conn, Access::Response(id, response));
-        if self.uses_sasl(broker_index, conn) {
+        if self.is_guest(broker_index, conn) {
             return;
         }
         let host = &self.hosts[broker_index as usize];
@@ -95,6 +107,7 @@ impl World {
             conn,
             id,
             response,
+            is_filtered: process.sasl_connections.contains(&conn),
             broker,
             topics,
             raft_groups: &raft_groups(broker, topics),

@@ -13,6 +13,7 @@ use super::brokers::joined;
 use super::logins::new_session;
 use super::{Phase, SimEvent, World};
 use crate::machine::clock::{Alarm, Clock};
+use crate::machine::host::Host;
 use crate::network::CLIENTS;
 use crate::network::connection::{ClientConnection, Direction, Stream};
 use crate::random::distribution;
@@ -33,7 +34,7 @@ impl World {
     pub(super) fn client_wake(&mut self, client: u32, at: u64) {
         let (fires, next_at) = self.clients[client as usize].alarm.due(at);
         if let Some(at) = next_at {
-            self.queue.push(at, SimEvent::ClientWake { client, at });
+            self.queue.push(at.max(self.now), SimEvent::ClientWake { client, at });
         }
         if fires {
             self.client_step(client, client::Input::Wake);
@@ -43,7 +44,7 @@ impl World {
     pub(super) fn program_wake(&mut self, client: u32, at: u64) {
         let (fires, next_at) = self.clients[client as usize].program_alarm.due(at);
         if let Some(at) = next_at {
-            self.queue.push(at, SimEvent::ProgramWake { client, at });
+            self.queue.push(at.max(self.now), SimEvent::ProgramWake { client, at });
         }
         if fires {
             let state = &mut self.clients[client as usize];
@@ -69,7 +70,8 @@ impl World {
     }
 
     /// Runs `action` on a client's program, and passes the resulting calls to its Kafka client.
-    fn run_program(&mut self, client: u32, action: impl FnOnce(&mut dyn Program, &mut WorkloadContext<'_>)) {
+    pub(super) fn run_program(&mut self, client: u32, action: impl FnOnce(&mut dyn Program, &mut WorkloadContext<'_>)) {
+        self.begin_step_of(Actor::Client(client));
         let state = &mut self.clients[client as usize];
         // A restarted client is a new process in the history: its operations are not ordered after those that it left
         // pending.
@@ -83,7 +85,6 @@ impl World {
             net_effects: Vec::new(),
             wake: None,
         };
-        self.running = Some(Actor::Client(client));
         action(state.program.as_mut(), &mut cx);
         self.running = None;
         let WorkloadContext { calls, net_effects: wires, wake, .. } = cx;
@@ -97,19 +98,25 @@ impl World {
             self.trace_line(None, || format!("*** Connect: {text}"));
             self.story.record_connect(self.now, self.steps, client, is_failure, &text);
         }
+        let mut renewals = Vec::new();
         for effect in wires {
             match effect {
                 client::Effect::Connect { conn, host, port } => self.connect(client, conn, &host, port),
                 client::Effect::Transmit { conn, bytes } => self.transmit(client, conn, joined(bytes)),
                 client::Effect::Disconnect { conn } => self.client_closes(client, conn),
-                client::Effect::RenewLogin { .. } => unreachable!("a raw program logs in by itself"),
+                client::Effect::RenewLogin { conn } => renewals.push(conn),
                 client::Effect::WakeAt(_) | client::Effect::Completed { .. } => {
                     unreachable!("a program sets timers through its context and does not complete calls")
                 }
             }
         }
+        self.renew_logins(client, renewals);
         for (call, operation) in calls {
+            if let Some(violation) = self.loops.begin_call(client, self.now) {
+                return self.report_loop(violation);
+            }
             self.client_step(client, client::Input::Call { call, operation });
+            self.loops.end_call();
         }
     }
 
@@ -126,8 +133,9 @@ impl World {
             return self.run_program(client, |program, cx| program.on_network_input(input, cx));
         }
         let mut client_effects = std::mem::take(&mut self.client_effects);
-        self.running = Some(Actor::Client(client));
+        self.begin_step_of(Actor::Client(client));
         self.clients[client as usize].client.step(now, input, &mut client_effects);
+        self.clients[client as usize].client.take_reached(&mut self.shared.reached);
         self.running = None;
         let (mut ended, mut renewals) = (Vec::new(), Vec::new());
         for effect in client_effects.drain(..) {
@@ -147,16 +155,20 @@ impl World {
             }
         }
         self.client_effects = client_effects;
-        for conn in renewals {
-            let login = self.login_input(client, conn);
-            self.client_step(client, login);
-        }
+        self.renew_logins(client, renewals);
         for (call, result) in ended {
             if self.trace.is_some() {
                 let text = format!("client {client}   completed {call:?}: {}", short(&result));
                 self.trace_line(None, || text);
             }
             self.run_program(client, |program, cx| program.completed(call, result, cx));
+        }
+    }
+
+    fn renew_logins(&mut self, client: u32, conns: Vec<u64>) {
+        for conn in conns {
+            let login = self.login_input(client, conn);
+            self.client_step(client, login);
         }
     }
 
@@ -168,7 +180,7 @@ impl World {
         trace::client_bytes(&mut self.digest, &bytes);
         if let Some(wire) = self.wires.get_mut(&id) {
             let node = wire.broker + 1;
-            wire.up.send(self.now, bytes.clone(), &mut state.rng);
+            wire.up.send(self.now, bytes.clone(), self.net.client_latency, &mut state.rng);
             self.if_recording(|scope| scope.client_sent(id, (client, node), &bytes));
         }
         self.schedule(id, Direction::Up);
@@ -186,13 +198,16 @@ impl World {
     }
 
     fn connect(&mut self, client: u32, name: u64, host: &str, port: u16) {
-        let broker_index = host.strip_prefix("broker-").and_then(|number| number.parse::<u32>().ok());
+        let named = host.strip_prefix("broker-").and_then(|number| number.parse::<u32>().ok());
+        // Under `serve`, brokers advertise loopback addresses.
+        let advertises = |it: &&Host| it.config.host == host && it.config.port == port;
+        let broker_index = named.or_else(|| self.hosts.iter().find(advertises).map(|it| it.index + 1));
         let Some(broker_index) =
             broker_index.filter(|node| (1..=self.scenario.brokers).contains(node)).map(|node| node - 1)
         else {
             panic!("a client tried to connect to `{host}`, which is not a broker of this run");
         };
-        let latency = distribution::WIRE_LATENCY.draw(&mut self.clients[client as usize].rng);
+        let latency = self.net.client_latency.draw(&mut self.clients[client as usize].rng);
         let cut = self.net.is_cut(CLIENTS + client, broker_index) || self.net.is_cut(broker_index, CLIENTS + client);
         let at = self.now + latency;
         match self.hosts[broker_index as usize].process {
@@ -206,6 +221,8 @@ impl World {
         }
         let wire = self.next_wire;
         self.next_wire += 1;
+        // Settings that name the plaintext port serve a client with an account as well.
+        let uses_sasl = port == SASL_PORT || self.clients[client as usize].user.is_some();
         self.wires.insert(
             wire,
             ClientConnection {
@@ -221,7 +238,7 @@ impl World {
                 muted: false,
                 frames: FrameReader::new(),
                 next_request: 1,
-                sasl: (port == SASL_PORT).then(|| new_session(&mut self.clients[client as usize].rng)),
+                sasl: (uses_sasl && named.is_some()).then(|| new_session(&mut self.clients[client as usize].rng)),
             },
         );
         self.clients[client as usize].wires.insert(name, wire);
@@ -263,7 +280,7 @@ impl World {
         let state = &mut self.clients[client as usize];
         if state.incarnation == incarnation && std::mem::take(&mut state.down) {
             let mut rng = Rng::stream(self.scenario.seed, &[streams::CONNECTION, u64::from(client), incarnation]);
-            state.clock = Clock::draw(self.now, 0, &mut rng);
+            state.clock = Clock::draw(self.now, self.hosts[0].epoch_shift_ms, &mut rng);
             self.run_program(client, |program, cx| program.wake(cx));
         }
     }
@@ -274,7 +291,7 @@ impl World {
             return;
         };
         let (broker_index, incarnation, client) = (wire.broker, wire.incarnation, wire.client);
-        let at = self.now + distribution::WIRE_LATENCY.draw(&mut self.clients[client as usize].rng);
+        let at = self.now + self.net.client_latency.draw(&mut self.clients[client as usize].rng);
         let Some(process) = self.hosts[broker_index as usize].alive(incarnation) else {
             self.queue.push(at, SimEvent::ClientHangsUp { wire: id });
             return;
@@ -283,8 +300,12 @@ impl World {
         process.next_conn += 1;
         process.connections.insert(conn, id);
         process.sasl_connections.extend(wire.sasl.is_some().then_some(conn));
+        if wire.sasl.is_some() && self.clients[client as usize].user.is_none() {
+            process.guest_connections.insert(conn);
+        }
         wire.conn = Some(conn);
         wire.broker_open = true;
+        self.note_application_connection(client, broker_index, conn);
         self.if_recording(|scope| scope.accepted(broker_index + 1, conn, id, client));
         self.deliver(broker_index, incarnation, Input::Opened { conn, peer: format!("client-{client}") });
         self.queue.push(at, SimEvent::Connected { wire: id });
@@ -374,7 +395,7 @@ impl World {
             let frame = match wire.frames.next_frame() {
                 Ok(Some(frame)) => frame,
                 Ok(None) => return,
-                Err(error) => panic!("cannot read the frame of a client's request: {error}"),
+                Err(error) => return self.reject_request(id, &error.to_string()),
             };
             let Some(conn) = wire.conn else {
                 return;
@@ -398,12 +419,26 @@ impl World {
                     if skips.is_some_and(|skips| skips.apply(&mut decoded)) {
                         self.tally.fault("skipped_sequences");
                     }
+                    let decoded = self.intercept_lab_request(id, request, decoded);
                     let Some(decoded) = self.intercept_request(id, request, decoded) else { return };
                     self.deliver(broker_index, incarnation, Input::Request { conn, id: request, request: decoded });
                 }
-                Err(error) => panic!("cannot decode a client's request: {error:?}"),
+                Err(error) => return self.reject_request(id, &error.to_string()),
             }
         }
+    }
+
+    /// Closes a connection whose bytes are no valid request, as a node does: the broker still gets the earlier
+    /// requests, and the client the responses that were already sent.
+    fn reject_request(&mut self, id: u64, reason: &str) {
+        let Some(wire) = self.wires.get_mut(&id) else { return };
+        wire.down.finished = true;
+        wire.up.sever();
+        let (client, broker_index) = (wire.client, wire.broker);
+        assert!(self.is_application_client(client), "cannot decode a client's request: {reason}");
+        self.report_invalid_request(client, broker_index, reason);
+        self.schedule(id, Direction::Down);
+        self.closed_at_broker(id);
     }
 
     /// Sends a response. Responses arrive in the order of the broker's effects.
@@ -415,7 +450,7 @@ impl World {
             return;
         };
         let rng = &mut self.clients[wire.client as usize].rng;
-        wire.down.send(at, bytes, rng);
+        wire.down.send(at, bytes, self.net.client_latency, rng);
         self.schedule(id, Direction::Down);
     }
 
@@ -426,7 +461,7 @@ impl World {
         if let Some(id) = self.wire_of(broker_index, incarnation, conn)
             && let Some(wire) = self.wires.get(&id)
         {
-            let late = distribution::WIRE_LATENCY.draw(&mut self.clients[wire.client as usize].rng);
+            let late = self.net.client_latency.draw(&mut self.clients[wire.client as usize].rng);
             self.queue.push(wire.down.drained().max(at) + late, SimEvent::Flushed { wire: id });
         }
     }
@@ -523,7 +558,7 @@ impl World {
             wire.down.sever();
         }
         let rng = &mut self.clients[wire.client as usize].rng;
-        let soon = self.now + distribution::WIRE_LATENCY.draw(rng);
+        let soon = self.now + self.net.client_latency.draw(rng);
         let up = soon.max(wire.up.drained() + 1);
         let down = soon.max(wire.down.drained() + 1);
         self.queue.push(if delivered { up } else { soon }, SimEvent::BrokerHangsUp { wire: id });

@@ -16,9 +16,12 @@ mod client_traffic;
 mod clients;
 mod connect_cluster;
 mod delayed_messages;
+mod disk_faults;
 mod full_disk;
+pub(crate) mod lab;
 mod liveness;
 mod logins;
+mod loops;
 mod model_check;
 mod nemesis;
 mod outcome;
@@ -66,6 +69,7 @@ use crate::workload::history::Recorder;
 use crate::workload::program::Program;
 use crate::workload::sequence_gaps::SequenceGaps;
 use crate::workload::shared_state::SharedState;
+pub use loops::StepWatch;
 
 /// Settings of a run that are not part of its scenario or plan.
 #[derive(Default)]
@@ -110,11 +114,13 @@ enum SimEvent {
     FullKill { broker_index: u32, down: u64 },
     FullCheck { broker_index: u32, incarnation: u64 },
     RestartClient { client: u32, incarnation: u64 },
+    ReleaseHeld { id: u64 },
     Heal,
     Check,
     CheckBootstrap,
     CorrectVoters { broker_index: u32 },
     Transaction(transaction_faults::TransactionFault),
+    Lab(lab::LabEvent),
 }
 
 /// A client process.
@@ -129,6 +135,8 @@ struct Client {
     turns: u64,
     /// Whether the program encodes its own requests instead of using `client`.
     raw: bool,
+    /// The account with which it logs in, if any. The tenants and guests bring their own credentials.
+    user: Option<&'static str>,
     client: client::Client,
     clock: Clock,
     alarm: Alarm,
@@ -230,9 +238,12 @@ pub struct World {
     replaced_disks: Vec<(DirectoryId, u64)>,
     /// The clusters that have been bootstrapped.
     bootstrapped: BTreeSet<ClusterId>,
+    disk_faults: disk_faults::DiskFaults,
+    loops: loops::LoopGuard,
     liveness: liveness::Liveness,
     transaction_check: transaction_check::TransactionCheck,
     transaction_faults: transaction_faults::TransactionFaults,
+    lab: Option<Box<lab::LabRun>>,
     /// The highest feature level that any broker has reported as active.
     level: FeatureLevel,
     /// UpdateFeatures requests that have not been rejected and so may be in the metadata log, by broker index and
@@ -250,10 +261,16 @@ const CHECK_EVERY: u32 = 500;
 
 impl World {
     /// Creates a world at time zero.
-    pub fn new(mut scenario: Scenario, mut plan: Plan, options: Options) -> Self {
+    pub fn new(scenario: Scenario, plan: Plan, options: Options) -> Self {
+        let mut world = Self::without_events(scenario, plan, options);
+        world.schedule_initial_events();
+        world
+    }
+
+    fn without_events(mut scenario: Scenario, mut plan: Plan, options: Options) -> Self {
         options.without.remove_faults(&mut scenario, &mut plan);
         let seed = scenario.seed;
-        let mut world = Self {
+        Self {
             now: 0,
             steps: 0,
             queue: crate::world::queue::Queue::new(),
@@ -303,9 +320,12 @@ impl World {
             joint_replicas: BTreeSet::new(),
             replaced_disks: Vec::new(),
             bootstrapped: BTreeSet::new(),
+            disk_faults: disk_faults::DiskFaults::new(&scenario),
+            loops: loops::LoopGuard::new(seed),
             liveness: liveness::Liveness::default(),
             transaction_check: transaction_check::TransactionCheck::default(),
             transaction_faults: transaction_faults::TransactionFaults::new(&scenario),
+            lab: None,
             level: FeatureLevel::FIRST,
             level_requests: BTreeSet::new(),
             mutants: options.mutants,
@@ -314,9 +334,7 @@ impl World {
             turns: scenario.turns.iter().copied().collect(),
             scenario,
             plan,
-        };
-        world.schedule_initial_events();
-        world
+        }
     }
 
     /// Schedules the broker and client starts, the planned faults, and the end of all faults.
@@ -350,17 +368,19 @@ impl World {
     fn add_client(&mut self, program: Box<dyn Program>, within: u64) {
         let client = self.clients.len() as u32;
         let mut rng = Rng::stream(self.scenario.seed, &[streams::CONNECTION, u64::from(client)]);
-        let clock = Clock::draw(self.now, 0, &mut rng);
+        let clock = Clock::draw(self.now, self.hosts[0].epoch_shift_ms, &mut rng);
         let mut program_alarm = Alarm::default();
         let first = self.now + rng.below(within);
         if let Some(at) = program_alarm.set(first) {
             self.queue.push(at, SimEvent::ProgramWake { client, at });
         }
+        self.loops.name_client(client, program.label());
         self.clients.push(Client {
             incarnation: 0,
             down: false,
             client: client::Client::new(client::Config { mutants: self.mutants, ..program.config() }),
             raw: program.is_raw(),
+            user: crate::workload::security::accounts::user_of(&self.scenario, &program.config().client_id),
             program,
             turns: 0,
             clock,
@@ -374,8 +394,19 @@ impl World {
 
     /// Runs until the scenario ends, an oracle finds a violation, or [`Options::until`] is reached.
     pub fn run(&mut self) {
+        self.replay_traffic();
+        self.run_until(u64::MAX);
+    }
+
+    /// Like [`World::run`], but returns once the virtual time is `end`.
+    #[doc(hidden)]
+    pub fn run_until(&mut self, end: u64) {
         self.translated_story.take();
         while self.phase != Phase::Done {
+            if self.queue.next_at() > end {
+                self.now = self.now.max(end);
+                return;
+            }
             if let Some((_, branch)) = self.branch.take_if(|(step, _)| self.steps >= *step) {
                 self.reseed(branch);
             }
@@ -384,9 +415,16 @@ impl World {
             };
             debug_assert!(at >= self.now, "virtual time went backwards");
             self.now = at;
+            // An experiment chooses its own load, which may be far higher.
+            if let Some(violation) = self.loops.begin_event(at, self.steps)
+                && self.lab.is_none()
+            {
+                self.report_loop(violation);
+            }
+            let Some(event) = self.unless_client_is_paused(event) else { continue };
             // Filtering out the findings of disabled rules is slow, so it is not done after every event.
-            let check_now =
-                self.oracles.all_enabled() || matches!(event, SimEvent::InjectFault { .. } | SimEvent::Check);
+            let check_now = self.oracles.all_enabled()
+                || matches!(event, SimEvent::InjectFault { .. } | SimEvent::Check | SimEvent::Lab(_));
             self.dispatch(event);
             if (check_now && self.oracles.has_findings()) || self.was_cut_short() {
                 self.phase = Phase::Done;
@@ -423,12 +461,19 @@ impl World {
             SimEvent::FullKill { broker_index, down } => self.kill_on_full_disk(broker_index, down),
             SimEvent::FullCheck { broker_index, incarnation } => self.check_full_start(broker_index, incarnation),
             SimEvent::RestartClient { client, incarnation } => self.restart_client(client, incarnation),
+            SimEvent::ReleaseHeld { id } => self.release_held(id),
             SimEvent::Heal => self.heal(),
             SimEvent::Check => self.check_progress(),
             SimEvent::CheckBootstrap => self.check_bootstrapped(),
             SimEvent::CorrectVoters { broker_index } => self.correct_voters(broker_index),
             SimEvent::Transaction(fault) => self.inject_transaction_fault(fault),
+            SimEvent::Lab(event) => self.on_lab_event(event),
         }
+    }
+
+    /// Returns a handle with which another thread can tell that a step of this run never returns.
+    pub fn step_watch(&self) -> std::sync::Arc<StepWatch> {
+        std::sync::Arc::clone(&self.loops.watch)
     }
 
     /// Returns the virtual time since the start, in microseconds.

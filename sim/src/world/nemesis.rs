@@ -23,7 +23,7 @@ const ELECTION_STALL_ODDS: u64 = 250;
 const ADMISSION_STALL_ODDS: u64 = 400;
 
 /// The longest time that a broker keeps running after its files were corrupted, in microseconds.
-const RUNS_CORRUPT_MAX: u64 = 5 * SECOND;
+pub(super) const RUNS_CORRUPT_MAX: u64 = 5 * SECOND;
 
 /// Chance that a pending [`Fault::BadRead`] hits a given read, per mille.
 const BAD_READ_ODDS: u64 = 300;
@@ -36,7 +36,10 @@ impl World {
         if self.phase != Phase::Faults || self.skipped_faults.contains(&fault) {
             return;
         }
-        let fault = self.plan.faults[fault].fault.clone();
+        self.inject(self.plan.faults[fault].fault.clone());
+    }
+
+    pub(super) fn inject(&mut self, fault: Fault) {
         let id = self.next_fault;
         self.next_fault += 1;
         match &fault {
@@ -54,7 +57,7 @@ impl World {
                 self.end_fault_after(id, *lasts);
             }
             Fault::Split { side, lasts } => {
-                self.split(id, *side);
+                self.split(id, (*side).into());
                 self.record_fault(&fault, None);
                 self.end_fault_after(id, *lasts);
             }
@@ -230,6 +233,11 @@ impl World {
         if self.hosts[broker_index as usize].member && (few || self.scenario.voters < 3) {
             return;
         }
+        self.replace_disk(fault, broker_index, down);
+    }
+
+    /// Cuts a broker's power, and restarts it with an empty disk.
+    pub(super) fn replace_disk(&mut self, fault: &Fault, broker_index: u32, down: u64) {
         self.record_fault(fault, Some(broker_index));
         let incarnation = self.end_process(broker_index, true);
         self.empty_disk(broker_index);
@@ -460,7 +468,7 @@ impl World {
     pub(super) fn maybe_stall_after_election(&mut self) {
         if self.phase != Phase::Faults
             || self.scenario.rates.targeted_crash == 0
-            || !self.crash_rng.per_mille(ELECTION_STALL_ODDS)
+            || !self.crash_rng.per_mille(self.scenario.slowdown_odds(ELECTION_STALL_ODDS))
         {
             return;
         }
@@ -474,7 +482,7 @@ impl World {
     pub(super) fn maybe_stall_after_admission(&mut self) {
         if self.phase != Phase::Faults
             || self.scenario.rates.targeted_crash == 0
-            || !self.formation_rng.per_mille(ADMISSION_STALL_ODDS)
+            || !self.formation_rng.per_mille(self.scenario.slowdown_odds(ADMISSION_STALL_ODDS))
         {
             return;
         }
@@ -515,8 +523,18 @@ impl World {
         self.boot(broker_index, incarnation);
     }
 
+    /// Moves up the next step of a broker whose pause has ended early.
+    pub(super) fn resume_steps(&mut self, broker_index: u32) {
+        let host = &mut self.hosts[broker_index as usize];
+        if let Some(process) = host.process.as_mut().filter(|process| process.next_step.is_some()) {
+            let at = self.now.max(process.busy_until);
+            process.next_step = Some(at);
+            self.queue.push(at, SimEvent::Step { broker_index, incarnation: host.incarnation, at });
+        }
+    }
+
     /// Ends all faults: heals the network, restores the disks, and starts every broker that is down.
-    pub(super) fn heal(&mut self) {
+    pub(super) fn end_all_faults(&mut self) {
         self.add_to_timeline(None, "all faults end".to_owned());
         self.net.heal();
         for broker_index in 0..self.scenario.brokers {
@@ -539,14 +557,15 @@ impl World {
             let (incarnation, down) = (host.incarnation, host.process.is_none());
             if down {
                 self.boot(broker_index, incarnation);
-            } else if let Some(process) = host.alive(incarnation)
-                && process.next_step.is_some()
-            {
-                let at = now.max(process.busy_until);
-                process.next_step = Some(at);
-                self.queue.push(at, SimEvent::Step { broker_index, incarnation, at });
+            } else {
+                self.resume_steps(broker_index);
             }
         }
+    }
+
+    /// Ends the fault phase.
+    pub(super) fn heal(&mut self) {
+        self.end_all_faults();
         self.add_client(workload::write_probe(&self.scenario), crate::scenario::SECOND);
         self.phase = Phase::Settling {
             deadline: self.now + self.scenario.settle,

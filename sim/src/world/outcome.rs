@@ -12,7 +12,7 @@ use crate::report::finding::Finding;
 use crate::report::verdict::{Outcome, Verdict};
 use crate::scenario::TopicSpec;
 
-/// A run with fewer acknowledged records is vacuous.
+/// A long run with fewer acknowledged records is vacuous.
 const ACKED_MIN: u64 = 100;
 
 impl World {
@@ -20,10 +20,14 @@ impl World {
     pub fn outcome(&mut self) -> Outcome {
         self.tally.acked = self.record.acked();
         self.tally.polled = self.record.records_polled();
+        self.loops.begin_final_checks();
         self.tally_connect_cluster();
+        self.tally_work();
+        std::mem::take(&mut self.shared.reached).into_iter().for_each(|name| self.tally.mark(name));
         let cut_short = self.was_cut_short();
         if !cut_short && !self.oracles.has_safety_findings() {
-            self.audit(self.oracles.has_findings());
+            // The consumers of a lab run never stop, so its brokers are not idle.
+            self.audit(self.oracles.has_findings() || self.lab.is_some());
             self.notify_run(|oracle, run, findings| oracle.on_finish(run, findings));
             self.oracles.findings.situations.iter().for_each(|name| self.tally.mark(name));
             self.record.transactions(self.now).situations().for_each(|name| self.tally.mark(name));
@@ -50,10 +54,27 @@ impl World {
         let verdict = match findings.first() {
             Some((verdict, _)) => *verdict,
             None if cut_short => Verdict::Pass,
-            None if self.tally.acked < ACKED_MIN || !self.tally.touched_state() => Verdict::Vacuous,
+            None if self.lab.is_some() => return self.lab_outcome(),
+            None if !self.did_enough_work() || !self.tally.touched_state() => Verdict::Vacuous,
             None => Verdict::Pass,
         };
         self.build_outcome(verdict, findings.into_iter().map(|(_, finding)| finding).collect())
+    }
+
+    /// Adds the work that shows which features were tested to the counters of the run.
+    fn tally_work(&mut self) {
+        let damages = ["bit_rot", "bad_read", "wipe"].iter().filter_map(|fault| self.tally.faults.get(*fault)).sum();
+        self.shared.count_work("disk_damaged", damages);
+        self.shared.count_work("record_acknowledged", self.tally.acked);
+        std::mem::take(&mut self.shared.work).into_iter().for_each(|(name, times)| self.tally.mark_times(name, times));
+    }
+
+    /// Whether a feature in focus did its work, or a long run has enough records.
+    fn did_enough_work(&self) -> bool {
+        if self.scenario.is_focused() {
+            return self.scenario.focus().iter().any(|feature| feature.did_work(&self.tally));
+        }
+        self.tally.acked >= ACKED_MIN
     }
 
     /// Checks that every consumer group processed every record. Skips topics that can lose records to retention or
@@ -129,6 +150,15 @@ impl World {
     /// Adds what only the simulator knows to a violation, and identifies clients by index and topics by name.
     fn attribute(&self, mut violation: DetailedViolation) -> DetailedViolation {
         let mut details = self.oracles.transactions.explain(violation.kind, violation.details);
+        let is_stuck_worker = violation.kind == "stuck"
+            && self.story.connect_client().is_some_and(|client| {
+                let is_worker =
+                    |it: &Subject| matches!(it, Subject::Client(it) if it % INCARNATION_STRIDE == u64::from(client));
+                details.subjects.iter().any(is_worker)
+            });
+        if is_stuck_worker || ["row-lost", "row-skipped", "letter-lost"].contains(&violation.kind) {
+            details = self.record.explain_lost_row(details);
+        }
         if let Some(client) = self.story.connect_client().filter(|_| details.subjects.contains(&Subject::Connect)) {
             for fact in &mut details.facts {
                 fact.actor.get_or_insert(Subject::Client(client.into()));
@@ -156,7 +186,7 @@ impl World {
     }
 
     /// Selects the timeline entries that explain the first finding, and then replaces Raft group ids with names.
-    fn build_outcome(&mut self, verdict: Verdict, violations: Vec<DetailedViolation>) -> Outcome {
+    pub(super) fn build_outcome(&mut self, verdict: Verdict, violations: Vec<DetailedViolation>) -> Outcome {
         // A broker that panicked may have created partitions in the step whose events were lost.
         (0..self.scenario.brokers).for_each(|broker_index| self.learn_partition_names(broker_index));
         let violations: Vec<_> = violations.into_iter().map(|it| self.attribute(it)).collect();
@@ -210,9 +240,10 @@ mod tests {
 
     #[test]
     fn only_reports_about_connect_show_the_events_of_the_worker() {
-        let mut scenario = (1..).map(Scenario::draw).find(|it| it.connect.is_some()).expect("some seed has a worker");
-        (scenario.chaos, scenario.late, scenario.ending) = (10 * SECOND, 0, Vec::new());
-        scenario.topics.iter_mut().for_each(|topic| topic.late = 0);
+        let mut scenario = Scenario::example();
+        let connect = r#"{"pause": 100000, "lives": 0, "power": 0, "full": 0, "flush_ms": 200, "restart_ms": 100,
+            "orders": 0, "format": 2}"#;
+        scenario.connect = serde_json::from_str(connect).expect("the worker is valid");
         scenario.variations.offset_write_failures = 900;
         let mut world = World::new(scenario, Plan::default(), Options::default());
         world.run();
@@ -230,10 +261,9 @@ mod tests {
 
     #[test]
     fn reports_name_every_partition_even_of_deleted_topics() {
-        let deletes = |scenario: &Scenario| scenario.topics.iter().any(|topic| topic.deletions > 0);
-        let mut scenario = (1..).map(Scenario::draw).find(deletes).expect("some seed deletes a topic");
-        (scenario.chaos, scenario.late, scenario.ending) = (20 * SECOND, 0, Vec::new());
-        scenario.topics.iter_mut().for_each(|topic| topic.late = 0);
+        let mut scenario = Scenario::example();
+        scenario.chaos = 8 * SECOND;
+        scenario.topics[0].deletions = 1;
         let mut world = World::new(scenario, Plan::default(), Options::default());
         world.run();
         let brokers = || world.hosts.iter().filter_map(|host| Some(&host.process.as_ref()?.broker));

@@ -74,11 +74,12 @@ impl World {
                 _,
             ) => {}
         }
-        if self.phase == Phase::Liveness && self.poll_connect_cluster() && self.poll_transaction_check() {
+        if self.phase == Phase::Liveness && self.poll_workload_checks() {
             self.poll_liveness_check();
             if self.liveness_checks_done() {
                 self.add_client(workload::final_reader(&self.scenario), 1_000);
-                let transactional = workload::transactions::final_reader(&self.scenario);
+                let transactional =
+                    workload::transactions::final_reader(&self.scenario, self.shared.transactions.has_grown);
                 for reader in workload::last_members(&self.scenario).into_iter().chain(transactional) {
                     self.add_client(reader, 1_000);
                 }
@@ -86,6 +87,13 @@ impl World {
             }
         }
         self.queue.push(self.now + POLL_INTERVAL, SimEvent::Check);
+    }
+
+    /// Advances the checks that precede those of [`Scenario::ending`](crate::Scenario::ending). Returns whether they are
+    /// over. The Connect workers keep running during the fault that stays.
+    fn poll_workload_checks(&mut self) -> bool {
+        let is_fault_over = self.poll_lasting_fault();
+        self.poll_connect_cluster() && is_fault_over && self.poll_transaction_check()
     }
 
     /// Calls a hook about the whole run on every oracle.

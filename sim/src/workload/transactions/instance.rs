@@ -15,7 +15,7 @@ use tidelog_core::rng::Rng;
 use tidelog_core::time::Duration;
 use tidelog_properties::transactions::{Content, Partition, Session, Transaction};
 
-use super::RETRY_BACKOFF;
+use super::{RETRY_BACKOFF, record};
 use crate::scenario::{SECOND, Scenario, TransactionSpec};
 use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
 
@@ -91,6 +91,7 @@ pub(super) struct Instance<A> {
     is_first: bool,
     spec: TransactionSpec,
     faults_end: u64,
+    downtime_max: u64,
     config: Config,
     rng: Rng,
     pending: PendingCalls<Call>,
@@ -115,13 +116,14 @@ impl<A: Application> Instance<A> {
     ) -> Self {
         config.linger = Duration::from_millis([0, 0, 5][rng.below(3) as usize]);
         config.fetch_partition_max_bytes = config.fetch_partition_max_bytes.max(8_192);
-        let sleeps_until = rng.below(1 + u64::from(nth) * DOWNTIME_MAX).min(scenario.chaos);
+        let sleeps_until = rng.below(1 + u64::from(nth) * scenario.paced(DOWNTIME_MAX)).min(scenario.chaos);
         Self {
             application,
             transactional_id,
             is_first: nth == 0,
             spec: scenario.variations.transactions.unwrap_or_default(),
             faults_end: scenario.chaos,
+            downtime_max: scenario.paced(DOWNTIME_MAX),
             config,
             rng,
             pending: PendingCalls::default(),
@@ -163,6 +165,12 @@ impl<A: Application> Instance<A> {
             self.steps.insert(rng.between(1, self.steps.len() as u64) as usize, Step::Sleep(pause));
         }
         if rng.per_mille(self.spec.aborts) && !self.draining {
+            // The Connect sinks must skip these records.
+            for topic in &cx.shared.transactions.connect_topics {
+                let value = cx.recorder.value();
+                let record = record(None, value, 0, rng);
+                self.steps.push_front(Step::Write(value, ((*topic).to_owned(), 0), Content::Plain, record));
+            }
             self.steps.extend(rng.per_mille(800).then_some(Step::Sleep(1)).into_iter().chain([Step::Abort]));
         } else {
             self.steps.push_back(Step::Commit);
@@ -203,6 +211,7 @@ impl<A: Application> Instance<A> {
             cx.transactions().committed(transaction);
             self.recovered |= self.draining;
         }
+        cx.shared.count_work("transaction_ended", 1);
         self.application.ended(committed);
         // Some transactions follow the previous one before its markers are written.
         let pause = if self.rng.per_mille(200) { 1 } else { self.rng.between(1, 2 * self.spec.pause) };
@@ -235,7 +244,7 @@ impl<A: Application> Instance<A> {
         if let Some(session) = self.session.filter(|_| is_fenced) {
             cx.transactions().fenced(session);
         }
-        let longest = if is_fenced { u64::from(self.spec.instances - 1) * DOWNTIME_MAX } else { 0 };
+        let longest = if is_fenced { u64::from(self.spec.instances - 1) * self.downtime_max } else { 0 };
         let downtime = self.rng.below(longest + SECOND).min(self.faults_end.saturating_sub(cx.now));
         self.exits_for = Some(RETRY_BACKOFF + downtime);
     }
