@@ -7,7 +7,7 @@ use tidelog_protocol::kafka::messages::{
     ClientQuotaOperation, ComponentData, CreateAclsRequest, DeleteAclsFilter, DeleteAclsRequest, DeleteAclsResponse,
     DescribeAclsRequest, DescribeAclsResponse, DescribeClientQuotasRequest, DescribeClientQuotasResponse,
     DescribeClusterRequest, DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse, EntityData,
-    ScramCredentialDeletion, ScramCredentialUpsertion,
+    MetadataRequest, MetadataRequestTopic, ScramCredentialDeletion, ScramCredentialUpsertion,
 };
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
 use tidelog_protocol::security::{AclOperation, AclPermission, PatternType, ResourceType, ScramMechanism};
@@ -17,8 +17,11 @@ const MATCH_EXACT: i8 = 0;
 const MATCH_DEFAULT: i8 = 1;
 
 pub(super) fn is_mutation(operation: &SecurityOperation) -> bool {
-    use SecurityOperation::{DescribeAcls, DescribeClusterRights, DescribeQuotas, DescribeUsers};
-    !matches!(operation, DescribeAcls(_) | DescribeUsers | DescribeQuotas(_) | DescribeClusterRights)
+    use SecurityOperation::{DescribeAcls, DescribeClusterRights, DescribeQuotas, DescribeTopicRights, DescribeUsers};
+    !matches!(
+        operation,
+        DescribeAcls(_) | DescribeUsers | DescribeQuotas(_) | DescribeClusterRights | DescribeTopicRights(_)
+    )
 }
 
 /// Returns all strings that the request would contain.
@@ -37,6 +40,7 @@ pub(super) fn names(operation: &SecurityOperation) -> Vec<&String> {
         SecurityOperation::DescribeAcls(filter) => of_filter(filter).collect(),
         SecurityOperation::SetCredential { user, .. } | SecurityOperation::DeleteCredential { user, .. } => vec![user],
         SecurityOperation::DescribeUsers | SecurityOperation::DescribeClusterRights => Vec::new(),
+        SecurityOperation::DescribeTopicRights(topic) => vec![topic],
         SecurityOperation::AlterQuotas { entity, values } => {
             of_entity(entity).chain(values.iter().map(|(name, _)| name)).collect()
         }
@@ -85,6 +89,13 @@ pub(super) fn to_body(operation: &SecurityOperation) -> RequestBody {
         SecurityOperation::DescribeClusterRights => {
             DescribeClusterRequest { include_cluster_authorized_operations: true, ..Default::default() }.into()
         }
+        SecurityOperation::DescribeTopicRights(topic) => MetadataRequest {
+            topics: Some(vec![MetadataRequestTopic { name: Some(topic), ..Default::default() }]),
+            allow_auto_topic_creation: false,
+            include_topic_authorized_operations: true,
+            ..Default::default()
+        }
+        .into(),
         SecurityOperation::AlterQuotas { entity, values } => alter_quotas(entity, values).into(),
         SecurityOperation::DescribeQuotas(entity) => {
             let components = entity.into_iter().map(|(entity_type, match_name)| {
@@ -136,13 +147,23 @@ pub(super) fn interpret(body: &ResponseBody) -> AdminReply {
         ResponseBody::DescribeAcls(response) => described_acls(response),
         ResponseBody::DescribeUserScramCredentials(response) => users(response),
         ResponseBody::DescribeClientQuotas(response) => quotas(response),
-        ResponseBody::DescribeCluster(response) => check(response.error_code, &response.error_message).map(|()| {
-            let is_set = |it: &AclOperation| response.cluster_authorized_operations & (1 << it.code()) != 0;
-            Outcome::Rights { operations: AclOperation::VALUES.iter().copied().filter(is_set).collect() }
-        }),
+        ResponseBody::DescribeCluster(response) => {
+            check(response.error_code, &response.error_message).map(|()| rights(response.cluster_authorized_operations))
+        }
+        // A broker reports no operations for an invalid name, or for a topic that the client may not describe.
+        ResponseBody::Metadata(response) => match response.topics.first() {
+            Some(topic) => Ok(rights(topic.topic_authorized_operations)),
+            None => Ok(rights(0)),
+        },
         _ => return incomplete_response(),
     };
     result.map_or_else(|reply| *reply, AdminReply::Done)
+}
+
+/// Interprets a bit field of authorized operations (KIP-430).
+fn rights(bits: i32) -> Outcome {
+    let is_set = |it: &AclOperation| bits & (1 << it.code()) != 0;
+    Outcome::Rights { operations: AclOperation::VALUES.iter().copied().filter(is_set).collect() }
 }
 
 type Interpreted<T> = Result<T, Box<AdminReply>>;

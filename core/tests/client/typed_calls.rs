@@ -99,6 +99,7 @@ fn security_calls_return_their_results() {
     assert!(client.request(cluster, call::describe_users()).is_empty());
     assert!(client.request(cluster, call::describe_quotas(Default::default())).is_empty());
     assert!(client.request(cluster, call::describe_cluster_rights()).contains(&AclOperation::Alter));
+    assert!(client.request(cluster, call::describe_topic_rights("missing".to_owned())).contains(&AclOperation::Write));
 }
 
 #[test]

@@ -51,6 +51,9 @@ pub enum SecurityOperation {
     DescribeQuotas(QuotaEntity),
     /// Lists the operations on the cluster that the client may perform (KIP-430). Returns [`Outcome::Rights`].
     DescribeClusterRights,
+    /// Lists the operations on a topic that the client may perform. The topic need not exist. Returns
+    /// [`Outcome::Rights`].
+    DescribeTopicRights(String),
 }
 
 /// A rule that allows or denies an operation on a resource.

@@ -127,4 +127,5 @@ calls! {
     describe_users = DescribeUsers -> BTreeMap<String, BTreeMap<ScramMechanism, u32>>;
     describe_quotas = DescribeQuotas(entity: QuotaEntity) -> Vec<Quotas>;
     describe_cluster_rights = DescribeClusterRights -> BTreeSet<AclOperation>;
+    describe_topic_rights = DescribeTopicRights(topic: String) -> BTreeSet<AclOperation>;
 }

@@ -51,6 +51,8 @@ struct Partition {
     position: i64,
     /// The records after it. `None` is a tombstone.
     staged: BTreeMap<Bytes, Option<Entry>>,
+    /// The key and offset of the tombstones among them, if the table [lists](Table::listing_tombstones) those.
+    tombstones: Vec<(Bytes, i64)>,
     /// Whether the staged records begin at the start of the log, and replace all entries of the partition.
     is_rereading: bool,
 }
@@ -63,6 +65,7 @@ pub struct Table {
     setup: Setup,
     entries: BTreeMap<Bytes, Entry>,
     changed: BTreeSet<Bytes>,
+    tombstones: Option<Vec<(Bytes, i64)>>,
     partitions: Vec<Partition>,
     assign: Option<CallId>,
     poll: Option<CallId>,
@@ -89,6 +92,7 @@ impl Table {
             setup: Setup::new(topic),
             entries: BTreeMap::new(),
             changed: BTreeSet::new(),
+            tombstones: None,
             partitions: Vec::new(),
             assign: None,
             poll: None,
@@ -101,6 +105,19 @@ impl Table {
             is_shared: false,
             error: None,
         }
+    }
+
+    /// Makes the table keep tombstones for [`Table::take_tombstones`]. A caller needs them if keys with different bytes
+    /// can have the same meaning, because a tombstone may then delete the entry of another key.
+    #[must_use]
+    pub fn listing_tombstones(self) -> Self {
+        Self { tombstones: Some(Vec::new()), ..self }
+    }
+
+    /// Returns the key and offset of the tombstones that the table has applied since the last call. After the topic was
+    /// read again, these include old ones.
+    pub fn take_tombstones(&mut self) -> Vec<(Bytes, i64)> {
+        self.tombstones.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
     pub fn topic(&self) -> &TopicSpec {
@@ -222,6 +239,7 @@ impl Table {
     fn read_from_start(&mut self, now: Instant) {
         for partition in &mut self.partitions {
             partition.staged.clear();
+            partition.tombstones.clear();
             partition.is_rereading = partition.position > 0;
         }
         let from_start =
@@ -283,7 +301,11 @@ impl Table {
             let value = value.map(|value| Bytes::copy_from_slice(&value));
             let entry =
                 value.map(|value| Entry { partition, offset: offset.0, timestamp, value, is_foreign: other.is_some() });
-            state.staged.insert(Bytes::copy_from_slice(&key), entry);
+            let key = Bytes::copy_from_slice(&key);
+            if entry.is_none() && self.tombstones.is_some() {
+                state.tombstones.push((key.clone(), offset.0));
+            }
+            state.staged.insert(key, entry);
         }
         Ok(())
     }
@@ -302,6 +324,9 @@ impl Table {
                 continue;
             }
             partition.position = position.0;
+            if let Some(tombstones) = &mut self.tombstones {
+                tombstones.append(&mut partition.tombstones);
+            }
             if std::mem::take(&mut partition.is_rereading) {
                 let own = self.entries.iter().filter(|(_, entry)| entry.partition == nth);
                 own.for_each(|(key, _)| _ = partition.staged.entry(key.clone()).or_default());
