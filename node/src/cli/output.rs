@@ -5,6 +5,9 @@ use std::io::{self, BufWriter, StdoutLock, Write};
 
 use tidelog_text::escape;
 
+/// A longer cell does not widen its column, so that one entry of an index cannot make all rows long.
+const COLUMN_WIDTH_MAX: usize = 64;
+
 /// A writer that escapes the control characters in each `write!` or `writeln!`, except for the final line feed. A name
 /// or message therefore cannot add a line or control the terminal.
 pub(super) struct Escaping<W>(pub(super) W);
@@ -31,6 +34,21 @@ impl<W: Write> Write for Escaping<W> {
 /// Returns buffered stdout for a command's results. Only `tidelog consume` writes raw bytes.
 pub(super) fn stdout() -> Escaping<BufWriter<StdoutLock<'static>>> {
     Escaping(BufWriter::new(io::stdout().lock()))
+}
+
+/// Prints rows in aligned columns, below a header.
+pub(super) fn print_table<const N: usize>(
+    out: &mut impl Write,
+    header: [&str; N],
+    rows: Vec<[String; N]>,
+) -> io::Result<()> {
+    let rows: Vec<[String; N]> = [header.map(str::to_owned)].into_iter().chain(rows).collect();
+    let width = |at: usize| rows.iter().map(|row| row[at].chars().count().min(COLUMN_WIDTH_MAX)).max().unwrap_or(0);
+    let widths: [usize; N] = std::array::from_fn(width);
+    rows.iter().try_for_each(|row| {
+        let line: String = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}  ")).collect();
+        writeln!(out, "{}", line.trim_end_matches(' '))
+    })
 }
 
 #[cfg(test)]

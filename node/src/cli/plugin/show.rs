@@ -16,9 +16,6 @@ use crate::cli::output;
 use crate::plugins::index::{Entry, Index};
 use crate::plugins::{Installed, archive, discovery, read_manifest};
 
-/// A longer cell does not widen its column, so that one entry of an index cannot make all rows long.
-const COLUMN_WIDTH_MAX: usize = 64;
-
 /// Arguments of `tidelog plugin list`.
 #[derive(Clone, Debug, Args)]
 pub struct ListArgs {
@@ -57,16 +54,6 @@ pub struct DescribeArgs {
     json: bool,
 }
 
-fn print_table<const N: usize>(out: &mut impl Write, header: [&str; N], rows: Vec<[String; N]>) -> io::Result<()> {
-    let rows: Vec<[String; N]> = [header.map(str::to_owned)].into_iter().chain(rows).collect();
-    let width = |at: usize| rows.iter().map(|row| row[at].chars().count().min(COLUMN_WIDTH_MAX)).max().unwrap_or(0);
-    let widths: [usize; N] = std::array::from_fn(width);
-    rows.iter().try_for_each(|row| {
-        let line: String = row.iter().zip(widths).map(|(cell, width)| format!("{cell:width$}  ")).collect();
-        writeln!(out, "{}", line.trim_end_matches(' '))
-    })
-}
-
 /// Returns all versions of all plugins in `root`, and logs what was skipped.
 fn installed_versions(root: &Path) -> Vec<Installed> {
     let mut warnings = Vec::new();
@@ -101,7 +88,7 @@ pub(super) fn list(args: &ListArgs) -> Result<(), CommandError> {
         }
     }
     if !rows.is_empty() {
-        print_table(&mut out, ["NAME", "VERSION", "LICENSE", "CLASSES"], rows)?;
+        output::print_table(&mut out, ["NAME", "VERSION", "LICENSE", "CLASSES"], rows)?;
     }
     Ok(out.flush()?)
 }
@@ -130,7 +117,11 @@ pub(super) fn search(args: &SearchArgs) -> Result<(), CommandError> {
             let Entry { name, version, license, description, .. } = entry.clone();
             [name, version, license, entry.obstacle().map(|why| format!("({why}) ")).unwrap_or_default() + &description]
         };
-        print_table(&mut out, ["NAME", "VERSION", "LICENSE", "DESCRIPTION"], found.into_iter().map(row).collect())?;
+        output::print_table(
+            &mut out,
+            ["NAME", "VERSION", "LICENSE", "DESCRIPTION"],
+            found.into_iter().map(row).collect(),
+        )?;
     }
     Ok(out.flush()?)
 }
@@ -225,7 +216,7 @@ impl Description {
                 let kind = json!(key.kind).as_str().unwrap_or_default().to_owned();
                 [format!("  {}", key.name), kind, default, key.doc.clone()]
             });
-            print_table(out, ["  KEY", "TYPE", "DEFAULT", "DESCRIPTION"], rows.collect())?;
+            output::print_table(out, ["  KEY", "TYPE", "DEFAULT", "DESCRIPTION"], rows.collect())?;
         }
         Ok(())
     }
