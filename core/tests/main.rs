@@ -13,6 +13,7 @@ mod log;
 mod producers;
 mod protocol;
 mod raft_groups;
+mod registry;
 mod released;
 mod replicas;
 mod responses;

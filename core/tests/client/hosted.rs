@@ -13,7 +13,7 @@ use crate::support::test_cluster::TestCluster;
 use crate::support::wire::Wire;
 
 /// Starts one broker whose coordinators have one partition each.
-pub(super) fn one_broker(configure: impl FnOnce(&mut TestCluster)) -> TestCluster {
+pub(crate) fn one_broker(configure: impl FnOnce(&mut TestCluster)) -> TestCluster {
     let mut cluster = TestCluster::empty(1);
     (cluster.options.transactions.log_partitions, cluster.settings.groups.offsets_partitions) = (1, 1);
     configure(&mut cluster);

@@ -49,6 +49,11 @@ impl Target {
         Ok(Self { bootstrap, identity })
     }
 
+    /// Returns the bootstrap servers and the identity, for another service that follows the console's rules.
+    pub fn into_parts(self) -> (Vec<(String, u16)>, Identity) {
+        (self.bootstrap, self.identity)
+    }
+
     /// Whether the browser's login is a Kafka login.
     pub fn has_kafka_login(&self) -> bool {
         matches!(self.identity, Identity::PerUser { .. })

@@ -34,7 +34,7 @@ pub(crate) struct FdBudget {
 }
 
 impl FdBudget {
-    /// The limit at which every purpose of a node without a Connect worker gets its maximum.
+    /// The limit at which every purpose of a node without REST APIs gets its maximum.
     const WANTED: usize = CONNECTIONS_MAX
         + PEER_CONNECTIONS_MAX
         + HEALTH_CONNECTIONS_MAX
@@ -43,25 +43,25 @@ impl FdBudget {
         + FILES_OTHER_MAX
         + VOTERS_MAX;
 
-    pub(crate) fn wanted(has_worker: bool) -> usize {
-        Self::WANTED + if has_worker { REST_CONNECTIONS_MAX } else { 0 }
+    pub(crate) fn wanted(rest_apis: usize) -> usize {
+        Self::WANTED + rest_apis * REST_CONNECTIONS_MAX
     }
 
-    /// Divides a limit of `allowed` file descriptors. With a worker, this leaves the share of its REST API unused.
+    /// Divides a limit of `allowed` file descriptors. This leaves the share of each of the `rest_apis` unused.
     ///
     /// # Errors
     ///
     /// [`StartError::FewFiles`] if the limit is too low to run a node.
-    pub(crate) fn of(allowed: u64, has_worker: bool) -> Result<Self, StartError> {
+    pub(crate) fn of(allowed: u64, rest_apis: usize) -> Result<Self, StartError> {
         if allowed < FILES_NEEDED as u64 {
             return Err(StartError::FewFiles { allowed, needed: FILES_NEEDED as u64 });
         }
-        let wanted = Self::wanted(has_worker);
+        let wanted = Self::wanted(rest_apis);
         let allowed = usize::try_from(allowed).unwrap_or(usize::MAX).min(wanted);
         let peers = file_share(allowed, PEER_CONNECTIONS_MAX);
         let health = file_share(allowed, HEALTH_CONNECTIONS_MAX);
         let console = file_share(allowed, CONSOLE_CONNECTIONS_MAX);
-        let rest = if has_worker { file_share(allowed, REST_CONNECTIONS_MAX) } else { 0 };
+        let rest = rest_apis * file_share(allowed, REST_CONNECTIONS_MAX);
         let left = allowed - peers - health - FILES_OTHER_MAX - VOTERS_MAX;
         // Under a low limit, the console and the REST API take from the cache of data files and not from the clients.
         let clients = CONNECTIONS_MAX.min(left - (left / 2).min(FILES_OPEN_MAX + console));
@@ -93,7 +93,7 @@ mod tests {
     #[test]
     fn budget_never_exceeds_the_limit() {
         for allowed in FILES_NEEDED as u64..40_000 {
-            let budget = FdBudget::of(allowed, false).expect("the limit is high enough");
+            let budget = FdBudget::of(allowed, 0).expect("the limit is high enough");
             let FdBudget { clients, peers, health, console, data, .. } = budget;
             let all = clients + peers + health + console + data + FILES_OTHER_MAX + VOTERS_MAX;
             assert!(all as u64 <= allowed, "{allowed}: {budget:?}");
@@ -101,18 +101,21 @@ mod tests {
             // closes.
             assert!(peers >= VOTERS_MAX && health >= VOTERS_MAX && data >= 64, "{allowed}: {budget:?}");
 
-            let shared = FdBudget::of(allowed, true).expect("the limit is high enough");
+            let shared = FdBudget::of(allowed, 1).expect("the limit is high enough");
             let rest = file_share(allowed as usize, REST_CONNECTIONS_MAX);
             assert!((all - data + shared.data + rest) as u64 <= allowed, "{allowed}: {shared:?}");
             assert!(shared.clients == clients && shared.data >= 48, "{allowed}: {shared:?}");
+
+            let two = FdBudget::of(allowed, 2).expect("the limit is high enough");
+            assert!((all - data + two.data + 2 * rest) as u64 <= allowed && two.data >= 32, "{allowed}: {two:?}");
         }
     }
 
     #[test]
     fn low_limit_serves_a_hundred_clients_and_high_limit_reaches_all_maximums() {
-        let few = FdBudget::of(512, false).expect("the limit is high enough");
+        let few = FdBudget::of(512, 0).expect("the limit is high enough");
         assert!(few.clients >= 100, "{few:?}");
-        let plenty = FdBudget::of(u64::MAX, false).expect("the limit is high enough");
+        let plenty = FdBudget::of(u64::MAX, 0).expect("the limit is high enough");
         let FdBudget { clients, peers, health, data, .. } = plenty;
         let all = (CONNECTIONS_MAX, PEER_CONNECTIONS_MAX, HEALTH_CONNECTIONS_MAX, FILES_OPEN_MAX);
         assert_eq!((clients, peers, health, data), all);
@@ -120,7 +123,7 @@ mod tests {
 
     #[test]
     fn too_low_a_limit_fails_with_a_hint() {
-        let error = FdBudget::of(255, false).expect_err("the limit is too low").to_string();
+        let error = FdBudget::of(255, 0).expect_err("the limit is too low").to_string();
         assert!(error.contains("255 open files") && error.contains("256") && error.contains("ulimit -n"), "{error}");
     }
 }

@@ -168,7 +168,7 @@ fn start_machine<M: Machine>(
     access: ClientAccess,
     machine: impl FnOnce(Config, broker::Options, &DataDir) -> M,
 ) -> Result<Server, StartError> {
-    let fd_budget = FdBudget::of(raise_fd_limit(FdBudget::wanted(network.has_worker) as u64), network.has_worker)?;
+    let fd_budget = FdBudget::of(raise_fd_limit(FdBudget::wanted(network.rest_apis()) as u64), network.rest_apis())?;
     let (listeners, clients) = access.bind(options)?;
     broker.listeners = endpoints(&listeners);
     let admin = options.admin_listen.as_deref().map(|listen| bind("--admin-listen", listen)).transpose()?;
@@ -279,7 +279,7 @@ impl Server {
         &self.directory
     }
 
-    /// Adds the metrics of the Connect worker in this process to those of the admin port.
+    /// Adds the metrics of the Connect worker and the schema registry in this process to those of the admin port.
     #[doc(hidden)]
     pub fn add_worker_metrics(&self, worker: Box<dyn Exporter>) {
         self.worker.get_or_init(|| worker);

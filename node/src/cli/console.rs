@@ -26,9 +26,10 @@ pub struct ConsoleArgs {
     /// Serve the web console on the admin port, serve it without its forms, or do not serve it
     #[arg(long = "console", value_name = "MODE", value_enum, default_value_t)]
     mode: Mode,
-    /// Require a login from this file of USER:PASSWORD lines for the console and the Connect REST API, or pass `none`
-    /// for no such login; with a SASL listener the console requires a Kafka login instead, which `kafka` allows
-    /// without HTTPS [default: a console only on loopback, or with HTTPS and a Kafka login]
+    /// Require a login from this file of USER:PASSWORD lines for the console, the schema registry and the Connect REST
+    /// API, or pass `none` for no such login; with a SASL listener the console and the registry require a Kafka login
+    /// instead, which `kafka` allows without HTTPS [default: those two only on loopback, or with HTTPS and a Kafka
+    /// login]
     #[arg(long, value_name = "FILE")]
     http_auth: Option<PathBuf>,
     /// Read the console's listener, trust store or shared identity from this file of client properties [default: the
@@ -48,6 +49,41 @@ enum Mode {
     Off,
 }
 
+/// The value of `--http-auth`.
+pub(super) enum HttpAuth {
+    Unset,
+    None,
+    Kafka,
+    /// Each as `USER:PASSWORD`.
+    Accounts(Vec<String>),
+}
+
+impl HttpAuth {
+    /// An error never quotes the file.
+    pub(super) fn read(value: Option<&Path>) -> Result<Self, String> {
+        let file = match value {
+            None => return Ok(Self::Unset),
+            Some(value) if value == Path::new("none") => return Ok(Self::None),
+            Some(value) if value == Path::new(KAFKA_LOGIN) => return Ok(Self::Kafka),
+            Some(file) => file,
+        };
+        let text = text_file::read(file).map_err(|error| format!("--http-auth: {error}"))?;
+        let accounts = tidelog_text::content_lines(&text).map(|(line, number)| {
+            account(line).map_err(|why| format!("--http-auth: {}, line {number}: {why}", file.display()))
+        });
+        match accounts.collect::<Result<Vec<_>, _>>()? {
+            none if none.is_empty() => {
+                Err(format!("--http-auth: {} has no USER:PASSWORD line: add one", file.display()))
+            }
+            accounts => Ok(Self::Accounts(accounts)),
+        }
+    }
+
+    pub(super) fn accounts(&self) -> Vec<String> {
+        if let Self::Accounts(accounts) = self { accounts.clone() } else { Vec::new() }
+    }
+}
+
 impl ConsoleArgs {
     pub(super) fn is_enabled(&self) -> bool {
         self.mode != Mode::Off
@@ -57,19 +93,8 @@ impl ConsoleArgs {
         self.http_auth.as_deref().filter(|file| !["none", KAFKA_LOGIN].map(Path::new).contains(file))
     }
 
-    /// Reads the accounts of `--http-auth`, each as `USER:PASSWORD`. An error never quotes the file.
-    pub(super) fn accounts(&self) -> Result<Vec<String>, String> {
-        let Some(file) = self.accounts_file() else { return Ok(Vec::new()) };
-        let text = text_file::read(file).map_err(|error| format!("--http-auth: {error}"))?;
-        let accounts = tidelog_text::content_lines(&text).map(|(line, number)| {
-            account(line).map_err(|why| format!("--http-auth: {}, line {number}: {why}", file.display()))
-        });
-        match accounts.collect::<Result<Vec<_>, _>>()? {
-            none if none.is_empty() => {
-                Err(format!("--http-auth: {} has no USER:PASSWORD line: add one", file.display()))
-            }
-            accounts => Ok(accounts),
-        }
+    pub(super) fn http_auth(&self) -> Result<HttpAuth, String> {
+        HttpAuth::read(self.http_auth.as_deref())
     }
 
     /// Fails if a console with Kafka logins would be more open than the operator expects.

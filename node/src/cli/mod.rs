@@ -24,6 +24,7 @@ mod plugin;
 mod produce;
 mod quota;
 mod replay;
+mod schema;
 mod signals;
 mod table;
 mod topic;
@@ -53,6 +54,8 @@ pub use plugin::{PluginArgs, PluginCommand};
 pub use produce::{Acks, ProduceArgs};
 pub use quota::QuotaArgs;
 pub use replay::ReplayArgs;
+pub use schema::SchemaArgs;
+pub use schema::server::RegistryArgs;
 pub use topic::{TopicArgs, TopicCommand, TopicFilters};
 pub use txn::{TxnArgs, TxnCommand};
 pub use user::UserArgs;
@@ -112,6 +115,8 @@ pub enum Command {
     Replay(ReplayArgs),
     /// Create a certificate authority and TLS certificates for a trial
     Cert(CertArgs),
+    /// Register, check and copy schemas, or run a schema registry
+    Schema(SchemaArgs),
 }
 
 /// Parses the arguments of this process, runs the command, and returns the exit status.
@@ -151,6 +156,7 @@ pub fn run(cli: Cli) -> ExitCode {
         Command::Produce(args) => produce::run(args),
         Command::Consume(args) if args.table => table::run(args),
         Command::Consume(args) => consume::run(args),
+        Command::Schema(args) => schema::run(args),
         Command::Replay(args) => replay::run(&args),
     };
     match result {

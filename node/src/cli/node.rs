@@ -9,11 +9,13 @@ use clap::{ArgAction, Args};
 use tidelog_config::ConfigErrors;
 use tidelog_core::broker;
 use tidelog_core::id::NodeId;
+use tidelog_service::metrics::Exporter;
 use tracing::{Level, info};
 
 use super::console::{ConsoleArgs, DEFAULT_PORT};
 use super::error::CommandError;
 use super::log;
+use super::schema::server::RegistryArgs;
 use super::topic::key_value;
 use crate::advertise::Advertise;
 use crate::cluster::Cluster;
@@ -85,13 +87,16 @@ pub struct NodeArgs {
     /// `tidelog connect standalone`, or with a group.id as for `tidelog connect distributed` [default: none]
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub connect: Vec<PathBuf>,
-    /// Accept this name in the Host header of requests to a console or Connect REST API that listens on loopback
-    /// without a password; can be repeated [default: only IP addresses and names without dots]
+    /// Accept this name in the Host header of requests to a console, schema registry or Connect REST API that listens
+    /// on loopback without a password; can be repeated [default: only IP addresses and names without dots]
     #[arg(long = "http-host", value_name = "NAME")]
     pub http_hosts: Vec<String>,
     /// The flags of the web console.
     #[command(flatten)]
     pub console: ConsoleArgs,
+    /// The flags of the schema registry.
+    #[command(flatten)]
+    pub registry: RegistryArgs,
     /// Record every input of this broker to a new file for `tidelog replay`; the file grows quickly [default: none]
     #[arg(long, value_name = "FILE")]
     pub record: Option<PathBuf>,
@@ -203,9 +208,12 @@ impl NodeArgs {
 pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     let mut connectors =
         args.connect.split_first().map(|(worker, connectors)| Plan::read(worker, connectors)).transpose()?;
-    let (console, accounts, mut hosts) = (args.console.clone(), args.console.accounts()?, args.http_hosts.clone());
+    let (console, auth, mut hosts) = (args.console.clone(), args.console.http_auth()?, args.http_hosts.clone());
+    let accounts = auth.accounts();
+    let registry = args.registry.bind()?;
     let (options, broker, mut network) = args.into_options()?;
     network.has_worker = connectors.is_some();
+    network.has_registry = registry.is_some();
     let wants_admin_port = console.is_enabled() && connectors.as_ref().is_none_or(|it| it.rest_port() != DEFAULT_PORT);
     let has_authorizer = broker.security.authorizer;
     let server = start(&options, broker, network, wants_admin_port).map_err(|error| error.to_string())?;
@@ -216,7 +224,11 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
         let has_login = server.listeners().iter().any(|it| it.options.sasl.is_some() || it.options.tls.is_some());
         plan.set_node(server.access(), has_authorizer || has_login);
     }
-    let (worker, rest_api) = connectors.map(|plan| start_worker(plan, &server)).transpose()?.unzip();
+    let registry = registry.map(|it| it.start_in_node(&server, &auth, hosts.clone(), has_authorizer)).transpose()?;
+    let (registry_url, registry_metrics) = registry.unzip();
+    let mut exporters = Vec::from_iter(registry_metrics.map(|metrics| Box::new(metrics) as Box<dyn Exporter>));
+    let (worker, rest_api) = connectors.map(|plan| start_worker(plan, &server, &mut exporters)).transpose()?.unzip();
+    server.add_worker_metrics(Box::new(exporters));
     hosts.extend(options.admin_listen.clone());
     let console_url = console.start(&server, accounts, hosts, rest_api.flatten(), has_authorizer)?;
     let stop_worker = async {
@@ -229,7 +241,7 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
         .map_err(|error| format!("could not install the signal handlers ({error}): try again"))?;
     if wait_ready(&server) {
         let mut out = std::io::stdout().lock();
-        let banner = banner(&server, &options, console_url.as_deref());
+        let banner = banner(&server, &options, [("Web console", console_url), ("Schema registry", registry_url)]);
         // The node keeps running without a usable stdout.
         if let Err(error) = out.write_all(banner.as_bytes()).and_then(|()| out.flush()) {
             info!(%error, "could not print the startup message to stdout");
@@ -268,14 +280,18 @@ fn start(
 }
 
 /// Starts a Connect worker in this process, as a client of `server`. Also returns its REST API.
-fn start_worker(mut plan: Plan, server: &Server) -> Result<(EmbeddedWorker, Option<RestApi>), String> {
+fn start_worker(
+    mut plan: Plan,
+    server: &Server,
+    exporters: &mut Vec<Box<dyn Exporter>>,
+) -> Result<(EmbeddedWorker, Option<RestApi>), String> {
     let (protocol, mechanism) = (plan.security().protocol(), plan.security().mechanism());
     let listener = BoundListener::find(server.listeners(), protocol, mechanism, plan.bootstrap());
     *plan.bootstrap() = vec![listener.map_err(|why| format!("--connect: {why} in the worker's file"))?.local_address()];
     plan.set_default_offsets_file(&server.directory().path().join("connect.offsets"));
     let mut worker = plan.prepare()?;
     let rest_api = worker.rest_api.take();
-    server.add_worker_metrics(Box::new(worker.scraper.clone()));
+    exporters.push(Box::new(worker.scraper.clone()));
     worker.start().map(|worker| (worker, rest_api)).map_err(|error| {
         format!("could not start the Connect worker's threads ({error}): check the limits on memory and threads")
     })
@@ -299,7 +315,7 @@ fn wait_ready(server: &Server) -> bool {
 }
 
 /// The startup message, with three commands that can be pasted into a shell.
-fn banner(server: &Server, options: &Options, console_url: Option<&str>) -> String {
+fn banner(server: &Server, options: &Options, services: [(&str, Option<String>); 2]) -> String {
     let program = quoted(&std::env::args().next().unwrap_or_else(|| "tidelog".to_owned()));
     let address = server.advertised();
     let mut server_flag =
@@ -332,8 +348,9 @@ fn banner(server: &Server, options: &Options, console_url: Option<&str>) -> Stri
             server.listeners().iter().map(|it| format!("{}://{}", it.options.name, it.advertised)).collect();
         writeln!(text, "\nAdvertised listeners: {}", all.join(", ")).expect("writing to a String cannot fail");
     }
-    if let Some(url) = console_url {
-        writeln!(text, "\nWeb console: {url}").expect("writing to a String cannot fail");
+    let urls: String = services.into_iter().filter_map(|(name, url)| Some(format!("{name}: {}\n", url?))).collect();
+    if !urls.is_empty() {
+        write!(text, "\n{urls}").expect("writing to a String cannot fail");
     }
     // Mention the default retention only on the first start, and only if the operator has not changed it.
     let has_retention_setting = options.topics.keys().any(|config| config.starts_with("retention."));

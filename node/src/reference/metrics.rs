@@ -52,6 +52,12 @@ fn metrics_page_is_current() {
          deleted or the process ends. Records that are processed again after a restart count again.",
     );
     table(&mut page, connect::METRICS);
+    page.block("### Schema registry");
+    page.block(
+        "A [schema registry](../use/schemas.md) serves these metrics at `/metrics` on its own port. If it runs inside \
+         a broker process, the admin port has them too.",
+    );
+    table(&mut page, tidelog_registry_server::METRICS);
     limits(&mut page);
     page.check("metrics.md");
 }

@@ -59,7 +59,7 @@ impl KafkaSettings {
             return None;
         }
         let peer_tls = errors.ok_at("tidelog.peer.tls", self.peer_tls(options))?;
-        Some(NetworkOptions { listeners, access, has_worker: false, peer_tls, admin_tls })
+        Some(NetworkOptions { listeners, access, has_worker: false, has_registry: false, peer_tls, admin_tls })
     }
 
     fn listener_options(&self, listener: &Listener, errors: &mut ConfigErrors) -> ListenerOptions {

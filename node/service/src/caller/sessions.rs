@@ -140,6 +140,20 @@ impl<S: Clone> Sessions<S> {
         Err(LoginError::Unauthorized)
     }
 
+    /// Returns the session of a user whose password the brokers accepted when they were last asked, however long ago.
+    /// This is for requests that a service serves while it cannot reach the brokers.
+    pub fn find_cached(&self, address: IpAddr, authorization: Option<&[u8]>) -> Option<S> {
+        let (user, password) = authorization.and_then(basic_credentials)?;
+        let key = (Some(user), self.access.signer.as_ref().map(|_| address));
+        let mut entries = self.entries();
+        let entry = entries.get_mut(&key)?;
+        if entry.login.as_ref()?.password != password {
+            return None;
+        }
+        entry.used = Instant::now();
+        Some(entry.session.clone())
+    }
+
     /// Drops the sessions for which `keep` returns false.
     pub fn retain(&self, keep: impl Fn(&S) -> bool) {
         self.entries().retain(|_, entry| keep(&entry.session));

@@ -15,3 +15,16 @@ pub trait Exporter: fmt::Debug + Send + Sync {
     /// Returns the metrics in the Prometheus text format, or `None` if the service does not respond.
     fn scrape(&self) -> Pin<Box<dyn Future<Output = Option<String>> + Send + '_>>;
 }
+
+/// Joins the metrics of several services, without those of a service that does not respond.
+impl Exporter for Vec<Box<dyn Exporter>> {
+    fn scrape(&self) -> Pin<Box<dyn Future<Output = Option<String>> + Send + '_>> {
+        Box::pin(async move {
+            let mut text = String::new();
+            for exporter in self {
+                text += &exporter.scrape().await.unwrap_or_default();
+            }
+            Some(text)
+        })
+    }
+}

@@ -1,0 +1,379 @@
+//! The state machine: it lets requests wait for the topic, and writes their edits.
+//!
+//! A request first waits until the reader has reached the end of the topic. If it changes nothing, that is enough.
+//! Otherwise it waits for the store, and is decided again on the state that the write is conditional on. All waiting
+//! requests share one write.
+
+use std::collections::VecDeque;
+
+use tidelog_client::compacted::{Demand, End, Notice, Store, Table, TableError, Ticket, TopicSpec, Written};
+use tidelog_client::link::Link;
+use tidelog_client::{self as client, IsolationLevel};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::{Duration, Instant, Now};
+use tidelog_schemas::Level;
+
+use crate::api::{self, Context, Decision};
+use crate::call::Call;
+use crate::parsed::Parser;
+use crate::replay::Replay;
+use crate::response::{Response, code};
+use crate::state::State;
+
+/// The topic of Confluent's registry.
+pub const DEFAULT_TOPIC: &str = "_schemas";
+const PENDING_MAX: usize = 4_096;
+/// A write takes no further requests once it has this many bytes.
+const WRITE_BYTES_MAX: usize = 4 * 1024 * 1024;
+
+/// The settings of a registry.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The settings of its Kafka clients. The seed must differ for each start of each registry.
+    pub client: client::Config,
+    /// The topic, which is created if it is missing. The transactional id is `tidelog-registry-TOPIC`.
+    pub topic: String,
+    /// The replication factor for a new topic. `None` means 3, or the broker's default in a smaller cluster.
+    pub replicas: Option<i16>,
+    /// The compatibility level of the subjects for which the API has set none.
+    pub compatibility: Level,
+    /// How long a request may wait for the brokers.
+    pub timeout: Duration,
+}
+
+impl Settings {
+    /// Returns the defaults.
+    pub fn new(client: client::Config) -> Self {
+        let topic = DEFAULT_TOPIC.to_owned();
+        Self { client, topic, replicas: None, compatibility: Level::default(), timeout: Duration::from_secs(15) }
+    }
+}
+
+/// An event for the registry.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Input {
+    /// The first input, and the one that is due at the time of the last [`Effect::WakeAt`].
+    Wake,
+    /// An event on a connection to a broker.
+    Net(client::Input),
+    /// A request, with a number that the host chooses.
+    Request(u64, Call),
+}
+
+/// Work for the host.
+#[derive(Debug)]
+pub enum Effect {
+    /// Replaces the time of the next [`Input::Wake`].
+    WakeAt(Instant),
+    /// An operation on a connection to a broker.
+    Net(client::Effect),
+    /// The response to a request.
+    Respond(u64, Response),
+    /// A line for the log.
+    Note(String),
+    /// A line for the log, about a problem.
+    Warning(String),
+}
+
+impl From<Notice> for Effect {
+    fn from(notice: Notice) -> Self {
+        match notice {
+            Notice::Created(topic) => Self::Note(format!("created topic {topic}")),
+            Notice::Retrying(why) => Self::Warning(format!("{why}; the schema registry keeps trying")),
+            Notice::ForeignRecord { topic, .. } => Self::Warning(format!("another service writes to {topic}")),
+        }
+    }
+}
+
+/// The values of a registry's metrics.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct Status {
+    /// Whether it has read its topic to the end once.
+    pub is_loaded: bool,
+    /// Whether a problem with the topic keeps it from writing until it is restarted.
+    pub is_read_only: bool,
+    /// The number of subjects, including the soft-deleted ones.
+    pub subjects: usize,
+    /// The number of ids.
+    pub schemas: usize,
+    /// The number of records whose key or value it could not parse.
+    pub skipped_records: u64,
+    /// The number of its writes that have committed.
+    pub committed_writes: u64,
+    /// The number of its writes that were aborted.
+    pub aborted_writes: u64,
+}
+
+#[derive(Debug)]
+struct Pending {
+    id: u64,
+    call: Call,
+    deadline: Instant,
+}
+
+/// A request whose response holds if the current write commits.
+#[derive(Debug)]
+struct Decided {
+    request: Pending,
+    response: Response,
+    /// The positions of its records among the updates of the write.
+    updates: std::ops::Range<usize>,
+}
+
+/// A schema registry. The [crate](crate) states its guarantees.
+#[derive(Debug)]
+pub struct Registry {
+    settings: Settings,
+    /// Identifies this process in the markers.
+    writer: String,
+    store: Store,
+    replay: Replay,
+    state: State,
+    parser: Parser,
+    /// The requests that wait for the reader, for the next write, and for the outcome of the current one.
+    reading: VecDeque<(Pending, Ticket)>,
+    queued: VecDeque<Pending>,
+    writing: Vec<Decided>,
+    /// The reason that the registry does not write any more, with the remedy.
+    read_only: Option<String>,
+    status: Status,
+}
+
+impl Registry {
+    /// Creates a registry. Its connections have the ids of the [links](Link) 0 and 1.
+    pub fn new(settings: Settings) -> Self {
+        let topic = TopicSpec {
+            name: settings.topic.clone(),
+            setting: "kafkastore.topic".to_owned(),
+            partitions: 1,
+            replicas: settings.replicas,
+            configs: vec![("cleanup.policy".to_owned(), "compact".to_owned())],
+            writer_header: None,
+        };
+        // Deleting a subject rewrites all its versions in one write.
+        let buffer_bytes = 1024 * 1024 * 1024;
+        let config = client::Config { allow_auto_topic_creation: false, buffer_bytes, ..settings.client.clone() };
+        let table = Table::new(topic, IsolationLevel::ReadCommitted, Link::new(0, config.clone())).listing_tombstones();
+        let mut rng = Rng::stream(config.seed, &[]);
+        Self {
+            writer: format!("{:016x}", rng.next_u64()),
+            store: Store::new(table, Link::new(1, config), format!("tidelog-registry-{}", settings.topic), rng),
+            settings,
+            replay: Replay::default(),
+            state: State::default(),
+            parser: Parser::default(),
+            reading: VecDeque::new(),
+            queued: VecDeque::new(),
+            writing: Vec::new(),
+            read_only: None,
+            status: Status::default(),
+        }
+    }
+
+    /// Returns the values of the metrics.
+    pub fn status(&self) -> Status {
+        let (subjects, schemas) = self.state.counts();
+        let is_read_only = self.read_only.is_some();
+        Status { subjects, schemas, is_read_only, skipped_records: self.replay.skipped, ..self.status }
+    }
+
+    /// Handles an input, and appends the effects.
+    pub fn step(&mut self, now: Now, input: Input, out: &mut Vec<Effect>) {
+        match input {
+            Input::Wake => {}
+            Input::Net(event) => {
+                self.store.table.link.on_net(now, &event, &mut |effect| out.push(Effect::Net(effect)));
+                self.store.link.on_net(now, &event, &mut |effect| out.push(Effect::Net(effect)));
+            }
+            Input::Request(id, call) => {
+                if let Some(response) = self.respond_at_once(&call) {
+                    return out.push(Effect::Respond(id, response));
+                }
+                let request = Pending { id, call, deadline: now.mono + self.settings.timeout };
+                self.reading.push_back((request, self.store.table.read_to(End::Stable)));
+            }
+        }
+        loop {
+            self.advance(now.mono, out);
+            let mut net = |effect| out.push(Effect::Net(effect));
+            if !(self.store.table.link.flush(now, &mut net) | self.store.link.flush(now, &mut net)) {
+                break;
+            }
+        }
+        out.extend(self.deadline().map(Effect::WakeAt));
+    }
+
+    fn decide(&mut self, call: &Call) -> Decision {
+        let default_level = self.settings.compatibility;
+        api::decide(&mut Context { state: &self.state, parser: &mut self.parser, default_level }, call)
+    }
+
+    fn respond_at_once(&mut self, call: &Call) -> Option<Response> {
+        if self.reading.len() + self.queued.len() >= PENDING_MAX {
+            return Some(Response::error(503, "Too many requests wait for the brokers: try again."));
+        }
+        if !call.is_lookup_by_id() || !self.status.is_loaded {
+            return None;
+        }
+        let is_found = api::has_exact_match(&self.state, call);
+        is_found.then(|| self.decide(call).response).filter(|response| response.status == 200)
+    }
+
+    fn advance(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        self.store.read(now, out);
+        self.replay.follow(&mut self.store.table, &mut self.state);
+        self.report_changes(out);
+        if let Some(written) = self.store.drive(now, &|_, offset| self.replay.has_marker(&self.writer, offset), out) {
+            self.finish_write(&written, out);
+        }
+        let is_stopped = self.store.table.error().is_some();
+        while self.reading.front().is_some_and(|(_, ticket)| is_stopped || self.store.table.has_reached(*ticket)) {
+            let (request, _) = self.reading.pop_front().expect("the queue is not empty");
+            self.serve(request, out);
+        }
+        if self.read_only.is_some() {
+            std::mem::take(&mut self.queued).into_iter().for_each(|request| self.serve(request, out));
+        }
+        self.expire(now, out);
+        if self.store.is_deciding() {
+            self.start_write(now, out);
+        }
+        self.store.begin(now, if self.queued.is_empty() { Demand::None } else { Demand::Urgent });
+    }
+
+    fn report_changes(&mut self, out: &mut Vec<Effect>) {
+        let topic = &self.settings.topic;
+        if !self.status.is_loaded && self.store.table.is_loaded() {
+            self.status.is_loaded = true;
+            out.push(Effect::Note(format!(
+                "the schema registry has read {} schemas from {topic}",
+                self.state.counts().1
+            )));
+        }
+        if self.read_only.is_some() {
+            return;
+        }
+        let why = if let Some(error) = self.store.table.error() {
+            format!("topic {topic} {error}: {}", remedy(error, topic))
+        } else if self.replay.has_redpanda_keys {
+            format!("topic {topic} was written by Redpanda's registry: use `tidelog schema copy` and a new topic")
+        } else if let Some(offset) = self.replay.foreign_offset {
+            format!(
+                "another program has written to topic {topic} at offset {offset}: stop it, and restart this registry"
+            )
+        } else {
+            return;
+        };
+        out.push(Effect::Warning(format!("the schema registry is read-only, because {why}")));
+        self.read_only = Some(why);
+    }
+
+    /// Responds to a request, or queues it for a write. The state is current, unless the table has stopped.
+    fn serve(&mut self, request: Pending, out: &mut Vec<Effect>) {
+        let Decision { response, edits } = self.decide(&request.call);
+        let is_unsure = self.store.table.error().is_some() && (response.status == 404 || !self.status.is_loaded);
+        match &self.read_only {
+            Some(why) if is_unsure || !edits.is_empty() => {
+                let message = format!("The schema registry cannot use its topic, because {why}.");
+                out.push(Effect::Respond(request.id, Response::error(code::STORE_ERROR, message)));
+            }
+            _ if edits.is_empty() => out.push(Effect::Respond(request.id, response)),
+            _ => self.queued.push_back(request),
+        }
+    }
+
+    /// Decides the queued requests in order, each on the state that the earlier ones leave, and then restores the state.
+    fn start_write(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        let highest_ids = self.state.highest_ids.clone();
+        let mut updates = self.replay.cleanup(&self.store.table);
+        let mut undo = Vec::new();
+        let mut bytes = 0;
+        while bytes < WRITE_BYTES_MAX
+            && let Some(request) = self.queued.pop_front()
+        {
+            let Decision { response, edits } = self.decide(&request.call);
+            if edits.is_empty() && undo.is_empty() {
+                out.push(Effect::Respond(request.id, response));
+                continue;
+            }
+            let first = updates.len();
+            for edit in edits {
+                updates.extend(self.replay.updates(&edit, &self.store.table));
+                let (key, record) = edit;
+                undo.push((self.state.set(&key, record), key));
+            }
+            bytes += updates[first..].iter().flat_map(|(_, value)| value).map(|value| value.len()).sum::<usize>();
+            self.writing.push(Decided { request, response, updates: first..updates.len() });
+        }
+        if undo.is_empty() {
+            return self.store.cancel(now);
+        }
+        let marker = self.replay.next_marker(&self.writer, self.store.table.position(), updates.len(), &self.state);
+        for (record, key) in undo.into_iter().rev() {
+            self.state.set(&key, record);
+        }
+        self.state.highest_ids = highest_ids;
+        self.store.write(marker, updates);
+    }
+
+    fn finish_write(&mut self, written: &Written, out: &mut Vec<Effect>) {
+        let decided = std::mem::take(&mut self.writing);
+        if *written == Written::Committed {
+            self.status.committed_writes += 1;
+            return out.extend(decided.into_iter().map(|it| Effect::Respond(it.request.id, it.response)));
+        }
+        self.status.aborted_writes += 1;
+        for Decided { request, updates, .. } in decided.into_iter().rev() {
+            match written {
+                Written::Rejected(index, why) if updates.contains(index) => {
+                    let hint = format!("raise max.message.bytes of topic {}, or use references", self.settings.topic);
+                    let message = format!("Schema is too large for the brokers ({why}): {hint}.");
+                    out.push(Effect::Respond(request.id, Response::error(code::TOO_LARGE, message)));
+                }
+                _ => self.queued.push_front(request),
+            }
+        }
+    }
+
+    /// Each queue is in the order of its deadlines.
+    fn expire(&mut self, now: Instant, out: &mut Vec<Effect>) {
+        let mut fail = |request: &Pending, what: &str| {
+            let message = format!("The request timed out, and {what}: {}.", self.store.obstacle());
+            out.push(Effect::Respond(request.id, Response::error(code::TIMEOUT, message)));
+        };
+        let count = self.reading.partition_point(|(request, _)| request.deadline <= now);
+        self.reading.drain(..count).for_each(|(request, _)| fail(&request, "changed nothing"));
+        let count = self.queued.partition_point(|request| request.deadline <= now);
+        self.queued.drain(..count).for_each(|request| fail(&request, "changed nothing"));
+        let count = self.writing.partition_point(|decided| decided.request.deadline <= now);
+        self.writing.drain(..count).for_each(|decided| fail(&decided.request, "may still take effect"));
+    }
+
+    fn deadline(&self) -> Option<Instant> {
+        let Store { table, link, .. } = &self.store;
+        let requests =
+            [self.reading.front().map(|it| &it.0), self.queued.front(), self.writing.first().map(|it| &it.request)];
+        let own = requests.into_iter().flatten().map(|request| request.deadline);
+        [self.store.deadline(), table.deadline(), table.link.deadline(), link.deadline()]
+            .into_iter()
+            .flatten()
+            .chain(own)
+            .min()
+    }
+}
+
+fn remedy(error: &TableError, topic: &str) -> String {
+    match error {
+        TableError::NotCompacted(_) => format!(
+            "retention would delete schemas, so run `tidelog topic alter {topic} --config cleanup.policy=compact` and \
+             restart the registry"
+        ),
+        TableError::Recreated | TableError::Truncated => {
+            "before you restart the registry, save the schemas in its memory with `tidelog schema copy`".to_owned()
+        }
+        _ => "name another topic in kafkastore.topic".to_owned(),
+    }
+}

@@ -1,0 +1,213 @@
+//! Writes Avro's binary encoding, from decoded values and from JSON.
+
+use std::borrow::Cow;
+
+use super::model::{AvroSchema, Kind, Record, TypeId};
+use crate::error::{ValueError, excerpt};
+use crate::limits::{Budget, VALUE_BYTES_MAX, VALUE_DEPTH_MAX};
+use crate::value::{Name, Value};
+use crate::varint::write_zigzag;
+
+/// Bounds the attempts to find the branches of nested unions.
+const STEPS_MAX: usize = 16_000_000;
+
+impl AvroSchema {
+    /// Appends the encoding of a value. A missing field gets its default. The value of a union may be a
+    /// [`Value::Branch`], an object that names its type, or a plain value, which takes the first branch that fits.
+    pub fn encode(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), ValueError> {
+        self.encode_type(self.root, value, out)
+    }
+
+    pub(super) fn encode_type(&self, id: TypeId, value: &Value, out: &mut Vec<u8>) -> Result<(), ValueError> {
+        Encoder { schema: self, out, budget: Budget::new(STEPS_MAX) }.value(id, value, 0)
+    }
+}
+
+/// Returns a byte string, which JSON writes with one character for each byte.
+pub(crate) fn bytes_of(value: &Value) -> Result<Cow<'_, [u8]>, ValueError> {
+    match value {
+        Value::Bytes(bytes) => Ok(Cow::Borrowed(bytes)),
+        Value::String(text) => {
+            let bytes: Result<Vec<u8>, _> = text.chars().map(u8::try_from).collect();
+            bytes.map(Cow::Owned).map_err(|_| ValueError::new("bytes must be written as characters up to \\u00ff"))
+        }
+        _ => Err(mismatch("bytes", value)),
+    }
+}
+
+fn mismatch(expected: &str, value: &Value) -> ValueError {
+    let found = match value {
+        Value::Array(_) => "an array".to_owned(),
+        Value::Object(_) | Value::Map(_) | Value::Branch(..) => "an object".to_owned(),
+        Value::String(text) => format!("\"{}\"", excerpt(text.get(..256).unwrap_or(text))),
+        Value::Bytes(_) => "bytes".to_owned(),
+        scalar => excerpt(scalar),
+    };
+    ValueError::new(format!("expected {expected}, but found {found}"))
+}
+
+struct Encoder<'a> {
+    schema: &'a AvroSchema,
+    out: &'a mut Vec<u8>,
+    budget: Budget,
+}
+
+impl Encoder<'_> {
+    fn value(&mut self, id: TypeId, value: &Value, depth: usize) -> Result<(), ValueError> {
+        if depth > VALUE_DEPTH_MAX {
+            return Err(ValueError::too_deep());
+        }
+        let size = if let Value::String(text) = value { text.len() / 64 } else { 0 };
+        if !self.budget.spend(1 + size) || self.out.len() > VALUE_BYTES_MAX {
+            return Err(ValueError::too_large());
+        }
+        match (self.schema.kind(id), value) {
+            (Kind::Union(branches), _) => self.union(branches, value, depth),
+            (Kind::Record(record), Value::Object(fields)) => self.record(record, fields, depth),
+            (Kind::Array(item), Value::Array(items)) => self.block(items, |encoder, index, value| {
+                encoder.value(*item, value, depth + 1).map_err(|error| error.within(index))
+            }),
+            (Kind::Map(item), Value::Object(entries)) => {
+                self.block(entries, |encoder, _, (key, value)| encoder.entry(*item, key, value, depth))
+            }
+            (Kind::Map(item), Value::Map(entries)) => self.block(entries, |encoder, _, (key, value)| {
+                encoder.entry(*item, key.as_str().ok_or_else(|| mismatch("a string key", key))?, value, depth)
+            }),
+            (kind, _) => self.scalar(kind, value),
+        }
+    }
+
+    fn scalar(&mut self, kind: &Kind, value: &Value) -> Result<(), ValueError> {
+        let error = || mismatch(kind.label(), value);
+        match (kind, value) {
+            (Kind::Null, Value::Null) => {}
+            (Kind::Boolean, Value::Bool(flag)) => self.out.push(u8::from(*flag)),
+            (Kind::Int, _) => write_zigzag(value.as_integer::<i32>().ok_or_else(error)?.into(), self.out),
+            (Kind::Long, _) => write_zigzag(value.as_integer().ok_or_else(error)?, self.out),
+            (Kind::Float, _) => self.out.extend((value.as_f64().ok_or_else(error)? as f32).to_le_bytes()),
+            (Kind::Double, _) => self.out.extend(value.as_f64().ok_or_else(error)?.to_le_bytes()),
+            (Kind::String, _) => self.bytes(value.as_str().ok_or_else(error)?.as_bytes()),
+            (Kind::Bytes, _) => self.bytes(&bytes_of(value)?),
+            (Kind::Fixed(_, size), _) => {
+                let bytes = bytes_of(value)?;
+                if bytes.len() != *size {
+                    return Err(ValueError::new(format!("expected {size} bytes, but found {}", bytes.len())));
+                }
+                self.out.extend_from_slice(&bytes);
+            }
+            (Kind::Enum(enumeration), _) => {
+                let position = value.as_str().and_then(|symbol| enumeration.positions.get(symbol));
+                let error = || mismatch(&format!("a symbol of {}", kind.label()), value);
+                write_zigzag(*position.ok_or_else(error)? as i64, self.out);
+            }
+            _ => return Err(error()),
+        }
+        Ok(())
+    }
+
+    fn bytes(&mut self, bytes: &[u8]) {
+        write_zigzag(bytes.len() as i64, self.out);
+        self.out.extend_from_slice(bytes);
+    }
+
+    fn block<T>(
+        &mut self,
+        items: &[T],
+        write: impl Fn(&mut Self, usize, &T) -> Result<(), ValueError>,
+    ) -> Result<(), ValueError> {
+        if !items.is_empty() {
+            write_zigzag(items.len() as i64, self.out);
+        }
+        items.iter().enumerate().try_for_each(|(index, item)| write(self, index, item))?;
+        self.out.push(0);
+        Ok(())
+    }
+
+    fn entry(&mut self, id: TypeId, key: &str, value: &Value, depth: usize) -> Result<(), ValueError> {
+        self.bytes(key.as_bytes());
+        self.value(id, value, depth + 1).map_err(|error| error.within(key))
+    }
+
+    fn record(&mut self, record: &Record, given: &[(Name, Value)], depth: usize) -> Result<(), ValueError> {
+        if !self.budget.spend(record.fields.len() / 8 + given.len()) {
+            return Err(ValueError::too_large());
+        }
+        let mut values: Vec<Option<&Value>> = record.fields.iter().map(|field| field.default.as_ref()).collect();
+        for (index, (name, value)) in given.iter().enumerate() {
+            let is_in_order = record.fields.get(index).is_some_and(|field| field.name == *name);
+            let position = if is_in_order { Some(index) } else { record.positions.get(name).copied() };
+            let unknown =
+                || ValueError::new(format!("record {} has no such field", record.name.full_name)).within(name);
+            values[position.ok_or_else(unknown)?] = Some(value);
+        }
+        for (field, value) in record.fields.iter().zip(values) {
+            let value = value.ok_or_else(|| ValueError::new("the field is missing, and has no default"));
+            let result = value.and_then(|value| self.value(field.type_id, value, depth + 1));
+            result.map_err(|error| error.within(&field.name))?;
+        }
+        Ok(())
+    }
+
+    fn union(&mut self, branches: &[TypeId], value: &Value, depth: usize) -> Result<(), ValueError> {
+        let schema = self.schema;
+        let mut candidates: Vec<(usize, &Value)> = Vec::new();
+        match value {
+            Value::Branch(index, inner) if *index < branches.len() => {
+                write_zigzag(*index as i64, self.out);
+                return self.value(branches[*index], inner, depth + 1);
+            }
+            Value::Object(fields) if fields.len() == 1 => {
+                let named = branches.iter().position(|branch| *schema.kind(*branch).label() == *fields[0].0);
+                candidates.extend(named.map(|index| (index, &fields[0].1)));
+            }
+            _ => {}
+        }
+        for fit in [Fit::Exact, Fit::Converted] {
+            let fitting = (0..branches.len()).filter(|index| fit_of(schema.kind(branches[*index]), value) == Some(fit));
+            candidates.extend(fitting.map(|index| (index, value)));
+        }
+        let start = self.out.len();
+        let mut first_error = None;
+        for (index, value) in candidates {
+            write_zigzag(index as i64, self.out);
+            let Err(error) = self.value(branches[index], value, depth + 1) else { return Ok(()) };
+            if !self.budget.spend(16 + branches.len()) {
+                return Err(ValueError::too_large());
+            }
+            self.out.truncate(start);
+            first_error.get_or_insert(error);
+        }
+        Err(first_error.unwrap_or_else(|| {
+            let labels: Vec<&str> = branches.iter().map(|branch| schema.kind(*branch).label()).collect();
+            mismatch(&format!("one of [{}]", excerpt(labels.join(", "))), value)
+        }))
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Fit {
+    Exact,
+    Converted,
+}
+
+/// Returns whether a value may belong to a branch, without looking inside it.
+fn fit_of(kind: &Kind, value: &Value) -> Option<Fit> {
+    match (kind, value) {
+        (Kind::Null, Value::Null)
+        | (Kind::Boolean, Value::Bool(_))
+        | (Kind::Int | Kind::Long, Value::Int(_) | Value::UInt(_))
+        | (Kind::Float, Value::Float(_))
+        | (Kind::Double, Value::Double(_) | Value::Number(_))
+        | (Kind::String, Value::String(_))
+        | (Kind::Bytes | Kind::Fixed(..), Value::Bytes(_))
+        | (Kind::Enum(_), Value::Enum(_))
+        | (Kind::Array(_), Value::Array(_))
+        | (Kind::Map(_), Value::Map(_))
+        | (Kind::Record(_), Value::Object(_)) => Some(Fit::Exact),
+        (Kind::Float | Kind::Double, _) => value.as_f64().map(|_| Fit::Converted),
+        (Kind::Enum(_) | Kind::Bytes | Kind::Fixed(..), Value::String(_))
+        | (Kind::String, Value::Enum(_))
+        | (Kind::Map(_), Value::Object(_)) => Some(Fit::Converted),
+        _ => None,
+    }
+}

@@ -1,0 +1,112 @@
+//! Converts the messages of `prost-reflect` to values and to JSON. Its maps have a random order, so they are sorted.
+
+use prost_reflect::{
+    DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage as _, SerializeOptions, Value as Field,
+};
+
+use crate::error::{ValueError, excerpt};
+use crate::json::{self, JsonStyle};
+use crate::limits::{Budget, name_steps};
+use crate::value::Value;
+
+/// The types whose JSON has other fields than the type.
+const FREE_FORM: [&str; 4] =
+    ["google.protobuf.Any", "google.protobuf.ListValue", "google.protobuf.Struct", "google.protobuf.Value"];
+
+fn failed(error: impl std::fmt::Display) -> ValueError {
+    ValueError::new(excerpt(error))
+}
+
+pub(super) fn to_value(descriptor: &MessageDescriptor, payload: &[u8]) -> Result<Value, ValueError> {
+    let decoded = DynamicMessage::decode(descriptor.clone(), payload).map_err(failed)?;
+    message(&decoded, &mut Budget::for_payload(payload))
+}
+
+pub(super) fn to_json(descriptor: &MessageDescriptor, payload: &[u8], style: JsonStyle) -> Result<Value, ValueError> {
+    let decoded = DynamicMessage::decode(descriptor.clone(), payload).map_err(failed)?;
+    // The JSON has as many default values as this.
+    message(&decoded, &mut Budget::for_payload(payload))?;
+    let is_plain = style == JsonStyle::Plain;
+    let options = SerializeOptions::new().skip_default_fields(false);
+    let options = options.use_proto_field_name(is_plain).stringify_64_bit_integers(!is_plain);
+    let mut text = Vec::new();
+    decoded.serialize_with_options(&mut serde_json::Serializer::new(&mut text), &options).map_err(failed)?;
+    let mut json = Value::from_json(&String::from_utf8_lossy(&text))?;
+    sort_maps(descriptor, &mut json);
+    Ok(json)
+}
+
+pub(super) fn from_json(descriptor: &MessageDescriptor, json: &Value) -> Result<Value, ValueError> {
+    let parsed = DynamicMessage::deserialize(descriptor.clone(), json::to_serde(json)).map_err(failed)?;
+    message(&parsed, &mut Budget::new(4_000_000))
+}
+
+fn message(decoded: &DynamicMessage, budget: &mut Budget) -> Result<Value, ValueError> {
+    let descriptor = decoded.descriptor();
+    let mut fields = Vec::with_capacity(descriptor.fields().len());
+    for field in descriptor.fields() {
+        if !budget.spend(1 + name_steps(field.name())) {
+            return Err(ValueError::too_large());
+        }
+        let is_absent = field.supports_presence() && !decoded.has_field(&field);
+        let value = if is_absent { Value::Null } else { convert(&decoded.get_field(&field), &field.kind(), budget)? };
+        fields.push((field.name().into(), value));
+    }
+    Ok(Value::Object(fields))
+}
+
+fn convert(value: &Field, kind: &Kind, budget: &mut Budget) -> Result<Value, ValueError> {
+    Ok(match value {
+        Field::Bool(flag) => Value::Bool(*flag),
+        Field::I32(number) => Value::Int((*number).into()),
+        Field::I64(number) => Value::Int(*number),
+        Field::U32(number) => Value::Int((*number).into()),
+        Field::U64(number) => Value::UInt(*number),
+        Field::F32(number) => Value::Float(*number),
+        Field::F64(number) => Value::Double(*number),
+        Field::String(text) => Value::String(text.clone()),
+        Field::Bytes(bytes) => Value::Bytes(bytes.to_vec()),
+        Field::EnumNumber(number) => match kind.as_enum().and_then(|enumeration| enumeration.get_value(*number)) {
+            Some(known) if budget.spend(name_steps(known.name())) => Value::Enum(known.name().into()),
+            Some(_) => return Err(ValueError::too_large()),
+            None => Value::Int((*number).into()),
+        },
+        Field::Message(nested) => message(nested, budget)?,
+        Field::List(items) => {
+            Value::Array(items.iter().map(|item| convert(item, kind, budget)).collect::<Result<_, _>>()?)
+        }
+        Field::Map(entries) => {
+            let value_kind = kind.as_message().map_or(Kind::String, |entry| entry.map_entry_value_field().kind());
+            let mut sorted: Vec<_> = entries.iter().collect();
+            sorted.sort_by_key(|(key, _)| *key);
+            let entries = sorted.into_iter().map(|(key, value)| {
+                Ok((convert(&key.clone().into(), &Kind::String, budget)?, convert(value, &value_kind, budget)?))
+            });
+            Value::Map(entries.collect::<Result<_, ValueError>>()?)
+        }
+    })
+}
+
+fn sort_maps(descriptor: &MessageDescriptor, json: &mut Value) {
+    if FREE_FORM.contains(&descriptor.full_name()) {
+        return json.sort_fields();
+    }
+    let Value::Object(fields) = json else { return };
+    for (name, value) in fields {
+        if let Some(field) = descriptor.get_field_by_json_name(name).or_else(|| descriptor.get_field_by_name(name)) {
+            sort_field(&field, value);
+        }
+    }
+}
+
+fn sort_field(field: &FieldDescriptor, json: &mut Value) {
+    let Kind::Message(nested) = field.kind() else { return };
+    match json {
+        Value::Object(entries) if field.is_map() => {
+            entries.sort_by(|a, b| a.0.cmp(&b.0));
+            entries.iter_mut().for_each(|(_, value)| sort_field(&nested.map_entry_value_field(), value));
+        }
+        Value::Array(items) if field.is_list() => items.iter_mut().for_each(|item| sort_maps(&nested, item)),
+        single => sort_maps(&nested, single),
+    }
+}

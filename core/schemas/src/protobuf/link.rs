@@ -1,0 +1,135 @@
+//! Resolves the names in a file against its references and the built-in files.
+//!
+//! Like Confluent's registry, this accepts an import that is missing and an option that is not defined, as long as all
+//! types are known.
+
+use std::collections::BTreeMap;
+
+use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
+use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
+use prost_reflect::{DescriptorPool, FileDescriptor};
+
+use super::builtin;
+use super::source::{self, for_each_option_list, is_map_entry, plain_name};
+use crate::error::{SchemaError, excerpt, invalid};
+use crate::limits::SCHEMA_DEPTH_MAX;
+use crate::references::Dependency;
+
+/// The name that Confluent's registry gives to the file itself.
+const OWN_NAME: &str = "default";
+
+pub(super) struct Linker<'a> {
+    pool: DescriptorPool,
+    /// The texts of the references that have not been added.
+    pending: BTreeMap<&'a str, &'a str>,
+}
+
+impl<'a> Linker<'a> {
+    pub(super) fn new(dependencies: &'a [Dependency]) -> Result<Self, SchemaError> {
+        let pending = dependencies.iter().map(|it| (it.name.as_str(), &*it.text)).collect();
+        let mut linker = Self { pool: DescriptorPool::new(), pending };
+        for dependency in dependencies {
+            linker.import(&dependency.name, 0)?;
+        }
+        Ok(linker)
+    }
+
+    pub(super) fn pool(&self) -> &DescriptorPool {
+        &self.pool
+    }
+
+    /// Adds a file to the pool unless it is there. Returns false if there is no such file.
+    pub(super) fn import(&mut self, name: &str, depth: usize) -> Result<bool, SchemaError> {
+        if self.pool.get_file_by_name(name).is_some() {
+            return Ok(true);
+        }
+        if depth > SCHEMA_DEPTH_MAX {
+            return Err(SchemaError::TooDeep);
+        }
+        let file = if let Some(known) = DescriptorPool::global().get_file_by_name(name) {
+            Ok(known.file_descriptor_proto().clone())
+        } else if let Some(text) = self.pending.remove(name) {
+            source::parse(text)
+        } else if let Some(text) = builtin::text(name) {
+            source::parse(&text)
+        } else {
+            return Ok(false);
+        };
+        let added = file.and_then(|file| self.add(name, file, depth));
+        added.map(|()| true).map_err(|error| error.within(format_args!("reference {}", excerpt(name))))
+    }
+
+    /// Links the file itself.
+    pub(super) fn finish(mut self, source: &FileDescriptorProto) -> Result<FileDescriptor, SchemaError> {
+        if self.pool.get_file_by_name(OWN_NAME).is_some() {
+            return Err(invalid(format!("a reference must not have the name {OWN_NAME}")));
+        }
+        self.add(OWN_NAME, source.clone(), 0)?;
+        Ok(self.pool.get_file_by_name(OWN_NAME).expect("the file was added"))
+    }
+
+    fn add(&mut self, name: &str, mut file: FileDescriptorProto, depth: usize) -> Result<(), SchemaError> {
+        file.name = Some(name.to_owned());
+        file.syntax.take_if(|syntax| syntax == "proto2");
+        file.message_type.iter_mut().try_for_each(prepare_maps)?;
+        let missing = self.add_imports(&mut file, depth)?;
+        if self.pool.add_file_descriptor_proto(file.clone()).is_ok() {
+            return Ok(());
+        }
+        for_each_option_list(&mut file, &mut |_, options| {
+            options.retain(|option| matches!(plain_name(option), Some("allow_alias" | "packed")));
+        });
+        self.pool.add_file_descriptor_proto(file).map_err(|error| {
+            let hint = missing.map(|import| format!(": add a reference for the import {}", excerpt(import)));
+            invalid(format!("{}{}", excerpt(error), hint.unwrap_or_default()))
+        })
+    }
+
+    /// Adds the imports of a file to the pool, and removes the unknown ones from the file. Returns one of those.
+    fn add_imports(&mut self, file: &mut FileDescriptorProto, depth: usize) -> Result<Option<String>, SchemaError> {
+        // Each import, and whether it is public.
+        let mut imports: Vec<(String, bool)> = file.dependency.drain(..).map(|import| (import, false)).collect();
+        file.public_dependency.drain(..).for_each(|index| imports[index as usize].1 = true);
+        file.weak_dependency.clear();
+        // Confluent's converters write these options without the import.
+        let mut uses_meta = false;
+        for_each_option_list(file, &mut |_, options| {
+            let mut parts = options.iter().flat_map(|option| &option.name);
+            uses_meta |= parts.any(|part| part.name_part.trim_start_matches('.').starts_with("confluent."));
+        });
+        if uses_meta && file.package() != "confluent" {
+            imports.push((builtin::META.to_owned(), false));
+        }
+        let mut missing = None;
+        for (import, is_public) in imports {
+            if !self.import(&import, depth + 1)? {
+                missing.get_or_insert(import);
+            } else if !file.dependency.contains(&import) {
+                file.public_dependency.extend(is_public.then_some(file.dependency.len() as i32));
+                file.dependency.push(import);
+            }
+        }
+        Ok(missing)
+    }
+}
+
+/// Gives nested messages the indexes that they have in the text, and marks the entry types that are written out, as
+/// they are in a file that was printed from a descriptor.
+pub(super) fn prepare_maps(message: &mut DescriptorProto) -> Result<(), SchemaError> {
+    message.nested_type.sort_by_key(is_map_entry);
+    if let Some(options) = &mut message.options
+        && let Some(at) = options.uninterpreted_option.iter().position(|it| plain_name(it) == Some("map_entry"))
+    {
+        options.map_entry = Some(options.uninterpreted_option.remove(at).identifier_value() == "true");
+        options.uninterpreted_option.retain(|it| plain_name(it) != Some("map_entry"));
+        let is_valid = matches!(&message.field[..], [key, value] if (key.number(), value.number()) == (1, 2)
+            && key.type_name.is_none()
+            && !matches!(key.r#type(), Type::Float | Type::Double | Type::Bytes)
+            && key.label() != Label::Repeated
+            && value.label() != Label::Repeated);
+        if is_map_entry(message) && !is_valid {
+            return Err(invalid(format!("the map entry {} needs the fields key = 1 and value = 2", message.name())));
+        }
+    }
+    message.nested_type.iter_mut().try_for_each(prepare_maps)
+}

@@ -1,0 +1,18 @@
+//! Protocol Buffers. `protox-parse` parses a `.proto` file and `prost-reflect` links and decodes. This module adds the
+//! text that Confluent's registry stores, its compatibility rules, and an encoder whose output is deterministic.
+
+mod builtin;
+mod compatibility;
+mod decode;
+mod descriptor;
+mod encode;
+mod link;
+mod normalize;
+mod option;
+mod print;
+mod schema;
+mod source;
+
+pub(crate) use compatibility::can_read;
+pub use prost_reflect;
+pub use schema::{MessageType, ProtobufSchema};

@@ -1,0 +1,234 @@
+//! Prints a `.proto` file in the layout of Confluent's registry. Messages keep their order, because records name their
+//! type by its position.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
+use prost_reflect::prost_types::{
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, ServiceDescriptorProto,
+    UninterpretedOption,
+};
+
+use super::option::{self, OptionValue, Setting, comma_lines, indent, quote};
+use super::source::is_map_entry;
+
+const FIELD_NUMBER_MAX: i32 = (1 << 29) - 1;
+
+/// Returns the options of an element. Each kind of element has its own type for them.
+macro_rules! options_of {
+    ($element:expr) => {
+        $element.options.as_ref().map_or(&[][..], |options| &options.uninterpreted_option[..])
+    };
+}
+
+/// Prints a file whose options are not interpreted.
+pub(super) fn file(file: &FileDescriptorProto, normalizes: bool) -> String {
+    let printer = Printer { is_proto3: file.syntax() == "proto3", normalizes };
+    let mut text = String::new();
+    text.extend(file.syntax.iter().map(|syntax| format!("syntax = {};\n", quote(syntax.as_bytes()))));
+    text.extend(file.package.iter().filter(|it| !it.is_empty()).map(|package| format!("package {package};\n")));
+    let public: BTreeSet<i32> = file.public_dependency.iter().copied().collect();
+    let mut imports: Vec<(bool, &String)> = (0..).map(|index| public.contains(&index)).zip(&file.dependency).collect();
+    imports.sort_by_key(|(is_public, _)| *is_public);
+    if normalizes {
+        imports.sort();
+        imports.dedup();
+    }
+    let import = |(is_public, name): (bool, &String)| {
+        format!("import {}{};\n", if is_public { "public " } else { "" }, quote(name.as_bytes()))
+    };
+    let mut nested = Nested::new(&file.message_type);
+    let extensions = printer.extensions(&file.extension, &mut nested);
+    text + &sections([
+        imports.into_iter().map(import).collect(),
+        printer.statements(options_of!(file)),
+        printer.types(&file.message_type, &nested, &file.enum_type),
+        extensions,
+        file.service.iter().map(|service| printer.service(service)).collect(),
+    ])
+}
+
+/// Starts each section that is not empty with a line break.
+fn sections<const N: usize>(sections: [String; N]) -> String {
+    sections.iter().filter(|section| !section.is_empty()).flat_map(|section| ["\n", section.as_str()]).collect()
+}
+
+fn block<const N: usize>(head: &str, parts: [String; N]) -> String {
+    format!("{head} {{{}}}\n", sections(parts.map(|part| indent(&part))))
+}
+
+/// The messages of a scope that no field has printed as its group or map.
+struct Nested<'a>(BTreeMap<&'a str, &'a DescriptorProto>);
+
+impl<'a> Nested<'a> {
+    fn new(messages: &'a [DescriptorProto]) -> Self {
+        Self(messages.iter().map(|message| (message.name(), message)).collect())
+    }
+}
+
+struct Printer {
+    is_proto3: bool,
+    normalizes: bool,
+}
+
+impl Printer {
+    fn types(&self, messages: &[DescriptorProto], nested: &Nested<'_>, enums: &[EnumDescriptorProto]) -> String {
+        let messages = messages.iter().filter(|it| !is_map_entry(it) && nested.0.contains_key(it.name()));
+        let messages = messages.map(|message| self.message(&format!("message {}", message.name()), message));
+        messages.chain(enums.iter().map(|enumeration| self.enumeration(enumeration))).collect()
+    }
+
+    fn message(&self, head: &str, message: &DescriptorProto) -> String {
+        let mut nested = Nested::new(&message.nested_type);
+        let mut fields = String::new();
+        let mut groups = String::new();
+        // The oneofs are in the order of their first fields.
+        let mut order = Vec::new();
+        let mut members: BTreeMap<usize, String> = BTreeMap::new();
+        for field in &message.field {
+            let oneof = field.oneof_index.filter(|_| !field.proto3_optional()).map(|index| index as usize);
+            let text = self.field(field, oneof.is_some(), &mut nested);
+            match oneof {
+                Some(index) => {
+                    order.extend((!members.contains_key(&index)).then_some(index));
+                    members.entry(index).or_default().push_str(&text);
+                }
+                None if field.r#type() == Type::Group => groups += &text,
+                None => fields += &text,
+            }
+        }
+        let oneofs = order.into_iter().map(|index| {
+            let oneof = message.oneof_decl.get(index).cloned().unwrap_or_default();
+            block(&format!("oneof {}", oneof.name()), [self.statements(options_of!(oneof)), members[&index].clone()])
+        });
+        let extension_ranges = message.extension_range.iter().map(|it| {
+            let numbers = range(it.start(), it.end().saturating_sub(1), FIELD_NUMBER_MAX);
+            format!("extensions {numbers}{};\n", self.brackets(settings(options_of!(it))))
+        });
+        let ranges = message.reserved_range.iter().map(|it| (it.start(), it.end().saturating_sub(1)));
+        let extensions = self.extensions(&message.extension, &mut nested);
+        let parts = [
+            self.reserved(ranges.collect(), FIELD_NUMBER_MAX, &message.reserved_name),
+            self.statements(options_of!(message)),
+            fields,
+            oneofs.collect(),
+            groups,
+            extension_ranges.collect(),
+            extensions,
+            self.types(&message.nested_type, &nested, &message.enum_type),
+        ];
+        block(head, parts)
+    }
+
+    fn field(&self, field: &FieldDescriptorProto, is_in_oneof: bool, nested: &mut Nested<'_>) -> String {
+        let label = match field.label() {
+            Label::Repeated => "repeated ",
+            Label::Required => "required ",
+            Label::Optional if is_in_oneof || self.is_proto3 && !field.proto3_optional() => "",
+            Label::Optional => "optional ",
+        };
+        let mut all = settings(options_of!(field));
+        let default = field.default_value.as_ref().map(|value| match field.r#type() {
+            Type::String => quote(value.as_bytes()),
+            // A descriptor holds this default with escapes.
+            Type::Bytes => format!("\"{value}\""),
+            _ => value.clone(),
+        });
+        let json_name = field.json_name.as_ref().map(|name| quote(name.as_bytes()));
+        for (name, value) in [("default", default), ("json_name", json_name)] {
+            all.extend(value.map(|value| (vec![name.to_owned()], OptionValue::Scalar(value))));
+        }
+        let end = format!("= {}{}", field.number(), self.brackets(all));
+        if field.r#type() == Type::Group
+            && let Some(group) = field.type_name().rsplit('.').next().and_then(|name| nested.0.remove(name))
+        {
+            return self.message(&format!("{label}group {} {end}", group.name()), group);
+        }
+        match nested.0.get(field.type_name()).map(|entry| (is_map_entry(entry), &entry.field[..])) {
+            Some((true, [key, value])) => {
+                format!("map<{}, {}> {} {end};\n", type_of(key), type_of(value), field.name())
+            }
+            _ => format!("{label}{} {} {end};\n", type_of(field), field.name()),
+        }
+    }
+
+    fn extensions(&self, fields: &[FieldDescriptorProto], nested: &mut Nested<'_>) -> String {
+        let extend = |fields: &[FieldDescriptorProto]| {
+            let members = fields.iter().map(|field| self.field(field, false, nested)).collect();
+            block(&format!("extend {}", fields[0].extendee()), [members])
+        };
+        fields.chunk_by(|a, b| a.extendee == b.extendee).map(extend).collect()
+    }
+
+    fn enumeration(&self, enumeration: &EnumDescriptorProto) -> String {
+        let ranges = enumeration.reserved_range.iter().map(|it| (it.start(), it.end()));
+        let mut body = self.reserved(ranges.collect(), i32::MAX, &enumeration.reserved_name);
+        body += &self.statements(options_of!(enumeration));
+        for value in &enumeration.value {
+            body += &format!("{} = {}{};\n", value.name(), value.number(), self.brackets(settings(options_of!(value))));
+        }
+        block(&format!("enum {}", enumeration.name()), [body])
+    }
+
+    fn reserved(&self, mut ranges: Vec<(i32, i32)>, maximum: i32, names: &[String]) -> String {
+        let mut names: Vec<String> = names.iter().map(|name| quote(name.as_bytes())).collect();
+        if self.normalizes {
+            ranges.sort_unstable();
+            names.sort();
+        }
+        let ranges = ranges.into_iter().map(|(first, last)| range(first, last, maximum));
+        ranges.chain(names).map(|item| format!("reserved {item};\n")).collect()
+    }
+
+    fn service(&self, service: &ServiceDescriptorProto) -> String {
+        let stream = |is_stream: bool| if is_stream { "stream " } else { "" };
+        let methods = service.method.iter().map(|method| {
+            let input = format!("{}{}", stream(method.client_streaming()), method.input_type());
+            let output = format!("{}{}", stream(method.server_streaming()), method.output_type());
+            let options = indent(&self.statements(options_of!(method)));
+            let body = if options.is_empty() { options } else { format!(" {{\n{options}}}") };
+            format!("rpc {} ({input}) returns ({output}){body};\n", method.name())
+        });
+        block(&format!("service {}", service.name()), [self.statements(options_of!(service)), methods.collect()])
+    }
+
+    fn assignments(&self, settings: Vec<Setting>) -> Vec<String> {
+        let settings = if self.normalizes { option::normalize(settings) } else { settings };
+        settings.iter().map(|(name, value)| format!("{} = {}", name.join("."), value.print())).collect()
+    }
+
+    fn statements(&self, options: &[UninterpretedOption]) -> String {
+        self.assignments(settings(options)).iter().map(|assignment| format!("option {assignment};\n")).collect()
+    }
+
+    fn brackets(&self, settings: Vec<Setting>) -> String {
+        let all = self.assignments(settings);
+        match &all[..] {
+            [] => String::new(),
+            [only] => format!(" [{only}]"),
+            _ => format!(" [\n{}]", comma_lines(all.into_iter())),
+        }
+    }
+}
+
+fn settings(options: &[UninterpretedOption]) -> Vec<Setting> {
+    options.iter().map(option::setting).collect()
+}
+
+fn range(first: i32, last: i32, maximum: i32) -> String {
+    if first == last {
+        first.to_string()
+    } else if last >= maximum {
+        format!("{first} to max")
+    } else {
+        format!("{first} to {last}")
+    }
+}
+
+/// Returns the type of a field as it is written.
+pub(super) fn type_of(field: &FieldDescriptorProto) -> String {
+    match field.type_name() {
+        "" => field.r#type().as_str_name().trim_start_matches("TYPE_").to_ascii_lowercase(),
+        name => name.to_owned(),
+    }
+}

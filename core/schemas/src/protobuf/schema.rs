@@ -1,0 +1,128 @@
+//! A `.proto` file and its message types.
+
+use std::panic::{AssertUnwindSafe, catch_unwind};
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use prost_reflect::prost_types::FileDescriptorProto;
+use prost_reflect::{FileDescriptor, MessageDescriptor};
+
+use super::link::Linker;
+use super::{decode, descriptor, encode, normalize, print, source};
+use crate::error::{SchemaError, ValueError, invalid};
+use crate::json::JsonStyle;
+use crate::references::Dependency;
+use crate::value::Value;
+
+/// A parsed and linked `.proto` file.
+#[derive(Debug)]
+pub struct ProtobufSchema {
+    /// The file as it was written: names are not resolved, and options are not interpreted.
+    source: FileDescriptorProto,
+    file: FileDescriptor,
+}
+
+/// A message type of a schema.
+#[derive(Clone, Debug)]
+pub struct MessageType(MessageDescriptor);
+
+impl ProtobufSchema {
+    pub(crate) fn parse(text: &str, dependencies: &[Dependency]) -> Result<Self, SchemaError> {
+        let parse = || match BASE64_STANDARD.decode(text.trim()) {
+            Ok(bytes) => Self::from_descriptor(&bytes, dependencies),
+            Err(_) => Self::from_text(text, dependencies),
+        };
+        // The libraries trust a file's own definitions of `google.protobuf` types.
+        catch_unwind(AssertUnwindSafe(parse)).unwrap_or_else(|_| Err(invalid("the schema cannot be linked")))
+    }
+
+    fn from_text(text: &str, dependencies: &[Dependency]) -> Result<Self, SchemaError> {
+        let source = source::parse(text)?;
+        let file = Linker::new(dependencies)?.finish(&source)?;
+        Ok(Self { source, file })
+    }
+
+    /// A descriptor is printed and then parsed, so that only the text is ever trusted.
+    fn from_descriptor(bytes: &[u8], dependencies: &[Dependency]) -> Result<Self, SchemaError> {
+        let mut linker = Linker::new(dependencies)?;
+        for import in descriptor::imports(bytes)? {
+            linker.import(&import, 0)?;
+        }
+        let first = Self::from_text(&descriptor::to_text(bytes, linker.pool())?, dependencies)?;
+        let pool = first.file.parent_pool();
+        if pool.all_extensions().len() == linker.pool().all_extensions().len() {
+            return Ok(first);
+        }
+        // The file may use options that it defines itself.
+        Self::from_text(&descriptor::to_text(bytes, pool)?, dependencies)
+    }
+
+    pub(crate) fn text(&self) -> String {
+        print::file(&self.source, false)
+    }
+
+    pub(crate) fn normalized(&self) -> String {
+        print::file(&normalize::file(&self.source, self.file.parent_pool()), true)
+    }
+
+    /// Returns the file descriptor in base64, which clients request with `format=serialized`.
+    pub fn serialized(&self) -> String {
+        BASE64_STANDARD.encode(self.file.encode_to_vec())
+    }
+
+    /// Returns the linked file.
+    pub fn file(&self) -> &FileDescriptor {
+        &self.file
+    }
+
+    /// Returns the message type with these [indexes](crate::wire::read_indexes).
+    pub fn message_at(&self, indexes: &[usize]) -> Result<MessageType, ValueError> {
+        let find = || {
+            let (first, nested) = indexes.split_first()?;
+            let outermost = self.file.messages().nth(*first)?;
+            nested.iter().try_fold(outermost, |message, index| message.child_messages().nth(*index))
+        };
+        find().map(MessageType).ok_or_else(|| ValueError::new(format!("the schema has no message at {indexes:?}")))
+    }
+
+    /// Returns a message type of this file by its name, with or without the package.
+    pub fn message_named(&self, name: &str) -> Option<MessageType> {
+        let pool = self.file.parent_pool();
+        let qualified = format!("{}.{name}", self.file.package_name());
+        let message = pool.get_message_by_name(name).or_else(|| pool.get_message_by_name(&qualified))?;
+        (message.parent_file() == self.file).then_some(MessageType(message))
+    }
+}
+
+impl MessageType {
+    /// Returns the fields and options of the type.
+    pub fn descriptor(&self) -> &MessageDescriptor {
+        &self.0
+    }
+
+    /// Returns the [indexes](crate::wire::read_indexes) of the type.
+    pub fn indexes(&self) -> Vec<usize> {
+        // The path alternates between a field number of the descriptor and an index.
+        self.0.path().iter().skip(1).step_by(2).map(|index| *index as usize).collect()
+    }
+
+    /// Decodes a message to an object with all fields of the type, in the order of their numbers. Unknown fields are
+    /// dropped, and the entries of maps are sorted.
+    pub fn decode(&self, payload: &[u8]) -> Result<Value, ValueError> {
+        decode::to_value(&self.0, payload)
+    }
+
+    /// Decodes a message to Protobuf's JSON, including the fields that have their default values.
+    pub fn decode_json(&self, payload: &[u8], style: JsonStyle) -> Result<Value, ValueError> {
+        decode::to_json(&self.0, payload, style)
+    }
+
+    /// Appends the encoding of an object like those of [`Self::decode`]. Fields may be missing.
+    pub fn encode(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), ValueError> {
+        encode::message(&self.0, value, 0, out)
+    }
+
+    /// Appends the encoding of Protobuf's JSON.
+    pub fn encode_json(&self, json: &Value, out: &mut Vec<u8>) -> Result<(), ValueError> {
+        self.encode(&decode::from_json(&self.0, json)?, out)
+    }
+}

@@ -1,0 +1,144 @@
+//! Parses the text of a `.proto` file, without resolving its names.
+
+use prost_reflect::prost_types::{
+    DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, UninterpretedOption,
+};
+
+use crate::error::{SchemaError, excerpt, invalid, validate_name_length};
+use crate::limits::SCHEMA_DEPTH_MAX;
+
+/// The number of `syntax` in a file descriptor.
+const SYNTAX_FIELD: i32 = 12;
+
+/// Parses a file. Its `syntax` is set only if the text has that statement.
+pub(super) fn parse(text: &str) -> Result<FileDescriptorProto, SchemaError> {
+    validate_depth(text)?;
+    let mut file = protox_parse::parse("", text).map_err(|error| {
+        let start = error.span().map_or(text.len(), |span| span.start.min(text.len()));
+        if text.as_bytes()[start..].starts_with(b"edition") {
+            return invalid("Protobuf editions are not supported: use syntax = \"proto3\" or \"proto2\"");
+        }
+        at_line(text, start, &excerpt(&error))
+    })?;
+    let locations = file.source_code_info.take().unwrap_or_default().location;
+    if locations.iter().any(|location| location.path == [SYNTAX_FIELD]) {
+        file.syntax.get_or_insert_with(|| "proto2".to_owned());
+    }
+    validate_name_length(file.package())?;
+    let package = file.package().to_owned();
+    file.message_type.iter().try_for_each(|message| validate_names(message, &package))?;
+    let enums = file.enum_type.iter().map(|it| it.name());
+    enums.chain(file.service.iter().map(|it| it.name())).try_for_each(validate_name_length)?;
+    let mut is_too_deep = false;
+    for_each_option_list(&mut file, &mut |_, options| {
+        is_too_deep |= options.iter().any(|option| option.name.len() > SCHEMA_DEPTH_MAX);
+    });
+    if is_too_deep { Err(SchemaError::TooDeep) } else { Ok(file) }
+}
+
+fn at_line(text: &str, position: usize, message: &str) -> SchemaError {
+    let line = text.as_bytes()[..position].iter().filter(|byte| **byte == b'\n').count() + 1;
+    invalid(format!("line {line}: {message}"))
+}
+
+/// Matches the brackets before the recursive parsers see the text.
+fn validate_depth(text: &str) -> Result<(), SchemaError> {
+    let mut closers = Vec::new();
+    let mut rest = text.as_bytes();
+    while let Some((first, after)) = rest.split_first() {
+        let length = match (first, after.first()) {
+            (b'/', Some(b'/')) => after.iter().position(|byte| *byte == b'\n'),
+            (b'/', Some(b'*')) => after[1..].windows(2).position(|pair| pair == b"*/").map(|at| at + 3),
+            (b'"' | b'\'', _) => {
+                let mut is_escaped = false;
+                let end = after.iter().position(|byte| {
+                    let ends = *byte == b'\n' || byte == first && !is_escaped;
+                    is_escaped = *byte == b'\\' && !is_escaped;
+                    ends
+                });
+                end.map(|at| at + 1)
+            }
+            (b'{' | b'[' | b'<', _) => {
+                // In ASCII, each of these brackets is closed by the next character but one.
+                closers.push(first + 2);
+                Some(0)
+            }
+            // `#` would start a comment only in the value of an option, and `protoc` rejects it there too.
+            (b'}' | b']' | b'>' | b'#', _) if closers.pop() != Some(*first) => {
+                return Err(at_line(text, text.len() - rest.len(), &format!("unexpected '{}'", char::from(*first))));
+            }
+            _ => Some(0),
+        };
+        if closers.len() > SCHEMA_DEPTH_MAX {
+            return Err(SchemaError::TooDeep);
+        }
+        rest = &after[length.unwrap_or(after.len())..];
+    }
+    Ok(())
+}
+
+/// Each field repeats the full name of its message, so a long name would multiply the memory.
+fn validate_names(message: &DescriptorProto, scope: &str) -> Result<(), SchemaError> {
+    let name = join(scope, message.name());
+    validate_name_length(&name)?;
+    let fields = message.field.iter().map(|it| it.name());
+    fields.chain(message.enum_type.iter().map(|it| it.name())).try_for_each(validate_name_length)?;
+    message.nested_type.iter().try_for_each(|nested| validate_names(nested, &name))
+}
+
+pub(super) fn join(scope: &str, name: &str) -> String {
+    if scope.is_empty() { name.to_owned() } else { format!("{scope}.{name}") }
+}
+
+/// Returns the name of a built-in option, such as `packed`.
+pub(super) fn plain_name(option: &UninterpretedOption) -> Option<&str> {
+    match &option.name[..] {
+        [part] if !part.is_extension => Some(&part.name_part),
+        _ => None,
+    }
+}
+
+type Visit<'a> = dyn FnMut(&str, &mut Vec<UninterpretedOption>) + 'a;
+
+/// Passes the options of each element to `visit`, with the scope in which their names are resolved.
+pub(super) fn for_each_option_list(file: &mut FileDescriptorProto, visit: &mut Visit<'_>) {
+    let scope = file.package().to_owned();
+    file.options.iter_mut().for_each(|it| visit(&scope, &mut it.uninterpreted_option));
+    visit_members(&scope, &mut file.message_type, &mut file.enum_type, &mut file.extension, visit);
+    for service in &mut file.service {
+        service.options.iter_mut().for_each(|it| visit(&scope, &mut it.uninterpreted_option));
+        let methods = service.method.iter_mut().flat_map(|it| &mut it.options);
+        methods.for_each(|it| visit(&scope, &mut it.uninterpreted_option));
+    }
+}
+
+fn visit_members(
+    scope: &str,
+    messages: &mut [DescriptorProto],
+    enums: &mut [EnumDescriptorProto],
+    extensions: &mut [FieldDescriptorProto],
+    visit: &mut Visit<'_>,
+) {
+    extensions.iter_mut().flat_map(|it| &mut it.options).for_each(|it| visit(scope, &mut it.uninterpreted_option));
+    for enumeration in enums {
+        enumeration.options.iter_mut().for_each(|it| visit(scope, &mut it.uninterpreted_option));
+        let values = enumeration.value.iter_mut().flat_map(|it| &mut it.options);
+        values.for_each(|it| visit(scope, &mut it.uninterpreted_option));
+    }
+    for message in messages {
+        let scope = &join(scope, message.name());
+        message.options.iter_mut().for_each(|it| visit(scope, &mut it.uninterpreted_option));
+        let fields = message.field.iter_mut().flat_map(|it| &mut it.options);
+        fields.for_each(|it| visit(scope, &mut it.uninterpreted_option));
+        let oneofs = message.oneof_decl.iter_mut().flat_map(|it| &mut it.options);
+        oneofs.for_each(|it| visit(scope, &mut it.uninterpreted_option));
+        let ranges = message.extension_range.iter_mut().flat_map(|it| &mut it.options);
+        ranges.for_each(|it| visit(scope, &mut it.uninterpreted_option));
+        visit_members(scope, &mut message.nested_type, &mut message.enum_type, &mut message.extension, visit);
+    }
+}
+
+/// Returns whether a message is the entry type of a `map<K, V>` field.
+pub(super) fn is_map_entry(message: &DescriptorProto) -> bool {
+    message.options.as_ref().is_some_and(|options| options.map_entry())
+}

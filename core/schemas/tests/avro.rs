@@ -1,0 +1,148 @@
+//! Avro.
+
+use tidelog_schemas::SchemaType::Avro;
+use tidelog_schemas::{JsonStyle, Schema, SchemaError};
+
+use crate::support::{assert_invalid, decode, encode, framed, parse, try_parse, verdict};
+
+fn record(fields: &str) -> String {
+    format!(r#"{{"type":"record","name":"R","fields":[{fields}]}}"#)
+}
+
+fn field(schema: &str) -> String {
+    record(&format!(r#"{{"name":"f","type":{schema}}}"#))
+}
+
+#[test]
+fn stored_text_has_the_order_and_the_numbers_of_java() {
+    let given = r#"{ "fields": [
+        {"x": 1, "aliases": ["old"], "default": 1e7, "doc": "d", "type": {"type": "double"}, "name": "a"},
+        {"name": "b", "type": {"connect.type": "int8", "type": "int", "doc": "dropped"}, "order": "IGNORE"},
+        {"name": "c", "type": {"symbols": ["A"], "default": "A", "name": "shop.E", "type": "enum"}},
+        {"name": "d", "type": ["null", "shop.E", {"type": "fixed", "name": "F", "namespace": "", "size": 2}]} // note
+    ], "aliases": ["shop.Old"], "z": [0.50], "name": "shop.Order", "type": "record" }"#;
+    let stored = concat!(
+        r#"{"type":"record","name":"Order","namespace":"shop","fields":["#,
+        r#"{"name":"a","type":"double","doc":"d","default":1.0E7,"aliases":["old"],"x":1},"#,
+        r#"{"name":"b","type":{"type":"int","connect.type":"int8"},"order":"ignore"},"#,
+        r#"{"name":"c","type":{"type":"enum","name":"E","symbols":["A"],"default":"A"}},"#,
+        r#"{"name":"d","type":["null","E",{"type":"fixed","name":"F","namespace":"","size":2}]}],"#,
+        r#""z":[0.5],"aliases":["Old"]}"#,
+    );
+    assert_eq!(parse(Avro, given).text(), stored);
+    assert_eq!(parse(Avro, stored).text(), stored);
+}
+
+#[test]
+fn normal_form_sorts_attributes_but_keeps_docs_defaults_and_the_order_of_fields() {
+    let normalized = |fields: &str| parse(Avro, &record(fields)).normalized();
+    let base = normalized(r#"{"name":"b","type":"int","x":1,"y":2},{"name":"a","type":"int"}"#);
+    assert_eq!(base, normalized(r#"{"y":2,"x":1,"name":"b","type":"int"},{"name":"a","type":"int"}"#));
+    assert_ne!(base, normalized(r#"{"name":"a","type":"int"},{"name":"b","type":"int","x":1,"y":2}"#));
+    assert_ne!(base, normalized(r#"{"name":"b","type":"int","x":1,"y":2},{"name":"a","type":"int","default":0}"#));
+    assert_ne!(base, normalized(r#"{"name":"b","type":"int","x":1,"y":2},{"name":"a","type":"int","doc":""}"#));
+}
+
+#[test]
+fn invalid_schemas_are_refused_with_their_place() {
+    assert_invalid(Avro, "{\n\"type\" 1}", "line 2, column 8");
+    assert_invalid(Avro, &field("\"Missing\""), "R.f: the type \"Missing\" is not defined");
+    assert_invalid(Avro, &field(r#"["int","int"]"#), "int twice");
+    assert_invalid(Avro, &field(&record("")), "R is defined twice");
+    assert_invalid(Avro, &record(r#"{"name":"f","type":"int"},{"name":"f","type":"int"}"#), "R.f: the field is defined twice");
+    assert_invalid(Avro, r#"{"type":"enum","name":"E","symbols":["A"],"default":"B"}"#, "default B");
+    for (fields, why) in [
+        (r#"{"name":"f","type":"string","default":null}"#, "R.f: the default null"),
+        (r#"{"name":"f","type":"R","default":{}}"#, "R.f: the default {}"),
+        (r#"{"name":"a-b","type":"int"}"#, "\"a-b\" must start"),
+    ] {
+        assert_invalid(Avro, &record(fields), why);
+        assert!(Schema::parse_stored(Avro, &record(fields), &[]).is_ok(), "older registries have stored {fields}");
+    }
+}
+
+#[test]
+fn nesting_is_limited_to_64_levels() {
+    let nested = |depth: usize| {
+        let open = |n| format!(r#"{{"type":"record","name":"R{n}","fields":[{{"name":"f","type":["null","#);
+        format!("{}\"int\"{}", (0..depth).map(open).collect::<String>(), "]}]}".repeat(depth))
+    };
+    assert_eq!(verdict(&parse(Avro, &nested(64)), &parse(Avro, &nested(64))), "");
+    for text in [nested(65), "[".repeat(1_000_000)] {
+        assert_eq!(try_parse(Avro, &text, &[]).err(), Some(SchemaError::TooDeep));
+    }
+}
+
+#[test]
+fn referenced_types_stay_names_and_are_compared_by_their_content() {
+    let with = |inner: &str| {
+        let item = format!(r#"{{"type":"record","name":"x.Item","fields":[{{"name":"n","type":"{inner}"}}]}}"#);
+        try_parse(Avro, &field("\"x.Item\""), &[("x.Item", &item)]).unwrap()
+    };
+    assert_eq!(with("int").text(), field("\"x.Item\""));
+    assert_eq!(verdict(&with("long"), &with("int")), "");
+    assert_eq!(verdict(&with("int"), &with("long")), "R.f.n TYPE_MISMATCH");
+}
+
+#[test]
+fn compatibility_names_the_field_and_the_rule() {
+    let symbols = |list: &str| field(&format!(r#"{{"type":"enum","name":"E","symbols":{list}}}"#));
+    let optional = |inner: &str| field(&format!(r#"["null",{}]"#, field(inner).replace("\"R\"", "\"In\"")));
+    for (reader, writer, expected) in [
+        (field("\"int\""), record(""), "R.f READER_FIELD_MISSING_DEFAULT_VALUE"),
+        (field(r#""int","default":1"#), record(""), ""),
+        (record(""), field("\"int\""), ""),
+        (field(r#"["null","double"]"#), field("\"int\""), ""),
+        (field("\"int\""), field(r#"["null","int"]"#), "R.f TYPE_MISMATCH"),
+        (field(r#"["int"]"#), field(r#"["null","int"]"#), "R.f MISSING_UNION_BRANCH"),
+        (optional("\"int\""), optional("\"string\""), "R.f MISSING_UNION_BRANCH, R.f.f TYPE_MISMATCH"),
+        (symbols(r#"["A"]"#), symbols(r#"["A","B"]"#), "R.f MISSING_ENUM_SYMBOLS"),
+        (symbols(r#"["A"],"default":"A""#), symbols(r#"["A","B"]"#), ""),
+        (record("").replace("\"R\"", "\"S\""), record(""), "S NAME_MISMATCH"),
+        (record("").replace("\"R\"", r#""S","aliases":["R"]"#), record(""), ""),
+        (record("").replace("\"R\"", "\"other.R\""), record(""), ""),
+        (record(r#"{"name":"g","type":"long","aliases":["f"]}"#), field("\"int\""), ""),
+        (field(r#"["null","R"]"#), field(r#"["R","null"]"#), ""),
+    ] {
+        assert_eq!(verdict(&parse(Avro, &reader), &parse(Avro, &writer)), expected, "{reader} reads {writer}");
+    }
+}
+
+#[test]
+fn json_is_encoded_as_the_specification_says_and_decoded_in_both_styles() {
+    let fields = r#"{"name":"n","type":"long"},{"name":"s","type":["null","string"]},{"name":"b","type":"bytes"},
+        {"name":"m","type":{"type":"map","values":"float"},"default":{"k":0.5}}"#;
+    let schema = parse(Avro, &record(fields));
+    let bytes = framed(&[0x81, 0x01, 2, 4, b'h', b'i', 2, 0xff, 2, 2, b'k', 0, 0, 0, 0x3f, 0]);
+    let plain = r#"{"n":-65,"s":"hi","b":"ÿ","m":{"k":0.5}}"#;
+    let standard = plain.replace("\"hi\"", r#"{"string":"hi"}"#);
+    for json in [plain, &standard, r#"{"b":"\u00ff","s":"hi","n":-65}"#] {
+        assert_eq!(encode(&schema, json).unwrap(), bytes, "{json}");
+    }
+    assert_eq!(decode(&schema, &bytes, JsonStyle::Plain).unwrap(), plain);
+    assert_eq!(decode(&schema, &bytes, JsonStyle::Standard).unwrap(), standard);
+    assert_eq!(encode(&schema, r#"{"n":1,"s":5,"b":""}"#).unwrap_err(), "s: expected one of [null, string], but found 5");
+    assert_eq!(encode(&schema, r#"{"s":null,"b":""}"#).unwrap_err(), "n: the field is missing, and has no default");
+    for end in 0..bytes.len() {
+        assert!(decode(&schema, &bytes[..end], JsonStyle::Plain).is_err(), "{end} bytes");
+    }
+}
+
+#[test]
+fn whole_value_of_type_bytes_has_no_length() {
+    assert_eq!(encode(&parse(Avro, "\"bytes\""), "\"ab\"").unwrap(), framed(b"ab"));
+}
+
+#[test]
+fn lengths_that_claim_gigabytes_and_endless_recursion_are_errors() {
+    let huge = framed(&[0xfe, 0xff, 0xff, 0xff, 0xff, 0x01]);
+    for (schema, why) in [
+        ("\"string\"", "truncated"),
+        (r#"{"type":"array","items":"int"}"#, "truncated"),
+        (r#"{"type":"array","items":"null"}"#, "too many items"),
+        (&field("\"R\""), "nested more than"),
+    ] {
+        let error = decode(&parse(Avro, schema), &huge, JsonStyle::Plain).unwrap_err();
+        assert!(error.contains(why), "{schema}: {error}");
+    }
+}

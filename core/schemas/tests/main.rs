@@ -1,0 +1,8 @@
+//! Tests of parsing, printing, compatibility and the codecs.
+
+mod avro;
+mod framing;
+mod json_schema;
+mod properties;
+mod protobuf;
+mod support;

@@ -1,0 +1,142 @@
+//! The rules of the REST API.
+
+use serde_json::Value::Null;
+use serde_json::json;
+use tidelog_registry::{Call, Request, Right};
+
+use super::fixture::{Fixture, avro};
+
+#[test]
+fn every_error_has_a_code_and_a_message() {
+    let mut it = Fixture::new(1);
+    it.register(0, "s", &avro(&[]));
+    let remote = json!({ "schemaType": "JSON", "schema": r#"{"$ref":"http://schemas.invalid/a"}"# });
+    let dangling = json!({ "schema": "\"X\"", "references": [{ "name": "X", "subject": "x", "version": 1 }] });
+    let rules = json!({ "schema": "\"int\"", "ruleSet": { "domainRules": [{ "name": "r" }] } });
+    for (line, body, code) in [
+        ("GET /associations/resources/-/orders", Null, 404),
+        ("PUT /subjects", Null, 405),
+        ("GET /subjects/t/versions", Null, 40401),
+        ("GET /subjects/s/versions/2", Null, 40402),
+        ("GET /schemas/ids/2", Null, 40403),
+        ("POST /subjects/s", avro(&["a"]), 40403),
+        ("GET /config/s", Null, 40408),
+        ("GET /mode/s", Null, 40409),
+        ("POST /subjects/t/versions", json!({}), 42201),
+        ("POST /subjects/t/versions", remote, 42201),
+        ("POST /subjects/t/versions", dangling, 42201),
+        ("GET /subjects/s/versions/0", Null, 42202),
+        ("PUT /config", json!({ "compatibility": "SOME" }), 42203),
+        ("PUT /mode", json!({ "mode": "SOME" }), 42204),
+        ("POST /subjects/a%0Ab/versions", avro(&[]), 42208),
+        ("POST /subjects/t/versions", rules, 42210),
+    ] {
+        assert!(!it.fails(0, line, &body, code).is_empty());
+    }
+}
+
+#[test]
+fn levels_select_the_versions_and_the_directions() {
+    let mut it = Fixture::new(1);
+    let required = json!({ "schema": r#"{"type":"record","name":"R","fields":[{"name":"a","type":"int"}]}"# });
+    it.register(0, "s", &avro(&[]));
+    it.register(0, "s", &avro(&["a"]));
+    let mut check = |level: &str| {
+        assert_eq!(it.ok(0, "PUT /config/s", &json!({ "compatibility": level })), json!({ "compatibility": level }));
+        it.ok(0, "POST /compatibility/subjects/s/versions", &required)["is_compatible"] == true
+    };
+    let levels = ["NONE", "BACKWARD", "FULL", "FORWARD_TRANSITIVE", "FULL_TRANSITIVE", "BACKWARD_TRANSITIVE"];
+    assert_eq!(levels.map(&mut check), [true, true, true, true, false, false]);
+    let message = it.fails(0, "POST /subjects/s/versions", &required, 40901);
+    assert!(message.contains("READER_FIELD_MISSING_DEFAULT_VALUE', path:'R.a'"), "{message}");
+    assert!(message.contains("{oldSchemaVersion: 1}"), "{message}");
+    it.delete(0, "/subjects/s/versions/1");
+    assert_eq!(it.register(0, "s", &required), 3);
+}
+
+#[test]
+fn deletion_takes_two_steps_and_spares_referenced_versions() {
+    let mut it = Fixture::new(1);
+    it.register(0, "item", &avro(&[]));
+    let list = json!({ "schema": r#"{"type":"array","items":"R"}"#, "references": [{ "name": "R", "subject": "item", "version": -1 }] });
+    assert_eq!(it.register(0, "list", &list), 2);
+    assert_eq!(it.get(0, "/schemas/ids/2")["references"][0]["version"], 1);
+    assert_eq!(it.get(0, "/subjects/item/versions/1/referencedby"), json!([2]));
+    it.fails(0, "DELETE /subjects/item", &Null, 42206);
+    it.fails(0, "DELETE /subjects/list?permanent=true", &Null, 40405);
+    it.fails(0, "DELETE /subjects/list/versions/1?permanent=true", &Null, 40407);
+    assert_eq!((it.delete(0, "/subjects/list/versions/latest"), it.delete(0, "/subjects/item")), (json!(1), json!([1])));
+    it.fails(0, "DELETE /subjects/item", &Null, 40404);
+    it.fails(0, "DELETE /subjects/item/versions/1", &Null, 40406);
+    it.fails(0, "DELETE /subjects/item?permanent=true", &Null, 42206);
+    assert_eq!(it.get(0, "/schemas/ids/2/schema")["type"], "array");
+    it.delete(0, "/subjects/list?permanent=true");
+    it.fails(0, "GET /schemas/ids/2", &Null, 40403);
+    assert_eq!(it.register(0, "item", &avro(&[])), 1);
+    assert_eq!(it.get(0, "/subjects/item/versions?deleted=true"), json!([2]));
+}
+
+#[test]
+fn ids_are_shared_by_subjects_but_not_by_contexts() {
+    let mut it = Fixture::new(1);
+    let ids = [("a", "x"), ("b", "y"), ("c%2Fd", "x"), (":.test:e", "y")].map(|(name, field)| it.register(0, name, &avro(&[field])));
+    assert_eq!(ids, [1, 2, 1, 1]);
+    assert_eq!(it.get(0, "/schemas/ids/1/subjects"), json!(["a", "c/d"]));
+    assert_eq!(it.get(0, "/contexts"), json!([".", ".test"]));
+    assert_eq!(it.get(0, "/subjects?offset=1&limit=2"), json!(["a", "b"]));
+    assert_eq!(it.get(0, "/contexts/.test/subjects"), json!([":.test:e"]));
+    for (query, field) in [("", "x"), ("?subject=:.test:", "y"), ("?subject=e", "y"), ("?subject=b", "x")] {
+        assert_eq!(it.get(0, &format!("/schemas/ids/1/schema{query}"))["fields"][0]["name"], field, "{query}");
+    }
+    it.fails(0, "DELETE /contexts/.test", &Null, 42211);
+}
+
+#[test]
+fn metadata_is_part_of_the_identity_and_is_inherited() {
+    let mut it = Fixture::new(1);
+    it.register(0, "s", &avro(&[]));
+    let metadata = json!({ "properties": { "owner": "sales" } });
+    assert_eq!(it.register(0, "s", &json!({ "metadata": metadata })), 2);
+    assert_eq!(it.register(0, "s", &avro(&["a"])), 3);
+    let latest = it.get(0, "/subjects/s/metadata?key=owner&value=sales");
+    assert_eq!((&latest["version"], &latest["metadata"]), (&json!(3), &metadata));
+    assert_eq!(it.register(0, "s", &avro(&["a"])), 3);
+}
+
+#[test]
+fn import_takes_ids_and_versions_but_overwrites_none() {
+    let mut it = Fixture::new(1);
+    let with = |schema: &str, id: i32, version: i32| json!({ "schema": schema, "id": id, "version": version });
+    it.register(0, "old", &avro(&[]));
+    it.fails(0, "POST /subjects/s/versions", &with("\"int\"", 40, 3), 42205);
+    it.fails(0, "PUT /mode", &json!({ "mode": "IMPORT" }), 42205);
+    it.ok(0, "PUT /mode/s", &json!({ "mode": "IMPORT" }));
+    for (schema, id, version) in [("\"int\"", 40, 3), ("\"string\"", 7, 5), ("\"int\"", 40, 3)] {
+        assert_eq!(it.register(0, "s", &with(schema, id, version)), i64::from(id));
+    }
+    for body in [with("\"long\"", 1, 6), with("\"long\"", 8, 5), avro(&[])] {
+        it.fails(0, "POST /subjects/s/versions", &body, 42205);
+    }
+    assert_eq!((it.get(0, "/subjects/s/versions"), it.register(0, "old", &avro(&["a"]))), (json!([3, 5]), 41));
+    it.ok(0, "PUT /mode", &json!({ "mode": "READONLY" }));
+    it.fails(0, "DELETE /subjects/old", &Null, 42205);
+    assert_eq!(it.register(0, "old", &avro(&["a"])), 41);
+}
+
+#[test]
+fn producers_may_only_register_under_the_subjects_of_their_topic() {
+    for (line, body, expected) in [
+        ("POST /subjects/orders-value/versions", "{}", Right::WriteTopic("orders")),
+        ("POST /subjects/:.:a-value-key/versions", r#"{"id":-1}"#, Right::WriteTopic("a-value")),
+        ("POST /subjects/orders-value/versions", r#"{"id":0}"#, Right::WriteRegistry),
+        ("POST /contexts/test/subjects/orders-value/versions", "{}", Right::WriteRegistry),
+        ("POST /subjects/shop.Order/versions", "{}", Right::WriteRegistry),
+        ("DELETE /subjects/orders-value", "", Right::WriteRegistry),
+        ("PUT /config/orders-value", "{}", Right::WriteRegistry),
+        ("POST /subjects/orders-value", "{}", Right::Read),
+    ] {
+        let (method, target) = line.split_once(' ').unwrap();
+        let call = Call::parse(&Request { method, target, body: body.as_bytes(), accepts_new_members: false }).unwrap();
+        assert_eq!(call.right(), expected, "{line}");
+    }
+}

@@ -1,0 +1,5 @@
+//! The schema registry against a real broker.
+
+mod api;
+mod failures;
+mod fixture;

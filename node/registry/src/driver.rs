@@ -1,0 +1,69 @@
+//! Feeds inputs to the registry and executes its effects.
+
+use std::collections::BTreeMap;
+
+use tidelog_registry::{Call, Effect, Input, Registry, Response, Status};
+use tidelog_service::client::{Connections, Security, sleep};
+use tidelog_service::clock::Clock;
+use tidelog_service::{info, warn};
+use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+
+use crate::metrics::Metrics;
+
+/// Where the response to a call goes.
+pub(crate) struct Responder {
+    pub(crate) sender: oneshot::Sender<Response>,
+    /// The memory of the body stays reserved until then, even if the client disconnects.
+    pub(crate) _memory: Option<OwnedSemaphorePermit>,
+}
+
+/// Reports the registry as not loaded if its thread panics.
+struct Published<'a>(&'a Metrics);
+
+impl Drop for Published<'_> {
+    fn drop(&mut self) {
+        self.0.set_status(Status::default());
+    }
+}
+
+pub(crate) async fn run(
+    mut registry: Registry,
+    security: Security,
+    mut requests: mpsc::UnboundedReceiver<(Call, Responder)>,
+    metrics: &Metrics,
+) {
+    let clock = Clock::start();
+    let published = Published(metrics);
+    let mut connections = Connections::new(move |_| security.clone());
+    let mut responders: BTreeMap<u64, Responder> = BTreeMap::new();
+    let mut last_id = 0;
+    let mut wake = None;
+    let mut effects = Vec::new();
+    let mut input = Input::Wake;
+    loop {
+        registry.step(clock.now(), input, &mut effects);
+        published.0.set_status(registry.status());
+        for effect in effects.drain(..) {
+            match effect {
+                Effect::WakeAt(at) => wake = Some(at),
+                Effect::Net(effect) => connections.execute(effect),
+                // The client may have disconnected.
+                Effect::Respond(id, response) => _ = responders.remove(&id).map(|it| it.sender.send(response)),
+                Effect::Note(text) => info!("{text}"),
+                Effect::Warning(text) => warn!("{text}"),
+            }
+        }
+        input = tokio::select! {
+            event = connections.next() => Input::Net(event),
+            Some((call, responder)) = requests.recv() => {
+                last_id += 1;
+                responders.insert(last_id, responder);
+                Input::Request(last_id, call)
+            }
+            () = sleep(wake.map(|at| clock.until(at))) => {
+                wake = None;
+                Input::Wake
+            }
+        };
+    }
+}

@@ -1,0 +1,121 @@
+//! A blocking client for the REST API of a schema registry.
+
+use std::path::Path;
+
+use serde_json::Value as Json;
+use tidelog_core::connect::builtin::{HttpClient as _, Request, Secret};
+use tidelog_core::connect::encoded;
+use tidelog_core::time::Duration;
+use tidelog_registry::CONTENT_TYPE;
+
+use crate::cli::client::read_command_config;
+use crate::web::{UreqClient, json_endpoint};
+
+pub(super) const DEFAULT_URL: &str = "http://127.0.0.1:8081";
+/// The prefix of the TLS settings that apply to the registry and not to the brokers, as in Confluent's clients.
+const TLS_PREFIX: &str = "schema.registry.";
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(100);
+
+pub(super) fn subject_path(subject: &str, suffix: &str) -> String {
+    format!("/subjects/{}{suffix}", encoded(subject))
+}
+
+pub(super) struct RegistryClient {
+    /// Without credentials.
+    pub(super) url: String,
+    headers: Vec<(String, Secret)>,
+    http: UreqClient,
+}
+
+impl RegistryClient {
+    pub(super) fn new(url: &str, command_config: Option<&Path>) -> Result<Self, String> {
+        let tls = match command_config.filter(|_| url.starts_with("https://")) {
+            Some(file) => {
+                let properties = read_command_config(file)?.scoped(TLS_PREFIX);
+                properties.load_tls().map_err(|why| format!("{}: {why}", file.display()))?
+            }
+            None => None,
+        };
+        let (url, mut headers) = json_endpoint(url);
+        headers.retain(|(name, _)| name != "Content-Type");
+        headers.push(("Content-Type".to_owned(), Secret(CONTENT_TYPE.to_owned())));
+        Ok(Self { url, headers, http: UreqClient::with_optional_tls(tls, CONNECT_TIMEOUT, RESPONSE_TIMEOUT) })
+    }
+
+    fn send(&mut self, method: &'static str, path: &str, body: Option<&Json>) -> Result<(u16, Json), String> {
+        let body = body.map(Json::to_string).unwrap_or_default().into();
+        let request = Request { method, url: format!("{}{path}", self.url), headers: self.headers.clone(), body };
+        let response = self.http.ask(&request).map_err(|why| {
+            let cause = why.to_lowercase();
+            if cause.contains("certificate") {
+                format!("{why}; --command-config takes ssl.truststore.location and ssl.keystore.location")
+            } else if cause.contains("refused") {
+                format!("{why}: start a registry with `tidelog node --schema-registry`, or pass its URL")
+            } else {
+                format!("{why}: check the scheme, host and port of the registry's URL")
+            }
+        })?;
+        let parsed = serde_json::from_slice(&response.body).map_err(|_| {
+            format!("{} returned HTTP {} without JSON: pass the URL of a schema registry", self.url, response.code)
+        })?;
+        Ok((response.code, parsed))
+    }
+
+    /// Sends a request and returns the JSON body. A failure becomes the error "could not `action`".
+    pub(super) fn call(
+        &mut self,
+        action: &str,
+        method: &'static str,
+        path: &str,
+        body: Option<&Json>,
+    ) -> Result<Json, String> {
+        match self.send(method, path, body)? {
+            (200..300, parsed) => Ok(parsed),
+            (code, parsed) => Err(rejection(action, code, &parsed)),
+        }
+    }
+
+    pub(super) fn get(&mut self, action: &str, path: &str) -> Result<Json, String> {
+        self.call(action, "GET", path, None)
+    }
+
+    /// Like [`Self::get`], but returns `None` if the resource does not exist.
+    pub(super) fn find(&mut self, action: &str, path: &str) -> Result<Option<Json>, String> {
+        match self.send("GET", path, None)? {
+            (200..300, parsed) => Ok(Some(parsed)),
+            (404, _) => Ok(None),
+            (code, parsed) => Err(rejection(action, code, &parsed)),
+        }
+    }
+
+    /// Lists the subjects of all contexts.
+    pub(super) fn subjects(&mut self, with_deleted: bool) -> Result<Vec<String>, String> {
+        let listed = self.get("list the subjects", &format!("/subjects?deleted={with_deleted}"))?;
+        serde_json::from_value(listed).map_err(|_| format!("{} did not return a list of subjects", self.url))
+    }
+
+    /// Lists the versions of a subject, which need not exist.
+    pub(super) fn versions(&mut self, subject: &str, with_deleted: bool) -> Result<Vec<i64>, String> {
+        let path = subject_path(subject, &format!("/versions?deleted={with_deleted}"));
+        let listed = self.find(&format!("list the versions of {subject}"), &path)?.unwrap_or_default();
+        Ok(listed.as_array().into_iter().flatten().filter_map(Json::as_i64).collect())
+    }
+
+    /// Reads a version, even if it has been soft-deleted.
+    pub(super) fn version(&mut self, subject: &str, version: i64) -> Result<Json, String> {
+        let path = subject_path(subject, &format!("/versions/{version}?deleted=true"));
+        self.get(&format!("read version {version} of {subject}"), &path)
+    }
+}
+
+fn rejection(action: &str, code: u16, response: &Json) -> String {
+    let why = response["message"].as_str().map_or_else(|| format!("the registry returned HTTP {code}"), str::to_owned);
+    let hint = match response["error_code"].as_u64() {
+        _ if code == 401 => "; put USER:PASSWORD@ before the host in the URL",
+        Some(40401) => "; list the subjects with `tidelog schema list`",
+        Some(40405 | 40407) => "; run the command without --permanent first",
+        _ => "",
+    };
+    format!("could not {action}: {}{hint}", why.trim_end_matches('.'))
+}
