@@ -1,0 +1,1 @@
+"""The schema registry with real serializers, logins and a second registry."""
