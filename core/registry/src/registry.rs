@@ -212,14 +212,14 @@ impl Registry {
     }
 
     fn respond_at_once(&mut self, call: &Call) -> Option<Response> {
-        if self.reading.len() + self.queued.len() >= PENDING_MAX {
-            return Some(Response::error(503, "Too many requests wait for the brokers: try again."));
+        if call.is_lookup_by_id() && self.status.is_loaded && api::has_exact_match(&self.state, call) {
+            let response = self.decide(call).response;
+            if response.status == 200 {
+                return Some(response);
+            }
         }
-        if !call.is_lookup_by_id() || !self.status.is_loaded {
-            return None;
-        }
-        let is_found = api::has_exact_match(&self.state, call);
-        is_found.then(|| self.decide(call).response).filter(|response| response.status == 200)
+        let is_full = self.reading.len() + self.queued.len() >= PENDING_MAX;
+        is_full.then(|| Response::error(503, "Too many requests wait for the brokers: try again."))
     }
 
     fn advance(&mut self, now: Instant, out: &mut Vec<Effect>) {

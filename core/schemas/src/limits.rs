@@ -2,7 +2,7 @@
 
 /// The size of a schema's text.
 pub const SCHEMA_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// How deeply the types of a schema may be nested in its text.
+/// How deeply the types of a schema may be nested in its text. Like `protoc`, the Protobuf parser stops at 32 messages.
 pub const SCHEMA_DEPTH_MAX: usize = 64;
 /// The length of a full name, a symbol or a URI in a schema.
 pub const NAME_BYTES_MAX: usize = 1_024;

@@ -45,6 +45,7 @@ fn compatibility_names_the_property_and_the_rule() {
         (r#"{"type":["null","number"]}"#, r#"{"type":"integer"}"#, ""),
         (r#"{"type":"string","maxLength":3}"#, r#"{"type":"string","maxLength":4}"#, "#/maxLength MAX_LENGTH_DECREASED"),
         (r#"{"multipleOf":0.1}"#, r#"{"multipleOf":0.3}"#, ""),
+        (r#"{"allOf":[{"type":"null"},{"type":"null"}]}"#, r#"{"allOf":[{"type":"null"}]}"#, ""),
         (r#"{"enum":[1]}"#, r#"{"enum":[1,2]}"#, "#/enum ENUM_ARRAY_NARROWED"),
         (r#"{"not":{"type":"number"}}"#, r#"{"not":{"type":"integer"}}"#, "#/not NOT_TYPE_EXTENDED"),
         (r#"{"anyOf":[{"type":"number"},{"type":"integer"}]}"#, r#"{"anyOf":[{"type":"integer"},{"type":"number"}]}"#, ""),

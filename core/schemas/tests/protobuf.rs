@@ -110,7 +110,9 @@ fn invalid_schemas_are_refused() {
     for text in ["message M {".repeat(100_000), format!("option (a){} = 1;", ".b".repeat(1_000))] {
         assert_eq!(try_parse(Protobuf, &text, &[]).err(), Some(SchemaError::TooDeep));
     }
-    parse(Protobuf, &format!("{}{}", "message M {".repeat(64), "}".repeat(64)));
+    let nested = |depth: usize| format!("{}{}", "message M {".repeat(depth), "}".repeat(depth));
+    parse(Protobuf, &nested(31));
+    assert_invalid(Protobuf, &nested(33), "recursion limit");
 }
 
 #[test]
@@ -158,6 +160,17 @@ fn json_is_encoded_deterministically_and_decoded_in_both_styles() {
     assert_eq!(decode(&schema, &bytes, JsonStyle::Plain).unwrap(), format!("{{\"order_id\":300,{rest}"));
     assert!(encode(&schema, r#"{"unknown":1}"#).unwrap_err().contains("unknown"));
     assert!(decode(&schema, &framed(&[0, 18, 0xff, 0xff, 0xff, 0xff, 0x0f]), JsonStyle::Plain).is_err());
+}
+
+#[test]
+fn any_inside_any_is_limited() {
+    let schema = parse(Protobuf, "import \"google/protobuf/any.proto\"; message M { optional google.protobuf.Any a = 1; }");
+    let nested = |depth: usize| {
+        let json = format!("{{{}\"a\":null{}}}", r#""a":{"@type":"type.googleapis.com/M","#.repeat(depth), "}".repeat(depth));
+        decode(&schema, &encode(&schema, &json).unwrap(), JsonStyle::Plain)
+    };
+    assert_eq!(nested(1).unwrap(), r#"{"a":{"@type":"type.googleapis.com/M"}}"#);
+    assert_eq!(nested(5).unwrap_err(), "more than 4 values of type Any are nested");
 }
 
 #[test]

@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from .broker import TIDELOG
-from .process import Server, Settings, write_properties
+from .process import TIMEOUT, Server, Settings, write_properties
 
 
 class Registry(Server):
@@ -13,7 +13,8 @@ class Registry(Server):
         super().__init__()
         self.url = f"http://{self.address}"
         self.flags = flags
-        write_properties(self.directory / "registry.properties", {"bootstrap.servers": bootstrap, **(settings or {})})
+        own: Settings = {"bootstrap.servers": bootstrap, "tidelog.request.timeout.ms": 1000 * TIMEOUT}
+        write_properties(self.directory / "registry.properties", {**own, **(settings or {})})
 
     def command(self) -> Sequence[object]:
         files = "--command-config=registry.properties"

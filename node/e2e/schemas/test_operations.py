@@ -3,9 +3,21 @@
 import json
 from pathlib import Path
 
-from harness import TIDELOG, Broker, Registry, attempt, free_address, http_request, run, write_properties
+from harness import (
+    TIDELOG,
+    TIMEOUT,
+    Broker,
+    Registry,
+    Settings,
+    attempt,
+    free_address,
+    http_request,
+    run,
+    write_properties,
+)
 
 USERS = ("registry", "orders", "reader")
+SMALL = {"transaction.state.log.num.partitions": 1}
 
 
 def login(user: str) -> dict[str, str]:
@@ -20,16 +32,17 @@ def schema_file(directory: Path, name: str, schema: object) -> Path:
 
 def test_callers_have_the_rights_of_their_kafka_user(tmp_path: Path) -> None:
     passwords = " ".join(f'user_{user}="{user}-secret"' for user in USERS)
-    settings = {
+    settings: Settings = {
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
         "super.users": "User:registry",
         "sasl.enabled.mechanisms": "PLAIN",
         "listener.name.sasl_plaintext.plain.sasl.jaas.config":
             f"org.apache.kafka.common.security.plain.PlainLoginModule required {passwords};",
         "tidelog.audit.file": tmp_path / "audit",
+        **SMALL,
     }
     own = tmp_path / "registry.properties"
-    write_properties(own, login("registry"))
+    write_properties(own, {**login("registry"), "tidelog.request.timeout.ms": 1000 * TIMEOUT})
     address = free_address()
     flags = [f"--schema-registry={address}", f"--schema-registry-config={own}"]
     file = schema_file(tmp_path, "a.avsc", "int")
@@ -67,7 +80,7 @@ def test_copy_keeps_ids_versions_references_and_configs(tmp_path: Path) -> None:
     items = schema_file(tmp_path, "items.avsc", {"type": "array", "items": "Item"})
     text = schema_file(tmp_path, "text.json", {"type": "string"})
     with (
-        Broker() as broker,
+        Broker(settings=SMALL) as broker,
         Registry(broker.address) as source,
         Registry(broker.address, settings={"kafkastore.topic": "copied"}) as target,
     ):

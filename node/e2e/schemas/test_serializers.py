@@ -27,7 +27,7 @@ from google.protobuf import (  # type: ignore[import-untyped]
     text_format,
     timestamp_pb2,
 )
-from harness import Broker, Registry, free_address
+from harness import TIMEOUT, Broker, Registry, free_address, scratch_directory, write_properties
 
 
 @dataclass
@@ -43,7 +43,8 @@ class Setup:
 
     def receive(self, topic: str, deserializer: Any, count: int) -> list[Any]:
         records = self.broker.consume(topic, count)
-        return [deserializer(it.value(), SerializationContext(topic, MessageField.VALUE, it.headers())) for it in records]
+        contexts = [SerializationContext(topic, MessageField.VALUE, record.headers()) for record in records]
+        return [deserializer(record.value(), context) for record, context in zip(records, contexts, strict=True)]
 
     def reference(self, name: str, schema_type: str, schema: object) -> SchemaReference:
         self.producers.register_schema(name, Schema(json.dumps(schema), schema_type))
@@ -59,9 +60,12 @@ class Setup:
 @pytest.fixture(scope="module")
 def setup() -> Iterator[Setup]:
     address = free_address()
-    with Broker(f"--schema-registry={address}") as broker, Registry(broker.address) as separate:
-        clients = [SchemaRegistryClient({"url": url}) for url in (f"http://{address}", separate.url)]
-        yield Setup(broker, *clients)
+    file = write_properties(scratch_directory() / "registry.properties", {"tidelog.request.timeout.ms": 1000 * TIMEOUT})
+    flags = [f"--schema-registry={address}", f"--schema-registry-config={file}"]
+    broker = Broker(*flags, settings={"transaction.state.log.num.partitions": 1})
+    with broker, Registry(broker.address) as separate:
+        urls = (f"http://{address}", separate.url)
+        yield Setup(broker, *(SchemaRegistryClient({"url": url, "timeout": TIMEOUT}) for url in urls))
         broker.assert_healthy()
 
 

@@ -60,7 +60,10 @@ pub fn start(plan: Plan) -> io::Result<Running> {
     let Plan { config, listener, guard, access, bootstrap, security, callers, is_embedded } = plan;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     listener.set_nonblocking(true)?;
-    let listener = runtime.block_on(async { tokio::net::TcpListener::from_std(listener) })?;
+    let listener = {
+        let _context = runtime.enter();
+        tokio::net::TcpListener::from_std(listener)?
+    };
     let file_limit = getrlimit(Resource::Nofile).current.and_then(|it| it.try_into().ok()).unwrap_or(usize::MAX);
     let files = if is_embedded { file_share(file_limit, REST_CONNECTIONS_MAX) } else { (file_limit / 2).min(1_024) };
     let mut settings = config.settings;

@@ -142,7 +142,9 @@ impl<'a> Loader<'_, 'a> {
         parts.extend(values.map(|values| Shape::Enum(values.iter().map(Json::to_string).collect())));
         for criterion in [Criterion::All, Criterion::Any, Criterion::One] {
             if let Some(members) = place.read(criterion.keyword(), "an array of schemas", Json::as_array)? {
-                parts.push(Shape::Combined(criterion, members.iter().map(|it| self.child(place, it)).collect()));
+                let mut seen = BTreeSet::new();
+                let distinct = members.iter().filter(|member| members.len() == 1 || seen.insert(member.to_string()));
+                parts.push(Shape::Combined(criterion, distinct.map(|member| self.child(place, member)).collect()));
             }
         }
         parts.extend(place.get("not").map(|negated| Shape::Not(self.child(place, negated))));

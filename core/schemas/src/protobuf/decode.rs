@@ -1,7 +1,7 @@
 //! Converts the messages of `prost-reflect` to values and to JSON. Its maps have a random order, so they are sorted.
 
 use prost_reflect::{
-    DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, ReflectMessage as _, SerializeOptions, Value as Field,
+    DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage as _, SerializeOptions, Value as Field,
 };
 
 use crate::error::{ValueError, excerpt};
@@ -12,6 +12,8 @@ use crate::value::Value;
 /// The types whose JSON has other fields than the type.
 const FREE_FORM: [&str; 4] =
     ["google.protobuf.Any", "google.protobuf.ListValue", "google.protobuf.Struct", "google.protobuf.Value"];
+
+const NESTED_ANYS_MAX: usize = 4;
 
 fn failed(error: impl std::fmt::Display) -> ValueError {
     ValueError::new(excerpt(error))
@@ -24,8 +26,7 @@ pub(super) fn to_value(descriptor: &MessageDescriptor, payload: &[u8]) -> Result
 
 pub(super) fn to_json(descriptor: &MessageDescriptor, payload: &[u8], style: JsonStyle) -> Result<Value, ValueError> {
     let decoded = DynamicMessage::decode(descriptor.clone(), payload).map_err(failed)?;
-    // The JSON has as many default values as this.
-    message(&decoded, &mut Budget::for_payload(payload))?;
+    validate_expansion(&decoded, 0, &mut Budget::for_payload(payload))?;
     let is_plain = style == JsonStyle::Plain;
     let options = SerializeOptions::new().skip_default_fields(false);
     let options = options.use_proto_field_name(is_plain).stringify_64_bit_integers(!is_plain);
@@ -39,6 +40,49 @@ pub(super) fn to_json(descriptor: &MessageDescriptor, payload: &[u8], style: Jso
 pub(super) fn from_json(descriptor: &MessageDescriptor, json: &Value) -> Result<Value, ValueError> {
     let parsed = DynamicMessage::deserialize(descriptor.clone(), json::to_serde(json)).map_err(failed)?;
     message(&parsed, &mut Budget::new(4_000_000))
+}
+
+/// Limits the JSON of a message, which has all default values and the content of each `Any`. The decoder's own limit
+/// on nesting starts again inside an `Any`.
+fn validate_expansion(decoded: &DynamicMessage, anys: usize, budget: &mut Budget) -> Result<(), ValueError> {
+    let descriptor = decoded.descriptor();
+    if !budget.spend(descriptor.fields().map(|field| 1 + name_steps(field.name())).sum()) {
+        return Err(ValueError::too_large());
+    }
+    if let Some(packed) = unpack(decoded) {
+        if anys == NESTED_ANYS_MAX {
+            return Err(ValueError::new(format!("more than {NESTED_ANYS_MAX} values of type Any are nested")));
+        }
+        return validate_expansion(&packed, anys + 1, budget);
+    }
+    let mut values: Vec<&Field> = decoded.fields().map(|(_, value)| value).collect();
+    values.extend(decoded.extensions().map(|(_, value)| value));
+    while let Some(value) = values.pop() {
+        match value {
+            Field::Message(nested) => validate_expansion(nested, anys, budget)?,
+            Field::List(items) => values.extend(items),
+            Field::Map(entries) => values.extend(sorted(entries).into_iter().map(|(_, value)| value)),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Returns the content of an `Any` whose type the schema knows.
+fn unpack(any: &DynamicMessage) -> Option<DynamicMessage> {
+    let descriptor = any.descriptor();
+    if descriptor.full_name() != "google.protobuf.Any" {
+        return None;
+    }
+    let url = any.get_field_by_number(1)?;
+    let packed = descriptor.parent_pool().get_message_by_name(url.as_str()?.rsplit('/').next()?)?;
+    DynamicMessage::decode(packed, any.get_field_by_number(2)?.as_bytes()?.clone()).ok()
+}
+
+fn sorted<'a>(entries: impl IntoIterator<Item = (&'a MapKey, &'a Field)>) -> Vec<(&'a MapKey, &'a Field)> {
+    let mut all = Vec::from_iter(entries);
+    all.sort_by_key(|(key, _)| *key);
+    all
 }
 
 fn message(decoded: &DynamicMessage, budget: &mut Budget) -> Result<Value, ValueError> {
@@ -77,9 +121,7 @@ fn convert(value: &Field, kind: &Kind, budget: &mut Budget) -> Result<Value, Val
         }
         Field::Map(entries) => {
             let value_kind = kind.as_message().map_or(Kind::String, |entry| entry.map_entry_value_field().kind());
-            let mut sorted: Vec<_> = entries.iter().collect();
-            sorted.sort_by_key(|(key, _)| *key);
-            let entries = sorted.into_iter().map(|(key, value)| {
+            let entries = sorted(entries).into_iter().map(|(key, value)| {
                 Ok((convert(&key.clone().into(), &Kind::String, budget)?, convert(value, &value_kind, budget)?))
             });
             Value::Map(entries.collect::<Result<_, ValueError>>()?)

@@ -209,13 +209,13 @@ pub(super) fn run(args: &ServerArgs) -> Result<(), CommandError> {
     check_login(&bootstrap, security.clone())?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("could not start the async runtime ({error}): check the limits"))?;
-    Ok(runtime.block_on(async {
-        let mut signals = Signals::new().map_err(|error| format!("could not install the signal handlers ({error})"))?;
-        let (_, running) =
-            bound.start(Logins { bootstrap, security, callers }, &auth, args.http_hosts.clone(), None)?;
+    let signals = runtime.block_on(async { Signals::new() });
+    let mut signals = signals.map_err(|error| format!("could not install the signal handlers ({error}): try again"))?;
+    let (_, running) = bound.start(Logins { bootstrap, security, callers }, &auth, args.http_hosts.clone(), None)?;
+    runtime.block_on(async {
         tokio::select! {
             () = signals.next() => Ok(()),
-            _ = running.failed => Err("the schema registry has failed; the log has the cause".to_owned()),
+            _ = running.failed => Err("the schema registry has failed; the log has the cause".to_owned().into()),
         }
-    })?)
+    })
 }
