@@ -285,7 +285,7 @@ impl Registry {
         }
     }
 
-    /// Decides the queued requests in order, each on the state that the earlier ones leave, and then restores the state.
+    /// Decides the queued requests in order, each on the state that the earlier ones leave. Then restores the state.
     fn start_write(&mut self, now: Instant, out: &mut Vec<Effect>) {
         let highest_ids = self.state.highest_ids.clone();
         let mut updates = self.replay.cleanup(&self.store.table);

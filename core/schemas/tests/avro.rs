@@ -49,7 +49,11 @@ fn invalid_schemas_are_refused_with_their_place() {
     assert_invalid(Avro, &field("\"Missing\""), "R.f: the type \"Missing\" is not defined");
     assert_invalid(Avro, &field(r#"["int","int"]"#), "int twice");
     assert_invalid(Avro, &field(&record("")), "R is defined twice");
-    assert_invalid(Avro, &record(r#"{"name":"f","type":"int"},{"name":"f","type":"int"}"#), "R.f: the field is defined twice");
+    assert_invalid(
+        Avro,
+        &record(r#"{"name":"f","type":"int"},{"name":"f","type":"int"}"#),
+        "R.f: the field is defined twice",
+    );
     assert_invalid(Avro, r#"{"type":"enum","name":"E","symbols":["A"],"default":"B"}"#, "default B");
     for (fields, why) in [
         (r#"{"name":"f","type":"string","default":null}"#, "R.f: the default null"),
@@ -121,7 +125,10 @@ fn json_is_encoded_as_the_specification_says_and_decoded_in_both_styles() {
     }
     assert_eq!(decode(&schema, &bytes, JsonStyle::Plain).unwrap(), plain);
     assert_eq!(decode(&schema, &bytes, JsonStyle::Standard).unwrap(), standard);
-    assert_eq!(encode(&schema, r#"{"n":1,"s":5,"b":""}"#).unwrap_err(), "s: expected one of [null, string], but found 5");
+    assert_eq!(
+        encode(&schema, r#"{"n":1,"s":5,"b":""}"#).unwrap_err(),
+        "s: expected one of [null, string], but found 5"
+    );
     assert_eq!(encode(&schema, r#"{"s":null,"b":""}"#).unwrap_err(), "n: the field is missing, and has no default");
     for end in 0..bytes.len() {
         assert!(decode(&schema, &bytes[..end], JsonStyle::Plain).is_err(), "{end} bytes");

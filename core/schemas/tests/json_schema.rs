@@ -43,12 +43,20 @@ fn compatibility_names_the_property_and_the_rule() {
         (&object("", r#","patternProperties":{"^a":{"type":"string"}}"#), &object(a, ""), ""),
         (r#"{"type":"integer"}"#, r#"{"type":"number"}"#, "# TYPE_NARROWED"),
         (r#"{"type":["null","number"]}"#, r#"{"type":"integer"}"#, ""),
-        (r#"{"type":"string","maxLength":3}"#, r#"{"type":"string","maxLength":4}"#, "#/maxLength MAX_LENGTH_DECREASED"),
+        (
+            r#"{"type":"string","maxLength":3}"#,
+            r#"{"type":"string","maxLength":4}"#,
+            "#/maxLength MAX_LENGTH_DECREASED",
+        ),
         (r#"{"multipleOf":0.1}"#, r#"{"multipleOf":0.3}"#, ""),
         (r#"{"allOf":[{"type":"null"},{"type":"null"}]}"#, r#"{"allOf":[{"type":"null"}]}"#, ""),
         (r#"{"enum":[1]}"#, r#"{"enum":[1,2]}"#, "#/enum ENUM_ARRAY_NARROWED"),
         (r#"{"not":{"type":"number"}}"#, r#"{"not":{"type":"integer"}}"#, "#/not NOT_TYPE_EXTENDED"),
-        (r#"{"anyOf":[{"type":"number"},{"type":"integer"}]}"#, r#"{"anyOf":[{"type":"integer"},{"type":"number"}]}"#, ""),
+        (
+            r#"{"anyOf":[{"type":"number"},{"type":"integer"}]}"#,
+            r#"{"anyOf":[{"type":"integer"},{"type":"number"}]}"#,
+            "",
+        ),
     ] {
         assert_eq!(verdict(&parse(Json, reader), &parse(Json, writer)), expected, "{reader} reads {writer}");
     }
@@ -59,12 +67,14 @@ fn compatibility_names_the_property_and_the_rule() {
 
 #[test]
 fn recursive_and_long_chains_of_references_end() {
-    let tree = |value: &str| parse(Json, &object(&format!(r##""next":{{"$ref":"#"}},"value":{{"type":"{value}"}}"##), ""));
+    let tree =
+        |value: &str| parse(Json, &object(&format!(r##""next":{{"$ref":"#"}},"value":{{"type":"{value}"}}"##), ""));
     assert_eq!(verdict(&tree("number"), &tree("integer")), "");
     assert_eq!(verdict(&tree("integer"), &tree("number")), "#/properties/value TYPE_NARROWED");
     assert_eq!(verdict(&parse(Json, r##"{"$ref":"#"}"##), &parse(Json, r##"{"$ref":"#","title":"t"}"##)), "");
     let chain = |last: &str| {
-        let links: String = (0..5_000).map(|n| format!(r##""{n}":{{"items":{{"$ref":"#/$defs/{}"}}}},"##, n + 1)).collect();
+        let links: String =
+            (0..5_000).map(|n| format!(r##""{n}":{{"items":{{"$ref":"#/$defs/{}"}}}},"##, n + 1)).collect();
         parse(Json, &format!(r##"{{"$ref":"#/$defs/0","$defs":{{{links}"5000":{last}}}}}"##))
     };
     assert_eq!(verdict(&chain("false"), &chain("true")), "# TOO_COMPLEX");
@@ -72,7 +82,10 @@ fn recursive_and_long_chains_of_references_end() {
 
 #[test]
 fn values_are_validated_against_the_schema_and_its_references() {
-    let text = object(r##""price":{"$ref":"types/money.json#/definitions/amount"}"##, r#","$id":"https://shop.example/order""#);
+    let text = object(
+        r##""price":{"$ref":"types/money.json#/definitions/amount"}"##,
+        r#","$id":"https://shop.example/order""#,
+    );
     let with = |minimum: i32| {
         let money = format!(r#"{{"definitions":{{"amount":{{"type":"number","minimum":{minimum}}}}}}}"#);
         try_parse(Json, &text, &[("types/money.json", &money)]).unwrap()

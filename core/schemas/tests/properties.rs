@@ -119,30 +119,36 @@ fn avro_value(schema: &AvroSchema, id: TypeId, choices: &mut Choices<'_>) -> Val
             let index = choices.below(branches.len());
             Value::Branch(index, Box::new(avro_value(schema, branches[index], choices)))
         }
-        Kind::Record(record) => {
-            Value::Object(record.fields.iter().map(|it| (it.name.clone(), avro_value(schema, it.type_id, choices))).collect())
-        }
+        Kind::Record(record) => Value::Object(
+            record.fields.iter().map(|it| (it.name.clone(), avro_value(schema, it.type_id, choices))).collect(),
+        ),
     }
 }
 
 #[test]
 fn compatible_avro_schemas_decode_each_others_values() {
-    for_compatible_pairs(SchemaType::Avro, |choices| avro_type(choices, "R"), |reader, writer, choices| {
-        let (Model::Avro(new), Model::Avro(old)) = (reader.model(), writer.model()) else { unreachable!() };
-        for _ in 0..8 {
-            let bytes = round_trip(writer, &avro_value(old, old.root(), choices));
-            round_trip(reader, &new.decode_from(old, &bytes[5..]).unwrap());
-        }
-    });
+    for_compatible_pairs(
+        SchemaType::Avro,
+        |choices| avro_type(choices, "R"),
+        |reader, writer, choices| {
+            let (Model::Avro(new), Model::Avro(old)) = (reader.model(), writer.model()) else { unreachable!() };
+            for _ in 0..8 {
+                let bytes = round_trip(writer, &avro_value(old, old.root(), choices));
+                round_trip(reader, &new.decode_from(old, &bytes[5..]).unwrap());
+            }
+        },
+    );
 }
 
 /// All fields have labels, because Confluent's rules compare only labels that are written out.
 fn proto_file(choices: &mut Choices<'_>) -> String {
-    let types = ["int32", "uint64", "bool", "sint32", "sint64", "fixed32", "sfixed32", "double", "string", "bytes", "E", "M"];
-    let fields = choices.several(4, |choices, index| match choices.pick(&["optional", "optional", "repeated", "map"]) {
-        "map" => format!("map<string, {}> f{index} = {};", choices.pick(&types), index + 1),
-        label => format!("{label} {} f{index} = {};", choices.pick(&types), index + 1),
-    });
+    let types =
+        ["int32", "uint64", "bool", "sint32", "sint64", "fixed32", "sfixed32", "double", "string", "bytes", "E", "M"];
+    let fields =
+        choices.several(4, |choices, index| match choices.pick(&["optional", "optional", "repeated", "map"]) {
+            "map" => format!("map<string, {}> f{index} = {};", choices.pick(&types), index + 1),
+            label => format!("{label} {} f{index} = {};", choices.pick(&types), index + 1),
+        });
     format!("syntax = \"proto3\"; message M {{ {} }} enum E {{ A = 0; B = 1; }}", fields.concat())
 }
 
@@ -159,9 +165,9 @@ fn proto_value(message: &MessageDescriptor, choices: &mut Choices<'_>, depth: us
     };
     let fields = message.fields().take(if depth < 2 { usize::MAX } else { 0 }).map(|field| {
         let value = match field.kind() {
-            Kind::Message(entry) if field.is_map() => {
-                Value::Map(choices.several(2, |choices, n| (["a", "b"][n].into(), single(entry.map_entry_value_field().kind(), choices))))
-            }
+            Kind::Message(entry) if field.is_map() => Value::Map(choices.several(2, |choices, n| {
+                (["a", "b"][n].into(), single(entry.map_entry_value_field().kind(), choices))
+            })),
             _ if field.is_list() => Value::Array(choices.several(2, |choices, _| single(field.kind(), choices))),
             kind => single(kind, choices),
         };
@@ -194,8 +200,10 @@ fn json_schema(choices: &mut Choices<'_>, depth: usize) -> String {
             let is_required = choices.below(2) == 1;
             let properties = choices.several(2, |choices, n| format!("\"{}\":{}", ["a", "b"][n], inner(choices)));
             let required = if is_required && !properties.is_empty() { "[\"a\"]" } else { "[]" };
-            let properties = properties.join(",");
-            format!(r#"{{"type":"object","properties":{{{properties}}},"required":{required},"additionalProperties":{rest}}}"#)
+            let listed = properties.join(",");
+            format!(
+                r#"{{"type":"object","properties":{{{listed}}},"required":{required},"additionalProperties":{rest}}}"#
+            )
         }
     }
 }
@@ -210,10 +218,15 @@ fn json_value(choices: &mut Choices<'_>, depth: usize) -> Value {
 
 #[test]
 fn compatible_json_schemas_accept_each_others_values() {
-    for_compatible_pairs(SchemaType::Json, |choices| json_schema(choices, 0), |reader, writer, choices| {
-        for value in (0..60).map(|_| json_value(choices, 0)).filter(|value| writer.encode(ID, None, value).is_ok()) {
-            let bytes = round_trip(writer, &value);
-            assert_eq!(reader.encode(ID, None, &value), Ok(bytes), "{} reads {}", reader.text(), writer.text());
-        }
-    });
+    for_compatible_pairs(
+        SchemaType::Json,
+        |choices| json_schema(choices, 0),
+        |reader, writer, choices| {
+            for value in (0..60).map(|_| json_value(choices, 0)).filter(|value| writer.encode(ID, None, value).is_ok())
+            {
+                let bytes = round_trip(writer, &value);
+                assert_eq!(reader.encode(ID, None, &value), Ok(bytes), "{} reads {}", reader.text(), writer.text());
+            }
+        },
+    );
 }

@@ -96,14 +96,23 @@ fn descriptor_and_text_have_one_normal_form() {
 fn well_known_files_need_no_reference() {
     let imports = ["google/type/datetime", "google/type/color", "google/type/interval", "confluent/type/decimal"];
     let imports: String = imports.iter().map(|path| format!("import \"{path}.proto\";")).collect();
-    parse(Protobuf, &format!("{imports} message M {{ optional google.type.DateTime t = 1; optional confluent.type.Decimal d = 2; }}"));
+    parse(
+        Protobuf,
+        &format!(
+            "{imports} message M {{ optional google.type.DateTime t = 1; optional confluent.type.Decimal d = 2; }}"
+        ),
+    );
 }
 
 #[test]
 fn invalid_schemas_are_refused() {
     assert_invalid(Protobuf, "syntax = \"proto3\";\nmessage M { int32 = 1; }", "line 2");
     assert_invalid(Protobuf, &message("int32 a = 1; int32 b = 1;"), "already used");
-    assert_invalid(Protobuf, "import \"a.proto\"; message M { optional A a = 1; }", "a reference for the import a.proto");
+    assert_invalid(
+        Protobuf,
+        "import \"a.proto\"; message M { optional A a = 1; }",
+        "a reference for the import a.proto",
+    );
     assert_invalid(Protobuf, "edition = \"2023\"; message M {}", "editions are not supported");
     assert_invalid(Protobuf, &message("repeated E e = 1; message E { option map_entry = true; }"), "map entry E");
     assert_invalid(Protobuf, "abcd", "neither a .proto file nor a file descriptor");
@@ -129,13 +138,18 @@ fn compatibility_names_the_field_and_the_rule() {
         ("repeated string a = 1;", "optional string a = 1;", ""),
         ("oneof o { int32 a = 1; int32 b = 2; }", "int32 a = 1;", ""),
         ("oneof o { int32 a = 1; int32 b = 2; }", "int32 a = 1; int32 b = 2;", "M.o MULTIPLE_FIELDS_MOVED_TO_ONEOF"),
-        ("oneof o { int32 a = 1; int32 b = 2; }", "oneof o { int32 a = 1; } int32 b = 2;", "M.o FIELD_MOVED_TO_EXISTING_ONEOF"),
+        (
+            "oneof o { int32 a = 1; int32 b = 2; }",
+            "oneof o { int32 a = 1; } int32 b = 2;",
+            "M.o FIELD_MOVED_TO_EXISTING_ONEOF",
+        ),
         ("oneof o { int32 a = 1; }", "oneof o { int32 a = 1; int32 b = 2; }", "M.b ONEOF_FIELD_REMOVED"),
     ] {
         let found = verdict(&parse(Protobuf, &message(reader)), &parse(Protobuf, &message(writer)));
         assert_eq!(found, expected, "{reader} reads {writer}");
     }
-    let [bare, required] = ["message M {}", "package p; message M { required int32 a = 1; }"].map(|it| parse(Protobuf, it));
+    let [bare, required] =
+        ["message M {}", "package p; message M { required int32 a = 1; }"].map(|it| parse(Protobuf, it));
     assert_eq!(verdict(&required, &bare), "package PACKAGE_CHANGED, M.a REQUIRED_FIELD_ADDED");
     assert_eq!(verdict(&bare, &required), "package PACKAGE_CHANGED, M.a REQUIRED_FIELD_REMOVED");
 }
@@ -153,7 +167,8 @@ fn change_in_a_referenced_message_is_found() {
 fn json_is_encoded_deterministically_and_decoded_in_both_styles() {
     let schema = parse(Protobuf, ORDER);
     let json = r#"{"coins":0,"lines":{"b":{"counts":[-1]},"a":{}},"order_id":300,"at":"1970-01-01T00:00:01Z"}"#;
-    let bytes = framed(&[0, 8, 0xac, 2, 18, 5, 10, 1, b'a', 18, 0, 18, 8, 10, 1, b'b', 18, 3, 10, 1, 1, 34, 2, 8, 1, 48, 0]);
+    let bytes =
+        framed(&[0, 8, 0xac, 2, 18, 5, 10, 1, b'a', 18, 0, 18, 8, 10, 1, b'b', 18, 3, 10, 1, 1, 34, 2, 8, 1, 48, 0]);
     assert_eq!(encode(&schema, json).unwrap(), bytes);
     let rest = r#""lines":{"a":{"counts":[]},"b":{"counts":[-1]}},"at":"1970-01-01T00:00:01Z","coins":0}"#;
     assert_eq!(decode(&schema, &bytes, JsonStyle::Standard).unwrap(), format!("{{\"orderId\":\"300\",{rest}"));
@@ -164,9 +179,11 @@ fn json_is_encoded_deterministically_and_decoded_in_both_styles() {
 
 #[test]
 fn any_inside_any_is_limited() {
-    let schema = parse(Protobuf, "import \"google/protobuf/any.proto\"; message M { optional google.protobuf.Any a = 1; }");
+    let schema =
+        parse(Protobuf, "import \"google/protobuf/any.proto\"; message M { optional google.protobuf.Any a = 1; }");
     let nested = |depth: usize| {
-        let json = format!("{{{}\"a\":null{}}}", r#""a":{"@type":"type.googleapis.com/M","#.repeat(depth), "}".repeat(depth));
+        let json =
+            format!("{{{}\"a\":null{}}}", r#""a":{"@type":"type.googleapis.com/M","#.repeat(depth), "}".repeat(depth));
         decode(&schema, &encode(&schema, &json).unwrap(), JsonStyle::Plain)
     };
     assert_eq!(nested(1).unwrap(), r#"{"a":{"@type":"type.googleapis.com/M"}}"#);

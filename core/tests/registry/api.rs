@@ -58,14 +58,18 @@ fn levels_select_the_versions_and_the_directions() {
 fn deletion_takes_two_steps_and_spares_referenced_versions() {
     let mut it = Fixture::new(1);
     it.register(0, "item", &avro(&[]));
-    let list = json!({ "schema": r#"{"type":"array","items":"R"}"#, "references": [{ "name": "R", "subject": "item", "version": -1 }] });
+    let references = json!([{ "name": "R", "subject": "item", "version": -1 }]);
+    let list = json!({ "schema": r#"{"type":"array","items":"R"}"#, "references": references });
     assert_eq!(it.register(0, "list", &list), 2);
     assert_eq!(it.get(0, "/schemas/ids/2")["references"][0]["version"], 1);
     assert_eq!(it.get(0, "/subjects/item/versions/1/referencedby"), json!([2]));
     it.fails(0, "DELETE /subjects/item", &Null, 42206);
     it.fails(0, "DELETE /subjects/list?permanent=true", &Null, 40405);
     it.fails(0, "DELETE /subjects/list/versions/1?permanent=true", &Null, 40407);
-    assert_eq!((it.delete(0, "/subjects/list/versions/latest"), it.delete(0, "/subjects/item")), (json!(1), json!([1])));
+    assert_eq!(
+        (it.delete(0, "/subjects/list/versions/latest"), it.delete(0, "/subjects/item")),
+        (json!(1), json!([1]))
+    );
     it.fails(0, "DELETE /subjects/item", &Null, 40404);
     it.fails(0, "DELETE /subjects/item/versions/1", &Null, 40406);
     it.fails(0, "DELETE /subjects/item?permanent=true", &Null, 42206);
@@ -79,7 +83,8 @@ fn deletion_takes_two_steps_and_spares_referenced_versions() {
 #[test]
 fn ids_are_shared_by_subjects_but_not_by_contexts() {
     let mut it = Fixture::new(1);
-    let ids = [("a", "x"), ("b", "y"), ("c%2Fd", "x"), (":.test:e", "y")].map(|(name, field)| it.register(0, name, &avro(&[field])));
+    let ids = [("a", "x"), ("b", "y"), ("c%2Fd", "x"), (":.test:e", "y")]
+        .map(|(name, field)| it.register(0, name, &avro(&[field])));
     assert_eq!(ids, [1, 2, 1, 1]);
     assert_eq!(it.get(0, "/schemas/ids/1/subjects"), json!(["a", "c/d"]));
     assert_eq!(it.get(0, "/contexts"), json!([".", ".test"]));

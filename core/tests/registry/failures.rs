@@ -86,7 +86,8 @@ fn schema_under_an_old_spelling_of_its_key_stays_deleted() {
 
 #[test]
 fn replay_checks_no_rule_and_keeps_what_it_does_not_know() {
-    let broken = json!({ "id": 9, "schema": "{ not  Avro", "later": 1, "references": [{ "name": "n", "subject": "gone", "version": 1 }] });
+    let references = json!([{ "name": "n", "subject": "gone", "version": 1 }]);
+    let broken = json!({ "id": 9, "schema": "{ not  Avro", "later": 1, "references": references });
     let mut it = migrated(&[
         (&key("broken", 4), &broken.to_string()),
         (r#"{"keytype":"DELETE_SUBJECT","subject":"unknown","magic":0}"#, r#"{"subject":"unknown","version":3}"#),
@@ -99,7 +100,10 @@ fn replay_checks_no_rule_and_keeps_what_it_does_not_know() {
         (r#"{"keytype":"NOOP","magic":0}"#, ""),
     ]);
     assert_eq!(it.get(0, "/schemas/ids/9")["schema"], "{ not  Avro");
-    assert_eq!((it.get(0, "/subjects/s/versions"), it.get(0, "/config")), (json!([2]), json!({ "compatibilityLevel": "FULL" })));
+    assert_eq!(
+        (it.get(0, "/subjects/s/versions"), it.get(0, "/config")),
+        (json!([2]), json!({ "compatibilityLevel": "FULL" }))
+    );
     assert_eq!(it.processes[0].registry.status().skipped_records, 2);
     assert!(it.fails(0, "POST /subjects/broken/versions", &avro(&[]), 40901).contains("use the level NONE"));
     it.delete(0, "/subjects/broken");
@@ -110,13 +114,15 @@ fn replay_checks_no_rule_and_keeps_what_it_does_not_know() {
 
 #[test]
 fn schema_that_another_registry_printed_differently_is_found() {
-    let foreign = r#"{"fields": [{"default": 0, "name": "a", "type": {"type": "int"}}], "name": "R", "type": "record"}"#;
+    let foreign =
+        r#"{"fields": [{"default": 0, "name": "a", "type": {"type": "int"}}], "name": "R", "type": "record"}"#;
     let mut it = migrated(&[(&key("s", 1), &value("s", 1, 5, foreign))]);
     assert_eq!(it.register(0, "s", &avro(&["a"])), 5);
     assert_eq!(it.ok(0, "POST /subjects/s", &avro(&["a"]))["schema"], foreign);
     assert_eq!(it.records().len(), 1, "registering a known schema writes nothing");
 
-    let proto = |text: &str| json!({ "schemaType": "PROTOBUF", "schema": format!("syntax = \"proto3\"; package p; {text}") });
+    let proto =
+        |text: &str| json!({ "schemaType": "PROTOBUF", "schema": format!("syntax = \"proto3\"; package p; {text}") });
     let id = it.register(0, "p", &proto("message M { M b = 2; int32 a = 1; }"));
     assert_eq!(it.register(0, "p", &proto("message M { int32 a = 1 [json_name = \"a\"]; .p.M b = 2; }")), id);
 }

@@ -77,7 +77,7 @@ def test_avro(setup: Setup) -> None:
         fields = [{"name": "item", "type": "shop.Item"}, *added]
         return Schema(json.dumps({"type": "record", "name": "shop.Order", "fields": fields}), "AVRO", references)
 
-    order = {"item": {"sku": "ä"}}
+    order = {"item": {"sku": "größer"}}
     second = schema({"name": "count", "type": "long", "default": 1})
     setup.send("avro", AvroSerializer(setup.producers, schema()), order)
     in_header = {"schema.id.serializer": header_schema_id_serializer}

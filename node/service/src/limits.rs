@@ -55,7 +55,8 @@ pub const HEALTH_CONNECTIONS_MAX: usize = 64;
 #[cfg(not(madsim))]
 #[doc(hidden)]
 pub const CONSOLE_CONNECTIONS_MAX: usize = 256;
-/// The maximum number of connections to the Connect REST API, and to the schema registry. A low open file limit reduces it.
+/// The maximum number of connections to the Connect REST API, and to the schema registry. A low open file limit
+/// reduces it.
 #[doc(hidden)]
 pub const REST_CONNECTIONS_MAX: usize = 256;
 /// The capacity of a command's queues for network events and for lines of stdin.

@@ -106,7 +106,8 @@ impl<'a> Submission<'a> {
         let is_candidate = |version: &&Arc<Version>| {
             let stored = &version.content;
             stored.type_name == self.content.type_name
-                && (effective.matches(stored.metadata.as_ref()) || !is_configured && given.matches(stored.metadata.as_ref()))
+                && (effective.matches(stored.metadata.as_ref())
+                    || !is_configured && given.matches(stored.metadata.as_ref()))
                 && (self.content.rule_set.is_none() || self.content.rule_set == stored.rule_set)
                 // Some clients list the well-known Protobuf files as references, and others do not.
                 && (own_references == sorted(&stored.references) || self.is_without_imports(&stored.references))

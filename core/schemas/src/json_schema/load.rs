@@ -165,7 +165,7 @@ impl<'a> Loader<'_, 'a> {
             Some(Target::Metaschema) => Ok(Shape::Metaschema),
             None if reference.starts_with('#') => Err(invalid(format!("$ref {} has no target", excerpt(reference)))),
             None => Err(invalid(format!(
-                "$ref {} is not among the references, and nothing is fetched: register that schema, and add a reference",
+                "$ref {} is not among the references, and nothing is fetched: register it, and add a reference",
                 excerpt(reference)
             ))),
         }

@@ -1,4 +1,4 @@
-//! Compares two `.proto` files by the rules of Confluent's registry. Messages are matched by name, and fields by number.
+//! Compares two `.proto` files by the rules of Confluent's registry. Messages are matched by name, fields by number.
 
 use std::collections::{BTreeMap, BTreeSet};
 

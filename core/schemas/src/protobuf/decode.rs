@@ -1,7 +1,8 @@
 //! Converts the messages of `prost-reflect` to values and to JSON. Its maps have a random order, so they are sorted.
 
 use prost_reflect::{
-    DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage as _, SerializeOptions, Value as Field,
+    DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage as _, SerializeOptions,
+    Value as Field,
 };
 
 use crate::error::{ValueError, excerpt};

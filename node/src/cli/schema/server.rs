@@ -140,8 +140,8 @@ impl Bound {
                     .to_owned()
             }
             (true, HttpAuth::Unset | HttpAuth::None) if !is_local && self.config.tls.is_none() => format!(
-                "other machines would send Kafka passwords to the schema registry on {address} in plain text: configure \
-                 HTTPS, or pass `--http-auth kafka` behind a TLS proxy"
+                "other machines would send Kafka passwords to the schema registry on {address} in plain text: \
+                 configure HTTPS, or pass `--http-auth kafka` behind a TLS proxy"
             ),
             (false, HttpAuth::Kafka) => "--http-auth kafka needs brokers with SCRAM or PLAIN".to_owned(),
             (false, HttpAuth::Unset) if !needs_certificate && self.has_own_identity() => format!(
@@ -150,8 +150,8 @@ impl Bound {
                 self.flag
             ),
             (false, HttpAuth::Unset) if !needs_certificate && !is_local => format!(
-                "other machines can reach the schema registry on {address}: pass --http-auth FILE, or `--http-auth none` \
-                 to let anyone change schemas"
+                "other machines can reach the schema registry on {address}: pass --http-auth FILE, or \
+                 `--http-auth none` to let anyone change schemas"
             ),
             _ => return Ok(()),
         };
