@@ -14,6 +14,7 @@ mod moves;
 mod producers;
 mod protocol;
 mod raft_groups;
+mod registry;
 mod released;
 mod replicas;
 mod responses;

@@ -80,9 +80,9 @@ pub use api::{
     TransactionFilter, TransactionListing, TransactionProtocol,
 };
 pub use api::{Candidate, Election, Moves, PartitionMove, PartitionOperation, PartitionResult, Reassignment};
+pub use api::{NodeDescription, NodeOperation};
 
 #[doc(hidden)]
-pub use api::{NodeDescription, NodeOperation};
 pub use api::{OffsetSpec as Position, OffsetToCommit as Done, RetriableError as Trouble};
 pub use application::Kafka;
 pub use assignors::{Subscription, decode_assignment};

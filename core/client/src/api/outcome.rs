@@ -76,11 +76,6 @@ pub enum Outcome {
         /// The partitions, in no particular order.
         partitions: Vec<PartitionSize>,
     },
-    /// The damaged replicas of a broker.
-    Damage {
-        /// The replicas, in no particular order.
-        replicas: Vec<DamagedReplica>,
-    },
     /// The cluster metadata.
     Cluster {
         /// The cluster id, if the broker reported one.
@@ -183,8 +178,6 @@ pub enum Outcome {
     TransactionAborted,
     /// The isolation level was set.
     IsolationLevelSet,
-    /// The unsent records for a topic have failed.
-    RecordsDiscarded,
     /// The state of the consumer.
     Consumer {
         /// The membership under which the latest records were polled, or `None` if no poll has returned records since
@@ -232,15 +225,6 @@ pub enum Outcome {
         /// The ACLs, sorted.
         acls: Vec<Acl>,
     },
-    /// The members of the cluster.
-    Nodes {
-        /// The members, sorted by id.
-        nodes: Vec<super::NodeDescription>,
-        /// The number of voters that the controller should have, given enough members.
-        wanted_voters: usize,
-    },
-    /// A change of a member was made, or has started.
-    NodeChanged,
     /// The SCRAM users.
     Users {
         /// The iteration count of each credential, by user name and mechanism.
@@ -276,4 +260,20 @@ pub enum Outcome {
         /// The values of those that are set, by name.
         values: BTreeMap<String, String>,
     },
+    /// The damaged replicas of a broker.
+    Damage {
+        /// The replicas, in no particular order.
+        replicas: Vec<DamagedReplica>,
+    },
+    /// The unsent records for a topic have failed.
+    RecordsDiscarded,
+    /// The members of the cluster.
+    Nodes {
+        /// The members, sorted by id.
+        nodes: Vec<super::NodeDescription>,
+        /// The number of voters that the controller should have, given enough members.
+        wanted_voters: usize,
+    },
+    /// A change of a member was made, or has started.
+    NodeChanged,
 }

@@ -139,6 +139,7 @@ calls! {
     describe_users = DescribeUsers -> BTreeMap<String, BTreeMap<ScramMechanism, u32>>;
     describe_quotas = DescribeQuotas(entity: QuotaEntity) -> Vec<Quotas>;
     describe_cluster_rights = DescribeClusterRights -> BTreeSet<AclOperation>;
+    describe_topic_rights = DescribeTopicRights(topic: String) -> BTreeSet<AclOperation>;
 }
 
 calls! {
