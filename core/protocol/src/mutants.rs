@@ -505,6 +505,14 @@ pub enum Mutant {
     ReplicaIdIgnored,
     /// A broker acknowledges a marker for a partition that has moved away from it.
     MarkerDroppedAfterMove,
+    /// A schema registry responds with 404 without first reading its topic to the end.
+    RegistryMissNotCaughtUp,
+    /// A schema registry assigns the id of a deleted schema again.
+    SchemaIdReused,
+    /// A converter treats an unreachable schema registry as a bad record.
+    RegistryOutageSkipsRecord,
+    /// The REST proxy serves a consumer instance to a user who did not create it.
+    ProxyServesOtherUser,
 }
 
 /// Selects the planted bug, if any.

@@ -130,11 +130,6 @@ pub enum Operation {
         /// The broker id.
         broker: i32,
     },
-    /// Lists the replicas on a broker that are known to be damaged. Returns [`Outcome::Damage`].
-    DescribeDamage {
-        /// The broker id.
-        broker: i32,
-    },
     /// Describes the brokers and topics. Returns [`Outcome::Cluster`].
     ///
     /// A missing topic is listed with an error code. If `allow_auto_topic_creation` is set, the request may create it.
@@ -254,14 +249,6 @@ pub enum Operation {
         /// The new level.
         level: IsolationLevel,
     },
-    /// Fails the records for a topic that have not been sent yet with `INVALID_TOPIC_EXCEPTION`, because the topic can
-    /// never be created. Returns [`Outcome::RecordsDiscarded`] in the same step.
-    DiscardRecords {
-        /// The topic name.
-        topic: String,
-        /// The reason, for the failures of the records.
-        reason: String,
-    },
     /// Reads the consumer's group metadata and last stable offsets. Returns [`Outcome::Consumer`] in the same step.
     DescribeConsumer,
     /// Like [`Operation::ListOffsets`], but at the given isolation level instead of the client's.
@@ -354,8 +341,6 @@ pub enum Operation {
     },
     /// Reads or changes ACLs, SCRAM users or quotas.
     Security(Box<SecurityOperation>),
-    /// Describes or changes the members of the cluster.
-    Nodes(super::NodeOperation),
     /// Like [`Operation::GroupPositions`], with the metadata of each offset. Returns [`Outcome::GroupOffsets`].
     ListGroupOffsets {
         /// The group id.
@@ -370,4 +355,19 @@ pub enum Operation {
     },
     /// Moves replicas or elects leaders.
     Partitions(Box<super::PartitionOperation>),
+    /// Lists the replicas on a broker that are known to be damaged. Returns [`Outcome::Damage`].
+    DescribeDamage {
+        /// The broker id.
+        broker: i32,
+    },
+    /// Fails the records for a topic that have not been sent yet with `INVALID_TOPIC_EXCEPTION`, because the topic can
+    /// never be created. Returns [`Outcome::RecordsDiscarded`] in the same step.
+    DiscardRecords {
+        /// The topic name.
+        topic: String,
+        /// The reason, for the failures of the records.
+        reason: String,
+    },
+    /// Describes or changes the members of the cluster.
+    Nodes(super::NodeOperation),
 }

@@ -650,6 +650,22 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
         "marker-dropped-after-move",
         "a broker acknowledges a marker for a partition that has moved away from it",
     ),
+    (
+        Mutant::RegistryMissNotCaughtUp,
+        "registry-miss-not-caught-up",
+        "a schema registry responds with 404 without first reading its topic to the end",
+    ),
+    (Mutant::SchemaIdReused, "schema-id-reused", "a schema registry assigns the id of a deleted schema again"),
+    (
+        Mutant::RegistryOutageSkipsRecord,
+        "registry-outage-skips-record",
+        "a converter treats an unreachable schema registry as a bad record",
+    ),
+    (
+        Mutant::ProxyServesOtherUser,
+        "proxy-serves-other-user",
+        "the REST proxy serves a consumer instance to a user who did not create it",
+    ),
 ];
 
 /// A harmless change in behaviour. A test that fails because of it has a false positive.
