@@ -158,6 +158,7 @@ pub(super) fn required(request: &Request, topics: &Topics, auto_create: bool) ->
         | Api::DescribeLogDirs(_)
         | Api::DescribeQuorum(_)
         | Api::DescribeUserScramCredentials(_)
+        | Api::DescribeMoves(_)
         | Api::ListPartitionReassignments(_) => whole(cluster(Describe)),
         Api::DescribeClientQuotas(_) => whole(cluster(DescribeConfigs)),
         Api::AlterClientQuotas(_) => whole(cluster(AlterConfigs)),
@@ -167,6 +168,9 @@ pub(super) fn required(request: &Request, topics: &Topics, auto_create: bool) ->
         | Api::AlterPartitionReassignments(_)
         | Api::ElectLeaders(_)
         | Api::UpdateFeatures(_)
+        | Api::AlterReplicaLogDirs(_)
+        | Api::UnregisterBroker(_)
+        | Api::RemoveRaftVoter(_)
         | Api::AddRaftVoter(_) => whole(cluster(Alter)),
         Api::ApiVersions(_)
         | Api::ApiVersionsUnsupported

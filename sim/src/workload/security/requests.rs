@@ -270,6 +270,17 @@ fn body(api: ApiKey, version: i16, on: &Targets, rng: &mut Rng) -> Option<Reques
             AddRaftVoterRequest { timeout_ms, voter_id, voter_directory_id: TopicId([7; 16]), ..Default::default() }
                 .into()
         }
+        ApiKey::RemoveRaftVoter => {
+            let voter_id = if on.is_harmless { -1 } else { 1 };
+            RemoveRaftVoterRequest { cluster_id: None, voter_id, voter_directory_id: TopicId([7; 16]) }.into()
+        }
+        ApiKey::UnregisterBroker => {
+            build::<UnregisterBrokerRequest>(|it| it.broker_id = if on.is_harmless { -1 } else { 1 }).into()
+        }
+        ApiKey::AlterReplicaLogDirs => {
+            let topics = on.topics(|name, _| AlterReplicaLogDirTopic { name, partitions: vec![0] });
+            AlterReplicaLogDirsRequest { dirs: vec![AlterReplicaLogDir { path: UNKNOWN.to_owned(), topics }] }.into()
+        }
 
         ApiKey::DescribeAcls => changes::describe_acls(),
         ApiKey::CreateAcls if on.is_harmless => {
