@@ -60,7 +60,8 @@ impl ConsumerGroups {
         for group in response.groups.iter().filter(|group| group.error_code == 0) {
             let Some(known) = self.groups.get(&group.group_id) else { continue };
             for topic in &group.topics {
-                for one in &topic.partitions {
+                // A partition with an error reports no offset, and a consumer does not reset its position for it.
+                for one in topic.partitions.iter().filter(|one| one.error_code == 0) {
                     let Some(target) = partitions(Topic::of(&topic.name, topic.topic_id), one.partition_index) else {
                         continue;
                     };

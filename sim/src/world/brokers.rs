@@ -567,6 +567,12 @@ impl World {
                 let incarnation = self.end_process(broker_index, true);
                 self.queue.push(self.now + down, SimEvent::Boot { broker_index, incarnation });
             }
+            // A file was damaged between two reads of one start. The supervisor restarts the broker, which then treats
+            // the file like any other damage.
+            (Halt::DiskFailed(why), None) if host.corrupted && why.contains("while the broker was starting") => {
+                let incarnation = self.end_process(broker_index, false);
+                self.queue.push(self.now + SECOND, SimEvent::Restart { broker_index, incarnation });
+            }
             (Halt::Corrupt(_), _) if self.hosts[broker_index as usize].corrupted => {
                 let incarnation = self.end_process(broker_index, false);
                 self.retire_or_replace_disk(broker_index, incarnation);
