@@ -271,15 +271,16 @@ fn body(api: ApiKey, version: i16, on: &Targets, rng: &mut Rng) -> Option<Reques
                 .into()
         }
         ApiKey::RemoveRaftVoter => {
-            let voter_id = if on.is_harmless { -1 } else { 1 };
-            RemoveRaftVoterRequest { cluster_id: None, voter_id, voter_directory_id: TopicId([7; 16]) }.into()
+            build::<RemoveRaftVoterRequest>(|it| it.voter_id = if on.is_harmless { -1 } else { 1 }).into()
         }
         ApiKey::UnregisterBroker => {
             build::<UnregisterBrokerRequest>(|it| it.broker_id = if on.is_harmless { -1 } else { 1 }).into()
         }
         ApiKey::AlterReplicaLogDirs => {
-            let topics = on.topics(|name, _| AlterReplicaLogDirTopic { name, partitions: vec![0] });
-            AlterReplicaLogDirsRequest { dirs: vec![AlterReplicaLogDir { path: UNKNOWN.to_owned(), topics }] }.into()
+            let topics =
+                on.topics(|name, _| build::<AlterReplicaLogDirTopic>(|it| (it.name, it.partitions) = (name, vec![0])));
+            let directory = build::<AlterReplicaLogDir>(|it| it.topics = topics);
+            build::<AlterReplicaLogDirsRequest>(|it| it.dirs.push(directory)).into()
         }
 
         ApiKey::DescribeAcls => changes::describe_acls(),
