@@ -5,12 +5,14 @@
 //! - [`can_read`] and [`Level`] decide whether a schema may follow another.
 //! - [`references`] collects the schemas that a schema depends on.
 //! - [`wire`] reads and writes the schema id of a record.
+//! - [`client`] is the cache and the requests of a registry's client.
 //!
 //! Equal input gives equal output. Time, memory and stack depth are bounded by [`limits`], whatever the input.
 //!
 //! This crate is a part of the `tidelog` crate. Only the items that `tidelog` re-exports are stable.
 
 pub mod avro;
+pub mod client;
 mod compatibility;
 mod difference;
 mod error;

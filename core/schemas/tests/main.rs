@@ -1,6 +1,7 @@
 //! Tests of parsing, printing, compatibility and the codecs.
 
 mod avro;
+mod client;
 mod framing;
 mod json_schema;
 mod properties;

@@ -36,4 +36,6 @@ pub mod log_levels;
 #[cfg(not(madsim))]
 pub mod record_json;
 #[cfg(not(madsim))]
+pub mod registry_client;
+#[cfg(not(madsim))]
 pub mod web;

@@ -53,9 +53,14 @@ impl UreqClient {
 
     /// Sends a request and reads the whole response.
     pub fn call(&self, request: &Request, bypass_proxy: bool) -> Result<Response, String> {
+        self.call_within(request, bypass_proxy, RESPONSE_BYTES_MAX)
+    }
+
+    /// Like [`Self::call`], but fails if the body has more than `bytes_max` bytes.
+    pub fn call_within(&self, request: &Request, bypass_proxy: bool, bytes_max: u64) -> Result<Response, String> {
         self.exchange(request, bypass_proxy, |mut response| {
             let pause = retry_after(response.headers(), SystemTime::now()).map(|it| Duration::from_secs(it.as_secs()));
-            let body = response.body_mut().with_config().limit(RESPONSE_BYTES_MAX).read_to_vec()?;
+            let body = response.body_mut().with_config().limit(bytes_max).read_to_vec()?;
             Ok(Response { code: response.status().as_u16(), pause, body: body.into() })
         })
     }

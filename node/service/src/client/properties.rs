@@ -93,6 +93,7 @@ impl ClientProperties {
         for (key, _) in settings.clone().filter(is_setting) {
             match nearest(key, &known) {
                 _ if Self::is_known(key.strip_prefix(REST_PREFIX).unwrap_or(key)) => {}
+                _ if is_for_registry(key) => {}
                 Some(other) => warn!("{}: {key} is unknown and will be ignored; did you mean {other}?", file.display()),
                 None => unused.push(key),
             }
@@ -182,6 +183,12 @@ impl ClientProperties {
     pub fn load_rest_tls(&self) -> Result<Option<ClientTls>, String> {
         self.scoped(REST_PREFIX).load_tls()
     }
+}
+
+/// Returns whether the client of a schema registry reads this setting.
+fn is_for_registry(key: &str) -> bool {
+    let name = key.strip_prefix("schema.registry.").unwrap_or(key);
+    matches!(name, "basic.auth.user.info" | "bearer.auth.token") || tls::is_setting(name)
 }
 
 fn canonical(key: &str) -> &str {

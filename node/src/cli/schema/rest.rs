@@ -3,18 +3,13 @@
 use std::path::Path;
 
 use serde_json::Value as Json;
-use tidelog_core::connect::builtin::{HttpClient as _, Request, Secret};
-use tidelog_core::connect::encoded;
 use tidelog_core::time::Duration;
-use tidelog_registry::CONTENT_TYPE;
+use tidelog_schemas::client::encoded;
+use tidelog_service::registry_client::RegistryHttp;
 
 use crate::cli::client::read_command_config;
-use crate::web::{UreqClient, json_endpoint};
 
 pub(super) const DEFAULT_URL: &str = "http://127.0.0.1:8081";
-/// The prefix of the TLS settings that apply to the registry and not to the brokers, as in Confluent's clients.
-const TLS_PREFIX: &str = "schema.registry.";
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(100);
 
 pub(super) fn subject_path(subject: &str, suffix: &str) -> String {
@@ -24,29 +19,19 @@ pub(super) fn subject_path(subject: &str, suffix: &str) -> String {
 pub(super) struct RegistryClient {
     /// Without credentials.
     pub(super) url: String,
-    headers: Vec<(String, Secret)>,
-    http: UreqClient,
+    http: RegistryHttp,
 }
 
 impl RegistryClient {
     pub(super) fn new(url: &str, command_config: Option<&Path>) -> Result<Self, String> {
-        let tls = match command_config.filter(|_| url.starts_with("https://")) {
-            Some(file) => {
-                let properties = read_command_config(file)?.scoped(TLS_PREFIX);
-                properties.load_tls().map_err(|why| format!("{}: {why}", file.display()))?
-            }
-            None => None,
-        };
-        let (url, mut headers) = json_endpoint(url);
-        headers.retain(|(name, _)| name != "Content-Type");
-        headers.push(("Content-Type".to_owned(), Secret(CONTENT_TYPE.to_owned())));
-        Ok(Self { url, headers, http: UreqClient::with_optional_tls(tls, CONNECT_TIMEOUT, RESPONSE_TIMEOUT) })
+        let properties = command_config.map(read_command_config).transpose()?.unwrap_or_default();
+        let http = RegistryHttp::new(url, &properties, RESPONSE_TIMEOUT).map_err(|error| error.to_string())?;
+        Ok(Self { url: http.urls(), http })
     }
 
     fn send(&mut self, method: &'static str, path: &str, body: Option<&Json>) -> Result<(u16, Json), String> {
-        let body = body.map(Json::to_string).unwrap_or_default().into();
-        let request = Request { method, url: format!("{}{path}", self.url), headers: self.headers.clone(), body };
-        let response = self.http.ask(&request).map_err(|why| {
+        let body = body.map(Json::to_string).unwrap_or_default();
+        let response = self.http.exchange(method, path, body, None).map_err(|why| {
             let cause = why.to_lowercase();
             if cause.contains("certificate") {
                 format!("{why}; --command-config takes ssl.truststore.location and ssl.keystore.location")
@@ -57,9 +42,9 @@ impl RegistryClient {
             }
         })?;
         let parsed = serde_json::from_slice(&response.body).map_err(|_| {
-            format!("{} returned HTTP {} without JSON: pass the URL of a schema registry", self.url, response.code)
+            format!("{} returned HTTP {} without JSON: pass the URL of a schema registry", self.url, response.status)
         })?;
-        Ok((response.code, parsed))
+        Ok((response.status, parsed))
     }
 
     /// Sends a request and returns the JSON body. A failure becomes the error "could not `action`".

@@ -1,0 +1,93 @@
+//! The client of a registry, against scripted responses.
+
+use serde_json::{Value as Json, json};
+use tidelog_schemas::client::{Client, Framed, Miss, Outage, Query, Request, Response, Submission};
+use tidelog_schemas::wire::SchemaId;
+use tidelog_schemas::{JsonStyle, SchemaType};
+
+fn request_of<T: std::fmt::Debug>(result: Result<T, Miss>) -> Request {
+    match result {
+        Err(Miss::Send(request)) => request,
+        other => panic!("expected a request: {other:?}"),
+    }
+}
+
+fn respond(client: &mut Client, request: &Request, status: u16, body: &Json) -> Result<(), Outage> {
+    client.receive(request, Ok(Response { status, body: body.to_string().into_bytes() }), 0)
+}
+
+fn by_id(id: i32) -> Query {
+    Query::by_id(SchemaId::Id(id), "")
+}
+
+#[test]
+fn record_is_decoded_after_its_schema_and_references_are_fetched_from_their_context() {
+    let mut client = Client::default();
+    let framed = Framed { subject: ":.eu:a/b", data: &[6], header: Some(&[0, 0, 0, 0, 7]) };
+    let request = request_of(client.decode(framed, 0));
+    assert_eq!((request.method(), request.path().as_str()), ("GET", "/schemas/ids/7?subject=%3A.eu%3Aa%2Fb"));
+    let outer = r#"{"type":"record","name":"Outer","fields":[{"name":"inner","type":"Inner"}]}"#;
+    let references = json!([{ "name": "Inner", "subject": "inner", "version": 2 }]);
+    respond(&mut client, &request, 200, &json!({ "schema": outer, "references": references })).unwrap();
+
+    let request = request_of(client.decode(framed, 0));
+    assert_eq!(request.path(), "/subjects/%3A.eu%3Ainner/versions/2?deleted=true");
+    let inner = r#"{"type":"record","name":"Inner","fields":[{"name":"n","type":"int"}]}"#;
+    respond(&mut client, &request, 200, &json!({ "schema": inner, "id": 3, "version": 2 })).unwrap();
+
+    let (registered, value) = client.decode_json(framed, JsonStyle::Plain, u64::MAX).unwrap();
+    assert_eq!(value.to_string(), r#"{"inner":{"n":3}}"#);
+    assert_eq!(registered.encode_json(None, &value).unwrap(), [0, 0, 0, 0, 7, 6]);
+}
+
+#[test]
+fn registration_is_sent_once() {
+    let mut client = Client::default();
+    let query = Query::Register(Submission::new("t-value", SchemaType::Json, "{}"));
+    let request = request_of(client.get(&query, 0));
+    assert_eq!((request.method(), request.path().as_str()), ("POST", "/subjects/t-value/versions?normalize=false"));
+    assert_eq!(request.body(), r#"{"schema":"{}","schemaType":"JSON"}"#);
+    respond(&mut client, &request, 200, &json!({ "id": 9 })).unwrap();
+    assert_eq!(client.get(&query, u64::MAX).unwrap().id, SchemaId::Id(9));
+}
+
+#[test]
+fn only_a_verdict_of_the_registry_is_a_refusal() {
+    let mut client = Client::default();
+    let request = request_of(client.get(&by_id(1), 0));
+    let error = |code: i32| json!({ "error_code": code, "message": "No" });
+    let outages = [401, 403, 408, 429, 500, 503, 404].map(|status| (status, error(status.into())));
+    let foreign = [200, 302, 400, 404].map(|status| (status, json!("<html>")));
+    for (status, body) in outages.into_iter().chain(foreign) {
+        assert_eq!(respond(&mut client, &request, status, &body).unwrap_err().status, Some(status));
+        assert_eq!(request_of(client.get(&by_id(1), 0)), request);
+    }
+    assert_eq!(client.receive(&request, Err("refused".to_owned()), 0).unwrap_err().status, None);
+
+    respond(&mut client, &request, 404, &error(40403)).unwrap();
+    let Err(Miss::Refused(refusal)) = client.get(&by_id(1), 1_000) else { panic!("expected a refusal") };
+    assert_eq!(refusal.message, "cannot get the schema with id 1: No (error code 40403)");
+    assert_eq!(request_of(client.get(&by_id(1), 1_001)), request);
+}
+
+#[test]
+fn latest_version_expires() {
+    let mut client = Client::default();
+    let query = Query::latest("s");
+    let request = request_of(client.get(&query, 0));
+    respond(&mut client, &request, 200, &json!({ "schema": "\"int\"", "id": 4, "version": 3 })).unwrap();
+    assert_eq!(client.get(&query, 60_000).unwrap().version, Some(3));
+    assert_eq!(request_of(client.get(&query, 60_001)), request);
+}
+
+#[test]
+fn least_recently_used_schema_is_evicted() {
+    let mut client = Client::default();
+    for id in 0..=4_000 {
+        let request = request_of(client.get(&by_id(id), 0));
+        respond(&mut client, &request, 200, &json!({ "schema": "\"int\"" })).unwrap();
+        client.get(&by_id(0), 0).unwrap();
+    }
+    request_of(client.get(&by_id(1), 0));
+    client.get(&by_id(2), 0).unwrap();
+}

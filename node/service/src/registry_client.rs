@@ -1,0 +1,189 @@
+//! The blocking host of the schema registry client ([`tidelog_schemas::client`]).
+//!
+//! [`RegistryHttp`] only sends requests, for hosts whose state machine owns the cache. [`RegistryClient`] has a cache of
+//! its own, for commands and for threads that may block.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Instant;
+
+use percent_encoding::percent_decode_str;
+use tidelog_connect::builtin::{Request as HttpRequest, Secret};
+use tidelog_protocol::time::Duration;
+use tidelog_schemas::client::{
+    CONTENT_TYPE, Client, Expiry, Framed, Miss, Outage, Query, RESPONSE_BYTES_MAX, Refusal, Registered, Request,
+    Response,
+};
+use tidelog_schemas::{JsonStyle, Value, ValueError};
+use tidelog_spi::json::base64;
+
+use crate::client::ClientProperties;
+use crate::web::UreqClient;
+
+/// The prefix of the settings that apply to the registry and not to the brokers, as in Confluent's clients.
+pub const PREFIX: &str = "schema.registry.";
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longer than a registry waits for its brokers.
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// The reason that the settings for a registry cannot be used. It contains no secret.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SettingsError {
+    #[error("the schema registry's URL is invalid: use http://HOST:PORT or https://HOST:PORT, separated by commas")]
+    Url,
+    #[error("{0}")]
+    Tls(String),
+}
+
+#[derive(Debug)]
+struct Server {
+    /// Without credentials and without a final slash.
+    url: String,
+    authorization: Option<Secret>,
+}
+
+/// The connections to the servers of one registry. Threads may share it.
+#[derive(Debug)]
+pub struct RegistryHttp {
+    servers: Vec<Server>,
+    /// The server that has last responded.
+    current: AtomicUsize,
+    http: UreqClient,
+}
+
+/// Returns the `Authorization` header for `USER:PASSWORD`.
+pub fn basic_authorization(user_info: &[u8]) -> Secret {
+    Secret(format!("Basic {}", base64(user_info)))
+}
+
+impl RegistryHttp {
+    /// `urls` are separated by commas, and each may have `USER:PASSWORD@` before its host. `properties` may have
+    /// `basic.auth.user.info`, `bearer.auth.token` and `ssl.*`, each with or without [`PREFIX`].
+    pub fn new(urls: &str, properties: &ClientProperties, response_timeout: Duration) -> Result<Self, SettingsError> {
+        let properties = properties.scoped(PREFIX);
+        let basic = properties.get("basic.auth.user.info").map(|it| basic_authorization(it.as_bytes()));
+        let login = basic.or_else(|| Some(Secret(format!("Bearer {}", properties.get("bearer.auth.token")?))));
+        let mut servers = Vec::new();
+        for url in urls.split(',').map(str::trim).filter(|url| !url.is_empty()) {
+            let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
+            let scheme = scheme.to_ascii_lowercase();
+            let (user_info, host) = rest.rsplit_once('@').map_or((None, rest), |(user, host)| (Some(user), host));
+            let host = host.trim_end_matches('/');
+            if !matches!(scheme.as_str(), "http" | "https") || host.is_empty() || host.contains(char::is_whitespace) {
+                return Err(SettingsError::Url);
+            }
+            let own = user_info.map(|it| basic_authorization(&percent_decode_str(it).collect::<Vec<u8>>()));
+            servers.push(Server { url: format!("{scheme}://{host}"), authorization: own.or_else(|| login.clone()) });
+        }
+        if servers.is_empty() {
+            return Err(SettingsError::Url);
+        }
+        let needs_tls = servers.iter().any(|server| server.url.starts_with("https://"));
+        let tls = if needs_tls { properties.load_tls().map_err(SettingsError::Tls)? } else { None };
+        let http = UreqClient::with_optional_tls(tls, CONNECT_TIMEOUT, response_timeout);
+        Ok(Self { servers, current: AtomicUsize::new(0), http })
+    }
+
+    /// Returns the URLs without their credentials.
+    pub fn urls(&self) -> String {
+        self.servers.iter().map(|server| server.url.as_str()).collect::<Vec<_>>().join(",")
+    }
+
+    /// Sends a request of the client. Pass the result to [`Client::receive`].
+    pub fn send(&self, request: &Request) -> Result<Response, String> {
+        self.send_as(request, None)
+    }
+
+    /// Like [`Self::send`], with this `Authorization` header in place of the configured login.
+    pub fn send_as(&self, request: &Request, authorization: Option<&Secret>) -> Result<Response, String> {
+        self.exchange(request.method(), &request.path(), request.body(), authorization)
+    }
+
+    /// Sends any request of the REST API. It goes to the next server if one is unreachable or responds with 5xx, 408 or
+    /// 429, and the last result is returned. An error names the server, but no secret.
+    pub fn exchange(
+        &self,
+        method: &'static str,
+        path: &str,
+        body: String,
+        authorization: Option<&Secret>,
+    ) -> Result<Response, String> {
+        let mut request = HttpRequest { method, url: String::new(), headers: Vec::new(), body: body.into() };
+        let first = self.current.load(Ordering::Relaxed);
+        let mut result = Err(String::new());
+        for index in (first..self.servers.len()).chain(0..first) {
+            let server = &self.servers[index];
+            request.url = format!("{}{path}", server.url);
+            request.headers = vec![("Content-Type".to_owned(), Secret(CONTENT_TYPE.to_owned()))];
+            let login = authorization.or(server.authorization.as_ref());
+            request.headers.extend(login.map(|login| ("Authorization".to_owned(), login.clone())));
+            let received = self.http.call_within(&request, false, RESPONSE_BYTES_MAX as u64);
+            result = received.map(|response| Response { status: response.code, body: response.body.into() });
+            if result.as_ref().is_ok_and(|response| !matches!(response.status, 408 | 429 | 500..)) {
+                self.current.store(index, Ordering::Relaxed);
+                break;
+            }
+        }
+        result
+    }
+}
+
+/// The reason that a [`RegistryClient`] has no result.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum RegistryError {
+    /// The registry has given no verdict. A later call may succeed.
+    #[error(transparent)]
+    Outage(#[from] Outage),
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// The record has no schema id, or does not match its schema.
+    #[error(transparent)]
+    Invalid(#[from] ValueError),
+}
+
+/// A client whose calls block until the registry has responded. It does not retry after an outage.
+#[derive(Debug)]
+pub struct RegistryClient {
+    http: Arc<RegistryHttp>,
+    client: Client,
+    created: Instant,
+}
+
+impl RegistryClient {
+    pub fn new(http: impl Into<Arc<RegistryHttp>>, expiry: Expiry) -> Self {
+        Self { http: http.into(), client: Client::new(expiry), created: Instant::now() }
+    }
+
+    pub fn http(&self) -> &Arc<RegistryHttp> {
+        &self.http
+    }
+
+    /// Returns the schema that answers a query.
+    pub fn get(&mut self, query: &Query) -> Result<Arc<Registered>, RegistryError> {
+        self.run(|client, now_ms| client.get(query, now_ms))
+    }
+
+    /// Decodes a key or value to a value that prints as JSON.
+    pub fn decode_json(
+        &mut self,
+        framed: Framed<'_>,
+        style: JsonStyle,
+    ) -> Result<(Arc<Registered>, Value), RegistryError> {
+        self.run(|client, now_ms| client.decode_json(framed, style, now_ms))
+    }
+
+    /// Repeats a call of the client until it needs no more requests.
+    pub fn run<T>(&mut self, mut call: impl FnMut(&mut Client, u64) -> Result<T, Miss>) -> Result<T, RegistryError> {
+        let elapsed_ms = || u64::try_from(self.created.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let started_ms = elapsed_ms();
+        loop {
+            match call(&mut self.client, started_ms) {
+                Ok(result) => return Ok(result),
+                Err(Miss::Send(request)) => self.client.receive(&request, self.http.send(&request), elapsed_ms())?,
+                Err(Miss::Refused(refusal)) => return Err(refusal.into()),
+                Err(Miss::Invalid(error)) => return Err(error.into()),
+            }
+        }
+    }
+}
