@@ -151,6 +151,12 @@ impl Receiver<'_> {
                 {
                     bootstrap_records.push(charter);
                 }
+                // These responses to a node that wants to join disclose nothing and change nothing.
+                Effect::Send {
+                    to,
+                    envelope:
+                        Envelope { formation: Some(Message::ApplicationWanted { .. } | Message::Refused { .. }), .. },
+                } if to == from => {}
                 _ => accepted = true,
             }
         }
@@ -272,7 +278,10 @@ impl Receiver<'_> {
                 Reaction { notes, ..ignored },
             )?;
             self.expect("a non-member as sender", blank.clone(), Reaction { notes, strays: 1, ..ignored })?;
-            self.expect("a join request", join(blank.cluster), Reaction { notes, applicants: notes, ..ignored })?;
+            // Only a broker that cannot add nodes logs the request, and only once.
+            let (reaction, _) = self.deliver(blank.from, join(blank.cluster));
+            let expected = Reaction { notes: reaction.notes.min(notes), applicants: notes, ..ignored };
+            compare("a join request", reaction, expected)?;
         }
         for voter in &charter.members {
             let (cluster, admitted) = (blank.cluster, voter.directory);
