@@ -1,0 +1,230 @@
+//! Serves a produce request: checks the topic, finds the schemas, encodes all records, and only then sends them.
+
+mod batch;
+mod results;
+mod topics;
+
+use std::task::{Poll, ready};
+
+use tidelog_client::call::{Output as _, Produced};
+use tidelog_client::{Operation, Record};
+use tidelog_schemas::Value;
+
+pub(crate) use self::batch::Batch;
+use self::batch::{Api, Data, Draft};
+pub(crate) use self::topics::Clients;
+use self::topics::{Check, Need};
+use crate::context::Context;
+use crate::kafka::{Kafka, Slot};
+use crate::metadata::{check_cluster_id, partition_not_found};
+use crate::response::{Error, Response, code};
+use crate::schemas::{Resolved, Search, Source};
+use crate::settings::BODY_BYTES_MAX;
+
+/// Defaults can make encoded records larger than their JSON.
+const ENCODED_BYTES_MAX: usize = 2 * BODY_BYTES_MAX;
+
+#[derive(Debug)]
+enum Stage {
+    Topic(Box<Check>),
+    Schemas(Search),
+    Records(Slot),
+}
+
+#[derive(Debug)]
+pub(crate) struct Produce {
+    batch: Batch,
+    /// What the request counts towards the limits on buffers.
+    pub(crate) memory: usize,
+    stage: Stage,
+    /// The results for the first schemas of the batch, and for the first of its valid records.
+    schemas: Vec<Result<Resolved, Error>>,
+    produced: Vec<Result<Produced, Error>>,
+    /// The number of records, valid or not, that have been passed to the client.
+    sent: usize,
+}
+
+impl Produce {
+    pub(crate) fn new(batch: Batch) -> Self {
+        let stage = Stage::Topic(Box::default());
+        Self { memory: batch.memory(), batch, stage, schemas: Vec::new(), produced: Vec::new(), sent: 0 }
+    }
+
+    pub(crate) fn advance(&mut self, cx: &mut Context<'_>, clients: &mut Clients) -> Poll<Response> {
+        Poll::Ready(match ready!(self.run(cx, clients)) {
+            Ok(()) => self.respond(cx),
+            Err(error) => self.fail(cx, error),
+        })
+    }
+
+    /// Returns the response to a request that has sent nothing.
+    pub(crate) fn fail(&mut self, cx: &mut Context<'_>, error: Error) -> Response {
+        if let Api::V2 { .. } = self.batch.api {
+            cx.status.failed_records += self.batch.records.len() as u64;
+            return error.into();
+        }
+        self.batch.records.iter_mut().filter(|record| record.is_ok()).for_each(|record| *record = Err(error.clone()));
+        self.respond(cx)
+    }
+
+    fn run(&mut self, cx: &mut Context<'_>, clients: &mut Clients) -> Poll<Result<(), Error>> {
+        loop {
+            match &mut self.stage {
+                Stage::Topic(check) => {
+                    ready!(check_topic(cx, clients, &mut self.batch, check))?;
+                    self.first_error()?;
+                    self.stage = Stage::Schemas(Search::default());
+                }
+                Stage::Schemas(search) => {
+                    let Batch { api, topic, schemas, .. } = &self.batch;
+                    while let Some(choice) = schemas.get(self.schemas.len()) {
+                        let caller = (cx.now, clients.main.login);
+                        let result =
+                            ready!(cx.schemas.resolve(caller, topic, choice, matches!(api, Api::V3 { .. }), search));
+                        *search = Search::default();
+                        self.schemas.push(if let Api::V2 { .. } = api { Ok(result?) } else { result });
+                    }
+                    self.encode(cx)?;
+                    self.stage = Stage::Records(Slot::default());
+                }
+                Stage::Records(slot) => {
+                    while slot.is_running() || self.sent < self.batch.records.len() {
+                        let results = ready!(send(cx, &mut clients.main, slot, &self.batch, &mut self.sent));
+                        self.produced.extend(results);
+                    }
+                    return Poll::Ready(Ok(()));
+                }
+            }
+        }
+    }
+
+    /// In API v2, one invalid record fails the request.
+    fn first_error(&self) -> Result<(), Error> {
+        let mut records = self.batch.records.iter().enumerate();
+        match (&self.batch.api, records.find_map(|(index, record)| Some((index, record.as_ref().err()?)))) {
+            (Api::V2 { .. }, Some((index, error))) => Err(error.clone().within(format_args!("records[{index}]"))),
+            _ => Ok(()),
+        }
+    }
+
+    fn encode(&mut self, cx: &mut Context<'_>) -> Result<(), Error> {
+        if self.schemas.is_empty() {
+            return Ok(());
+        }
+        let mut total = 0;
+        for record in &mut self.batch.records {
+            let Ok(draft) = record else { continue };
+            let parts = [("key", &mut draft.key), ("value", &mut draft.value)];
+            let encoded = parts.into_iter().try_for_each(|(name, data)| match data {
+                Some(data) => encode(data, &self.schemas).map_err(|error| error.within(name)),
+                None => Ok(()),
+            });
+            total += draft.bytes();
+            if total > ENCODED_BYTES_MAX {
+                let message = format!("The encoded records exceed {ENCODED_BYTES_MAX} bytes: send fewer at a time.");
+                return Err(Error::new(code::TOO_LARGE, message));
+            }
+            if let Err(error) = encoded {
+                *record = Err(error);
+            }
+        }
+        let growth = self.batch.memory().saturating_sub(self.memory);
+        self.memory += growth;
+        cx.status.buffered_bytes += growth;
+        self.first_error()
+    }
+
+    fn respond(&self, cx: &mut Context<'_>) -> Response {
+        let mut produced = self.produced.iter();
+        let results = self.batch.records.iter().map(|record| {
+            let draft = record.as_ref()?;
+            Ok((draft, produced.next().expect("each valid record has a result").as_ref()?))
+        });
+        let results: Vec<Result<_, &Error>> = results.collect();
+        let failed = results.iter().filter(|result| result.is_err()).count();
+        cx.status.failed_records += failed as u64;
+        cx.status.produced_records += (results.len() - failed) as u64;
+        match &self.batch.api {
+            Api::V2 { key_schema, value_schema } => {
+                let id = |index: &Option<usize>| self.schemas[(*index)?].as_ref().ok()?.id();
+                results::v2(&results, id(key_schema), id(value_schema))
+            }
+            Api::V3 { cluster_id } => results::v3(&results, cluster_id, &self.batch.topic, &self.schemas),
+        }
+    }
+}
+
+/// Fails the records whose partition does not exist, and chooses the partition if no record has a key or names one.
+fn check_topic(
+    cx: &mut Context<'_>,
+    clients: &mut Clients,
+    batch: &mut Batch,
+    check: &mut Check,
+) -> Poll<Result<(), Error>> {
+    if batch.records.iter().all(Result::is_err) {
+        batch.schemas.clear();
+        return Poll::Ready(Ok(()));
+    }
+    let highest_partition = batch.records.iter().flatten().filter_map(|draft| draft.partition).max();
+    let registers = batch.schemas.iter().any(|choice| matches!(choice.source, Source::Text(_)));
+    let need = Need { topic: &batch.topic, highest_partition: highest_partition.unwrap_or(0), registers };
+    let known = ready!(clients.check(cx, &need, check))?;
+    if let Api::V3 { cluster_id } = &batch.api {
+        check_cluster_id(cluster_id, &known.cluster_id)?;
+    }
+    for record in &mut batch.records {
+        if let Ok(Draft { partition: Some(index), .. }) = *record
+            && !usize::try_from(index).is_ok_and(|index| index < known.partitions)
+        {
+            *record = Err(partition_not_found(&batch.topic, index, known.partitions));
+        }
+    }
+    // The client leaves a partition only for a full batch, and would send all small requests to the same one.
+    if highest_partition.is_none() && !batch.records.iter().flatten().any(Draft::has_key) {
+        let partition = known.sticky_partition(batch.body_bytes);
+        batch.records.iter_mut().flatten().for_each(|draft| draft.partition = Some(partition));
+    }
+    Poll::Ready(Ok(()))
+}
+
+fn encode(data: &mut Data, schemas: &[Result<Resolved, Error>]) -> Result<(), Error> {
+    let Some(index) = data.schema else { return Ok(()) };
+    let schema = &schemas[index].as_ref().map_err(Error::clone)?.registered;
+    let Some(json) = &data.bytes else { return Ok(()) };
+    let encoded = Value::from_json(&String::from_utf8_lossy(json)).and_then(|value| schema.encode_json(None, &value));
+    let mismatch =
+        |error| Error::new(code::SCHEMA_MISMATCH, format!("it does not match schema {}: {error}", schema.id));
+    data.bytes = Some(encoded.map_err(mismatch)?.into());
+    Ok(())
+}
+
+/// Sends the next records, and returns their results. A record that names its partition could overtake one whose
+/// partition the client has yet to choose, so it waits for the next round.
+fn send(
+    cx: &mut Context<'_>,
+    kafka: &mut Kafka,
+    slot: &mut Slot,
+    batch: &Batch,
+    sent: &mut usize,
+) -> Poll<impl Iterator<Item = Result<Produced, Error>> + use<>> {
+    let operations = || {
+        let mut operations = Vec::new();
+        let mut has_unassigned = false;
+        for record in &batch.records[*sent..] {
+            if let Ok(Draft { partition, key, value, headers, timestamp }) = record {
+                if has_unassigned && partition.is_some() {
+                    break;
+                }
+                has_unassigned = partition.is_none();
+                let bytes = |data: &Option<Data>| data.as_ref()?.bytes.clone();
+                let record =
+                    Record { key: bytes(key), value: bytes(value), headers: headers.clone(), timestamp: *timestamp };
+                operations.push(Operation::Produce { topic: batch.topic.clone(), partition: *partition, record });
+            }
+            *sent += 1;
+        }
+        operations
+    };
+    let results = ready!(kafka.run_all(cx, slot, operations));
+    Poll::Ready(results.into_iter().map(|result| Produced::from_result(result).map_err(Error::from)))
+}
