@@ -50,6 +50,7 @@ pub use report::tally::Tally;
 pub use report::trace::{Line, Sink};
 pub use report::verdict::{Outcome, Verdict};
 pub use saved::{failure, shrink};
+pub use scenario::RegistrySpec;
 pub use scenario::plan::{CorruptionTarget, Fault, IsolationDirection, Plan, TimedFault};
 pub use scenario::shape::Shape;
 pub use scenario::{

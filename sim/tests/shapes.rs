@@ -21,6 +21,7 @@ fn optional_workloads(scenario: &Scenario) -> Vec<(&'static str, bool)> {
         ("security", scenario.variations.security),
         ("connect-cluster", scenario.variations.connect_cluster.is_some()),
         ("mirror", scenario.variations.mirror.is_some()),
+        ("schema-registry", scenario.variations.registry.is_some()),
         ("upgrade", scenario.older),
     ]
 }

@@ -9,6 +9,7 @@ use std::collections::VecDeque;
 use tidelog_client::compacted::{Demand, End, Notice, Store, Table, TableError, Ticket, TopicSpec, Written};
 use tidelog_client::link::Link;
 use tidelog_client::{self as client, IsolationLevel};
+use tidelog_protocol::mutants::Mutant;
 use tidelog_protocol::rng::Rng;
 use tidelog_protocol::time::{Duration, Instant, Now};
 use tidelog_schemas::Level;
@@ -161,8 +162,8 @@ impl Registry {
         Self {
             writer: format!("{:016x}", rng.next_u64()),
             store: Store::new(table, Link::new(1, config), format!("tidelog-registry-{}", settings.topic), rng),
+            replay: Replay::new(settings.client.mutants),
             settings,
-            replay: Replay::default(),
             state: State::default(),
             parser: Parser::default(),
             reading: VecDeque::new(),
@@ -217,6 +218,9 @@ impl Registry {
             if response.status == 200 {
                 return Some(response);
             }
+        }
+        if self.settings.client.mutants.planted(Mutant::RegistryMissNotCaughtUp) && call.is_lookup_by_id() {
+            return Some(self.decide(call).response);
         }
         let is_full = self.reading.len() + self.queued.len() >= PENDING_MAX;
         is_full.then(|| Response::error(503, "Too many requests wait for the brokers: try again."))

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use tidelog_client::compacted::{Table, Update};
+use tidelog_protocol::mutants::{Mutant, Mutants};
 
 use crate::record::{Edit, Key, Marker, Record, int};
 use crate::state::State;
@@ -17,6 +18,7 @@ type Event = (i64, Bytes, Option<Bytes>);
 
 #[derive(Debug, Default)]
 pub(crate) struct Replay {
+    mutants: Mutants,
     /// The spelling and the offset of each key's value.
     current: BTreeMap<Key, (Bytes, i64)>,
     /// The spellings that this registry would not write.
@@ -35,6 +37,10 @@ pub(crate) struct Replay {
 }
 
 impl Replay {
+    pub(crate) fn new(mutants: Mutants) -> Self {
+        Self { mutants, ..Self::default() }
+    }
+
     /// Applies what the table has read since the last call.
     pub(crate) fn follow(&mut self, table: &mut Table, state: &mut State) {
         let mut events: Vec<Event> = table.take_tombstones().into_iter().map(|(key, at)| (at, key, None)).collect();
@@ -93,7 +99,10 @@ impl Replay {
     }
 
     fn apply_marker(&mut self, offset: i64, value: &[u8], state: &mut State) {
-        let Some(marker) = Marker::parse(value) else { return };
+        let Some(mut marker) = Marker::parse(value) else { return };
+        if self.mutants.planted(Mutant::SchemaIdReused) {
+            marker.highest_ids.clear();
+        }
         marker.highest_ids.iter().for_each(|(context, id)| state.raise_highest_id(context, *id));
         // The marker counts its updates instead of naming an offset, which would be wrong in a mirror of the topic.
         let end = (offset + 1).saturating_add_unsigned(marker.updates as u64);

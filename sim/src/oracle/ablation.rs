@@ -11,6 +11,7 @@ const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause 
          rolling_restart disk_full full_start clock_leap bit_rot client_kill version targeted-crash kept_message \
          bad_piece bad_read wrong_list duplicate_message late_message clock_glitch skipped_sequences slow_deletion trial \
     delayed_request stale_marker transaction_crash worker_kill worker_stop worker_pause worker_partition \
+    server_kill server_pause server_partition \
     held_operation damaged_read lasting_fault worker_suspension worker_clock_jump";
 
 /// The kinds of faults and the oracle rules that are disabled in a run.
@@ -115,6 +116,7 @@ impl Without {
             faults.into_iter().filter(|(name, _)| self.0.contains(name)).for_each(|(_, rate)| *rate = 0);
         }
         self.remove_aimed_faults(&mut scenario.variations);
+        self.remove_server_faults(&mut scenario.variations);
         let storms = plan
             .faults
             .iter_mut()
@@ -126,6 +128,13 @@ impl Without {
             if self.0.contains("late_message") {
                 weather.late = 0;
             }
+        }
+    }
+
+    /// The faults of servers have one rate, so each name disables them all.
+    fn remove_server_faults(&self, variations: &mut Variations) {
+        if ["server_kill", "server_pause", "server_partition"].iter().any(|name| self.0.contains(name)) {
+            variations.registry.iter_mut().for_each(|spec| spec.faults = 0);
         }
     }
 

@@ -95,6 +95,7 @@ const OTHER_RULE_SETS: &[(&str, &str)] = &[
          unbalanced-accounts copied-twice not-copied hanging-transaction stuck-lso",
     ),
     ("mirror", "mirror-lost mirror-extra mirror-repeated mirror-offset-skips mirror-untranslated"),
+    ("registry", "schema-id-reused schema-not-found registry-stale registries-differ broken-reference registry-failed"),
     ("readers", "reader-skip wrong-reset"),
     ("progress", "stuck lost-leader-awaited runaway"),
     (

@@ -62,6 +62,7 @@ impl Oracle for ProducersOracle {
         marked
             .extend((transactions.is_some() || connect_cluster.is_some() || mirror.is_some()).then_some(TOPIC_PREFIX));
         marked.extend((transactions.is_some() && shared_topics).then_some(LINES_TOPIC));
+        marked.extend(scenario.variations.registry.map(|_| tidelog_registry::DEFAULT_TOPIC));
         Self { checker, gaps: Gaps::new(), id_requests: BTreeMap::new(), transactional: BTreeSet::new(), marked }
     }
 

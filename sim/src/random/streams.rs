@@ -126,6 +126,8 @@ pub(crate) const AIMED_FAULTS: u64 = 171;
 pub(crate) const PAIRS: u64 = 190;
 /// Whether a run has a mirror: `[MIRROR]`. Its clients: `[MIRROR, client]`.
 pub(crate) const MIRROR: u64 = 191;
+/// Whether a run has schema registries: `[REGISTRY]`. The parts of their workload: `[REGISTRY, part]`.
+pub(crate) const REGISTRY: u64 = 660;
 /// Whether a run has bulk files: `[BULK_FILES]`.
 pub(crate) const BULK_FILES: u64 = 97;
 /// Whether the disks of a run have a size: `[VOLUMES]`.

@@ -130,6 +130,36 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
         "The group could not fail over to the copy.",
     ),
     (
+        "schema-id-reused",
+        Some("A schema registry gave one id or version to two schemas."),
+        "Consumers would decode records with the wrong schema.",
+    ),
+    (
+        "schema-not-found",
+        Some("A schema registry did not find a schema whose registration was acknowledged."),
+        "Consumers could not decode the records that have this schema.",
+    ),
+    (
+        "registry-stale",
+        Some("A schema registry reported a schema or a setting that had been deleted, replaced or refused."),
+        "Clients would act on a state that the registry no longer has.",
+    ),
+    (
+        "registries-differ",
+        Some("Two schema registries had different states after both had read their whole topic."),
+        "A response would depend on the node, or change with a restart.",
+    ),
+    (
+        "broken-reference",
+        Some("A schema registry deleted a version to which another schema refers."),
+        "Clients could not parse that schema.",
+    ),
+    (
+        "registry-failed",
+        Some("A schema registry stopped working, or sent an impossible response."),
+        "Serializers would fail until an operator intervenes.",
+    ),
+    (
         "shown-otherwise",
         Some("A consumer received a record that the partition has not committed at that offset."),
         "Applications could process records that later disappear.",

@@ -101,6 +101,7 @@ impl Scenario {
         self.draw_transactions(shape);
         self.draw_connect_cluster(shape);
         self.draw_mirror(shape);
+        self.draw_registry(shape);
         self.draw_security(shape);
     }
 

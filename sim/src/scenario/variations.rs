@@ -70,6 +70,9 @@ pub struct Variations {
     /// The mirror, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub mirror: Option<MirrorSpec>,
+    /// The schema registries, if there are any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub registry: Option<super::RegistrySpec>,
     /// How the clients of the other workloads log in, in a run with security. With `None` they are super users.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub logins: Option<LoginSpec>,

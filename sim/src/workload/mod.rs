@@ -29,16 +29,19 @@ mod rare_requests;
 mod raw_connections;
 mod raw_member;
 mod raw_producer;
+mod registry;
 mod resources;
 mod row_trail;
 pub(crate) mod security;
 pub(crate) mod sequence_gaps;
+mod servers;
 pub(crate) mod shared_state;
 mod shared_topics;
 mod stalled_rebalance;
 mod static_member_fencing;
 mod subscriptions;
 mod topic_admin;
+mod topic_creator;
 mod topic_lifecycle;
 pub(crate) mod topic_names;
 mod topic_round_trip;
@@ -131,6 +134,7 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     programs.extend(security::programs(scenario));
     programs.extend(connect::mirror::programs(scenario, mutants));
     programs.extend(shared_topics::program(scenario).into_iter().chain(offset_reset::program(scenario, mutants)));
+    programs.extend(registry::programs(scenario, mutants));
     programs
 }
 

@@ -96,6 +96,16 @@ pub(super) struct SharedMirror {
     pub(super) is_finished: bool,
 }
 
+/// The state that the workloads of the HTTP services share with each other and with the simulator.
+#[derive(Debug, Default)]
+pub(crate) struct SharedServers {
+    /// The topics of the services that exist.
+    pub(super) topics: BTreeSet<&'static str>,
+    /// The lines that the simulator has yet to add to the trace. A line with the name of a fault is also counted, and
+    /// added to the timeline.
+    pub(crate) lines: Vec<(Option<&'static str>, String)>,
+}
+
 /// Which of its two passwords each user has.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Passwords(BTreeMap<&'static str, usize>);
@@ -162,6 +172,7 @@ pub(crate) struct SharedState {
     /// The defensive branches that clients and Connect workers have reached.
     pub(crate) reached: Reached,
     pub(super) mirror: SharedMirror,
+    pub(crate) servers: SharedServers,
     /// The passwords with which the clients log in.
     pub(crate) passwords: Passwords,
     pub(super) resources: Resources,

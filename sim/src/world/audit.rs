@@ -32,6 +32,7 @@ impl World {
         let timed = self.scenario.changes.is_some()
             || self.scenario.table.is_some()
             || self.scenario.variations.mirror.is_some()
+            || self.scenario.variations.registry.is_some()
             || self.scenario.transaction_spec().topic_changes;
         let limit = crate::machine::host::segment_bytes(&self.scenario, 1);
         for host in &self.hosts {

@@ -98,6 +98,15 @@ impl World {
             self.trace_line(None, || format!("*** Connect: {text}"));
             self.story.record_connect(self.now, self.steps, client, is_failure, &text);
         }
+        for (fault, text) in std::mem::take(&mut self.shared.servers.lines) {
+            match fault {
+                Some(fault) => {
+                    self.tally.fault(fault);
+                    self.add_to_timeline(None, format!("fault: {text}"));
+                }
+                None => self.trace_line(None, || format!("*** {text}")),
+            }
+        }
         let mut renewals = Vec::new();
         for effect in wires {
             match effect {

@@ -58,6 +58,7 @@ pub(super) fn check(scenario: &Scenario, plan: &Plan) -> Result<(), Invalid> {
     if let Some(spec) = &scenario.variations.connect_cluster {
         check_connect_cluster(scenario, spec).map_err(|reason| (Location::Field("variations"), reason))?;
     }
+    check_registry(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     check_aimed_faults(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     for (nth, topic) in scenario.topics.iter().enumerate() {
         let location = Location::Item("topics", nth);
@@ -216,6 +217,24 @@ fn check_pairs(scenario: &Scenario) -> Result<(), String> {
     within("flush_ms", spec.flush_ms, 1..=10_000)?;
     within("offset_lag", spec.offset_lag, 0..=1_000_000)?;
     within("pause (microseconds)", spec.pause, 1_000..=2 * SECOND)
+}
+
+fn check_registry(scenario: &Scenario) -> Result<(), String> {
+    let Some(spec) = scenario.variations.registry else { return Ok(()) };
+    if scenario.older {
+        return Err("older cannot be combined with registry; remove one".to_owned());
+    }
+    if let Some(topic) = scenario.topics.iter().find(|topic| topic.name == tidelog_registry::DEFAULT_TOPIC) {
+        return Err(format!("invalid topic name `{}`: the schema registries use it", topic.name));
+    }
+    within("pause (microseconds)", spec.pause, 1_000..=10 * SECOND)?;
+    within("faults (microseconds)", spec.faults, 0..=DURATION_MAX)?;
+    within("timeout (microseconds)", spec.timeout, SECOND..=10 * SECOND)?;
+    within("compact_after (microseconds)", spec.compact_after, SECOND / 10..=5 * SECOND)?;
+    if spec.tombstone_retention == 0 {
+        return Ok(());
+    }
+    within("tombstone_retention (microseconds)", spec.tombstone_retention, 4 * SECOND..=DURATION_MAX)
 }
 
 fn check_connect_cluster(scenario: &Scenario, spec: &ConnectClusterSpec) -> Result<(), String> {

@@ -75,6 +75,12 @@ macro_rules! register {
 }
 
 register! {
+    SchemaRegistry, "schema-registry", "Three schema registries that share a compacted topic.", Entry {
+        excludes: &[(Feature::Upgrade, NEEDS_CURRENT_LEVEL)],
+        work: &[("schema_registered", 4)],
+        profile: Profile { faults: Rates { clock: 5, client_kill: 6, ..CRASHES }, ..PROFILE },
+        ..ENTRY
+    };
     Mirror, "mirror", "MirrorMaker 2's connectors, which copy the other workloads' topics and group offsets.", Entry {
         excludes: &[(Feature::Upgrade, NEEDS_CURRENT_LEVEL)],
         work: &[("record_mirrored", 10)],

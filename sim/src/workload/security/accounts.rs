@@ -13,19 +13,20 @@ use tidelog_core::security::AclOperation::{
 use tidelog_core::security::PatternType::{self, Literal, Prefixed};
 use tidelog_core::security::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
 use tidelog_core::security::{CLUSTER_RESOURCE, ScramMechanism, Secret};
+use tidelog_registry::DEFAULT_TOPIC;
 
 use super::changes::Pattern;
 use crate::scenario::security::{ITERATIONS, MIRROR_USER, password};
 use crate::scenario::{LoginSpec, Scenario, TableSpec};
 use crate::workload::connect::cluster::{self, GROUP, WORKER_TOPICS};
 use crate::workload::connect::{LETTERS_TOPIC, mirror};
-use crate::workload::offset_reset;
 use crate::workload::shared_state::Passwords;
 use crate::workload::topic_names::{LINES_TOPIC, ROWS_TOPIC, TOPIC_PREFIX};
 use crate::workload::transactions::COPY_GROUP;
+use crate::workload::{offset_reset, registry};
 
 /// Each user with the client ids of its clients.
-const ACCOUNTS: [(&str, &[&str]); 9] = [
+const ACCOUNTS: [(&str, &[&str]); 10] = [
     ("writer", &["producer"]),
     ("reader", &["consumer", "member"]),
     ("lagging", &[offset_reset::CLIENT_ID]),
@@ -35,6 +36,7 @@ const ACCOUNTS: [(&str, &[&str]); 9] = [
     ("standalone", &["connect"]),
     ("workers", &[cluster::CLIENT_ID]),
     (MIRROR_USER, &[mirror::CLIENT_ID]),
+    ("registry", &[registry::CLIENT_ID]),
 ];
 
 pub(super) const MECHANISM: ScramMechanism = ScramMechanism::Sha256;
@@ -139,5 +141,13 @@ pub(super) fn grants(scenario: &Scenario) -> Vec<Grant> {
         all.add(MIRROR_USER, &[Write], (TransactionalId, Prefixed, mirror::WORKER_GROUP));
         all.add(MIRROR_USER, &[Describe, Alter], (Cluster, Literal, CLUSTER_RESOURCE));
     }
+    add_server_grants(scenario, &mut all);
     all.0
+}
+
+fn add_server_grants(scenario: &Scenario, all: &mut Grants) {
+    if scenario.variations.registry.is_some() {
+        all.add("registry", &[Create, Read, Write, DescribeConfigs], (Topic, Literal, DEFAULT_TOPIC));
+        all.add("registry", &[Write], (TransactionalId, Literal, &format!("tidelog-registry-{DEFAULT_TOPIC}")));
+    }
 }

@@ -1,4 +1,4 @@
-//! The broker connections of one worker process.
+//! The broker connections of one process: a Connect worker, or a [server](crate::workload::servers).
 //!
 //! The simulator sees all workers as one client, so this module gives each connection a unique id and simulates the
 //! faults between one worker and the brokers. As with TCP, the traffic of a blocked connection is delivered late and in
@@ -12,13 +12,13 @@ use tidelog_core::rng::Rng;
 use crate::workload::program::conn_of;
 
 /// A connection id modulo this number is the index of its worker.
-pub(in crate::workload::connect) const WORKERS_MAX: u64 = 8;
+pub(in crate::workload) const WORKERS_MAX: u64 = 8;
 /// The most connections that one incarnation of a worker opens.
 const CONNECTIONS_MAX: u64 = 1 << 32;
 
 /// The state machine that uses a connection.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(in crate::workload::connect) enum Owner {
+pub(in crate::workload) enum Owner {
     Worker,
     /// A task, by its key in the process.
     Task(u64),
@@ -36,7 +36,7 @@ struct Connection {
 }
 
 #[derive(Debug)]
-pub(in crate::workload::connect) struct Connections {
+pub(in crate::workload) struct Connections {
     next_id: u64,
     all: BTreeMap<u64, Connection>,
     /// The connections that their owners have not closed.
@@ -48,14 +48,14 @@ pub(in crate::workload::connect) struct Connections {
 }
 
 impl Connections {
-    pub(in crate::workload::connect) fn new(worker: usize, incarnation: u64) -> Self {
+    pub(in crate::workload) fn new(worker: usize, incarnation: u64) -> Self {
         let next_id = incarnation * CONNECTIONS_MAX * WORKERS_MAX + worker as u64;
         let (all, ids, backlogged, cuts) = Default::default();
         Self { next_id, all, ids, backlogged, cuts }
     }
 
     /// Queues a network effect of `owner`.
-    pub(in crate::workload::connect) fn send(&mut self, owner: Owner, mut effect: Effect) {
+    pub(in crate::workload) fn send(&mut self, owner: Owner, mut effect: Effect) {
         let (conn, id) = match &mut effect {
             Effect::Connect { conn, host, .. } => {
                 self.next_id += WORKERS_MAX;
@@ -84,7 +84,7 @@ impl Connections {
     }
 
     /// Queues a network input. Ignores it if its connection is closed.
-    pub(in crate::workload::connect) fn receive(&mut self, mut input: Input) {
+    pub(in crate::workload) fn receive(&mut self, mut input: Input) {
         let conn = conn_of(&mut input);
         if let Some(connection) = self.all.get_mut(conn) {
             self.backlogged.insert(std::mem::replace(conn, connection.inner));
@@ -93,7 +93,7 @@ impl Connections {
     }
 
     /// Delivers the traffic of the connections that are not blocked: appends the effects to `out`, and returns the inputs.
-    pub(in crate::workload::connect) fn flush(&mut self, now: u64, out: &mut Vec<Effect>) -> Vec<(Owner, Input)> {
+    pub(in crate::workload) fn flush(&mut self, now: u64, out: &mut Vec<Effect>) -> Vec<(Owner, Input)> {
         let mut inputs = Vec::new();
         for id in std::mem::take(&mut self.backlogged) {
             let connection = self.all.get_mut(&id).expect("a connection is removed only here");
@@ -115,7 +115,7 @@ impl Connections {
     }
 
     /// Returns when the next blocked traffic can be delivered.
-    pub(in crate::workload::connect) fn next_flush(&self) -> Option<u64> {
+    pub(in crate::workload) fn next_flush(&self) -> Option<u64> {
         self.backlogged.iter().map(|id| self.all[id].blocked_until).min()
     }
 
@@ -125,13 +125,13 @@ impl Connections {
     }
 
     /// Closes the connections of `owner`.
-    pub(in crate::workload::connect) fn close(&mut self, owner: Owner) {
+    pub(in crate::workload) fn close(&mut self, owner: Owner) {
         let open: Vec<u64> = self.ids.range((owner, 0)..=(owner, u64::MAX)).map(|((_, conn), _)| *conn).collect();
         open.into_iter().for_each(|conn| self.send(owner, Effect::Disconnect { conn }));
     }
 
     /// Closes all connections, because the process has ended. Blocked traffic is lost.
-    pub(in crate::workload::connect) fn close_all(&mut self, now: u64, out: &mut Vec<Effect>) {
+    pub(in crate::workload) fn close_all(&mut self, now: u64, out: &mut Vec<Effect>) {
         self.flush(now, out);
         out.extend(std::mem::take(&mut self.all).into_keys().map(|conn| Effect::Disconnect { conn }));
     }
@@ -152,7 +152,7 @@ impl Connections {
     }
 
     /// Blocks each current connection with a chance of one half.
-    pub(in crate::workload::connect) fn stall_some(&mut self, until: u64, rng: &mut Rng) {
+    pub(in crate::workload) fn stall_some(&mut self, until: u64, rng: &mut Rng) {
         for connection in self.all.values_mut().filter(|_| rng.per_mille(500)) {
             connection.blocked_until = connection.blocked_until.max(until);
         }

@@ -7,7 +7,7 @@
 //! The simulator sees two clients: one that hosts all workers, and an observer that reads their topics. They report to
 //! the checkers of [`tidelog_properties::connect`] and to [`tidelog_properties::Rows`].
 
-pub(super) mod connections;
+pub(in crate::workload) mod connections;
 mod connectors;
 mod faults;
 mod lasting;

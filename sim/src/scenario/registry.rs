@@ -1,0 +1,56 @@
+//! The schema registry workload: several registries share one topic, and clients send requests to all of them.
+
+use serde::{Deserialize, Serialize};
+use tidelog_core::rng::Rng;
+
+use super::features::Feature;
+use super::shape::Shape;
+use super::{LivenessCheck, SECOND, Scenario};
+use crate::random::streams;
+
+/// The share of runs that have schema registries.
+const REGISTRY_PER_MILLE: u64 = 150;
+
+/// The schema registries and their clients. Durations are in microseconds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct RegistrySpec {
+    /// The mean time between two requests.
+    pub pause: u64,
+    /// The mean time between two kills, pauses or network stalls of a registry. 0 disables them.
+    pub faults: u64,
+    /// How long a registry lets a request wait for the brokers.
+    pub timeout: u64,
+    /// The `segment.ms` of the topic, which decides how often it is compacted.
+    pub compact_after: u64,
+    /// The `delete.retention.ms` of the topic. 0 keeps the default.
+    pub tombstone_retention: u64,
+}
+
+impl Default for RegistrySpec {
+    fn default() -> Self {
+        Self { pause: SECOND / 5, faults: 0, timeout: 3 * SECOND, compact_after: SECOND, tombstone_retention: 0 }
+    }
+}
+
+impl Scenario {
+    /// Adds schema registries to some runs. The liveness checks must have been drawn before.
+    pub(super) fn draw_registry(&mut self, shape: &Shape) {
+        let mut rng = Rng::stream(self.seed, &[streams::REGISTRY]);
+        if self.older || !shape.has(Feature::SchemaRegistry, rng.per_mille(REGISTRY_PER_MILLE)) {
+            return;
+        }
+        // A leap of a broker's clock removes tombstones sooner than any reader can notice.
+        let removes_tombstones = rng.per_mille(700) && self.rates.leap == 0;
+        self.variations.registry = Some(RegistrySpec {
+            pause: self.paced(rng.between(SECOND / 4, SECOND * 3 / 4)),
+            faults: self.paced(rng.between(3 * SECOND, 8 * SECOND)),
+            timeout: rng.between(SECOND, 4 * SECOND),
+            compact_after: rng.between(SECOND / 2, 2 * SECOND),
+            tombstone_retention: if removes_tombstones { rng.between(4 * SECOND, 8 * SECOND) } else { 0 },
+        });
+        // Compaction and the timeout of a killed writer's transaction are writes that follow the last client by seconds.
+        self.ending.retain(|check| !matches!(check, LivenessCheck::Silence { .. }));
+    }
+}
