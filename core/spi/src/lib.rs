@@ -25,12 +25,14 @@
 //! # Ok::<(), String>(())
 //! ```
 
+pub mod avro;
 pub mod connector;
 pub mod contract;
 pub mod data;
 pub mod decimal;
 pub mod header;
 pub mod json;
+pub mod mapping;
 pub mod numbers;
 pub mod outbox;
 pub mod size;

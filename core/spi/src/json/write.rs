@@ -179,7 +179,7 @@ fn string(out: &mut Vec<u8>, text: &str) {
 }
 
 /// Returns the name of a type in a JSON schema.
-pub(super) fn type_name(kind: &Kind) -> &'static str {
+pub(crate) fn type_name(kind: &Kind) -> &'static str {
     match kind {
         Kind::Boolean => "boolean",
         Kind::Int8 => "int8",
