@@ -400,6 +400,9 @@ impl ConnectorConfig {
             }
         }
         converter_settings::check(settings);
+        if let Some(inherited) = &worker.worker.converters {
+            converter_settings::with_registry(settings, Some(inherited));
+        }
         let tasks_max = settings.optional_number("tasks.max", 1..=1_000).unwrap_or(1);
         let new_topics = NewTopics::read(&settings.with_defaults(descriptor.map_or(&[], |class| class.keys)));
         let [key, value] = ["key", "value"].map(|part| converter_settings::own_format(settings, part));

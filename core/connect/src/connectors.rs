@@ -473,7 +473,8 @@ pub(super) fn task_range(connector: &str) -> RangeInclusive<TaskId> {
 
 /// Returns a warning for each setting of a connector that has no effect with the worker's settings.
 fn settings_without_effect(spec: &TaskSpec, settings: &Settings) -> Vec<String> {
-    let mut warnings = converter_settings::without_effect(&settings.reader(), [spec.key, spec.value]);
+    let mut warnings =
+        converter_settings::without_effect(&settings.reader(), [spec.key, spec.value], &spec.overrides.converters);
     if !spec.overrides.worker.creates_topics && settings.all().any(|(key, _)| key.starts_with("topic.creation.")) {
         warnings.push(format!("topic.creation.* has no effect, because the worker has {CREATION}=false"));
     }
@@ -489,7 +490,7 @@ fn spec(
     nth: u64,
 ) -> TaskSpec {
     let client_id = format!("connector-{task}");
-    let overrides = config.overrides.clone().or(&worker.overrides);
+    let mut overrides = config.overrides.clone().or(&worker.overrides);
     let mut client = client::Config { client_id, seed: client.seed.wrapping_add(nth), ..client.clone() };
     overrides.apply(&mut client, config.builtin.is_sink());
     let connector = config.builtin.connector();
@@ -502,6 +503,12 @@ fn spec(
     let settings = config.settings.reader();
     let format = |part, inherited| converter_settings::format(&settings, part, inherited);
     let headers = converter_settings::header_format(&settings);
+    overrides.converters = converter_settings::with_registry(&settings, overrides.worker.converters.as_ref());
+    for (converter, own) in overrides.converters.iter_mut().zip([config.key, config.value]) {
+        if connector.writes_bytes() && own.is_none() {
+            *converter = None;
+        }
+    }
     TaskSpec {
         id: task.clone(),
         builtin: config.builtin.clone(),

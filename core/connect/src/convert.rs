@@ -11,8 +11,10 @@ use tidelog_spi::json::{self, Envelope, Style};
 use tidelog_spi::numbers::Number;
 use tidelog_spi::size::Budget;
 
-/// The supported converter classes and their settings.
-pub(super) const CLASSES: [(&str, &[Key]); 10] = [
+use crate::schema_converters;
+
+/// The converter classes that need no schema registry, and their settings.
+const CLASSES: [(&str, &[Key]); 10] = [
     ("org.apache.kafka.connect.json.JsonConverter", &[SCHEMAS, DECIMALS, DEFAULTS]),
     ("org.apache.kafka.connect.storage.StringConverter", &[]),
     ("org.apache.kafka.connect.storage.SimpleHeaderConverter", &[]),
@@ -42,6 +44,12 @@ const DEFAULTS: Key = Key::new(
 )
 .or("true");
 
+/// Returns all converter classes with their settings.
+pub(super) fn classes() -> impl Iterator<Item = (&'static str, Vec<Key>)> {
+    let with_registry = schema_converters::keys::CLASSES.map(|(class, it)| (class, schema_converters::keys::of(it)));
+    CLASSES.into_iter().map(|(class, keys)| (class, keys.to_vec())).chain(with_registry)
+}
+
 /// A key or value converter, with its options.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Format {
@@ -54,7 +62,8 @@ pub enum Format {
     },
     /// `org.apache.kafka.connect.storage.StringConverter`
     String,
-    /// `org.apache.kafka.connect.converters.ByteArrayConverter`
+    /// `org.apache.kafka.connect.converters.ByteArrayConverter`. It also stands in for the converters that use a schema
+    /// registry, whose settings are private.
     ByteArray,
     /// One of the primitive converters, such as `org.apache.kafka.connect.converters.LongConverter`.
     Number(Number),
@@ -110,13 +119,14 @@ impl Format {
     /// Looks up a converter by its Kafka class name. It has its default options.
     pub(super) fn named(class: &str) -> Result<Self, String> {
         match class.rsplit('.').next().unwrap_or(class) {
+            _ if schema_converters::keys::class_named(class).is_some() => Ok(Self::ByteArray),
             "JsonConverter" => Ok(Self::default()),
             "StringConverter" => Ok(Self::String),
             // The other two are Debezium's, for outbox payloads.
             "ByteArrayConverter" | "BinaryDataConverter" | "ByteBufferConverter" => Ok(Self::ByteArray),
             _ => Number::named(class).map(Self::Number).ok_or_else(|| {
-                "is not supported: use JsonConverter, StringConverter, ByteArrayConverter, or a number \
-                     converter such as LongConverter"
+                "is not supported: use JsonConverter, StringConverter, ByteArrayConverter, a number converter such as \
+                 LongConverter, or Confluent's AvroConverter, ProtobufConverter or JsonSchemaConverter"
                     .to_owned()
             }),
         }

@@ -4,9 +4,11 @@
 //! that they inherit: a connector's is the worker's, and the worker's is the default.
 
 use tidelog_config::Reader;
+use tidelog_schemas::client::Part;
 use tidelog_spi::json::Style;
 
 use super::convert::{Format, HeaderFormat};
+use super::schema_converters::{self, Inherited, SchemaFormat};
 
 /// The settings of `JsonConverter` that change records, each with the value at which it changes nothing.
 const JSON_OPTIONS: [(&str, &str); 3] =
@@ -15,9 +17,11 @@ const JSON_OPTIONS: [(&str, &str); 3] =
 const OTHER_OPTIONS: [&str; 3] = ["converter.encoding", "schema.content", "schemas.cache.size"];
 const PARTS: [&str; 3] = ["key", "value", "header"];
 
-/// Returns whether `key` is one of the settings that only [`check`] reads.
+/// Returns whether `key` is a converter's setting that the tables of workers and connectors do not list.
 pub(super) fn is_checked(key: &str) -> bool {
-    key.split_once(".converter.").is_some_and(|(part, option)| PARTS.contains(&part) && OTHER_OPTIONS.contains(&option))
+    key.split_once(".converter.").is_some_and(|(part, option)| {
+        PARTS.contains(&part) && (OTHER_OPTIONS.contains(&option) || schema_converters::keys::is_known(option))
+    })
 }
 
 /// Rejects the converter settings that are not supported.
@@ -53,20 +57,36 @@ pub(super) fn own_format(settings: &Reader<'_>, part: &str) -> Option<Format> {
     settings.get(&format!("{part}.converter")).map(|_| format)
 }
 
+/// Returns the key and value converters that use a schema registry. `worker` is `None` for the worker's own settings.
+pub(super) fn with_registry(settings: &Reader<'_>, worker: Option<&Inherited>) -> [Option<SchemaFormat>; 2] {
+    [Part::Key, Part::Value].map(|part| SchemaFormat::read(settings, part, worker))
+}
+
 /// Returns the header converter, if the settings name one.
 pub(super) fn header_format(settings: &Reader<'_>) -> Option<HeaderFormat> {
     settings.parse("header.converter", HeaderFormat::named)
 }
 
 /// Returns a warning for each setting of `JsonConverter` that the key or value converter does not have.
-pub(super) fn without_effect(settings: &Reader<'_>, formats: [Format; 2]) -> Vec<String> {
-    let parts = PARTS.into_iter().zip(formats).filter(|(_, format)| !matches!(format, Format::Json { .. }));
-    let warnings = parts.flat_map(|(part, _)| {
-        JSON_OPTIONS.into_iter().filter_map(move |(option, neutral)| {
+pub(super) fn without_effect(
+    settings: &Reader<'_>,
+    formats: [Format; 2],
+    with_registry: &[Option<SchemaFormat>; 2],
+) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for ((part, format), with_registry) in PARTS.into_iter().zip(formats).zip(with_registry) {
+        for (option, neutral) in JSON_OPTIONS {
             let key = format!("{part}.converter.{option}");
-            let value = settings.get(&key).filter(|value| !value.eq_ignore_ascii_case(neutral))?;
-            Some(format!("{key}={value} has no effect: remove it, or set {part}.converter=JsonConverter"))
-        })
-    });
-    warnings.collect()
+            let Some(value) = settings.get(&key).filter(|value| !value.eq_ignore_ascii_case(neutral)) else { continue };
+            let hint = match (with_registry, option) {
+                _ if matches!(format, Format::Json { .. }) => continue,
+                (None, _) => "=JsonConverter",
+                (Some(_), "replace.null.with.default") => ".ignore.default.for.nullables=true",
+                // Such a converter always has schemas, and many configurations say so.
+                (Some(_), _) => continue,
+            };
+            warnings.push(format!("{key}={value} has no effect: remove it, or set {part}.converter{hint}"));
+        }
+    }
+    warnings
 }

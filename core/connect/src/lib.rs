@@ -51,6 +51,8 @@ mod offset_admin;
 mod offsets;
 mod overrides;
 mod rest;
+#[doc(hidden)]
+pub mod schema_converters;
 mod secrets;
 mod settings;
 mod standalone;
@@ -68,6 +70,7 @@ pub use offsets::{is_java, sidecar_path};
 pub use overrides::Overrides;
 pub use rest::checks::{ExternalCheck, Finding};
 pub use rest::{BODY_BYTES_MAX, encoded};
+pub use schema_converters::RegistryEndpoint;
 pub use settings::Settings;
 pub use settings::address::{SecuredAddress, strip_listener_name};
 pub use settings::providers::Providers;

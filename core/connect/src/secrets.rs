@@ -18,8 +18,12 @@ impl Settings {
     /// provider reference is shown as written.
     pub fn shown(&self) -> BTreeMap<&str, &str> {
         let built_in = Registry::default();
-        let is_secret =
-            |key: &str| self.secrets.contains(key) || is_secret_key(key) || is_password(built_in.all(), key);
+        let is_secret = |key: &str| {
+            self.secrets.contains(key)
+                || is_secret_key(key)
+                || key.ends_with("auth.user.info")
+                || is_password(built_in.all(), key)
+        };
         let hides = |(key, value): (&String, &String)| {
             (is_secret(key) || has_password(value)) && !value.is_empty() && !self.is_reference(key)
         };

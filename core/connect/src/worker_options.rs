@@ -7,6 +7,7 @@ use super::cluster_config::{self, ClusterConfig};
 use super::convert::HeaderFormat;
 use super::converter_settings;
 use super::credentials::Protocols;
+use super::schema_converters::Inherited;
 
 pub(super) const TRACKING: &str = "topic.tracking.enable";
 pub(super) const TRACKING_RESET: &str = "topic.tracking.allow.reset";
@@ -29,6 +30,8 @@ const SERVERS: [&str; 3] = ["admin.bootstrap.servers", "consumer.bootstrap.serve
 pub(super) struct WorkerOptions {
     /// The header converter of connectors that name none.
     pub(super) headers: HeaderFormat,
+    /// The settings of the key and value converters. `None` if the worker is not known.
+    pub(super) converters: Option<Inherited>,
     /// Whether the REST API shows the active topics of connectors (KIP-558), and whether it may reset them.
     pub(super) tracks_topics: bool,
     pub(super) allows_topic_reset: bool,
@@ -50,6 +53,7 @@ impl Default for WorkerOptions {
         let (headers, warnings, registry, protocols, cluster) = Default::default();
         Self {
             headers,
+            converters: None,
             tracks_topics: true,
             allows_topic_reset: true,
             creates_topics: true,
@@ -73,12 +77,14 @@ impl WorkerOptions {
             }
         }
         let format = |part| converter_settings::format(settings, part, Default::default());
+        let with_registry = converter_settings::with_registry(settings, None);
         Self {
             headers: converter_settings::header_format(settings).unwrap_or_default(),
+            converters: Some(Inherited::read(settings)),
             tracks_topics: settings.flag_or(TRACKING, true),
             allows_topic_reset: settings.flag_or(TRACKING_RESET, true),
             creates_topics: settings.flag_or(CREATION, true),
-            warnings: converter_settings::without_effect(settings, [format("key"), format("value")]),
+            warnings: converter_settings::without_effect(settings, [format("key"), format("value")], &with_registry),
             servers: servers.to_owned(),
             registry: Registry::default(),
             protocols: Protocols::read(settings),

@@ -11,6 +11,7 @@ use tidelog_config::{Reader, value};
 use tidelog_spi::size::RECORD_BYTES_MAX;
 
 use super::credentials::{self, Credentials};
+use super::schema_converters::SchemaFormat;
 use super::settings::{INT_MAX, Settings};
 use super::worker_options::WorkerOptions;
 use crate::client::{self, IsolationLevel, OffsetSpec};
@@ -64,6 +65,8 @@ pub struct Overrides {
     group: Option<String>,
     /// Empty for a worker, whose credentials only the host reads.
     pub(super) credentials: Credentials,
+    /// The key and value converters of a task, if they use a schema registry.
+    pub(super) converters: [Option<SchemaFormat>; 2],
     /// The worker's other settings for all tasks. They are here because the public configuration structs cannot gain
     /// fields.
     pub(super) worker: WorkerOptions,

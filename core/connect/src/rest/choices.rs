@@ -8,7 +8,7 @@ use crate::keys;
 
 /// Returns the allowed values of a connector's setting, or nothing if they cannot be listed.
 pub(super) fn of(descriptor: &Descriptor, name: &str) -> Vec<&'static str> {
-    let converters = convert::CLASSES.iter().map(|(class, _)| *class);
+    let converters = convert::classes().map(|(class, _)| class);
     match name.split('.').collect::<Vec<_>>()[..] {
         ["key" | "value", "converter"] => converters.filter(|class| Format::named(class).is_ok()).collect(),
         ["header", "converter"] => converters.filter(|class| HeaderFormat::named(class).is_ok()).collect(),

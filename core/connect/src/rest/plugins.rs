@@ -18,7 +18,7 @@ pub(super) fn list(registry: &Registry, connectors_only: bool) -> Json {
     let entry = |class: &str, kind: &str, version: &str| json!({ "class": class, "type": kind, "version": version });
     let shown = |class: &str, kind: &str| entry(class, kind, VERSION);
     let connectors = registry.all().map(|it| entry(it.descriptor().class, it.descriptor().kind.name(), it.version()));
-    let converters = convert::CLASSES.iter().filter(|_| !connectors_only).map(|(class, _)| shown(class, "converter"));
+    let converters = convert::classes().filter(|_| !connectors_only).map(|(class, _)| shown(class, "converter"));
     let transforms = tidelog_transforms::CLASSES.iter().filter(|_| !connectors_only);
     let transforms =
         transforms.map(|class| shown(class.name, if class.is_predicate() { "predicate" } else { "transformation" }));
@@ -28,7 +28,7 @@ pub(super) fn list(registry: &Registry, connectors_only: bool) -> Json {
 /// Describes the settings of a connector, converter, transform or predicate class.
 pub(super) fn keys(registry: &Registry, class: &str) -> Result<RestResponse, RestResponse> {
     let is_match = |known: &str| known == class || known.rsplit('.').next() == Some(class);
-    let converter = convert::CLASSES.iter().find(|(known, _)| is_match(known)).map(|(_, keys)| keys.to_vec());
+    let converter = convert::classes().find(|(known, _)| is_match(known)).map(|(_, keys)| keys);
     let transform =
         tidelog_transforms::CLASSES.iter().find(|known| is_match(known.name)).map(|known| known.keys.to_vec());
     let keys = match converter.or(transform) {
@@ -159,7 +159,10 @@ pub(super) fn validate(
     settings.mark_secrets(worker.registry());
     let all: Vec<Entry> = keys::of(descriptor).into_iter().map(Entry::from).chain(aliased(&settings)).collect();
     // The response has no place for a key without a definition.
-    let entry_of = |key| if all.iter().any(|entry| entry.name == key) { key } else { "connector.class" };
+    let entry_of = |key| {
+        let converter = ["key.converter", "value.converter"].into_iter().find(|class| str::starts_with(key, class));
+        if all.iter().any(|entry| entry.name == key) { key } else { converter.unwrap_or("connector.class") }
+    };
     let errors: Vec<(&str, String)> = errors.iter().map(|error| (entry_of(error.key()), error.to_string())).collect();
     let shown = settings.shown();
     let configs = all.iter().map(|entry| {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use tidelog_schemas::client::{Request, Response};
 use tidelog_spi::contract::{FromConnector, ToConnector};
 
 use super::metrics::TaskMetrics;
@@ -11,7 +12,7 @@ use crate::client;
 use crate::delivery::Boundary;
 use crate::offsets::topic::StoredOffsets;
 use crate::time::{Duration, Instant};
-use crate::{Errors, Format, HeaderFormat, NewTopics, Overrides, SourceOffsets, TaskId};
+use crate::{Errors, Format, HeaderFormat, NewTopics, Overrides, RegistryEndpoint, SourceOffsets, TaskId};
 
 /// The immutable configuration of a task.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -192,6 +193,15 @@ pub enum TaskInput {
         /// The messages, in order.
         said: Vec<FromConnector>,
     },
+    /// The result of a [`TaskEffect::Registry`].
+    Registry {
+        /// The attempt of the request.
+        attempt: u32,
+        /// The id of the request.
+        id: u64,
+        /// The response, whatever its status, or the reason that there is none. The reason must not contain a secret.
+        result: Result<Response, String>,
+    },
 }
 
 /// An action that the host must perform for a task, in order.
@@ -219,5 +229,16 @@ pub enum TaskEffect {
     Kill {
         /// The attempt to terminate.
         attempt: u32,
+    },
+    /// Send an HTTP request to a converter's schema registry, and deliver exactly one [`TaskInput::Registry`] for it.
+    Registry {
+        /// The attempt that waits for the result.
+        attempt: u32,
+        /// Tells the attempt's requests in flight apart.
+        id: u64,
+        /// The registry.
+        endpoint: Arc<RegistryEndpoint>,
+        /// The request.
+        request: Request,
     },
 }

@@ -9,6 +9,7 @@ use super::api::{FromTask, Ownership, State, TaskEffect, TaskSpec};
 use super::bad_records::bad_records;
 use super::metrics::TaskMetrics;
 use super::pipeline::clipped;
+use super::registry::RegistryConverters;
 use super::sink::Sink;
 use super::source::Source;
 use super::transactions::{self, INIT_CALL};
@@ -202,6 +203,9 @@ impl Attempt {
         out: &mut Vec<TaskEffect>,
     ) -> Result<(), End> {
         let result = result.and_then(|()| self.advance(now, &mut actions, out));
+        if result.is_ok() {
+            self.flow.registry_mut().send_requests(self.number, out);
+        }
         self.check_stall(now.mono, &mut actions);
         self.report_activity(&mut actions);
         self.report_progress(now.mono, &mut actions);
@@ -262,12 +266,19 @@ impl Attempt {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        let check = Some(self.check_at).filter(|_| self.standstill != Stall::No);
+        let registry = self.flow.registry();
+        let check = (self.standstill != Stall::No || registry.is_blocked()).then_some(self.check_at);
         let progress = self.is_progress_stale.then_some(self.progress_text_at);
-        [self.link.deadline(), check, progress, self.flow.deadline().filter(|_| self.is_launched())]
-            .into_iter()
-            .flatten()
-            .min()
+        [
+            self.link.deadline(),
+            registry.deadline(),
+            check,
+            progress,
+            self.flow.deadline().filter(|_| self.is_launched()),
+        ]
+        .into_iter()
+        .flatten()
+        .min()
     }
 
     /// Reports the metrics and the active topics to the worker if they have changed.
@@ -333,6 +344,20 @@ impl Attempt {
 }
 
 impl Flow {
+    fn registry(&self) -> &RegistryConverters {
+        match self {
+            Self::Source(source) => &source.pipeline.registry,
+            Self::Sink(sink) => &sink.batches.pipeline.registry,
+        }
+    }
+
+    pub(super) fn registry_mut(&mut self) -> &mut RegistryConverters {
+        match self {
+            Self::Source(source) => &mut source.pipeline.registry,
+            Self::Sink(sink) => &mut sink.batches.pipeline.registry,
+        }
+    }
+
     fn on_completed(
         &mut self,
         now: Instant,
@@ -393,10 +418,10 @@ impl Flow {
 
     /// Returns the cause of a stall, other than unavailable brokers.
     fn stall_reason(&self) -> Option<String> {
-        match self {
+        self.registry().stall_reason().or_else(|| match self {
             Self::Source(source) => source.stall_reason(),
             Self::Sink(sink) => sink.stall_reason(),
-        }
+        })
     }
 
     /// Returns a counter that increases as records are processed.

@@ -10,16 +10,19 @@
 
 mod api;
 mod attempt;
+mod backlog;
 mod bad_records;
 mod destinations;
 mod metrics;
 mod pending_offsets;
 mod pipeline;
 mod probation;
+mod registry;
 mod rejections;
 mod restarts;
 mod sink;
 mod source;
+mod source_letters;
 mod topics;
 mod transactions;
 
@@ -212,7 +215,15 @@ impl Task {
     fn handle(&mut self, now: Now, input: TaskInput, out: &mut Vec<TaskEffect>) {
         let mut actions = Actions::default();
         let mut result = Ok(());
+        if let Phase::Active(attempt) = &mut self.phase {
+            attempt.flow.registry_mut().advance(now.mono);
+        }
         match input {
+            TaskInput::Registry { attempt, id, result } => {
+                if let Some(attempt) = self.attempt(attempt) {
+                    attempt.flow.registry_mut().on_response(id, result, &mut actions.worker);
+                }
+            }
             TaskInput::Wake | TaskInput::Worker(ToTask::StartAssigned(_) | ToTask::Lease { .. }) => {}
             TaskInput::Worker(ToTask::Confirmed { attempt, offsets }) => {
                 if let Some(attempt) = self.attempt(attempt) {
@@ -223,14 +234,7 @@ impl Task {
                 self.store_offsets(positions);
                 self.launch(now, out);
             }
-            TaskInput::Worker(ToTask::Stop { leaves }) => {
-                if let Phase::Active(attempt) = &mut self.phase
-                    && let Flow::Sink(sink) = &mut attempt.flow
-                {
-                    sink.leaves = leaves;
-                }
-                self.set_goal(now, Goal::Stop, &mut actions);
-            }
+            TaskInput::Worker(ToTask::Stop { leaves }) => self.stop(now, leaves, &mut actions),
             TaskInput::Worker(ToTask::Pause) => self.set_goal(now, Goal::Pause, &mut actions),
             TaskInput::Worker(ToTask::Resume) => self.set_goal(now, Goal::Run, &mut actions),
             TaskInput::Worker(ToTask::Saved { attempt, through }) => {
@@ -340,6 +344,15 @@ impl Task {
         attempt.end(out);
         self.has_produced |= matches!(&attempt.flow, Flow::Source(source) if source.probation.is_over);
         Some(now.mono.since(attempt.started_at))
+    }
+
+    fn stop(&mut self, now: Now, leaves: bool, actions: &mut Actions) {
+        if let Phase::Active(attempt) = &mut self.phase
+            && let Flow::Sink(sink) = &mut attempt.flow
+        {
+            sink.leaves = leaves;
+        }
+        self.set_goal(now, Goal::Stop, actions);
     }
 
     /// Changes the goal and starts closing the current attempt.

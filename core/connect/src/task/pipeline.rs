@@ -4,14 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use tidelog_schemas::client::Part as Side;
 use tidelog_spi::contract::{SinkRecord, SourceRecord, TopicPartition};
 use tidelog_spi::size::{Budget, VALUE_BYTES};
 use tidelog_spi::{Datum, Kind, Schema, Value};
 use tidelog_transforms::{Failed, Record, Transforms};
 
+use super::registry::RegistryConverters;
 use super::{Actions, FromTask, TaskSpec};
 use crate::client::Consumed;
 use crate::convert::{Converter, HeaderFormat, Serialized};
+use crate::schema_converters::ConvertError;
 use crate::time::Timestamp;
 
 const DATA: &str = "org.apache.kafka.connect.errors.DataException";
@@ -34,6 +37,20 @@ pub(super) struct RecordError {
     pub(super) suggests_config: bool,
 }
 
+/// The reason that a record has not been converted.
+#[derive(Debug)]
+pub(super) enum Unconverted {
+    /// It needs a response of the schema registry. The record is unchanged, and must be converted again.
+    Waiting,
+    Bad(RecordError),
+}
+
+impl From<RecordError> for Unconverted {
+    fn from(error: RecordError) -> Self {
+        Self::Bad(error)
+    }
+}
+
 /// A source record that is ready to be produced.
 #[derive(Debug)]
 pub(super) struct ConvertedRecord {
@@ -50,6 +67,8 @@ pub(super) struct ConvertedRecord {
 pub(super) struct Pipeline {
     key: Converter,
     value: Converter,
+    /// Takes the place of those two for the parts that it converts.
+    pub(super) registry: RegistryConverters,
     headers: HeaderFormat,
     /// Marks the headers that a record came with. No transform reads their values, so they stay as they are.
     unconverted: Arc<Schema>,
@@ -74,6 +93,16 @@ impl Part {
         };
         let why = format!("{setting}.converter cannot {verb} the {part}: {}", clipped(why, ERROR_CHARS_MAX));
         RecordError { stage, exception: DATA, why, suggests_config: false }
+    }
+
+    /// Like [`Self::error`], for a converter that uses a registry. It may fail to write every record alike.
+    fn unconverted(self, verb: &str, error: ConvertError) -> Unconverted {
+        match error {
+            ConvertError::Waiting => Unconverted::Waiting,
+            ConvertError::Invalid(why) => {
+                RecordError { suggests_config: verb == "write", ..self.error(verb, why.to_string()) }.into()
+            }
+        }
     }
 }
 
@@ -103,6 +132,7 @@ impl Pipeline {
         Self {
             key: Converter::new(spec.key),
             value: Converter::new(spec.value),
+            registry: RegistryConverters::new(spec),
             headers: spec.headers,
             unconverted: Arc::new(Schema::new(Kind::Bytes).optional()),
             transforms: transforms(&spec.transforms)
@@ -119,9 +149,10 @@ impl Pipeline {
         record: &mut Consumed,
         place: &TopicPartition,
         bytes: &mut usize,
-    ) -> Result<Option<SinkRecord>, RecordError> {
+    ) -> Result<Option<SinkRecord>, Unconverted> {
         let mut budget = Budget::record();
-        let converted = self.deserialize(record, &mut budget);
+        let converted = self.deserialize(record, &place.topic, &mut budget);
+        self.registry.set_waiting(matches!(converted, Err(Unconverted::Waiting)));
         *bytes += budget.used();
         let (key, value, headers) = converted?;
         let (offset, timestamp) = (record.offset.0, record.timestamp.0);
@@ -133,8 +164,10 @@ impl Pipeline {
         let partition = Some(place.partition);
         let record = Record { topic, partition, offset: Some(offset), key, value, headers, timestamp: Some(timestamp) };
         let transformed = self.transforms.apply(record).map_err(|failed| {
-            let converter = if failed.class.ends_with("$Key") { &self.key } else { &self.value };
-            transform_error(&failed, !converter.is_json() && self.transforms.always_needs_fields(&failed))
+            let is_key = failed.class.ends_with("$Key");
+            let (converter, side) = if is_key { (&self.key, Side::Key) } else { (&self.value, Side::Value) };
+            let has_fields = converter.is_json() || self.registry.converts(side);
+            transform_error(&failed, !has_fields && self.transforms.always_needs_fields(&failed))
         });
         let Some(record) = transformed? else { return Ok(None) };
         // The chain has checked the size.
@@ -149,14 +182,26 @@ impl Pipeline {
     }
 
     /// Converts the key and the value, and wraps the headers if there are transforms.
-    fn deserialize(&mut self, record: &Consumed, budget: &mut Budget) -> Result<Deserialized, RecordError> {
-        let key = self.key.read(record.key.as_ref(), budget).map_err(|why| {
-            let hint =
-                if self.key.is_json() { "; for keys in plain text, set key.converter=StringConverter" } else { "" };
-            Part::Key.error("read", why + hint)
-        })?;
-        let value = self.value.read(record.value.as_ref(), budget).map_err(|why| Part::Value.error("read", why))?;
-        Ok((key, value, self.read_headers(&record.headers, budget)?))
+    fn deserialize(
+        &mut self,
+        record: &Consumed,
+        topic: &Arc<str>,
+        budget: &mut Budget,
+    ) -> Result<Deserialized, Unconverted> {
+        let Consumed { key, value, headers, .. } = record;
+        let key = match self.registry.read(Side::Key, topic, key.as_ref(), headers, budget) {
+            Some(read) => read.map_err(|error| Part::Key.unconverted("read", error))?,
+            None => self.key.read(key.as_ref(), budget).map_err(|why| {
+                let hint =
+                    if self.key.is_json() { "; for keys in plain text, set key.converter=StringConverter" } else { "" };
+                Part::Key.error("read", why + hint)
+            })?,
+        };
+        let value = match self.registry.read(Side::Value, topic, value.as_ref(), headers, budget) {
+            Some(read) => read.map_err(|error| Part::Value.unconverted("read", error))?,
+            None => self.value.read(value.as_ref(), budget).map_err(|why| Part::Value.error("read", why))?,
+        };
+        Ok((key, value, self.read_headers(headers, budget)?))
     }
 
     /// Charges the headers to `budget`, and wraps them if there are transforms.
@@ -181,37 +226,53 @@ impl Pipeline {
 
     /// Transforms and converts a source record, appending serialized data to `out`. Returns `None` if it is filtered
     /// out. Transforms see `now` as the timestamp of a record that has none, which is the one that it is produced with.
+    ///
+    /// The key, the value and the headers may have been moved out of `record`, unless it has to wait.
     pub(super) fn write(
         &mut self,
-        record: SourceRecord,
+        record: &mut SourceRecord,
         now: Timestamp,
         out: &mut Vec<u8>,
-    ) -> Result<Option<ConvertedRecord>, RecordError> {
-        if record.is_offset_only() {
+    ) -> Result<Option<ConvertedRecord>, Unconverted> {
+        let written = self.transform_and_convert(record, now, out);
+        self.registry.set_waiting(matches!(written, Err(Unconverted::Waiting)));
+        written
+    }
+
+    fn transform_and_convert(
+        &mut self,
+        original: &mut SourceRecord,
+        now: Timestamp,
+        out: &mut Vec<u8>,
+    ) -> Result<Option<ConvertedRecord>, Unconverted> {
+        if original.is_offset_only() {
             return Ok(None);
         }
-        if let Some(why) = record.rejection() {
-            return Err(RecordError {
-                stage: "TASK_POLL",
-                exception: DATA,
-                why: clipped(why.to_owned(), ERROR_CHARS_MAX),
-                suggests_config: false,
-            });
+        if let Some(why) = original.rejection() {
+            let why = clipped(why.to_owned(), ERROR_CHARS_MAX);
+            return Err(RecordError { stage: "TASK_POLL", exception: DATA, why, suggests_config: false }.into());
         }
-        let SourceRecord { topic, partition, key, value, headers, timestamp, .. } = record;
-        let mut record = Record { topic, partition, offset: None, key, value, headers: Vec::new(), timestamp };
+        let SourceRecord { topic, partition, key, value, headers, timestamp, .. } = original;
+        let (topic, partition, timestamp) = (Arc::clone(topic), *partition, *timestamp);
         if self.transforms.is_empty() {
-            return self.convert(record, headers, out).map(Some);
+            let (key, value) = self.serialize(&topic, key, value, out)?;
+            let headers = self.without_schema_ids(std::mem::take(headers));
+            return Ok(Some(ConvertedRecord { topic, partition, key, value, headers, timestamp }));
         }
-        record.headers = self.read_headers(&headers, &mut Budget::record())?;
+        let [key, value] = [key, value].map(|it| if self.registry.is_used() { it.clone() } else { std::mem::take(it) });
+        let mut record = Record { topic, partition, offset: None, key, value, headers: Vec::new(), timestamp };
+        record.headers = self.read_headers(headers, &mut Budget::record())?;
         record.timestamp.get_or_insert(now.0);
         // The fields of a schemaless map depend on the input, and those of other values on the connector.
         let has_fixed_fields =
             record.value.schema.is_some() || !matches!(record.value.value, Value::Map(_) | Value::Null);
         let transformed = self.transforms.apply(record).map_err(|failed| transform_error(&failed, has_fixed_fields));
-        let Some(mut record) = transformed? else { return Ok(None) };
-        let headers = self.write_headers(std::mem::take(&mut record.headers))?;
-        self.convert(record, headers, out).map(Some)
+        let Some(Record { topic, partition, key, value, headers, timestamp, .. }) = transformed? else {
+            return Ok(None);
+        };
+        let headers = self.without_schema_ids(self.write_headers(headers)?);
+        let (key, value) = self.serialize(&topic, &key, &value, out)?;
+        Ok(Some(ConvertedRecord { topic, partition, key, value, headers, timestamp }))
     }
 
     /// Returns what the dead letter queue may see of a source record. If the transforms hide data, that is their result,
@@ -241,18 +302,33 @@ impl Pipeline {
         actions.worker.extend(warnings.map(|warning| FromTask::Warning(clipped(warning, ERROR_CHARS_MAX))));
     }
 
-    fn convert(&mut self, record: Record, headers: Headers, out: &mut Vec<u8>) -> Result<ConvertedRecord, RecordError> {
-        let Record { topic, partition, key, value, timestamp, .. } = record;
+    fn serialize(
+        &mut self,
+        topic: &Arc<str>,
+        key: &Datum,
+        value: &Datum,
+        out: &mut Vec<u8>,
+    ) -> Result<(Serialized, Serialized), Unconverted> {
         let from = out.len();
-        // The other converters fail only for a value of the wrong type.
-        let error =
-            |part: Part, is_json: bool, why| RecordError { suggests_config: !is_json, ..part.error("write", why) };
-        let key = self.key.write(&key, out).map_err(|why| error(Part::Key, self.key.is_json(), why));
-        let converted = key.and_then(|key| {
-            let value = self.value.write(&value, out).map_err(|why| error(Part::Value, self.value.is_json(), why))?;
-            Ok(ConvertedRecord { topic, partition, key, value, headers, timestamp })
-        });
-        converted.inspect_err(|_| out.truncate(from))
+        let mut write =
+            |part: Part, side, converter: &mut Converter, datum| match self.registry.write(side, topic, datum, out) {
+                Some(written) => written.map_err(|error| part.unconverted("write", error)),
+                // The other converters fail only for a value of the wrong type.
+                None => converter.write(datum, out).map_err(|why| {
+                    RecordError { suggests_config: !converter.is_json(), ..part.error("write", why) }.into()
+                }),
+            };
+        let key = write(Part::Key, Side::Key, &mut self.key, key);
+        let written = key.and_then(|key| Ok((key, write(Part::Value, Side::Value, &mut self.value, value)?)));
+        written.inspect_err(|_| out.truncate(from))
+    }
+
+    /// Readers would prefer such a header of the original record to the id that the converter has written.
+    fn without_schema_ids(&self, mut headers: Headers) -> Headers {
+        for side in [Side::Key, Side::Value].into_iter().filter(|side| self.registry.converts(*side)) {
+            headers.retain(|(name, _)| name != side.header());
+        }
+        headers
     }
 
     fn write_headers(&self, headers: Vec<(String, Datum)>) -> Result<Headers, RecordError> {

@@ -6,32 +6,29 @@
 //!
 //! An exactly-once source saves its offsets itself, in the transaction of their records.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use serde_json::Value as Json;
-use tidelog_spi::contract::{
-    Class, FromConnector, SourceOffset, SourcePartition, SourceRecord, ToConnector, TopicPartition,
-};
-use tidelog_spi::{Datum, Value};
+use tidelog_spi::contract::{Class, FromConnector, SourceRecord, ToConnector, TopicPartition};
 
+use super::backlog::Backlog;
 use super::bad_records::{BadRecords, Origin};
 use super::destinations::Destinations;
 use super::pending_offsets::PendingOffsets;
-use super::pipeline::{ConvertedRecord, Pipeline, RecordError, clipped, serialized_bytes};
+use super::pipeline::{ConvertedRecord, Pipeline, RecordError, Unconverted, serialized_bytes};
 use super::probation::Probation;
 use super::rejections::{Fault, has_own_time};
+use super::source_letters::{SourceLetters, origin};
 use super::topics::TOPIC_CHECK_INTERVAL;
 use super::transactions::{self, Transactions};
 use super::{Actions, End, ExactlyOnce, FromTask, TaskSpec};
 use crate::client::{CallId, Failure, Operation, Outcome, Record};
-use crate::convert::Converter;
 use crate::kafka::ErrorCode;
 use crate::mutants::{Mutant, Mutants};
 use crate::offsets::topic::StoredOffsets;
 use crate::time::{Duration, Instant, Timestamp};
-use crate::{Format, NewTopics, SourceOffsets};
+use crate::{NewTopics, SourceOffsets};
 
 /// The limit on in-flight records and on their size in bytes.
 const BUDGET: (u64, u64) = (100_000, 16 * 1024 * 1024);
@@ -40,8 +37,6 @@ const FIRST_TOPIC_CALL: u64 = 1 << 62;
 /// Call ids from here up discard the records for a topic that cannot be created.
 const FIRST_DISCARD_CALL: u64 = FIRST_TOPIC_CALL + (1 << 61);
 
-/// The maximum length of a topic name in a message. An invalid name may have any length.
-const NAME_CHARS_MAX: usize = 300;
 /// The backoff after a failed topic creation.
 const CREATE_RETRY: Duration = Duration::from_secs(1);
 
@@ -82,9 +77,9 @@ pub(super) struct Source {
     attempt: u32,
     mutants: Mutants,
     flush_every: Duration,
-    pipeline: Pipeline,
-    /// The converter for dead letters.
-    json: Converter,
+    pub(super) pipeline: Pipeline,
+    backlog: Backlog,
+    letters: SourceLetters,
     topics: Vec<Topic>,
     destinations: Destinations,
     /// `None` if the connector creates missing topics.
@@ -132,7 +127,8 @@ impl Source {
             mutants: spec.client.mutants,
             flush_every: spec.flush_every,
             pipeline: Pipeline::new(spec),
-            json: Converter::new(Format::default()),
+            backlog: Backlog::default(),
+            letters: SourceLetters::new(),
             topics: Vec::new(),
             destinations: Destinations::new(spec),
             new_topics: (!spec.builtin.connector().creates_topics()).then(|| spec.new_topics.clone()),
@@ -168,7 +164,7 @@ impl Source {
 
     /// Returns the number and the size of all records that the connector has sent.
     fn received(&self) -> (u64, u64) {
-        let (records, bytes) = self.transactions.as_ref().map_or((0, 0), Transactions::held_size);
+        let (records, bytes) = self.transactions.as_ref().map_or(self.backlog.size(), Transactions::held_size);
         (self.next() + records, self.sent_bytes + bytes)
     }
 
@@ -203,7 +199,8 @@ impl Source {
                 }
                 match &mut self.transactions {
                     Some(transactions) => transactions.hold(now, records),
-                    None => self.send(now, records, actions),
+                    None if self.backlog.is_empty() => self.send(now, records, actions),
+                    None => self.backlog.push_back(now, records),
                 }
             }
             FromConnector::TransactionBoundary if self.pending_failure.is_none() => {
@@ -218,12 +215,21 @@ impl Source {
     fn send(&mut self, now: Timestamp, records: Vec<SourceRecord>, actions: &mut Actions) {
         let (mut buffer, mut written, first) = (Vec::new(), Vec::with_capacity(records.len()), self.next());
         self.arrived_at = now;
-        for record in records {
+        let mut records = records.into_iter();
+        while let Some(mut record) = records.next() {
             let (number, bytes, offset) = (self.next(), record.bytes(), record.offset.clone());
             let (source, mut topic) = (Arc::clone(&record.source), Arc::clone(&record.topic));
             let mut original = self.bad_records.are_kept().then(|| Box::new(record.clone()));
             let mut has_time = false;
-            let converted = self.pipeline.write(record, now, &mut buffer).and_then(|converted| {
+            let converted = match self.pipeline.write(&mut record, now, &mut buffer) {
+                Ok(converted) => Ok(converted),
+                Err(Unconverted::Bad(error)) => Err(error),
+                Err(Unconverted::Waiting) => {
+                    self.put_back(now, [record].into_iter().chain(records).collect(), number == first);
+                    break;
+                }
+            };
+            let converted = converted.and_then(|converted| {
                 let Some(converted) = converted else { return Ok(None) };
                 has_time = has_own_time(converted.timestamp, now);
                 let checked = self.destinations.check(&converted.topic, converted.partition);
@@ -243,13 +249,7 @@ impl Source {
                     self.skip(origin(number, &topic, &source, offset.as_deref()), error, original.take(), actions)
                 }
                 Err(error) => {
-                    let Origin { description, position: [topic, ..], .. } =
-                        origin(number, &topic, &source, offset.as_deref());
-                    let why = format!("cannot write {description} to topic {topic}: {}", error.why);
-                    actions.metrics.record_errors += 1;
-                    self.fail_at(number, End::Failed(Class::Data, why));
-                    let is_covered = self.unsaved.end() == Some(number);
-                    self.transactions.iter_mut().for_each(|transactions| transactions.truncate(is_covered));
+                    self.fail_conversion(origin(number, &topic, &source, offset.as_deref()), &error, actions);
                     break;
                 }
             };
@@ -271,6 +271,45 @@ impl Source {
         self.pipeline.log_warnings(actions);
         self.produce(written, &Bytes::from(buffer), actions);
         self.settle(actions);
+    }
+
+    fn fail_conversion(&mut self, origin: Origin, error: &RecordError, actions: &mut Actions) {
+        let Origin { description, position: [topic, ..], number } = origin;
+        let why = format!("cannot write {description} to topic {topic}: {}", error.why);
+        actions.metrics.record_errors += 1;
+        self.fail_at(number, End::Failed(Class::Data, why));
+        let is_covered = self.unsaved.end() == Some(number);
+        self.transactions.iter_mut().for_each(|transactions| transactions.truncate(is_covered));
+    }
+
+    /// Holds records whose first waits for the schema registry. `are_all` is whether none of their batch was sent.
+    fn put_back(&mut self, arrived: Timestamp, records: Vec<SourceRecord>, are_all: bool) {
+        match &mut self.transactions {
+            Some(transactions) => transactions.put_back(arrived, records, are_all),
+            None => self.backlog.push_front(arrived, records),
+        }
+    }
+
+    /// Sends held records until one has to wait for the schema registry.
+    fn send_held(&mut self, now: Instant, hurry: bool, actions: &mut Actions) {
+        while !self.pipeline.registry.is_blocked() {
+            let has_failed = self.pending_failure.as_ref().is_some_and(|(number, _)| *number <= self.next());
+            let held = match &mut self.transactions {
+                Some(transactions) => transactions.release(now, hurry, actions),
+                None if has_failed => None,
+                None => self.backlog.pop_front(),
+            };
+            let Some((arrived, records)) = held else { return };
+            self.send(arrived, records, actions);
+        }
+        let is_covered = self.unsaved.end() == Some(self.next());
+        // A request that has not failed yet may still finish within the time to stop.
+        let hurry = hurry && self.pipeline.registry.has_outage();
+        if self.transactions.as_mut().is_some_and(|transactions| transactions.wait(now, hurry, is_covered)) {
+            let cause =
+                self.pipeline.registry.stall_reason().unwrap_or_else(|| "the schema registry is slow".to_owned());
+            self.give_up(0, End::Failed(Class::Retriable, format!("aborted a transaction, because {cause}")), actions);
+        }
     }
 
     /// Passes numbered records to the producer. `buffer` holds their serialized keys and values.
@@ -317,18 +356,7 @@ impl Source {
         original: Option<Box<SourceRecord>>,
         actions: &mut Actions,
     ) -> bool {
-        let letter = original.and_then(|record| {
-            let record = self.pipeline.without_hidden_data(*record)?;
-            // The value of a rejected record is the raw input, which is kept as it is.
-            let value = match (record.rejection().is_some(), record.value) {
-                (true, Datum { value: Value::Bytes(bytes), .. }) => Some(bytes),
-                (true, Datum { value: Value::String(text), .. }) => Some(text.as_bytes().clone()),
-                (true, datum) => self.as_json(Datum { schema: None, ..datum })?,
-                (false, datum) => self.as_json(datum)?,
-            };
-            let key = self.as_json(record.key)?;
-            Some(Record { key, value, headers: record.headers, timestamp: record.timestamp.map(Timestamp) })
-        });
+        let letter = original.and_then(|record| self.letters.of(self.pipeline.without_hidden_data(*record)?));
         self.bad_records.skip(origin, error, letter, actions);
         self.bad_records.are_kept()
     }
@@ -340,16 +368,6 @@ impl Source {
         if !self.skip(origin, error, original, actions) {
             self.ack(number, actions);
         }
-    }
-
-    /// Serializes a key or value for the dead letter queue, without its schema if it does not match that. Returns
-    /// `None` if it cannot be written at all.
-    fn as_json(&mut self, datum: Datum) -> Option<Option<Bytes>> {
-        let mut write = |datum: &Datum| {
-            let mut out = Vec::new();
-            Some(self.json.write(datum, &mut out).ok()?.bytes(&out.into()))
-        };
-        write(&datum).or_else(|| write(&Datum { schema: None, ..datum }))
     }
 
     /// Schedules the end of the attempt at this record, unless an earlier one has failed.
@@ -625,19 +643,17 @@ impl Source {
         if let Some(transactions) = self.transactions.as_mut().filter(|_| self.probation.held() > 0) {
             transactions.reopen(now);
         }
-        while let Some((arrived, records)) = self.transactions.as_mut().and_then(|it| it.release(now, hurry, actions)) {
-            self.send(arrived, records, actions);
-        }
-        let Some(mut transactions) = self.transactions.take() else { return };
+        self.send_held(now, hurry, actions);
         // Records that were filtered out are settled already.
         self.unsaved.settle(self.safe());
+        let Some(mut transactions) = self.transactions.take() else { return };
         if transactions.is_flushing() && self.sent.is_empty() && self.saving.is_none() {
             let (through, positions) = self.unsaved.take().unwrap_or((self.settled, SourceOffsets::new()));
             let none = SourceOffsets::new();
             let omits_offsets = self.mutants.planted(Mutant::OffsetsOutsideTransaction);
             transactions.commit(if omits_offsets { &none } else { &positions }, actions);
             self.saving = Some((through, positions));
-        } else if transactions.is_open() && (self.closed || self.pending_failure.is_some()) && self.sent.is_empty() {
+        } else if transactions.is_drained() && (self.closed || self.pending_failure.is_some()) && self.sent.is_empty() {
             // No boundary will follow, and the next attempt reads these records again.
             transactions.abort(actions);
             self.unsaved = PendingOffsets::default();
@@ -736,7 +752,11 @@ impl Source {
 
     pub(super) fn is_finished(&self) -> bool {
         let is_saved = self.saving.is_none() && self.unsaved.end().is_none();
-        self.closed && self.sent.is_empty() && is_saved && self.is_between_transactions()
+        // The next attempt reads the records that wait for an unavailable registry again.
+        let is_stuck =
+            self.pipeline.registry.has_outage() && self.transactions.as_ref().is_none_or(Transactions::is_closed);
+        let holds_nothing = self.backlog.is_empty() && self.is_between_transactions();
+        self.closed && self.sent.is_empty() && is_saved && (holds_nothing || is_stuck)
     }
 
     fn is_between_transactions(&self) -> bool {
@@ -762,17 +782,4 @@ impl Source {
 
 fn bug(why: String) -> End {
     End::Failed(Class::Bug, why)
-}
-
-/// Describes a record by its source partition and the offset after it.
-fn origin(number: u64, topic: &str, source: &SourcePartition, offset: Option<&SourceOffset>) -> Origin {
-    let text = |of: &BTreeMap<String, Json>| serde_json::to_string(of).unwrap_or_default();
-    let (source, offset) = (text(source), offset.map(text));
-    let before = offset.as_ref().map(|offset| format!(" before offset {offset}")).unwrap_or_default();
-    let description = format!("a record from source partition {source}{before}");
-    Origin {
-        position: [clipped(topic.to_owned(), NAME_CHARS_MAX), source, offset.unwrap_or_default()],
-        description,
-        number,
-    }
 }

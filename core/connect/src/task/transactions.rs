@@ -5,12 +5,17 @@
 //! held, and share the next transaction.
 //!
 //! A source that cannot replay has nothing to gain from waiting for an offset, so its transactions also end without one.
+//!
+//! While a record waits for the schema registry, the open transaction would block readers and finally time out. It
+//! commits at its boundary as usual. Between two boundaries it waits for half of its timeout, and then commits if its
+//! offsets cover its records, or else aborts.
 
 use std::collections::VecDeque;
 
 use tidelog_spi::contract::{Class, SourceRecord};
 
 use super::api::{ExactlyOnce, TaskSpec};
+use super::backlog::bytes;
 use super::restarts::class;
 use super::{Actions, End};
 use crate::SourceOffsets;
@@ -58,6 +63,12 @@ pub(super) struct Transactions {
     /// `None` until the attempt is confirmed.
     pub(super) stored: Option<StoredOffsets>,
     phase: Phase,
+    /// The phase before the last records were released.
+    phase_before: Phase,
+    /// Whether the client has a transaction without records, although the phase is idle.
+    has_begun: bool,
+    /// Whether the first held record waits for the schema registry.
+    is_blocked: bool,
     held: VecDeque<Held>,
     held_boundaries: usize,
     /// The number and the size of the held records.
@@ -84,6 +95,9 @@ impl Transactions {
             offsets_topics: config.offsets_topics.clone(),
             stored: None,
             phase: Phase::Idle,
+            phase_before: Phase::Idle,
+            has_begun: false,
+            is_blocked: false,
             held: VecDeque::new(),
             held_boundaries: 0,
             held_size: (0, 0),
@@ -148,6 +162,7 @@ impl Transactions {
         hurry: bool,
         actions: &mut Actions,
     ) -> Option<(Timestamp, Vec<SourceRecord>)> {
+        self.is_blocked = false;
         loop {
             let commit_at = match self.phase {
                 Phase::Open { commit_at, is_at_boundary: true }
@@ -177,11 +192,14 @@ impl Transactions {
                 }
                 Held::Records(arrived, records) => {
                     if self.phase == Phase::Idle {
-                        self.call(Operation::BeginTransaction, actions);
+                        if !std::mem::take(&mut self.has_begun) {
+                            self.call(Operation::BeginTransaction, actions);
+                        }
                         self.began_at = now;
                         self.has_accepted = false;
                         self.has_rejected = false;
                     }
+                    self.phase_before = self.phase;
                     self.phase = Phase::Open { commit_at, is_at_boundary: false };
                     self.held_size = (self.held_size.0 - records.len() as u64, self.held_size.1 - bytes(&records));
                     return Some((arrived, records));
@@ -190,11 +208,36 @@ impl Transactions {
         }
     }
 
+    /// Holds the rest of the last released records again, because the first of them waits for the schema registry.
+    pub(super) fn put_back(&mut self, arrived: Timestamp, records: Vec<SourceRecord>, are_all: bool) {
+        self.held_size = (self.held_size.0 + records.len() as u64, self.held_size.1 + bytes(&records));
+        self.held.push_front(Held::Records(arrived, records));
+        if are_all {
+            self.phase = self.phase_before;
+            self.has_begun = self.phase == Phase::Idle;
+        }
+    }
+
+    /// Takes the place of [`Self::release`] while a record waits for the schema registry. `is_covered` is whether the
+    /// last record before it has an offset. Returns whether the transaction must be aborted.
+    pub(super) fn wait(&mut self, now: Instant, hurry: bool, is_covered: bool) -> bool {
+        self.is_blocked = true;
+        let Phase::Open { is_at_boundary, .. } = self.phase else { return false };
+        if !hurry && self.deadline().is_some_and(|at| now < at) {
+            return false;
+        }
+        let may_commit = is_at_boundary || (!self.is_manual && (is_covered || !self.can_replay));
+        if may_commit {
+            self.phase = Phase::Flushing;
+        }
+        !may_commit
+    }
+
     /// Returns when the open transaction stops waiting for a record with an offset.
     fn offset_deadline(&self) -> Option<Instant> {
         let Phase::Open { commit_at, is_at_boundary: false } = self.phase else { return None };
         match (self.can_replay, self.has_offsets) {
-            _ if self.is_manual => None,
+            _ if self.is_manual || self.is_blocked => None,
             (true, true) => None,
             (true, false) => Some(self.began_at + self.timeout),
             (false, true) => Some(self.began_at + Duration(self.timeout.0 / 2)),
@@ -259,8 +302,13 @@ impl Transactions {
     }
 
     /// Returns whether a transaction has records that no boundary follows.
-    pub(super) fn is_open(&self) -> bool {
+    fn is_open(&self) -> bool {
         matches!(self.phase, Phase::Open { .. })
+    }
+
+    /// Like [`Self::is_open`], and no record waits to join it.
+    pub(super) fn is_drained(&self) -> bool {
+        self.is_open() && !self.is_blocked
     }
 
     /// Aborts the transaction, so that it does not block consumers until its timeout.
@@ -290,22 +338,23 @@ impl Transactions {
         is_commit
     }
 
+    /// Returns whether there is no transaction.
+    pub(super) fn is_closed(&self) -> bool {
+        matches!(self.phase, Phase::Idle | Phase::Aborted)
+    }
+
     /// Returns whether there is neither a transaction nor a held record.
     pub(super) fn is_idle(&self) -> bool {
-        matches!(self.phase, Phase::Idle | Phase::Aborted) && self.held_size.0 == 0
+        self.is_closed() && self.held_size.0 == 0
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        if let Phase::Open { commit_at, is_at_boundary: true } = self.phase {
-            Some(commit_at)
-        } else {
-            self.offset_deadline()
+        match self.phase {
+            Phase::Open { commit_at, is_at_boundary: true } => Some(commit_at),
+            Phase::Open { .. } if self.is_blocked => Some(self.began_at + Duration(self.timeout.0 / 2)),
+            _ => self.offset_deadline(),
         }
     }
-}
-
-fn bytes(records: &[SourceRecord]) -> u64 {
-    records.iter().map(SourceRecord::bytes).sum()
 }
 
 /// Returns how a failed call of a transactional producer ends the attempt.

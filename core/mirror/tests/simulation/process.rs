@@ -88,6 +88,7 @@ impl Running {
                 TaskEffect::Connector { message, .. } => {
                     self.attempt.as_mut().unwrap().inbox.push(Input::Runtime(message))
                 }
+                TaskEffect::Registry { .. } => unreachable!("no converter uses a schema registry"),
                 TaskEffect::Kill { .. } => self.attempt = None,
             }
         }

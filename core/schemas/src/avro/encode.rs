@@ -18,7 +18,8 @@ impl AvroSchema {
         self.encode_type(self.root, value, out)
     }
 
-    pub(super) fn encode_type(&self, id: TypeId, value: &Value, out: &mut Vec<u8>) -> Result<(), ValueError> {
+    /// Like [`Self::encode`], for a value of one of the schema's types.
+    pub fn encode_type(&self, id: TypeId, value: &Value, out: &mut Vec<u8>) -> Result<(), ValueError> {
         Encoder { schema: self, out, budget: Budget::new(STEPS_MAX) }.value(id, value, 0)
     }
 }

@@ -274,6 +274,7 @@ impl Workers {
                         (hosted.attempt, hosted.sent, hosted.received) = (Some(attempt), 0, Vec::new());
                         self.launches.push((id.to_string(), nth));
                     }
+                    TaskEffect::Registry { .. } => unreachable!("no converter uses a schema registry"),
                     TaskEffect::Kill { .. } => hosted.attempt = None,
                     TaskEffect::Connector { attempt, message } => {
                         inputs.extend(reply(&message).map(|reply| TaskInput::Connector { attempt, said: vec![reply] }));

@@ -12,6 +12,7 @@ mod mirror;
 mod offsets_file;
 #[doc(hidden)]
 pub mod plugin;
+mod registry;
 mod security;
 mod task;
 

@@ -13,6 +13,7 @@ use tokio::task::JoinHandle;
 use super::files::Disk;
 use super::mirror;
 use super::plugin::{self, PluginConnector};
+use super::registry::Registries;
 use crate::client::{Connections, Security, sleep};
 use crate::clock::Clock;
 use crate::web::UreqClient;
@@ -68,7 +69,7 @@ pub(super) async fn run(
     spec: TaskSpec,
     security: Result<Security, String>,
     clock: Clock,
-    (_outbox, mut inbox): Inbox,
+    (outbox, mut inbox): Inbox,
     notify: impl Fn(FromTask),
 ) {
     let security = match security {
@@ -78,11 +79,12 @@ pub(super) async fn run(
     let (builtin, client) = (spec.builtin.clone(), (spec.client.clone(), security.clone()));
     let (mut task, mut connections) = (Task::new(spec), Connections::new(move |_| security.clone()));
     let (mut runtime, mut wake): (Option<Runtime>, Option<Instant>) = (None, None);
+    let mut registries = Registries::new(outbox);
     loop {
         let wait = wake.map(|at| clock.until(at));
         let input = tokio::select! {
             biased;
-            input = inbox.recv() => input.expect("the channel stays open, because `_outbox` is a sender"),
+            input = inbox.recv() => input.expect("the channel stays open, because `registries` has a sender"),
             Some(input) = next_replies(runtime.as_mut()) => input,
             input = connections.next() => TaskInput::Net(input),
             () = sleep(wait) => {
@@ -107,6 +109,9 @@ pub(super) async fn run(
                 }
                 TaskEffect::Kill { attempt } => drop(runtime.take_if(|runtime| runtime.attempt == attempt)),
                 TaskEffect::Net(effect) => connections.execute(effect),
+                TaskEffect::Registry { attempt, id, endpoint, request } => {
+                    registries.send(attempt, id, endpoint, request)
+                }
                 TaskEffect::Worker(message) => {
                     let ends = message == FromTask::Stopped;
                     notify(message);

@@ -519,6 +519,7 @@ impl Worker {
                     self.tasks[nth].connector = None;
                     self.delay_stale_messages(nth, cx.now);
                 }
+                TaskEffect::Registry { .. } => unreachable!("no converter uses a schema registry"),
                 TaskEffect::Net(effect) => self.transmit(nth as u64, effect, cx),
             }
         }

@@ -11,7 +11,7 @@ use tidelog_spi::contract::{Class, SinkRecord, TopicPartition};
 use super::offsets::SinkOffsets;
 use crate::client::{Consumed, Progress, Record};
 use crate::task::bad_records::{BadRecords, Origin};
-use crate::task::pipeline::{Pipeline, serialized_bytes};
+use crate::task::pipeline::{Pipeline, Unconverted, serialized_bytes};
 use crate::task::{Actions, End, TaskSpec};
 
 /// A batch is complete once converting its records has used this much memory.
@@ -31,8 +31,8 @@ pub(super) struct Batch {
 
 /// The records between the consumer and the connector.
 #[derive(Debug)]
-pub(super) struct Batches {
-    pipeline: Pipeline,
+pub(in crate::task) struct Batches {
+    pub(in crate::task) pipeline: Pipeline,
     /// Records that a poll has returned. They count as fetched once they are converted.
     pub(super) unconverted: VecDeque<Consumed>,
     /// The consumer's positions after that poll.
@@ -69,7 +69,16 @@ impl Batches {
         self.next = Batch::default();
     }
 
-    /// Converts the records of the next batch. `topics` are the names to share between records.
+    /// Discards the unconverted records of all partitions but these, because they will be fetched again.
+    pub(super) fn keep_only(&mut self, assigned: &[Progress]) {
+        let is_assigned =
+            |topic: &str, partition| assigned.iter().any(|at| at.partition == partition && at.topic == topic);
+        self.unconverted.retain(|record| is_assigned(&record.topic, record.partition));
+        self.polled_to.retain(|at| is_assigned(&at.topic, at.partition));
+    }
+
+    /// Converts the records of the next batch, up to one that must wait for the schema registry. `topics` are the names
+    /// to share between records.
     ///
     /// # Errors
     ///
@@ -95,10 +104,18 @@ impl Batches {
             let (next, bytes) =
                 ((record.topic_id, offset + 1), serialized_bytes(record.key.as_ref(), record.value.as_ref()));
             offsets.start.entry(place.clone()).or_insert((record.topic_id, offset));
+            let original = bad_records.are_kept().then(|| record.clone());
+            let converted = match self.pipeline.read(&mut record, &place, &mut batch.bytes) {
+                Ok(converted) => Ok(converted),
+                Err(Unconverted::Bad(error)) => Err(error),
+                Err(Unconverted::Waiting) => {
+                    self.unconverted.push_front(record);
+                    break;
+                }
+            };
             actions.use_topic(&place.topic);
             actions.metrics.bytes += bytes as u64;
-            let original = bad_records.are_kept().then(|| record.clone());
-            match self.pipeline.read(&mut record, &place, &mut batch.bytes) {
+            match converted {
                 Ok(Some(record)) => {
                     batch.originals.extend(original);
                     batch.records.push(record);

@@ -5,6 +5,7 @@
 //! connector's own schedule.
 
 mod batches;
+mod idle_polls;
 mod offsets;
 mod own_flush;
 
@@ -24,6 +25,7 @@ use crate::mutants::{Mutant, Mutants};
 use crate::overrides::sink_group;
 use crate::time::{Duration, Instant};
 use batches::{BATCH_BYTES, Batch, Batches, bad_record, dead_letter, is_in, origin};
+use idle_polls::IdlePolls;
 use offsets::{NextOffsets, SinkOffsets, partition_of};
 use own_flush::OwnFlush;
 
@@ -47,6 +49,9 @@ enum Call {
     SetIsolationLevel,
     Subscribe,
     Poll,
+    /// See [`idle_polls`].
+    IdlePoll,
+    Unread,
     Commit(NextOffsets),
     ListTopics,
     Leave,
@@ -69,7 +74,8 @@ pub(super) struct Sink {
     skips_rejected: bool,
     /// The number of records behind those that the last poll returned.
     unfetched: Option<u64>,
-    batches: Batches,
+    pub(super) batches: Batches,
+    idle_polls: IdlePolls,
     batch_max: usize,
     offsets: SinkOffsets,
     /// Set if the connector flushes on its own schedule.
@@ -123,6 +129,7 @@ impl Sink {
             skips_rejected: spec.builtin.skips_rejected_records(),
             unfetched: None,
             batches: Batches::new(spec),
+            idle_polls: IdlePolls::default(),
             batch_max: spec.overrides.max_put_records(spec.builtin.max_put_records()),
             offsets: SinkOffsets::default(),
             own_flush: spec.builtin.connector().flushes_itself().then(OwnFlush::default),
@@ -243,7 +250,15 @@ impl Sink {
                 self.convert_batch(actions);
                 self.pin_start_offsets(&progress);
             }
-            (Call::Poll, Ok(Outcome::Rebalances)) => self.revoke_deadline = Some(now + REVOKE_TIMEOUT),
+            (Call::IdlePoll, Ok(Outcome::Polled { records, progress })) => {
+                self.batches.keep_only(&progress);
+                records.into_iter().for_each(|record| self.call(Call::Unread, idle_polls::unread(record), actions));
+            }
+            (Call::Poll | Call::IdlePoll, Ok(Outcome::Rebalances)) => {
+                // The rebalance is eager, so every partition restarts at its committed offset.
+                self.batches.keep_only(&[]);
+                self.revoke_deadline = Some(now + REVOKE_TIMEOUT);
+            }
             (Call::Commit(offsets), Ok(Outcome::Committed { positions })) => {
                 self.offsets.on_committed(offsets, &positions)
             }
@@ -255,9 +270,10 @@ impl Sink {
             }
             // The next refresh retries.
             (Call::ListTopics, _) => {}
-            (Call::SetIsolationLevel | Call::Poll | Call::Commit(_), Ok(_)) => {}
-            (Call::Subscribe | Call::Poll, Err(_)) if self.closing => {}
-            (Call::SetIsolationLevel | Call::Subscribe | Call::Poll, Err(failure)) => {
+            (_, Ok(_)) => {}
+            (Call::Subscribe | Call::Poll | Call::IdlePoll, Err(_)) if self.closing => {}
+            (Call::Unread, Err(failure)) => return Err(End::Failed(Class::Retriable, failure.to_string())),
+            (Call::SetIsolationLevel | Call::Subscribe | Call::Poll | Call::IdlePoll, Err(failure)) => {
                 return Err(End::Failed(class(&failure), failure.to_string()));
             }
         }
@@ -271,7 +287,7 @@ impl Sink {
     }
 
     fn may_convert(&self) -> bool {
-        !self.batches.unconverted.is_empty() && self.wants_records()
+        !self.batches.unconverted.is_empty() && self.wants_records() && !self.batches.pipeline.registry.is_blocked()
     }
 
     fn convert_batch(&mut self, actions: &mut Actions) {
@@ -323,20 +339,7 @@ impl Sink {
         self.put(actions);
         self.release_partitions(now, actions);
         self.is_poll_deferred = has_large_put(actions);
-        let is_polled = || self.calls.values().any(|call| matches!(call, Call::Poll));
-        if self.subscribed
-            && !is_polled()
-            && !self.is_poll_deferred
-            && self.batches.unconverted.is_empty()
-            && self.wants_records()
-            && !self.is_draining()
-        {
-            // The first poll returns immediately, to report the start offsets.
-            let max_wait = if self.polled { POLL_MAX } else { Duration::ZERO };
-            self.polled = true;
-            let poll = Operation::Poll { max_records: self.batch_max, max_wait };
-            self.call(Call::Poll, poll, actions);
-        }
+        self.poll(now, actions);
         self.commit(now, actions);
         let is_delivered = self.batches.next.records.is_empty() && !self.putting;
         if let Some(end) = self.pending_failure.take_if(|_| is_delivered && self.offsets.are_all_committed()) {
@@ -353,6 +356,22 @@ impl Sink {
             }
         }
         Ok(())
+    }
+
+    fn poll(&mut self, now: Instant, actions: &mut Actions) {
+        let is_polled = self.calls.values().any(|call| matches!(call, Call::Poll | Call::IdlePoll | Call::Unread));
+        let may_poll = self.subscribed && !is_polled;
+        let has_unconverted = !self.batches.unconverted.is_empty();
+        let is_held = has_unconverted && self.batches.pipeline.registry.is_blocked();
+        if let Some(poll) = self.idle_polls.drive(now, may_poll && is_held) {
+            self.call(Call::IdlePoll, poll, actions);
+        }
+        if may_poll && !self.is_poll_deferred && !has_unconverted && self.wants_records() && !self.is_draining() {
+            // The first poll returns immediately, to report the start offsets.
+            let max_wait = if self.polled { POLL_MAX } else { Duration::ZERO };
+            self.polled = true;
+            self.call(Call::Poll, Operation::Poll { max_records: self.batch_max, max_wait }, actions);
+        }
     }
 
     /// Delivers the next batch, once the connector has accepted the last one.
@@ -514,6 +533,7 @@ impl Sink {
             .chain(self.bad_records.deadline())
             .chain((self.may_convert() || self.is_poll_deferred).then_some(Instant(0)))
             .chain(self.revoke_deadline)
+            .chain(self.idle_polls.deadline())
             .chain(self.topics.deadline().filter(|_| self.opened && !self.closing))
             .min()
     }

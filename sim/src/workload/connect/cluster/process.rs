@@ -224,6 +224,7 @@ impl Process {
                 TaskEffect::WakeAt(at) => task.alarm = Some(at),
                 TaskEffect::Launch { attempt } => task.launch(attempt, &self.setup, cx),
                 TaskEffect::Connector { attempt, message } => task.deliver(attempt, message, &mut self.rng, cx),
+                TaskEffect::Registry { .. } => unreachable!("no converter uses a schema registry"),
                 TaskEffect::Kill { attempt } => task.kill(attempt),
                 TaskEffect::Net(effect) => self.transmit(Owner::Task(key), effect, cx),
                 TaskEffect::Worker(message) => self.send_to_worker(key, message, cx),

@@ -236,6 +236,7 @@ impl Process {
                         self.pass(cx.now, Message::Connector(connector, ConnectorInput::Runtime(message)));
                     }
                 }
+                TaskEffect::Registry { .. } => unreachable!("no converter uses a schema registry"),
                 TaskEffect::Kill { .. } => self.end_connector(key),
                 TaskEffect::Worker(FromTask::Is(State::Failed { why })) => {
                     return Err(Exit::Failed(format!("gave up on task {id} after a temporary fault: {why}")));

@@ -1,0 +1,280 @@
+//! Derives the Connect schema for an Avro schema. [`tidelog_spi::avro`] has the other direction and the encoding.
+
+use std::sync::Arc;
+
+use tidelog_schemas::avro::{AvroSchema, Enum, Kind as Avro, Record, Type, TypeId};
+use tidelog_schemas::client::Registered;
+use tidelog_schemas::{Model, Name, Schema as Parsed, Value as Json};
+use tidelog_spi::avro::{DEFAULT_PRECISION, Encoding, Input, Options, names};
+use tidelog_spi::decimal::DECIMAL;
+use tidelog_spi::mapping::{self, GENERAL_ENUM, GENERAL_UNION, MappingError, PRECISION, logical, set_parameter};
+use tidelog_spi::size::Budget;
+use tidelog_spi::{Field, Kind, Schema, Value};
+
+/// Returns the Connect schema and the encoding of its values, and charges the schema to `budget`.
+pub(super) fn to_connect(
+    model: &AvroSchema,
+    options: Options,
+    budget: &mut Budget,
+) -> Result<(Arc<Schema>, Encoding), MappingError> {
+    let mut mapper = Mapper { model, options, budget, enclosing: Vec::new(), unions: 0 };
+    mapper.shared(model.root(), Usage::default())
+}
+
+/// Converts a payload of the schema `own` to a framed value of `target`. If the rules for schema resolution fail, for
+/// example because the records have different names, the fields are matched by their names alone.
+pub(super) fn transcode(own: &Parsed, payload: &[u8], target: &Registered) -> Result<Vec<u8>, MappingError> {
+    let (Model::Avro(own), Model::Avro(reader)) = (own.model(), target.schema.model()) else {
+        return Err(MappingError::new("the schema is not an Avro schema"));
+    };
+    let value = reader.decode_from(own, payload).or_else(|_| own.decode(payload).map(without_branches));
+    value.and_then(|value| target.encode(None, &value)).map_err(MappingError::new)
+}
+
+fn without_branches(value: Json) -> Json {
+    match value {
+        Json::Branch(_, inner) => without_branches(*inner),
+        Json::Array(items) => Json::Array(items.into_iter().map(without_branches).collect()),
+        Json::Object(fields) => {
+            Json::Object(fields.into_iter().map(|(name, it)| (name, without_branches(it))).collect())
+        }
+        Json::Map(entries) => Json::Map(entries.into_iter().map(|(key, it)| (key, without_branches(it))).collect()),
+        scalar => scalar,
+    }
+}
+
+/// What the place where a type is used adds to it.
+#[derive(Clone, Copy, Default)]
+struct Usage<'a> {
+    is_optional: bool,
+    default: Option<&'a Json>,
+    doc: Option<&'a str>,
+    parameters: Option<&'a Json>,
+}
+
+struct Mapper<'a> {
+    model: &'a AvroSchema,
+    options: Options,
+    budget: &'a mut Budget,
+    /// The types that are being mapped.
+    enclosing: Vec<TypeId>,
+    unions: usize,
+}
+
+fn attribute<'a>(attributes: &'a [(Name, Json)], name: &str) -> Option<&'a Json> {
+    attributes.iter().find(|(known, _)| **known == *name).map(|(_, value)| value)
+}
+
+fn text_of(json: &Json) -> String {
+    json.as_str().map_or_else(|| json.to_string(), str::to_owned)
+}
+
+impl<'a> Mapper<'a> {
+    fn shared(&mut self, id: TypeId, usage: Usage<'a>) -> Result<(Arc<Schema>, Encoding), MappingError> {
+        let own = self.model.get(id);
+        if let Avro::Union(branches) = &own.kind {
+            let null = branches.iter().position(|branch| matches!(self.model.get(*branch).kind, Avro::Null));
+            let single = match (&branches[..], null) {
+                ([only], None) if !self.options.keeps_singleton_unions => Some(*only),
+                ([_, _], Some(null)) => Some(branches[1 - null]),
+                _ => None,
+            };
+            if let Some(branch) = single {
+                // As in Confluent's converter, a default of such a field does not replace its nulls.
+                let (schema, value) =
+                    self.shared(branch, Usage { is_optional: null.is_some(), default: None, ..usage })?;
+                return Ok((schema, Encoding::Single { null, value: Box::new(value) }));
+            }
+        }
+        if self.enclosing.contains(&id) {
+            return Err(MappingError::recursive(own.kind.label()));
+        }
+        self.enclosing.push(id);
+        MappingError::check_depth(self.enclosing.len())?;
+        let (mut schema, encoding) = self.plain(own)?;
+        self.enclosing.pop();
+        schema.optional |= usage.is_optional;
+        self.annotate(&mut schema, own, usage);
+        let own_default = own.attribute("connect.default");
+        if let Some(default) = usage.default.or(own_default) {
+            schema.default = self.default(id, default, &schema, &encoding);
+            if own_default.is_none() && !self.options.discards_type_docs && !self.options.omits_metadata {
+                set_parameter(&mut schema, names::FIELD_DEFAULT, "true");
+            }
+        }
+        self.budget.charge_schema(&schema)?;
+        schema.default.iter().try_for_each(|default| self.budget.charge_value(default, None))?;
+        Ok((Arc::new(schema), encoding))
+    }
+
+    /// An invalid default is ignored.
+    fn default(&self, id: TypeId, json: &Json, schema: &Schema, encoding: &Encoding) -> Option<Value> {
+        let mut bytes = Vec::new();
+        self.model.encode_type(id, json, &mut bytes).ok()?;
+        let schema = Arc::new(schema.clone());
+        let value = encoding.read(&mut Input::new(&bytes.into(), 0), Some(&schema), &mut Budget::schema()).ok()?;
+        (value != Value::Null).then_some(value)
+    }
+
+    /// Maps a type without its `connect.*` attributes.
+    fn plain(&mut self, own: &'a Type) -> Result<(Schema, Encoding), MappingError> {
+        let text = |name: &str| own.attribute(name).and_then(Json::as_str);
+        let primitive = |schema| Ok((schema, Encoding::Primitive));
+        match (&own.kind, text("logicalType"), text("connect.type")) {
+            (Avro::Null, ..) => Ok((Schema::new(Kind::String).optional(), Encoding::Null)),
+            (Avro::Boolean, ..) => primitive(Schema::new(Kind::Boolean)),
+            (Avro::Int, Some("date"), _) => primitive(logical(mapping::DATE, Kind::Int32)),
+            (Avro::Int, Some("time-millis"), _) => primitive(logical(mapping::TIME, Kind::Int32)),
+            (Avro::Int, None, Some("int8")) => primitive(Schema::new(Kind::Int8)),
+            (Avro::Int, None, Some("int16")) => primitive(Schema::new(Kind::Int16)),
+            (Avro::Int, ..) => primitive(Schema::new(Kind::Int32)),
+            (Avro::Long, Some("timestamp-millis"), _) => primitive(logical(mapping::TIMESTAMP, Kind::Int64)),
+            (Avro::Long, ..) => primitive(Schema::new(Kind::Int64)),
+            (Avro::Float, ..) => primitive(Schema::new(Kind::Float32)),
+            (Avro::Double, ..) => primitive(Schema::new(Kind::Float64)),
+            (Avro::String, ..) => primitive(Schema::new(Kind::String)),
+            (Avro::Bytes, ..) => primitive(bytes(own)),
+            (Avro::Fixed(_, size), ..) => {
+                let mut schema = bytes(own);
+                set_parameter(&mut schema, names::FIXED_SIZE, size.to_string());
+                Ok((schema, Encoding::Fixed(*size)))
+            }
+            (Avro::Enum(enumeration), ..) => Ok(self.enumeration(enumeration)),
+            (Avro::Array(items), ..) => self.array(*items),
+            (Avro::Map(values), ..) => {
+                let (values, encoding) = self.shared(*values, Usage::default())?;
+                let kind = Kind::Map(Arc::new(Schema::new(Kind::String)), values);
+                Ok((Schema::new(kind), Encoding::Map(Box::new(encoding))))
+            }
+            (Avro::Record(record), ..) => self.record(record),
+            (Avro::Union(branches), ..) => self.union(branches),
+        }
+    }
+
+    fn array(&mut self, items: TypeId) -> Result<(Schema, Encoding), MappingError> {
+        let own = self.model.get(items);
+        let is_marked = own.attribute("connect.internal.type").and_then(Json::as_str) == Some("MapEntry");
+        if let Avro::Record(entry) = &own.kind
+            && (is_marked || entry.name.full_name == names::MAP_ENTRY)
+            && let [key, value] = &entry.fields[..]
+            && (&*key.name, &*value.name) == ("key", "value")
+        {
+            let (keys, key_encoding) = self.shared(key.type_id, Usage::default())?;
+            let (values, value_encoding) = self.shared(value.type_id, Usage::default())?;
+            return Ok((
+                Schema::new(Kind::Map(keys, values)),
+                Encoding::Entries(Box::new([key_encoding, value_encoding])),
+            ));
+        }
+        let (items, encoding) = self.shared(items, Usage::default())?;
+        Ok((Schema::new(Kind::Array(items)), Encoding::Array(Box::new(encoding))))
+    }
+
+    fn enumeration(&self, enumeration: &Enum) -> (Schema, Encoding) {
+        let mut schema = Schema::new(Kind::String);
+        let Options { omits_metadata, discards_type_docs, generalizes_sum_types, .. } = self.options;
+        let name = enumeration.name.split().1;
+        if let (Some(doc), false) = (&enumeration.name.doc, omits_metadata) {
+            let own = format!("{}{name}", names::ENUM_DOC_PREFIX);
+            set_parameter(&mut schema, if discards_type_docs { names::LEGACY_ENUM_DOC } else { &own }, doc);
+        }
+        if let (Some(default), false) = (&enumeration.default, omits_metadata || discards_type_docs) {
+            set_parameter(&mut schema, &format!("{}{name}", names::ENUM_DEFAULT_PREFIX), &**default);
+        }
+        let marker = if generalizes_sum_types { GENERAL_ENUM } else { names::ENUM };
+        set_parameter(&mut schema, marker, &enumeration.name.full_name);
+        schema.parameters.extend(enumeration.symbols.iter().enumerate().map(|(index, symbol)| {
+            (format!("{marker}.{symbol}"), if generalizes_sum_types { index.to_string() } else { symbol.to_string() })
+        }));
+        (schema, Encoding::Enum(enumeration.symbols.iter().map(|symbol| (&**symbol).into()).collect()))
+    }
+
+    fn record(&mut self, record: &'a Record) -> Result<(Schema, Encoding), MappingError> {
+        let keeps_docs = !self.options.discards_type_docs && !self.options.omits_metadata;
+        let mut docs = Vec::from_iter(record.name.doc.clone().map(|doc| (names::RECORD_DOC.to_owned(), doc)));
+        let mut fields = Vec::new();
+        let mut encodings = Vec::new();
+        for field in &record.fields {
+            let parameters = attribute(&field.attributes, "connect.parameters");
+            let usage =
+                Usage { is_optional: false, default: field.default.as_ref(), doc: field.doc.as_deref(), parameters };
+            let (schema, encoding) = self.shared(field.type_id, usage).map_err(|error| error.within(&field.name))?;
+            self.budget.charge(field.name.len())?;
+            docs.extend(field.doc.clone().map(|doc| (format!("{}{}", names::FIELD_DOC_PREFIX, field.name), doc)));
+            fields.push(Field { name: field.name.to_string(), schema });
+            encodings.push(encoding);
+        }
+        let parameters = if keeps_docs { docs } else { Vec::new() };
+        Ok((Schema { parameters, ..Schema::new(Kind::Struct(fields)) }, Encoding::Record(encodings)))
+    }
+
+    fn union(&mut self, branches: &[TypeId]) -> Result<(Schema, Encoding), MappingError> {
+        let is_general = self.options.generalizes_sum_types;
+        let name = if is_general { format!("connect_union_{}", self.unions) } else { names::UNION.to_owned() };
+        self.unions += 1;
+        let mut fields: Vec<Field> = Vec::new();
+        let mut encodings = Vec::new();
+        for (index, branch) in branches.iter().enumerate() {
+            let kind = &self.model.get(*branch).kind;
+            if let Avro::Null = kind {
+                encodings.push(Encoding::Null);
+                continue;
+            }
+            let short = kind.name().map_or(kind.keyword(), |name| name.split().1);
+            let name = match short {
+                _ if is_general => format!("connect_union_field_{index}"),
+                _ if self.options.is_enhanced || fields.iter().any(|it| it.name == short) => kind.label().to_owned(),
+                _ => short.to_owned(),
+            };
+            let mapped = self.shared(*branch, Usage { is_optional: true, ..Usage::default() });
+            let (schema, encoding) = mapped.map_err(|error| error.within(&name))?;
+            fields.push(Field { name, schema });
+            encodings.push(encoding);
+        }
+        let optional = fields.len() < branches.len();
+        let parameters = Vec::from_iter(is_general.then(|| (GENERAL_UNION.to_owned(), name.clone())));
+        let schema = Schema { optional, name: Some(name), parameters, ..Schema::new(Kind::Struct(fields)) };
+        Ok((schema, Encoding::Union(encodings)))
+    }
+
+    /// Adds the name, the version, the documentation and the parameters.
+    fn annotate(&self, schema: &mut Schema, own: &Type, usage: Usage<'_>) {
+        let has_metadata = !self.options.omits_metadata;
+        let type_doc = own.kind.name().and_then(|name| name.doc.as_deref());
+        let connect_doc = own.attribute("connect.doc").and_then(Json::as_str);
+        if self.options.discards_type_docs {
+            schema.doc = usage.doc.or(type_doc).or(connect_doc).map(str::to_owned);
+            if let (Some(doc), true) = (type_doc, has_metadata) {
+                set_parameter(schema, names::LEGACY_RECORD_DOC, doc);
+            }
+        } else if has_metadata {
+            schema.doc = connect_doc.map(str::to_owned);
+        }
+        schema.version = own.attribute("connect.version").and_then(Json::as_integer).or(schema.version);
+        for given in [own.attribute("connect.parameters"), usage.parameters] {
+            if let (Some(Json::Object(parameters)), true) = (given, has_metadata) {
+                parameters.iter().for_each(|(name, value)| set_parameter(schema, name, text_of(value)));
+            }
+        }
+        let avro_attributes = own.attributes.iter().filter(|(name, _)| name.starts_with("avro"));
+        avro_attributes.for_each(|(name, value)| set_parameter(schema, name, text_of(value)));
+        let name = own.attribute("connect.name").and_then(Json::as_str);
+        let name = name.or(own.kind.name().map(|name| name.full_name.as_str()));
+        if schema.name.is_none() {
+            schema.name = name.filter(|name| !name.starts_with(names::UNNAMED)).map(str::to_owned);
+        }
+    }
+}
+
+fn bytes(own: &Type) -> Schema {
+    if own.attribute("logicalType").and_then(Json::as_str) != Some("decimal") {
+        return Schema::new(Kind::Bytes);
+    }
+    let number = |name| own.attribute(name).and_then(Json::as_integer::<i32>);
+    let mut schema = logical(DECIMAL, Kind::Bytes);
+    set_parameter(&mut schema, "scale", number("scale").unwrap_or(0).to_string());
+    if let Some(precision) = number("precision").filter(|precision| *precision != DEFAULT_PRECISION) {
+        set_parameter(&mut schema, PRECISION, precision.to_string());
+    }
+    schema
+}

@@ -1,0 +1,144 @@
+//! The classes of the converters that use a schema registry, and the definitions of their settings.
+
+use tidelog_schemas::SchemaType;
+use tidelog_spi::definition::Importance::{High, Low, Medium};
+use tidelog_spi::definition::{Key, Type};
+
+/// Other vendors' converters have the same simple names but another wire format, so the package counts.
+pub(crate) const CLASSES: [(&str, SchemaType); 3] = [
+    ("io.confluent.connect.avro.AvroConverter", SchemaType::Avro),
+    ("io.confluent.connect.protobuf.ProtobufConverter", SchemaType::Protobuf),
+    ("io.confluent.connect.json.JsonSchemaConverter", SchemaType::Json),
+];
+
+pub(super) const URL: &str = "schema.registry.url";
+pub(super) const USER_INFO: &str = "basic.auth.user.info";
+pub(super) const BASIC_SOURCE: &str = "basic.auth.credentials.source";
+pub(super) const TOKEN: &str = "bearer.auth.token";
+pub(super) const BEARER_SOURCE: &str = "bearer.auth.credentials.source";
+
+const fn flag(name: &'static str, default: &'static str, about: &'static str) -> Key {
+    Key::new(name, Type::Boolean, Low, about).or(default)
+}
+
+const STRATEGY: &str = "TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy.";
+
+const COMMON: [Key; 16] = [
+    Key::new(URL, Type::List, High, "The URLs of the schema registry.").required(),
+    Key::new(BASIC_SOURCE, Type::String, Medium, "Where the user name and the password are: URL or USER_INFO."),
+    Key::new(USER_INFO, Type::Password, Medium, "The login at the registry, as USER:PASSWORD."),
+    Key::new(BEARER_SOURCE, Type::String, Low, "Only STATIC_TOKEN is supported."),
+    Key::new(TOKEN, Type::Password, Low, "A bearer token for the registry."),
+    flag("auto.register.schemas", "true", "Whether to register new schemas. It overrides the next two settings."),
+    Key::new("use.schema.id", Type::Int, Low, "Writes all records with the schema that has this id.").or("-1"),
+    flag("use.latest.version", "false", "Whether to write and read with the latest version of the subject."),
+    flag("id.compatibility.strict", "true", "Whether the schema of use.schema.id must be able to read the record's."),
+    flag("latest.compatibility.strict", "true", "Whether the latest version must be able to read the record's."),
+    Key::new("latest.cache.ttl.sec", Type::Int, Low, "How long the latest version is kept. -1 is no limit.").or("-1"),
+    flag("normalize.schemas", "false", "Whether the registry stores and compares the normal form of schemas."),
+    Key::new("key.subject.name.strategy", Type::Class, Medium, STRATEGY).or("TopicNameStrategy"),
+    Key::new("value.subject.name.strategy", Type::Class, Medium, STRATEGY).or("TopicNameStrategy"),
+    flag("ignore.default.for.nullables", "false", "Whether an optional field with a default keeps its nulls."),
+    flag("generalized.sum.type.support", "false", "Whether enums and unions look alike in all three formats."),
+];
+
+const SCRUB: Key = flag("scrub.invalid.names", "false", "Whether to replace the characters that a name must not have.");
+const SINGLETONS: Key = flag("flatten.singleton.unions", "true", "Whether a union of one type is read as that type.");
+
+const AVRO: [Key; 6] = [
+    flag("enhanced.avro.schema.support", "false", "Whether to write enums, and to name union fields in full."),
+    flag("connect.meta.data", "true", "Whether schemas have the connect.* attributes."),
+    flag("allow.optional.map.keys", "false", "Whether a map whose string keys are optional is written as a map."),
+    flag("discard.type.doc.default", "false", "Whether the documentation of a field replaces that of its type."),
+    SCRUB,
+    SINGLETONS,
+];
+
+const PROTOBUF: [Key; 10] = [
+    flag("enhanced.protobuf.schema.support", "false", "Whether the names of Connect's schemas have the package."),
+    flag("int.for.enums", "false", "Whether enums are read as numbers."),
+    flag("optional.for.nullables", "false", "Whether optional fields have the label optional, which keeps nulls."),
+    flag("optional.for.proto2", "true", "Whether an absent optional field of proto2 is read as null."),
+    flag("wrapper.for.nullables", "false", "Whether optional fields have wrapper types, which keep nulls."),
+    flag("wrapper.for.raw.primitives", "true", "Whether a whole key or value of a wrapper type is read as its value."),
+    flag("generate.struct.for.nulls", "false", "Whether an absent field is read as its type's default."),
+    flag("generate.index.for.unions", "true", "Whether the field for a oneof has its index in its name."),
+    flag("flatten.unions", "false", "Whether the fields of a oneof are read as fields of its message."),
+    SCRUB,
+];
+
+const JSON: [Key; 5] = [
+    flag("object.additional.properties", "true", "Whether the objects of new schemas allow other properties."),
+    flag("use.optional.for.nonrequired", "false", "Whether every property that is not required is read as optional."),
+    flag("json.fail.invalid.schema", "false", "Whether each key or value is validated against its schema."),
+    Key::new("decimal.format", Type::String, Low, "How to write decimals: BASE64 or NUMERIC.").or("BASE64"),
+    SINGLETONS,
+];
+
+/// Settings that only tune Confluent's clients, or that concern Java's classes.
+const IGNORED: [&str; 19] = [
+    "avro.remove.java.properties",
+    "bearer.auth.identity.pool.id",
+    "bearer.auth.logical.cluster",
+    "http.connect.timeout.ms",
+    "http.read.timeout.ms",
+    "ignore.modern.dialects",
+    "json.fail.unknown.properties",
+    "json.oneof.for.nullables",
+    "json.schema.spec.version",
+    "json.write.dates.iso8601",
+    "latest.cache.size",
+    "max.retries",
+    "max.schemas.per.subject",
+    "retries.max.wait.ms",
+    "retries.wait.ms",
+    "schema.registry.url.randomize",
+    "schemas.cache.config",
+    "skip.known.types",
+    "specific.avro.reader",
+];
+
+/// Settings that would change records or where requests go, each with the end of the only value that is supported.
+pub(super) const FIXED: [(&str, &str); 10] = [
+    ("context.name.strategy", "NullContextNameStrategy"),
+    ("key.schema.id.serializer", "PrefixSchemaIdSerializer"),
+    ("preserve.additional.properties", "false"),
+    ("proxy.host", ""),
+    ("rule.executors", ""),
+    ("schema.backup.enabled", "false"),
+    ("schema.registry.proxy.host", ""),
+    ("use.latest.with.metadata", ""),
+    ("use.schema.guid", ""),
+    ("value.schema.id.serializer", "PrefixSchemaIdSerializer"),
+];
+
+/// Looks up a class by its full name, or by its simple name alone.
+pub(crate) fn class_named(name: &str) -> Option<SchemaType> {
+    let is_match = |class: &str| class == name || class.rsplit('.').next() == Some(name);
+    CLASSES.iter().find(|(class, _)| is_match(class)).map(|(_, schema_type)| *schema_type)
+}
+
+/// Returns the settings of a class.
+pub(crate) fn of(schema_type: SchemaType) -> Vec<Key> {
+    let own: &[Key] = match schema_type {
+        SchemaType::Avro => &AVRO,
+        SchemaType::Protobuf => &PROTOBUF,
+        _ => &JSON,
+    };
+    [&COMMON, own].concat()
+}
+
+/// Returns the settings of all classes.
+pub(super) fn all() -> Vec<Key> {
+    [&COMMON[..], &AVRO, &PROTOBUF, &JSON].concat()
+}
+
+/// Returns whether `name`, which follows `key.converter.` or `value.converter.`, belongs to one of these converters.
+pub(crate) fn is_known(name: &str) -> bool {
+    let bare = name.strip_prefix("schema.registry.").unwrap_or(name);
+    let is_defined = |keys: &[Key]| keys.iter().any(|key| key.name == name || key.name == bare);
+    name.starts_with("schema.registry.ssl.")
+        || IGNORED.contains(&name)
+        || FIXED.iter().any(|(known, _)| *known == name)
+        || [&COMMON[..], &AVRO, &PROTOBUF, &JSON].into_iter().any(is_defined)
+}

@@ -1,0 +1,10 @@
+//! Connect's data in Protobuf, as Confluent's `ProtobufConverter` maps it.
+
+mod file;
+mod known;
+mod read;
+mod write;
+
+pub(super) use file::file_of;
+pub(super) use read::Reader;
+pub(super) use write::to_message;

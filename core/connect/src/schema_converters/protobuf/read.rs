@@ -1,0 +1,378 @@
+//! Derives the Connect schema for a message type, and converts decoded messages to its values.
+
+use std::sync::Arc;
+
+use tidelog_schemas::Value as Proto;
+use tidelog_schemas::protobuf::prost_reflect::{
+    EnumDescriptor, FieldDescriptor, Kind as ProtoKind, MessageDescriptor, Value as Reflected,
+};
+use tidelog_spi::mapping::{GENERAL_UNION, MappingError, PRECISION, set_parameter};
+use tidelog_spi::size::{Budget, VALUE_BYTES};
+use tidelog_spi::{Datum, Field, Kind, Schema, Value};
+
+use super::known::{Logical, TAG, TYPE, UNION_PREFIX, WRAPPER, WRAPPERS, enum_marker};
+use crate::schema_converters::settings::ProtobufOptions;
+
+/// How to convert the values of one Connect schema. It has the shape of that schema.
+#[derive(Debug)]
+enum Shape {
+    Scalar,
+    Enum(EnumDescriptor),
+    Wrapper,
+    Logical(Logical),
+    List(Box<Shape>),
+    Map(Box<[Shape; 2]>),
+    /// A message, or a oneof of the enclosing message.
+    Struct(Vec<Member>),
+}
+
+#[derive(Debug)]
+struct Member {
+    /// The position among the decoded fields, or `None` for a oneof.
+    position: Option<usize>,
+    shape: Shape,
+    /// What the field is read as if it is absent.
+    absent: Proto,
+}
+
+/// Reads the messages of one type.
+#[derive(Debug)]
+pub(in crate::schema_converters) struct Reader {
+    schema: Arc<Schema>,
+    shape: Shape,
+}
+
+impl Reader {
+    /// Maps a message type, and charges its schema to `budget`.
+    pub(in crate::schema_converters) fn new(
+        message: &MessageDescriptor,
+        options: ProtobufOptions,
+        budget: &mut Budget,
+    ) -> Result<Self, MappingError> {
+        let mut mapper = Mapper { options, budget, enclosing: Vec::new() };
+        let (schema, shape) = match wrapped_kind(message) {
+            Some(kind) if options.unwraps_roots => (Schema::new(kind), Shape::Wrapper),
+            _ => mapper.message(message)?,
+        };
+        Ok(Self { schema: Arc::new(schema), shape })
+    }
+
+    pub(in crate::schema_converters) fn read(
+        &self,
+        message: &Proto,
+        budget: &mut Budget,
+    ) -> Result<Datum, MappingError> {
+        Ok(Datum {
+            schema: Some(Arc::clone(&self.schema)),
+            value: convert(&self.shape, message, &self.schema, budget)?,
+        })
+    }
+}
+
+fn convert(shape: &Shape, value: &Proto, schema: &Arc<Schema>, budget: &mut Budget) -> Result<Value, MappingError> {
+    budget.charge(VALUE_BYTES)?;
+    let mut pair = |shapes: &[Shape; 2], key: &Proto, value: &Proto, keys, values| {
+        Ok((convert(&shapes[0], key, keys, budget)?, convert(&shapes[1], value, values, budget)?))
+    };
+    Ok(match (shape, value, &schema.kind) {
+        (_, Proto::Null, _) => Value::Null,
+        (Shape::Map(shapes), Proto::Map(entries), Kind::Map(keys, values)) => {
+            let entries = entries.iter().map(|(key, value)| pair(shapes, key, value, keys, values));
+            Value::Map(entries.collect::<Result<_, MappingError>>()?)
+        }
+        (Shape::Map(shapes), Proto::Array(entries), Kind::Map(keys, values)) => {
+            let entries = entries.iter().map(|entry| {
+                let [key, value] = ["key", "value"].map(|name| entry.get(name).unwrap_or(&Proto::Null));
+                pair(shapes, key, value, keys, values)
+            });
+            Value::Map(entries.collect::<Result<_, MappingError>>()?)
+        }
+        (Shape::List(shape), Proto::Array(values), Kind::Array(items)) => {
+            Value::Array(values.iter().map(|value| convert(shape, value, items, budget)).collect::<Result<_, _>>()?)
+        }
+        (Shape::Struct(members), Proto::Object(_), Kind::Struct(fields)) => {
+            let values = members.iter().zip(fields).map(|(member, field)| {
+                budget.charge(field.name.len())?;
+                convert(&member.shape, member.select(value), &field.schema, budget).map_err(|it| it.within(&field.name))
+            });
+            Value::Struct(Arc::clone(schema), values.collect::<Result<_, _>>()?)
+        }
+        (Shape::Logical(logical), ..) => logical.read(value, schema)?,
+        (Shape::Wrapper, ..) => scalar(value.get("value").unwrap_or(&Proto::Null), &schema.kind, budget)?,
+        (Shape::Enum(known), Proto::Enum(symbol), Kind::Int32) => {
+            Value::Int32(known.get_value_by_name(symbol).map_or(0, |value| value.number()))
+        }
+        // Java's library gives this name to a value of a later version.
+        (Shape::Enum(known), Proto::Int(number), Kind::String) => {
+            Value::String(format!("UNKNOWN_ENUM_VALUE_{}_{number}", known.name()).into())
+        }
+        _ => scalar(value, &schema.kind, budget)?,
+    })
+}
+
+impl Member {
+    /// Returns the member's part of a message. For a oneof that is set, this is the whole message.
+    fn select<'a>(&'a self, message: &'a Proto) -> &'a Proto {
+        let Proto::Object(fields) = message else { return &Proto::Null };
+        match (self.position, &self.shape) {
+            (None, Shape::Struct(members)) if members.iter().any(|it| *it.select(message) != Proto::Null) => message,
+            (position, _) => {
+                let value = position.and_then(|position| fields.get(position)).map(|(_, value)| value);
+                value.filter(|value| **value != Proto::Null).unwrap_or(&self.absent)
+            }
+        }
+    }
+}
+
+/// A value that is null here is the default of a message that was absent.
+fn scalar(value: &Proto, kind: &Kind, budget: &mut Budget) -> Result<Value, MappingError> {
+    let out_of_range = || MappingError::new(format!("{value} is out of the range of its type"));
+    let integer = if *value == Proto::Null { &Proto::Int(0) } else { value };
+    Ok(match (kind, value) {
+        (Kind::Boolean, _) => Value::Boolean(*value == Proto::Bool(true)),
+        (Kind::Int8, _) => Value::Int8(integer.as_integer().ok_or_else(out_of_range)?),
+        (Kind::Int16, _) => Value::Int16(integer.as_integer().ok_or_else(out_of_range)?),
+        (Kind::Int32, _) => Value::Int32(integer.as_integer().ok_or_else(out_of_range)?),
+        // Connect has no unsigned type, so this keeps the bits, as Java does.
+        (Kind::Int64, Proto::UInt(number)) => Value::Int64(number.cast_signed()),
+        (Kind::Int64, _) => Value::Int64(integer.as_integer().ok_or_else(out_of_range)?),
+        (Kind::Float32, _) => Value::Float32(value.as_f64().unwrap_or_default() as f32),
+        (Kind::Float64, _) => Value::Float64(value.as_f64().unwrap_or_default()),
+        (Kind::String, _) => {
+            let text = value.as_str().unwrap_or_default();
+            budget.charge(text.len())?;
+            Value::String(text.into())
+        }
+        (_, Proto::Bytes(bytes)) => {
+            budget.charge(bytes.len())?;
+            Value::Bytes(bytes.clone().into())
+        }
+        _ => Value::Bytes(Vec::new().into()),
+    })
+}
+
+fn wrapped_kind(message: &MessageDescriptor) -> Option<Kind> {
+    let name = message.full_name().strip_prefix("google.protobuf.")?;
+    WRAPPERS.iter().find(|(known, _)| *known == name)?;
+    Some(scalar_kind(&message.get_field_by_name("value")?.kind()).0)
+}
+
+/// Also returns the name of the type, if the kind alone would give another.
+fn scalar_kind(kind: &ProtoKind) -> (Kind, Option<&'static str>) {
+    match kind {
+        ProtoKind::Double => (Kind::Float64, None),
+        ProtoKind::Float => (Kind::Float32, None),
+        ProtoKind::Int32 => (Kind::Int32, None),
+        ProtoKind::Sint32 => (Kind::Int32, Some("sint32")),
+        ProtoKind::Sfixed32 => (Kind::Int32, Some("sfixed32")),
+        ProtoKind::Int64 => (Kind::Int64, None),
+        ProtoKind::Uint32 => (Kind::Int64, Some("uint32")),
+        ProtoKind::Fixed32 => (Kind::Int64, Some("fixed32")),
+        ProtoKind::Uint64 => (Kind::Int64, Some("uint64")),
+        ProtoKind::Sint64 => (Kind::Int64, Some("sint64")),
+        ProtoKind::Fixed64 => (Kind::Int64, Some("fixed64")),
+        ProtoKind::Sfixed64 => (Kind::Int64, Some("sfixed64")),
+        ProtoKind::Bool => (Kind::Boolean, None),
+        ProtoKind::String => (Kind::String, None),
+        _ => (Kind::Bytes, None),
+    }
+}
+
+/// Returns a parameter of a field's option `confluent.field_meta`.
+fn meta_parameter(field: &FieldDescriptor, name: &str) -> Option<String> {
+    let options = field.options();
+    let (_, meta) = options.extensions().find(|(extension, _)| extension.full_name() == "confluent.field_meta")?;
+    let text = |entry: &Reflected, part| Some(entry.as_message()?.get_field_by_name(part)?.as_str()?.to_owned());
+    match &*meta.as_message()?.get_field_by_name("params")? {
+        Reflected::List(entries) => text(entries.iter().find(|it| text(it, "key").as_deref() == Some(name))?, "value"),
+        Reflected::Map(entries) => Some(entries.iter().find(|it| it.0.as_str() == Some(name))?.1.as_str()?.to_owned()),
+        _ => None,
+    }
+}
+
+fn default_of(field: &FieldDescriptor) -> Proto {
+    match field.default_value() {
+        Reflected::Bool(flag) => Proto::Bool(flag),
+        Reflected::I32(number) => Proto::Int(number.into()),
+        Reflected::I64(number) => Proto::Int(number),
+        Reflected::U32(number) => Proto::Int(number.into()),
+        Reflected::U64(number) => Proto::UInt(number),
+        Reflected::F32(number) => Proto::Float(number),
+        Reflected::F64(number) => Proto::Double(number),
+        Reflected::String(text) => Proto::String(text),
+        Reflected::Bytes(bytes) => Proto::Bytes(bytes.to_vec()),
+        Reflected::EnumNumber(number) => {
+            let known = field.kind().as_enum().and_then(|enumeration| enumeration.get_value(number));
+            known.map_or(Proto::Int(number.into()), |known| Proto::Enum(known.name().into()))
+        }
+        Reflected::List(_) | Reflected::Map(_) => Proto::Array(Vec::new()),
+        Reflected::Message(_) => Proto::Object(Vec::new()),
+    }
+}
+
+/// Returns the key and the value, if a field is a map or what the converter writes for one.
+fn entry_fields(field: &FieldDescriptor, entry: &MessageDescriptor) -> Option<[FieldDescriptor; 2]> {
+    let pair = [entry.get_field_by_name("key")?, entry.get_field_by_name("value")?];
+    let is_entry = entry.name().ends_with("Entry") && entry.fields().len() == 2 && !pair[0].is_list();
+    (field.is_map() || (field.is_list() && is_entry)).then_some(pair)
+}
+
+fn lower_underscore(name: &str) -> String {
+    let letter = |(index, letter): (usize, char)| {
+        let separator = (index > 0 && letter.is_ascii_uppercase()).then_some('_');
+        separator.into_iter().chain([letter.to_ascii_lowercase()])
+    };
+    name.chars().enumerate().flat_map(letter).collect()
+}
+
+struct Mapper<'a> {
+    options: ProtobufOptions,
+    budget: &'a mut Budget,
+    /// The messages that are being mapped.
+    enclosing: Vec<MessageDescriptor>,
+}
+
+impl Mapper<'_> {
+    fn name(&self, full_name: &str) -> String {
+        if self.options.is_enhanced { full_name } else { full_name.rsplit('.').next().unwrap_or_default() }.to_owned()
+    }
+
+    fn enter(&mut self, message: &MessageDescriptor) -> Result<(), MappingError> {
+        if self.enclosing.contains(message) {
+            return Err(MappingError::recursive(message.full_name()));
+        }
+        self.enclosing.push(message.clone());
+        MappingError::check_depth(self.enclosing.len())
+    }
+
+    /// The oneofs come first, and then the other fields in the order of the file.
+    fn message(&mut self, message: &MessageDescriptor) -> Result<(Schema, Shape), MappingError> {
+        self.enter(message)?;
+        let numbers: Vec<u32> = message.fields().map(|field| field.number()).collect();
+        let declared = message.descriptor_proto().field.iter().filter_map(|it| message.get_field(it.number() as u32));
+        let declared: Vec<FieldDescriptor> = declared.collect();
+        let oneof_of = |field: &FieldDescriptor| field.containing_oneof().filter(|oneof| !oneof.is_synthetic());
+        let mut all = Vec::new();
+        for (index, oneof) in message.oneofs().enumerate().filter(|(_, oneof)| !oneof.is_synthetic()) {
+            let members = oneof.fields().map(|field| self.member(&field, &numbers, true));
+            let members = members.collect::<Result<Vec<_>, _>>()?;
+            if self.options.flattens_unions {
+                all.extend(members);
+                continue;
+            }
+            let (fields, members) = members.into_iter().unzip();
+            let mut schema = Schema::new(Kind::Struct(fields)).optional();
+            schema.name = Some(format!("{UNION_PREFIX}{}", self.name(oneof.full_name())));
+            if self.options.generalizes_sum_types {
+                schema.name = Some(oneof.name().to_owned());
+                set_parameter(&mut schema, GENERAL_UNION, oneof.name());
+            }
+            let name =
+                if self.options.numbers_unions { format!("{}_{index}", oneof.name()) } else { oneof.name().into() };
+            let member = Member { position: None, shape: Shape::Struct(members), absent: Proto::Null };
+            all.push((Field { name, schema: Arc::new(schema) }, member));
+        }
+        for field in declared.iter().filter(|field| oneof_of(field).is_none()) {
+            all.push(self.member(field, &numbers, false)?);
+        }
+        self.enclosing.pop();
+        let (fields, members) = all.into_iter().unzip();
+        let name = Some(self.name(message.full_name()));
+        Ok((Schema { name, ..Schema::new(Kind::Struct(fields)) }, Shape::Struct(members)))
+    }
+
+    /// `numbers` are those of the message's fields as they are decoded, which is in ascending order.
+    fn member(
+        &mut self,
+        field: &FieldDescriptor,
+        numbers: &[u32],
+        is_in_oneof: bool,
+    ) -> Result<(Field, Member), MappingError> {
+        let (schema, shape) = self.field(field, is_in_oneof).map_err(|error| error.within(field.name()))?;
+        let is_null = is_in_oneof || (self.is_nullable(field) && !self.options.fills_absent_fields);
+        let absent = if is_null { Proto::Null } else { default_of(field) };
+        let member = Member { position: numbers.binary_search(&field.number()).ok(), shape, absent };
+        Ok((Field { name: field.name().to_owned(), schema }, member))
+    }
+
+    fn is_nullable(&self, field: &FieldDescriptor) -> bool {
+        let is_proto2_optional = self.options.has_proto2_nulls && !field.is_required();
+        let has_label = field.field_descriptor_proto().proto3_optional() || is_proto2_optional;
+        field.supports_presence() && (has_label || field.kind().as_message().is_some())
+    }
+
+    fn field(&mut self, field: &FieldDescriptor, is_in_oneof: bool) -> Result<(Arc<Schema>, Shape), MappingError> {
+        let (mut schema, mut shape) = match field.kind() {
+            ProtoKind::Message(message) => self.nested(field, &message)?,
+            ProtoKind::Enum(enumeration) => (self.enumeration(&enumeration), Shape::Enum(enumeration)),
+            kind => {
+                let (kind, name) = scalar_kind(&kind);
+                let parameters = Vec::from_iter(name.map(|name| (TYPE.to_owned(), name.to_owned())));
+                (Schema { parameters, ..Schema::new(kind) }, Shape::Scalar)
+            }
+        };
+        if schema.kind == Kind::Int32 && schema.name.is_none() {
+            match meta_parameter(field, "connect.type").as_deref() {
+                Some("int8") => schema.kind = Kind::Int8,
+                Some("int16") => schema.kind = Kind::Int16,
+                _ => {}
+            }
+        }
+        schema.optional |= !matches!(shape, Shape::Scalar);
+        if is_in_oneof && matches!(shape, Shape::Wrapper) {
+            set_parameter(&mut schema, WRAPPER, "true");
+        }
+        if field.is_list() && !matches!(shape, Shape::Map(_)) {
+            self.budget.charge_schema(&schema)?;
+            schema = Schema::new(Kind::Array(Arc::new(schema.optional()))).optional();
+            shape = Shape::List(Box::new(shape));
+        }
+        let marks_optionals = self.options.labels_optionals || self.options.wraps_optionals;
+        schema.optional |= is_in_oneof || !marks_optionals || (field.supports_presence() && !field.is_required());
+        set_parameter(&mut schema, TAG, field.number().to_string());
+        self.budget.charge_schema(&schema)?;
+        self.budget.charge(field.name().len())?;
+        Ok((Arc::new(schema), shape))
+    }
+
+    fn nested(
+        &mut self,
+        field: &FieldDescriptor,
+        message: &MessageDescriptor,
+    ) -> Result<(Schema, Shape), MappingError> {
+        if let Some(logical) = Logical::of_message(message.full_name()) {
+            let mut schema = logical.schema();
+            if logical == Logical::Decimal {
+                let number = |name| meta_parameter(field, name).filter(|text| text.parse::<i32>().is_ok());
+                set_parameter(&mut schema, "scale", number("scale").unwrap_or_else(|| "0".to_owned()));
+                schema.parameters.extend(number("precision").map(|precision| (PRECISION.to_owned(), precision)));
+            }
+            return Ok((schema, Shape::Logical(logical)));
+        }
+        if let (Some(kind), true) = (wrapped_kind(message), self.options.wraps_optionals) {
+            return Ok((Schema::new(kind), Shape::Wrapper));
+        }
+        let Some([key, value]) = entry_fields(field, message) else { return self.message(message) };
+        self.enter(message)?;
+        let (keys, key_shape) = self.field(&key, false)?;
+        let (values, value_shape) = self.field(&value, false)?;
+        self.enclosing.pop();
+        let own_name = self.name(message.full_name());
+        let package = own_name.strip_suffix(message.name()).unwrap_or_default();
+        let name = format!("{package}{}", lower_underscore(message.name().trim_end_matches("Entry")));
+        let schema = Schema { name: Some(name), ..Schema::new(Kind::Map(keys, values)) };
+        Ok((schema, Shape::Map(Box::new([key_shape, value_shape]))))
+    }
+
+    fn enumeration(&self, enumeration: &EnumDescriptor) -> Schema {
+        let marker = enum_marker(self.options);
+        let mut schema = Schema::new(if self.options.has_int_enums { Kind::Int32 } else { Kind::String });
+        schema.name = Some(self.name(enumeration.full_name()));
+        set_parameter(&mut schema, marker, enumeration.name());
+        let values = enumeration.enum_descriptor_proto().value.iter();
+        schema
+            .parameters
+            .extend(values.map(|value| (format!("{marker}.{}", value.name()), value.number().to_string())));
+        schema
+    }
+}
