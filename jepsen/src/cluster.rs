@@ -2,6 +2,9 @@
 //!
 //! A [`Cluster`] signals only the processes that it started, and kills all of them when dropped. A restarted node keeps
 //! its ports and its data directory.
+//!
+//! A cluster that changes its members has spare node ids. An id is *vacant* until a node joins with it, and again once
+//! that node has stopped because it was removed. Faults have no effect on a vacant id.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions};
@@ -21,17 +24,58 @@ use crate::proxy::Links;
 
 const HTTP_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Whether a node id is in use.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Presence {
+    Vacant,
+    /// The node runs, unless a fault has killed it.
+    Present,
+    /// The node stays down when faults end.
+    Lost,
+}
+
 /// A broker, which may or may not be running.
 #[derive(Debug)]
 struct Node {
     listen: SocketAddr,
     admin: SocketAddr,
-    /// The values of `--peer-listen` and `--cluster`. `None` in a single-node cluster.
-    peers: Option<(SocketAddr, String)>,
+    peer: SocketAddr,
+    /// The flags that name the other nodes. Empty in a single-node cluster.
+    peer_flags: Vec<String>,
     directory: PathBuf,
     data: PathBuf,
     child: Option<Child>,
     paused: bool,
+    presence: Presence,
+    /// Whether its decommission was requested, so that it may stop as a removed node.
+    may_leave: bool,
+    /// The length of its log before its latest start.
+    log_start: usize,
+}
+
+impl Node {
+    fn new(directory: PathBuf, [listen, admin, peer]: [SocketAddr; 3], presence: Presence) -> Self {
+        let data = directory.join("data");
+        Self {
+            listen,
+            admin,
+            peer,
+            peer_flags: Vec::new(),
+            directory,
+            data,
+            child: None,
+            paused: false,
+            presence,
+            may_leave: false,
+            log_start: 0,
+        }
+    }
+
+    /// Returns the log of its latest process. An unreadable log counts as empty.
+    fn latest_log(&self) -> String {
+        let log = fs::read(self.directory.join("log")).unwrap_or_default();
+        String::from_utf8_lossy(log.get(self.log_start..).unwrap_or_default()).into_owned()
+    }
 }
 
 /// The brokers under test and the network links between them.
@@ -49,34 +93,105 @@ pub struct Cluster {
 impl Cluster {
     /// Allocates ports, proxies and subdirectories of `directory` for `count` nodes, without starting them.
     pub fn prepare(binary: &Path, count: u32, directory: &Path) -> io::Result<Self> {
+        Self::prepare_with_spares(binary, count, 0, directory)
+    }
+
+    /// Like [`Self::prepare`], with `spares` vacant ids after those of the founders.
+    pub(crate) fn prepare_with_spares(binary: &Path, founders: u32, spares: u32, directory: &Path) -> io::Result<Self> {
         let per_node = 3;
-        let mut addresses = ports::free(usize::try_from(count).unwrap_or(0) * per_node)?.into_iter();
+        let mut addresses = ports::free(usize::try_from(founders + spares).unwrap_or(0) * per_node)?.into_iter();
         let mut next = || addresses.next().ok_or_else(|| io::Error::other("too few ports"));
         let mut nodes = BTreeMap::new();
-        let mut peers = BTreeMap::new();
-        for id in 1..=count {
-            let (listen, admin, peer) = (next()?, next()?, next()?);
+        for id in 1..=founders + spares {
             let directory = directory.join(format!("node-{id}"));
             fs::create_dir_all(&directory)?;
-            let data = directory.join("data");
-            nodes.insert(id, Node { listen, admin, peers: None, directory, data, child: None, paused: false });
-            peers.insert(id, peer);
+            let presence = if id <= founders { Presence::Present } else { Presence::Vacant };
+            nodes.insert(id, Node::new(directory, [next()?, next()?, next()?], presence));
         }
-        let links = Links::open(&peers)?;
-        for (&id, node) in nodes.iter_mut().filter(|_| count > 1) {
-            // Each node reaches its peers through its own proxies.
-            let peer_entry = |(&other, &address): (&NodeId, &SocketAddr)| {
-                format!("{other}@{}", links.address((id, other)).unwrap_or(address))
-            };
-            let list: Vec<String> = peers.iter().map(peer_entry).collect();
-            node.peers = Some((peers[&id], list.join(",")));
+        let peers: BTreeMap<NodeId, SocketAddr> = nodes.iter().map(|(id, node)| (*id, node.peer)).collect();
+        let links = if spares == 0 { Links::open(&peers) } else { Links::open_shared(&peers) }?;
+        if founders > 1 {
+            for (&id, node) in nodes.range_mut(1..=founders) {
+                // Each node reaches its peers through the proxies.
+                let peer_entry = |(&other, &address): (&NodeId, &SocketAddr)| {
+                    format!("{other}@{}", links.address((id, other)).unwrap_or(address))
+                };
+                let list: Vec<String> = peers.range(1..=founders).map(peer_entry).collect();
+                node.peer_flags = vec!["--cluster".to_owned(), list.join(",")];
+            }
         }
         Ok(Self { binary: binary.to_owned(), nodes, links, settings: Vec::new(), deaths: Vec::new() })
     }
 
-    /// Returns the ids of all nodes.
+    /// Returns the ids of all nodes, except for those that have not joined, were removed or are lost.
     pub fn ids(&self) -> BTreeSet<NodeId> {
-        self.nodes.keys().copied().collect()
+        self.ids_of(Presence::Present).collect()
+    }
+
+    /// Returns the ids with which a node can join.
+    pub(crate) fn vacant_ids(&mut self) -> Vec<NodeId> {
+        self.collect_exits();
+        self.ids_of(Presence::Vacant).collect()
+    }
+
+    fn ids_of(&self, presence: Presence) -> impl Iterator<Item = NodeId> {
+        self.nodes.iter().filter(move |(_, node)| node.presence == presence).map(|(id, _)| *id)
+    }
+
+    /// Returns the data directories, including those of vacant ids.
+    pub(crate) fn data_directories(&self) -> impl Iterator<Item = &Path> {
+        self.nodes.values().map(|node| node.data.as_path())
+    }
+
+    /// Returns the client addresses of the nodes that run and are not paused.
+    pub(crate) fn running_addresses(&self) -> Vec<SocketAddr> {
+        self.nodes.values().filter(|node| node.child.is_some() && !node.paused).map(|node| node.listen).collect()
+    }
+
+    /// Returns the response of a node's `/metrics`.
+    pub(crate) fn metrics(&self, id: NodeId) -> Option<String> {
+        http_get(self.nodes.get(&id)?.admin, "/metrics").ok()
+    }
+
+    /// Starts a new node under a vacant id, with an empty data directory and the addresses of all other ids.
+    pub(crate) fn join(&mut self, id: NodeId) -> io::Result<()> {
+        let proxy = |to: NodeId| self.links.address((id, to)).map(|address| address.to_string());
+        let others: Vec<String> = self.nodes.keys().copied().filter(|&other| other != id).filter_map(proxy).collect();
+        let advertise = proxy(id).unwrap_or_default();
+        let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
+        fs::create_dir_all(&node.data)?;
+        for file in fs::read_dir(&node.data)?.collect::<io::Result<Vec<_>>>()? {
+            fs::remove_file(file.path())?;
+        }
+        // Otherwise a power loss could bring back the files of the previous node.
+        File::open(&node.data)?.sync_all()?;
+        node.peer_flags = vec![format!("--peer-advertise={advertise}"), format!("--join={}", others.join(","))];
+        node.presence = Presence::Present;
+        node.may_leave = false;
+        self.start(id)
+    }
+
+    /// Allows a node to stop because it was removed.
+    pub(crate) fn expect_removal(&mut self, id: NodeId) {
+        self.nodes.entry(id).and_modify(|node| node.may_leave = true);
+    }
+
+    /// Kills a node, and keeps it down until [`Self::restart_lost`].
+    pub(crate) fn lose(&mut self, id: NodeId) {
+        self.kill(id);
+        self.change_presence(id, Presence::Present, Presence::Lost);
+    }
+
+    /// Starts a lost node with its old data directory.
+    pub(crate) fn restart_lost(&mut self, id: NodeId) -> io::Result<()> {
+        if self.change_presence(id, Presence::Lost, Presence::Present) { self.start(id) } else { Ok(()) }
+    }
+
+    /// Returns whether the node had the presence `from`.
+    fn change_presence(&mut self, id: NodeId, from: Presence, to: Presence) -> bool {
+        let Some(node) = self.nodes.get_mut(&id).filter(|node| node.presence == from) else { return false };
+        node.presence = to;
+        true
     }
 
     /// Returns the links between the nodes.
@@ -99,9 +214,14 @@ impl Cluster {
         self.nodes.values().map(|node| node.admin).collect()
     }
 
+    /// Adds a broker setting for all later starts.
+    pub(crate) fn add_setting(&mut self, setting: &str) {
+        self.settings.push(setting.to_owned());
+    }
+
     /// Restarts all nodes with one more broker setting, which they keep in later restarts.
     pub(crate) fn restart_with(&mut self, setting: &str) -> io::Result<()> {
-        self.settings.push(setting.to_owned());
+        self.add_setting(setting);
         self.kill_all();
         self.reap();
         self.ids().into_iter().try_for_each(|id| self.start(id))
@@ -110,11 +230,12 @@ impl Cluster {
     /// Starts a node, unless it is already running.
     pub fn start(&mut self, id: NodeId) -> io::Result<()> {
         let Some(node) = self.nodes.get_mut(&id) else { return Ok(()) };
-        if node.child.is_some() {
+        if node.child.is_some() || node.presence != Presence::Present {
             return Ok(());
         }
         let log = |name: &str| OpenOptions::new().create(true).append(true).open(node.directory.join(name));
         let mut stderr = log("log")?;
+        node.log_start = usize::try_from(stderr.metadata()?.len()).unwrap_or(0);
         writeln!(stderr, "-- started by tidelog-jepsen")?;
         let mut command = Command::new(&self.binary);
         command.arg("node").arg("--node-id").arg(id.to_string());
@@ -124,8 +245,8 @@ impl Cluster {
         // Keep compaction running almost continuously.
         command.arg("--config").arg("log.retention.check.interval.ms=300");
         command.args(self.settings.iter().flat_map(|setting| ["--config", setting]));
-        if let Some((listen, list)) = &node.peers {
-            command.arg("--peer-listen").arg(listen.to_string()).arg("--cluster").arg(list);
+        if !node.peer_flags.is_empty() {
+            command.arg("--peer-listen").arg(node.peer.to_string()).args(&node.peer_flags);
         }
         // A separate process group keeps Ctrl-C from reaching the node; the harness stops it.
         command.stdin(Stdio::null()).stdout(log("stdout")?).stderr(stderr).process_group(0);
@@ -189,13 +310,19 @@ impl Cluster {
         for (id, node) in &mut self.nodes {
             let Some(child) = &mut node.child else { continue };
             if let Ok(Some(status)) = child.try_wait() {
+                node.child = None;
+                let log = node.latest_log();
+                let is_removed = log.contains(&format!("node {id} was removed from the cluster"));
+                if is_removed && node.may_leave && status.code().is_some() {
+                    node.presence = Presence::Vacant;
+                    continue;
+                }
                 let how = match (status.code(), status.signal()) {
                     (Some(code), _) => format!("with exit code {code}"),
                     (None, signal) => format!("on signal {}", signal.unwrap_or_default()),
                 };
-                let last = last_line(&node.directory.join("log"));
+                let last = log.lines().map(str::trim).rfind(|line| !line.is_empty()).unwrap_or("none");
                 self.deaths.push(format!("node {id} exited unexpectedly {how}; last log line: {last}"));
-                node.child = None;
             }
         }
     }
@@ -242,13 +369,4 @@ pub(crate) fn http_get(address: SocketAddr, path: &str) -> io::Result<String> {
     let mut text = String::new();
     stream.take(16 << 20).read_to_string(&mut text)?;
     Ok(text)
-}
-
-fn last_line(file: &Path) -> String {
-    let mut text = Vec::new();
-    if let Ok(mut open) = File::open(file) {
-        // Treat an unreadable log as empty.
-        let _ = open.read_to_end(&mut text);
-    }
-    String::from_utf8_lossy(&text).lines().rfind(|line| !line.trim().is_empty()).unwrap_or("none").trim().to_owned()
 }

@@ -9,6 +9,7 @@
 //! | [`run`] | One run, from starting the brokers to the verdict |
 //! | [`plan`] | The fault schedule, generated from a seed |
 //! | [`nemesis`], [`leaders`] | Fault injection, and finding the leader to kill |
+//! | `operator` | Changes of the members and of the replicas, and the final check of their placement |
 //! | [`cluster`] | Broker processes |
 //! | [`proxy`] | Links that can be cut or delayed in each direction |
 //! | [`power`] | FUSE disks that lose unsynced writes |
@@ -46,6 +47,7 @@ pub mod leaders;
 pub mod load;
 pub mod members;
 pub mod nemesis;
+mod operator;
 pub mod options;
 pub mod out;
 pub mod payload;
@@ -59,6 +61,7 @@ pub mod read;
 pub mod record;
 pub mod rng;
 pub mod run;
+mod stopped;
 pub mod table;
 mod transactions;
 pub mod verdict;

@@ -51,6 +51,9 @@ pub struct Options {
     /// Add transactional producers and a copy loop, and check atomicity, isolation and exactly-once processing
     #[arg(long)]
     pub transactions: bool,
+    /// Join and decommission nodes, and move partitions, during the other faults; needs --nodes 3 or more
+    #[arg(long)]
+    pub membership: bool,
     /// Create the topic with this many partitions
     #[arg(long, value_name = "N", default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=100))]
     pub partitions: u32,

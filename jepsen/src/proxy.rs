@@ -5,6 +5,9 @@
 //!
 //! Bytes arrive in order, or the connection ends. A cut link forwards nothing. A new connection is not forwarded while
 //! either direction is cut, because a TCP handshake needs both.
+//!
+//! A node that joins has one address for all others. In a cluster that changes its members, each node therefore has one
+//! *shared* proxy, which finds the link of a connection in the brokers' handshake.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -25,6 +28,12 @@ use crate::plan::{Cut, Link, NodeId};
 /// The buffer limit for one direction of a connection, in reads of up to [`READ_BYTES`].
 const READS_IN_FLIGHT_MAX: usize = 256;
 const READ_BYTES: usize = 16 * 1024;
+/// The length of the first message of an accepting broker (see `node/server/src/peer/hello.rs`).
+const OPENING_BYTES: usize = 22;
+/// The length of the magic and the version, with which the connecting broker replies. Its node id follows.
+const REPLY_HEAD_BYTES: usize = 10;
+/// Stands in place of the version in a request for a broker's key, which has no node id.
+const KEY_REQUEST: [u8; 2] = [0x80, 0x01];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Mode {
@@ -64,24 +73,46 @@ pub struct Links {
 impl Links {
     /// Starts a proxy for each ordered pair of `nodes`, which maps node ids to their peer listener addresses.
     pub fn open(nodes: &BTreeMap<NodeId, SocketAddr>) -> io::Result<Self> {
+        let (mut links, runtime) = Self::without_proxies(nodes)?;
+        for &(from, to) in links.states.keys() {
+            let target = nodes[&to];
+            let route = links.route((from, to));
+            let address = listen(&runtime, move |near| serve(near, TcpStream::connect(target), route.clone()))?;
+            links.addresses.insert((from, to), address);
+        }
+        links.runtime = Some(runtime);
+        Ok(links)
+    }
+
+    /// Like [`Self::open`], but starts one proxy for each node. Its address is that of all links to the node, including
+    /// the link from the node itself.
+    pub(crate) fn open_shared(nodes: &BTreeMap<NodeId, SocketAddr>) -> io::Result<Self> {
+        let (mut links, runtime) = Self::without_proxies(nodes)?;
+        for (&to, &target) in nodes {
+            let senders = nodes.keys().copied().filter(|&from| from != to);
+            let routes: Arc<BTreeMap<_, _>> = Arc::new(senders.map(|from| (from, links.route((from, to)))).collect());
+            let address = listen(&runtime, move |near| serve_shared(near, target, Arc::clone(&routes)))?;
+            links.addresses.extend(nodes.keys().map(|&from| ((from, to), address)));
+        }
+        links.runtime = Some(runtime);
+        Ok(links)
+    }
+
+    fn without_proxies(nodes: &BTreeMap<NodeId, SocketAddr>) -> io::Result<(Self, Runtime)> {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).thread_name("links").enable_all().build()?;
         let pairs = nodes.keys().flat_map(|&a| nodes.keys().map(move |&b| (a, b))).filter(|(a, b)| a != b);
         let states: BTreeMap<Link, watch::Sender<State>> =
             pairs.map(|link| (link, watch::Sender::new(State { mode: Mode::Open, resets: 0 }))).collect();
-        let strikes = Arc::new(FaultHits::default());
-        let mut addresses = BTreeMap::new();
-        for &(from, to) in states.keys() {
-            let listener = crate::ports::listen()?;
-            listener.set_nonblocking(true)?;
-            addresses.insert((from, to), listener.local_addr()?);
-            let _inside = runtime.enter();
-            let listener = TcpListener::from_std(listener)?;
-            let forward = states[&(from, to)].subscribe();
-            let back = states[&(to, from)].subscribe();
-            runtime.spawn(accept(listener, nodes[&to], forward, back, Arc::clone(&strikes)));
+        Ok((Self { runtime: None, states, addresses: BTreeMap::new(), strikes: Arc::default() }, runtime))
+    }
+
+    fn route(&self, (from, to): Link) -> Route {
+        Route {
+            forward: self.states[&(from, to)].subscribe(),
+            back: self.states[&(to, from)].subscribe(),
+            strikes: Arc::clone(&self.strikes),
         }
-        Ok(Self { runtime: Some(runtime), states, addresses, strikes })
     }
 
     /// Returns the proxy address through which the link's sender reaches its receiver.
@@ -132,36 +163,71 @@ impl Drop for Links {
     }
 }
 
-async fn accept(
-    listener: TcpListener,
-    to: SocketAddr,
+/// The two links that a connection uses.
+#[derive(Clone, Debug)]
+struct Route {
     forward: watch::Receiver<State>,
     back: watch::Receiver<State>,
     strikes: Arc<FaultHits>,
-) {
-    loop {
-        match listener.accept().await {
-            Ok((stream, _)) => {
-                tokio::spawn(serve(stream, to, forward.clone(), back.clone(), Arc::clone(&strikes)));
+}
+
+/// Runs `serve` for each connection to a new port, and returns the address of that port.
+fn listen<F>(runtime: &Runtime, serve: impl Fn(TcpStream) -> F + Send + 'static) -> io::Result<SocketAddr>
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let listener = crate::ports::listen()?;
+    listener.set_nonblocking(true)?;
+    let address = listener.local_addr()?;
+    let _inside = runtime.enter();
+    let listener = TcpListener::from_std(listener)?;
+    runtime.spawn(async move {
+        loop {
+            match listener.accept().await {
+                Ok((stream, _)) => drop(tokio::spawn(serve(stream))),
+                // Most likely the process is out of file descriptors, so retry shortly.
+                Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
             }
-            // Most likely the process is out of file descriptors, so retry shortly.
-            Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
         }
+    });
+    Ok(address)
+}
+
+/// Proxies a connection from any node. The target's opening always passes, because the sender is not known before it.
+async fn serve_shared(mut near: TcpStream, target: SocketAddr, routes: Arc<BTreeMap<NodeId, Route>>) {
+    let Ok((mut far, reply)) = begin_handshake(&mut near, target).await else { return abort(&near) };
+    let sender = reply[REPLY_HEAD_BYTES..].try_into().map(NodeId::from_be_bytes);
+    let route = sender.ok().and_then(|sender| routes.get(&sender));
+    let resume = async move { far.write_all(&reply).await.map(|()| far) };
+    if let Some(route) = route {
+        serve(near, resume, route.clone()).await;
+    } else if let Ok(mut far) = resume.await {
+        // An error closes both connections, which reports it to the nodes.
+        let _ = tokio::io::copy_bidirectional(&mut near, &mut far).await;
     }
 }
 
-/// Proxies one connection until it closes.
-async fn serve(
-    near: TcpStream,
-    to: SocketAddr,
-    mut forward: watch::Receiver<State>,
-    mut back: watch::Receiver<State>,
-    strikes: Arc<FaultHits>,
-) {
+/// Connects to the target and forwards its opening. Returns that connection, and the reply up to the sender's node id.
+async fn begin_handshake(near: &mut TcpStream, target: SocketAddr) -> io::Result<(TcpStream, Vec<u8>)> {
+    let mut far = TcpStream::connect(target).await?;
+    let mut opening = [0; OPENING_BYTES];
+    far.read_exact(&mut opening).await?;
+    near.write_all(&opening).await?;
+    let mut reply = vec![0; REPLY_HEAD_BYTES];
+    near.read_exact(&mut reply).await?;
+    if !reply.ends_with(&KEY_REQUEST) {
+        reply.extend(near.read_u32().await?.to_be_bytes());
+    }
+    Ok((far, reply))
+}
+
+/// Proxies one connection until it closes. `far` yields the connection to the target, and runs once no link is cut.
+async fn serve(near: TcpStream, far: impl Future<Output = io::Result<TcpStream>>, route: Route) {
+    let Route { mut forward, mut back, strikes } = route;
     // Read the reset counters first, so that a reset during connection setup is not missed.
     let (mut forward_resets, mut back_resets) = (forward.clone(), back.clone());
     let before = (forward_resets.borrow_and_update().resets, back_resets.borrow_and_update().resets);
-    let Some(mut far) = connect(to, [&mut forward, &mut back], &strikes).await else {
+    let Some(mut far) = connect(far, [&mut forward, &mut back], &strikes).await else {
         abort(&near);
         return;
     };
@@ -190,7 +256,11 @@ async fn serve(
 }
 
 /// Connects to the target once neither direction is cut. Returns `None` if the connection should be reset.
-async fn connect(to: SocketAddr, links: [&mut watch::Receiver<State>; 2], strikes: &FaultHits) -> Option<TcpStream> {
+async fn connect(
+    far: impl Future<Output = io::Result<TcpStream>>,
+    links: [&mut watch::Receiver<State>; 2],
+    strikes: &FaultHits,
+) -> Option<TcpStream> {
     for link in links {
         let mut held = false;
         loop {
@@ -206,7 +276,7 @@ async fn connect(to: SocketAddr, links: [&mut watch::Receiver<State>; 2], strike
             link.changed().await.ok()?;
         }
     }
-    TcpStream::connect(to).await.ok()
+    far.await.ok()
 }
 
 /// Makes closing the stream send a TCP reset.
@@ -370,6 +440,33 @@ mod tests {
         pair.links.restore(&cut);
         let (mut far, _) = pair.listener.accept().expect("proxy connects");
         assert_eq!(read(&mut far, 5), b"hello");
+    }
+
+    #[test]
+    fn shared_proxy_cuts_only_the_link_of_the_sender() {
+        let listener = crate::ports::listen().expect("a port is free");
+        let unused = crate::ports::free(1).expect("a port is free")[0];
+        let target = listener.local_addr().expect("listener has an address");
+        let links = Links::open_shared(&[(1, unused), (2, unused), (3, target)].into()).expect("proxies start");
+        let greet = |reply: &[u8]| {
+            let mut near = Stream::connect(links.address((3, 3)).expect("proxy exists")).expect("proxy accepts");
+            let (mut far, _) = listener.accept().expect("proxy connects");
+            far.write_all(&[7; OPENING_BYTES]).expect("write succeeds");
+            assert_eq!(read(&mut near, OPENING_BYTES), [7; OPENING_BYTES]);
+            near.write_all(reply).expect("write succeeds");
+            (near, far)
+        };
+        let cut = BTreeSet::from([(1, 3)]);
+        links.cut(&cut, Cut::Hang);
+        let blocked_reply = b"tidepeer\0\x02\0\0\0\x01more";
+        let (_near, mut blocked) = greet(blocked_reply);
+        for reply in [&b"tidepeer\0\x02\0\0\0\x02more"[..], b"tidepeer\x80\x01"] {
+            let (_near, mut far) = greet(reply);
+            assert_eq!(read(&mut far, reply.len()), reply);
+        }
+        assert!(read_times_out(&mut blocked));
+        links.restore(&cut);
+        assert_eq!(read(&mut blocked, blocked_reply.len()), blocked_reply);
     }
 
     #[test]

@@ -22,6 +22,7 @@ use crate::leaders::LeaderFinder;
 use crate::load::{ProducerKind, produce};
 use crate::members::{MEMBERS, Members};
 use crate::nemesis::Nemesis;
+use crate::operator::{self, Operator};
 use crate::options::Options;
 use crate::out;
 use crate::plan::{self, Extent, Kind};
@@ -30,6 +31,8 @@ use crate::probe::probe;
 use crate::python::Python;
 use crate::read;
 use crate::record::Recorder;
+pub use crate::stopped::Stopped;
+use crate::stopped::failed;
 use crate::table::Table;
 use crate::transactions::{self, Transactions};
 use crate::verdict::Report;
@@ -44,21 +47,6 @@ const SEEKER: u64 = 22;
 const PROBE: u64 = 31;
 const FINAL: u64 = 41;
 
-/// The reason why a run ended without a verdict.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Stopped {
-    /// A requirement is missing or the harness failed. Holds the error message.
-    Environment(String),
-    /// The run received SIGINT or SIGTERM, or writing to stdout failed.
-    Interrupted,
-}
-
-impl From<String> for Stopped {
-    fn from(message: String) -> Self {
-        Self::Environment(message)
-    }
-}
-
 /// Runs the test. `directory` must exist and be empty; it receives the logs, data and history. Setting `interrupted`
 /// aborts the run.
 pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicBool) -> Result<Report, Stopped> {
@@ -68,8 +56,7 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
     let kinds = kinds(options)?;
     // Declared before the cluster so that it is dropped after it: a disk in use cannot be unmounted.
     let mut disks = Disks::none();
-    let mut cluster =
-        Cluster::prepare(&binary, options.nodes, directory).map_err(failed("cannot prepare the cluster"))?;
+    let mut cluster = prepare_cluster(options, &binary, directory)?;
     if kinds.contains(&Kind::Power) {
         disks = mount(options, &cluster, seed)?;
     }
@@ -96,15 +83,15 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
     }
 
     let load = Load::start(&context, &workloads)?;
-    let extent = Extent { nodes: options.nodes, partitions: options.partitions, groups: options.groups };
-    let plan = plan::draw(seed, options.time, extent, &kinds);
-    let mut leaders = LeaderFinder::start(&context)?;
-    let mut nemesis = Nemesis::new(&plan);
+    let mut faults = Faults::new(options, &context, &kinds, &binary, &cluster)?;
     let check_abort = || check(interrupted, &load);
     workloads.transactions.iter().try_for_each(|transactions| transactions.warm_up(&context, &check_abort))?;
     workloads.bulk.iter().try_for_each(|bulk| bulk.warm_up(&context, &check_abort))?;
-    inject_faults(options.time, &mut nemesis, &mut cluster, &mut disks, &mut leaders, &check_abort, &log)?;
+    faults.inject(options.time, &mut cluster, &mut disks, &check_abort, &log)?;
     stuck.extend(await_writes(&context, &cluster, &check_abort, &log)?);
+    if let Some(operator) = &mut faults.operator {
+        stuck.extend(operator.finish(&mut cluster, &check_abort, &log)?);
+    }
     let unresolved = load.stop(&context)?;
     if unresolved > 0 {
         stuck.push(format!("{unresolved} records still had no outcome when the final flush timed out"));
@@ -116,6 +103,7 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
         stuck.push(format!("partitions {unread:?} could not be read to their end"));
     }
     stuck.extend(workloads.finish(&context)?);
+    faults.operator.iter_mut().try_for_each(|it| it.check_placement(&cluster, &|| check_interrupt(interrupted)))?;
     let deaths = cluster.deaths().to_vec();
     stuck.extend(cluster.panics());
     drop(cluster);
@@ -123,10 +111,28 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
         log(format!("power: {} sectors and metadata changes were unsynced at a power loss", disks.at_stake()));
         disks.keep().map_err(failed("cannot save the simulated disks"))?;
     }
-    let mut report = check_history(options, directory, &context, &nemesis, unread.is_empty(), stuck)?;
+    let mut report = check_history(options, directory, &context, &faults.nemesis, unread.is_empty(), stuck)?;
     report.add_deaths(deaths);
     workloads.report(&mut report);
+    faults.operator.iter().for_each(|operator| operator.report(&mut report));
     Ok(report)
+}
+
+/// Returns the number of node ids beyond those of the founders.
+fn spares(options: &Options) -> u32 {
+    if options.membership { operator::SPARE_IDS } else { 0 }
+}
+
+fn prepare_cluster(options: &Options, binary: &Path, directory: &Path) -> Result<Cluster, Stopped> {
+    if options.membership && options.nodes < operator::REPLICAS {
+        return Err(format!("--membership needs --nodes {} or more", operator::REPLICAS).into());
+    }
+    let mut cluster = Cluster::prepare_with_spares(binary, options.nodes, spares(options), directory)
+        .map_err(failed("cannot prepare the cluster"))?;
+    if options.membership {
+        operator::SETTINGS.into_iter().for_each(|setting| cluster.add_setting(setting));
+    }
+    Ok(cluster)
 }
 
 /// The workloads that options add to a run.
@@ -170,11 +176,6 @@ impl Workloads {
     }
 }
 
-/// Wraps an I/O error as an environment failure.
-fn failed(action: &'static str) -> impl FnOnce(std::io::Error) -> Stopped {
-    move |error| Stopped::Environment(format!("{action}: {error}"))
-}
-
 fn context(options: &Options, seed: u64, python: Python, java: Option<Java>, bootstrap: String) -> Context {
     Context {
         recorder: Recorder::default(),
@@ -193,30 +194,55 @@ fn context(options: &Options, seed: u64, python: Python, java: Option<Java>, boo
     }
 }
 
-/// Executes the fault plan for `time`, then ends all faults.
-fn inject_faults(
-    time: Duration,
-    nemesis: &mut Nemesis,
-    cluster: &mut Cluster,
-    disks: &mut Disks,
-    leaders: &mut LeaderFinder,
-    check_abort: &dyn Fn() -> Result<(), Stopped>,
-    log: &dyn Fn(String),
-) -> Result<(), Stopped> {
-    let started = Instant::now();
-    while started.elapsed() < time {
-        check_abort()?;
-        match nemesis.next() {
-            Some(at) if at <= started.elapsed() => {
-                let done = nemesis.step(cluster, disks, &mut |leads| leaders.leader(leads));
-                done.map_err(failed("cannot restart a node"))?.into_iter().for_each(log);
-            }
-            Some(_) | None => std::thread::sleep(TICK),
-        }
+/// The sources of a run's faults.
+struct Faults {
+    nemesis: Nemesis,
+    leaders: LeaderFinder,
+    operator: Option<Operator>,
+}
+
+impl Faults {
+    fn new(
+        options: &Options,
+        context: &Arc<Context>,
+        kinds: &BTreeSet<Kind>,
+        binary: &Path,
+        cluster: &Cluster,
+    ) -> Result<Self, Stopped> {
+        let nodes = options.nodes + spares(options);
+        let extent = Extent { nodes, partitions: options.partitions, groups: options.groups };
+        Ok(Self {
+            nemesis: Nemesis::new(&plan::draw(context.seed, options.time, extent, kinds)),
+            leaders: LeaderFinder::start(context)?,
+            operator: options.membership.then(|| Operator::new(context, binary, cluster)).transpose()?,
+        })
     }
-    nemesis.heal(cluster).map_err(failed("cannot restart a node"))?;
-    log("all faults have ended".to_owned());
-    Ok(())
+
+    /// Executes the fault plan for `time`, then ends all faults.
+    fn inject(
+        &mut self,
+        time: Duration,
+        cluster: &mut Cluster,
+        disks: &mut Disks,
+        check_abort: &dyn Fn() -> Result<(), Stopped>,
+        log: &dyn Fn(String),
+    ) -> Result<(), Stopped> {
+        let started = Instant::now();
+        while started.elapsed() < time {
+            check_abort()?;
+            self.operator.iter_mut().try_for_each(|operator| operator.step(cluster, log))?;
+            match self.nemesis.next() {
+                Some(at) if at <= started.elapsed() => {
+                    let done = self.nemesis.step(cluster, disks, &mut |leads| self.leaders.leader(leads));
+                    done.map_err(failed("cannot restart a node"))?.into_iter().for_each(log);
+                }
+                Some(_) | None => std::thread::sleep(TICK),
+            }
+        }
+        self.nemesis.heal(cluster).map_err(failed("cannot restart a node"))?;
+        log("all faults have ended".to_owned());
+        Ok(())
+    }
 }
 
 /// Waits until every partition acknowledges a write again. Returns a message on timeout.
@@ -279,8 +305,7 @@ fn check_history(
 
 /// Mounts the simulated disks, falling back to the host's file system unless `--lying-disks` is set.
 fn mount(options: &Options, cluster: &Cluster, seed: u64) -> Result<Disks, Stopped> {
-    let ids = cluster.ids();
-    match Disks::mount(ids.iter().filter_map(|&id| cluster.data(id)), seed, options.lying_disks) {
+    match Disks::mount(cluster.data_directories(), seed, options.lying_disks) {
         Ok(disks) => Ok(disks),
         Err(error) if options.lying_disks => Err(Stopped::Environment(format!(
             "cannot mount the disks for --lying-disks: {error}; this needs root and /dev/fuse"
