@@ -8,7 +8,10 @@ use crate::controller::image::{Image, PartitionInfo};
 use crate::id::NodeId;
 
 /// Beyond [`Policy::moves_max`], a broker may receive up to this many moves at once, if they are small in total.
-const SMALL_MOVES_MAX: usize = 64;
+///
+/// The balancer plans once in a gossip round, and a small move takes about as long, so this limits the moves per round.
+/// The leaders and the new replicas have their own, lower limits on the copies that run at once.
+const SMALL_MOVES_MAX: usize = 256;
 const SMALL_MOVES_BYTES: u64 = 256 * 1024 * 1024;
 
 /// One count for each kind of topic.
