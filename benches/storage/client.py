@@ -11,22 +11,22 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from cluster import Cluster
-from protocol import KIB, MIB, TIMEOUT, Batch, BenchmarkError, Connection, RetriableError, batches, retry
+from protocol import KIB, MIB, TIMEOUT, Assignment, Batch, BenchmarkError, Connection, RetriableError, batches, retry
 
 #: The most requests that an idempotent producer may have in flight on a connection.
 IN_FLIGHT = 5
 
 
 class Topic:
-    """A new topic with a replica on every broker."""
+    """A new topic with a replica on every broker, unless it has an assignment."""
 
-    def __init__(self, cluster: Cluster, partitions: int) -> None:
+    def __init__(self, cluster: Cluster, partitions: int, assignment: Assignment = ()) -> None:
         self.cluster, self.name = cluster, f"bench-{uuid.uuid4().hex[:8]}"
         self.partitions = range(partitions)
         #: The number of records that the brokers have acknowledged.
         self.records = 0
         with cluster.connect() as connection:
-            retry(lambda: connection.create_topic(self.name, partitions, len(cluster.ports)))
+            retry(lambda: connection.create_topic(self.name, partitions, len(cluster.ports), assignment))
         self.verify()
 
     def leaders(self) -> dict[int, list[int]]:

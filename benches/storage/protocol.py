@@ -4,7 +4,7 @@ import os
 import socket
 import struct
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any, NamedTuple, Self, TypeVar
 
 from crc32c import crc32c
@@ -19,6 +19,8 @@ VERSIONS = {PRODUCE: 3, FETCH: 4, LIST_OFFSETS: 1, METADATA: 7, CREATE_TOPICS: 2
 RETRIABLE = {3, 5, 6, 7, 14, 15, 16, 19, 20, 78}
 BATCH_HEADER_BYTES = 61
 T = TypeVar("T")
+#: The brokers of each partition, with the preferred leader first.
+Assignment = Sequence[Sequence[int]]
 
 
 class BenchmarkError(Exception):
@@ -100,6 +102,8 @@ def batches(data: memoryview) -> Iterator[tuple[range, int]]:
 class Leader(NamedTuple):
     port: int
     epoch: int
+    replicas: tuple[int, ...]
+    in_sync: tuple[int, ...]
 
 
 class Reader:
@@ -174,8 +178,11 @@ class Connection:
         response.take(4 if api == LIST_OFFSETS else 8)
         return response
 
-    def create_topic(self, topic: str, partitions: int, replicas: int) -> None:
-        request = array([string(topic) + struct.pack(">ihii", partitions, replicas, 0, 0)])
+    def create_topic(self, topic: str, partitions: int, replicas: int, assignment: Assignment = ()) -> None:
+        """An assignment takes the place of the two numbers."""
+        lists = [struct.pack(f">ii{len(it)}i", partition, len(it), *it) for partition, it in enumerate(assignment)]
+        numbers = (-1, -1) if assignment else (partitions, replicas)
+        request = array([string(topic) + struct.pack(">ih", *numbers) + array(lists) + array([])])
         response = self.call(CREATE_TOPICS, request, struct.pack(">i?", TIMEOUT * 1000, False))
         response.topic()
         check(response.number(">h"))
@@ -197,11 +204,10 @@ class Connection:
             response.string()
             for _ in range(response.number(">xi")):
                 partition, leader, epoch = response.fields(">2xiii")
-                for _replicas in "all", "in sync", "offline":
-                    response.take(4 * response.number())
+                replicas, in_sync, _offline = (response.fields(f">{response.number()}i") for _ in range(3))
                 if leader not in ports:
                     raise RetriableError(f"partition {partition} has no leader")
-                leaders[partition] = Leader(ports[leader], epoch)
+                leaders[partition] = Leader(ports[leader], epoch, replicas, in_sync)
         return len(ports), leaders
 
     def init_producer_id(self) -> int:
