@@ -246,6 +246,8 @@ impl Registry {
             self.start_write(now, out);
         }
         self.store.begin(now, if self.queued.is_empty() { Demand::None } else { Demand::Urgent });
+        // A write may have requested the end of the topic. Otherwise that lookup would wait for the next input.
+        self.store.read(now, out);
     }
 
     fn report_changes(&mut self, out: &mut Vec<Effect>) {

@@ -2,6 +2,7 @@
 
 use serde_json::Value::Null;
 use serde_json::json;
+use tidelog_core::time::Duration;
 use tidelog_registry::{Call, Request, Right};
 
 use super::fixture::{Fixture, avro};
@@ -144,4 +145,14 @@ fn producers_may_only_register_under_the_subjects_of_their_topic() {
         let call = Call::parse(&Request { method, target, body: body.as_bytes(), accepts_new_members: false }).unwrap();
         assert_eq!(call.right(), expected, "{line}");
     }
+}
+
+#[test]
+fn registration_does_not_wait_for_a_fetch_to_time_out() {
+    let mut it = Fixture::new(1);
+    it.register(0, "s", &avro(&[]));
+    let started = it.cluster.now.mono;
+    it.register(0, "s", &avro(&["a"]));
+    let elapsed = it.cluster.now.mono.since(started);
+    assert!(elapsed < Duration::from_millis(300), "{elapsed:?}");
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde_json::{Value as Json, json};
 use tidelog_core::client::{self, Assignment, Config, IsolationLevel, OffsetSpec, Operation, Record, call};
 use tidelog_core::kafka::ApiKey;
-use tidelog_core::time::Duration;
+use tidelog_core::time::{Duration, Instant};
 use tidelog_registry::{Call, Effect, Input, Registry, Request, Response, Settings};
 
 use crate::client::hosted::{HostedClient, one_broker};
@@ -22,6 +22,7 @@ pub(super) type Reply = (u16, Json);
 pub(super) struct Process {
     pub(super) registry: Registry,
     wire: Wire,
+    wake_at: Option<Instant>,
     responses: BTreeMap<u64, Response>,
     pub(super) warnings: Vec<String>,
     /// Whether to withhold the next EndTxn request, which is then kept in `withheld`.
@@ -43,8 +44,8 @@ pub(super) fn avro(fields: &[&str]) -> Json {
 }
 
 impl Process {
-    fn step(&mut self, cluster: &mut TestCluster, first: Input) {
-        let mut inputs = vec![first];
+    fn step(&mut self, cluster: &mut TestCluster, first: Option<Input>) {
+        let mut inputs = Vec::from_iter(first);
         while let Some(input) = inputs.pop().or_else(|| self.wire.next_input(cluster).map(Input::Net)) {
             let mut effects = Vec::new();
             self.registry.step(cluster.now, input, &mut effects);
@@ -56,7 +57,8 @@ impl Process {
                     Effect::Net(net) => inputs.extend(self.wire.execute(cluster, net).map(Input::Net)),
                     Effect::Respond(id, response) => assert!(self.responses.insert(id, response).is_none()),
                     Effect::Warning(text) => self.warnings.push(text),
-                    Effect::WakeAt(_) | Effect::Note(_) => {}
+                    Effect::WakeAt(at) => self.wake_at = Some(at),
+                    Effect::Note(_) => {}
                 }
             }
         }
@@ -88,6 +90,7 @@ impl Fixture {
         self.processes.push(Process {
             registry: Registry::new(settings),
             wire: Wire::new(&mut self.cluster, number),
+            wake_at: Some(self.cluster.now.mono),
             responses: BTreeMap::new(),
             warnings: Vec::new(),
             withholds_commit: false,
@@ -101,7 +104,10 @@ impl Fixture {
         while !is_done(self) {
             assert!(self.cluster.now.mono < deadline, "the condition is never met");
             self.cluster.pass(TICK);
-            self.processes.iter_mut().for_each(|process| process.step(&mut self.cluster, Input::Wake));
+            for process in &mut self.processes {
+                let wake = process.wake_at.take_if(|at| *at <= self.cluster.now.mono).map(|_| Input::Wake);
+                process.step(&mut self.cluster, wake);
+            }
         }
     }
 
@@ -117,7 +123,7 @@ impl Fixture {
         self.last_request += 1;
         let process = &mut self.processes[at];
         match Call::parse(&Request { method, target, body: body.to_string().as_bytes(), accepts_new_members: false }) {
-            Ok(call) => process.step(&mut self.cluster, Input::Request(self.last_request, call)),
+            Ok(call) => process.step(&mut self.cluster, Some(Input::Request(self.last_request, call))),
             Err(response) => _ = process.responses.insert(self.last_request, response),
         }
         self.last_request
