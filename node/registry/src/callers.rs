@@ -8,8 +8,9 @@ use tidelog_client::{Config, Failure, call};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::security::AclOperation;
 use tidelog_registry::{Right, Settings};
-use tidelog_service::caller::{Access, Identity, LoginError, Sessions};
+use tidelog_service::caller::{Access, LoginError, Sessions};
 use tidelog_service::client::{Driver, Security};
+use tidelog_service::rest::CallerTarget;
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -20,14 +21,6 @@ const CONCURRENT_CHECKS_MAX: usize = 2;
 const CONFIRMATION_MAX: Duration = Duration::from_secs(2);
 /// How long such lookups do not ask again after the brokers have failed to respond.
 const OUTAGE_PAUSE: Duration = Duration::from_secs(10);
-
-/// Where and as whom callers log in.
-pub struct CallerTarget {
-    pub bootstrap: Vec<(String, u16)>,
-    pub identity: Identity,
-    /// Whether the brokers may deny a caller something.
-    pub has_acls: bool,
-}
 
 #[derive(Clone)]
 pub(crate) struct Session {

@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use tidelog_registry::{Call, Effect, Input, Registry, Response, Status};
 use tidelog_service::client::{Connections, Security, sleep};
 use tidelog_service::clock::Clock;
+use tidelog_service::rest::Reservation;
 use tidelog_service::{info, warn};
-use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot};
 
 use crate::metrics::Metrics;
 
@@ -14,7 +15,7 @@ use crate::metrics::Metrics;
 pub(crate) struct Responder {
     pub(crate) sender: oneshot::Sender<Response>,
     /// The memory of the body stays reserved until then, even if the client disconnects.
-    pub(crate) _memory: Option<OwnedSemaphorePermit>,
+    pub(crate) _memory: Reservation,
 }
 
 /// Reports the registry as not loaded if its thread panics.

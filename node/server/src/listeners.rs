@@ -14,21 +14,14 @@ pub struct NetworkOptions {
     /// [`Options`](crate::options::Options). If there are none, those addresses describe a plaintext listener.
     pub listeners: Vec<ListenerOptions>,
     pub access: AccessSettings,
-    /// Whether a Connect worker in this process needs open files for its REST API.
-    pub has_worker: bool,
-    /// Whether a schema registry in this process needs open files.
-    pub has_registry: bool,
+    /// The shares of the open files that the REST APIs of other services in this process need.
+    pub rest_shares: usize,
     pub peers: PeerSettings,
     pub(crate) peer_tls: Option<PeerTls>,
     pub(crate) admin_tls: Option<ServerTls>,
 }
 
 impl NetworkOptions {
-    /// The number of REST APIs that other services in this process serve.
-    pub(crate) fn rest_apis(&self) -> usize {
-        usize::from(self.has_worker) + usize::from(self.has_registry)
-    }
-
     /// The TLS configuration of every port that has one.
     pub(crate) fn certificates(&self) -> Vec<ServerTls> {
         let clients = self.listeners.iter().filter_map(|listener| listener.tls.as_ref());

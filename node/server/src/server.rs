@@ -198,7 +198,7 @@ fn start_machine<M: Machine>(
     access: ClientAccess,
     machine: impl FnOnce(Config, broker::Options, &DataDir) -> M,
 ) -> Result<Server, StartError> {
-    let fd_budget = FdBudget::of(raise_fd_limit(FdBudget::wanted(network.rest_apis()) as u64), network.rest_apis())?;
+    let fd_budget = FdBudget::of(raise_fd_limit(FdBudget::wanted(network.rest_shares) as u64), network.rest_shares)?;
     let Ports { listeners, clients, admin, peer_socket, contacts } = Ports::bind(options, &network.peers, &access)?;
     broker.listeners = endpoints(&listeners);
     network.peers.configure(options, &contacts, &mut broker.membership);

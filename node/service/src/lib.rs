@@ -38,4 +38,6 @@ pub mod record_json;
 #[cfg(not(madsim))]
 pub mod registry_client;
 #[cfg(not(madsim))]
+pub mod rest;
+#[cfg(not(madsim))]
 pub mod web;

@@ -25,6 +25,7 @@ mod plugin;
 mod produce;
 mod quota;
 mod replay;
+mod rest_service;
 mod schema;
 mod signals;
 mod table;

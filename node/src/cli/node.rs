@@ -15,6 +15,7 @@ use tracing::{Level, info};
 use super::console::{ConsoleArgs, DEFAULT_PORT};
 use super::error::CommandError;
 use super::log;
+use super::rest_service::Rules;
 use super::schema::server::RegistryArgs;
 use super::topic::key_value;
 use crate::advertise::Advertise;
@@ -226,8 +227,8 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     if !network.peers.has_clients() {
         return run_controller(&options, broker, network, connectors.is_some());
     }
-    network.has_worker = connectors.is_some();
-    network.has_registry = registry.is_some();
+    network.rest_shares =
+        usize::from(connectors.is_some()) + registry.as_ref().map_or(0, |_| tidelog_registry_server::FILE_SHARES);
     let wants_admin_port = console.is_enabled() && connectors.as_ref().is_none_or(|it| it.rest_port() != DEFAULT_PORT);
     let has_authorizer = broker.security.authorizer;
     let server = start(&options, broker, network, wants_admin_port).map_err(|error| error.to_string())?;
@@ -238,9 +239,10 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
         let has_login = server.listeners().iter().any(|it| it.options.sasl.is_some() || it.options.tls.is_some());
         plan.set_node(server.access(), has_authorizer || has_login);
     }
-    let registry = registry.map(|it| it.start_in_node(&server, &auth, hosts.clone(), has_authorizer)).transpose()?;
-    let (registry_url, registry_metrics) = registry.unzip();
-    let mut exporters = Vec::from_iter(registry_metrics.map(|metrics| Box::new(metrics) as Box<dyn Exporter>));
+    let rules = Rules { auth: &auth, hosts: &hosts };
+    let registry = registry.map(|it| it.start_in_node(&server, &rules, has_authorizer)).transpose()?;
+    let (registry_url, registry) = registry.unzip();
+    let mut exporters = Vec::from_iter(registry.map(|it| Box::new(it.metrics) as Box<dyn Exporter>));
     let (worker, rest_api) = connectors.map(|plan| start_worker(plan, &server, &mut exporters)).transpose()?.unzip();
     server.add_worker_metrics(Box::new(exporters));
     hosts.extend(options.admin_listen.clone());

@@ -1,0 +1,99 @@
+//! Reads the settings file of a service. The settings of its port have the names that all of Confluent's services use.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use tidelog_config::Reader;
+use tidelog_config::definition::nearest;
+
+use crate::text_file::{self, FileError};
+use crate::tls::{self, ServerTls, TlsSettings};
+use crate::{config_providers, info, warn};
+
+pub const LISTENERS: &str = "listeners";
+const HTTPS_PREFIX: &str = "listeners.https.";
+
+pub type Properties = BTreeMap<String, String>;
+
+/// The reason that a settings file cannot be used.
+#[derive(Debug, thiserror::Error)]
+pub enum ConfigError {
+    #[error(transparent)]
+    File(#[from] FileError),
+    #[error("{0}: {1}")]
+    Invalid(PathBuf, String),
+}
+
+/// The settings of a service's port.
+#[derive(Default)]
+pub struct PortConfig {
+    /// The `HOST:PORT` of `listeners`.
+    pub address: Option<String>,
+    pub tls: Option<ServerTls>,
+    /// Whether the `ssl.*` settings without a prefix are those of the port.
+    pub has_plain_tls_keys: bool,
+}
+
+impl PortConfig {
+    /// Also returns the errors that `reader` has recorded. Each of `unsupported` must be unset, because ignoring it would
+    /// open a service that the operator means to protect.
+    pub fn parse(reader: &Reader<'_>, all: &Properties, unsupported: &[&str]) -> Result<Self, String> {
+        for key in unsupported.iter().chain(&["authentication.method"]) {
+            if reader.get(key).is_some_and(|value| !value.eq_ignore_ascii_case("none")) {
+                reader.reject(key, "is not supported: remove it, and use Kafka logins or --http-auth");
+            }
+        }
+        let listener = reader.parse(LISTENERS, parse_url);
+        let listener = reader.finish(listener).map_err(String::from)?;
+        // As for a Connect worker, plain `ssl.*` applies to HTTPS only if no key has the prefix.
+        let has_prefixed = all.keys().any(|key| key.starts_with(HTTPS_PREFIX));
+        let tls = match (listener, has_prefixed) {
+            (Some((false, _)), true) => return Err(format!("{HTTPS_PREFIX}* has no effect with {LISTENERS}=http://")),
+            (_, true) => Some(ServerTls::load("https", &TlsSettings::parse(all, &[HTTPS_PREFIX])?)?),
+            (Some((true, _)), false) => Some(ServerTls::load("https", &TlsSettings::parse(all, &[""])?)?),
+            _ => None,
+        };
+        let has_plain_tls_keys = tls.is_some() && !has_prefixed;
+        Ok(Self { address: listener.map(|(_, address)| address.to_owned()), tls, has_plain_tls_keys })
+    }
+}
+
+/// Returns whether a listener has HTTPS, and its `HOST:PORT`.
+pub fn parse_url(text: &str) -> Result<(bool, &str), &'static str> {
+    match text.trim_end_matches('/').split_once("://") {
+        Some((scheme @ ("http" | "https"), address)) if !address.contains(',') => Ok((scheme == "https", address)),
+        _ => Err("is invalid: must be one http://HOST:PORT or https://HOST:PORT"),
+    }
+}
+
+/// Reads a properties file with `parse`. Logs the settings that are neither in `own_keys` nor `is_used`.
+pub fn read<T>(
+    file: &Path,
+    parse: impl FnOnce(&Properties) -> Result<T, String>,
+    own_keys: &[&str],
+    is_used: impl Fn(&str) -> bool,
+) -> Result<T, ConfigError> {
+    let entries = text_file::read_properties(file)?;
+    let mut all: Properties = entries.into_iter().map(|(key, value)| (key, value.trim().to_owned())).collect();
+    let invalid = |why| ConfigError::Invalid(file.to_owned(), why);
+    config_providers::resolve(&mut all).map_err(invalid)?;
+    let config = parse(&all).map_err(invalid)?;
+    let is_used = |key: &str| {
+        own_keys.contains(&key)
+            || key.starts_with("config.providers")
+            || key.strip_prefix(HTTPS_PREFIX).is_some_and(tls::is_setting)
+            || is_used(key)
+    };
+    let mut unused = Vec::new();
+    // A stray line of a password or a private key is parsed as a key, usually without a value. Do not log it.
+    for (key, _) in all.iter().filter(|(key, value)| !matches!(value.as_str(), "" | "=") && !is_used(key)) {
+        match nearest(key, own_keys) {
+            Some(other) => warn!("{}: {key} is unknown and will be ignored; did you mean {other}?", file.display()),
+            None => unused.push(key.as_str()),
+        }
+    }
+    if !unused.is_empty() {
+        info!("{}: ignoring settings that tidelog does not use: {}", file.display(), unused.join(", "));
+    }
+    Ok(config)
+}

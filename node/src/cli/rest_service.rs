@@ -1,0 +1,186 @@
+//! Starts the schema registry or the REST proxy, in a node or in a process of its own, and checks how callers log in.
+//!
+//! A service whose callers share one identity needs the operator's confirmation with `--http-auth`, unless it is
+//! anonymous and on loopback.
+
+use std::io;
+use std::net::{SocketAddr, TcpListener};
+
+use tidelog_core::sasl::Mechanism;
+use tidelog_service::caller::Identity;
+use tidelog_service::http::Guard;
+use tidelog_service::net::reachable;
+use tidelog_service::rest::config::PortConfig;
+use tidelog_service::rest::{Endpoint, Running};
+use tracing::info;
+
+use super::client::{check_login, wait_for_broker};
+use super::console::HttpAuth;
+use super::error::CommandError;
+use super::signals::Signals;
+use crate::advertise::Advertise;
+use crate::client::{ClientProperties, Security};
+use crate::limits;
+use crate::server::Server;
+use crate::tls::{ClientTls, ServerTls, TlsSettings};
+
+/// How messages name a service and its flags.
+#[derive(Clone, Copy)]
+pub(super) struct Names {
+    pub(super) service: &'static str,
+    pub(super) config_flag: &'static str,
+    pub(super) listen_flag: &'static str,
+}
+
+impl Names {
+    pub(super) fn of_command(service: &'static str) -> Self {
+        Self { service, config_flag: "--command-config", listen_flag: "--listen" }
+    }
+}
+
+/// The values of `--http-auth` and `--http-host`.
+pub(super) struct Rules<'a> {
+    pub(super) auth: &'a HttpAuth,
+    pub(super) hosts: &'a [String],
+}
+
+/// The bound port of a service that has not started.
+pub(super) struct Port {
+    pub(super) names: Names,
+    pub(super) address: SocketAddr,
+    /// Whether the settings file has a Kafka login or a client certificate.
+    pub(super) has_own_identity: bool,
+    listener: TcpListener,
+    tls: Option<ServerTls>,
+}
+
+impl Port {
+    /// `flag` takes precedence over the address in `config`.
+    pub(super) fn bind(
+        names: Names,
+        flag: Option<&str>,
+        config: PortConfig,
+        default: &str,
+        client: &ClientProperties,
+    ) -> Result<Self, String> {
+        let wanted = flag.or(config.address.as_deref()).unwrap_or(default);
+        let bound = TcpListener::bind(wanted).and_then(|listener| Ok((listener.local_addr()?, listener)));
+        let (address, listener) = bound.map_err(|error| {
+            format!("{} could not listen on {wanted} ({error}): pass {} HOST:PORT", names.service, names.listen_flag)
+        })?;
+        Ok(Self {
+            names,
+            address,
+            has_own_identity: client.has_login() || client.has_certificate(),
+            listener,
+            tls: config.tls,
+        })
+    }
+
+    /// Fails if the port would be more open than the operator expects.
+    pub(super) fn validate(&self, identity: &Identity, auth: &HttpAuth) -> Result<(), String> {
+        let Self { names: Names { service, config_flag, .. }, address, .. } = self;
+        let is_local = address.ip().to_canonical().is_loopback();
+        let needs_certificate = self.tls.as_ref().is_some_and(|tls| tls.requires_certificate());
+        let why = match (matches!(identity, Identity::PerUser { .. }), auth) {
+            (true, HttpAuth::Accounts(_)) => {
+                format!("--http-auth FILE would not protect {service}, which accepts every Kafka user: remove it")
+            }
+            (true, HttpAuth::Unset | HttpAuth::None) if !is_local && self.tls.is_none() => format!(
+                "other machines would send Kafka passwords to {service} on {address} in plain text: configure HTTPS, \
+                 or pass `--http-auth kafka` behind a TLS proxy"
+            ),
+            (false, HttpAuth::Kafka) => {
+                format!("--http-auth kafka needs brokers with SCRAM or PLAIN, so that callers of {service} can log in")
+            }
+            (false, HttpAuth::Unset) if !needs_certificate && self.has_own_identity => format!(
+                "all callers of {service} would share the identity in {config_flag}: pass --http-auth FILE, or \
+                 `--http-auth none`"
+            ),
+            (false, HttpAuth::Unset) if !needs_certificate && !is_local => format!(
+                "other machines can reach {service} on {address}: pass --http-auth FILE, or `--http-auth none` to let \
+                 anyone use it"
+            ),
+            _ => return Ok(()),
+        };
+        Err(why)
+    }
+
+    /// Returns the URL and the endpoint, if they are valid. `server` is the broker in this process, if there is one.
+    pub(super) fn open(
+        mut self,
+        identity: &Identity,
+        rules: &Rules<'_>,
+        server: Option<&Server>,
+    ) -> Result<(String, Endpoint), String> {
+        self.tls = self.tls.or_else(|| server?.admin_tls().cloned());
+        self.validate(identity, rules.auth)?;
+        let Self { address, listener, tls, .. } = self;
+        let url = format!("{}://{}", if tls.is_some() { "https" } else { "http" }, reachable(address));
+        let guard = Guard::new(Some(address), rules.auth.accounts(), rules.hosts.to_vec());
+        Ok((url, Endpoint { listener, tls, guard, node: server.map(Server::access) }))
+    }
+}
+
+/// Reports the result of starting a service.
+pub(super) fn started<S>(
+    service: &str,
+    url: String,
+    result: io::Result<Running<S>>,
+) -> Result<(String, Running<S>), String> {
+    let running =
+        result.map_err(|error| format!("could not start {service} ({error}): check the limits on threads"))?;
+    info!("{service} is at {url}");
+    Ok((url, running))
+}
+
+pub(super) fn in_file(why: String) -> String {
+    format!("--command-config: {why}")
+}
+
+/// Returns the brokers in `--bootstrap-server`, or else in the settings file, or else the local one.
+pub(super) fn bootstrap(flag: &[Advertise], properties: &ClientProperties) -> Result<Vec<(String, u16)>, String> {
+    let mut servers: Vec<_> = flag.iter().map(|it| (it.host.clone(), it.port)).collect();
+    if servers.is_empty() {
+        servers = properties.bootstrap().map_err(in_file)?;
+    }
+    if servers.is_empty() {
+        servers.push(("127.0.0.1".to_owned(), 9092));
+    }
+    Ok(servers)
+}
+
+pub(super) fn takes_password(mechanism: &Mechanism) -> bool {
+    *mechanism != Mechanism::OAuthBearer
+}
+
+/// Lets each caller log in with this mechanism, and with the protocol and the trust store of the settings file.
+pub(super) fn identity_per_user(properties: &ClientProperties, mechanism: Mechanism) -> Result<Identity, String> {
+    let load_tls = || properties.load_tls()?.map_or_else(|| ClientTls::load(&TlsSettings::default()), Ok);
+    let tls = properties.protocol().map_err(in_file)?.has_tls.then(load_tls).transpose().map_err(in_file)?;
+    Ok(Identity::PerUser { tls, mechanisms: vec![mechanism] })
+}
+
+/// Fails if no broker is reachable, or if the brokers reject the service's own login.
+pub(super) fn check_brokers(bootstrap: &[(String, u16)], own: Option<&Security>) -> Result<(), CommandError> {
+    wait_for_broker(bootstrap, limits::CLIENT_REACH_MAX, "--bootstrap-server HOST:PORT")?;
+    Ok(own.map_or(Ok(()), |security| check_login(bootstrap, security.clone()))?)
+}
+
+/// Starts a service, and waits for a stop signal.
+pub(super) fn run_until_signal<S: 'static>(
+    service: &str,
+    start: impl FnOnce() -> Result<(String, Running<S>), String>,
+) -> Result<(), CommandError> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| format!("could not start the async runtime ({error}): check the limits"))?;
+    let signals = runtime.block_on(async { Signals::new() });
+    let mut signals = signals.map_err(|error| format!("could not install the signal handlers ({error}): try again"))?;
+    let (_, running) = start()?;
+    runtime.block_on(async {
+        tokio::select! {
+            () = signals.next() => Ok(()),
+            _ = running.failed => Err(format!("{service} has failed; the log has the cause").into()),
+        }
+    })
+}
