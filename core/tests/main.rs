@@ -13,6 +13,7 @@ mod log;
 mod moves;
 mod producers;
 mod protocol;
+mod proxy;
 mod raft_groups;
 mod registry;
 mod released;

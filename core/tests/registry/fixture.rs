@@ -17,9 +17,9 @@ pub(super) const TOPIC: &str = "_schemas";
 const TICK: Duration = Duration::from_millis(20);
 
 /// A status and a body.
-pub(super) type Reply = (u16, Json);
+pub(crate) type Reply = (u16, Json);
 
-pub(super) struct Process {
+pub(crate) struct Process {
     pub(super) registry: Registry,
     wire: Wire,
     wake_at: Option<Instant>,
@@ -30,10 +30,10 @@ pub(super) struct Process {
     withheld: Option<client::Effect>,
 }
 
-pub(super) struct Fixture {
-    pub(super) cluster: TestCluster,
-    pub(super) admin: HostedClient,
-    pub(super) processes: Vec<Process>,
+pub(crate) struct Fixture {
+    pub(crate) cluster: TestCluster,
+    pub(crate) admin: HostedClient,
+    pub(crate) processes: Vec<Process>,
     last_request: u64,
 }
 
@@ -73,7 +73,7 @@ fn is_commit(effect: &client::Effect) -> bool {
 
 impl Fixture {
     /// Starts a broker and this many registries.
-    pub(super) fn new(registries: usize) -> Self {
+    pub(crate) fn new(registries: usize) -> Self {
         let mut cluster = one_broker(|_| {});
         let admin = HostedClient::new(&mut cluster, 1);
         let mut fixture = Self { cluster, admin, processes: Vec::new(), last_request: 0 };
@@ -82,7 +82,7 @@ impl Fixture {
     }
 
     /// Starts a registry, and returns its index.
-    pub(super) fn start(&mut self, topic: &str) -> usize {
+    pub(crate) fn start(&mut self, topic: &str) -> usize {
         let number = self.processes.len() as u64 + 2;
         let mut settings = Settings::new(Config { seed: number, ..Config::new(vec![("host1".to_owned(), 9092)]) });
         settings.topic = topic.to_owned();
@@ -135,7 +135,7 @@ impl Fixture {
         (response.status, serde_json::from_str(&response.body).unwrap_or_else(|_| response.body.as_str().into()))
     }
 
-    pub(super) fn call(&mut self, at: usize, line: &str, body: &Json) -> Reply {
+    pub(crate) fn call(&mut self, at: usize, line: &str, body: &Json) -> Reply {
         let id = self.send(at, line, body);
         self.receive(at, id)
     }
@@ -173,7 +173,7 @@ impl Fixture {
         reply["message"].as_str().unwrap().to_owned()
     }
 
-    pub(super) fn create_topic(&mut self, topic: &str, partitions: i32, policy: &str) {
+    pub(crate) fn create_topic(&mut self, topic: &str, partitions: i32, policy: &str) {
         let configs = vec![("cleanup.policy".to_owned(), policy.to_owned())];
         self.admin.request(&mut self.cluster, call::create_topic(topic, partitions, 1, configs));
     }

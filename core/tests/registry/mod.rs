@@ -2,4 +2,4 @@
 
 mod api;
 mod failures;
-mod fixture;
+pub(crate) mod fixture;

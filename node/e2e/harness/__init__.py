@@ -24,12 +24,13 @@ from .process import (
     wait_while_running,
     write_properties,
 )
+from .proxy import Proxy
 from .registry import Registry
 from .worker import BYTES, DEAD_LETTERS, LARGE_ROWS, SCHEMALESS, Worker, plugin_directory
 
 __all__ = [
     "BYTES", "CACHE", "DEAD_LETTERS", "LARGE_ROWS", "ROOT", "SCHEMALESS", "TIDELOG", "TIMEOUT", "Broker",
-    "Certificates", "Cluster", "JavaWorker", "Kafka", "Program", "Registry", "Server", "Settings", "Worker", "as_text",
-    "attempt", "free_address", "free_port", "http_request", "jars", "java", "need", "plugin_directory", "run",
-    "scratch_directory", "start_all", "stop_all", "wait_until", "wait_while_running", "write_properties",
+    "Certificates", "Cluster", "JavaWorker", "Kafka", "Program", "Proxy", "Registry", "Server", "Settings", "Worker",
+    "as_text", "attempt", "free_address", "free_port", "http_request", "jars", "java", "need", "plugin_directory",
+    "run", "scratch_directory", "start_all", "stop_all", "wait_until", "wait_while_running", "write_properties",
 ]

@@ -12,6 +12,9 @@ use crate::limits::{
 };
 use crate::peer::LINKS_MAX;
 
+/// More shares would leave too few files for clients at the lowest limit.
+const REST_SHARES_MAX_AT_LOW_LIMIT: usize = 3;
+
 /// The most file descriptors that a node uses for each purpose.
 ///
 /// Together with a reserve for all other uses, these never exceed the process's limit.
@@ -43,28 +46,30 @@ impl FdBudget {
         + FILES_OTHER_MAX
         + LINKS_MAX;
 
-    pub(crate) fn wanted(rest_apis: usize) -> usize {
-        Self::WANTED + rest_apis * REST_CONNECTIONS_MAX
+    pub(crate) fn wanted(rest_shares: usize) -> usize {
+        Self::WANTED + rest_shares * REST_CONNECTIONS_MAX
     }
 
-    /// Divides a limit of `allowed` file descriptors. This leaves the share of each of the `rest_apis` unused.
+    /// Divides a limit of `allowed` file descriptors. This leaves `rest_shares` shares unused, for REST APIs.
     ///
     /// # Errors
     ///
     /// [`StartError::FewFiles`] if the limit is too low to run a node.
-    pub(crate) fn of(allowed: u64, rest_apis: usize) -> Result<Self, StartError> {
-        if allowed < FILES_NEEDED as u64 {
-            return Err(StartError::FewFiles { allowed, needed: FILES_NEEDED as u64 });
+    pub(crate) fn of(allowed: u64, rest_shares: usize) -> Result<Self, StartError> {
+        let needed = if rest_shares > REST_SHARES_MAX_AT_LOW_LIMIT { 2 * FILES_NEEDED } else { FILES_NEEDED } as u64;
+        if allowed < needed {
+            return Err(StartError::FewFiles { allowed, needed });
         }
-        let wanted = Self::wanted(rest_apis);
+        let wanted = Self::wanted(rest_shares);
         let allowed = usize::try_from(allowed).unwrap_or(usize::MAX).min(wanted);
         let peers = file_share(allowed, PEER_CONNECTIONS_MAX);
         let health = file_share(allowed, HEALTH_CONNECTIONS_MAX);
         let console = file_share(allowed, CONSOLE_CONNECTIONS_MAX);
-        let rest = rest_apis * file_share(allowed, REST_CONNECTIONS_MAX);
+        let share = file_share(allowed, REST_CONNECTIONS_MAX);
+        let rest = rest_shares * share;
         let left = allowed - peers - health - FILES_OTHER_MAX - peers.min(LINKS_MAX);
-        // Under a low limit, the console and the REST API take from the cache of data files and not from the clients.
-        let clients = CONNECTIONS_MAX.min(left - (left / 2).min(FILES_OPEN_MAX + console));
+        // Under a low limit, the console and one REST API take from the cache of data files. Others take from the clients.
+        let clients = CONNECTIONS_MAX.min(left - (left / 2).min(FILES_OPEN_MAX + console) - rest.saturating_sub(share));
         let data = FILES_OPEN_MAX.min(left - clients - console - rest);
         Ok(Self { allowed, wanted, clients, peers, health, console, data })
     }
@@ -110,8 +115,15 @@ mod tests {
             assert!((all - data + shared.data + rest) as u64 <= allowed, "{allowed}: {shared:?}");
             assert!(shared.clients == clients && shared.data >= 48, "{allowed}: {shared:?}");
 
-            let two = FdBudget::of(allowed, 2).expect("the limit is high enough");
-            assert!((all - data + two.data + 2 * rest) as u64 <= allowed && two.data >= 32, "{allowed}: {two:?}");
+            // A Connect worker and a schema registry have one share each, and a REST proxy has four.
+            for shares in [2, 6] {
+                let Ok(many) = FdBudget::of(allowed, shares) else {
+                    assert!(shares == 6 && allowed < 512, "{allowed}");
+                    continue;
+                };
+                let used = all - data - clients + many.data + many.clients + shares * rest;
+                assert!(used as u64 <= allowed && many.data >= 48 && many.clients >= 16, "{allowed}: {many:?}");
+            }
         }
     }
 

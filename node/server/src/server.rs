@@ -14,13 +14,13 @@ use std::sync::{Arc, OnceLock};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use rustix::process::Resource;
 use tidelog_core::broker::{self, Broker, Config, Status};
 use tidelog_core::halt::Halt;
 use tidelog_service::caller::Access;
 use tidelog_service::http::Handler;
 use tidelog_service::info;
 use tidelog_service::metrics::Exporter;
+use tidelog_service::net::raise_file_limit;
 use tokio::runtime::{self, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
@@ -198,7 +198,7 @@ fn start_machine<M: Machine>(
     access: ClientAccess,
     machine: impl FnOnce(Config, broker::Options, &DataDir) -> M,
 ) -> Result<Server, StartError> {
-    let fd_budget = FdBudget::of(raise_fd_limit(FdBudget::wanted(network.rest_shares) as u64), network.rest_shares)?;
+    let fd_budget = FdBudget::of(raise_file_limit(FdBudget::wanted(network.rest_shares)) as u64, network.rest_shares)?;
     let Ports { listeners, clients, admin, peer_socket, contacts } = Ports::bind(options, &network.peers, &access)?;
     broker.listeners = endpoints(&listeners);
     network.peers.configure(options, &contacts, &mut broker.membership);
@@ -526,18 +526,6 @@ fn bounds(fd_budget: &FdBudget) -> Bounds {
         inbox_bytes: INBOX_BYTES_MAX,
         peer_inbox_bytes: PEER_INBOX_BYTES_MAX,
     }
-}
-
-/// Raises the soft limit on open files as far as the node needs and the hard limit allows. Returns the resulting limit.
-fn raise_fd_limit(wanted: u64) -> u64 {
-    let mut limit = rustix::process::getrlimit(Resource::Nofile);
-    let reachable = limit.maximum.map_or(wanted, |maximum| maximum.min(wanted));
-    if limit.current.is_some_and(|current| current < reachable) {
-        limit.current = Some(reachable);
-        // The limit is read back below, so a failure needs no handling.
-        let _ = rustix::process::setrlimit(Resource::Nofile, limit);
-    }
-    rustix::process::getrlimit(Resource::Nofile).current.unwrap_or(wanted)
 }
 
 /// Whether this process ignores SIGHUP. Returns false if `/proc` is unavailable.

@@ -7,11 +7,12 @@
 pub use tracing;
 
 /// The part of a module path that is replaced, and its replacement. Any other crate keeps its name.
-const PREFIXES: [(&str, &str); 5] = [
+const PREFIXES: [(&str, &str); 6] = [
     ("tidelog_service", "tidelog"),
     ("tidelog_server", "tidelog"),
     ("tidelog_worker", "tidelog"),
     ("tidelog_console", "tidelog::console"),
+    ("tidelog_proxy_server", "tidelog::proxy"),
     ("tidelog_registry_server", "tidelog::registry"),
 ];
 

@@ -50,6 +50,15 @@ pub struct RegistryHttp {
     /// The server that has last responded.
     current: AtomicUsize,
     http: UreqClient,
+    /// Whether requests ignore `HTTP_PROXY` and `HTTPS_PROXY`.
+    pub bypasses_proxy: bool,
+}
+
+/// The name and the value of an HTTP header.
+pub type Header = (String, Secret);
+
+pub fn header(name: &str, value: String) -> Header {
+    (name.to_owned(), Secret(value))
 }
 
 /// Returns the `Authorization` header for `USER:PASSWORD`.
@@ -82,7 +91,7 @@ impl RegistryHttp {
         let needs_tls = servers.iter().any(|server| server.url.starts_with("https://"));
         let tls = if needs_tls { properties.load_tls().map_err(SettingsError::Tls)? } else { None };
         let http = UreqClient::with_optional_tls(tls, CONNECT_TIMEOUT, response_timeout);
-        Ok(Self { servers, current: AtomicUsize::new(0), http })
+        Ok(Self { servers, current: AtomicUsize::new(0), http, bypasses_proxy: false })
     }
 
     /// Returns the URLs without their credentials.
@@ -100,6 +109,11 @@ impl RegistryHttp {
         self.exchange(request.method(), &request.path(), request.body(), authorization)
     }
 
+    /// Like [`Self::send`], with more headers. An `Authorization` among them replaces the configured login.
+    pub fn send_with(&self, request: &Request, headers: &[Header]) -> Result<Response, String> {
+        self.exchange_with(request.method(), &request.path(), request.body(), headers)
+    }
+
     /// Sends any request of the REST API. It goes to the next server if one is unreachable or responds with 5xx, 408 or
     /// 429, and the last result is returned. An error names the server, but no secret.
     pub fn exchange(
@@ -109,6 +123,18 @@ impl RegistryHttp {
         body: String,
         authorization: Option<&Secret>,
     ) -> Result<Response, String> {
+        let login = authorization.map(|login| ("Authorization".to_owned(), login.clone()));
+        self.exchange_with(method, path, body, login.as_slice())
+    }
+
+    fn exchange_with(
+        &self,
+        method: &'static str,
+        path: &str,
+        body: String,
+        headers: &[Header],
+    ) -> Result<Response, String> {
+        let has_login = headers.iter().any(|(name, _)| name == "Authorization");
         let mut request = HttpRequest { method, url: String::new(), headers: Vec::new(), body: body.into() };
         let first = self.current.load(Ordering::Relaxed);
         let mut result = Err(String::new());
@@ -116,9 +142,13 @@ impl RegistryHttp {
             let server = &self.servers[index];
             request.url = format!("{}{path}", server.url);
             request.headers = vec![("Content-Type".to_owned(), Secret(CONTENT_TYPE.to_owned()))];
-            let login = authorization.or(server.authorization.as_ref());
-            request.headers.extend(login.map(|login| ("Authorization".to_owned(), login.clone())));
-            let received = self.http.call_within(&request, false, RESPONSE_BYTES_MAX as u64);
+            request.headers.extend_from_slice(headers);
+            if let Some(login) = &server.authorization
+                && !has_login
+            {
+                request.headers.push(("Authorization".to_owned(), login.clone()));
+            }
+            let received = self.http.call_within(&request, self.bypasses_proxy, RESPONSE_BYTES_MAX as u64);
             result = received.map(|response| Response { status: response.code, body: response.body.into() });
             if result.as_ref().is_ok_and(|response| !matches!(response.status, 408 | 429 | 500..)) {
                 self.current.store(index, Ordering::Relaxed);

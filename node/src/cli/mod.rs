@@ -25,6 +25,7 @@ mod plugin;
 mod produce;
 mod quota;
 mod replay;
+mod rest_proxy;
 mod rest_service;
 mod schema;
 mod signals;
@@ -57,6 +58,7 @@ pub use plugin::{PluginArgs, PluginCommand};
 pub use produce::{Acks, ProduceArgs};
 pub use quota::QuotaArgs;
 pub use replay::ReplayArgs;
+pub use rest_proxy::{ProxyArgs, RestProxyArgs};
 pub use schema::SchemaArgs;
 pub use schema::server::RegistryArgs;
 pub use topic::{TopicArgs, TopicCommand, TopicFilters};
@@ -122,6 +124,8 @@ pub enum Command {
     Cert(CertArgs),
     /// Register, check and copy schemas, or run a schema registry
     Schema(SchemaArgs),
+    /// Run a REST proxy, to produce and consume over HTTP
+    RestProxy(RestProxyArgs),
 }
 
 /// Parses the arguments of this process, runs the command, and returns the exit status.
@@ -163,6 +167,7 @@ pub fn run(cli: Cli) -> ExitCode {
         Command::Consume(args) if args.table => table::run(args),
         Command::Consume(args) => consume::run(args),
         Command::Schema(args) => schema::run(args),
+        Command::RestProxy(args) => rest_proxy::run(&args),
         Command::Replay(args) => replay::run(&args),
     };
     match result {

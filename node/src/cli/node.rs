@@ -15,6 +15,7 @@ use tracing::{Level, info};
 use super::console::{ConsoleArgs, DEFAULT_PORT};
 use super::error::CommandError;
 use super::log;
+use super::rest_proxy::ProxyArgs;
 use super::rest_service::Rules;
 use super::schema::server::RegistryArgs;
 use super::topic::key_value;
@@ -96,8 +97,8 @@ pub struct NodeArgs {
     /// `tidelog connect standalone`, or with a group.id as for `tidelog connect distributed` [default: none]
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub connect: Vec<PathBuf>,
-    /// Accept this name in the Host header of requests to a console, schema registry or Connect REST API that listens
-    /// on loopback without a password; can be repeated [default: only IP addresses and names without dots]
+    /// Accept this name in the Host header of requests to a console, schema registry, REST proxy or Connect REST API
+    /// that listens on loopback without a password; can be repeated [default: only IP addresses and names without dots]
     #[arg(long = "http-host", value_name = "NAME")]
     pub http_hosts: Vec<String>,
     /// The flags of the web console.
@@ -106,6 +107,9 @@ pub struct NodeArgs {
     /// The flags of the schema registry.
     #[command(flatten)]
     pub registry: RegistryArgs,
+    /// The flags of the REST proxy.
+    #[command(flatten)]
+    pub proxy: ProxyArgs,
     /// Record every input of this broker to a new file for `tidelog replay`; the file grows quickly [default: none]
     #[arg(long, value_name = "FILE")]
     pub record: Option<PathBuf>,
@@ -223,12 +227,22 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     let (console, auth, mut hosts) = (args.console.clone(), args.console.http_auth()?, args.http_hosts.clone());
     let accounts = auth.accounts();
     let registry = args.registry.bind()?;
+    let proxy = args.proxy.bind()?;
     let (options, broker, mut network) = args.into_options()?;
     if !network.peers.has_clients() {
-        return run_controller(&options, broker, network, connectors.is_some());
+        let services = [
+            ("--connect", connectors.is_some()),
+            ("--schema-registry", registry.is_some()),
+            ("--rest-proxy", proxy.is_some()),
+        ];
+        if let Some((flag, _)) = services.into_iter().find(|(_, is_on)| *is_on) {
+            return Err(format!("cannot use {flag} with process.roles=controller: pass it to a broker").into());
+        }
+        return run_controller(&options, broker, network);
     }
-    network.rest_shares =
-        usize::from(connectors.is_some()) + registry.as_ref().map_or(0, |_| tidelog_registry_server::FILE_SHARES);
+    network.rest_shares = usize::from(connectors.is_some())
+        + registry.as_ref().map_or(0, |_| tidelog_registry_server::FILE_SHARES)
+        + proxy.as_ref().map_or(0, |_| tidelog_proxy_server::FILE_SHARES);
     let wants_admin_port = console.is_enabled() && connectors.as_ref().is_none_or(|it| it.rest_port() != DEFAULT_PORT);
     let has_authorizer = broker.security.authorizer;
     let server = start(&options, broker, network, wants_admin_port).map_err(|error| error.to_string())?;
@@ -243,6 +257,9 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     let registry = registry.map(|it| it.start_in_node(&server, &rules, has_authorizer)).transpose()?;
     let (registry_url, registry) = registry.unzip();
     let mut exporters = Vec::from_iter(registry.map(|it| Box::new(it.metrics) as Box<dyn Exporter>));
+    let proxy = proxy.map(|it| it.start_in_node(&server, &rules, has_authorizer, registry_url.clone())).transpose()?;
+    let (proxy_url, proxy) = proxy.unzip();
+    exporters.extend(proxy.map(|it| Box::new(it.metrics) as Box<dyn Exporter>));
     let (worker, rest_api) = connectors.map(|plan| start_worker(plan, &server, &mut exporters)).transpose()?.unzip();
     server.add_worker_metrics(Box::new(exporters));
     hosts.extend(options.admin_listen.clone());
@@ -252,20 +269,16 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
             worker.end().await;
         }
     };
-    let banner = banner(&server, &options, [("Web console", console_url), ("Schema registry", registry_url)]);
+    let banner = banner(
+        &server,
+        &options,
+        [("Web console", console_url), ("Schema registry", registry_url), ("REST proxy", proxy_url)],
+    );
     serve(server, stop_worker, &banner)
 }
 
-/// Runs a separate controller, which has no client port, and so neither a console nor a Connect worker.
-fn run_controller(
-    options: &Options,
-    broker: broker::Options,
-    network: NetworkOptions,
-    has_worker: bool,
-) -> Result<(), CommandError> {
-    if has_worker {
-        return Err("cannot use --connect with process.roles=controller: run the worker on a broker".to_owned().into());
-    }
+/// Runs a separate controller, which has no client port, and so no console.
+fn run_controller(options: &Options, broker: broker::Options, network: NetworkOptions) -> Result<(), CommandError> {
     let server = server::start_with_network(options, broker, network).map_err(|error| error.to_string())?;
     let summary = format!(
         "tidelog {} runs as a controller on {}, data in {}",
@@ -370,7 +383,7 @@ fn wait_ready(server: &Server) -> bool {
 }
 
 /// The startup message, with three commands that can be pasted into a shell.
-fn banner(server: &Server, options: &Options, services: [(&str, Option<String>); 2]) -> String {
+fn banner(server: &Server, options: &Options, services: [(&str, Option<String>); 3]) -> String {
     let program = quoted(&std::env::args().next().unwrap_or_else(|| "tidelog".to_owned()));
     let address = server.advertised();
     let mut server_flag =

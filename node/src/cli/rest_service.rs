@@ -128,8 +128,7 @@ pub(super) fn started<S>(
     url: String,
     result: io::Result<Running<S>>,
 ) -> Result<(String, Running<S>), String> {
-    let running =
-        result.map_err(|error| format!("could not start {service} ({error}): check the limits on threads"))?;
+    let running = result.map_err(|error| format!("could not start {service}: {error}"))?;
     info!("{service} is at {url}");
     Ok((url, running))
 }

@@ -58,6 +58,9 @@ fn metrics_page_is_current() {
          a broker process, the admin port has them too.",
     );
     table(&mut page, tidelog_registry_server::METRICS);
+    page.block("### REST proxy");
+    page.block("The same holds for a [REST proxy](../use/rest-proxy.md).");
+    table(&mut page, tidelog_proxy_server::METRICS);
     limits(&mut page);
     page.check("metrics.md");
 }

@@ -79,8 +79,9 @@ impl Fetch {
             }
             match reader.join(cx).map_err(Error::from) {
                 Poll::Ready(Ok(())) => {}
-                // The next fetch tries again.
-                Poll::Ready(Err(error)) if error.code == code::RETRIABLE => break,
+                // A slow rebalance outlasts an attempt to join.
+                Poll::Ready(Err(error)) if error.code == code::RETRIABLE && is_late => break,
+                Poll::Ready(Err(error)) if error.code == code::RETRIABLE => continue,
                 Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
                 Poll::Pending if is_interrupted || cx.has_reached(self.deadline) => break,
                 Poll::Pending => return Poll::Pending,

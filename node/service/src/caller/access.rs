@@ -72,6 +72,11 @@ impl Access {
         Self { node: Some(node), signer, token: Some(BASE64_STANDARD.encode(random::<32>()).into()) }
     }
 
+    /// Returns false while the broker in this process accepts no clients.
+    pub fn accepts_clients(&self) -> bool {
+        self.node.as_ref().is_none_or(|node| node.accepts_clients())
+    }
+
     /// Returns client settings with which the brokers see the connections as coming from `address`.
     pub fn connect_from(&self, address: IpAddr, security: Security) -> Security {
         match &self.signer {

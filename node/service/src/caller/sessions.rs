@@ -169,7 +169,7 @@ impl<S: Clone> Sessions<S> {
 
     /// Logs in on a new connection. Returns false if the brokers reject the password.
     async fn accepts(&self, security: Security) -> Result<bool, LoginError> {
-        if self.access.node.as_ref().is_some_and(|node| !node.accepts_clients()) {
+        if !self.access.accepts_clients() {
             return Err(LoginError::NotOpen);
         }
         let mut driver = Box::new(Driver::with_security(self.config.clone(), security));

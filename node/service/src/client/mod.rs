@@ -94,7 +94,7 @@ impl Connections {
     #[doc(hidden)]
     pub fn execute(&mut self, effect: Effect) {
         match effect {
-            Effect::Connect { conn, host, port } => self.connect(conn, host, port),
+            Effect::Connect { conn, host, port } => self.connect_as((self.security)(conn), conn, host, port),
             Effect::Transmit { conn, bytes } => self.transmit(conn, bytes),
             Effect::Disconnect { conn } => self.disconnect(conn),
             Effect::RenewLogin { conn } => self.conns.get(&conn).into_iter().for_each(|it| it.renew.notify_one()),
@@ -102,12 +102,20 @@ impl Connections {
         }
     }
 
-    fn connect(&mut self, conn: u64, host: String, port: u16) {
+    /// Returns the number of connections that are open or being opened.
+    #[doc(hidden)]
+    pub fn count(&self) -> usize {
+        self.conns.values().filter(|it| !it.task.is_finished()).count()
+    }
+
+    /// Executes [`Effect::Connect`] with these settings.
+    #[doc(hidden)]
+    pub fn connect_as(&mut self, security: Security, conn: u64, host: String, port: u16) {
         let ((writes, requests), (counter, written)) = (mpsc::unbounded_channel(), watch::channel(0));
         let attempt = self.unreachable.attempt(&host, port);
         let mut connection =
             Connection { conn, host, port, attempt, requests, written: counter, inbox: self.outbox.clone() };
-        let (security, renew) = ((self.security)(conn), Arc::new(Notify::new()));
+        let renew = Arc::new(Notify::new());
         let renewals = Arc::clone(&renew);
         let task = tokio::spawn(async move {
             let rejection = security.run(&mut connection, &renewals).await;

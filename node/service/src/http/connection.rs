@@ -3,6 +3,7 @@
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
@@ -36,18 +37,21 @@ struct State {
     since: Instant,
 }
 
+type Callback = Box<dyn FnOnce() + Send>;
+
 /// A handle to a client's connection. It does not keep the connection open.
 #[derive(Clone)]
 pub struct Connection {
     pub peer: SocketAddr,
     state: watch::Sender<State>,
+    after_response: Arc<Mutex<Option<Callback>>>,
 }
 
 impl Connection {
     pub(super) fn new(peer: SocketAddr) -> (Self, Watchdog) {
         let state = State { phase: Phase::Transfer, is_write_blocked: false, since: Instant::now() };
         let (state, changes) = watch::channel(state);
-        (Self { peer, state }, Watchdog(changes))
+        (Self { peer, state, after_response: Arc::default() }, Watchdog(changes))
     }
 
     pub fn is_closed(&self) -> bool {
@@ -62,6 +66,21 @@ impl Connection {
             self.enter(Phase::Evicted);
         }
         is_stalled
+    }
+
+    /// Calls `sent` once the socket has accepted the whole response to the current request. If the connection fails
+    /// before that, `sent` is dropped with the last handle.
+    pub fn after_response(&self, sent: impl FnOnce() + Send + 'static) {
+        *self.after_response.lock().unwrap_or_else(PoisonError::into_inner) = Some(Box::new(sent));
+    }
+
+    fn on_flushed(&self) {
+        let is_response_complete = self.state.borrow().phase == Phase::Head;
+        if is_response_complete
+            && let Some(sent) = self.after_response.lock().unwrap_or_else(PoisonError::into_inner).take()
+        {
+            sent();
+        }
     }
 
     pub(super) fn enter(&self, phase: Phase) {
@@ -130,7 +149,7 @@ impl hyper::rt::Write for Socket {
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let Self { writer, connection, .. } = self.get_mut();
-        connection.track_write(Pin::new(writer).poll_flush(cx))
+        connection.track_write(Pin::new(writer).poll_flush(cx)).map_ok(|()| connection.on_flushed())
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

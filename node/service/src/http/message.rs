@@ -17,6 +17,9 @@ use tokio::time::timeout;
 use super::connection::{Connection, Phase, TRANSFER_MAX};
 use super::guard::RESPONSE_HEADERS;
 
+/// The most memory that a body gets before it has arrived.
+const PREALLOCATED_BYTES_MAX: usize = 1024 * 1024;
+
 /// A request whose body has not been read yet.
 pub struct Request {
     pub head: Parts,
@@ -53,8 +56,9 @@ impl Request {
 
     /// Reads the body, which may have at most `bytes_max` bytes.
     pub async fn read_body(&mut self, bytes_max: usize) -> Result<Vec<u8>, BodyError> {
+        let announced = usize::try_from(self.content_length()).unwrap_or(usize::MAX);
         let read = async {
-            let mut bytes = Vec::new();
+            let mut bytes = Vec::with_capacity(announced.min(bytes_max).min(PREALLOCATED_BYTES_MAX));
             while let Some(frame) = poll_fn(|cx| Pin::new(&mut self.body).poll_frame(cx)).await {
                 bytes.extend_from_slice(&frame?.into_data().unwrap_or_default());
                 if bytes.len() > bytes_max {
@@ -67,6 +71,15 @@ impl Request {
         let result = timeout(TRANSFER_MAX, read).await.unwrap_or(Err(BodyError::TimedOut));
         self.connection.enter(Phase::Handler);
         result
+    }
+
+    /// Reads the next part of a body that may have any length. Returns `None` at its end. Cancel safe.
+    pub async fn read_chunk(&mut self) -> Result<Option<Bytes>, BodyError> {
+        self.connection.enter(Phase::Transfer);
+        let frame = timeout(TRANSFER_MAX, poll_fn(|cx| Pin::new(&mut self.body).poll_frame(cx))).await;
+        self.connection.enter(Phase::Handler);
+        let frame = frame.map_err(|_| BodyError::TimedOut)?.transpose()?;
+        Ok(frame.map(|frame| frame.into_data().unwrap_or_default()))
     }
 }
 

@@ -31,6 +31,9 @@ use crate::tls::HttpHandshaker;
 /// How long a client of a port with probes may take to send the head of its request.
 const PROBE_HEAD_MAX: Duration = Duration::from_secs(4);
 
+/// With a smaller buffer, a large body costs many more system calls.
+const READ_BUFFER_BYTES: usize = 32 * 1024;
+
 /// Responds to a request. Its future is dropped if the connection closes.
 pub type Handler = Box<dyn Fn(Request) -> Pin<Box<dyn Future<Output = Response> + Send>> + Send + Sync>;
 
@@ -73,7 +76,7 @@ impl HttpServer {
         let Some(stream) = self.handshaker.accept(stream, connection.peer).await else { return Ok(()) };
         connection.enter(Phase::Head);
         let (reader, writer) = tokio::io::split(stream);
-        let mut reader = BufReader::new(reader);
+        let mut reader = BufReader::with_capacity(READ_BUFFER_BYTES, reader);
         let mut line = Vec::new();
         if self.is_probe.is_some() {
             (&mut reader).take(HEALTH_REQUEST_BYTES_MAX as u64).read_until(b'\n', &mut line).await?;

@@ -7,10 +7,29 @@ mod port_slots;
 
 use std::net::{Ipv4Addr, SocketAddr};
 
+use rustix::process::{Resource, getrlimit, setrlimit};
+
 pub use acceptor::Acceptor;
 pub use pending::Pending;
 pub use pending_logins::PendingLogins;
 pub use port_slots::{PortSlot, PortSlots};
+
+/// Returns the process's limit on open files.
+pub fn file_limit() -> usize {
+    getrlimit(Resource::Nofile).current.and_then(|limit| limit.try_into().ok()).unwrap_or(usize::MAX)
+}
+
+/// Raises the limit on open files towards `wanted`, as far as the hard limit allows, and returns it.
+pub fn raise_file_limit(wanted: usize) -> usize {
+    let mut limit = getrlimit(Resource::Nofile);
+    let reachable = limit.maximum.unwrap_or(u64::MAX).min(wanted as u64);
+    if limit.current.is_some_and(|current| current < reachable) {
+        limit.current = Some(reachable);
+        // The limit is read back below, so a failure needs no handling.
+        let _ = setrlimit(Resource::Nofile, limit);
+    }
+    file_limit()
+}
 
 /// Returns the share of an open file limit for a use other than Kafka clients and data files, up to `maximum`.
 pub fn file_share(file_limit: usize, maximum: usize) -> usize {

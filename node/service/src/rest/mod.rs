@@ -8,7 +8,6 @@ mod metrics;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 
-use rustix::process::{Resource, getrlimit};
 use tokio::sync::oneshot;
 
 pub use self::gate::{Gate, Reservation, probe, response};
@@ -16,7 +15,7 @@ pub use self::metrics::{ServiceMetrics, Snapshot, Source, metric};
 use crate::caller::{Access, Identity};
 use crate::http::{Guard, Handler, HttpServer};
 use crate::limits::REST_CONNECTIONS_MAX;
-use crate::net::{Acceptor, file_share};
+use crate::net::{Acceptor, file_limit, file_share, raise_file_limit};
 use crate::tls::{HttpHandshaker, ServerTls};
 
 /// The limits of `tidelog-schemas` bound the recursion. This leaves room for an unoptimized build.
@@ -81,11 +80,11 @@ impl Endpoint {
             let _context = runtime.enter();
             tokio::net::TcpListener::from_std(listener)?
         };
-        let file_limit = getrlimit(Resource::Nofile).current.and_then(|it| it.try_into().ok()).unwrap_or(usize::MAX);
         let files = match node {
-            Some(_) => shares * file_share(file_limit, REST_CONNECTIONS_MAX),
+            Some(_) => shares * file_share(file_limit(), REST_CONNECTIONS_MAX),
             None => {
-                (file_limit.saturating_sub(file_limit / 4)).min(SEPARATE_FILES_FACTOR * shares * REST_CONNECTIONS_MAX)
+                let wanted = SEPARATE_FILES_FACTOR * shares * REST_CONNECTIONS_MAX;
+                wanted.min(raise_file_limit(2 * wanted) / 2)
             }
         };
         let listener = Listener { acceptor: Acceptor::new(listener, name), tls, files };

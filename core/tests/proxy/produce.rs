@@ -1,0 +1,201 @@
+//! Produce requests and metadata.
+
+use serde_json::{Value as Json, json};
+use tidelog_core::client::{Consumed, Operation};
+use tidelog_core::time::Duration;
+use tidelog_proxy::RecordStream;
+
+use super::fixture::Fixture;
+
+const AVRO: &str = r#"{"type":"record","name":"R","fields":[{"name":"n","type":["null","long"],"default":null}]}"#;
+
+fn values(records: Vec<Consumed>) -> Vec<String> {
+    records
+        .into_iter()
+        .map(|it| String::from_utf8_lossy(it.value.as_deref().unwrap_or(b"<null>")).into_owned())
+        .collect()
+}
+
+fn v3_path(it: &mut Fixture) -> String {
+    format!(
+        "/v3/clusters/{}/topics/t/records",
+        it.ok("GET /v3/clusters", "")["data"][0]["cluster_id"].as_str().unwrap()
+    )
+}
+
+fn lines(text: &str) -> Vec<Json> {
+    text.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+#[test]
+fn json_keeps_its_numbers_and_strings_and_binary_is_base64() {
+    let mut it = Fixture::new(2, |_| {});
+    let body = r#"{"records": [{"value": {"a b": [1.10, 1e400, 12345678901234567890123], "c": "\\\" }\\"}}, {"value": null}]}"#;
+    let offset = |offset| json!({ "partition": 1, "offset": offset, "error_code": null, "error": null });
+    let expected = json!({ "offsets": [offset(0), offset(1)], "key_schema_id": null, "value_schema_id": null });
+    assert_eq!(it.ok("POST /topics/t/partitions/1", body), expected);
+    it.format = "binary";
+    it.ok("POST /topics/t", r#"{"records": [{"partition": "1", "value": "Pz8\/"}, {"partition": 1, "value": "YQ"}]}"#);
+    assert_eq!(
+        values(it.read(1)),
+        [r#"{"a b":[1.10,1e400,12345678901234567890123],"c":"\\\" }\\"}"#, "<null>", "???", "a"]
+    );
+}
+
+#[test]
+fn invalid_record_fails_the_request_and_nothing_is_written() {
+    let mut it = Fixture::new(1, |_| {});
+    it.format = "binary";
+    for (second, code) in
+        [(r#"{"value": "%"}"#, 422), (r#"{"partition": 1}"#, 40402), (r#"{"vaule": ""}"#, 422), ("{", 400)]
+    {
+        let message = it.fails("POST /topics/t", format!(r#"{{"records": [{{"value": "YQ=="}}, {second}]}}"#), code);
+        assert!(message.starts_with("records[1]: "), "{message}");
+    }
+    it.fails("POST /topics/t", r#"{"records": []}"#, 422);
+    it.fails("POST /topics/t", format!(r#"{{"records": [{{"value": {}"#, "[".repeat(100_000)), 400);
+    it.format = "avro";
+    let records = json!([{ "value": { "n": 1 } }, { "value": { "n": "x" } }]);
+    it.fails("POST /topics/t", json!({ "records": records }), 42202);
+    it.fails("POST /topics/t", json!({ "value_schema": "{", "records": records }), 42205);
+    it.fails("POST /topics/t", json!({ "value_schema_id": 9, "records": records }), 42207);
+    it.fails("POST /topics/t", json!({ "value_schema": AVRO, "records": records }), 42203);
+    it.fails("POST /topics/t", json!({ "value_schema": "\"int\"", "records": [{ "value": 1 }] }), 42207);
+    it.format = "protobuf";
+    it.fails("POST /topics/t", json!({ "value_schema_id": 1, "records": records }), 42205);
+    it.format = "xml";
+    it.fails("POST /topics/t", json!({ "records": records }), 415);
+    assert_eq!(it.read(0), []);
+}
+
+#[test]
+fn record_that_the_broker_rejects_gives_an_error_status_and_a_result_for_each_record() {
+    let mut it = Fixture::new(1, |_| {});
+    let (admin, cluster) = it.admin();
+    let configs = vec![("max.message.bytes".to_owned(), Some("1000".to_owned()))];
+    admin.ok(cluster, Operation::AlterTopic { name: "t".to_owned(), configs });
+    let (status, reply) = it
+        .call("POST /topics/t", json!({ "records": [{ "value": 1 }, { "value": "x".repeat(2_000) }, { "value": 3 }] }));
+    let field = |name| reply["offsets"].as_array().unwrap().iter().map(|it| it[name].clone()).collect::<Json>();
+    assert_eq!((status, field("offset"), field("error_code")), (400, json!([0, null, 1]), json!([null, 50002, null])));
+    assert_eq!(values(it.read(0)), ["1", "3"]);
+}
+
+#[test]
+fn full_buffer_rejects_the_requests_of_that_login_until_they_time_out() {
+    let mut it = Fixture::new(1, |settings| settings.client.buffer_bytes = 2_000);
+    let body = json!({ "records": [{ "value": "x".repeat(1_000) }] });
+    it.ok("POST /topics/t", &body);
+    it.admin().1.slow = |_| true;
+    let first = it.send("POST /topics/t", &body);
+    it.fails("POST /topics/t", &body, 429);
+    it.user = "bob";
+    let other = it.send("POST /topics/t", &body);
+    for id in [first, other] {
+        let (status, reply) = it.receive(id);
+        assert_eq!((status, &reply["offsets"][0]["error_code"]), (500, &json!(50003)), "{reply}");
+    }
+    assert_eq!(it.proxy.status().buffered_bytes, 0);
+}
+
+#[test]
+fn only_a_produce_request_creates_a_topic() {
+    let mut it = Fixture::new(1, |settings| settings.client.metadata_max_age = Duration::from_secs(1));
+    let body = json!({ "records": [{ "value": 1 }] });
+    it.fails("GET /topics/new", "", 40401);
+    assert_eq!(it.ok("GET /topics", ""), json!(["t"]));
+    it.ok("POST /topics/new", &body);
+    let (admin, cluster) = it.admin();
+    admin.ok(cluster, Operation::DeleteTopic { name: "new".to_owned() });
+    it.pass(3_000);
+    assert_eq!(it.ok("GET /topics", ""), json!(["t"]));
+    it.fails("POST /topics/a%20b", &body, 40002);
+}
+
+#[test]
+fn metadata_has_the_shape_of_confluents() {
+    let mut it = Fixture::new(1, |_| {});
+    it.write(0, &["1", "2"]);
+    let partition =
+        json!({ "partition": 0, "leader": 1, "replicas": [{ "broker": 1, "leader": true, "in_sync": true }] });
+    let topic = it.ok("GET /topics/t", "");
+    assert_eq!((&topic["configs"]["cleanup.policy"], &topic["partitions"]), (&json!("delete"), &json!([partition])));
+    assert_eq!(it.ok("GET /topics/t/partitions/", ""), json!([partition]));
+    assert_eq!(it.ok("GET /topics/t/partitions/0", ""), partition);
+    assert_eq!(it.ok("GET /topics/t/partitions/0/offsets", ""), json!({ "beginning_offset": 0, "end_offset": 2 }));
+    assert_eq!(it.ok("GET /brokers", ""), json!({ "brokers": [1] }));
+    it.fails("GET /topics/t/partitions/1/offsets", "", 40402);
+    it.fails("GET /v3/clusters/other", "", 404);
+    it.fails("PUT /topics/t", "", 405);
+}
+
+#[test]
+fn records_without_a_key_spread_over_the_partitions() {
+    let mut it = Fixture::new(3, |_| {});
+    let body = json!({ "records": [{ "value": "x".repeat(9_000) }] });
+    (0..6).for_each(|_| _ = it.ok("POST /topics/t", &body));
+    assert_eq!([0, 1, 2].map(|partition| it.read(partition).len()), [2, 2, 2]);
+}
+
+#[test]
+fn stream_has_a_result_for_each_record_in_order_wherever_its_chunks_end() {
+    let body = r#"{"key": {"type": "STRING", "data": "k"}, "value": {"type": "STRING", "data": "}\"{"}}
+        {"partition_id": 0, "value": {"type": "JSON", "data": [1, 2]}, "timestamp": "2001-03-01T13:00:00+01:00",
+         "headers": [{"name": "h", "value": "dg=="}]}{"value": {"type": "BINARY", "data": "%"}}
+        {"partition_id": 5} {"value": {"type": "BINARY", "data": "YQ=="}} {"value""#;
+    for size in [1, 7, body.len()] {
+        let mut it = Fixture::new(1, |_| {});
+        let mut stream = RecordStream::open("POST", &v3_path(&mut it)).unwrap();
+        let mut chunks = body.as_bytes().chunks(size);
+        let mut text = String::new();
+        while !stream.is_over() {
+            match chunks.next() {
+                Some(chunk) => stream.push(chunk),
+                None => stream.end(None),
+            }
+            if let Some(call) = stream.next_call() {
+                let id = it.submit(Ok(call));
+                let response = it.response(id);
+                assert_eq!(response.status, 200);
+                text += &response.body;
+            }
+        }
+        let results = lines(&text);
+        assert_eq!(
+            results.iter().map(|it| it["error_code"].clone()).collect::<Json>(),
+            json!([200, 200, 400, 40402, 200, 400])
+        );
+        assert_eq!(results[1]["timestamp"], "2001-03-01T12:00:00.000Z");
+        assert_eq!(results[1]["value"], json!({ "type": "JSON", "size": 5 }));
+        let records = it.read(0);
+        assert_eq!(records[1].headers, [("h".to_owned(), Some("v".into()))]);
+        assert_eq!(values(records), ["}\"{", "[1,2]", "a"]);
+    }
+}
+
+#[test]
+fn v3_finds_a_schema_by_text_id_version_or_subject() {
+    let mut it = Fixture::new(1, |_| {});
+    let path = v3_path(&mut it);
+    let choices = [
+        json!({ "type": "AVRO", "schema": AVRO }),
+        json!({ "schema_id": 1 }),
+        json!({ "schema_version": 1 }),
+        json!({}),
+        json!({ "type": "AVRO", "schema": AVRO, "subject_name_strategy": "TOPIC_RECORD_NAME" }),
+        json!({ "subject": "t-R" }),
+        json!({ "subject": "none" }),
+    ];
+    let record = |mut value: Json| {
+        value["data"] = json!({ "n": { "long": 1 } });
+        json!({ "value": value }).to_string()
+    };
+    let id = it.send(&format!("POST {path}"), choices.map(record).concat());
+    let results = lines(&it.response(id).body);
+    for (result, subject) in results.iter().zip(["t-value", "t-value", "t-value", "t-value", "t-R", "t-R"]) {
+        let expected = json!({ "type": "AVRO", "subject": subject, "schema_id": 1, "schema_version": 1, "size": 7 });
+        assert_eq!(result["value"], expected, "{result}");
+    }
+    assert_eq!(results[6]["error_code"], 42207);
+    assert_eq!(values(it.read(0)), ["\0\0\0\0\u{1}\u{2}\u{2}"; 6]);
+}

@@ -1,0 +1,54 @@
+//! Sends the proxy's requests to the schema registry, on other threads.
+
+use std::sync::Arc;
+
+use tidelog_proxy::Input;
+use tidelog_schemas::client::Request;
+use tidelog_service::registry_client::{Header, RESPONSE_TIMEOUT, RegistryHttp, SettingsError};
+use tokio::sync::{Semaphore, mpsc};
+
+use crate::config::RegistryConfig;
+
+const DEFAULT_URL: &str = "http://localhost:8081";
+const CONCURRENT_REQUESTS_MAX: usize = 8;
+
+/// What the registry learns of the caller.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Forwarding {
+    Nothing,
+    Password,
+    /// The registry is in this process, and also gets the caller's address.
+    Everything,
+}
+
+pub(crate) struct Registry {
+    http: Arc<RegistryHttp>,
+    pub(crate) forwarding: Forwarding,
+    turns: Arc<Semaphore>,
+}
+
+impl Registry {
+    /// `local` is the URL of the registry in this process.
+    pub(crate) fn new(config: &RegistryConfig, local: Option<String>) -> Result<Self, SettingsError> {
+        let is_local = config.url.is_none() && local.is_some();
+        let url = config.url.as_deref().or(local.as_deref()).unwrap_or(DEFAULT_URL);
+        let mut http = RegistryHttp::new(url, &config.properties, RESPONSE_TIMEOUT)?;
+        http.bypasses_proxy = is_local;
+        let forwarding = match (is_local, config.inherits_login()) {
+            (true, inherits) if inherits || !config.has_login() => Forwarding::Everything,
+            (_, true) => Forwarding::Password,
+            _ => Forwarding::Nothing,
+        };
+        Ok(Self { http: Arc::new(http), forwarding, turns: Arc::new(Semaphore::new(CONCURRENT_REQUESTS_MAX)) })
+    }
+
+    pub(crate) fn send(&self, id: u64, request: Request, headers: Vec<Header>, inputs: mpsc::UnboundedSender<Input>) {
+        let http = Arc::clone(&self.http);
+        let turns = Arc::clone(&self.turns);
+        tokio::spawn(async move {
+            let _turn = turns.acquire().await;
+            let result = tokio::task::spawn_blocking(move || http.send_with(&request, &headers)).await;
+            let _ = inputs.send(Input::Registry(id, result.unwrap_or_else(|error| Err(error.to_string()))));
+        });
+    }
+}

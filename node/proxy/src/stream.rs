@@ -1,0 +1,63 @@
+//! Produces the records of a body while it arrives. It stops reading while the brokers or the caller fall behind.
+
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tidelog_proxy::{BODY_BYTES_MAX, RecordStream};
+use tidelog_service::http::Request;
+use tidelog_service::rest::{Gate, Reservation};
+use tokio::sync::mpsc;
+
+use crate::driver::Handle;
+use crate::logins::Login;
+
+/// How much is read while a call runs. Only a larger record makes a stream hold more.
+const READ_AHEAD_BYTES: usize = 128 * 1024;
+
+pub(crate) struct Streaming {
+    request: Request,
+    login: Arc<Login>,
+    records: RecordStream,
+    memory: Reservation,
+}
+
+impl Streaming {
+    pub(crate) fn new(request: Request, login: Arc<Login>, records: RecordStream) -> Self {
+        Self { request, login, records, memory: Reservation::default() }
+    }
+
+    /// Reads the next chunk. Cancel safe.
+    pub(crate) async fn read(&mut self, gate: &Gate) {
+        if self.records.buffered_bytes() >= READ_AHEAD_BYTES && self.memory.is_empty() {
+            self.memory = gate.reserve(BODY_BYTES_MAX).await;
+        }
+        match self.request.read_chunk().await {
+            Ok(Some(chunk)) => self.records.push(&chunk),
+            Ok(None) => self.records.end(None),
+            Err(error) => self.records.end(Some(&error.to_string())),
+        }
+    }
+
+    pub(crate) async fn run(mut self, gate: &Gate, handle: &Handle, results: mpsc::Sender<io::Result<Bytes>>) {
+        while !self.records.is_over() {
+            let Some(call) = self.records.next_call() else {
+                if self.records.is_open() {
+                    self.read(gate).await;
+                }
+                continue;
+            };
+            let mut reply = pin!(handle.submit(&self.login, call, std::mem::take(&mut self.memory)).0);
+            let reply = loop {
+                tokio::select! {
+                    reply = &mut reply => break reply,
+                    () = self.read(gate), if self.records.is_open() && self.records.buffered_bytes() < READ_AHEAD_BYTES => {}
+                }
+            };
+            if results.send(Ok(reply.body.into())).await.is_err() {
+                return;
+            }
+        }
+    }
+}
