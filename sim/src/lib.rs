@@ -50,7 +50,6 @@ pub use report::tally::Tally;
 pub use report::trace::{Line, Sink};
 pub use report::verdict::{Outcome, Verdict};
 pub use saved::{failure, shrink};
-pub use scenario::RegistrySpec;
 pub use scenario::plan::{CorruptionTarget, Fault, IsolationDirection, Plan, TimedFault};
 pub use scenario::shape::Shape;
 pub use scenario::{
@@ -59,6 +58,7 @@ pub use scenario::{
     Target, TopicSpec, TransactionBoundary, TransactionSpec, Variations, VolumeSpec,
 };
 pub use scenario::{DiskFaultSpec, LastingFault, LastingFaultKind, LastingWorkerFault};
+pub use scenario::{ProxySpec, RegistrySpec};
 pub use world::{Options, StepWatch, World};
 
 // For the command line.

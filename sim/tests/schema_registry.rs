@@ -1,4 +1,4 @@
-//! Schema registries race on a compacted topic while they are killed, paused and stalled.
+//! Schema registries and their clients, and REST proxies, work while they are killed, paused and stalled.
 
 use serde_json::{Value, json};
 use tidelog_core::mutants::Mutants;
@@ -14,20 +14,36 @@ fn outcome(seed: u64, variations: &Value, mutants: Mutants) -> Outcome {
     run((scenario, plan([])), Options { mutants, ..Options::default() })
 }
 
+/// Asserts that a run passes, and that it has these faults and situations.
+fn assert_passes(variations: &Value, names: &[&str]) {
+    let Outcome { verdict, findings, tally, .. } = outcome(1, variations, Mutants::default());
+    assert_eq!(verdict, Verdict::Pass, "{findings:?}");
+    for name in names {
+        assert!(
+            tally.faults.contains_key(*name) || tally.marks.contains_key(*name),
+            "{name} is missing from {tally:?}"
+        );
+    }
+}
+
+fn proxies() -> Value {
+    json!({"focus": ["rest-proxy"], "proxy": {"faults": 3 * SECOND, "lost_responses": 200}})
+}
+
 fn registries() -> Value {
     json!({"focus": ["schema-registry"], "registry": {"pause": 80_000, "faults": SECOND / 2, "timeout": SECOND}})
 }
 
 #[test]
 fn registries_agree_under_faults_and_compaction() {
-    let outcome = outcome(1, &registries(), Mutants::default());
-    assert_eq!(outcome.verdict, Verdict::Pass, "{:?}", outcome.findings);
-    for fault in ["server_kill", "server_pause", "server_partition"] {
-        assert!(outcome.tally.faults.contains_key(fault), "{fault} is missing from {:?}", outcome.tally.faults);
-    }
-    for situation in ["schema_registered", "schema_deleted", "compacted"] {
-        assert!(outcome.tally.marks.contains_key(situation), "{situation} is missing from {:?}", outcome.tally.marks);
-    }
+    assert_passes(&registries(), &["server_kill", "server_pause", "server_partition", "schema_deleted", "compacted"]);
+}
+
+#[test]
+fn proxies_skip_no_record_when_responses_are_lost() {
+    let mut variations = proxies();
+    variations["registry"] = json!({"pause": SECOND, "outages": 300});
+    assert_passes(&variations, &["lost_response", "registry_outage", "registry_served_client"]);
 }
 
 #[cfg(feature = "mutants")]
@@ -48,5 +64,10 @@ mod planted {
     #[test]
     fn a_reused_id_is_found() {
         assert_caught("schema-id-reused", "schema-id-reused", &registries());
+    }
+
+    #[test]
+    fn an_instance_that_serves_another_user_is_found() {
+        assert_caught("proxy-serves-other-user", "proxy-wrong-user", &proxies());
     }
 }

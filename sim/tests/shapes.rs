@@ -22,6 +22,7 @@ fn optional_workloads(scenario: &Scenario) -> Vec<(&'static str, bool)> {
         ("connect-cluster", scenario.variations.connect_cluster.is_some()),
         ("mirror", scenario.variations.mirror.is_some()),
         ("schema-registry", scenario.variations.registry.is_some()),
+        ("rest-proxy", scenario.variations.proxy.is_some()),
         ("upgrade", scenario.older),
     ]
 }

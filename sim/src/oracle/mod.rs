@@ -96,6 +96,7 @@ const OTHER_RULE_SETS: &[(&str, &str)] = &[
     ),
     ("mirror", "mirror-lost mirror-extra mirror-repeated mirror-offset-skips mirror-untranslated"),
     ("registry", "schema-id-reused schema-not-found registry-stale registries-differ broken-reference registry-failed"),
+    ("proxy", "proxy-skip proxy-wrong-record proxy-wrong-user proxy-failed"),
     ("readers", "reader-skip wrong-reset"),
     ("progress", "stuck lost-leader-awaited runaway"),
     (

@@ -128,6 +128,8 @@ pub(crate) const PAIRS: u64 = 190;
 pub(crate) const MIRROR: u64 = 191;
 /// Whether a run has schema registries: `[REGISTRY]`. The parts of their workload: `[REGISTRY, part]`.
 pub(crate) const REGISTRY: u64 = 660;
+/// Whether a run has REST proxies: `[PROXY]`. The parts of their workload: `[PROXY, part]`.
+pub(crate) const PROXY: u64 = 661;
 /// Whether a run has bulk files: `[BULK_FILES]`.
 pub(crate) const BULK_FILES: u64 = 97;
 /// Whether the disks of a run have a size: `[VOLUMES]`.

@@ -160,6 +160,26 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
         "Serializers would fail until an operator intervenes.",
     ),
     (
+        "proxy-skip",
+        Some("A REST proxy skipped a record that its consumer group had not processed."),
+        "An application would never process that record.",
+    ),
+    (
+        "proxy-wrong-record",
+        Some("A REST proxy reported two different records at one offset."),
+        "An acknowledged record would be lost, or an application would process a wrong one.",
+    ),
+    (
+        "proxy-wrong-user",
+        Some("A REST proxy served a caller with the instance or the rights of another user."),
+        "A user could read or write records without the right to do so.",
+    ),
+    (
+        "proxy-failed",
+        Some("A REST proxy sent an impossible response."),
+        "An application would give up a valid request, or take a lost record for written.",
+    ),
+    (
         "shown-otherwise",
         Some("A consumer received a record that the partition has not committed at that offset."),
         "Applications could process records that later disappear.",

@@ -102,6 +102,7 @@ impl Scenario {
         self.draw_connect_cluster(shape);
         self.draw_mirror(shape);
         self.draw_registry(shape);
+        self.draw_proxy(shape);
         self.draw_security(shape);
     }
 

@@ -26,11 +26,20 @@ pub struct RegistrySpec {
     pub compact_after: u64,
     /// The `delete.retention.ms` of the topic. 0 keeps the default.
     pub tombstone_retention: u64,
+    /// The share of the requests of converters and proxies, per thousand, that start an outage of all registries.
+    pub outages: u64,
 }
 
 impl Default for RegistrySpec {
     fn default() -> Self {
-        Self { pause: SECOND / 5, faults: 0, timeout: 3 * SECOND, compact_after: SECOND, tombstone_retention: 0 }
+        Self {
+            pause: SECOND / 5,
+            faults: 0,
+            timeout: 3 * SECOND,
+            compact_after: SECOND,
+            tombstone_retention: 0,
+            outages: 0,
+        }
     }
 }
 
@@ -49,6 +58,7 @@ impl Scenario {
             timeout: rng.between(SECOND, 4 * SECOND),
             compact_after: rng.between(SECOND / 2, 2 * SECOND),
             tombstone_retention: if removes_tombstones { rng.between(4 * SECOND, 8 * SECOND) } else { 0 },
+            outages: rng.between(50, 300),
         });
         // Compaction and the timeout of a killed writer's transaction are writes that follow the last client by seconds.
         self.ending.retain(|check| !matches!(check, LivenessCheck::Silence { .. }));

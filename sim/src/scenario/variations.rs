@@ -73,6 +73,9 @@ pub struct Variations {
     /// The schema registries, if there are any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub registry: Option<super::RegistrySpec>,
+    /// The REST proxies, if there are any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub proxy: Option<super::ProxySpec>,
     /// How the clients of the other workloads log in, in a run with security. With `None` they are super users.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub logins: Option<LoginSpec>,

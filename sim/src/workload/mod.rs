@@ -25,11 +25,13 @@ pub(crate) mod outside_connections;
 mod pager;
 mod producer;
 pub(crate) mod program;
+pub(crate) mod proxy;
 mod rare_requests;
 mod raw_connections;
 mod raw_member;
 mod raw_producer;
 mod registry;
+mod registry_exchange;
 mod resources;
 mod row_trail;
 pub(crate) mod security;
@@ -135,6 +137,7 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     programs.extend(connect::mirror::programs(scenario, mutants));
     programs.extend(shared_topics::program(scenario).into_iter().chain(offset_reset::program(scenario, mutants)));
     programs.extend(registry::programs(scenario, mutants));
+    programs.extend(proxy::programs(scenario, mutants));
     programs
 }
 

@@ -57,6 +57,11 @@ pub(crate) trait Program: std::fmt::Debug {
     fn credentials(&self) -> Option<Credentials> {
         None
     }
+    /// Returns the account of one connection, if the program has an account and acts for several users.
+    fn user_of(&self, conn: u64) -> Option<&'static str> {
+        let _ = conn;
+        None
+    }
     /// Names the client's role in reports, such as "producer".
     fn label(&self) -> String;
     /// Called when the program starts, and at the time that it set in [`WorkloadContext::wake`].

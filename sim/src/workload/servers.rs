@@ -28,7 +28,7 @@ pub(super) enum Event<M> {
 /// An effect of a process.
 pub(super) enum Action<O> {
     WakeAt(Instant),
-    Net(Effect),
+    Net(Owner, Effect),
     Log(String),
     Output(O),
 }
@@ -42,7 +42,7 @@ pub(super) trait Service: Debug {
     type Output;
 
     fn start(settings: &Self::Settings, seed: u64) -> Self;
-    fn step(&mut self, now: Now, event: Event<Self::Message>, out: &mut Vec<Action<Self::Output>>);
+    fn handle(&mut self, now: Now, event: Event<Self::Message>, out: &mut Vec<Action<Self::Output>>);
 }
 
 /// What the process with an index has done.
@@ -110,6 +110,12 @@ impl<S: Service> Servers<S> {
         if let Some(Slot::Up(process)) = self.slots.get_mut((*conn_of(&mut input) % WORKERS_MAX) as usize) {
             process.connections.receive(input);
         }
+    }
+
+    /// Returns the owner of a connection.
+    pub(super) fn owner_of(&self, conn: u64) -> Option<Owner> {
+        let Slot::Up(process) = self.slots.get((conn % WORKERS_MAX) as usize)? else { return None };
+        process.connections.owner_of(conn)
     }
 
     /// Ends all processes after the simulator has killed their client and closed its connections.
@@ -205,11 +211,11 @@ impl<S: Service> Process<S> {
             self.inbox.extend(inputs.into_iter().map(|(_, input)| Event::Net(input)));
             let next = self.inbox.pop_front().or_else(|| self.alarm.take_if(|at| *at <= cx.now).map(|_| Event::Wake));
             let Some(event) = next else { return outputs };
-            self.service.step(cx.clocks, event, &mut actions);
+            self.service.handle(cx.clocks, event, &mut actions);
             for action in actions.drain(..) {
                 match action {
                     Action::WakeAt(at) => self.alarm = Some(cx.when(at)),
-                    Action::Net(effect) => self.connections.send(Owner::Worker, effect),
+                    Action::Net(owner, effect) => self.connections.send(owner, effect),
                     Action::Log(line) => {
                         cx.shared.servers.lines.push((None, format!("{}: {line}", Servers::<S>::name(index))));
                     }

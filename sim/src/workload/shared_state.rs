@@ -7,6 +7,7 @@ use tidelog_properties::model::Cluster;
 use tidelog_properties::transactions::{Partition, StableOffsets};
 use tidelog_properties::{DetailedViolation, Details};
 
+use super::registry_exchange::RegistryExchange;
 use super::resources::Resources;
 
 use crate::workload::ledger::Ledger;
@@ -101,6 +102,7 @@ pub(super) struct SharedMirror {
 pub(crate) struct SharedServers {
     /// The topics of the services that exist.
     pub(super) topics: BTreeSet<&'static str>,
+    pub(super) registry: RegistryExchange,
     /// The lines that the simulator has yet to add to the trace. A line with the name of a fault is also counted, and
     /// added to the timeline.
     pub(crate) lines: Vec<(Option<&'static str>, String)>,

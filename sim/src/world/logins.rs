@@ -40,7 +40,8 @@ fn verify_token(token: &Secret, now: Now) -> Verdict {
 impl World {
     /// The input that lets a client use a connection: a login if the client has credentials.
     pub(super) fn login_input(&mut self, client: u32, conn: u64) -> client::Input {
-        let account = self.clients[client as usize].user.zip(self.scenario.variations.logins);
+        let state = &self.clients[client as usize];
+        let account = state.program.user_of(conn).or(state.user).zip(self.scenario.variations.logins);
         let account = account.map(|(user, spec)| accounts::credentials(user, &self.shared.passwords, spec));
         let wire = self.clients[client as usize].wires.get(&conn).and_then(|id| self.wires.get(id));
         if let (Some((_, Some(salt))), Some(wire)) = (&account, wire.filter(|wire| wire.broker_open))

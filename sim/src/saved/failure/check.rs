@@ -59,6 +59,7 @@ pub(super) fn check(scenario: &Scenario, plan: &Plan) -> Result<(), Invalid> {
         check_connect_cluster(scenario, spec).map_err(|reason| (Location::Field("variations"), reason))?;
     }
     check_registry(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
+    check_proxy(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     check_aimed_faults(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     for (nth, topic) in scenario.topics.iter().enumerate() {
         let location = Location::Item("topics", nth);
@@ -229,12 +230,26 @@ fn check_registry(scenario: &Scenario) -> Result<(), String> {
     }
     within("pause (microseconds)", spec.pause, 1_000..=10 * SECOND)?;
     within("faults (microseconds)", spec.faults, 0..=DURATION_MAX)?;
+    within("outages", spec.outages, PER_MILLE)?;
     within("timeout (microseconds)", spec.timeout, SECOND..=10 * SECOND)?;
     within("compact_after (microseconds)", spec.compact_after, SECOND / 10..=5 * SECOND)?;
     if spec.tombstone_retention == 0 {
         return Ok(());
     }
     within("tombstone_retention (microseconds)", spec.tombstone_retention, 4 * SECOND..=DURATION_MAX)
+}
+
+fn check_proxy(scenario: &Scenario) -> Result<(), String> {
+    let Some(spec) = scenario.variations.proxy else { return Ok(()) };
+    if scenario.older {
+        return Err("older cannot be combined with proxy; remove one".to_owned());
+    }
+    if let Some(topic) = scenario.topics.iter().find(|topic| topic.name == crate::workload::proxy::TOPIC) {
+        return Err(format!("invalid topic name `{}`: the REST proxies use it", topic.name));
+    }
+    within("pause (microseconds)", spec.pause, 1_000..=SECOND)?;
+    within("faults (microseconds)", spec.faults, 0..=DURATION_MAX)?;
+    within("lost_responses", spec.lost_responses, PER_MILLE)
 }
 
 fn check_connect_cluster(scenario: &Scenario, spec: &ConnectClusterSpec) -> Result<(), String> {

@@ -36,6 +36,7 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.transactions = None,
     |it| it.variations.connect_cluster = None,
     |it| it.variations.mirror = None,
+    |it| it.variations.proxy = None,
     |it| it.variations.registry = None,
     |it| it.variations.logins = None,
     |it| (it.variations.security, it.variations.logins) = (false, None),
@@ -53,8 +54,9 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| {
         let Variations { disk_faults, lasting_fault, .. } = it.variations;
         let Variations { transactions, connect_cluster, security, bulk_files, volume, focus, .. } = it.variations;
-        let Variations { mirror, registry, logins, shared_topics, offset_resets, .. } = it.variations;
-        let pairs = Variations { mirror, registry, logins, shared_topics, offset_resets, ..Variations::default() };
+        let Variations { mirror, registry, proxy, logins, shared_topics, offset_resets, .. } = it.variations;
+        let pairs =
+            Variations { mirror, registry, proxy, logins, shared_topics, offset_resets, ..Variations::default() };
         it.variations = Variations { transactions, connect_cluster, security, bulk_files, volume, focus, ..pairs };
         (it.variations.disk_faults, it.variations.lasting_fault) = (disk_faults, lasting_fault);
     },
@@ -89,6 +91,9 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.mirror.iter_mut().for_each(|spec| spec.faults = 0),
     |it| it.variations.registry.iter_mut().for_each(|spec| spec.faults = 0),
     |it| it.variations.registry.iter_mut().for_each(|spec| spec.tombstone_retention = 0),
+    |it| it.variations.registry.iter_mut().for_each(|spec| spec.outages = 0),
+    |it| it.variations.proxy.iter_mut().for_each(|spec| spec.faults = 0),
+    |it| it.variations.proxy.iter_mut().for_each(|spec| spec.lost_responses = 0),
     |it| it.variations.logins.iter_mut().for_each(|spec| spec.changes = 0),
     |it| it.inquiries = 0,
     |it| it.groups.iter_mut().for_each(|group| group.strays = 0),

@@ -75,6 +75,12 @@ macro_rules! register {
 }
 
 register! {
+    RestProxy, "rest-proxy", "Two REST proxies, through which two users produce and consume.", Entry {
+        excludes: &[(Feature::Upgrade, NEEDS_CURRENT_LEVEL)],
+        work: &[("proxy_record_fetched", 10)],
+        profile: Profile { faults: Rates { client_kill: 4, ..CRASHES }, ..PROFILE },
+        ..ENTRY
+    };
     SchemaRegistry, "schema-registry", "Three schema registries that share a compacted topic.", Entry {
         excludes: &[(Feature::Upgrade, NEEDS_CURRENT_LEVEL)],
         work: &[("schema_registered", 4)],

@@ -3,9 +3,11 @@
 //! The registries are the production code. They receive [registrations, lookups, deletions and settings](traffic) at
 //! the same time, so that their writes fence each other. The [checker] sees every response, and a
 //! [final check](final_check) compares their state with that of a registry that has replayed the compacted topic.
+//! Converters and proxies reach the registries through a [gateway].
 
 mod checker;
 mod final_check;
+mod gateway;
 mod request;
 mod server;
 mod traffic;
@@ -20,12 +22,14 @@ use tidelog_properties::{DetailedViolation, Details, Subject};
 use tidelog_registry::{DEFAULT_TOPIC, Response, Settings};
 
 use super::program::{Program, WorkloadContext, client_config};
+use super::registry_exchange::POLL_INTERVAL;
 use super::servers::{Report, Servers};
 use super::topic_creator::TopicCreator;
 use crate::random::streams;
 use crate::scenario::{RegistrySpec, SECOND, Scenario};
 use checker::{Checker, Reply, Sent};
 use final_check::{FinalCheck, Step};
+use gateway::Gateway;
 use request::Request;
 use server::{Output, Server};
 use traffic::Traffic;
@@ -58,6 +62,7 @@ pub(super) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
         spec,
         config,
         servers: Servers::new(settings, REGISTRIES, spec.faults, scenario.chaos, stream(2)),
+        gateway: Gateway::new(spec, scenario.chaos, stream(6)),
         traffic: Traffic::new(stream(3)),
         rng: stream(4),
         checker: Checker::default(),
@@ -83,6 +88,7 @@ struct Host {
     spec: RegistrySpec,
     config: Config,
     servers: Servers<Server>,
+    gateway: Gateway,
     traffic: Traffic,
     rng: Rng,
     checker: Checker,
@@ -179,31 +185,44 @@ impl Host {
         Ok(())
     }
 
-    fn run(&mut self, cx: &mut WorkloadContext<'_>) -> Result<(), Box<DetailedViolation>> {
+    fn on_report(
+        &mut self,
+        server: usize,
+        report: Report<Output>,
+        cx: &mut WorkloadContext<'_>,
+    ) -> Result<(), Box<DetailedViolation>> {
+        match report {
+            Report::Output(Output::Response(number, response)) => match self.pending.remove(&number) {
+                Some(sent) => self.on_response(sent, &response, cx)?,
+                None => self.gateway.on_response(number, (response.status, response.body), cx),
+            },
+            Report::Output(Output::Failed(problem)) => {
+                let sentence = format!("Registry {} {problem}", server + 1);
+                let details = Details::new("the registry survives temporary faults", format!("it {problem}"))
+                    .about([Subject::Partition(DEFAULT_TOPIC.to_owned(), 0)])
+                    .fact(cx.recorder.stamp().fact(&sentence));
+                return Err(Box::new(DetailedViolation::new("registry-failed", sentence + ".", details)));
+            }
+            Report::Ended => {
+                self.gateway.on_ended(server, cx);
+                let lost: Vec<Sent> = self.pending.values().copied().filter(|it| it.server == server).collect();
+                self.pending.retain(|_, sent| sent.server != server);
+                lost.into_iter().for_each(|sent| self.on_failed(sent, cx.now));
+            }
+        }
+        Ok(())
+    }
+
+    fn run(&mut self, cx: &mut WorkloadContext<'_>) {
         self.send_due(cx.now);
+        self.gateway.forward(&mut self.servers, cx);
         for (server, report) in self.servers.run(cx) {
-            match report {
-                Report::Output(Output::Response(number, response)) => {
-                    if let Some(sent) = self.pending.remove(&number) {
-                        self.on_response(sent, &response, cx)?;
-                    }
-                }
-                Report::Output(Output::Failed(problem)) => {
-                    let sentence = format!("Registry {} {problem}", server + 1);
-                    let details = Details::new("the registry survives temporary faults", format!("it {problem}"))
-                        .about([Subject::Partition(DEFAULT_TOPIC.to_owned(), 0)])
-                        .fact(cx.recorder.stamp().fact(&sentence));
-                    return Err(Box::new(DetailedViolation::new("registry-failed", sentence + ".", details)));
-                }
-                Report::Ended => {
-                    let lost: Vec<Sent> = self.pending.values().copied().filter(|it| it.server == server).collect();
-                    self.pending.retain(|_, sent| sent.server != server);
-                    lost.into_iter().for_each(|sent| self.on_failed(sent, cx.now));
-                }
+            if let Err(violation) = self.on_report(server, report, cx) {
+                cx.recorder.report(*violation);
+                self.phase = Phase::Finished;
             }
         }
         self.advance(cx.now);
-        Ok(())
     }
 }
 
@@ -225,20 +244,18 @@ impl Program for Host {
         if cx.shared.has_few_replicas() {
             self.phase = Phase::Finished;
         }
-        let has_topic = cx.shared.servers.topics.contains(DEFAULT_TOPIC);
-        if has_topic
-            && !self.idle()
-            && let Err(violation) = self.run(cx)
-        {
-            cx.recorder.report(*violation);
-            self.phase = Phase::Finished;
-        }
-        if self.idle() {
+        let is_used = !cx.shared.servers.registry.users.is_empty();
+        if self.idle() && !is_used {
             return self.servers.shut_down(cx);
         }
-        let next_draw = if let Phase::Traffic { next_at } = self.phase { Some(next_at) } else { None };
-        let next = self.scheduled.iter().map(|(at, ..)| *at).chain(next_draw).fold(self.servers.next_step(), u64::min);
-        cx.wake = Some(if has_topic { next.min(cx.now + RETRY_BACKOFF) } else { cx.now + RETRY_BACKOFF });
+        let mut next = cx.now + if is_used { POLL_INTERVAL } else { RETRY_BACKOFF };
+        if cx.shared.servers.topics.contains(DEFAULT_TOPIC) {
+            self.run(cx);
+            let next_draw = if let Phase::Traffic { next_at } = self.phase { Some(next_at) } else { None };
+            let requests = self.scheduled.iter().map(|(at, ..)| *at).chain(next_draw);
+            next = requests.chain([self.servers.next_step()]).fold(next, u64::min);
+        }
+        cx.wake = Some(next);
     }
 
     fn on_network_input(&mut self, input: Input, cx: &mut WorkloadContext<'_>) {

@@ -6,6 +6,7 @@ use tidelog_core::client::Config;
 use tidelog_core::time::{Duration, Instant, Now};
 use tidelog_registry::{Call, Effect, Input, Registry, Response, Settings};
 
+use crate::workload::connect::cluster::connections::Owner;
 use crate::workload::servers::{Action, Event, Service};
 
 pub(super) enum Output {
@@ -36,7 +37,7 @@ impl Service for Server {
         Self { registry: Registry::new(own), timeout: settings.timeout, alarm: Instant(0), deadlines: BTreeMap::new() }
     }
 
-    fn step(&mut self, now: Now, event: Event<(u64, Call)>, out: &mut Vec<Action<Output>>) {
+    fn handle(&mut self, now: Now, event: Event<(u64, Call)>, out: &mut Vec<Action<Output>>) {
         let input = match event {
             Event::Wake => Input::Wake,
             Event::Net(input) => Input::Net(input),
@@ -53,7 +54,7 @@ impl Service for Server {
                     self.alarm = at;
                     Action::WakeAt(at)
                 }
-                Effect::Net(effect) => Action::Net(effect),
+                Effect::Net(effect) => Action::Net(Owner::Worker, effect),
                 Effect::Note(line) | Effect::Warning(line) => Action::Log(line),
                 Effect::Respond(id, response) => Action::Output(match self.deadlines.remove(&id) {
                     Some(_) => Output::Response(id, response),

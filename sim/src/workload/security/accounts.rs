@@ -23,10 +23,10 @@ use crate::workload::connect::{LETTERS_TOPIC, mirror};
 use crate::workload::shared_state::Passwords;
 use crate::workload::topic_names::{LINES_TOPIC, ROWS_TOPIC, TOPIC_PREFIX};
 use crate::workload::transactions::COPY_GROUP;
-use crate::workload::{offset_reset, registry};
+use crate::workload::{offset_reset, proxy, registry};
 
 /// Each user with the client ids of its clients.
-const ACCOUNTS: [(&str, &[&str]); 10] = [
+const ACCOUNTS: [(&str, &[&str]); 11] = [
     ("writer", &["producer"]),
     ("reader", &["consumer", "member"]),
     ("lagging", &[offset_reset::CLIENT_ID]),
@@ -37,6 +37,7 @@ const ACCOUNTS: [(&str, &[&str]); 10] = [
     ("workers", &[cluster::CLIENT_ID]),
     (MIRROR_USER, &[mirror::CLIENT_ID]),
     ("registry", &[registry::CLIENT_ID]),
+    (proxy::USERS[0], &[proxy::CLIENT_ID]),
 ];
 
 pub(super) const MECHANISM: ScramMechanism = ScramMechanism::Sha256;
@@ -149,5 +150,12 @@ fn add_server_grants(scenario: &Scenario, all: &mut Grants) {
     if scenario.variations.registry.is_some() {
         all.add("registry", &[Create, Read, Write, DescribeConfigs], (Topic, Literal, DEFAULT_TOPIC));
         all.add("registry", &[Write], (TransactionalId, Literal, &format!("tidelog-registry-{DEFAULT_TOPIC}")));
+    }
+    if scenario.variations.proxy.is_some() {
+        all.add(proxy::USERS[0], &[Write], (Topic, Literal, proxy::TOPIC));
+        for user in proxy::USERS {
+            all.add(user, &[Read], (Topic, Literal, proxy::TOPIC));
+            all.add(user, &[Read], (Group, Literal, user));
+        }
     }
 }

@@ -20,7 +20,7 @@ const CONNECTIONS_MAX: u64 = 1 << 32;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(in crate::workload) enum Owner {
     Worker,
-    /// A task, by its key in the process.
+    /// A task, by its key in the process, or the clients of one login of a REST proxy.
     Task(u64),
 }
 
@@ -117,6 +117,11 @@ impl Connections {
     /// Returns when the next blocked traffic can be delivered.
     pub(in crate::workload) fn next_flush(&self) -> Option<u64> {
         self.backlogged.iter().map(|id| self.all[id].blocked_until).min()
+    }
+
+    /// Returns the owner of a connection, by the id that the simulator knows.
+    pub(in crate::workload) fn owner_of(&self, conn: u64) -> Option<Owner> {
+        Some(self.all.get(&conn)?.owner)
     }
 
     /// Returns whether `owner` has a connection that it has not closed.
