@@ -178,7 +178,7 @@ fn connect_worker(scenario: &Scenario, mutants: Mutants) -> Option<Box<dyn Progr
     let spec = scenario.connect.clone()?;
     let mut rng = Rng::stream(scenario.seed, &[streams::CONNECT, 1]);
     let config = Config { mutants, ..client_config(scenario, "connect", &mut rng) };
-    Some(Box::new(connect::Worker::new(spec, scenario, config, rng)))
+    Some(Box::new(connect::standalone::Worker::new(spec, scenario, config, rng)))
 }
 
 /// Creates the writer and the reader of the compacted topic.

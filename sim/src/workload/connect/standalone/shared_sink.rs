@@ -4,6 +4,7 @@ use tidelog_spi::contract::ToConnector;
 
 use super::disk::Disk;
 use crate::scenario::{SECOND, Scenario};
+use crate::workload::connect::SHARED_SINK_SETTINGS;
 use crate::workload::program::WorkloadContext;
 use crate::workload::shared_topics::sink_topics;
 use crate::workload::topic_names::LINES_TOPIC;
@@ -12,13 +13,6 @@ use crate::workload::topic_names::LINES_TOPIC;
 pub(super) const NAME: &str = "shared";
 const READER: &str = "sink of the standalone Connect worker";
 const POLL_INTERVAL: u64 = SECOND / 5;
-
-/// The settings with which a sink can read any topic.
-pub(super) const SHARED_SINK_SETTINGS: [&str; 3] = [
-    "key.converter=org.apache.kafka.connect.converters.ByteArrayConverter",
-    "value.converter=org.apache.kafka.connect.converters.ByteArrayConverter",
-    "consumer.override.isolation.level=read_committed",
-];
 
 #[derive(Debug)]
 pub(super) struct SharedSink {

@@ -1,0 +1,97 @@
+//! The configs of the worker and of its connectors.
+
+use tidelog_core::connect::{ConnectorConfig, Providers, Settings, TargetState, WorkerConfig};
+
+use super::server::SECRET;
+use super::shared_sink::{self, SharedSink};
+use super::upstream::{HEARTBEATS, System};
+use crate::scenario::{ConnectSpec, Scenario};
+use crate::workload::topic_names::LINES_TOPIC;
+
+#[derive(Debug)]
+pub(super) struct Setup {
+    spec: ConnectSpec,
+    replicas: u32,
+}
+
+fn read(text: &str) -> Settings {
+    Settings::read(text).expect("the settings are properties")
+}
+
+impl Setup {
+    pub(super) fn new(spec: &ConnectSpec, scenario: &Scenario) -> Self {
+        Self { spec: spec.clone(), replicas: scenario.brokers.min(3) }
+    }
+
+    pub(super) fn worker(&self) -> WorkerConfig {
+        let format = match self.spec.format {
+            0 => "org.apache.kafka.connect.json.JsonConverter",
+            1 => "org.apache.kafka.connect.json.JsonConverter\nvalue.converter.schemas.enable=false",
+            _ => "org.apache.kafka.connect.storage.StringConverter",
+        };
+        let ConnectSpec { flush_ms, restart_ms, .. } = self.spec;
+        let text = format!(
+            "offset.flush.interval.ms={flush_ms}\ntidelog.restart.pause.max.ms={restart_ms}\nvalue.converter={format}"
+        );
+        WorkerConfig::read(&read(&text)).expect("the worker config is valid").0
+    }
+
+    /// Returns the class and the settings of the source.
+    fn source(&self) -> String {
+        let new = "topic.creation.default";
+        // Broker clocks may be hours behind.
+        let source = format!(
+            "FileStreamSource\nfile=in\ntopic={LINES_TOPIC}\n{new}.partitions={}\n{new}.replication.factor={}\n\
+             {new}.message.timestamp.after.max.ms={}",
+            self.spec.partitions,
+            self.replicas,
+            i64::MAX
+        );
+        if System::numbered(self.spec.upstream) != Some(System::Slot) {
+            return source;
+        }
+        format!(
+            "{source}\ntransforms=drop\ntransforms.drop.type=Filter\ntransforms.drop.predicate=beats\npredicates=beats\n\
+             predicates.beats.type=TopicNameMatches\npredicates.beats.pattern={HEARTBEATS}"
+        )
+    }
+
+    /// Returns the class and the settings of the main sink.
+    fn sink(&self, is_draining: bool) -> String {
+        let sink = match self.spec.outlet {
+            0 => "FileStreamSink\nfile=out",
+            1 => "HttpSink\nhttp.url=http://server/\nbatching.enabled=true\nbatch.max.size=20\nretry.backoff.ms=100",
+            _ => {
+                "ElasticsearchSink\nconnection.url=http://server\nkey.ignore=true\nschema.ignore=true\nbatch.size=20\n\
+                 transforms=hoist\ntransforms.hoist.type=HoistField$Value\ntransforms.hoist.field=line"
+            }
+        };
+        let secret = format!("http.authorization.type=static\nhttp.headers.authorization={SECRET}");
+        let errors = "errors.tolerance=all\nerrors.deadletterqueue.topic.name=letters";
+        let errors = if self.spec.strict && !is_draining { "" } else { errors };
+        let replicas = format!("errors.deadletterqueue.topic.replication.factor={}", self.replicas);
+        match self.spec.outlet {
+            0 => format!("{sink}\ntopics=connect"),
+            1 => format!("{sink}\ntopics=connect\n{secret}\n{errors}\n{replicas}"),
+            _ => format!("{sink}\ntopics=connect\n{errors}\n{replicas}"),
+        }
+    }
+
+    /// Returns the connectors with which the worker starts.
+    pub(super) fn connectors(&self, is_draining: bool, shared: &SharedSink) -> Vec<(ConnectorConfig, TargetState)> {
+        let letters = (self.spec.outlet != 0).then(|| "FileStreamSink\nfile=letters\ntopics=letters".to_owned());
+        let connectors = [
+            ("source", Some(self.source())),
+            ("sink", Some(self.sink(is_draining) + shared.main_sink_settings())),
+            ("letters", letters),
+            (shared_sink::NAME, shared.settings()),
+        ];
+        let connector = |(name, more): (&str, Option<String>)| {
+            let text = format!("name={name}\nconnector.class={}", more?);
+            let (config, _) =
+                ConnectorConfig::read(&read(&text), &Providers::default()).expect("the connector config is valid");
+            Some((config, TargetState::Started))
+        };
+        connectors.into_iter().filter_map(connector).collect()
+    }
+}

@@ -1,0 +1,84 @@
+//! The files and the server to which the sink connectors write, and the check that all lines have reached them.
+
+use tidelog_core::rng::Rng;
+
+use super::disk::Disk;
+use super::server::Server;
+use super::shared_sink::{self, SharedSink};
+use crate::scenario::{ConnectSpec, SECOND, Scenario};
+use crate::workload::program::WorkloadContext;
+
+#[derive(Debug)]
+pub(super) struct Sinks {
+    pub(super) file: Disk,
+    /// The file to which a second sink copies the dead letter queue of the first.
+    pub(super) letters: Disk,
+    pub(super) shared: SharedSink,
+    pub(super) server: Server,
+    /// Whether the main sink writes to the server instead of the file.
+    uses_server: bool,
+    is_ordered: bool,
+    /// When the first line that the sink lacks was last looked up.
+    missing_checked_at: u64,
+}
+
+impl Sinks {
+    pub(super) fn new(spec: &ConnectSpec, scenario: &Scenario, rng: Rng) -> Self {
+        Self {
+            file: Disk::default(),
+            letters: Disk::default(),
+            shared: SharedSink::new(scenario),
+            server: Server::new(spec.moods, rng),
+            uses_server: spec.outlet != 0,
+            // Records that were in flight may overtake one that was denied, until the task sends them all again.
+            is_ordered: spec.partitions == 1 && scenario.variations.logins.is_none(),
+            missing_checked_at: 0,
+        }
+    }
+
+    /// Returns the file of a connector and the server. Any connector that is no sink has the file `source`.
+    pub(super) fn systems_of<'a>(
+        &'a mut self,
+        connector: &str,
+        source: &'a mut Disk,
+    ) -> (&'a mut Disk, &'a mut Server) {
+        let disk = match connector {
+            "sink" => &mut self.file,
+            "letters" => &mut self.letters,
+            shared_sink::NAME => &mut self.shared.disk,
+            _ => source,
+        };
+        (disk, &mut self.server)
+    }
+
+    /// Returns the lines that the main sink has received.
+    pub(super) fn output(&self) -> Vec<u8> {
+        if self.uses_server { self.server.text() } else { self.file.bytes.clone() }
+    }
+
+    /// Returns whether all lines have arrived, and if so reports them to the checker.
+    pub(super) fn check_complete(&mut self, cx: &mut WorkloadContext<'_>) -> bool {
+        let output = self.output();
+        let ordered = self.is_ordered;
+        let rows = cx.recorder.rows();
+        let all = |file: &[u8], refused| if ordered { rows.ends(file, refused) } else { rows.is_whole(file, refused) };
+        if !self.server.needs_retry
+            && all(&output, false)
+            && all(&self.letters.bytes, true)
+            && self.shared.await_audit(cx)
+        {
+            let rows = cx.recorder.rows();
+            rows.arrived(&output, ordered);
+            rows.letters(&self.letters.bytes);
+            cx.recorder.row_trail.awaited = None;
+            return true;
+        }
+        if self.missing_checked_at + SECOND <= cx.now {
+            self.missing_checked_at = cx.now;
+            let rows = cx.recorder.rows();
+            let missing = rows.first_missing(&output, false).or_else(|| rows.first_missing(&self.letters.bytes, true));
+            cx.recorder.row_trail.awaited = missing.map(<[u8]>::to_vec);
+        }
+        false
+    }
+}
