@@ -2,7 +2,6 @@
 
 use serde_json::Value::Null;
 use serde_json::json;
-use tidelog_core::time::Duration;
 use tidelog_registry::{Call, Request, Right};
 
 use super::fixture::{Fixture, avro};
@@ -148,11 +147,11 @@ fn producers_may_only_register_under_the_subjects_of_their_topic() {
 }
 
 #[test]
-fn registration_does_not_wait_for_a_fetch_to_time_out() {
+fn registration_waits_for_no_timer() {
     let mut it = Fixture::new(1);
     it.register(0, "s", &avro(&[]));
     let started = it.cluster.now.mono;
     it.register(0, "s", &avro(&["a"]));
-    let elapsed = it.cluster.now.mono.since(started);
-    assert!(elapsed < Duration::from_millis(300), "{elapsed:?}");
+    it.register(0, "s", &avro(&["a", "b"]));
+    assert_eq!(it.cluster.now.mono, started);
 }
