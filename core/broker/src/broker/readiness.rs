@@ -4,6 +4,7 @@ use super::{Broker, Phase};
 use crate::effect::Effects;
 use crate::event::Event;
 use crate::id::RaftGroupId;
+use crate::raft::RaftGroup;
 
 /// The number of partitions that a warning names.
 const NAMED_PARTITIONS_MAX: usize = 10;
@@ -45,13 +46,20 @@ impl Broker {
             return String::new();
         }
         // Catching up is required only once. A replica that starts later does not make the broker unready again.
-        let behind = self.replicas.iter().filter(|(group, replica)| !replica.has_caught_up() && here(group));
+        // The quorum also depends on a voter that a move has just added, or has yet to remove.
+        let votes = |group, raft: &RaftGroup| raft.votes() && !raft.is_stopped() && self.is_moving(group);
+        let is_needed = |group, raft| here(&group) || (votes(group, raft) && !self.is_lost(group));
+        let behind = self.replicas.iter().filter(|(group, it)| !it.has_caught_up() && is_needed(*group, &it.raft));
         let mut behind = behind.map(|(group, _)| name_of(group));
         match (behind.next(), behind.count()) {
             (None, _) => String::new(),
             (Some(group), 0) => format!("{group} to catch up with its leader"),
             (Some(group), more) => format!("{group} and {more} more to catch up with their leaders"),
         }
+    }
+
+    fn is_moving(&self, group: RaftGroupId) -> bool {
+        self.replicas.image().is_some_and(|image| image.move_of(group).is_some())
     }
 
     /// Returns whether a partition with a local replica can never elect a leader, because a majority of its voters was
