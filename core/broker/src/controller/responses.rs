@@ -179,8 +179,11 @@ fn describe_topic(image: &Image, routes: &impl Routes, topic: &TopicInfo) -> Met
     let partitions = (0..).zip(&topic.partitions).map(|(number, partition)| {
         // Clients have no address for an unregistered broker, so report the partition as leaderless.
         let leader = routes.leader(partition.group).filter(|leader| image.brokers().contains_key(&leader.node));
-        let replicas = image.listed_replicas(partition).map(|(node, _)| node);
-        let in_sync = routes.in_sync_replicas(partition);
+        // The news of a leader can arrive before the metadata of the move that gave it its replica.
+        let unlisted = leader.map(|leader| leader.node).filter(|node| image.replica_on(partition, *node).is_none());
+        let replicas = image.listed_replicas(partition).map(|(node, _)| node).chain(unlisted);
+        let mut in_sync = routes.in_sync_replicas(partition);
+        in_sync.extend(unlisted);
         let is_down = |node: NodeId| routes.is_offline(node) || image.lost_replicas(partition).any(|lost| lost == node);
         let offline = replicas.clone().filter(|node| !in_sync.contains(node) && is_down(*node));
         let error = if leader.is_some() { ErrorCode::None } else { ErrorCode::LeaderNotAvailable };
