@@ -82,6 +82,8 @@ pub struct Fields {
     held: BTreeMap<i32, Index>,
     /// Whether any request has written to a transaction. Until then, every record is stable.
     has_transactions: bool,
+    /// The nodes that serve no clients.
+    separate_controllers: Vec<i32>,
     cluster: cluster::ClusterInfo,
     topics: topics::Topics,
     violations: Violations,
@@ -115,6 +117,16 @@ impl Fields {
     pub fn spoke(&mut self, group: RaftGroupId, epoch: i32) {
         let newest = self.campaigns.entry(group).or_default();
         *newest = epoch.max(*newest);
+    }
+
+    /// Records that `node` is only a controller. Responses name a broker in its place.
+    pub fn separate_controller(&mut self, node: NodeId) {
+        self.separate_controllers.push(node.0.cast_signed());
+    }
+
+    /// Records that the replicas of a partition have changed.
+    pub fn reassigned(&mut self) {
+        self.topics.reassigned = true;
     }
 
     /// Records that `node` started.

@@ -57,7 +57,7 @@ mod replica;
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidelog_core::broker::Audit;
-use tidelog_core::event::Event;
+use tidelog_core::event::{Event, PlacementEvent};
 use tidelog_core::id::{ClusterId, FileId, NodeId, Offset, RaftGroupId, Term};
 
 use crate::violation::{Violation, Violations, without_details};
@@ -104,6 +104,11 @@ impl Whitebox {
             | Event::Installing { group, .. }
             | Event::Installed { group, .. }
             | Event::Healed { group, .. } => *group,
+            Event::Placement(
+                PlacementEvent::Deleted { group, .. }
+                | PlacementEvent::Forcing { group, .. }
+                | PlacementEvent::Restarted { group, .. },
+            ) => *group,
             Event::Started => return self.start(now, node),
             Event::Chartered { cluster, directory, replica, members, .. } => {
                 let disk = (*cluster, *directory);

@@ -23,6 +23,7 @@
 // Floating-point results can differ between machines, which would change traces.
 #![warn(clippy::float_arithmetic)]
 
+mod idle_traffic;
 pub mod lab;
 mod machine;
 mod network;
@@ -37,6 +38,7 @@ mod scenario;
 mod workload;
 mod world;
 
+pub use idle_traffic::IdleTraffic;
 pub use machine::disk;
 pub use network::NetworkFaults;
 pub use oracle::ablation::Without;
@@ -57,7 +59,7 @@ pub use scenario::{
     GroupSpec, LivenessCheck, LoginSpec, MirrorSpec, ProducerSpec, Rates, RawSpec, SECOND, Scenario, Sizes, TableSpec,
     Target, TopicSpec, TransactionBoundary, TransactionSpec, Variations, VolumeSpec,
 };
-pub use scenario::{DiskFaultSpec, LastingFault, LastingFaultKind, LastingWorkerFault};
+pub use scenario::{DiskFaultSpec, LastingFault, LastingFaultKind, LastingWorkerFault, ScalingSpec};
 pub use scenario::{ProxySpec, RegistrySpec};
 pub use world::{Options, StepWatch, World};
 

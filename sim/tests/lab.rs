@@ -345,3 +345,32 @@ fn planted_bug_is_blamed_on_tidelog() {
         run_command(&["lab", &path, "--seeds", "1", "--mutant", "ack-before-sync", "-o", &directory]);
     assert!(code == 2 && stdout.contains("This is a bug in tidelog"), "{stdout}");
 }
+
+#[test]
+fn cluster_grows_moves_a_partition_and_loses_a_founder_without_losing_records() {
+    let faults = r#"{ at = "100ms", kind = "join" },
+        { at = "2s", kind = "move", partition = "orders-0", to = [4, 3, 2], throttle = 100000 },
+        { at = "3s", kind = "decommission", target = "broker:1" }"#;
+    let mut world =
+        World::with_lab(&spec(GROUP, &["duration=6s", &format!("fault=[{faults}]")]), 1, Options::default());
+    world.run();
+    let outcome = world.outcome();
+    assert_eq!(outcome.code(), 0, "{:?}", outcome.findings);
+    let running = world.statuses().into_iter().filter_map(|(node, status)| status.map(|_| node));
+    assert_eq!(running.collect::<Vec<_>>(), [2, 3, 4]);
+    let measurements = world.measurements().expect("a lab run");
+    let counts = [Measure::Acknowledged, Measure::Received, Measure::Lost].map(|measure| measurements.get(measure));
+    assert_eq!(counts, [Some(120), Some(120), Some(0)]);
+}
+
+#[test]
+fn impossible_changes_are_reported() {
+    let (outcome, _) = run(&spec("[[fault]]\nat = \"1s\"\nkind = \"decommission\"\ntarget = \"broker:1\"", &[]));
+    let message = &outcome.findings[0].sentence;
+    assert!(outcome.code() == 7 && message.contains("the cluster refused it: "), "{message}");
+    for to in ["[]", "[1, 1]", "[4]", "2"] {
+        let message = error(&format!("[[fault]]\nat = \"1s\"\nkind = \"move\"\npartition = \"orders-0\"\nto = {to}"));
+        assert!(message.contains("must list distinct brokers from 1 to 3"), "{message}");
+    }
+    assert!(error("[[fault]]\nevery = \"1s\"\nkind = \"join\"").contains("cannot repeat a join"));
+}

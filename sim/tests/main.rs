@@ -38,6 +38,7 @@ mod released;
 mod reports;
 mod rust_applications;
 mod saved_runs;
+mod scaling;
 mod schema_registry;
 mod security;
 mod serve;

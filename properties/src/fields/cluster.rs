@@ -112,7 +112,11 @@ impl Fields {
                 format!("controller {controller_id} is not in the list of brokers"),
             ));
         }
+        if let Some(node) = self.separate_controllers.iter().find(|node| brokers.contains(node)) {
+            return Err(wrong("only brokers", format!("the separate controller {node} is listed as a broker")));
+        }
         let elected = self.newest(RaftGroupId::CONTROLLER, settled_before);
+        let elected = elected.filter(|(node, _)| !self.separate_controllers.contains(node));
         elected.map_or(Ok(()), |(node, _)| expect_eq("the controller", controller_id, node))
     }
 

@@ -72,7 +72,9 @@ impl Fields {
                 ));
             }
             let tp = PartitionRef { name, id, partition: want.partition };
-            expect_eq(format_args!("preferred_read_replica of {tp}"), data.preferred_read_replica, -1)?;
+            if request.rack_id.is_empty() {
+                expect_eq(format_args!("preferred_read_replica of {tp}"), data.preferred_read_replica, -1)?;
+            }
             self.isolation(request.isolation_level, data).map_err(|problem| problem.within(&tp))?;
             if let Some(records) = data.records.as_ref().filter(|it| it.len() as i64 > want.partition_max_bytes.into())
                 && !is_one_batch(records)

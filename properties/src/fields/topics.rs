@@ -37,8 +37,10 @@ pub(super) struct Topics {
     upgraded: bool,
     /// Whether a dynamic broker config may have been set. The reference model checks their values.
     brokers_altered: bool,
-    /// The name, initial partition count and replication factor of each topic id. These never change.
-    shapes: BTreeMap<TopicId, (String, usize, usize)>,
+    /// Whether any partition may have got other replicas.
+    pub(super) reassigned: bool,
+    /// The name, initial partition count and replication factor of each topic id. Only a move changes the last.
+    shapes: BTreeMap<TopicId, (String, usize, Option<usize>)>,
 }
 
 impl Topics {
@@ -110,13 +112,15 @@ impl Topics {
         parts: usize,
         replicas: usize,
     ) -> Result<(), WrongField> {
+        // A move changes the number of listed replicas.
+        let replicas = if self.reassigned { None } else { Some(replicas) };
         let grown = self.grown.get(name).is_some_and(|grown| grown.contains(&parts));
         if !grown && !self.was_requested(name, |request| has_shape(request, parts, replicas)) {
             return Err(wrong(
                 "the requested counts",
                 format!(
-                    "topic {name} has {parts} partitions with {replicas} replicas, which no client \
-                     requested"
+                    "topic {name} has {parts} partitions{}, which no client requested",
+                    replicas.map(|count| format!(" with {count} replicas")).unwrap_or_default()
                 ),
             ));
         }
@@ -125,7 +129,7 @@ impl Topics {
         }
         let reported = (name.to_owned(), parts, replicas);
         let known = self.shapes.entry(id).or_insert_with(|| reported.clone());
-        let same = *known == reported || (grown && (&known.0, known.2) == (&reported.0, reported.2));
+        let same = known.0 == name && (grown || known.1 == parts) && (replicas.is_none() || known.2 == replicas);
         match same || self.grown.contains_key(name) {
             true => Ok(()),
             false => Err(wrong(
@@ -137,11 +141,12 @@ impl Topics {
 }
 
 /// Whether the partition count and replication factor match the request, in which -1 means the broker's default.
-fn has_shape(request: &CreatableTopic, partitions: usize, replicas: usize) -> bool {
+fn has_shape(request: &CreatableTopic, partitions: usize, replicas: Option<usize>) -> bool {
     let matches = |wanted: i64, there: usize| wanted == -1 || usize::try_from(wanted) == Ok(there);
     let placed = !request.assignments.is_empty();
     placed
-        || (matches(request.num_partitions.into(), partitions) && matches(request.replication_factor.into(), replicas))
+        || (matches(request.num_partitions.into(), partitions)
+            && replicas.is_none_or(|replicas| matches(request.replication_factor.into(), replicas)))
 }
 
 /// Removes duplicates, keeping the order.
@@ -199,7 +204,8 @@ impl Fields {
         }
         let count = |count: i64| usize::try_from(count).ok().filter(|count| *count > 0);
         let shape = count(parts.into()).zip(count(replicas.into()));
-        let Some((parts, replicas)) = shape.filter(|(parts, replicas)| has_shape(request, *parts, *replicas)) else {
+        let Some((parts, replicas)) = shape.filter(|(parts, replicas)| has_shape(request, *parts, Some(*replicas)))
+        else {
             return Err(wrong(
                 "the requested counts",
                 format!("{parts} partitions with {replicas} replicas do not match the request"),

@@ -4,12 +4,13 @@
 mod applying;
 mod auditing;
 mod electing;
+mod forcing;
 mod recovering;
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-use tidelog_core::event::Event;
+use tidelog_core::event::{Event, PlacementEvent};
 use tidelog_core::id::{Index, NodeId, Offset, RaftGroupId, ReplicaId, Term};
 
 use super::config::Config;
@@ -78,6 +79,7 @@ pub(super) struct Group {
     latest: LatestEvents,
     /// The first audit at each applied index.
     audits: BTreeMap<Index, Audited>,
+    forced: forcing::Forced,
 }
 
 /// A violation before it is collected: the property name, the message, and the details that
@@ -97,6 +99,7 @@ impl Group {
             current: BTreeMap::new(),
             latest: LatestEvents::default(),
             audits: BTreeMap::new(),
+            forced: forcing::Forced::default(),
         }
     }
 
@@ -109,7 +112,8 @@ impl Group {
         work: &mut u64,
     ) {
         let mut findings: Vec<Finding> = Vec::new();
-        self.check(at, event, started, &mut findings, work);
+        let renumbered = self.follow_recovery(at, event, &mut findings);
+        self.check(at, renumbered.as_ref().unwrap_or(event), started, &mut findings, work);
         for finding in findings {
             self.report(at, finding, &latest::describe(self.id, event), violations);
         }
@@ -194,6 +198,9 @@ impl Group {
     fn check(&mut self, at: At, event: &Event, started: bool, findings: &mut Vec<Finding>, work: &mut u64) {
         if let Event::Recovered { .. } = event {
             return self.recovered(at, event, started, findings, work);
+        }
+        if let Event::Placement(PlacementEvent::Deleted { .. }) = event {
+            return self.crashed(at.node);
         }
         let Some(&id) = self.current.get(&at.node) else {
             let details = Details::new("a recovery before any other event", "no recovery");

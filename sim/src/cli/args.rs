@@ -51,8 +51,20 @@ pub(crate) enum Command {
     Check(Check),
     /// Show what a typical long run does, as medians over many seeds.
     Profile(Profile),
+    /// Count the messages and bytes between the brokers of an idle cluster.
+    Traffic(Traffic),
     /// Measure how many seeds it takes to catch each planted bug (needs `--features mutants`).
     Mutants(MutantsArgs),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Traffic {
+    /// Simulate a cluster of each of these sizes. Separate the numbers with commas.
+    #[arg(long, value_name = "N", value_delimiter = ',', default_value = "5,15,50", value_parser = clap::value_parser!(u32).range(1..=60))]
+    pub(crate) brokers: Vec<u32>,
+    /// Give each cluster this many partitions.
+    #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=10_000))]
+    pub(crate) partitions: u32,
 }
 
 /// The `--mutant` option, shared by several commands.

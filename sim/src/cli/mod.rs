@@ -30,6 +30,7 @@ mod show;
 mod shrink;
 mod source;
 mod state;
+mod traffic;
 mod watchdog;
 
 use std::io::Write as _;
@@ -69,6 +70,7 @@ pub(crate) fn main() -> ExitCode {
         Command::Show(show) => show::show(&show),
         Command::Explain(explain) => explain::explain(&explain),
         Command::Check(check) => check::check(&check),
+        Command::Traffic(traffic) => traffic::traffic(&traffic),
         Command::Profile(profile) => profile::profile(&profile),
         #[cfg(feature = "mutants")]
         Command::Mutants(scoreboard) => mutants::scoreboard(&scoreboard),

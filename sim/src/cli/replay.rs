@@ -14,7 +14,7 @@ use super::{out, pool, report, state};
 pub(crate) fn replay(args: &Replay) -> Result<u8, String> {
     let source = Source::load(&args.source, &args.without)?;
     let scenario = &source.case.scenario;
-    if let Some(node) = args.node.filter(|node| !(1..=scenario.brokers).contains(node)) {
+    if let Some(node) = args.node.filter(|node| !(1..=scenario.nodes()).contains(node)) {
         return Err(format!("there is no broker {node} in this run: {}", scenario.broker_names()));
     }
     let saved_failure = Some(&source.saved).filter(|saved| !saved.what.is_empty());

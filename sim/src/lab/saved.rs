@@ -107,7 +107,7 @@ impl SavedRun {
         }
         let seed = seed.ok_or_else(|| LabError::new(0, "the run has no line `scenario seed NUMBER`"))?;
         let spec = LabSpec::new(document)?;
-        Ok(Self { traffic: traffic.finish(spec.cluster.brokers)?, spec, seed, test })
+        Ok(Self { traffic: traffic.finish(spec.brokers())?, spec, seed, test })
     }
 }
 

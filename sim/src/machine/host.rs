@@ -10,6 +10,7 @@ use tidelog_core::disk::DiskResult;
 use tidelog_core::effect::{Effects, Input};
 use tidelog_core::id::{ConnId, DirectoryId, FileId, NodeId, OpId};
 use tidelog_core::level::FeatureLevel;
+use tidelog_core::membership::{NodeRole, PeerAddress};
 use tidelog_core::mutants::Mutants;
 use tidelog_core::rng::Rng;
 use tidelog_core::sasl::Users;
@@ -189,6 +190,32 @@ pub(crate) fn options(scenario: &Scenario) -> Options {
     options
 }
 
+/// The port of a node's first peer address. Each change of the address adds one.
+pub(crate) const PEER_PORT: u16 = 9192;
+
+/// Returns the name of a node's rack, in a cluster with this many racks.
+pub(crate) fn rack_of(node: u32, racks: u32) -> String {
+    format!("rack-{}", node % racks)
+}
+
+/// Returns the options of one node.
+fn node_options(scenario: &Scenario, node: u32) -> Options {
+    let mut options = scenario.secure(options(scenario), &format!("broker-{node}"));
+    let Some(spec) = scenario.variations.scaling else { return options };
+    let membership = &mut options.membership;
+    membership.peer_address = Some(PeerAddress::new(format!("broker-{node}"), PEER_PORT));
+    membership.joins = spec.joins_within > 0 && !scenario.founders().contains(&NodeId(node));
+    if node > scenario.brokers {
+        membership.role = NodeRole::Controller;
+    } else if scenario.has_founding_controllers() {
+        membership.role = NodeRole::Broker;
+    }
+    if spec.voter_timeout > 0 {
+        membership.voter_timeout = Duration(spec.voter_timeout);
+    }
+    options
+}
+
 impl Host {
     /// Creates the host with the given broker index. Its process is not started.
     pub(crate) fn new(index: u32, scenario: &Scenario, mutants: Mutants) -> Self {
@@ -196,22 +223,23 @@ impl Host {
         let seed = scenario.seed;
         let at = u64::from(index);
         let mut clock_rng = Rng::stream(seed, &[streams::CLOCK, at]);
+        let racks = scenario.variations.scaling.map_or(0, |spec| spec.racks);
         Self {
             index,
             config: Config {
                 node: NodeId(node),
                 directory: directory(seed, node, 0),
-                voters: (1..=scenario.voters).map(NodeId).collect(),
+                voters: scenario.founders(),
                 host: format!("broker-{node}"),
                 port: 9092,
-                rack: None,
+                rack: (racks > 0).then(|| rack_of(node, racks)),
                 log_dir: "/data".to_owned(),
                 auto_create: scenario.auto_create,
                 settings: Settings { segment_bytes_max: segment_bytes(scenario, index), ..scenario.settings() },
                 newest_level: scenario.versions().0,
                 mutants,
             },
-            options: scenario.secure(options(scenario), &format!("broker-{node}")),
+            options: node_options(scenario, node),
             disk: Disk::default(),
             volume: scenario.variations.volume.map(Volume::new),
             supported_level: FeatureLevel::FIRST,

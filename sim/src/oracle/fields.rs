@@ -1,19 +1,26 @@
 //! Checks the fields of every response, such as offsets, epochs and leaders, against the brokers' events.
 
+use std::collections::BTreeSet;
+
 use tidelog_core::broker::Broker;
 use tidelog_core::event::Event;
-use tidelog_core::id::{ConnId, RaftGroupId, Term};
-use tidelog_core::kafka::ResponseBody;
+use tidelog_core::id::{ConnId, NodeId, RaftGroupId, Term};
 use tidelog_core::kafka::messages::MetadataResponse;
+use tidelog_core::kafka::{RequestBody, ResponseBody};
 use tidelog_core::peer::{GroupMessage, MessageKind};
 use tidelog_properties::fields::Fields;
 use tidelog_properties::{DetailedViolation, Details, Subject};
 
-use super::hooks::{Context, Emitted, Oracle, Received, Responded};
+use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded};
 use crate::scenario::Scenario;
 
 pub(super) struct FieldsOracle {
     checker: Fields,
+    /// Whether an operator changes preferred leaders.
+    has_moves: bool,
+    /// The Metadata requests since which their broker's metadata has not changed. Kept only if `has_moves`, because a
+    /// response can wait behind others after it was built.
+    current: BTreeSet<RequestKey>,
 }
 
 impl Oracle for FieldsOracle {
@@ -21,8 +28,10 @@ impl Oracle for FieldsOracle {
         "wrong-field"
     }
 
-    fn new(_: &Scenario) -> Self {
-        Self { checker: Fields::new() }
+    fn new(scenario: &Scenario) -> Self {
+        let mut checker = Fields::new();
+        (scenario.brokers + 1..=scenario.nodes()).for_each(|node| checker.separate_controller(NodeId(node)));
+        Self { checker, has_moves: scenario.variations.scaling.is_some(), current: BTreeSet::new() }
     }
 
     fn on_start(&mut self, cx: &mut Context<'_>) {
@@ -34,6 +43,12 @@ impl Oracle for FieldsOracle {
     }
 
     fn on_event(&mut self, cx: &mut Context<'_>, emitted: &Emitted<'_>) {
+        if let Event::Applied { group, .. } | Event::Installed { group, .. } | Event::Healed { group, .. } =
+            emitted.event
+            && *group == RaftGroupId::CONTROLLER
+        {
+            self.current.retain(|(node, ..)| *node != cx.node);
+        }
         match emitted.event {
             Event::Elected { group, term } => self.checker.elected(cx.now, *group, cx.node, leader_epoch(*term)),
             // Recovery counts too, because the broker may have lost power before it reported an append.
@@ -45,6 +60,7 @@ impl Oracle for FieldsOracle {
             Event::Applied { group, term, next_offset, log_start, .. } => {
                 self.checker.applied(*group, leader_epoch(*term), next_offset.0, log_start.0);
             }
+            Event::Placement(_) => self.checker.reassigned(),
             _ => {}
         }
     }
@@ -52,6 +68,9 @@ impl Oracle for FieldsOracle {
     fn on_request(&mut self, cx: &mut Context<'_>, received: &Received<'_>) {
         self.checker.at(cx.stamp());
 
+        if self.has_moves && matches!(received.request.body, RequestBody::Metadata(_)) {
+            self.current.insert((cx.node, received.conn, received.id));
+        }
         if received.is_model_check() {
             self.checker.overheard(received.request);
         } else {
@@ -68,6 +87,7 @@ impl Oracle for FieldsOracle {
         let node = cx.node;
         self.checker.answered((node, sent.conn), sent.id, sent.response, sent.leaders_known_until, sent.raft_groups);
         if let ResponseBody::Metadata(metadata) = &sent.response.body
+            && (!self.has_moves || self.current.remove(&(node, sent.conn, sent.id)))
             && let Some(details) = misordered_replicas(sent.broker, metadata)
         {
             let message = format!("Broker {node} sent a wrong Metadata response: {}.", details.observed);

@@ -5,7 +5,7 @@ use tidelog_core::disk::DiskCommand;
 use tidelog_core::event::Event;
 use tidelog_core::id::{ConnId, FileId, NodeId, OpId, RequestId};
 use tidelog_core::kafka::{Request, Response};
-use tidelog_core::peer::GroupMessage;
+use tidelog_core::peer::{GroupMessage, SnapshotMessage};
 use tidelog_core::security::Identity;
 use tidelog_core::time::{Now, Timestamp};
 use tidelog_properties::fields::Groups;
@@ -62,6 +62,9 @@ pub(crate) trait Oracle {
 
     /// A broker sent a Raft message to a peer.
     fn on_raft_message(&mut self, cx: &mut Context<'_>, message: &GroupMessage) {}
+
+    /// A broker sent part of a snapshot transfer to the broker `to`.
+    fn on_snapshot_message(&mut self, cx: &mut Context<'_>, host: &Host, to: NodeId, message: &SnapshotMessage) {}
 
     /// An envelope reached a broker that had not started yet when the envelope was sent.
     fn on_stale_envelope(&mut self, cx: &mut Context<'_>) {}

@@ -31,6 +31,7 @@ mod full_disks;
 mod groups;
 mod hooks;
 mod min_insync;
+mod moves;
 mod offset_expiry;
 mod producers;
 mod readiness;
@@ -62,6 +63,7 @@ dispatch::register! {
     access: access::AccessOracle,
     bulk: bulk_files::BulkFilesOracle,
     volumes: volumes::VolumesOracle,
+    moves: moves::MovesOracle,
 }
 
 /// The rules for Connect workers.

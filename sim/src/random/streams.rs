@@ -130,6 +130,9 @@ pub(crate) const MIRROR: u64 = 191;
 pub(crate) const REGISTRY: u64 = 660;
 /// Whether a run has REST proxies: `[PROXY]`. The parts of their workload: `[PROXY, part]`.
 pub(crate) const PROXY: u64 = 661;
+/// Whether a run moves replicas or changes its members: `[SCALING]`. Its operator: `[SCALING, 1]`. Its rack-aware
+/// consumer: `[SCALING, 2]`. Its faults and its new nodes: `[SCALING, 3]`.
+pub(crate) const SCALING: u64 = 265;
 /// Whether a run has bulk files: `[BULK_FILES]`.
 pub(crate) const BULK_FILES: u64 = 97;
 /// Whether the disks of a run have a size: `[VOLUMES]`.

@@ -28,6 +28,10 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
         Some("Two brokers became leader of one partition in the same term."),
         "They could acknowledge different records at the same offset.",
     ),
+    ("replica-deleted-early", None, "The partition could lose its majority, and with it acknowledged records."),
+    ("wrong-voters", None, "The partition would depend on brokers that no tool lists as its replicas."),
+    ("throttle-exceeded", None, "A move could take the bandwidth that clients need."),
+    ("follower-misread", None, "Consumers in different racks would read different records."),
     (
         "vote-twice",
         Some("A broker changed or forgot its vote within one term."),

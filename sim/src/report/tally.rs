@@ -7,7 +7,7 @@ use serde::Serialize;
 /// The keys of [`Tally::faults`].
 const FAULTS: &str = "bad_piece bad_read bit_rot blackout broker_lost client_kill clock_glitch clock_jump clock_leap \
     clog delayed_request disk_error disk_full disk_replaced disk_stall duplicate_message full_kill full_start full_start_judged \
-    damaged_read held_operation \
+    damaged_read held_operation address_change metadata_delay \
     kept_message kill late_message partition pause power_loss reset rolling_restart skipped_sequences slow_change \
     slow_deletion slow_start stale_marker stop storm targeted-crash transaction_crash trial unsettled_mark version wipe \
     server_kill server_partition server_pause lost_response registry_outage \
@@ -26,7 +26,8 @@ const SITUATIONS: &str = "command_of_former_disk disk_drilled exam_cut_short exa
     proxy_record_fetched \
     record_acknowledged record_mirrored shared_topics_audited offset_reset account_changed write_below_min_isr \
     held_past_leader_change held_past_truncation held_past_removal held_past_checkpoint lasting_fault \
-    lasting_worker_fault";
+    move_finished moved_replica_deleted copy_throttled partition_recovered members_changed node_removed \
+    consumer_redirected lasting_worker_fault";
 
 /// The counters of one run.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]

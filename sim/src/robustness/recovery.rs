@@ -39,6 +39,8 @@ const TORN_BYTES: usize = 24;
 /// A stopped broker with an in-memory disk whose operations complete immediately.
 #[derive(Clone)]
 struct Machine {
+    /// The number of the controller's voters.
+    voters: usize,
     config: Config,
     boots: u64,
     files: BTreeMap<FileId, Bytes>,
@@ -84,8 +86,14 @@ pub(crate) fn check(
     tally: &mut Tally,
 ) -> Result<(), TestFailure> {
     let files = files_of(&host.disk).collect();
-    let machine =
-        Machine { config: host.config.clone(), boots: host.incarnation, files, fails: None, unreadable: None };
+    let machine = Machine {
+        voters: voter_count(host),
+        config: host.config.clone(),
+        boots: host.incarnation,
+        files,
+        fails: None,
+        unreadable: None,
+    };
     let intact = machine.clone().start();
     if !intact.started {
         return if host.corrupted {
@@ -166,7 +174,7 @@ fn check_recovery(mut machine: Machine, intact: &StartOutcome, stimulus: &str) -
     }
     match &first.halt {
         // With fewer than three voters, the others do not form a majority that could readmit the broker.
-        Some(Halt::Corrupt(_)) if machine.config.voters.len() < 3 => {}
+        Some(Halt::Corrupt(_)) if machine.voters < 3 => {}
         Some(_) => return Err(TestFailure::new(stimulus, "it waits to be readmitted", first.describe())),
         None if first.replicas == intact.replicas => return Ok(()),
         None if !first.logged => {
@@ -182,6 +190,15 @@ fn check_recovery(mut machine: Machine, intact: &StartOutcome, stimulus: &str) -
             "the same replicas on every start",
             format!("{} at first, but then {}", first.describe(), second.describe()),
         )),
+    }
+}
+
+/// Returns the number of voters that decides whether the broker can be readmitted. It can change from feature level 9 on.
+fn voter_count(host: &Host) -> usize {
+    let image = host.process.as_ref().and_then(|process| process.broker.inspect().image());
+    match image.filter(|image| image.level() >= FeatureLevel::SCALING) {
+        Some(image) => image.controllers().values().filter(|member| member.voter).count(),
+        None => host.config.voters.len(),
     }
 }
 

@@ -83,6 +83,7 @@ impl Scenario {
         scenario.draw_pairs();
         scenario.finish_focus();
         scenario.draw_aimed_faults(shape);
+        scenario.draw_scaling(shape);
         scenario
     }
 

@@ -23,8 +23,12 @@ impl Scenario {
             Some(_) => (if rng.per_mille(500) { DRAWN_MAX } else { older }, FeatureLevel::TRANSACTIONS),
             None => (older, newer),
         };
-        match self.variations.bulk_files {
+        let (older, newer) = match self.variations.bulk_files {
             Some(_) => (if rng.per_mille(400) { FeatureLevel::SECURITY } else { older }, FeatureLevel::BULK_FILES),
+            None => (older, newer),
+        };
+        match self.variations.scaling {
+            Some(_) => (if rng.per_mille(600) { FeatureLevel::BULK_FILES } else { older }, FeatureLevel::SCALING),
             None => (older, newer),
         }
     }

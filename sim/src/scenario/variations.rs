@@ -85,6 +85,9 @@ pub struct Variations {
     /// Whether a group member starts from committed offsets that are out of range.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub offset_resets: bool,
+    /// The moves of replicas and the changes of the members, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scaling: Option<super::ScalingSpec>,
     /// Whether a rolling upgrade reaches a feature level with consumer groups and retention in any case.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) full_upgrade: bool,

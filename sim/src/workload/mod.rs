@@ -3,6 +3,7 @@
 //!
 //! The client ids that the workloads send are part of the trace hash, so some differ from the module names.
 
+pub(crate) mod cluster_view;
 mod compacted_topic;
 pub(crate) mod connect;
 mod consumer;
@@ -34,6 +35,7 @@ mod registry;
 mod registry_exchange;
 mod resources;
 mod row_trail;
+pub(crate) mod scaling;
 pub(crate) mod security;
 pub(crate) mod sequence_gaps;
 mod servers;
@@ -138,6 +140,7 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     programs.extend(shared_topics::program(scenario).into_iter().chain(offset_reset::program(scenario, mutants)));
     programs.extend(registry::programs(scenario, mutants));
     programs.extend(proxy::programs(scenario, mutants));
+    programs.extend(scaling::programs(scenario));
     programs
 }
 

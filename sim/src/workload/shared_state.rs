@@ -171,6 +171,7 @@ pub(crate) struct SharedState {
     pub(crate) transactions: SharedTransactions,
     pub(crate) workers: SharedWorkers,
     pub(crate) lasting_fault: SharedLastingFault,
+    pub(crate) scaling: super::cluster_view::SharedScaling,
     /// The defensive branches that clients and Connect workers have reached.
     pub(crate) reached: Reached,
     pub(super) mirror: SharedMirror,

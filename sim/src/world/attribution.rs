@@ -195,7 +195,7 @@ mod tests {
         while !fetches(&world) {
             advance(&mut world);
         }
-        for broker_index in 0..world.scenario.brokers {
+        for broker_index in 0..world.scenario.nodes() {
             world.end_process(broker_index, true);
         }
         world.run();

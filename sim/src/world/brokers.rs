@@ -15,6 +15,7 @@ use tidelog_core::time::{Now, Timestamp};
 
 use super::attribution::{Actor, Cause};
 use super::delayed_messages::Kind;
+use super::scaling::ScalingRun;
 use super::{CHECK_EVERY, SimEvent, World};
 use crate::oracle::Emitted;
 use crate::random::distribution;
@@ -47,6 +48,7 @@ impl World {
         }
         host.boot(self.now);
         let incarnation = host.incarnation;
+        self.scaling.iter_mut().for_each(|run| run.on_start(&self.hosts[broker_index as usize], &self.hosts));
         self.oracles.notify(self.now, NodeId(broker_index + 1), |oracle, cx| oracle.on_start(cx));
         self.schedule_full_start_check(broker_index, incarnation);
         self.if_recording(|scope| scope.started(broker_index + 1, incarnation));
@@ -269,9 +271,11 @@ impl World {
             Event::Note(text) | Event::Progress(text) => {
                 self.story.record(self.now, self.steps, Some(node), format!("broker {node}: {text}"))
             }
-            Event::Recovered { .. } | Event::Persisted { .. } | Event::Audit(_) => {}
+            Event::Recovered { .. } | Event::Persisted { .. } | Event::Audit(_) | Event::Placement(_) => {}
             Event::Judged { group, judged, .. } => self.observe_connect_batch(broker_index, *group, judged.fate),
-            Event::MembershipChanged(_) | Event::Placement(_) => {}
+            Event::MembershipChanged(change) => {
+                self.scaling.iter_mut().for_each(|run| run.on_membership_change(change))
+            }
             Event::Appended { group, index, .. } => self.liveness_on_appended(broker_index, *group, *index),
             Event::Commanded { ruling, origin, .. } => self.on_command_decided(*origin, *ruling),
             Event::Serving { group, .. } => self.liveness_on_serving(broker_index, *group),
@@ -405,7 +409,9 @@ impl World {
                         process.users.set_stored(credentials);
                     }
                 }
-                Effect::Peers(_) => {}
+                Effect::Peers(table) => {
+                    self.scaling.iter_mut().for_each(|run| run.on_peers(NodeId(broker_index + 1), (*table).clone()));
+                }
                 Effect::Flush { conn } => self.flush(broker_index, incarnation, at, conn),
                 Effect::Mute { conn } => self.set_muted(broker_index, incarnation, conn, true),
                 Effect::Unmute { conn } => self.set_muted(broker_index, incarnation, conn, false),
@@ -559,6 +565,9 @@ impl World {
     fn on_halt(&mut self, broker_index: u32, halt: &Halt) {
         let node = broker_index + 1;
         self.add_to_timeline(Some(broker_index), format!("broker {node} {}", trace::show_halt(halt)));
+        if ScalingRun::with(self, |run, world| run.on_halt(world, broker_index, halt)) == Some(true) {
+            return;
+        }
         let host = &mut self.hosts[broker_index as usize];
         let failure_downtime = host.failed.take();
         let stop_downtime = host.stop_requested.take();
@@ -610,7 +619,8 @@ impl World {
         let host = &mut self.hosts[broker_index as usize];
         // Raising the feature level needs every broker, and `__consumer_offsets` is created only after enough brokers
         // have registered (seed 0xa80713).
-        if host.crash_rng.per_mille(500) && !self.scenario.older && !unknown {
+        // A run that scales loses its brokers in a way that lets the operator decommission them.
+        if host.crash_rng.per_mille(500) && !self.scenario.older && !unknown && self.scaling.is_none() {
             host.lost = true;
             self.tally.fault("broker_lost");
             return self.add_to_timeline(
@@ -660,7 +670,7 @@ impl World {
         }
         // The OS closes the connections of a killed process. After a power loss the peers get no notification.
         if !power {
-            for other in (0..self.scenario.brokers).filter(|other| *other != broker_index) {
+            for other in (0..self.scenario.nodes()).filter(|other| *other != broker_index) {
                 let delay = self.net.peer_latency.draw(&mut self.lost_rng);
                 let arrival = self.net.arrival(broker_index, other, self.now + delay);
                 self.queue.push(arrival, SimEvent::Lost { from: broker_index, to: other });

@@ -31,6 +31,7 @@ pub(crate) mod queue;
 mod recording;
 mod repair_restarts;
 mod robustness_tests;
+mod scaling;
 mod step_checks;
 mod transaction_check;
 mod transaction_faults;
@@ -70,6 +71,7 @@ use crate::workload::program::Program;
 use crate::workload::sequence_gaps::SequenceGaps;
 use crate::workload::shared_state::SharedState;
 pub use loops::StepWatch;
+use scaling::ScalingRun;
 
 /// Settings of a run that are not part of its scenario or plan.
 #[derive(Default)]
@@ -121,6 +123,7 @@ enum SimEvent {
     CorrectVoters { broker_index: u32 },
     Transaction(transaction_faults::TransactionFault),
     Lab(lab::LabEvent),
+    PollScaling,
 }
 
 /// A client process.
@@ -244,6 +247,7 @@ pub struct World {
     transaction_check: transaction_check::TransactionCheck,
     transaction_faults: transaction_faults::TransactionFaults,
     lab: Option<Box<lab::LabRun>>,
+    scaling: Option<Box<ScalingRun>>,
     /// The highest feature level that any broker has reported as active.
     level: FeatureLevel,
     /// UpdateFeatures requests that have not been rejected and so may be in the metadata log, by broker index and
@@ -274,8 +278,8 @@ impl World {
             now: 0,
             steps: 0,
             queue: crate::world::queue::Queue::new(),
-            net: Net::new(seed, scenario.brokers, scenario.weather),
-            hosts: (0..scenario.brokers)
+            net: Net::new(seed, scenario.nodes(), scenario.weather),
+            hosts: (0..scenario.nodes())
                 .map(|broker_index| Host::new(broker_index, &scenario, options.mutants))
                 .collect(),
             clients: Vec::new(),
@@ -326,6 +330,7 @@ impl World {
             transaction_check: transaction_check::TransactionCheck::default(),
             transaction_faults: transaction_faults::TransactionFaults::new(&scenario),
             lab: None,
+            scaling: ScalingRun::new(&scenario),
             level: FeatureLevel::FIRST,
             level_requests: BTreeSet::new(),
             mutants: options.mutants,
@@ -344,9 +349,11 @@ impl World {
         let last = self.nemesis.below(u64::from(self.scenario.brokers)) as u32;
         let recreated = self.scenario.topics.iter().filter(|topic| topic.deletions > 0);
         self.record.set_recreated_topics(recreated.map(|topic| topic.name.clone()).collect());
-        for broker_index in 0..self.scenario.brokers {
+        for broker_index in 0..self.scenario.nodes() {
             let late = if broker_index == last { self.scenario.late } else { 0 };
-            let first = self.nemesis.below(self.scenario.spread);
+            let joins_after =
+                self.scaling.as_mut().map_or(0, |run| run.start_delay(&self.hosts[broker_index as usize]));
+            let first = self.nemesis.below(self.scenario.spread) + joins_after;
             let early = late > 0 && self.set_wrong_voters(broker_index, first + late);
             self.queue.push(if early { first } else { first + late }, SimEvent::Boot { broker_index, incarnation: 0 });
         }
@@ -363,6 +370,9 @@ impl World {
         }
         self.queue.push(self.scenario.chaos, SimEvent::Heal);
         self.queue.push(self.bootstrap_deadline(), SimEvent::CheckBootstrap);
+        if self.scaling.is_some() {
+            self.queue.push(0, SimEvent::PollScaling);
+        }
     }
 
     fn add_client(&mut self, program: Box<dyn Program>, within: u64) {
@@ -468,6 +478,7 @@ impl World {
             SimEvent::CorrectVoters { broker_index } => self.correct_voters(broker_index),
             SimEvent::Transaction(fault) => self.inject_transaction_fault(fault),
             SimEvent::Lab(event) => self.on_lab_event(event),
+            SimEvent::PollScaling => ScalingRun::poll(self),
         }
     }
 

@@ -19,7 +19,13 @@ impl World {
     pub(super) fn can_run_model_check(&self) -> bool {
         let named = self.scenario.topics.iter().any(|topic| topic.name.starts_with(PREFIX));
         let glitches = self.glitch_start.is_some_and(|from| self.now < from + SECOND);
-        !named && !glitches && self.shared.model_check.client.is_none() && self.hosts.iter().all(|host| !host.lost)
+        // The model expects every node to be a broker without a rack.
+        let is_plain = self.scenario.variations.scaling.is_none_or(|spec| spec.controllers == 0 && spec.racks == 0);
+        is_plain
+            && !named
+            && !glitches
+            && self.shared.model_check.client.is_none()
+            && self.hosts.iter().all(|host| !host.lost)
     }
 
     /// Refreshes the model check's view of the cluster if `client` is the one that runs it.

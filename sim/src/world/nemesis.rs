@@ -188,7 +188,7 @@ impl World {
 
     fn rolling_restart(&mut self, fault: &Fault, down: u64, gap: u64) {
         self.record_fault(fault, None);
-        for broker_index in 0..self.scenario.brokers {
+        for broker_index in 0..self.scenario.nodes() {
             let after = u64::from(broker_index).saturating_mul(down.saturating_add(gap));
             let at = self.now.saturating_add(after);
             self.queue.push(at, SimEvent::Stop { broker_index, down });
@@ -270,7 +270,7 @@ impl World {
     }
 
     fn all_brokers(&self) -> EndpointSet {
-        (1 << self.scenario.brokers) - 1
+        (1 << self.scenario.nodes()) - 1
     }
 
     fn all_clients(&self) -> EndpointSet {
@@ -279,7 +279,7 @@ impl World {
 
     /// Returns the index of the broker that `target` refers to now.
     pub(super) fn resolve(&self, target: Target) -> u32 {
-        let brokers = self.scenario.brokers;
+        let brokers = self.scenario.nodes();
         match target {
             Target::Node(node) => node.saturating_sub(1) % brokers,
             Target::Leader(nth) => {
@@ -303,7 +303,7 @@ impl World {
     fn blackout(&mut self, fault: &Fault, down: u64, spread: u64) {
         self.record_fault(fault, None);
         self.tally.blackouts += 1;
-        for broker_index in 0..self.scenario.brokers {
+        for broker_index in 0..self.scenario.nodes() {
             // This includes machines whose process is already dead: they lose their page cache too.
             let incarnation = self.end_process(broker_index, true);
             let back = self.now.saturating_add(down).saturating_add(self.nemesis.below(spread.saturating_add(1)));
@@ -537,7 +537,7 @@ impl World {
     pub(super) fn end_all_faults(&mut self) {
         self.add_to_timeline(None, "all faults end".to_owned());
         self.net.heal();
-        for broker_index in 0..self.scenario.brokers {
+        for broker_index in 0..self.scenario.nodes() {
             let now = self.now;
             let host = &mut self.hosts[broker_index as usize];
             host.stalled_until = 0;

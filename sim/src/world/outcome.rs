@@ -188,7 +188,7 @@ impl World {
     /// Selects the timeline entries that explain the first finding, and then replaces Raft group ids with names.
     pub(super) fn build_outcome(&mut self, verdict: Verdict, violations: Vec<DetailedViolation>) -> Outcome {
         // A broker that panicked may have created partitions in the step whose events were lost.
-        (0..self.scenario.brokers).for_each(|broker_index| self.learn_partition_names(broker_index));
+        (0..self.scenario.nodes()).for_each(|broker_index| self.learn_partition_names(broker_index));
         let violations: Vec<_> = violations.into_iter().map(|it| self.attribute(it)).collect();
         self.details = violations.iter().map(|it| it.details.clone()).collect();
         let about = violations.first().map(|first| self.subjects_of(first)).unwrap_or_default();

@@ -27,7 +27,7 @@ const BAD_CHUNK_ODDS: u64 = 40;
 impl World {
     pub(super) fn send_envelope(&mut self, broker_index: u32, at: u64, to: NodeId, mut envelope: Envelope) {
         let from = NodeId(broker_index + 1);
-        let another = (1..=self.scenario.brokers).contains(&to.0) && to != from;
+        let another = (1..=self.scenario.nodes()).contains(&to.0) && to != from;
         assert!(another, "broker {from} sent an envelope to broker {to}, which is not one of its peers");
         match is_routine(&envelope) {
             true => trace::routine(&mut self.digest, &envelope),
@@ -41,6 +41,15 @@ impl World {
             self.oracles.notify(self.now, from, |oracle, cx| oracle.on_raft_message(cx, message));
         }
         let target = to.0 - 1;
+        let host = &self.hosts[broker_index as usize];
+        for message in &envelope.copies {
+            self.oracles.notify(self.now, from, |oracle, cx| oracle.on_snapshot_message(cx, host, to, message));
+        }
+        if let Some(run) = &mut self.scaling
+            && !run.intercept(self.now, host, &self.hosts[target as usize], &mut envelope)
+        {
+            return self.trace_line(Some(broker_index), || format!("  no address of {to:?}: {envelope:?}"));
+        }
         self.lab.iter_mut().for_each(|lab| lab.counters.on_envelope(&envelope));
         self.if_recording(|scope| scope.envelope_sent(&envelope));
         self.intercept_envelope(broker_index, target, &mut envelope);

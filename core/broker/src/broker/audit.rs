@@ -117,6 +117,16 @@ impl<'a> Inspection<'a> {
         self.broker.replicas.image()
     }
 
+    /// Returns the Raft groups of which the broker holds a replica, whether or not it is running.
+    pub fn stored_replicas(self) -> impl Iterator<Item = RaftGroupId> {
+        self.broker.replicas.logs().map(|(group, _)| group)
+    }
+
+    /// Returns the bytes per second that the broker may send for moves, if there is a limit.
+    pub fn leader_throttle(self) -> Option<u64> {
+        self.image()?.dynamic_number(Some(self.broker.config.node), crate::controller::configs::dynamic::LEADER_RATE)
+    }
+
     /// Returns the origin that the broker's next controller command will have.
     pub fn next_origin(self) -> Origin {
         let last = self.broker.numbers.origin;

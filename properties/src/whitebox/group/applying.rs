@@ -170,6 +170,10 @@ impl Group {
         if self.committers.values().next_back() != Some(&newest) {
             self.committers.insert(index, newest);
         }
+        // The survivor of a forced recovery applies its whole log.
+        if self.forced.is_applying(applied.at.node) {
+            return;
+        }
         let holds = |id| self.replicas.get(&id).is_some_and(|replica| replica.holds(index, term));
         let mut configs = self.configs.range(..index).rev().map(|(_, config)| config);
         let Some(config) = configs.next() else {

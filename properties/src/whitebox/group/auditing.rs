@@ -66,7 +66,7 @@ impl Group {
     /// Returns the expected start offset of each leader epoch, omitting earlier epochs without records. Returns `None`
     /// if entries are unknown or records were deleted.
     fn epochs_to(&self, audit: &GroupAudit) -> Option<Vec<(i32, Offset)>> {
-        let applied = self.applied.get(..position(audit.applied.next()))?;
+        let applied = self.applied.get(..position(self.forced.renumber(audit.applied).next()))?;
         if applied.last().is_some_and(|last| last.log_start > Offset(0)) {
             return None;
         }

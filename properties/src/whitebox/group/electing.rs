@@ -139,7 +139,7 @@ impl Group {
             }
             (None, None) => {
                 let before = self.configs.range(..index).next_back();
-                let after = self.configs.range(index..).next();
+                let after = self.configs.range(index..).next().filter(|(next, _)| !self.forced.is_checkpoint(**next));
                 for (other, neighbour) in before.into_iter().chain(after) {
                     if !config.overlaps(neighbour) {
                         let message =

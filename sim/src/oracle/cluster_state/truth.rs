@@ -143,7 +143,8 @@ impl<'a> Truth<'a> {
         }
         let is_listed = |node: NodeId| metadata.brokers.iter().any(|listed| listed.node_id == node.0.cast_signed());
         let listed = self.down.iter().filter(|node| is_listed(**node)).map(|node| (*node, Mistake::Listed));
-        let omitted = self.running.values().filter(|status| status.ready && !is_listed(status.node));
+        let is_broker = |node: NodeId| self.hosts[node.0 as usize - 1].options.membership.role.is_broker();
+        let omitted = self.running.values().filter(|it| it.ready && is_broker(it.node) && !is_listed(it.node));
         listed.chain(omitted.map(|status| (status.node, Mistake::Omitted))).collect()
     }
 

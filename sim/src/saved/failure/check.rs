@@ -60,6 +60,7 @@ pub(super) fn check(scenario: &Scenario, plan: &Plan) -> Result<(), Invalid> {
     }
     check_registry(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     check_proxy(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
+    check_scaling(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     check_aimed_faults(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     for (nth, topic) in scenario.topics.iter().enumerate() {
         let location = Location::Item("topics", nth);
@@ -178,6 +179,21 @@ fn check_variations(variations: &Variations) -> Result<(), String> {
         within("burst_padding (bytes)", spec.burst_padding, 0..=64 * KIB)?;
     }
     all.into_iter().try_for_each(|(label, value, range)| within(label, value, range))
+}
+
+fn check_scaling(scenario: &Scenario) -> Result<(), String> {
+    let Some(spec) = scenario.variations.scaling else { return Ok(()) };
+    if scenario.brokers < 3 {
+        return Err("scaling needs at least 3 brokers".to_owned());
+    }
+    if (scenario.older || scenario.wrong_list) && (spec.controllers > 0 || spec.joins_within > 0) {
+        return Err("controllers and joins_within cannot be combined with older or wrong_list; remove one".to_owned());
+    }
+    within("controllers", spec.controllers.into(), 0..=5)?;
+    within("racks", spec.racks.into(), 0..=BROKERS_MAX.into())?;
+    within("throttle (bytes per second)", spec.throttle, 0..=KIB * KIB * KIB)?;
+    within("joins_within (microseconds)", spec.joins_within, 0..=DURATION_MAX)?;
+    within("voter_timeout (microseconds)", spec.voter_timeout, 0..=DURATION_MAX)
 }
 
 fn check_aimed_faults(scenario: &Scenario) -> Result<(), String> {

@@ -38,6 +38,15 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.mirror = None,
     |it| it.variations.proxy = None,
     |it| it.variations.registry = None,
+    |it| it.variations.scaling = None,
+    |it| scaling(it, |spec| spec.moves = 0),
+    |it| scaling(it, |spec| (spec.members, spec.voter_timeout) = (0, 0)),
+    |it| scaling(it, |spec| spec.throttle = 0),
+    |it| scaling(it, |spec| spec.balancer = false),
+    |it| scaling(it, |spec| spec.racks = 0),
+    |it| scaling(it, |spec| (spec.controllers, spec.joins_within) = (0, 0)),
+    |it| scaling(it, |spec| spec.losses = 0),
+    |it| scaling(it, |spec| (spec.address_changes, spec.metadata_delays) = (0, 0)),
     |it| it.variations.logins = None,
     |it| (it.variations.security, it.variations.logins) = (false, None),
     |it| it.variations.offset_resets = false,
@@ -52,13 +61,14 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.disk_faults.iter_mut().for_each(|spec| spec.damaged_reads = 0),
     |it| cluster(it, |spec| spec.lasting_fault = None),
     |it| {
-        let Variations { disk_faults, lasting_fault, .. } = it.variations;
+        let Variations { disk_faults, lasting_fault, scaling, .. } = it.variations;
         let Variations { transactions, connect_cluster, security, bulk_files, volume, focus, .. } = it.variations;
         let Variations { mirror, registry, proxy, logins, shared_topics, offset_resets, .. } = it.variations;
         let pairs =
             Variations { mirror, registry, proxy, logins, shared_topics, offset_resets, ..Variations::default() };
         it.variations = Variations { transactions, connect_cluster, security, bulk_files, volume, focus, ..pairs };
         (it.variations.disk_faults, it.variations.lasting_fault) = (disk_faults, lasting_fault);
+        it.variations.scaling = scaling;
     },
     |it| (it.variations.table_alterations, it.variations.alters_retention_bytes) = (0, false),
     |it| (it.variations.empty_keys, it.variations.timestamp_spread_ms) = (0, 0),
@@ -120,6 +130,10 @@ fn topics(scenario: &mut Scenario, change: fn(&mut TopicSpec)) {
 
 fn transactions(scenario: &mut Scenario, change: fn(&mut TransactionSpec)) {
     scenario.variations.transactions.iter_mut().for_each(change);
+}
+
+fn scaling(scenario: &mut Scenario, change: fn(&mut crate::scenario::ScalingSpec)) {
+    scenario.variations.scaling.iter_mut().for_each(change);
 }
 
 fn cluster(scenario: &mut Scenario, change: fn(&mut ConnectClusterSpec)) {

@@ -44,15 +44,20 @@ pub(crate) struct Topic {
     pub(crate) config: TopicConfig,
 }
 
+/// Returns a node's settings, with the files of a simulated disk.
+pub(crate) fn node_settings() -> Settings {
+    Settings {
+        journal_file_bytes: JOURNAL_FILE_BYTES,
+        journal_file_bytes_first: JOURNAL_FILE_BYTES / 4,
+        journal_rest_bytes: 2 * JOURNAL_FILE_BYTES,
+        sector_bytes: Settings::simulation().sector_bytes,
+        ..Settings::node()
+    }
+}
+
 impl Cluster {
     pub(super) fn read(section: &mut Section<'_>) -> Result<Self, LabError> {
-        let mut settings = Settings {
-            journal_file_bytes: JOURNAL_FILE_BYTES,
-            journal_file_bytes_first: JOURNAL_FILE_BYTES / 4,
-            journal_rest_bytes: 2 * JOURNAL_FILE_BYTES,
-            sector_bytes: Settings::simulation().sector_bytes,
-            ..Settings::node()
-        };
+        let mut settings = node_settings();
         let brokers = section.or("brokers", 3, |text| values::integer(text, 1, BROKERS_MAX.into()))?;
         let ticks = u64::from(settings.election_ticks_min);
         let default = values::show_duration(settings.tick.0 * ticks);
@@ -172,4 +177,14 @@ pub(super) fn find_topic(name: &str, topics: &[Topic]) -> Result<usize, Invalid>
         let names: Vec<&str> = topics.iter().map(|topic| topic.name.as_str()).collect();
         Invalid(format!("unknown topic; {}", suggestion(name, &names)))
     })
+}
+
+/// Parses a name such as `orders-0`. `prefix` precedes it in the example of an error message.
+pub(super) fn parse_partition(name: &str, prefix: &str, topics: &[Topic]) -> Result<(String, i32), Invalid> {
+    let expected = || Invalid(format!("expected a topic and a partition, such as `{prefix}orders-0`"));
+    let (topic, index) = name.rsplit_once('-').ok_or_else(expected)?;
+    let topic = &topics[find_topic(topic, topics)?];
+    let index = values::integer(index, 0, i64::from(topic.partitions) - 1)
+        .map_err(|_| Invalid(format!("the partitions of {} are 0 to {}", topic.name, topic.partitions - 1)))?;
+    Ok((topic.name.clone(), index))
 }

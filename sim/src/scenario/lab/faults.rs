@@ -5,14 +5,16 @@
 
 use tidelog_core::kafka::{ApiKey, ErrorCode, SUPPORTED};
 
-use super::cluster::{Topic, find_topic};
-use super::document::Value;
+use super::cluster::{Topic, parse_partition};
+use super::document::{Item, Value};
 use super::error::{Invalid, LabError, suggestion};
+use super::scaling::{self, Change};
 use super::section::Section;
 use super::values::{self, HOUR, INT_MAX};
 use crate::random::distribution::Latency;
 use crate::scenario::SECOND;
 use crate::scenario::plan::IsolationDirection;
+use crate::scenario::shape::BROKERS_MAX;
 
 /// The most faults in a file.
 const FAULTS_MAX: usize = 1_000;
@@ -46,6 +48,8 @@ pub(crate) struct LabFault {
     pub(crate) line: usize,
     pub(crate) trigger: Trigger,
     pub(crate) action: Action,
+    /// What the operator does, for [`Action::Change`].
+    pub(crate) change: Option<Change>,
     pub(crate) target: Option<LabTarget>,
     /// The value of `for`. 0 for a fault that is over at once.
     pub(crate) lasts: u64,
@@ -93,6 +97,8 @@ pub(crate) enum Action {
     FullDisk,
     DiskError,
     Wipe,
+    /// A join, a decommission or a move.
+    Change,
     ClockJump {
         millis: i64,
     },
@@ -164,6 +170,12 @@ const KINDS: &[(&str, Targets, Option<&str>, ReadAction)] = &[
     ("full_disk", Targets::Broker, Some("1s"), |_, _, _| Ok(Action::FullDisk)),
     ("disk_error", Targets::Broker, Some("1s"), |_, _, _| Ok(Action::DiskError)),
     ("wipe", Targets::Broker, Some("1s"), |_, _, _| Ok(Action::Wipe)),
+    ("join", Targets::Nothing, None, |section, _, trigger| match trigger {
+        Trigger::Every(_) => Err(section.error("every", "cannot repeat a join; write one fault for each new broker")),
+        Trigger::At(..) | Trigger::On { .. } => Ok(Action::Change),
+    }),
+    ("decommission", Targets::Broker, None, |_, _, _| Ok(Action::Change)),
+    ("move", Targets::Nothing, None, |_, _, _| Ok(Action::Change)),
     ("clock_jump", Targets::Broker, None, |section, _, _| {
         Ok(Action::ClockJump { millis: section.required("by", signed_millis)? })
     }),
@@ -184,11 +196,21 @@ pub(super) fn read_all(root: &mut Section<'_>, context: Context<'_>) -> Result<V
         Some(Value::List(_)) => return Err(root.error("fault", format_args!("may occur at most {FAULTS_MAX} times"))),
         Some(_) => return Err(root.error("fault", "is a list; write [[fault]], and number its items from 1")),
     };
-    let read = |(number, item)| root.within(&format!("fault.{number}"), Some(item), |it| read_fault(it, context));
+    let is_join = |item: &Item| item.entries().iter().any(|(key, it)| key == "kind" && it.scalar() == Some("join"));
+    let mut joined = context.brokers;
+    let context = Context { brokers: joined + items.iter().filter(|item| is_join(item)).count() as u32, ..context };
+    if context.brokers > BROKERS_MAX {
+        return Err(root.error("fault", format_args!("has too many joins: the limit is {BROKERS_MAX} brokers in all")));
+    }
+    let read = |(number, item)| {
+        let fault = root.within(&format!("fault.{number}"), Some(item), |it| read_fault(it, context, joined));
+        joined += u32::from(is_join(item));
+        fault
+    };
     (1_usize..).zip(items).map(read).collect()
 }
 
-fn read_fault(section: &mut Section<'_>, context: Context<'_>) -> Result<LabFault, LabError> {
+fn read_fault(section: &mut Section<'_>, context: Context<'_>, joined: u32) -> Result<LabFault, LabError> {
     let kinds: Vec<_> = KINDS.iter().map(|kind| (kind.0, kind)).collect();
     let &(kind, targets, lasts, read_action) = section.required("kind", |text| values::choice(text, &kinds))?;
     let trigger = read_trigger(section, context.duration)?;
@@ -210,6 +232,7 @@ fn read_fault(section: &mut Section<'_>, context: Context<'_>) -> Result<LabFaul
         label: label.unwrap_or_else(|| kind.to_owned()),
         line: section.line_of(""),
         action: read_action(section, context, &trigger)?,
+        change: scaling::read(kind, section, context.topics, context.brokers, joined)?,
         trigger,
         target,
         lasts: lasts.unwrap_or(0),
@@ -240,14 +263,7 @@ fn read_on(on: &mut Section<'_>) -> Result<Trigger, LabError> {
 
 fn parse_target(text: &str, context: Context<'_>) -> Result<LabTarget, Invalid> {
     let (kind, name) = text.split_once(':').map_or((text, ""), |(kind, name)| (kind, name.trim()));
-    let partition = || {
-        let expected = || Invalid(format!("expected a topic and a partition, such as `{kind}:orders-0`"));
-        let (topic, index) = name.rsplit_once('-').ok_or_else(expected)?;
-        let topic = &context.topics[find_topic(topic, context.topics)?];
-        let index = values::integer(index, 0, i64::from(topic.partitions) - 1)
-            .map_err(|_| Invalid(format!("the partitions of {} are 0 to {}", topic.name, topic.partitions - 1)))?;
-        Ok((topic.name.clone(), index))
-    };
+    let partition = || parse_partition(name, &format!("{kind}:"), context.topics);
     match (kind, name.is_empty()) {
         ("broker", false) => values::integer(name, 1, context.brokers.into())
             .map(LabTarget::Broker)

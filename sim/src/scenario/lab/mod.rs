@@ -10,6 +10,7 @@ pub(crate) mod error;
 pub(crate) mod faults;
 pub(crate) mod measures;
 pub(crate) mod processes;
+pub(crate) mod scaling;
 pub(crate) mod section;
 pub(crate) mod values;
 
@@ -20,10 +21,11 @@ use error::{LabError, quoted, suggestion};
 use faults::{Action, Context, LabFault, LabTarget, Trigger};
 use measures::Expectation;
 use processes::ProcessSpec;
+use scaling::Change;
 use section::{EffectiveSettings, Section};
 use values::HOUR;
 
-use super::{SECOND, Scenario, TopicSpec, no_timestamp_limit};
+use super::{SECOND, ScalingSpec, Scenario, TopicSpec, no_timestamp_limit};
 
 /// The keys of a file. `seeds` and `sweep` belong to the experiment, which removes them.
 const KEYS: &[&str] = &[
@@ -164,12 +166,30 @@ impl LabSpec {
         Ok(())
     }
 
+    fn changes(&self) -> impl Iterator<Item = &Change> {
+        self.faults.iter().flat_map(|fault| &fault.change)
+    }
+
+    /// Returns the number of brokers, including those that join.
+    pub(crate) fn brokers(&self) -> u32 {
+        self.cluster.brokers + self.changes().filter(|change| matches!(change, Change::Join { .. })).count() as u32
+    }
+
+    /// Returns the lowest replication factor that any partition of the topic has during the run.
+    fn fewest_replicas(&self, topic: &Topic) -> u32 {
+        let moved = self.changes().filter_map(|change| match change {
+            Change::Move { topic: name, to, .. } if *name == topic.name => Some(to.len() as u32),
+            _ => None,
+        });
+        moved.fold(topic.replication, u32::min)
+    }
+
     /// Refuses more wipes than the smallest Raft group survives. Whether a disk is refilled between two wipes depends
     /// on the seed, so all of them count.
     fn check_wipes(&self) -> Result<(), LabError> {
         let Cluster { settings, options, .. } = &self.cluster;
         let internal = [settings.groups.offsets_replicas, options.transactions.log_replicas].map(u32::from);
-        let replicas = self.topics.iter().map(|topic| topic.replication).chain(internal).min().unwrap_or(1);
+        let replicas = self.topics.iter().map(|topic| self.fewest_replicas(topic)).chain(internal).min().unwrap_or(1);
         let survived = (replicas as usize - 1) / 2;
         let mut wipes = self.faults.iter().filter(|fault| matches!(fault.action, Action::Wipe)).enumerate();
         match wipes.find(|(earlier, fault)| *earlier >= survived || matches!(fault.trigger, Trigger::Every(_))) {
@@ -192,7 +212,7 @@ impl LabSpec {
             partitions: topic.partitions.cast_unsigned(),
             replication: topic.replication,
             deletions: 0,
-            min_insync: topic.config.min_insync_replicas.cast_unsigned().min(topic.replication),
+            min_insync: topic.config.min_insync_replicas.cast_unsigned().min(self.fewest_replicas(topic)),
             late: 0,
             ahead_max_ms: no_timestamp_limit(),
             behind_max_ms: no_timestamp_limit(),
@@ -200,7 +220,8 @@ impl LabSpec {
             kept_bytes: 0,
         };
         let mut scenario = Scenario::baseline(seed);
-        scenario.brokers = self.cluster.brokers;
+        scenario.brokers = self.brokers();
+        scenario.variations.scaling = self.changes().next().map(|_| ScalingSpec::default());
         scenario.voters = self.cluster.brokers;
         scenario.chaos = self.duration;
         scenario.settle = self.settle;

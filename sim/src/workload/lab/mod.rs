@@ -29,7 +29,7 @@ pub(crate) struct NamedProgram {
 
 /// Adds the bootstrap servers and a seed to a client's config.
 pub(crate) fn connected(config: Config, spec: &LabSpec, rng: &mut Rng) -> Config {
-    let bootstrap = (1..=spec.cluster.brokers).map(|node| (format!("broker-{node}"), 9092)).collect();
+    let bootstrap = (1..=spec.brokers()).map(|node| (format!("broker-{node}"), 9092)).collect();
     Config { bootstrap, seed: rng.next_u64(), ..config }
 }
 

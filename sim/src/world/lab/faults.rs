@@ -90,6 +90,11 @@ impl World {
         let lasts = fault.lasts.min(self.scenario.chaos.saturating_sub(self.now));
         match (fault.action, victim) {
             (Action::Intercept { .. }, _) => return self.start_interception(position, victim),
+            (Action::Change, _) => {
+                let target = if let Some(Victim::Broker(index)) = victim { Some(index) } else { None };
+                self.add_to_timeline(target, format!("the operator starts `{}`", fault.label));
+                fault.change.iter().for_each(|change| super::scaling::start(self, position, change, target));
+            }
             (Action::Kill, Some(Victim::Client(client))) => {
                 if !self.defers_kill(client, lasts, cause.is_none()) {
                     self.kill_lab_client(client, lasts);

@@ -11,6 +11,7 @@ mod interception;
 pub(crate) mod measurements;
 pub(crate) mod outside;
 mod rejections;
+mod scaling;
 mod targets;
 pub(crate) mod verdict;
 
@@ -116,6 +117,8 @@ impl World {
             host.config.settings = cluster.settings.clone();
             host.options = cluster.options.clone();
             host.sync_latency = cluster.disk_sync;
+            // The other brokers start when they join.
+            host.lost = host.index >= cluster.brokers;
             let at = world.nemesis.below(world.scenario.spread);
             world.queue.push(at, SimEvent::Boot { broker_index: host.index, incarnation: 0 });
         }
@@ -206,7 +209,9 @@ impl World {
             Stage::FormingCluster => self.stuck_brokers().or_else(|| self.unregistered_brokers()),
             Stage::CreatingTopics | Stage::JoiningClients => self.unready_client().or_else(|| self.stuck_brokers()),
             Stage::Running | Stage::Finished => None,
-            Stage::Settling => self.stuck_brokers().or_else(|| self.busy_client()).or_else(|| self.lagging_consumer()),
+            Stage::Settling => (self.stuck_brokers().or_else(|| scaling::unfinished(self)))
+                .or_else(|| self.busy_client())
+                .or_else(|| self.lagging_consumer()),
             Stage::Reading => self.busy_reader().or_else(|| self.busy_observer()),
         };
         match waiting {
@@ -263,6 +268,10 @@ impl World {
             let config = workload::lab::own_config("lab-operator", spec, self.scenario.seed);
             self.add_client(workload::operator(config, Rng::stream(self.scenario.seed, &[streams::LAB, 2])), 1);
         }
+        if self.scaling.is_some() {
+            let config = workload::lab::own_config("lab-scaler", &self.lab().spec, self.scenario.seed);
+            self.add_client(Box::new(workload::scaling::LabOperator::new(config)), 1);
+        }
         self.scenario.chaos = end;
         self.shared.lab.window = Some((self.now, end));
         self.lab_mut().counters.is_counting = true;
@@ -283,13 +292,15 @@ impl World {
         self.end_all_faults();
         self.update_disk_latencies();
         self.restore_clients();
+        scaling::end(self);
     }
 
     /// Topics are spread only over the brokers that have registered.
     fn unregistered_brokers(&self) -> Option<Details> {
-        let images = self.hosts.iter().map(|host| host.process.as_ref()?.broker.inspect().image());
+        let founders = &self.hosts[..self.lab().spec.cluster.brokers as usize];
+        let images = founders.iter().map(|host| host.process.as_ref()?.broker.inspect().image());
         let known = images.map(|image| image.map_or(0, |image| image.brokers().len())).min()?;
-        (known < self.hosts.len())
+        (known < founders.len())
             .then(|| Details::new("every broker registers", format!("only {known} brokers have registered")))
     }
 }

@@ -99,12 +99,14 @@ impl World {
         let start = self.shared.lab.window.map_or(0, |(start, _)| start);
         let mut unfired = Vec::new();
         for (position, (fault, progress)) in lab.spec.faults.iter().zip(&lab.faults.progress).enumerate() {
-            if progress.has_fired || self.skipped_faults.contains(&position) {
+            let refusal = self.shared.scaling.refusals.get(&position);
+            if (progress.has_fired && refusal.is_none()) || self.skipped_faults.contains(&position) {
                 continue;
             }
-            let reason = match progress.missed {
-                Some((at, reason)) => format!("{reason} {}", show_duration(at - start)),
-                None => why_unfired(fault, progress.requests),
+            let reason = match (refusal, progress.missed) {
+                (Some(message), _) => format!("the cluster refused it: {}", message.trim_end_matches('.')),
+                (None, Some((at, reason))) => format!("{reason} {}", show_duration(at - start)),
+                (None, None) => why_unfired(fault, progress.requests),
             };
             let line = if fault.line > 0 { format!(" in line {}", fault.line) } else { String::new() };
             let label = tidelog_text::escape(&fault.label);

@@ -107,7 +107,8 @@ impl World {
     /// Checks that every initial voter has joined the cluster, unless a fault was injected.
     pub(super) fn check_bootstrapped(&mut self) {
         let disturbed = !self.tally.faults.is_empty();
-        let voters = self.hosts.iter().take(self.scenario.voters.max(1) as usize);
+        let founders = self.scenario.founders();
+        let voters = self.hosts.iter().filter(|host| founders.is_empty() || founders.contains(&host.config.node));
         let outside = voters.filter(|host| !host.member).map(|host| host.index).next();
         if let Some(broker_index) = outside.filter(|_| !disturbed) {
             let limit = self.election_timeouts(BOOTSTRAP_ELECTIONS);

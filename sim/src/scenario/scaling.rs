@@ -1,0 +1,138 @@
+//! The runs in which replicas move, and nodes join and leave the cluster.
+
+use serde::{Deserialize, Serialize};
+use tidelog_core::id::NodeId;
+use tidelog_core::rng::Rng;
+
+use super::features::Feature;
+use super::shape::Shape;
+use super::{SECOND, Scenario};
+use crate::random::streams;
+
+/// The share of long runs that move replicas, and the share that change the members.
+const LONG_RUNS_PER_MILLE: u64 = 200;
+/// From this number on, the separate controllers found the cluster. Fewer join one that the brokers have founded.
+const FOUNDING_CONTROLLERS: u32 = 3;
+
+/// What the operator does with replicas and nodes, and the faults that concern them. Intervals are mean times in
+/// microseconds, and 0 disables them.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct ScalingSpec {
+    /// The interval of moves, cancellations, changes of the replication factor, and elections.
+    pub moves: u64,
+    /// The interval of decommissions and changes of the voters. A removed node usually joins again with an empty disk.
+    pub members: u64,
+    /// Whether partitions and the controller may be reduced to fewer than three replicas. No disk may be lost then.
+    pub few_replicas: bool,
+    /// The replication throttle that the operator turns on and off, in bytes per second. 0 means none.
+    pub throttle: u64,
+    /// Whether the operator turns the balancer on.
+    pub balancer: bool,
+    /// Whether the operator forces the recovery of partitions with two replicas, of which one is down or lost.
+    pub recoveries: bool,
+    /// The number of racks. If there are any, a consumer fetches from followers.
+    pub racks: u32,
+    /// The number of separate controllers, whose ids follow those of the brokers. Three or more found the cluster.
+    pub controllers: u32,
+    /// The brokers that are not founders start with `--join`, within this many microseconds.
+    pub joins_within: u64,
+    /// How long a voter is down before the controller replaces it, in microseconds. 0 keeps the default.
+    pub voter_timeout: u64,
+    /// The interval at which a disk is replaced, or a broker is lost for good, once the previous loss is repaired.
+    pub losses: u64,
+    /// The interval at which a node restarts with another peer address.
+    pub address_changes: u64,
+    /// The interval at which one node receives no metadata for a while.
+    pub metadata_delays: u64,
+}
+
+impl Scenario {
+    /// Returns the number of brokers and separate controllers.
+    pub fn nodes(&self) -> u32 {
+        self.brokers + self.variations.scaling.map_or(0, |spec| spec.controllers)
+    }
+
+    /// Whether the separate controllers found the cluster, and the brokers never vote.
+    pub(crate) fn has_founding_controllers(&self) -> bool {
+        self.nodes() >= self.brokers + FOUNDING_CONTROLLERS
+    }
+
+    /// Returns the configured voters.
+    pub(crate) fn founders(&self) -> Vec<NodeId> {
+        let ids = if self.has_founding_controllers() { self.brokers + 1..=self.nodes() } else { 1..=self.voters };
+        ids.map(NodeId).collect()
+    }
+
+    /// Adds moves and changes of the members to some runs. Everything else must have been drawn before.
+    pub(super) fn draw_scaling(&mut self, shape: &Shape) {
+        let mut rng = Rng::stream(self.seed, &[streams::SCALING]);
+        let moves = shape.has(Feature::Moves, rng.per_mille(LONG_RUNS_PER_MILLE));
+        let members = shape.has(Feature::Membership, rng.per_mille(LONG_RUNS_PER_MILLE));
+        if self.brokers < 3 || !(moves || members) {
+            return;
+        }
+        // A partition with three replicas needs another broker to move to.
+        self.brokers = shape.brokers.unwrap_or(self.brokers.max(4));
+        if self.older {
+            // An older version cannot join a cluster that it did not found.
+            self.voters = self.brokers;
+        }
+        let damages_reads = self.variations.disk_faults.is_some_and(|spec| spec.damaged_reads > 0);
+        let is_lossless = self.rates.wipe == 0 && self.rates.rot == 0 && !damages_reads;
+        let pace = self.paced(3 * SECOND);
+        let mut some = |per_mille: u64, low: u64, high: u64| match rng.per_mille(per_mille) {
+            true => rng.between(low, high),
+            false => 0,
+        };
+        let mut spec = ScalingSpec {
+            moves: some(if moves { 1_000 } else { 300 }, pace / 4, pace),
+            members: some(if members { 1_000 } else { 0 }, pace, 3 * pace),
+            few_replicas: is_lossless && some(500, 1, 1) > 0,
+            throttle: some(400, 4_000, 60_000),
+            balancer: some(500, 1, 1) > 0,
+            racks: some(500, 2, 3) as u32,
+            voter_timeout: some(500, 2 * SECOND, 4 * SECOND),
+            losses: some(600, 2 * pace, 6 * pace),
+            address_changes: some(if members { 500 } else { 0 }, 2 * pace, 6 * pace),
+            metadata_delays: some(600, 2 * pace, 6 * pace),
+            ..ScalingSpec::default()
+        };
+        if members && !self.older {
+            self.draw_topology(&mut spec, &mut rng);
+        } else if is_lossless && !members && !self.older && rng.per_mille(250) {
+            self.draw_recoveries(&mut spec);
+        }
+        if spec.few_replicas || self.voters < 3 || !(spec.recoveries || self.survives_a_lost_disk()) {
+            spec.losses = 0;
+        }
+        self.variations.scaling = Some(spec);
+    }
+
+    /// Chooses the nodes that found the cluster, and those that join it.
+    fn draw_topology(&mut self, spec: &mut ScalingSpec, rng: &mut Rng) {
+        self.wrong_list = false;
+        self.voters = self.voters.min(3);
+        spec.joins_within = self.chaos / 3;
+        match rng.below(8) {
+            0 => spec.controllers = 1,
+            1 => (spec.controllers, spec.joins_within) = (FOUNDING_CONTROLLERS, 0),
+            2 | 3 if spec.few_replicas => self.voters = 1,
+            _ => {}
+        }
+        if self.voters == 1 {
+            // Most topics cannot be created until there are three brokers.
+            spec.joins_within = spec.joins_within.min(2 * SECOND);
+        }
+    }
+
+    /// Gives the first topic two replicas. Each of them has every acknowledged record, so a forced recovery loses none.
+    fn draw_recoveries(&mut self, spec: &mut ScalingSpec) {
+        (spec.recoveries, spec.few_replicas, spec.balancer) = (true, false, false);
+        for (nth, topic) in self.topics.iter_mut().enumerate() {
+            topic.replication = if nth == 0 { 2 } else { 3 };
+            topic.min_insync = topic.min_insync.min(topic.replication - 1);
+        }
+    }
+}

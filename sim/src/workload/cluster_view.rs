@@ -1,0 +1,84 @@
+//! What the operator sees of the cluster. The simulator copies it from the newest metadata image a few times a second,
+//! so it is often a little out of date, like the output of a tool.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use tidelog_core::client::Operation;
+use tidelog_core::controller::image::Image;
+use tidelog_core::id::{DirectoryId, NodeId, RaftGroupId};
+
+/// The state that the simulator and the operator exchange.
+#[derive(Debug, Default)]
+pub(crate) struct SharedScaling {
+    /// `None` until the cluster is at a feature level at which it can scale.
+    pub(crate) view: Option<ClusterView>,
+    /// The brokers that are lost for good, and must be decommissioned.
+    pub(crate) dead: Vec<NodeId>,
+    /// The number of brokers that are dead, or were removed and have not joined again.
+    pub(crate) absent: usize,
+    /// Why the replicas and members have not settled, as a phrase that follows "is waiting for".
+    pub(crate) unsettled: Option<String>,
+    /// In the lab: the calls that the operator has yet to complete, each with the position of its fault.
+    pub(crate) orders: VecDeque<(Option<usize>, Operation)>,
+    /// In the lab: why the cluster refused the call of a fault.
+    pub(crate) refusals: BTreeMap<usize, String>,
+}
+
+#[derive(Debug)]
+pub(crate) struct ClusterView {
+    pub(super) nodes: Vec<NodeView>,
+    pub(super) partitions: Vec<PartitionView>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NodeView {
+    pub(super) id: NodeId,
+    pub(super) directory: DirectoryId,
+    pub(super) is_voter: bool,
+    pub(super) is_draining: bool,
+    pub(super) accepts_replicas: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct PartitionView {
+    pub(super) topic: String,
+    pub(super) index: i32,
+    pub(super) target: Vec<i32>,
+    /// The brokers that a running move started from.
+    pub(super) original: Option<Vec<i32>>,
+    pub(super) min_insync: usize,
+    pub(super) has_leader: bool,
+}
+
+impl ClusterView {
+    pub(crate) fn of(image: &Image, has_leader: impl Fn(RaftGroupId) -> bool) -> Self {
+        let nodes = image.controllers().iter().map(|(id, member)| NodeView {
+            id: *id,
+            directory: member.directory,
+            is_voter: member.voter,
+            is_draining: image.is_draining(*id),
+            accepts_replicas: image.accepts_replicas(*id),
+        });
+        let mut partitions = Vec::new();
+        for topic in image.topics_by_name() {
+            let min_insync = topic.configs.get("min.insync.replicas").and_then(|value| value.parse().ok());
+            partitions.extend((0..).zip(&topic.partitions).map(|(index, partition)| {
+                PartitionView {
+                    topic: topic.name.clone(),
+                    index,
+                    target: partition.replicas.iter().map(|(node, _)| node.0.cast_signed()).collect(),
+                    original: (image.move_of(partition.group))
+                        .map(|running| running.original.iter().map(|node| node.0.cast_signed()).collect()),
+                    min_insync: min_insync.unwrap_or(1),
+                    has_leader: has_leader(partition.group),
+                }
+            }));
+        }
+        Self { nodes: nodes.collect(), partitions }
+    }
+
+    /// Returns the brokers on which replicas can be placed.
+    pub(super) fn hosts(&self) -> Vec<i32> {
+        self.nodes.iter().filter(|node| node.accepts_replicas).map(|node| node.id.0.cast_signed()).collect()
+    }
+}

@@ -1,0 +1,296 @@
+//! Moves replicas, decommissions nodes and changes the voters while the other workloads run.
+//!
+//! Any call may fail or take effect late. After the faults, the operator removes the throttle, resolves what cannot
+//! finish by itself, waits until the balancer has stopped, and turns it off.
+
+use tidelog_core::client::{
+    CallId, Config, Election, Failure, NodeOperation, Operation, Outcome, PartitionOperation, Reassignment,
+};
+use tidelog_core::rng::Rng;
+use tidelog_core::time::Duration;
+
+use crate::scenario::{SECOND, ScalingSpec, Scenario};
+use crate::workload::cluster_view::{ClusterView, NodeView, PartitionView, SharedScaling};
+use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+
+const THROTTLES: [&str; 2] = ["leader.replication.throttled.rate", "follower.replication.throttled.rate"];
+const BALANCER_DELAY_MS: u64 = 500;
+/// The pause between two looks at the cluster, in microseconds.
+const PAUSE: u64 = SECOND / 10;
+/// The most calls in flight. A call to a broker that is down takes seconds to fail.
+const CALLS_MAX: usize = 3;
+
+/// The steps after the faults, in order.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Stage {
+    Working,
+    RemovingThrottle,
+    AwaitingBalancer,
+    StoppingBalancer,
+    Finished,
+}
+
+#[derive(Debug)]
+pub(super) struct ScalingOperator {
+    spec: ScalingSpec,
+    /// The topics that may get fewer than three replicas. The checks of the others rely on their failover.
+    plain_topics: Vec<String>,
+    replicas_max: usize,
+    config: Config,
+    rng: Rng,
+    /// Each call with the stage in which it was made.
+    pending: PendingCalls<Stage>,
+    in_flight: usize,
+    stage: Stage,
+    /// The partition that was last moved.
+    latest: Option<PartitionView>,
+    unsettled: Option<String>,
+}
+
+fn partitions(operation: PartitionOperation) -> Operation {
+    Operation::Partitions(Box::new(operation))
+}
+
+fn reassign(partition: &PartitionView, change: Reassignment) -> Operation {
+    partitions(PartitionOperation::Reassign(vec![(partition.topic.clone(), partition.index, change)]))
+}
+
+pub(crate) fn set_throttle(rate: Option<u64>) -> Operation {
+    let configs = THROTTLES.map(|name| (name.to_owned(), rate.map(|rate| rate.to_string())));
+    partitions(PartitionOperation::AlterClusterConfigs(configs.to_vec()))
+}
+
+/// Turns the balancer on with this delay, or restores the brokers' own setting.
+pub(crate) fn configure_balancer(delay_ms: Option<u64>) -> Operation {
+    partitions(PartitionOperation::AlterClusterConfigs(vec![
+        ("tidelog.balancer.enable".to_owned(), delay_ms.map(|_| "true".to_owned())),
+        ("tidelog.balancer.delay.ms".to_owned(), delay_ms.map(|delay| delay.to_string())),
+    ]))
+}
+
+impl ScalingOperator {
+    pub(super) fn new(scenario: &Scenario, spec: ScalingSpec, mut config: Config, rng: Rng) -> Self {
+        config.request_timeout = Duration::from_millis(1_500);
+        config.delivery_timeout = Duration::from_millis(2_000);
+        Self {
+            spec,
+            plain_topics: scenario.topics.iter().map(|topic| topic.name.clone()).collect(),
+            // A decommission needs a broker to spare.
+            replicas_max: (scenario.brokers as usize - usize::from(spec.members > 0)).max(3),
+            config,
+            rng,
+            pending: PendingCalls::default(),
+            in_flight: 0,
+            stage: Stage::Working,
+            latest: None,
+            unsettled: None,
+        }
+    }
+
+    /// Whether something that happens every `interval` microseconds on average is due in this turn.
+    fn is_due(&mut self, interval: u64) -> bool {
+        interval > 0 && self.rng.below(interval) < PAUSE
+    }
+
+    fn next_operation(&mut self, shared: &SharedScaling) -> Option<Operation> {
+        let view = shared.view.as_ref()?;
+        if let Some(repair) = self.repair(view, shared)
+            && self.rng.per_mille(300)
+        {
+            return Some(repair);
+        }
+        let stage = self.stage;
+        match stage {
+            Stage::Working if self.spec.balancer && self.is_due(SECOND) => {
+                Some(configure_balancer(Some(BALANCER_DELAY_MS)))
+            }
+            Stage::Working if self.is_due(self.spec.members) => self.change_members(view, shared),
+            Stage::Working if self.is_due(self.spec.moves) => self.change_partition(view),
+            Stage::Working if self.spec.throttle > 0 && self.is_due(2 * SECOND) => {
+                Some(set_throttle(self.rng.per_mille(800).then_some(self.spec.throttle)))
+            }
+            Stage::Working | Stage::Finished => None,
+            // A throttled move may never catch up, and an earlier call may still turn the throttle on.
+            Stage::RemovingThrottle => (shared.unsettled.is_none() || self.is_due(SECOND)).then(|| set_throttle(None)),
+            Stage::AwaitingBalancer => Some(partitions(PartitionOperation::ListMoves)),
+            Stage::StoppingBalancer => Some(configure_balancer(None)),
+        }
+    }
+
+    /// Returns an operation without which the cluster does not recover.
+    fn repair(&mut self, view: &ClusterView, shared: &SharedScaling) -> Option<Operation> {
+        let is_dead = |node: &NodeView| shared.dead.contains(&node.id);
+        let draining: Vec<&NodeView> = view.nodes.iter().filter(|node| node.is_draining && !is_dead(node)).collect();
+        let hosts = view.hosts().len();
+        let lacks_brokers = view.partitions.iter().any(|partition| partition.target.len() > hosts);
+        if let Some(node) = draining.first()
+            && (lacks_brokers || !shared.dead.is_empty())
+        {
+            return Some(Operation::Nodes(NodeOperation::CancelDecommission(node.id)));
+        }
+        if let Some(node) = view.nodes.iter().find(|node| is_dead(node) && !node.is_draining) {
+            return Some(Operation::Nodes(NodeOperation::Decommission(node.id)));
+        }
+        let is_stranded = |partition: &&PartitionView| {
+            self.is_recovered(partition) && !partition.has_leader && partition.original.is_none()
+        };
+        let stranded = view.partitions.iter().filter(is_stranded).map(|it| (it.topic.clone(), it.index));
+        let stranded: Vec<(String, i32)> = stranded.collect();
+        let election = Election::Unclean { is_dry_run: false, may_be_empty: false };
+        (!stranded.is_empty()).then(|| partitions(PartitionOperation::Elect(election, Some(stranded))))
+    }
+
+    /// Whether the partition belongs to the topic with two replicas, which only recoveries change.
+    fn is_recovered(&self, partition: &PartitionView) -> bool {
+        self.spec.recoveries && self.plain_topics.first() == Some(&partition.topic)
+    }
+
+    fn change_members(&mut self, view: &ClusterView, shared: &SharedScaling) -> Option<Operation> {
+        let node = *self.rng.pick(&view.nodes)?;
+        let draining = view.nodes.iter().find(|node| node.is_draining && !shared.dead.contains(&node.id));
+        let voters = view.nodes.iter().filter(|node| node.is_voter).count();
+        let operation = match (self.rng.below(10), draining) {
+            (0..2, Some(draining)) => NodeOperation::CancelDecommission(draining.id),
+            (0..7, None) if shared.absent == 0 && !view.partitions.is_empty() && self.may_remove(view, node) => {
+                NodeOperation::Decommission(node.id)
+            }
+            _ if !node.is_voter => NodeOperation::Promote(node.id, node.directory),
+            // Two demotions may be in flight at once.
+            _ if self.spec.few_replicas || (voters > 3 && self.in_flight == 0) => {
+                NodeOperation::Demote(node.id, node.directory)
+            }
+            _ => return None,
+        };
+        Some(Operation::Nodes(operation))
+    }
+
+    /// Whether three brokers remain without the node, and three voters if the run needs them.
+    fn may_remove(&self, view: &ClusterView, node: NodeView) -> bool {
+        if node.accepts_replicas {
+            return view.hosts().len() > 3;
+        }
+        self.spec.few_replicas || self.spec.controllers == 1
+    }
+
+    fn change_partition(&mut self, view: &ClusterView) -> Option<Operation> {
+        // Changing one partition again and again makes its moves overlap, and brings it back to brokers that it has left.
+        let latest = self.latest.take().filter(|_| self.rng.per_mille(500));
+        let topic = match &latest {
+            Some(latest) => latest.topic.clone(),
+            None if self.rng.per_mille(300) => self.rng.pick(&self.plain_topics)?.clone(),
+            None => self.rng.pick(&view.partitions)?.topic.clone(),
+        };
+        let of_topic: Vec<&PartitionView> =
+            view.partitions.iter().filter(|it| it.topic == topic && !self.is_recovered(it)).collect();
+        let same = latest.as_ref().and_then(|latest| of_topic.iter().find(|it| it.index == latest.index));
+        let partition = *same.or(self.rng.pick(&of_topic))?;
+        self.latest = Some(partition.clone());
+        let change = match (self.rng.below(20), latest) {
+            (0..6, _) if partition.original.is_some() => Reassignment::Cancel,
+            (0..8, Some(latest)) if latest.target.len() >= 3 => Reassignment::Brokers(latest.target),
+            (8, _) => return Some(partitions(PartitionOperation::Elect(Election::Preferred, None))),
+            (9, _) => Reassignment::Unpin,
+            (10..12, _) => Reassignment::ReplicationFactor(self.replication_factor(partition) as i16),
+            (12..15, _) => {
+                let moves = of_topic.iter().map(|it| (topic.clone(), it.index, self.placement(view, it)));
+                return Some(partitions(PartitionOperation::Reassign(moves.collect())));
+            }
+            _ => self.placement(view, partition),
+        };
+        Some(reassign(partition, change))
+    }
+
+    fn replication_factor(&mut self, partition: &PartitionView) -> usize {
+        let may_have_few = self.spec.few_replicas && self.plain_topics.contains(&partition.topic);
+        let least = if may_have_few { partition.min_insync } else { 3 };
+        if self.rng.per_mille(600) {
+            return partition.target.len().clamp(least, self.replicas_max);
+        }
+        self.rng.between(least as u64, self.replicas_max as u64) as usize
+    }
+
+    /// Draws other brokers for a partition.
+    fn placement(&mut self, view: &ClusterView, partition: &PartitionView) -> Reassignment {
+        let count = self.replication_factor(partition);
+        let mut hosts = view.hosts();
+        if hosts.len() < count {
+            return Reassignment::Unpin;
+        }
+        let target = (0..count).map(|_| hosts.swap_remove(self.rng.below(hosts.len() as u64) as usize));
+        Reassignment::Brokers(target.collect())
+    }
+
+    /// Returns the stage that follows a successful call.
+    fn advance(&self, outcome: &Outcome) -> Stage {
+        match (self.stage, outcome) {
+            (Stage::RemovingThrottle, Outcome::Altered) if self.unsettled.is_none() => Stage::AwaitingBalancer,
+            (Stage::AwaitingBalancer, Outcome::Moves { moves }) => {
+                let has_stopped = matches!(moves.balancer.as_deref(), Some("balanced" | "off"));
+                if has_stopped && moves.running.is_empty() { Stage::StoppingBalancer } else { self.stage }
+            }
+            (Stage::StoppingBalancer, Outcome::Altered) => Stage::Finished,
+            (stage, _) => stage,
+        }
+    }
+}
+
+impl Program for ScalingOperator {
+    fn label(&self) -> String {
+        "scaling operator".to_owned()
+    }
+
+    fn config(&self) -> Config {
+        self.config.clone()
+    }
+
+    fn restarted(&mut self, incarnation: u64) -> Config {
+        (self.pending, self.in_flight) = (PendingCalls::default(), 0);
+        config_for_incarnation(&self.config, incarnation)
+    }
+
+    fn pause(&self) -> Option<u64> {
+        Some(PAUSE)
+    }
+
+    fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
+        self.unsettled.clone_from(&cx.shared.scaling.unsettled);
+        let calls_max = if self.stage == Stage::Working { CALLS_MAX } else { 1 };
+        if self.in_flight < calls_max
+            && let Some(operation) = self.next_operation(&cx.shared.scaling)
+        {
+            self.in_flight += 1;
+            self.pending.begin(self.stage, operation, cx);
+        }
+        if !self.idle() {
+            cx.wake = Some(cx.now + self.rng.between(PAUSE / 2, PAUSE * 3 / 2));
+        }
+    }
+
+    fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {
+        self.in_flight -= 1;
+        if self.pending.end(call) == self.stage
+            && let Ok(outcome) = &result
+        {
+            self.stage = self.advance(outcome);
+        }
+        cx.wake = Some(cx.now + PAUSE);
+    }
+
+    fn drain(&mut self) {
+        if self.stage == Stage::Working {
+            self.stage = Stage::RemovingThrottle;
+        }
+    }
+
+    fn idle(&self) -> bool {
+        self.stage == Stage::Finished && self.in_flight == 0 && self.unsettled.is_none()
+    }
+
+    fn waiting_for(&self) -> String {
+        let step = match self.stage {
+            Stage::AwaitingBalancer => "the balancer to stop",
+            _ => "a change of the cluster's configs",
+        };
+        format!("{} (scaling operator)", self.unsettled.as_deref().unwrap_or(step))
+    }
+}
