@@ -66,7 +66,13 @@ impl Call {
 
     /// Returns whether the response holds records, so that the host must report it if the caller does not get them.
     pub fn is_fetch(&self) -> bool {
-        matches!(self.0, Endpoint::Instance { action: Action::Fetch(_), .. })
+        self.fetched_instance().is_some()
+    }
+
+    /// Returns the group and the name of the consumer instance, if the call is a fetch.
+    pub fn fetched_instance(&self) -> Option<[&str; 2]> {
+        let Endpoint::Instance { group, name, action: Action::Fetch(_) } = &self.0 else { return None };
+        Some([group, name])
     }
 }
 
@@ -135,8 +141,8 @@ fn route(request: &Request<'_>, method: &str, path: &[&str]) -> Result<Option<En
 fn produce(request: &Request<'_>, topic: &str, partition: Option<i32>) -> Result<Endpoint, Error> {
     let Some(format) = Format::from_media_type(request.content_type) else {
         let message = format!(
-            "HTTP 415 Unsupported Media Type {}: use application/vnd.kafka.FORMAT.v2+json, where FORMAT is json, binary, \
-             avro, protobuf or jsonschema.",
+            "HTTP 415 Unsupported Media Type {}: use application/vnd.kafka.FORMAT.v2+json, where FORMAT is json, \
+             binary, avro, protobuf or jsonschema.",
             quote(request.content_type)
         );
         return Err(Error::new(code::UNSUPPORTED_TYPE, message));

@@ -227,9 +227,9 @@ impl Workers {
         }
         found.copied().filter(|number| self.is_open(*number)).ok_or_else(|| {
             let message = format!(
-                "Consumer instance not found. An instance exists only for the user who created it, and only on the proxy \
-                 in its base_uri, so do not use a load balancer for it. It is lost after {} idle ms, and when that proxy \
-                 restarts.",
+                "Consumer instance not found. An instance exists only for the user who created it, and only on the \
+                 proxy in its base_uri, so do not use a load balancer for it. It is lost after {} ms without a \
+                 request, and when that proxy restarts.",
                 cx.settings.instance_timeout.as_millis()
             );
             Error::new(code::INSTANCE_NOT_FOUND, message)

@@ -197,7 +197,8 @@ fn schema_formats_round_trip_and_an_outage_of_the_registry_skips_nothing() {
     ] {
         let mut it = Fixture::new(1, |_| {});
         it.format = format;
-        let body = json!({ "key_schema": schema, "value_schema": schema, "records": [{ "key": value, "value": value }, { "key": value }] });
+        let records = json!([{ "key": value, "value": value }, { "key": value }]);
+        let body = json!({ "key_schema": schema, "value_schema": schema, "records": records });
         it.is_registry_down = true;
         it.fails("POST /topics/t", &body, 50003);
         it.is_registry_down = false;

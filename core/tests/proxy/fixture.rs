@@ -162,7 +162,10 @@ impl Fixture {
     /// Creates an instance in the group `g` that starts at the earliest offsets, and returns its path.
     pub(super) fn instance(&mut self, name: &str, auto_commit: bool) -> String {
         let body = json!({
-            "name": name, "format": self.format, "auto.offset.reset": "earliest", "auto.commit.enable": auto_commit.to_string(),
+            "name": name,
+            "format": self.format,
+            "auto.offset.reset": "earliest",
+            "auto.commit.enable": auto_commit.to_string(),
         });
         self.ok("POST /consumers/g", body)["base_uri"].as_str().unwrap().strip_prefix("http://p:1").unwrap().to_owned()
     }

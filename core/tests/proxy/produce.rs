@@ -30,7 +30,8 @@ fn lines(text: &str) -> Vec<Json> {
 #[test]
 fn json_keeps_its_numbers_and_strings_and_binary_is_base64() {
     let mut it = Fixture::new(2, |_| {});
-    let body = r#"{"records": [{"value": {"a b": [1.10, 1e400, 12345678901234567890123], "c": "\\\" }\\"}}, {"value": null}]}"#;
+    let body = r#"{"records": [{"value": {"a b": [1.10, 1e400, 12345678901234567890123], "c": "\\\" }\\"}},
+        {"value": null}]}"#;
     let offset = |offset| json!({ "partition": 1, "offset": offset, "error_code": null, "error": null });
     let expected = json!({ "offsets": [offset(0), offset(1)], "key_schema_id": null, "value_schema_id": null });
     assert_eq!(it.ok("POST /topics/t/partitions/1", body), expected);

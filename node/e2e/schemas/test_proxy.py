@@ -19,6 +19,7 @@ from harness import (
     TIDELOG,
     TIMEOUT,
     Broker,
+    Certificates,
     Proxy,
     Settings,
     attempt,
@@ -185,7 +186,7 @@ def test_stream_returns_each_result_before_the_body_ends(setup: Setup) -> None:
     assert [it.value() for it in setup.broker.consume("a-stream", 3)] == values
 
 
-def test_response_that_the_caller_breaks_off_is_repeated(setup: Setup) -> None:
+def test_response_that_the_caller_does_not_read_is_repeated(setup: Setup) -> None:
     alice = Caller(setup.proxies[0], "alice")
     # More than the buffers of a socket hold.
     count = 12
@@ -195,16 +196,30 @@ def test_response_that_the_caller_breaks_off_is_repeated(setup: Setup) -> None:
     path = "/consumers/a-large/instances/i"
     alice.ok(f"POST {path}/assignments", {"partitions": [{"topic": "a-large", "partition": 0}]})
     fetch = f"GET {path}/records?timeout=60000"
-    with alice.open(fetch) as connection:
-        assert connection.recv(12) == b"HTTP/1.1 200"
     metrics = f"http://{setup.broker.admin_address}/metrics"
+    with alice.open(fetch) as broken:
+        assert broken.recv(12) == b"HTTP/1.1 200"
     wait_until(lambda: "tidelog_proxy_rewinds_total 1\n" in http_request("GET", metrics)[1], "the rewind")
-    assert [it["offset"] for it in alice.ok(fetch)] == list(range(count))
-    alice.ok(f"DELETE {path}")
-    assert "tidelog_proxy_rewinds_total 1\n" in http_request("GET", metrics)[1]
+    with alice.open(fetch) as stalled:
+        assert stalled.recv(12) == b"HTTP/1.1 200"
+        assert [it["offset"] for it in alice.ok(fetch)] == list(range(count))
+    assert alice.ok(f"GET {path}/records?timeout=1") == []
+    assert "tidelog_proxy_rewinds_total 2\n" in http_request("GET", metrics)[1]
 
 
 def test_shared_identity_needs_the_consent_of_the_operator() -> None:
     file = write_properties(scratch_directory() / "shared", login("admin"))
     result = attempt(TIDELOG, "rest-proxy", "--listen=127.0.0.1:0", f"--command-config={file}", "-b", free_address())
     assert result.returncode == 1 and "would share the identity in --command-config" in result.stderr
+
+
+@pytest.mark.parametrize("setting", [{"ssl.client.auth": "true"}, {"ssl.client.authentication": "REQUIRED"}])
+def test_confluents_settings_require_client_certificates(setup: Setup, setting: dict[str, str]) -> None:
+    files = Certificates()
+    stores = {"ssl.keystore.location": files["server.pem"], "ssl.truststore.location": files["ca.crt"]}
+    shared = {f"client.{key}": value for key, value in login("admin").items()}
+    settings: Settings = {"listeners": "https://127.0.0.1:0", **stores, **setting, **shared}
+    with Proxy(setup.broker.address, settings=settings) as proxy:
+        curl = ["curl", "--silent", "--noproxy", "*", "--cacert", files["ca.crt"], f"https://{proxy.address}/brokers"]
+        assert attempt(*curl, "--cert", files["client.pem"]).stdout == '{"brokers":[1]}'
+        assert attempt(*curl).returncode != 0

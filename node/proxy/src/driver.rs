@@ -13,6 +13,7 @@ use tidelog_service::rest::Reservation;
 use tidelog_service::{info, warn};
 use tokio::sync::{mpsc, oneshot};
 
+use crate::deliveries::{Deliveries, Delivery};
 use crate::logins::Login;
 use crate::metrics::Metrics;
 use crate::registry::Registry;
@@ -32,29 +33,8 @@ struct Submitted {
 /// Passes calls to the driver.
 pub(crate) struct Handle {
     requests: mpsc::UnboundedSender<Submitted>,
-    inputs: mpsc::UnboundedSender<Input>,
+    deliveries: Arc<Deliveries>,
     last_id: AtomicU64,
-}
-
-/// Reports a fetch as undelivered when it is dropped, unless it was confirmed.
-pub(crate) struct Delivery(Option<(u64, mpsc::UnboundedSender<Input>)>);
-
-impl Delivery {
-    pub(crate) fn is_tracked(&self) -> bool {
-        self.0.is_some()
-    }
-
-    pub(crate) fn confirm(mut self) {
-        self.0 = None;
-    }
-}
-
-impl Drop for Delivery {
-    fn drop(&mut self) {
-        if let Some((id, inputs)) = self.0.take() {
-            let _ = inputs.send(Input::Undelivered(id));
-        }
-    }
 }
 
 impl Handle {
@@ -63,9 +43,9 @@ impl Handle {
         login: &Arc<Login>,
         call: Call,
         memory: Reservation,
-    ) -> (impl Future<Output = Response> + use<>, Delivery) {
+    ) -> (impl Future<Output = Response> + use<>, Option<Delivery>) {
         let id = self.last_id.fetch_add(1, Ordering::Relaxed);
-        let delivery = Delivery(call.is_fetch().then(|| (id, self.inputs.clone())));
+        let delivery = call.fetched_instance().map(|instance| self.deliveries.begin(id, &login.caller.user, instance));
         let (responder, response) = oneshot::channel();
         let _ = self.requests.send(Submitted { id, login: Arc::clone(login), call, responder, _memory: memory });
         (
@@ -95,7 +75,8 @@ impl Driver {
     pub(crate) fn new(proxy: Proxy, registry: Registry, connections_max: usize) -> (Handle, Self) {
         let (request_sender, requests) = mpsc::unbounded_channel();
         let (input_sender, inputs) = mpsc::unbounded_channel();
-        let handle = Handle { requests: request_sender, inputs: input_sender.clone(), last_id: AtomicU64::new(0) };
+        let deliveries = Arc::new(Deliveries::new(input_sender.clone()));
+        let handle = Handle { requests: request_sender, deliveries, last_id: AtomicU64::new(0) };
         let driver = Self {
             proxy,
             registry,

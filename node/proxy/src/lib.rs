@@ -5,6 +5,7 @@
 #![allow(missing_docs, reason = "most public items are for the other parts of `tidelog`")]
 
 mod config;
+mod deliveries;
 mod driver;
 mod logins;
 mod metrics;

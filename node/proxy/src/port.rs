@@ -86,8 +86,8 @@ impl Port {
         let call = self.parse(request, body)?;
         let (reply, delivery) = self.handle.submit(login, call, memory);
         let reply = reply.await;
-        if delivery.is_tracked() {
-            request.connection.after_response(move || delivery.confirm());
+        if let Some(delivery) = delivery {
+            delivery.send_on(&request.connection);
         }
         Ok(reply)
     }

@@ -50,9 +50,10 @@ impl Streaming {
             };
             let mut reply = pin!(handle.submit(&self.login, call, std::mem::take(&mut self.memory)).0);
             let reply = loop {
+                let has_room = self.records.is_open() && self.records.buffered_bytes() < READ_AHEAD_BYTES;
                 tokio::select! {
                     reply = &mut reply => break reply,
-                    () = self.read(gate), if self.records.is_open() && self.records.buffered_bytes() < READ_AHEAD_BYTES => {}
+                    () = self.read(gate), if has_room => {}
                 }
             };
             if results.send(Ok(reply.body.into())).await.is_err() {

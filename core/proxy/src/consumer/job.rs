@@ -15,7 +15,7 @@ use crate::context::Context;
 use crate::kafka::Slot;
 use crate::response::{Error, Response, code, quote};
 
-/// How long a request other than a fetch waits for the assignment. It covers the delay of a new group's first rebalance.
+/// How long a request other than a fetch waits for the assignment. It covers a new group's initial delay.
 const JOIN_WAIT: Duration = Duration::from_secs(5);
 
 /// What the requests of an instance work on.
@@ -268,7 +268,10 @@ impl Job {
         ready!(reader.await_auto_commit(cx));
         let mut all = ready!(reader.kafka.run(cx, &mut self.slot, || call::list_group_offsets(&reader.group.group)))?;
         all.retain(|it| partitions.contains(&(it.topic.clone(), it.partition)));
-        let item = |GroupOffset { topic, partition, next, metadata, .. }| json!({ "topic": topic, "partition": partition, "offset": next.0, "metadata": metadata.unwrap_or_default() });
+        let item = |GroupOffset { topic, partition, next, metadata, .. }| {
+            let metadata = metadata.unwrap_or_default();
+            json!({ "topic": topic, "partition": partition, "offset": next.0, "metadata": metadata })
+        };
         Poll::Ready(Ok(Response::json(json!({ "offsets": all.into_iter().map(item).collect::<Json>() }))))
     }
 }

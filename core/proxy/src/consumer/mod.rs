@@ -101,7 +101,7 @@ impl Instance {
         self.queue.push_back(Queued { id: Some(id), action, is_abandoned: false });
     }
 
-    /// Notes that the caller will not get the response to a request. Returns whether that is a request of this instance.
+    /// Notes that the caller will not get the response to a request. Returns whether it is this instance's.
     pub(crate) fn abandon(&mut self, id: u64) -> bool {
         if let Some(queued) = self.queue.iter_mut().find(|queued| queued.id == Some(id)) {
             queued.is_abandoned = true;

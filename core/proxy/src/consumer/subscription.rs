@@ -101,8 +101,8 @@ pub(super) struct Assign {
 }
 
 impl Assign {
-    /// A partition that stays keeps its position. A new one starts at the group's offset, or else as `auto.offset.reset`
-    /// says.
+    /// A partition that stays keeps its position. A new one starts at the group's offset, or else at
+    /// `auto.offset.reset`.
     pub(super) fn run(
         &mut self,
         cx: &mut Context<'_>,

@@ -66,6 +66,20 @@ pub fn parse_url(text: &str) -> Result<(bool, &str), &'static str> {
     }
 }
 
+/// Confluent's services have a newer name for Kafka's `ssl.client.auth`, and take a boolean for the older one.
+fn translate_client_auth(all: &mut Properties) {
+    for prefix in ["", HTTPS_PREFIX] {
+        let key = format!("{prefix}ssl.client.auth");
+        let Some(value) = all.remove(&format!("{key}entication")).or_else(|| all.remove(&key)) else { continue };
+        let translated = match value.to_ascii_lowercase().as_str() {
+            "true" => "required".to_owned(),
+            "false" => "none".to_owned(),
+            _ => value,
+        };
+        all.insert(key, translated);
+    }
+}
+
 /// Reads a properties file with `parse`. Logs the settings that are neither in `own_keys` nor `is_used`.
 pub fn read<T>(
     file: &Path,
@@ -77,6 +91,7 @@ pub fn read<T>(
     let mut all: Properties = entries.into_iter().map(|(key, value)| (key, value.trim().to_owned())).collect();
     let invalid = |why| ConfigError::Invalid(file.to_owned(), why);
     config_providers::resolve(&mut all).map_err(invalid)?;
+    translate_client_auth(&mut all);
     let config = parse(&all).map_err(invalid)?;
     let is_used = |key: &str| {
         own_keys.contains(&key)
