@@ -84,13 +84,14 @@ def test_copy_keeps_ids_versions_references_and_configs(tmp_path: Path) -> None:
         Registry(broker.address) as source,
         Registry(broker.address, settings={"kafkastore.topic": "copied"}) as target,
     ):
-        for command in [
+        commands: list[list[object]] = [
             ["register", "z-item", item],
             ["register", "a-list", items, "--reference=Item=z-item", "--compatibility=NONE"],
             ["register", "a-list", text],
             ["register", ":.test:text", text],
             ["delete", "a-list", "--version=1"],
-        ]:
+        ]
+        for command in commands:
             run(TIDELOG, "schema", *command, f"--url={source.url}")
 
         def copy() -> object:
