@@ -475,6 +475,12 @@ pub(super) fn task_range(connector: &str) -> RangeInclusive<TaskId> {
 fn settings_without_effect(spec: &TaskSpec, settings: &Settings) -> Vec<String> {
     let mut warnings =
         converter_settings::without_effect(&settings.reader(), [spec.key, spec.value], &spec.overrides.converters);
+    for (part, converter) in ["key", "value"].into_iter().zip(&spec.overrides.converters) {
+        let key = format!("{part}.converter.schema.registry.url");
+        if converter.is_none() && settings.get(&key).is_some() {
+            warnings.push(format!("{key} has no effect: remove it, or set {part}.converter=AvroConverter"));
+        }
+    }
     if !spec.overrides.worker.creates_topics && settings.all().any(|(key, _)| key.starts_with("topic.creation.")) {
         warnings.push(format!("topic.creation.* has no effect, because the worker has {CREATION}=false"));
     }

@@ -1,8 +1,8 @@
 //! Reads the settings of a converter that uses a schema registry.
 //!
 //! A connector that names no class changes the worker's converter. One that names a class starts from the defaults, as
-//! in Kafka, but still gets the worker's registry unless it sets a URL. The worker's credentials go only to the worker's
-//! URL, and only the worker can name files.
+//! in Kafka, but still gets the worker's registry unless it sets a URL. The worker's credentials go only to the
+//! worker's URL, and only the worker can name the files of keys.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -154,13 +154,13 @@ impl SchemaFormat {
             _ if name.starts_with("schema.registry.ssl.truststore.") => !has_own("schema.registry.ssl.truststore."),
             _ => name.starts_with(PREFIX) || !settings.is_set(&class_key),
         };
-        for (name, value) in own.iter().filter(|(name, _)| worker.is_some() && name.ends_with(".location")) {
+        let has_workers_url = own.get(URL).is_none_or(|url| inherited.get(&format!("{prefix}{URL}")) == Some(url));
+        for (name, value) in own.iter().filter(|(name, _)| is_credential(name) && name.ends_with(".location")) {
             let key = format!("{prefix}{name}");
-            let has_workers_url = own.get(URL).is_none_or(|url| inherited.get(&format!("{prefix}{URL}")) == Some(url));
-            if inherited.get(&key) != Some(value) || (is_credential(name) && !has_workers_url) {
-                let hint = "set it for the worker, or give the PEM text in ssl.truststore.certificates, \
-                            ssl.keystore.certificate.chain and ssl.keystore.key";
-                settings.fail(&key, format!("{key} is not allowed, because a connector cannot name files: {hint}"));
+            if worker.is_some() && (inherited.get(&key) != Some(value) || !has_workers_url) {
+                let hint = "set it and the URL for the worker, or give the PEM text in ssl.keystore.key and \
+                            ssl.keystore.certificate.chain";
+                settings.fail(&key, format!("{key} is not allowed, because a connector cannot name key files: {hint}"));
             }
         }
         let layers = inherited.under(&prefix).filter(|(name, _)| is_inherited(name)).chain(own.clone());

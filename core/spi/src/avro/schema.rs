@@ -405,8 +405,10 @@ impl<'a> Builder<'a> {
     fn attributes(&self, schema: &Schema, encoding: &Encoding) -> Members {
         let mut all = Members::new();
         let scale = if schema.kind == Kind::Bytes { decimal::scale(schema) } else { None };
+        let precision = parameter(schema, PRECISION).and_then(|it| it.parse().ok()).unwrap_or(DEFAULT_PRECISION);
+        // Some readers reject a whole schema for a scale that Avro does not allow. The metadata has it too.
+        let scale = scale.filter(|scale| self.options.omits_metadata || (0..=precision).contains(scale));
         if let Some(scale) = scale {
-            let precision = parameter(schema, PRECISION).and_then(|it| it.parse().ok()).unwrap_or(DEFAULT_PRECISION);
             all.extend([member("scale", scale.to_string()), member("precision", precision.to_string())]);
         }
         if !self.options.omits_metadata {

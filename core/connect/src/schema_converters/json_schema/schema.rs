@@ -1,7 +1,8 @@
 //! Derives the Connect schema for a JSON Schema.
 //!
 //! Two cases differ from Confluent's converter, which loses data or fails in them. A property that is not required is
-//! optional, unless a converter has written it. A part whose shape the schema leaves open becomes a string with its JSON.
+//! optional, unless a converter has written it. A part whose shape the schema leaves open becomes a string with its
+//! JSON.
 
 use std::sync::Arc;
 

@@ -1,7 +1,7 @@
 //! Keeps a sink in its consumer group while a record waits for the schema registry.
 //!
-//! A consumer takes part in a rebalance only during a poll, and a poll may return a record. The task therefore polls for
-//! one record now and then, and moves the position back to it.
+//! A consumer takes part in a rebalance only during a poll, and a poll may return a record. The task therefore polls
+//! for one record now and then, and moves the position back to it.
 
 use crate::client::{Assignment, Consumed, OffsetSpec, Operation};
 use crate::time::{Duration, Instant};
