@@ -30,6 +30,11 @@ impl Lines {
         (separator.is_empty() || found.ne(self.lengths.iter().copied())).then(|| self.lengths.clone())
     }
 
+    /// Returns the rows, which must have been added without a separator.
+    pub(super) fn into_rows(self) -> impl Iterator<Item = Bytes> {
+        cut(self.content.into(), 0, self.lengths).flatten()
+    }
+
     pub(super) fn finish(self, gzip: Option<Compression>) -> io::Result<Bytes> {
         let Some(level) = gzip else { return Ok(self.content.into()) };
         let mut encoder = flate2::write::GzEncoder::new(Vec::new(), level);

@@ -2,6 +2,7 @@
 //!
 //! [`Encoder::encode`] finds everything that can be wrong with a record, so a bad record never spoils an open file.
 
+pub(crate) mod avro;
 pub(crate) mod headers;
 pub(crate) mod lines;
 mod parquet;
@@ -17,6 +18,7 @@ use tidelog_spi::json::{self, Style};
 use tidelog_spi::size::Budget;
 use tidelog_spi::{Schema, Value as Data};
 
+use self::avro::Container;
 use self::parquet::{Cell, Columns, Table};
 pub(crate) use self::part::Part;
 use crate::store::OBJECT_BYTES_MAX;
@@ -29,6 +31,7 @@ pub(crate) enum Format {
     Json { gzip: Option<flate2::Compression>, numeric_decimals: bool },
     Raw { gzip: Option<flate2::Compression>, separator: String, extension: String },
     Parquet { codec: ::parquet::basic::Compression, extension: &'static str },
+    Avro(avro::Settings),
 }
 
 /// What a reader must know about an object.
@@ -45,6 +48,7 @@ pub(crate) enum Layout {
         lengths: Option<Vec<Option<u32>>>,
     },
     Parquet,
+    Avro(avro::Settings),
 }
 
 pub(crate) enum Row<'a> {
@@ -71,6 +75,7 @@ pub(crate) struct Encoder {
     schema: Option<Arc<Schema>>,
     format: Format,
     table: Option<Table>,
+    container: Option<Container>,
 }
 
 fn parse_schema(text: &str) -> Result<Arc<Schema>, String> {
@@ -80,16 +85,22 @@ fn parse_schema(text: &str) -> Result<Arc<Schema>, String> {
 impl Encoder {
     pub(crate) fn new(part: Part, format: &Format, schema_text: Option<String>) -> Result<Self, String> {
         let schema = schema_text.as_deref().map(parse_schema).transpose()?;
+        let mut container = None;
         let (extension, gzip, table) = match format {
+            Format::Avro(settings) => {
+                container = Some(Container::new(part, schema.as_ref(), *settings).map_err(|it| it.to_string())?);
+                (".avro", None, None)
+            }
             Format::Json { gzip, .. } => (".json", *gzip, None),
             Format::Raw { gzip, extension, .. } => (extension.as_str(), *gzip, None),
             Format::Parquet { codec, extension } => {
-                let hint = "Parquet needs a schema: use JsonConverter with schemas.enable=true, or JsonFormat";
+                let hint =
+                    "Parquet needs a schema: use AvroConverter, JsonConverter with schemas.enable=true, or JsonFormat";
                 (*extension, None, Some(Table::new(part, schema.as_ref().ok_or(hint)?, *codec)?))
             }
         };
         let ending = format!("{}{extension}{}", part.suffix(), if gzip.is_some() { ".gz" } else { "" });
-        Ok(Self { part, schema_text, ending, schema, format: format.clone(), table })
+        Ok(Self { part, schema_text, ending, schema, format: format.clone(), table, container })
     }
 
     /// Converts a value of this schema to Connect's data model.
@@ -107,6 +118,10 @@ impl Encoder {
     pub(crate) fn encode<'a>(&self, value: &'a Value) -> Result<Row<'a>, String> {
         if let Some(table) = &self.table {
             return table.shred(&self.parse(value)?).map(Row::Cells);
+        }
+        if let Some(container) = &self.container {
+            let row = container.encode(&self.parse(value)?).map_err(|error| error.to_string())?;
+            return Ok(Row::Line(Some(row.into())));
         }
         Ok(Row::Line(match (&self.format, value) {
             (Format::Raw { .. }, Value::Null) => None,
@@ -127,11 +142,15 @@ impl Encoder {
         match (row, &self.format) {
             (Row::Cells(cells), _) => rows.columns.append(cells),
             (Row::Line(line), Format::Raw { separator, .. }) => rows.lines.append(line.as_deref(), separator),
+            (Row::Line(line), Format::Avro(_)) => rows.lines.append(line.as_deref(), ""),
             (Row::Line(line), _) => rows.lines.append(line.as_deref(), "\n"),
         }
     }
 
     pub(crate) fn finish(&self, rows: Rows) -> tidelog_sdk::Result<(Layout, Bytes)> {
+        if let (Format::Avro(settings), Some(container)) = (&self.format, &self.container) {
+            return Ok((Layout::Avro(*settings), container.write(rows.lines.into_rows())?.into()));
+        }
         match (&self.format, &self.table) {
             (Format::Json { gzip, .. }, _) => Ok((Layout::Json { gzip: gzip.is_some() }, rows.lines.finish(*gzip)?)),
             (Format::Raw { gzip, separator, .. }, _) => {
@@ -169,13 +188,20 @@ pub(crate) fn decode(part: Part, layout: &Layout, schema: Option<&str>, content:
         Layout::Parquet => {
             let schema = schema.ok_or("its commit has no schema for it")?;
             let rows = Table::new(part, &schema, ::parquet::basic::Compression::UNCOMPRESSED)?.read(content)?;
-            Ok(Box::new(rows.map(move |data| {
-                let mut text = Vec::new();
-                match data {
-                    Data::Null => Ok(Value::Null),
-                    data => STYLE.write(&data, Some(&schema), &mut text).map(|()| Value::RawJson(text)),
-                }
-            })))
+            Ok(Box::new(rows.map(move |data| as_json(&data, Some(&schema)))))
         }
+        Layout::Avro(settings) => {
+            let container = Container::new(part, schema.as_ref(), *settings);
+            let rows = container.and_then(|container| container.read(&content)).map_err(|error| error.to_string())?;
+            Ok(Box::new(rows.map(move |data| as_json(&data.map_err(|error| error.to_string())?, schema.as_deref()))))
+        }
+    }
+}
+
+fn as_json(data: &Data, schema: Option<&Schema>) -> Result<Value, String> {
+    let mut text = Vec::new();
+    match data {
+        Data::Null => Ok(Value::Null),
+        data => STYLE.write(data, schema, &mut text).map(|()| Value::RawJson(text)),
     }
 }

@@ -26,13 +26,10 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(300);
 
 const SHARED: Compatibility = Compatibility {
     ignored: &[
-        "avro.codec",
         "confluent.license",
         "confluent.topic",
         "confluent.topic.bootstrap.servers",
         "confluent.topic.replication.factor",
-        "connect.meta.data",
-        "enhanced.avro.schema.support",
         "retry.backoff.ms",
         "schema.cache.size",
         "schemas.cache.config",

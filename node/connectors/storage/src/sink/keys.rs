@@ -5,12 +5,7 @@ use tidelog_sdk::Key;
 
 pub(super) const COMPATIBILITY: Compatibility = Compatibility {
     // Every record is written with its own schema, and each schema and directory has its own open file.
-    ignored: &[
-        "allow.optional.map.keys",
-        "max.write.duration.ms",
-        "rotate.file.on.partition.change",
-        "schema.compatibility",
-    ],
+    ignored: &["max.write.duration.ms", "rotate.file.on.partition.change", "schema.compatibility"],
     fixed: &[("format.json.schema.enable", "false")],
     refused: &[],
 };
@@ -18,8 +13,8 @@ pub(super) const COMPATIBILITY: Compatibility = Compatibility {
 pub(super) fn keys(prefix: &str) -> Vec<Key> {
     let text = |name: &str, default: &str, doc: &str| string(name, doc).default_value(default);
     let mut keys = vec![
-        string("format.class", "JsonFormat, ParquetFormat, ByteArrayFormat or StringFormat.").required(),
-        text(&format!("{prefix}compression.type"), "none", "none or gzip, for formats other than Parquet."),
+        string("format.class", "AvroFormat, JsonFormat, ParquetFormat, ByteArrayFormat or StringFormat.").required(),
+        text(&format!("{prefix}compression.type"), "none", "none or gzip, for formats other than Avro and Parquet."),
         long(&format!("{prefix}compression.level"), -1, "The level of gzip, from 0 to 9. -1 is its default."),
         text("parquet.codec", "snappy", "none, snappy, gzip, zstd, or lz4, which is written as LZ4_RAW."),
         text("json.decimal.format", "BASE64", "BASE64 or NUMERIC."),
@@ -75,9 +70,23 @@ pub(super) fn keys(prefix: &str) -> Vec<Key> {
         text("tombstone.encoded.partition", "tombstone", "The directory of tombstones."),
         string("tidelog.owner", "The name under which commits are written. The default is the connector's."),
     ];
+    keys.extend(avro_keys());
     keys.extend(part_keys());
     keys.extend(COMPATIBILITY.keys());
     keys
+}
+
+fn avro_keys() -> [Key; 4] {
+    [
+        string("avro.codec", "null, deflate, snappy or zstandard.").default_value("null"),
+        boolean("enhanced.avro.schema.support", true, "Whether AvroFormat writes enums as enums instead of strings."),
+        boolean("connect.meta.data", true, "Whether the schemas of AvroFormat have the connect.* attributes."),
+        boolean(
+            "allow.optional.map.keys",
+            false,
+            "Whether AvroFormat writes a map with optional string keys as a map.",
+        ),
+    ]
 }
 
 fn part_keys() -> Vec<Key> {

@@ -70,7 +70,9 @@ impl Implied {
         let given = given.filter(|schema| *value != Value::Null || schema["optional"] == true);
         given.or(match (value, format) {
             (Value::Bytes(_), _) => Some(&self.bytes),
-            (Value::Text(_) | Value::Null, Format::Raw { .. } | Format::Parquet { .. }) => Some(&self.text),
+            (Value::Text(_) | Value::Null, Format::Raw { .. } | Format::Parquet { .. } | Format::Avro(_)) => {
+                Some(&self.text)
+            }
             _ => None,
         })
     }

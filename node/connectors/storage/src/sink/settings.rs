@@ -6,7 +6,7 @@ use tidelog_connectors_common::settings::{Reader, tolerates_errors};
 
 use super::partitioner::{Partitioner, TimestampExtractor};
 use super::time_pattern::TimePattern;
-use crate::format::{Format, Part};
+use crate::format::{Format, Part, avro};
 use crate::names;
 use crate::service::{self, class, unsupported};
 
@@ -102,7 +102,7 @@ fn parts(config: &Reader<'_>, prefix: &str) -> Vec<(Part, Format)> {
             let key = format!("{name}.format.class");
             match format(config, &key, prefix) {
                 Format::Raw { .. } if part != Part::Key => {
-                    unsupported(config, &key, "JsonFormat or ParquetFormat");
+                    unsupported(config, &key, "AvroFormat, JsonFormat or ParquetFormat");
                 }
                 format => parts.push((part, format)),
             }
@@ -125,6 +125,12 @@ fn format(config: &Reader<'_>, key: &str, prefix: &str) -> Format {
             Format::Raw { gzip, separator, extension: name_fragment(config, "format.bytearray.extension") }
         }
         "StringFormat" => Format::Raw { gzip, separator: "\n".to_owned(), extension: ".txt".to_owned() },
+        "AvroFormat" => Format::Avro(avro::Settings {
+            codec: config.choice("avro.codec", &avro::Codec::ALL),
+            is_enhanced: config.flag("enhanced.avro.schema.support"),
+            has_metadata: config.flag("connect.meta.data"),
+            allows_optional_keys: config.flag("allow.optional.map.keys"),
+        }),
         "ParquetFormat" => {
             let codecs = [
                 ("none", (Compression::UNCOMPRESSED, ".parquet")),
@@ -138,7 +144,7 @@ fn format(config: &Reader<'_>, key: &str, prefix: &str) -> Format {
             Format::Parquet { codec, extension }
         }
         _ => {
-            unsupported(config, key, "JsonFormat, ParquetFormat, ByteArrayFormat or StringFormat");
+            unsupported(config, key, "AvroFormat, JsonFormat, ParquetFormat, ByteArrayFormat or StringFormat");
             Format::Json { gzip, numeric_decimals: false }
         }
     }

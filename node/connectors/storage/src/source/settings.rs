@@ -13,6 +13,9 @@ use crate::service;
 const COMPATIBILITY: Compatibility = Compatibility {
     // The source finds the objects without knowing how they were partitioned.
     ignored: &[
+        "avro.codec",
+        "connect.meta.data",
+        "enhanced.avro.schema.support",
         "format.bytearray.extension",
         "locale",
         "partition.duration.ms",
