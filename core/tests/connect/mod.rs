@@ -12,6 +12,7 @@ mod offsets;
 mod own_flush;
 mod plugins;
 mod registered;
+mod registry_settings;
 mod settings;
 mod sharing;
 mod task;

@@ -75,7 +75,7 @@ fn all_mistakes_of_a_connector_are_in_one_response() {
     let mistakes = [
         ("tasks.max", "0"),
         ("errors.tolerance", "some"),
-        ("value.converter", "AvroConverter"),
+        ("value.converter", "XmlConverter"),
         ("topics.regex", "("),
         ("consumer.override.max.poll.records", "0"),
         ("http.url", "ftp://host/hush"),

@@ -74,7 +74,7 @@ fn what_cannot_be_heeded_is_refused_with_its_cure() {
         (format!("{source}consumer.override.isolation.level=committed"), "read_uncommitted or read_committed"),
         (format!("{source}errors.tolerance=some"), "must be none or all"),
         (format!("{source}errors.tolerance=all\nerrors.deadletterqueue.topic.name=t"), "use a separate topic"),
-        (format!("{source}value.converter=io.confluent.connect.avro.AvroConverter"), "use JsonConverter"),
+        (format!("{source}value.converter=io.apicurio.registry.utils.converter.AvroConverter"), "use JsonConverter"),
         (
             format!("{source}value.converter=JsonConverter\nvalue.converter.schemas.enable=maybe"),
             "must be true or false",

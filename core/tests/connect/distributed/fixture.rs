@@ -14,6 +14,7 @@ use tidelog_core::connect::{
 };
 use tidelog_core::id::NodeId;
 use tidelog_core::time::{Duration, Instant};
+use tidelog_schemas::client::Response;
 use tidelog_spi::connector::Descriptor;
 use tidelog_spi::contract::{FromConnector, SourceRecord, ToConnector};
 use tidelog_spi::{Datum, Text, Value};
@@ -109,6 +110,7 @@ pub(super) struct Workers {
     pub(super) launches: Vec<(String, usize)>,
     /// The value of every environment variable.
     pub(super) secret: Result<String, String>,
+    pub(super) is_registry_away: bool,
     responses: BTreeMap<u64, (RestResponse, bool)>,
     last_id: u64,
 }
@@ -142,7 +144,15 @@ impl Workers {
         cluster.settle();
         cluster.ready();
         let (processes, launches, responses) = Default::default();
-        Self { cluster, processes, launches, secret: Ok("first".to_owned()), responses, last_id: 0 }
+        Self {
+            cluster,
+            processes,
+            launches,
+            secret: Ok("first".to_owned()),
+            is_registry_away: false,
+            responses,
+            last_id: 0,
+        }
     }
 
     /// Starts `count` workers with these settings, and waits until they have formed a group.
@@ -274,7 +284,11 @@ impl Workers {
                         (hosted.attempt, hosted.sent, hosted.received) = (Some(attempt), 0, Vec::new());
                         self.launches.push((id.to_string(), nth));
                     }
-                    TaskEffect::Registry { .. } => unreachable!("no converter uses a schema registry"),
+                    TaskEffect::Registry { attempt, id, .. } => {
+                        let response = Response { status: 200, body: br#"{"id":1,"schema":"\"string\""}"#.into() };
+                        let result = if self.is_registry_away { Err("refused".to_owned()) } else { Ok(response) };
+                        inputs.push_back(TaskInput::Registry { attempt, id, result });
+                    }
                     TaskEffect::Kill { .. } => hosted.attempt = None,
                     TaskEffect::Connector { attempt, message } => {
                         inputs.extend(reply(&message).map(|reply| TaskInput::Connector { attempt, said: vec![reply] }));

@@ -6,4 +6,5 @@ mod exactly_once;
 mod fixture;
 mod migration;
 mod offsets;
+mod registry_outage;
 mod requests;

@@ -1,0 +1,94 @@
+//! Subjects, and the schemas that records are written and read with.
+
+use serde_json::{Value as Json, json};
+use tidelog_schemas::SchemaType;
+use tidelog_spi::Datum;
+
+use crate::fixture::{Fixture, datum, envelope};
+
+const LATEST: [(&str, &str); 2] = [("auto.register.schemas", "false"), ("use.latest.version", "true")];
+const LENIENT: [(&str, &str); 3] = [LATEST[0], LATEST[1], ("latest.compatibility.strict", "false")];
+const ORDER: &str = r#"{"type":"record","name":"Order","fields":[
+    {"name":"note","type":"string","default":"none"},{"name":"id","type":"long"}]}"#;
+
+fn order(name: Option<&str>) -> Datum {
+    let schema = json!({ "type": "struct", "name": name, "fields": [{ "field": "id", "type": "int32" }] });
+    datum(&json!({ "schema": schema, "payload": { "id": 7 } }))
+}
+
+fn written_payload(fixture: &mut Fixture, datum: &Datum) -> Result<Json, String> {
+    let record = fixture.write(datum)?;
+    Ok(envelope(&fixture.read(&record)?)["payload"].take())
+}
+
+#[test]
+fn equal_schemas_are_registered_once_under_the_subject_of_the_strategy() {
+    for (strategy, subject) in [("TopicName", "t-value"), ("RecordName", "a.Order"), ("TopicRecordName", "t-a.Order")] {
+        for class in ["Avro", "Protobuf", "JsonSchema"] {
+            let strategy = format!("io.confluent.kafka.serializers.subject.{strategy}Strategy");
+            let mut fixture = Fixture::new(class, &[("value.subject.name.strategy", &strategy)]);
+            assert_eq!(fixture.write(&order(Some("a.Order"))), fixture.write(&order(Some("a.Order"))));
+            assert_eq!((fixture.requests, fixture.schemas[0].0.as_str()), (1, subject));
+        }
+    }
+}
+
+#[test]
+fn schema_must_exist_without_automatic_registration() {
+    let mut fixture = Fixture::new("Avro", &[LATEST[0]]);
+    assert!(fixture.write(&order(None)).unwrap_err().starts_with("cannot find the schema in subject t-value"));
+    fixture.register(SchemaType::Avro, "\"int\"");
+    assert_eq!(
+        fixture.write(&datum(&json!({ "schema": { "type": "int32" }, "payload": 1 }))).unwrap(),
+        [0, 0, 0, 0, 0, 2]
+    );
+}
+
+#[test]
+fn latest_avro_schema_gets_the_fields_by_name() {
+    let expected = Ok(json!({ "note": "none", "id": 7 }));
+    let schemaless = datum(&json!({ "schema": null, "payload": { "id": 7 } }));
+    let mut strict = Fixture::new("Avro", &LATEST);
+    strict.register(SchemaType::Avro, ORDER);
+    assert_eq!(written_payload(&mut strict, &order(Some("Order"))), expected);
+    assert_eq!(written_payload(&mut strict, &schemaless), expected);
+    assert!(strict.write(&order(None)).unwrap_err().contains("set latest.compatibility.strict=false"));
+
+    let mut lenient = Fixture::new("Avro", &LENIENT);
+    lenient.register(SchemaType::Avro, ORDER);
+    assert_eq!(written_payload(&mut lenient, &order(None)), expected);
+}
+
+#[test]
+fn protobuf_schema_with_a_given_id_gets_its_own_field_numbers() {
+    let settings = [LATEST[0], ("use.schema.id", "0"), ("id.compatibility.strict", "false")];
+    let mut fixture = Fixture::new("Protobuf", &settings);
+    fixture.register(SchemaType::Protobuf, "syntax = \"proto3\"; message First {} message Order { int64 id = 3; }");
+    assert_eq!(fixture.write(&order(Some("Order"))).unwrap(), [0, 0, 0, 0, 0, 2, 2, 3 << 3, 7]);
+}
+
+#[test]
+fn older_records_are_read_with_the_latest_version() {
+    let mut fixture = Fixture::new("Avro", &LATEST);
+    let old =
+        fixture.register(SchemaType::Avro, r#"{"type":"record","name":"Order","fields":[{"name":"id","type":"int"}]}"#);
+    fixture.register(SchemaType::Avro, ORDER);
+    let read = fixture.read(&[old, vec![14]].concat()).unwrap();
+    assert_eq!(envelope(&read)["payload"], json!({ "note": "none", "id": 7 }));
+}
+
+#[test]
+fn nulls_become_defaults_unless_that_is_turned_off() {
+    let field = json!({ "field": "n", "type": "int32", "optional": true, "default": 5 });
+    let record = datum(&json!({ "schema": { "type": "struct", "fields": [field] }, "payload": { "n": null } }));
+    for class in ["Avro", "Protobuf", "JsonSchema"] {
+        for (ignores, expected) in [("false", json!(5)), ("true", Json::Null)] {
+            let settings = [("ignore.default.for.nullables", ignores), ("optional.for.nullables", "true")];
+            assert_eq!(
+                written_payload(&mut Fixture::new(class, &settings), &record).unwrap()["n"],
+                expected,
+                "{class}"
+            );
+        }
+    }
+}
