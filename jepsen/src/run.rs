@@ -82,8 +82,8 @@ pub fn run(options: &Options, seed: u64, directory: &Path, interrupted: &AtomicB
         );
     }
 
-    let load = Load::start(&context, &workloads)?;
     let mut faults = Faults::new(options, &context, &kinds, &binary, &cluster)?;
+    let load = Load::start(&context, &workloads)?;
     let check_abort = || check(interrupted, &load);
     workloads.transactions.iter().try_for_each(|transactions| transactions.warm_up(&context, &check_abort))?;
     workloads.bulk.iter().try_for_each(|bulk| bulk.warm_up(&context, &check_abort))?;
