@@ -122,6 +122,10 @@ impl Members {
             return Ok(Vec::new());
         };
         let is_replaced = status.hosts().iter().filter(|host| staying.contains(host)).count() >= self.size;
+        if !is_replaced && self.joining.is_empty() {
+            // Another node may be draining, if its decommission took effect after the cancellation.
+            self.join(cluster, log)?;
+        }
         let decommission = (is_replaced && !member.draining).then_some(Request::Decommission(node));
         let cancel = (is_replaced && way == Way::Cancelled).then_some(Request::CancelDecommission(node));
         Ok(decommission.into_iter().chain(cancel).collect())
