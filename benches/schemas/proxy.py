@@ -7,11 +7,11 @@ import itertools
 import json
 import os
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 
 import load
 from confluent_kafka import KafkaError, Producer
-from harness import TIDELOG, TIMEOUT, Broker, Server
+from harness import TIMEOUT, Broker, Proxy
 from harness.report import print_table
 from rounds import Figures, medians
 
@@ -19,17 +19,6 @@ BATCH_RECORDS, RECORD_BYTES = 100, 1024
 #: The number of partitions, and of HTTP connections.
 PARTITIONS = 5
 _topic_numbers = itertools.count()
-
-
-class Proxy(Server):
-    """A proxy in a process of its own, so that its memory can be measured."""
-
-    def __init__(self, bootstrap: str) -> None:
-        super().__init__()
-        self.bootstrap = bootstrap
-
-    def command(self) -> Sequence[object]:
-        return [TIDELOG, "rest-proxy", f"--bootstrap-server={self.bootstrap}", f"--listen={self.address}"]
 
 
 def through_proxy(proxy: Proxy, topic: str, batches: int) -> float:
