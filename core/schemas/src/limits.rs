@@ -14,10 +14,13 @@ pub const REFERENCES_BYTES_MAX: usize = 16 * 1024 * 1024;
 pub const VALUE_DEPTH_MAX: usize = 4 * SCHEMA_DEPTH_MAX + 8;
 /// The size of an encoded value.
 pub const VALUE_BYTES_MAX: usize = 64 * 1024 * 1024;
-/// The work of one compatibility check, in comparisons.
+/// The work of one compatibility check, in comparisons. The validation of a JSON value gets this many steps too, and
+/// more for a large value.
 pub const CHECK_STEPS_MAX: usize = 2_000_000;
 /// The length of a chain of named types or `$ref`s that a compatibility check follows.
 pub const CHECK_DEPTH_MAX: usize = 400;
+/// The depth of a JSON value, times the longest chain of `$ref`, `allOf` and the like that can apply to one part of it.
+pub const VALIDATION_DEPTH_MAX: usize = 1_000;
 
 /// Counts down the work that an operation may still do.
 #[derive(Debug)]

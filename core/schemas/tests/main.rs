@@ -3,6 +3,8 @@
 mod avro;
 mod client;
 mod framing;
+mod fuzzing;
+mod hostile;
 mod json_schema;
 mod properties;
 mod protobuf;

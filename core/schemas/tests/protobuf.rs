@@ -1,6 +1,7 @@
 //! Protobuf.
 
 use tidelog_schemas::SchemaType::Protobuf;
+use tidelog_schemas::wire::Frame;
 use tidelog_schemas::{JsonStyle, Model, Schema, SchemaError, Value};
 
 use crate::support::{ID, assert_invalid, decode, encode, framed, parse, try_parse, verdict};
@@ -198,4 +199,55 @@ fn message_indexes_do_not_count_the_entry_types_of_maps() {
     assert_eq!(encoded("Order.Line"), framed(&[4, 0, 0]));
     assert_eq!(decode(&schema, &encoded("Order.Line"), JsonStyle::Plain).unwrap(), r#"{"counts":[]}"#);
     assert_eq!(decode(&schema, &framed(&[2, 8]), JsonStyle::Plain).unwrap_err(), "the schema has no message at [4]");
+}
+
+#[test]
+fn syntax_that_only_confluent_accepts_is_stored_as_written() {
+    let stored = r#"syntax = "proto3";
+
+import "../common/unit.proto";
+
+option (tags) = [
+  "a",
+  "b"
+];
+
+message M {
+  reserved 1;
+
+  Unit unit = 1 [(tags) = ["c"]];
+  int32 count = 2 [default = 5];
+  google.protobuf.Timestamp at = 3;
+}
+
+extend Unit {
+  int32 extra = 9;
+}
+"#;
+    let references = [("../common/unit.proto", "message Unit {}")];
+    let schema = try_parse(Protobuf, &stored.replace('\n', " "), &references).unwrap();
+    assert_eq!(schema.text(), stored);
+    assert_eq!(
+        encode(&schema, r#"{"count":5,"at":"1970-01-01T00:00:01Z"}"#).unwrap(),
+        framed(&[0, 16, 5, 26, 2, 8, 1])
+    );
+}
+
+#[test]
+fn names_and_numbers_that_collide_only_for_protoc_keep_their_meaning() {
+    let enums = "enum A { NONE = 1; ALIAS = 1; } enum B { ON = 1; NONE = 2; OFF = 0; }";
+    let fields = "A a = 1; B b = 2; repeated B all = 3; int32 id = 4; int32 ID = 5; int32 x_y = 6; int32 xY = 7;";
+    let schema = parse(Protobuf, &message(&format!("{fields} {enums}")));
+    let json = r#"{"a":0,"b":"NONE","all":["OFF","NONE"],"id":1,"ID":2,"x_y":3,"xY":4}"#;
+    let bytes = framed(&[0, 16, 2, 26, 2, 0, 2, 32, 1, 40, 2, 48, 3, 56, 4]);
+    assert_eq!(encode(&schema, json).unwrap(), bytes);
+    for style in [JsonStyle::Plain, JsonStyle::Standard] {
+        assert_eq!(decode(&schema, &bytes, style).unwrap(), json);
+    }
+    let value = schema.decode(&Frame::parse(&bytes, None).unwrap()).unwrap();
+    assert_eq!(value.to_string(), json);
+    assert_eq!(schema.encode(ID, None, &value).unwrap(), bytes);
+    assert_eq!(encode(&parse(Protobuf, &serialized(&schema)), json).unwrap(), bytes);
+    assert_invalid(Protobuf, &message("int32 a = 1; int32 a = 2;"), "conflicts with field");
+    assert_invalid(Protobuf, &message("enum E { A = 0; A = 1; }"), "defined twice");
 }

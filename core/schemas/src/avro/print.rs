@@ -2,6 +2,7 @@
 //! here and in Confluent's registry.
 
 use super::model::{AvroSchema, Field, Kind, Named, Type, TypeId, split_name};
+use crate::limits::VALUE_DEPTH_MAX;
 use crate::value::{Name, Value};
 
 type Attributes = Vec<(Name, Value)>;
@@ -14,6 +15,15 @@ impl AvroSchema {
     pub(crate) fn normalized(&self) -> String {
         Printer::new(self, true).any_type(self.root, "").to_string()
     }
+
+    /// Returns the text with each referenced type defined at its first use, as Java's serializers send it. Returns
+    /// `None` if that text would be nested too deeply.
+    pub fn resolved(&self, normalizes: bool) -> Option<String> {
+        let mut printer = Printer::new(self, normalizes);
+        printer.is_defined.fill(false);
+        let json = printer.any_type(self.root, "");
+        (!printer.is_too_deep).then(|| json.to_string())
+    }
 }
 
 struct Printer<'a> {
@@ -21,15 +31,28 @@ struct Printer<'a> {
     normalizes: bool,
     /// For each type, whether its name can stand for it.
     is_defined: Vec<bool>,
+    depth: usize,
+    is_too_deep: bool,
 }
 
 impl<'a> Printer<'a> {
     fn new(schema: &'a AvroSchema, normalizes: bool) -> Self {
         let is_defined = (0..schema.types.len()).map(|index| index < schema.referenced).collect();
-        Self { schema, normalizes, is_defined }
+        Self { schema, normalizes, is_defined, depth: 0, is_too_deep: false }
     }
 
     fn any_type(&mut self, id: TypeId, namespace: &str) -> Value {
+        if self.depth > VALUE_DEPTH_MAX {
+            self.is_too_deep = true;
+            return Value::Null;
+        }
+        self.depth += 1;
+        let json = self.name_or_definition(id, namespace);
+        self.depth -= 1;
+        json
+    }
+
+    fn name_or_definition(&mut self, id: TypeId, namespace: &str) -> Value {
         let own = self.schema.get(id);
         let mut object = vec![entry("type", own.kind.keyword())];
         match &own.kind {

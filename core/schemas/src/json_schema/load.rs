@@ -154,7 +154,8 @@ impl<'a> Loader<'_, 'a> {
         self.add_types(place, &mut parts)?;
         if !matches!(place.scope.draft, Draft::Draft4 | Draft::Draft6) {
             let branches = ["if", "then", "else"].map(|key| place.get(key).map(|json| self.child(place, json)));
-            parts.extend(branches.iter().any(Option::is_some).then_some(Shape::Conditional));
+            let branches: Vec<NodeId> = branches.into_iter().flatten().collect();
+            parts.extend((!branches.is_empty()).then_some(Shape::Conditional(branches)));
         }
         Ok(parts)
     }

@@ -5,9 +5,11 @@
 
 mod compatibility;
 mod load;
+mod metered;
 mod model;
 mod resources;
 mod schema;
+mod validation;
 
 pub(crate) use compatibility::can_read;
 pub use schema::JsonSchema;

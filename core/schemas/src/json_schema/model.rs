@@ -38,7 +38,7 @@ pub(super) enum Shape {
     Combined(Criterion, Vec<NodeId>),
     Not(NodeId),
     /// `if`, `then` and `else`, which are not compared.
-    Conditional,
+    Conditional(Vec<NodeId>),
     Metaschema,
 }
 
@@ -139,7 +139,7 @@ impl Shape {
             Self::Combined(Criterion::All, _) => "several constraints at once",
             Self::Combined(..) => "a choice of types",
             Self::Not(_) => "a negation",
-            Self::Conditional => "a condition",
+            Self::Conditional(_) => "a condition",
             Self::Metaschema => "a schema",
         }
     }

@@ -2,12 +2,12 @@
 
 use std::sync::OnceLock;
 
-use jsonschema::{Retrieve, Uri, Validator};
 use serde_json::Value as Json;
 
 use super::load;
 use super::model::Graph;
-use super::resources::{Resources, draft_of};
+use super::resources::Resources;
+use super::validation::Validation;
 use crate::error::{SchemaError, ValueError, excerpt};
 use crate::json::{self, to_serde};
 use crate::references::Dependency;
@@ -20,7 +20,7 @@ pub struct JsonSchema {
     references: Vec<(String, Value)>,
     pub(super) graph: Graph,
     /// A registry never needs it.
-    validator: OnceLock<Result<Validator, String>>,
+    validation: OnceLock<Result<Validation, ValueError>>,
 }
 
 impl JsonSchema {
@@ -32,9 +32,9 @@ impl JsonSchema {
             references.push((name.clone(), json::parse_schema(text).map_err(place)?));
         }
         let root = to_serde(&document);
-        let others = Registered::new(&references);
-        let graph = load::graph(&Resources::new(&root, &others.0))?;
-        Ok(Self { document, references, graph, validator: OnceLock::new() })
+        let others = all_to_serde(&references);
+        let graph = load::graph(&Resources::new(&root, &others))?;
+        Ok(Self { document, references, graph, validation: OnceLock::new() })
     }
 
     /// Returns the schema as it was written.
@@ -53,41 +53,14 @@ impl JsonSchema {
         sorted.to_string()
     }
 
-    /// Fails if a value does not match the schema, or if the schema does not match its metaschema.
+    /// Fails if a value does not match the schema, if the schema does not match its metaschema, or if the validation
+    /// exceeds the [limits](crate::limits).
     pub fn validate(&self, value: &Value) -> Result<(), ValueError> {
-        let validator = self.validator.get_or_init(|| {
-            let root = to_serde(&self.document);
-            let options = jsonschema::options().with_draft(draft_of(&root));
-            options.with_retriever(Registered::new(&self.references)).build(&root).map_err(excerpt)
-        });
-        let validator = validator.as_ref().map_err(|why| ValueError::new(format!("the schema is invalid: {why}")))?;
-        let instance = to_serde(value);
-        validator.validate(&instance).map_err(|error| {
-            let path = error.instance_path().to_string();
-            path.rsplit('/')
-                .filter(|part| !part.is_empty())
-                .fold(ValueError::new(excerpt(&error)), |it, part| it.within(part))
-        })
+        let compile = || Validation::compile(&to_serde(&self.document), all_to_serde(&self.references), &self.graph);
+        self.validation.get_or_init(compile).as_ref().map_err(Clone::clone)?.validate(&to_serde(value))
     }
 }
 
-/// The referenced schemas with their names.
-struct Registered(Vec<(String, Json)>);
-
-impl Registered {
-    fn new(references: &[(String, Value)]) -> Self {
-        Self(references.iter().map(|(name, document)| (name.clone(), to_serde(document))).collect())
-    }
-}
-
-impl Retrieve for Registered {
-    /// A name may be relative to the `$id` of any schema that uses it, so the longest matching end counts.
-    fn retrieve(&self, uri: &Uri<String>) -> Result<Json, Box<dyn std::error::Error + Send + Sync>> {
-        let matches = |name: &str| {
-            let rest = uri.as_str().strip_suffix(name.trim_start_matches(['.', '/']).trim_end_matches('#'));
-            rest.is_some_and(|rest| rest.is_empty() || rest.ends_with('/'))
-        };
-        let found = self.0.iter().filter(|(name, _)| matches(name)).max_by_key(|(name, _)| name.len());
-        Ok(found.ok_or("it is not among the schema's references")?.1.clone())
-    }
+fn all_to_serde(references: &[(String, Value)]) -> Vec<(String, Json)> {
+    references.iter().map(|(name, document)| (name.clone(), to_serde(document))).collect()
 }

@@ -84,6 +84,11 @@ const FILES: [(&str, &str); 20] = [
     ),
 ];
 
+/// Returns the import path of each built-in file.
+pub(super) fn paths() -> impl Iterator<Item = String> {
+    FILES.iter().map(|(path, _)| format!("{path}.proto"))
+}
+
 /// Returns the text of a built-in file.
 pub(super) fn text(import: &str) -> Option<String> {
     let path = import.strip_suffix(".proto")?;

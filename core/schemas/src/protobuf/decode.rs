@@ -5,6 +5,7 @@ use prost_reflect::{
     Value as Field,
 };
 
+use super::conflicts::{value_named, written_name};
 use crate::error::{ValueError, excerpt};
 use crate::json::{self, JsonStyle};
 use crate::limits::{Budget, name_steps};
@@ -95,7 +96,7 @@ fn message(decoded: &DynamicMessage, budget: &mut Budget) -> Result<Value, Value
         }
         let is_absent = field.supports_presence() && !decoded.has_field(&field);
         let value = if is_absent { Value::Null } else { convert(&decoded.get_field(&field), &field.kind(), budget)? };
-        fields.push((field.name().into(), value));
+        fields.push((written_name(field.name()).into(), value));
     }
     Ok(Value::Object(fields))
 }
@@ -112,7 +113,8 @@ fn convert(value: &Field, kind: &Kind, budget: &mut Budget) -> Result<Value, Val
         Field::String(text) => Value::String(text.clone()),
         Field::Bytes(bytes) => Value::Bytes(bytes.to_vec()),
         Field::EnumNumber(number) => match kind.as_enum().and_then(|enumeration| enumeration.get_value(*number)) {
-            Some(known) if budget.spend(name_steps(known.name())) => Value::Enum(known.name().into()),
+            Some(known) if written_name(known.name()).is_empty() => Value::Int((*number).into()),
+            Some(known) if budget.spend(name_steps(known.name())) => Value::Enum(written_name(known.name()).into()),
             Some(_) => return Err(ValueError::too_large()),
             None => Value::Int((*number).into()),
         },
@@ -152,4 +154,44 @@ fn sort_field(field: &FieldDescriptor, json: &mut Value) {
         Value::Array(items) if field.is_list() => items.iter_mut().for_each(|item| sort_maps(&nested, item)),
         single => sort_maps(&nested, single),
     }
+}
+
+/// Gives the fields and enum values in the JSON of a message the names that they have in the text.
+pub(super) fn use_written_names(descriptor: &MessageDescriptor, json: &mut Value) {
+    for_each_value(&Kind::Message(descriptor.clone()), json, &|kind, json| match (kind, &mut *json) {
+        (Kind::Enum(_), Value::String(name)) if written_name(name).is_empty() => *json = Value::Int(0),
+        (Kind::Enum(_), Value::String(name)) => name.truncate(written_name(name).len()),
+        (Kind::Message(_), Value::Object(fields)) => fields.iter_mut().for_each(|it| it.0 = written_name(&it.0).into()),
+        _ => {}
+    });
+}
+
+/// Gives the enum values in the JSON of a message their linked names. A field's JSON name is already the written one.
+pub(super) fn use_linked_names(descriptor: &MessageDescriptor, json: &mut Value) {
+    for_each_value(&Kind::Message(descriptor.clone()), json, &|kind, json| {
+        if let Some(found) = kind.as_enum().zip(json.as_str()).and_then(|(it, name)| value_named(it, name)) {
+            *json = found.name().into();
+        }
+    });
+}
+
+/// Visits the innermost values first.
+fn for_each_value(kind: &Kind, json: &mut Value, visit: &impl Fn(&Kind, &mut Value)) {
+    match (kind, &mut *json) {
+        (Kind::Message(message), _) if FREE_FORM.contains(&message.full_name()) => return,
+        (_, Value::Array(items)) => items.iter_mut().for_each(|item| for_each_value(kind, item, visit)),
+        (Kind::Message(entry), Value::Object(entries)) if entry.is_map_entry() => {
+            let kind = entry.map_entry_value_field().kind();
+            return entries.iter_mut().for_each(|(_, value)| for_each_value(&kind, value, visit));
+        }
+        (Kind::Message(message), Value::Object(fields)) => {
+            for (name, value) in fields {
+                if let Some(field) = message.get_field_by_json_name(name).or_else(|| message.get_field_by_name(name)) {
+                    for_each_value(&field.kind(), value, visit);
+                }
+            }
+        }
+        _ => {}
+    }
+    visit(kind, json);
 }

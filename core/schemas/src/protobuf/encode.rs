@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use prost_reflect::prost::encoding::WireType;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 
+use super::conflicts::{value_named, written_name};
 use super::print::type_of;
 use crate::error::{ValueError, excerpt};
 use crate::value::Value;
@@ -30,6 +31,7 @@ pub(super) fn message(
     for (name, value) in given.iter().filter(|(_, value)| *value != Value::Null) {
         let error = |message: String| ValueError::new(message).within(name);
         let field = descriptor.get_field_by_name(name);
+        let field = field.or_else(|| descriptor.fields().find(|it| written_name(it.name()) == &**name));
         let field = field.ok_or_else(|| error(format!("message {} has no such field", descriptor.full_name())))?;
         if field.field_descriptor_proto().oneof_index.is_some_and(|index| !oneofs.insert(index)) {
             return Err(error("another field of the same oneof is set".to_owned()));
@@ -113,7 +115,7 @@ fn write_scalar(kind: &Kind, value: &Value, out: &mut Vec<u8>) -> Option<()> {
     match (kind, value) {
         (Kind::Bool, Value::Bool(flag)) => out.push(u8::from(*flag)),
         (Kind::Enum(enumeration), Value::Enum(_) | Value::String(_)) => {
-            let number = enumeration.get_value_by_name(value.as_str()?)?.number();
+            let number = value_named(enumeration, value.as_str()?)?.number();
             varint::write(i64::from(number).cast_unsigned(), out);
         }
         (Kind::Int32 | Kind::Enum(_), _) => varint::write(i64::from(value.as_integer::<i32>()?).cast_unsigned(), out),

@@ -1,16 +1,16 @@
 //! Resolves the names in a file against its references and the built-in files.
 //!
-//! Like Confluent's registry, this accepts an import that is missing and an option that is not defined, as long as all
-//! types are known.
+//! Like Confluent's registry, this accepts an import that is missing, an option that is not defined and a type whose
+//! file is not imported, as long as all types are known.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use prost_reflect::prost_types::field_descriptor_proto::{Label, Type};
 use prost_reflect::prost_types::{DescriptorProto, FileDescriptorProto};
 use prost_reflect::{DescriptorPool, FileDescriptor};
 
-use super::builtin;
 use super::source::{self, for_each_option_list, is_map_entry, plain_name};
+use super::{builtin, conflicts};
 use crate::error::{SchemaError, excerpt, invalid};
 use crate::limits::SCHEMA_DEPTH_MAX;
 use crate::references::Dependency;
@@ -73,16 +73,36 @@ impl<'a> Linker<'a> {
         file.syntax.take_if(|syntax| syntax == "proto2");
         file.message_type.iter_mut().try_for_each(prepare_maps)?;
         let missing = self.add_imports(&mut file, depth)?;
+        conflicts::remove(&mut file, &self.pool);
         if self.pool.add_file_descriptor_proto(file.clone()).is_ok() {
             return Ok(());
         }
         for_each_option_list(&mut file, &mut |_, options| {
             options.retain(|option| matches!(plain_name(option), Some("allow_alias" | "packed")));
         });
+        if self.pool.add_file_descriptor_proto(file.clone()).is_ok() {
+            return Ok(());
+        }
+        self.import_everything(&mut file, depth);
+        file.extension.clear();
+        file.message_type.iter_mut().for_each(keep_only_fields);
         self.pool.add_file_descriptor_proto(file).map_err(|error| {
             let hint = missing.map(|import| format!(": add a reference for the import {}", excerpt(import)));
             invalid(format!("{}{}", excerpt(error), hint.unwrap_or_default()))
         })
+    }
+
+    /// Makes the types of all references visible in a file, and the built-in ones if it names any.
+    fn import_everything(&mut self, file: &mut FileDescriptorProto, depth: usize) {
+        if file.message_type.iter().any(names_builtin_type) {
+            let standard: Vec<String> = DescriptorPool::global().files().map(|it| it.name().to_owned()).collect();
+            for path in standard.into_iter().chain(builtin::paths()) {
+                // A reference may define the same types under another path.
+                let _ = self.import(&path, depth + 1);
+            }
+        }
+        let known = BTreeSet::from_iter(file.dependency.clone());
+        file.dependency.extend(self.pool.files().map(|it| it.name().to_owned()).filter(|it| !known.contains(it)));
     }
 
     /// Adds the imports of a file to the pool, and removes the unknown ones from the file. Returns one of those.
@@ -111,6 +131,20 @@ impl<'a> Linker<'a> {
         }
         Ok(missing)
     }
+}
+
+fn names_builtin_type(message: &DescriptorProto) -> bool {
+    let is_builtin =
+        |name: &str| matches!(name.trim_start_matches('.').split_once('.'), Some(("google" | "confluent", _)));
+    message.field.iter().any(|field| is_builtin(field.type_name()))
+        || message.nested_type.iter().any(names_builtin_type)
+}
+
+/// Removes the extensions and the defaults of enums, which no decoded value shows.
+fn keep_only_fields(message: &mut DescriptorProto) {
+    message.extension.clear();
+    message.field.iter_mut().filter(|field| field.type_name.is_some()).for_each(|field| field.default_value = None);
+    message.nested_type.iter_mut().for_each(keep_only_fields);
 }
 
 /// Gives nested messages the indexes that they have in the text, and marks the entry types that are written out, as

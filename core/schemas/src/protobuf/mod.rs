@@ -3,8 +3,10 @@
 
 mod builtin;
 mod compatibility;
+mod conflicts;
 mod decode;
 mod descriptor;
+mod dialect;
 mod encode;
 mod link;
 mod normalize;
@@ -14,5 +16,6 @@ mod schema;
 mod source;
 
 pub(crate) use compatibility::can_read;
+pub use conflicts::written_name;
 pub use prost_reflect;
 pub use schema::{MessageType, ProtobufSchema};

@@ -5,7 +5,7 @@ use prost_reflect::prost_types::{DescriptorProto, EnumDescriptorProto, FieldDesc
 use prost_reflect::{DescriptorPool, Kind};
 
 use super::link::prepare_maps;
-use super::source::{for_each_option_list, join};
+use super::source::{for_each_option_list, join, json_name};
 
 /// Normalizes a file that has been linked into `pool`.
 pub(super) fn file(source: &FileDescriptorProto, pool: &DescriptorPool) -> FileDescriptorProto {
@@ -79,15 +79,4 @@ fn qualify(field: &mut FieldDescriptorProto, kind: &Kind, is_map: bool) {
     // Some compilers put the default JSON name into every descriptor.
     let default = json_name(field.name());
     field.json_name.take_if(|name| *name == default);
-}
-
-fn json_name(name: &str) -> String {
-    let mut words = name.split('_');
-    let mut json = words.next().unwrap_or_default().to_owned();
-    for word in words {
-        let mut letters = word.chars();
-        json.extend(letters.next().map(|first| first.to_ascii_uppercase()));
-        json.extend(letters);
-    }
-    json
 }

@@ -5,6 +5,8 @@ use std::fmt::Write as _;
 
 use prost_reflect::prost_types::UninterpretedOption;
 
+use super::dialect::LIST_FIELD;
+
 #[derive(Clone, Debug)]
 pub(super) enum OptionValue {
     /// A number, an identifier or a quoted string, as it is printed.
@@ -22,7 +24,12 @@ pub(super) fn setting(option: &UninterpretedOption) -> Setting {
         false => part.name_part.clone(),
     });
     let value = if let Some(text) = &option.aggregate_value {
-        Tokens(text).message()
+        match Tokens(text).message() {
+            OptionValue::Message(mut fields) if matches!(&fields[..], [(key, OptionValue::List(_))] if key == LIST_FIELD) => {
+                fields.remove(0).1
+            }
+            message => message,
+        }
     } else if let Some(bytes) = &option.string_value {
         OptionValue::Scalar(quote(bytes))
     } else {

@@ -194,7 +194,11 @@ impl Printer {
 
     fn assignments(&self, settings: Vec<Setting>) -> Vec<String> {
         let settings = if self.normalizes { option::normalize(settings) } else { settings };
-        settings.iter().map(|(name, value)| format!("{} = {}", name.join("."), value.print())).collect()
+        let print = |value: &OptionValue| match value {
+            OptionValue::List(items) if items.len() == 1 => format!("[{}]", items[0].print()),
+            _ => value.print(),
+        };
+        settings.iter().map(|(name, value)| format!("{} = {}", name.join("."), print(value))).collect()
     }
 
     fn statements(&self, options: &[UninterpretedOption]) -> String {

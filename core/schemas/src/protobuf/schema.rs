@@ -3,11 +3,12 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
+use prost_reflect::prost::Message as _;
 use prost_reflect::prost_types::FileDescriptorProto;
 use prost_reflect::{FileDescriptor, MessageDescriptor};
 
 use super::link::Linker;
-use super::{decode, descriptor, encode, normalize, print, source};
+use super::{conflicts, decode, descriptor, encode, normalize, print, source};
 use crate::error::{SchemaError, ValueError, invalid};
 use crate::json::JsonStyle;
 use crate::references::Dependency;
@@ -19,11 +20,16 @@ pub struct ProtobufSchema {
     /// The file as it was written: names are not resolved, and options are not interpreted.
     source: FileDescriptorProto,
     file: FileDescriptor,
+    has_marks: bool,
 }
 
 /// A message type of a schema.
 #[derive(Clone, Debug)]
-pub struct MessageType(MessageDescriptor);
+pub struct MessageType {
+    descriptor: MessageDescriptor,
+    /// Whether some names differ from their [written](conflicts::written_name) form.
+    has_marks: bool,
+}
 
 impl ProtobufSchema {
     pub(crate) fn parse(text: &str, dependencies: &[Dependency]) -> Result<Self, SchemaError> {
@@ -38,7 +44,13 @@ impl ProtobufSchema {
     fn from_text(text: &str, dependencies: &[Dependency]) -> Result<Self, SchemaError> {
         let source = source::parse(text)?;
         let file = Linker::new(dependencies)?.finish(&source)?;
-        Ok(Self { source, file })
+        // The parser passes on almost anything as the value of an option.
+        let printed = print::file(&source, false);
+        if printed != text {
+            source::parse(&printed)
+                .map_err(|error| error.within("the schema cannot be stored, because its text is invalid"))?;
+        }
+        Ok(Self { source, has_marks: conflicts::has_marks(file.parent_pool()), file })
     }
 
     /// A descriptor is printed and then parsed, so that only the text is ever trusted.
@@ -66,10 +78,15 @@ impl ProtobufSchema {
 
     /// Returns the file descriptor in base64, which clients request with `format=serialized`.
     pub fn serialized(&self) -> String {
-        BASE64_STANDARD.encode(self.file.encode_to_vec())
+        if !self.has_marks {
+            return BASE64_STANDARD.encode(self.file.encode_to_vec());
+        }
+        let mut file = self.file.file_descriptor_proto().clone();
+        conflicts::restore_names(&mut file.message_type, &mut file.enum_type);
+        BASE64_STANDARD.encode(file.encode_to_vec())
     }
 
-    /// Returns the linked file.
+    /// Returns the linked file. Pass the names of its fields and enum values through [`written_name`](super::written_name).
     pub fn file(&self) -> &FileDescriptor {
         &self.file
     }
@@ -81,7 +98,8 @@ impl ProtobufSchema {
             let outermost = self.file.messages().nth(*first)?;
             nested.iter().try_fold(outermost, |message, index| message.child_messages().nth(*index))
         };
-        find().map(MessageType).ok_or_else(|| ValueError::new(format!("the schema has no message at {indexes:?}")))
+        let descriptor = find().ok_or_else(|| ValueError::new(format!("the schema has no message at {indexes:?}")))?;
+        Ok(MessageType { descriptor, has_marks: self.has_marks })
     }
 
     /// Returns a message type of this file by its name, with or without the package.
@@ -89,40 +107,49 @@ impl ProtobufSchema {
         let pool = self.file.parent_pool();
         let qualified = format!("{}.{name}", self.file.package_name());
         let message = pool.get_message_by_name(name).or_else(|| pool.get_message_by_name(&qualified))?;
-        (message.parent_file() == self.file).then_some(MessageType(message))
+        (message.parent_file() == self.file).then_some(MessageType { descriptor: message, has_marks: self.has_marks })
     }
 }
 
 impl MessageType {
     /// Returns the fields and options of the type.
     pub fn descriptor(&self) -> &MessageDescriptor {
-        &self.0
+        &self.descriptor
     }
 
     /// Returns the [indexes](crate::wire::read_indexes) of the type.
     pub fn indexes(&self) -> Vec<usize> {
         // The path alternates between a field number of the descriptor and an index.
-        self.0.path().iter().skip(1).step_by(2).map(|index| *index as usize).collect()
+        self.descriptor.path().iter().skip(1).step_by(2).map(|index| *index as usize).collect()
     }
 
     /// Decodes a message to an object with all fields of the type, in the order of their numbers. Unknown fields are
     /// dropped, and the entries of maps are sorted.
     pub fn decode(&self, payload: &[u8]) -> Result<Value, ValueError> {
-        decode::to_value(&self.0, payload)
+        decode::to_value(&self.descriptor, payload)
     }
 
     /// Decodes a message to Protobuf's JSON, including the fields that have their default values.
     pub fn decode_json(&self, payload: &[u8], style: JsonStyle) -> Result<Value, ValueError> {
-        decode::to_json(&self.0, payload, style)
+        let mut json = decode::to_json(&self.descriptor, payload, style)?;
+        if self.has_marks {
+            decode::use_written_names(&self.descriptor, &mut json);
+        }
+        Ok(json)
     }
 
     /// Appends the encoding of an object like those of [`Self::decode`]. Fields may be missing.
     pub fn encode(&self, value: &Value, out: &mut Vec<u8>) -> Result<(), ValueError> {
-        encode::message(&self.0, value, 0, out)
+        encode::message(&self.descriptor, value, 0, out)
     }
 
     /// Appends the encoding of Protobuf's JSON.
     pub fn encode_json(&self, json: &Value, out: &mut Vec<u8>) -> Result<(), ValueError> {
-        self.encode(&decode::from_json(&self.0, json)?, out)
+        if !self.has_marks {
+            return self.encode(&decode::from_json(&self.descriptor, json)?, out);
+        }
+        let mut json = json.clone();
+        decode::use_linked_names(&self.descriptor, &mut json);
+        self.encode(&decode::from_json(&self.descriptor, &json)?, out)
     }
 }

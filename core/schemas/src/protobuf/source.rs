@@ -4,6 +4,7 @@ use prost_reflect::prost_types::{
     DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorProto, UninterpretedOption,
 };
 
+use super::dialect::{self, Rewritten};
 use crate::error::{SchemaError, excerpt, invalid, validate_name_length};
 use crate::limits::SCHEMA_DEPTH_MAX;
 
@@ -13,6 +14,8 @@ const SYNTAX_FIELD: i32 = 12;
 /// Parses a file. Its `syntax` is set only if the text has that statement.
 pub(super) fn parse(text: &str) -> Result<FileDescriptorProto, SchemaError> {
     validate_depth(text)?;
+    let rewritten = Rewritten::new(text);
+    let text = &rewritten.text;
     let mut file = protox_parse::parse("", text).map_err(|error| {
         let start = error.span().map_or(text.len(), |span| span.start.min(text.len()));
         if text.as_bytes()[start..].starts_with(b"edition") {
@@ -20,6 +23,7 @@ pub(super) fn parse(text: &str) -> Result<FileDescriptorProto, SchemaError> {
         }
         at_line(text, start, &excerpt(&error))
     })?;
+    rewritten.restore_imports(&mut file);
     let locations = file.source_code_info.take().unwrap_or_default().location;
     if locations.iter().any(|location| location.path == [SYNTAX_FIELD]) {
         file.syntax.get_or_insert_with(|| "proto2".to_owned());
@@ -29,8 +33,9 @@ pub(super) fn parse(text: &str) -> Result<FileDescriptorProto, SchemaError> {
     file.message_type.iter().try_for_each(|message| validate_names(message, &package))?;
     let enums = file.enum_type.iter().map(|it| it.name());
     enums.chain(file.service.iter().map(|it| it.name())).try_for_each(validate_name_length)?;
-    let mut is_too_deep = false;
+    let mut is_too_deep = package.matches('.').count() > SCHEMA_DEPTH_MAX;
     for_each_option_list(&mut file, &mut |_, options| {
+        options.iter_mut().for_each(dialect::restore_default);
         is_too_deep |= options.iter().any(|option| option.name.len() > SCHEMA_DEPTH_MAX);
     });
     if is_too_deep { Err(SchemaError::TooDeep) } else { Ok(file) }
@@ -44,35 +49,21 @@ fn at_line(text: &str, position: usize, message: &str) -> SchemaError {
 /// Matches the brackets before the recursive parsers see the text.
 fn validate_depth(text: &str) -> Result<(), SchemaError> {
     let mut closers = Vec::new();
-    let mut rest = text.as_bytes();
-    while let Some((first, after)) = rest.split_first() {
-        let length = match (first, after.first()) {
-            (b'/', Some(b'/')) => after.iter().position(|byte| *byte == b'\n'),
-            (b'/', Some(b'*')) => after[1..].windows(2).position(|pair| pair == b"*/").map(|at| at + 3),
-            (b'"' | b'\'', _) => {
-                let mut is_escaped = false;
-                let end = after.iter().position(|byte| {
-                    let ends = *byte == b'\n' || byte == first && !is_escaped;
-                    is_escaped = *byte == b'\\' && !is_escaped;
-                    ends
-                });
-                end.map(|at| at + 1)
-            }
-            (b'{' | b'[' | b'<', _) => {
-                // In ASCII, each of these brackets is closed by the next character but one.
-                closers.push(first + 2);
-                Some(0)
-            }
+    let mut position = 0;
+    for lexeme in dialect::lexemes(text) {
+        match *lexeme.as_bytes() {
+            // In ASCII, each of these brackets is closed by the next character but one.
+            [opener @ (b'{' | b'[' | b'<')] => closers.push(opener + 2),
             // `#` would start a comment only in the value of an option, and `protoc` rejects it there too.
-            (b'}' | b']' | b'>' | b'#', _) if closers.pop() != Some(*first) => {
-                return Err(at_line(text, text.len() - rest.len(), &format!("unexpected '{}'", char::from(*first))));
+            [closer @ (b'}' | b']' | b'>' | b'#')] if closers.pop() != Some(closer) => {
+                return Err(at_line(text, position, &format!("unexpected '{lexeme}'")));
             }
-            _ => Some(0),
-        };
+            _ => {}
+        }
         if closers.len() > SCHEMA_DEPTH_MAX {
             return Err(SchemaError::TooDeep);
         }
-        rest = &after[length.unwrap_or(after.len())..];
+        position += lexeme.len();
     }
     Ok(())
 }
@@ -141,4 +132,16 @@ fn visit_members(
 /// Returns whether a message is the entry type of a `map<K, V>` field.
 pub(super) fn is_map_entry(message: &DescriptorProto) -> bool {
     message.options.as_ref().is_some_and(|options| options.map_entry())
+}
+
+/// Returns the default JSON name of a field.
+pub(super) fn json_name(name: &str) -> String {
+    let mut words = name.split('_');
+    let mut json = words.next().unwrap_or_default().to_owned();
+    for word in words {
+        let mut letters = word.chars();
+        json.extend(letters.next().map(|first| first.to_ascii_uppercase()));
+        json.extend(letters);
+    }
+    json
 }

@@ -1,0 +1,81 @@
+//! Schemas and values that would take exponential or quadratic time, or overflow the stack of a test's thread.
+
+use tidelog_schemas::SchemaType::{Avro, Json, Protobuf};
+use tidelog_schemas::{JsonStyle, Model, Schema, SchemaError};
+
+use crate::support::{decode, encode, framed, parse, try_parse};
+
+const TOO_LONG: &str = "validating the value would take too long";
+
+/// Returns a schema of `length` definitions, each of which is `link` with `NEXT` replaced by a reference to the next.
+fn chain(length: usize, link: &str, last: &str) -> Schema {
+    let next = |n: usize| format!(r##"{{"$ref":"#/definitions/{n}"}}"##);
+    let links: String = (0..length).map(|n| format!(r#""{n}":{},"#, link.replace("NEXT", &next(n + 1)))).collect();
+    parse(Json, &format!(r##"{{"$ref":"#/definitions/0","definitions":{{{links}"{length}":{last}}}}}"##))
+}
+
+fn nested_arrays(depth: usize) -> String {
+    format!("{}1{}", "[".repeat(depth), "]".repeat(depth))
+}
+
+#[test]
+fn alternatives_that_double_at_each_level_end() {
+    let schema = chain(60, r#"{"anyOf":[NEXT,{"allOf":[NEXT]}]}"#, r#"{"type":"string"}"#);
+    assert!(encode(&schema, "\"a\"").is_ok() && encode(&schema, "1").is_err());
+    let schema = chain(60, r#"{"allOf":[NEXT,{"not":{"not":NEXT}}]}"#, "{}");
+    encode(&schema, "1").unwrap();
+}
+
+#[test]
+fn validation_has_a_step_budget() {
+    let branches: Vec<String> = (0..2_000).map(|n| format!(r#"{{"items":{{"maximum":{}}}}}"#, n + 1)).collect();
+    let schema = parse(Json, &format!(r#"{{"allOf":[{}]}}"#, branches.join(",")));
+    assert!(encode(&schema, "[1,1]").is_ok() && encode(&schema, "[1,2]").unwrap_err().starts_with("1: 2 is greater"));
+    assert!(encode(&schema, &format!("[{}1]", "1,".repeat(2_000))).unwrap_err().starts_with(TOO_LONG));
+}
+
+#[test]
+fn validation_fits_the_stack() {
+    assert!(encode(&chain(5_000, "NEXT", "true"), "1").unwrap_err().starts_with(TOO_LONG));
+    encode(&chain(450, r#"{"anyOf":[NEXT]}"#, r#"{"type":"integer"}"#), "1").unwrap();
+    encode(&chain(450, r#"{"anyOf":[NEXT]}"#, r#"{"type":"string"}"#), "1").unwrap_err();
+    encode(&chain(5_000, r#"{"items":NEXT}"#, "true"), &nested_arrays(250)).unwrap();
+    let tree = parse(Json, r##"{"anyOf":[{"type":"array","items":{"$ref":"#"}},{"type":"string"}]}"##);
+    assert!(encode(&tree, &nested_arrays(250)).is_err_and(|error| !error.starts_with(TOO_LONG)));
+    encode(&parse(Json, r##"{"allOf":[{"$ref":"#"}]}"##), "1").unwrap();
+}
+
+#[test]
+fn pattern_that_backtracks_without_end_fails() {
+    let schema = parse(Json, r#"{"type":"string","pattern":"^(?=a)(a|a|aa)*\\1b$"}"#);
+    encode(&schema, &format!("\"{}\"", "a".repeat(100))).unwrap_err();
+}
+
+#[test]
+fn many_fields_in_many_ranges_link() {
+    let fields: String = (1..=2_000).map(|n| format!("optional int32 f{n} = {n};")).collect();
+    parse(Protobuf, &format!("message M {{ {} {fields} }}", "reserved 1 to max; extensions 1 to max;".repeat(2_000)));
+    let package = format!("package a{};", ".a".repeat(100));
+    assert_eq!(try_parse(Protobuf, &package, &[]).err(), Some(SchemaError::TooDeep));
+}
+
+#[test]
+fn protobuf_value_that_nests_without_end_is_an_error() {
+    let schema = parse(Protobuf, "message M { optional M m = 1; }");
+    // Each byte starts a group with an unknown number.
+    let error = decode(&schema, &framed(&[&[0], &[0x13; 100_000][..]].concat()), JsonStyle::Plain).unwrap_err();
+    assert!(error.contains("recursion limit"), "{error}");
+}
+
+#[test]
+fn long_chain_of_referenced_avro_types_has_no_resolved_text() {
+    let link =
+        |n: usize| format!(r#",{{"type":"record","name":"R{}","fields":[{{"name":"f","type":"R{n}"}}]}}"#, n + 1);
+    let types = format!(r#"[{{"type":"fixed","name":"R0","size":1}}{}]"#, (0..5_000).map(link).collect::<String>());
+    let resolved = |root: &str| {
+        let schema = try_parse(Avro, root, &[("types", &types)]).unwrap();
+        if let Model::Avro(avro) = schema.model() { avro.resolved(false) } else { panic!("another format") }
+    };
+    assert_eq!(resolved(r#"["R0"]"#).as_deref(), Some(r#"[{"type":"fixed","name":"R0","size":1}]"#));
+    assert_eq!(resolved(r#"["R5000"]"#), None);
+}
