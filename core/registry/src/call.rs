@@ -62,6 +62,8 @@ pub(crate) enum Part {
 pub(crate) enum Endpoint {
     Root,
     Types,
+    ServerId,
+    ServerVersion,
     Schemas,
     ById(i32, Part),
     ByGuid(String, Part),
@@ -167,10 +169,12 @@ impl Call {
     }
 
     /// Returns the right that the caller needs. A topic's producers may register under its two subjects, but they may
-    /// not choose an id.
+    /// not choose an id or skip the compatibility check.
     pub fn right(&self) -> Right<'_> {
         let topic = self.subject.strip_suffix("-value").or_else(|| self.subject.strip_suffix("-key"));
-        let is_plain = self.endpoint == Endpoint::Register && self.body["id"].as_i64().is_none_or(|id| id < 0);
+        let is_plain = self.endpoint == Endpoint::Register
+            && self.body["id"].as_i64().is_none_or(|id| id < 0)
+            && !self.flag("force");
         match topic {
             _ if self.change().is_none() => Right::Read,
             Some(topic) if is_plain && subject::context_of(topic) == DEFAULT_CONTEXT => Right::WriteTopic(topic),
@@ -253,6 +257,8 @@ fn route<'a>(method: &str, path: &[&'a str]) -> Outcome<Option<(Endpoint, &'a st
     Ok(Some(match (method, path) {
         ("GET" | "POST", []) => (E::Root, ""),
         ("GET", ["schemas", rest @ ..]) => return Ok(route_schemas(rest).map(|endpoint| (endpoint, ""))),
+        ("GET", ["v1", "metadata", "id"]) => (E::ServerId, ""),
+        ("GET", ["v1", "metadata", "version"]) => (E::ServerVersion, ""),
         ("GET", ["contexts"]) => (E::Contexts, ""),
         ("DELETE", ["contexts", context]) => (E::DeleteContext, context),
         ("GET", ["subjects"]) => (E::Subjects, ""),

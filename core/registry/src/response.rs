@@ -42,7 +42,8 @@ pub(crate) mod code {
     pub(crate) const VERSION_NOT_SOFT_DELETED: u32 = 40407;
     pub(crate) const CONFIG_NOT_FOUND: u32 = 40408;
     pub(crate) const MODE_NOT_FOUND: u32 = 40409;
-    pub(crate) const INCOMPATIBLE: u32 = 40901;
+    /// Confluent's newest releases use 40901, but clients such as franz-go know only this code.
+    pub(crate) const INCOMPATIBLE: u32 = 409;
     pub(crate) const INVALID_SCHEMA: u32 = 42201;
     pub(crate) const INVALID_VERSION: u32 = 42202;
     pub(crate) const INVALID_CONFIG: u32 = 42203;

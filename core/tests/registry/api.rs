@@ -47,7 +47,7 @@ fn levels_select_the_versions_and_the_directions() {
     };
     let levels = ["NONE", "BACKWARD", "FULL", "FORWARD_TRANSITIVE", "FULL_TRANSITIVE", "BACKWARD_TRANSITIVE"];
     assert_eq!(levels.map(&mut check), [true, true, true, true, false, false]);
-    let message = it.fails(0, "POST /subjects/s/versions", &required, 40901);
+    let message = it.fails(0, "POST /subjects/s/versions", &required, 409);
     assert!(message.contains("READER_FIELD_MISSING_DEFAULT_VALUE', path:'R.a'"), "{message}");
     assert!(message.contains("{oldSchemaVersion: 1}"), "{message}");
     it.delete(0, "/subjects/s/versions/1");

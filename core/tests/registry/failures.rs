@@ -105,7 +105,7 @@ fn replay_checks_no_rule_and_keeps_what_it_does_not_know() {
         (json!([2]), json!({ "compatibilityLevel": "FULL" }))
     );
     assert_eq!(it.processes[0].registry.status().skipped_records, 2);
-    assert!(it.fails(0, "POST /subjects/broken/versions", &avro(&[]), 40901).contains("use the level NONE"));
+    assert!(it.fails(0, "POST /subjects/broken/versions", &avro(&[]), 409).contains("use the level NONE"));
     it.delete(0, "/subjects/broken");
     let (last_key, last_value) = it.records().pop().unwrap();
     assert!(last_key == key("broken", 4) && last_value.contains(r#""later":1"#), "{last_key} {last_value}");

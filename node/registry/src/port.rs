@@ -49,7 +49,7 @@ impl Port {
         let reply = self.handle(&mut request).await.unwrap_or_else(|error| error);
         debug!("{} {} returned {}", request.head.method, request.head.uri.path(), reply.status);
         self.metrics.count_response(reply.status);
-        rest::response(reply.status, CONTENT_TYPE, reply.body)
+        rest::response(reply.status, content_type(&request), reply.body)
     }
 
     async fn handle(&self, request: &mut Request) -> Result<Reply, Reply> {
@@ -111,6 +111,13 @@ fn parse(request: &Request, body: &[u8]) -> Result<Call, Reply> {
         body,
         accepts_new_members: accepted.is_some_and(|value| value.eq_ignore_ascii_case(b"true")),
     })
+}
+
+/// Returns the first of the registry's media types that the caller accepts by name, or else the usual one.
+fn content_type(request: &Request) -> &'static str {
+    let accepted = String::from_utf8_lossy(request.header("accept").unwrap_or_default()).to_ascii_lowercase();
+    let known = [CONTENT_TYPE, "application/vnd.schemaregistry+json", "application/json"];
+    known.into_iter().find(|it| accepted.contains(it)).unwrap_or(CONTENT_TYPE)
 }
 
 fn status_of(reply: &Reply) -> StatusCode {

@@ -37,7 +37,21 @@ impl Context<'_> {
         {
             return Ok(schema.serialized());
         }
+        if call.has("format", "resolved")
+            && let Some(resolved) = self.resolved(version, false)
+        {
+            return Ok(resolved);
+        }
         Ok(version.content.text.to_string())
+    }
+
+    /// Returns the text of an Avro schema with the types of its references inside it.
+    pub(super) fn resolved(&mut self, version: &Version, normalizes: bool) -> Option<String> {
+        if version.content.references.is_empty() {
+            return None;
+        }
+        let parsed = self.parser.stored(self.state, version).ok()?;
+        if let Model::Avro(schema) = parsed.model() { schema.resolved(normalizes) } else { None }
     }
 
     /// Describes a version in a response.

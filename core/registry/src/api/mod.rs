@@ -22,6 +22,13 @@ pub(crate) fn decide(cx: &mut Context<'_>, call: &Call) -> Decision {
     let decided = match &call.endpoint {
         Endpoint::Root => Ok(Response::json(json!({})).into()),
         Endpoint::Types => Ok(Response::json(Json::from_iter(SchemaType::ALL.map(SchemaType::name))).into()),
+        Endpoint::ServerId => {
+            let scope = json!({ "path": [], "clusters": { "schema-registry-cluster": "schema-registry" } });
+            Ok(Response::json(json!({ "id": "", "scope": scope })).into())
+        }
+        Endpoint::ServerVersion => {
+            Ok(Response::json(json!({ "version": env!("CARGO_PKG_VERSION"), "commitId": "unknown" })).into())
+        }
         Endpoint::Schemas => lookups::schemas(cx, call).map(Into::into),
         Endpoint::ById(id, part) => lookups::by_id(cx, call, subject, *id, *part).map(Into::into),
         Endpoint::ByGuid(guid, part) => lookups::by_guid(cx, call, guid, *part).map(Into::into),

@@ -15,6 +15,9 @@ use crate::response::{Outcome, Response, code, invalid_schema, version_not_found
 use crate::state::{IMPORT, READ_WRITE, State};
 use crate::subject::{self, DEFAULT_CONTEXT};
 
+/// How much of the old schema a refusal quotes.
+const QUOTED_CHARS_MAX: usize = 16 * 1024;
+
 pub(super) fn look_up(cx: &mut Context<'_>, call: &Call, subject: &str) -> Outcome<Response> {
     let state = cx.state;
     for name in in_all_contexts(state, subject).iter().filter(|it| *it == subject || state.has_subject(it, true)) {
@@ -90,6 +93,7 @@ fn incompatibilities(
         };
         if !messages.is_empty() {
             messages.push(format!("{{oldSchemaVersion: {}}}", old.version));
+            messages.push(format!("{{oldSchema: '{:.QUOTED_CHARS_MAX$}'}}", old.content.text));
             messages.push(format!("{{compatibility: '{level}'}}"));
             return messages;
         }
@@ -143,7 +147,8 @@ pub(super) fn register(cx: &mut Context<'_>, call: &Call, subject: &str) -> Outc
         return Err(Response::error(code::INVALID_RULE_SET, "Rule sets are not supported: remove ruleSet."));
     }
     let schema = submission.parse(cx, true)?;
-    let messages = incompatibilities(cx, &submission, &schema, state.versions(subject, false).collect());
+    let earlier = if call.flag("force") { Vec::new() } else { state.versions(subject, false).collect() };
+    let messages = incompatibilities(cx, &submission, &schema, earlier);
     if !messages.is_empty() {
         let start = "Schema being registered is incompatible with an earlier schema for subject";
         return Err(Response::error(

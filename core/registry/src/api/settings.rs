@@ -114,6 +114,10 @@ pub(super) fn mode(state: &State, call: &Call) -> Outcome<Response> {
 
 pub(super) fn set_mode(state: &State, call: &Call) -> Outcome<Decision> {
     let scope = &call.subject;
+    if call.body.get("mode") == Some(&Json::Null) {
+        let edits = replace(state, Key::Mode(scope.clone()), Map::new());
+        return Ok(Decision { response: Response::json(Map::new()), edits });
+    }
     let given = call.body["mode"].as_str().unwrap_or_default();
     let mode =
         [READ_WRITE, READ_ONLY, READ_ONLY_OVERRIDE, IMPORT].into_iter().find(|it| it.eq_ignore_ascii_case(given));

@@ -109,10 +109,32 @@ impl<'a> Submission<'a> {
                 && (effective.matches(stored.metadata.as_ref())
                     || !is_configured && given.matches(stored.metadata.as_ref()))
                 && (self.content.rule_set.is_none() || self.content.rule_set == stored.rule_set)
-                // Some clients list the well-known Protobuf files as references, and others do not.
-                && (own_references == sorted(&stored.references) || self.is_without_imports(&stored.references))
         };
-        let candidates: Vec<&Arc<Version>> = versions.rev().filter(is_candidate).collect();
+        // Some clients list the well-known Protobuf files as references, and others do not.
+        let has_same_references = |version: &&Arc<Version>| {
+            let stored = &version.content.references;
+            own_references == sorted(stored) || self.is_without_imports(stored)
+        };
+        let (candidates, mut others): (Vec<_>, Vec<_>) =
+            versions.rev().filter(is_candidate).partition(has_same_references);
+        if self.schema_type != SchemaType::Avro || !own_references.is_empty() {
+            others.clear();
+        }
+        if let Some(found) = self.find_by_text(cx, &candidates, by_normal_form)? {
+            return Ok(Some(found));
+        }
+        // Java's generated classes have the types of their references inside their schema.
+        let schema = self.parse(cx, false)?;
+        let text = if by_normal_form && !others.is_empty() { schema.normalized() } else { schema.text().to_owned() };
+        Ok(others.into_iter().find(|it| cx.resolved(it, by_normal_form).is_some_and(|resolved| resolved == text)))
+    }
+
+    fn find_by_text<'v>(
+        &self,
+        cx: &mut Context<'_>,
+        candidates: &[&'v Arc<Version>],
+        by_normal_form: bool,
+    ) -> Outcome<Option<&'v Arc<Version>>> {
         let with_text = |text: &str| candidates.iter().copied().find(|it| *it.content.text == *text);
         if let Some(found) = with_text(&self.content.text) {
             return Ok(Some(found));
