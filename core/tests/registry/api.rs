@@ -134,6 +134,7 @@ fn producers_may_only_register_under_the_subjects_of_their_topic() {
         ("POST /subjects/orders-value/versions", "{}", Right::WriteTopic("orders")),
         ("POST /subjects/:.:a-value-key/versions", r#"{"id":-1}"#, Right::WriteTopic("a-value")),
         ("POST /subjects/orders-value/versions", r#"{"id":0}"#, Right::WriteRegistry),
+        ("POST /subjects/orders-value/versions?force=true", "{}", Right::WriteRegistry),
         ("POST /contexts/test/subjects/orders-value/versions", "{}", Right::WriteRegistry),
         ("POST /subjects/shop.Order/versions", "{}", Right::WriteRegistry),
         ("DELETE /subjects/orders-value", "", Right::WriteRegistry),
@@ -154,4 +155,55 @@ fn registration_waits_for_no_timer() {
     it.register(0, "s", &avro(&["a"]));
     it.register(0, "s", &avro(&["a", "b"]));
     assert_eq!(it.cluster.now.mono, started);
+}
+
+#[test]
+fn schema_with_its_references_inside_finds_the_version_that_has_them() {
+    let mut it = Fixture::new(1);
+    it.register(0, "item", &avro(&[]));
+    let references = json!([{ "name": "R", "subject": "item", "version": 1 }]);
+    it.register(0, "list", &json!({ "schema": r#"{"type":"array","items":"R"}"#, "references": references }));
+    let resolved = r#"{"type":"array","items":{"type":"record","name":"R","fields":[]}}"#;
+    assert_eq!(it.get(0, "/schemas/ids/2?format=resolved")["schema"], resolved);
+    assert_eq!(it.ok(0, "POST /subjects/list", &json!({ "schema": resolved }))["id"], 2);
+    assert_eq!(it.register(0, "list", &json!({ "schema": resolved })), 2);
+}
+
+#[test]
+fn force_and_groups_skip_the_compatibility_check() {
+    let mut it = Fixture::new(1);
+    let major =
+        |schema: &str, number: &str| json!({ "schema": schema, "metadata": { "properties": { "major": number } } });
+    it.ok(0, "PUT /config/s", &json!({ "compatibilityGroup": "major" }));
+    it.register(0, "s", &major("\"int\"", "1"));
+    it.register(0, "s", &major("\"string\"", "2"));
+    assert!(it.fails(0, "POST /subjects/s/versions", &major("\"bytes\"", "1"), 409).contains("{oldSchema: '\"int\"'}"));
+    it.ok(0, "POST /subjects/s/versions?force=true", &major("\"bytes\"", "1"));
+    assert_eq!(it.get(0, "/subjects/s/versions"), json!([1, 2, 3]));
+}
+
+#[test]
+fn configs_add_aliases_and_metadata() {
+    let mut it = Fixture::new(1);
+    let metadata = |a: &str, b: &str| json!({ "properties": { "a": a, "b": b } });
+    let forced = json!({ "properties": { "b": "forced" } });
+    it.ok(
+        0,
+        "PUT /config/s",
+        &json!({ "defaultMetadata": metadata("default", "default"), "overrideMetadata": forced }),
+    );
+    it.ok(0, "PUT /config/other", &json!({ "alias": "s" }));
+    assert_eq!([it.register(0, "other", &avro(&[])), it.register(0, "s", &avro(&[]))], [1, 1]);
+    assert_eq!(it.get(0, "/subjects/other/versions/1")["metadata"], metadata("default", "forced"));
+    it.register(0, "s", &json!({ "metadata": metadata("own", "own") }));
+    assert_eq!(it.get(0, "/subjects/s/versions/2")["metadata"], metadata("own", "forced"));
+    assert_eq!(it.get(0, "/subjects"), json!(["s"]));
+}
+
+#[test]
+fn null_clears_a_mode() {
+    let mut it = Fixture::new(1);
+    it.ok(0, "PUT /mode", &json!({ "mode": "READONLY" }));
+    it.ok(0, "PUT /mode", &json!({ "mode": null }));
+    assert_eq!(it.get(0, "/mode"), json!({ "mode": "READWRITE" }));
 }

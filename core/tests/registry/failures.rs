@@ -192,3 +192,18 @@ fn schema_that_exceeds_a_batch_fails_alone() {
     let [a, huge, b] = sent.map(|request| it.receive(0, request).1);
     assert_eq!((a, &huge["error_code"], b), (json!({ "id": 1 }), &json!(42209), json!({ "id": 2 })));
 }
+
+#[test]
+fn cleared_subject_is_gone_and_migrated_rules_are_inherited() {
+    let rules =
+        json!({ "domainRules": [{ "name": "r", "kind": "TRANSFORM", "mode": "WRITEREAD", "type": "ENCRYPT" }] });
+    let mut it = migrated(&[
+        (&key("old", 1), &value("old", 1, 1, "\"int\"")),
+        (r#"{"keytype":"DELETE_SUBJECT","subject":"old","magic":0}"#, r#"{"subject":"old","version":1}"#),
+        (r#"{"keytype":"CLEAR_SUBJECT","subject":"old","magic":0}"#, r#"{"subject":"old"}"#),
+        (&key("s", 1), &json!({ "id": 2, "schema": "\"int\"", "ruleSet": rules }).to_string()),
+    ]);
+    assert_eq!(it.get(0, "/subjects?deleted=true"), json!(["s"]));
+    assert_eq!(it.register(0, "s", &json!({ "schema": "\"long\"" })), 3);
+    assert_eq!(it.get(0, "/schemas/ids/3")["ruleSet"], rules);
+}

@@ -119,7 +119,7 @@ impl Check<'_> {
                     self.findings.report("READER_FIELD_MISSING_DEFAULT_VALUE", message);
                 }
                 _ => {
-                    let message = "the name and aliases of the reader's field match several of the writer's fields";
+                    let message = "the name and aliases of the reader's field match the writer's more than once";
                     self.findings.report("AMBIGUOUS_ALIAS", message);
                 }
             }

@@ -230,13 +230,11 @@ impl Parser {
         {
             default = Some(Value::Double(number));
         }
-        let mut aliases = aliases(json)?;
-        aliases.retain(|alias| alias != name);
         Ok(Field {
             name: name.into(),
             type_id,
             default,
-            aliases,
+            aliases: aliases(json)?,
             doc: doc(json),
             attributes: other_attributes(json, &FIELD_KEYS),
             order: order.ok_or_else(|| invalid("order must be ascending, descending or ignore"))?,

@@ -77,7 +77,7 @@ impl<'a> Printer<'a> {
 
     fn definition(&mut self, own: &Type, name: &Named, enclosing: &str) -> Value {
         let (namespace, short_name) = name.split();
-        let is_error = matches!(&own.kind, Kind::Record(record) if record.is_error);
+        let is_error = matches!(&own.kind, Kind::Record(record) if record.is_error) && !self.normalizes;
         let mut object = vec![entry("type", if is_error { "error" } else { own.kind.keyword() })];
         object.push(entry("name", short_name));
         if namespace != enclosing {
@@ -110,7 +110,12 @@ impl<'a> Printer<'a> {
     fn field(&mut self, field: &Field, namespace: &str) -> Value {
         let mut object = vec![entry("name", &*field.name), entry("type", self.any_type(field.type_id, namespace))];
         object.extend(field.doc.as_deref().map(|doc| entry("doc", doc)));
-        object.extend(field.default.as_ref().map(|default| entry("default", self.json(default))));
+        object.extend(field.default.as_ref().map(|default| match (self.schema.kind(field.type_id), default) {
+            (Kind::Float | Kind::Double, Value::Int(number)) if self.normalizes => {
+                entry("default", self.json(&Value::Double(*number as f64)))
+            }
+            _ => entry("default", self.json(default)),
+        }));
         if field.order != "ascending" {
             object.push(entry("order", field.order));
         }

@@ -24,7 +24,11 @@ pub(crate) fn exercise(input: &[u8]) -> usize {
     for printed in [schema.text(), &schema.normalized()] {
         let again = parse(printed).unwrap_or_else(|error| panic!("{printed}: {error}"));
         let differences = can_read(&again, &schema, Policy::Strict);
-        assert!(differences.iter().all(|it| it.rule == "TOO_COMPLEX"), "{printed}: {differences:?}");
+        // As in Java, an alias that is also the name of a field makes a schema incompatible with itself.
+        assert!(
+            differences.iter().all(|it| matches!(it.rule, "TOO_COMPLEX" | "AMBIGUOUS_ALIAS")),
+            "{printed}: {differences:?}"
+        );
     }
     match schema.model() {
         Model::Avro(avro) => drop(avro.resolved(true)),
@@ -58,7 +62,9 @@ fn round_trip(schema: &Schema, record: &[u8]) -> bool {
         Ok(value) => value,
         // A default can make a small value large or deep.
         Err(error) => {
-            return ["too many items", "levels deep", "recursion limit"].iter().any(|it| error.to_string().contains(it));
+            return ["too many items", "levels deep", "recursion limit"]
+                .iter()
+                .any(|it| error.to_string().contains(it));
         }
     };
     let is_first_message = frame.indexed_payload().is_ok_and(|(indexes, _)| indexes == [0]);
