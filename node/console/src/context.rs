@@ -10,6 +10,7 @@ use tidelog_service::http::Guard;
 use super::kafka::Client;
 use super::params::Params;
 use super::problem::Problem;
+use super::schemas::Schemas;
 use super::sessions::{Session, Sessions};
 use super::worker::{Requester, Worker};
 
@@ -18,6 +19,7 @@ pub(super) struct Console {
     pub(super) access: Access,
     pub(super) is_read_only: bool,
     pub(super) worker: Option<Worker>,
+    pub(super) schemas: Option<Rc<Schemas>>,
     pub(super) has_authorizer: bool,
     pub(super) sessions: Sessions,
 }
@@ -43,6 +45,11 @@ impl Cx {
 
     pub(super) fn requester(&self) -> Requester<'_> {
         Requester { access: &self.console.access, caller: &self.caller, authorization: self.authorization.clone() }
+    }
+
+    /// Returns the registry, unless the `format` parameter asks for the bytes of messages.
+    pub(super) fn decoder(&self) -> Option<Rc<Schemas>> {
+        if matches!(self.query.text("format"), "text" | "hex") { None } else { self.console.schemas.clone() }
     }
 
     pub(super) fn can_write(&self) -> bool {

@@ -17,6 +17,7 @@ mod params;
 mod problem;
 mod records;
 mod routes;
+mod schemas;
 mod sessions;
 mod target;
 mod view;
@@ -34,14 +35,19 @@ use tokio::sync::mpsc;
 use tokio::task::{LocalSet, spawn_local};
 
 use context::Console;
+pub use schemas::{PendingResponse, Registry};
 pub use target::Target;
 pub use worker::Worker;
+
+/// The limits of `tidelog-schemas` bound the recursion. This leaves room for an unoptimized build.
+const STACK_BYTES: usize = 32 * 1024 * 1024;
 
 /// The operator's choices for a console.
 pub struct Settings {
     pub guard: Guard,
     pub is_read_only: bool,
     pub worker: Option<Worker>,
+    pub registry: Option<Registry>,
     pub has_authorizer: bool,
     pub target: Target,
 }
@@ -54,12 +60,13 @@ pub fn start(settings: Settings, server: &Server) -> io::Result<()> {
     let connections_max = server.console_fd_budget() / 2;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (sender, mut requests) = mpsc::unbounded_channel();
-    std::thread::Builder::new().name("console".to_owned()).spawn(move || {
-        let Settings { guard, is_read_only, worker, has_authorizer, target } = settings;
+    std::thread::Builder::new().name("console".to_owned()).stack_size(STACK_BYTES).spawn(move || {
+        let Settings { guard, is_read_only, worker, registry, has_authorizer, target } = settings;
         LocalSet::new().block_on(&runtime, async {
             // Each user's client has a connection to every broker, usually three, and one to the bootstrap address.
             let sessions = sessions::Sessions::new(broker, access.clone(), target, connections_max / 4);
-            let console = Rc::new(Console { guard, access, is_read_only, worker, has_authorizer, sessions });
+            let schemas = registry.map(|registry| Rc::new(schemas::Schemas::new(registry)));
+            let console = Rc::new(Console { guard, access, is_read_only, worker, schemas, has_authorizer, sessions });
             let expiring = Rc::clone(&console);
             spawn_local(async move { expiring.sessions.expire_forever().await });
             while let Some(request) = requests.recv().await {

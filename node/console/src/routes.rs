@@ -5,7 +5,7 @@ use tidelog_service::http::{Response, StatusCode};
 use super::context::Cx;
 use super::pages::{
     cluster, connector_form, connectors, export, group, groups, message, messages, moves, partitions, produce, reset,
-    topic_settings, topics, transactions,
+    schemas, topic_settings, topics, transactions,
 };
 use super::problem::Problem;
 use super::view::layout::{Reply, View};
@@ -38,6 +38,8 @@ async fn show(cx: &Cx, path: &str) -> Result<View, Problem> {
         "/groups" => groups::list(cx).await,
         "/group" => group::show(cx).await,
         "/transactions" => transactions::list(cx).await,
+        "/schemas" => schemas::list(cx).await,
+        "/schema" => schemas::show(cx).await,
         "/connectors" => connectors::list(cx).await,
         "/connector" => connectors::show(cx).await,
         "/topics/new" => topics::form(writable(cx)?),

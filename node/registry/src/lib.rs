@@ -9,6 +9,7 @@ mod config;
 mod driver;
 mod metrics;
 mod port;
+mod reader;
 
 use std::io;
 use std::sync::Arc;
@@ -22,6 +23,7 @@ use tokio::sync::mpsc;
 pub use config::{Config, DEFAULT_ADDRESS};
 pub use metrics::METRICS;
 use metrics::Metrics;
+pub use reader::Reader;
 
 /// The registry's shares of a node's open files.
 pub const FILE_SHARES: usize = 1;
@@ -37,18 +39,19 @@ pub struct Plan {
 }
 
 /// Starts a registry on a thread of its own.
-pub fn start(plan: Plan) -> io::Result<Running<Status>> {
+pub fn start(plan: Plan) -> io::Result<(Running<Status>, Reader)> {
     let Plan { config, endpoint, bootstrap, security, callers } = plan;
     let mut settings = config.settings;
     settings.client.bootstrap = bootstrap;
     settings.client.seed = u64::from_ne_bytes(random());
     let metrics = Metrics::new(METRICS);
     let own_metrics = metrics.clone();
+    let (sender, requests) = mpsc::unbounded_channel();
+    let reader = Reader(sender.clone());
     let failed = endpoint.spawn("schema-registry", FILE_SHARES, |listener, gate| async move {
-        let (sender, requests) = mpsc::unbounded_channel();
         let callers = callers::Callers::new(gate.access.clone(), callers, &settings);
         let port = Arc::new(port::Port::new(gate, callers, sender, own_metrics.clone()));
         tokio::join!(port.serve(listener), driver::run(Registry::new(settings), security, requests, &own_metrics));
     })?;
-    Ok(Running { metrics, failed })
+    Ok((Running { metrics, failed }, reader))
 }

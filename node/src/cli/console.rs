@@ -3,13 +3,16 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, ValueEnum};
+use tidelog_registry_server::Reader;
+use tidelog_schemas::client::Response;
 use tidelog_service::http::Guard;
+use tidelog_service::registry_client::{RESPONSE_TIMEOUT, RegistryHttp};
 use tracing::info;
 
 use super::connector::rest;
 use crate::client::ClientProperties;
 use crate::connect::RestApi;
-use crate::console::{self, Settings, Target, Worker};
+use crate::console::{self, Registry, Settings, Target, Worker};
 use crate::server::Server;
 use crate::text_file;
 use tidelog_service::net::reachable;
@@ -39,6 +42,10 @@ pub struct ConsoleArgs {
     /// Show the connectors of the Connect worker at this URL in the console [default: the worker of --connect]
     #[arg(long, value_name = "URL", value_parser = rest::url)]
     connect_url: Option<String>,
+    /// Show the schemas of the registry at this URL in the console, and decode messages with them [default: the
+    /// registry of --schema-registry]
+    #[arg(long, value_name = "URL", value_parser = rest::url)]
+    schema_registry_url: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, ValueEnum)]
@@ -131,6 +138,7 @@ impl ConsoleArgs {
         accounts: Vec<String>,
         hosts: Vec<String>,
         local_worker: Option<RestApi>,
+        local_registry: Option<Reader>,
         has_authorizer: bool,
     ) -> Result<Option<String>, String> {
         let Some(address) = server.admin_address().filter(|_| self.is_enabled()) else { return Ok(None) };
@@ -158,8 +166,16 @@ impl ConsoleArgs {
             Some(url) => Some(Worker::remote(url, tls)),
             None => local_worker.map(|api| Worker::local(api, tls, has_kafka_login && has_authorizer)).transpose()?,
         };
+        let registry = match &self.schema_registry_url {
+            Some(url) => {
+                let http = RegistryHttp::new(url, &properties, RESPONSE_TIMEOUT);
+                Some(Registry::remote(http.map_err(|error| format!("--schema-registry-url: {error}"))?))
+            }
+            None => local_registry.map(read_directly),
+        };
         let guard = Guard::new(Some(address), accounts, hosts);
-        let settings = Settings { guard, is_read_only: self.mode == Mode::ReadOnly, worker, has_authorizer, target };
+        let settings =
+            Settings { guard, is_read_only: self.mode == Mode::ReadOnly, worker, registry, has_authorizer, target };
         console::start(settings, server).map_err(|error| {
             format!("could not start the console ({error}): check the limits on threads, or pass --console off")
         })?;
@@ -168,6 +184,16 @@ impl ConsoleArgs {
         info!("the console is at {url}");
         Ok(Some(url))
     }
+}
+
+fn read_directly(reader: Reader) -> Registry {
+    Registry::local(move |path| {
+        let reply = reader.clone().get(path);
+        Box::pin(async move {
+            let reply = reply.await;
+            Ok(Response { status: reply.status, body: reply.body.into() })
+        })
+    })
 }
 
 fn account(line: &str) -> Result<String, &'static str> {

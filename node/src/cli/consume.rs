@@ -1,6 +1,7 @@
 //! `tidelog consume`: prints the records of a topic.
 
 mod follow;
+mod print;
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -17,13 +18,15 @@ use tidelog_core::time::{Duration, Timestamp};
 use tokio::time::Instant;
 
 use super::client::lookup::{TopicPartition, find_topic, list_offsets, require_available};
-use super::client::{ClientArgs, operation_error, print_json};
+use super::client::{ClientArgs, operation_error};
 use super::error::CommandError;
 use super::format::Format;
+use super::schema::records::DecodeArgs;
 use super::signals::Signals;
 use crate::client::Driver;
 use crate::limits;
 use follow::{NewPartitions, StallWatch, warn_of_resets};
+use print::Printer;
 
 /// Arguments of `tidelog consume`.
 #[derive(Clone, Debug, Args)]
@@ -67,6 +70,9 @@ pub struct ConsumeArgs {
     #[arg(long, value_name = "FORMAT", default_value = "%s\\n", default_value_if("table", "true", "%k\\t%s\\n"))]
     #[arg(value_parser = Format::parse, conflicts_with = "json")]
     pub format: Format,
+    /// The flags that decode records.
+    #[command(flatten)]
+    pub decode: DecodeArgs,
     /// Connection and output flags.
     #[command(flatten)]
     pub client: ClientArgs,
@@ -123,6 +129,7 @@ async fn consume(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandE
     let mut left = args.max_messages.unwrap_or(usize::MAX);
     let mut out = io::BufWriter::new(io::stdout().lock());
     let mut stalls = StallWatch::default();
+    let mut printer = printer(args)?;
     let mut new_partitions = NewPartitions::new(from);
     while left > 0 {
         if args.exit_at_end && ends.unreached.is_empty() {
@@ -131,7 +138,7 @@ async fn consume(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandE
         let Polled { records, progress, .. } = driver.request(poll(left)).await.map_err(failed)?;
         // Records that were produced after the command started are neither printed nor counted.
         for record in records.iter().filter(|record| !args.exit_at_end || ends.includes(record)) {
-            print(&mut out, args, record)?;
+            printer.print(&mut out, record)?;
             left -= 1;
         }
         out.flush()?;
@@ -277,6 +284,7 @@ async fn poll_group(
     let mut result = Ok(());
     let mut left = args.max_messages.unwrap_or(usize::MAX);
     let mut out = io::BufWriter::new(io::stdout().lock());
+    let mut printer = printer(args)?;
     let (mut committed, mut last_assigned) = (Instant::now(), Instant::now());
     let mut stalls = StallWatch::default();
     while left > 0 && !signals.received() {
@@ -285,7 +293,7 @@ async fn poll_group(
             signals.run_to_completion(driver.request(poll(left))).await.map_err(failed)?;
         left -= records.len();
         for record in &records {
-            print(&mut out, args, record)?;
+            printer.print(&mut out, record)?;
         }
         out.flush()?;
         signals.run_to_completion(warn_of_resets(driver)).await;
@@ -342,19 +350,6 @@ pub(super) fn selected_partitions(args: &ConsumeArgs, topic: &Topic) -> Result<V
     }
 }
 
-pub(super) fn print(out: &mut impl Write, args: &ConsumeArgs, record: &Consumed) -> io::Result<()> {
-    if matches!(&record.headers[..], [(name, _)] if name == Consumed::OMITTED_HEADERS) {
-        let Consumed { topic, partition, offset, .. } = record;
-        tracing::warn!("the headers of offset {offset} in {topic}-{partition} are left out, because they are too many");
-    }
-    if !args.client.json {
-        return args.format.print(out, record);
-    }
-    if record.headers.iter().any(|(name, _)| name.contains(char::REPLACEMENT_CHARACTER)) {
-        let Consumed { topic, partition, offset, .. } = record;
-        tracing::warn!(
-            "a header name at offset {offset} in {topic}-{partition} has U+FFFD, which replaces invalid UTF-8"
-        );
-    }
-    print_json(out, &crate::record_json::to_json(record))
+pub(super) fn printer(args: &ConsumeArgs) -> Result<Printer<'_>, String> {
+    Ok(Printer { format: (!args.client.json).then_some(&args.format), decoder: args.decode.decoder(&args.client)? })
 }

@@ -114,7 +114,7 @@ pub enum Command {
     Connect(ConnectArgs),
     /// Manage the connectors of a running Connect worker
     Connector(ConnectorArgs),
-    /// Create or change topics and connectors to match configuration files
+    /// Create or change topics, schemas and connectors to match configuration files
     Apply(ApplyArgs),
     /// Create, test, share and install connector plugins
     Plugin(PluginArgs),

@@ -256,6 +256,7 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     let rules = Rules { auth: &auth, hosts: &hosts };
     let registry = registry.map(|it| it.start_in_node(&server, &rules, has_authorizer)).transpose()?;
     let (registry_url, registry) = registry.unzip();
+    let (registry, schemas) = registry.unzip();
     let mut exporters = Vec::from_iter(registry.map(|it| Box::new(it.metrics) as Box<dyn Exporter>));
     let proxy = proxy.map(|it| it.start_in_node(&server, &rules, has_authorizer, registry_url.clone())).transpose()?;
     let (proxy_url, proxy) = proxy.unzip();
@@ -263,7 +264,7 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     let (worker, rest_api) = connectors.map(|plan| start_worker(plan, &server, &mut exporters)).transpose()?.unzip();
     server.add_worker_metrics(Box::new(exporters));
     hosts.extend(options.admin_listen.clone());
-    let console_url = console.start(&server, accounts, hosts, rest_api.flatten(), has_authorizer)?;
+    let console_url = console.start(&server, accounts, hosts, rest_api.flatten(), schemas, has_authorizer)?;
     let stop_worker = async {
         if let Some(worker) = worker {
             worker.end().await;

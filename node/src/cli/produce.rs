@@ -18,6 +18,7 @@ use tracing::warn;
 
 use super::client::{ClientArgs, failure_message, find_topic, print_json};
 use super::error::CommandError;
+use super::schema::records::{EncodeArgs, Encoder};
 use crate::client::{Driver, OperationResult};
 use crate::limits;
 use input::{Input, Parser, read_lines};
@@ -68,6 +69,9 @@ pub struct ProduceArgs {
     /// Print TOPIC/PARTITION@OFFSET for each record
     #[arg(long, short)]
     pub verbose: bool,
+    /// The flags that encode records.
+    #[command(flatten)]
+    pub encode: EncodeArgs,
     /// Connection and output flags.
     #[command(flatten)]
     pub client: ClientArgs,
@@ -112,6 +116,7 @@ pub(super) fn run(args: ProduceArgs) -> Result<(), CommandError> {
     if args.transactional_id.is_some() && args.acks != Acks::All {
         return Err(CommandError::Failed("--transactional-id requires --acks all: remove --acks".to_owned()));
     }
+    let encoder = args.encode.encoder(&args.client)?;
     let mut config = args.client.config();
     config.acks = match args.acks {
         Acks::None => 0,
@@ -123,7 +128,7 @@ pub(super) fn run(args: ProduceArgs) -> Result<(), CommandError> {
     config.batch_bytes = limits::CLIENT_BATCH_BYTES;
     args.client.run_on_brokers(config, async |mut driver| {
         driver.set_compressor(compressor);
-        LineProducer::new(&args, driver).run().await
+        LineProducer::new(&args, driver).run(&encoder).await
     })
 }
 
@@ -164,7 +169,7 @@ impl<'a> LineProducer<'a> {
         }
     }
 
-    async fn run(mut self) -> Result<(), CommandError> {
+    async fn run(mut self, encoder: &Encoder) -> Result<(), CommandError> {
         let topic = find_topic(&mut self.driver, &self.args.topic).await?;
         if let Some(partition) = self.args.partition
             && usize::try_from(partition).is_ok_and(|it| it >= topic.partitions.len())
@@ -174,10 +179,10 @@ impl<'a> LineProducer<'a> {
                 "topic {name} has no partition {partition}: --partition must be less than {count}"
             )));
         }
-        if self.args.from_json {
-            Parser::new(self.args, topic.partitions.len()).check_file()?;
+        if self.args.from_json || encoder.is_active() {
+            Parser::new(self.args, encoder, topic.partitions.len()).check_file()?;
         }
-        let parser = Parser::new(self.args, topic.partitions.len());
+        let parser = Parser::new(self.args, encoder, topic.partitions.len());
         if let Some(id) = &self.args.transactional_id {
             let mut transaction = Transaction::begin(&mut self.driver, id, self.args.transaction_timeout).await?;
             let written = tokio::select! {

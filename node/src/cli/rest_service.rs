@@ -123,11 +123,7 @@ impl Port {
 }
 
 /// Reports the result of starting a service.
-pub(super) fn started<S>(
-    service: &str,
-    url: String,
-    result: io::Result<Running<S>>,
-) -> Result<(String, Running<S>), String> {
+pub(super) fn started<T>(service: &str, url: String, result: io::Result<T>) -> Result<(String, T), String> {
     let running = result.map_err(|error| format!("could not start {service}: {error}"))?;
     info!("{service} is at {url}");
     Ok((url, running))

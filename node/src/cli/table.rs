@@ -9,7 +9,7 @@ use bytes::Bytes;
 use tidelog_core::client::{Assignment, Consumed, Failure, OffsetSpec, call};
 
 use super::client::operation_error;
-use super::consume::{ConsumeArgs, Ends, open_topic, poll, print, selected_partitions};
+use super::consume::{ConsumeArgs, Ends, open_topic, poll, printer, selected_partitions};
 use super::error::CommandError;
 use crate::client::Driver;
 
@@ -64,6 +64,7 @@ pub(super) fn run(args: ConsumeArgs) -> Result<(), CommandError> {
 
 async fn read(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandError> {
     let failed = |failure: Failure| operation_error(&format!("read topic {}", args.topic), &failure);
+    let mut printer = printer(args)?;
     let topic = open_topic(args, driver).await?;
     let partitions = selected_partitions(args, &topic)?;
     // A table that lacks a partition would show its keys as deleted, so every partition needs a leader.
@@ -104,7 +105,7 @@ async fn read(args: &ConsumeArgs, driver: &mut Driver) -> Result<(), CommandErro
     }
     let mut out = io::BufWriter::new(io::stdout().lock());
     for record in table.rows.values() {
-        print(&mut out, args, record)?;
+        printer.print(&mut out, record)?;
     }
     Ok(out.flush()?)
 }

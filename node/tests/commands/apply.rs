@@ -167,7 +167,7 @@ fn every_impossible_change_is_reported_and_no_valid_file_is_applied() {
 #[test]
 fn mistakes_in_files_are_reported_before_connecting() {
     let fixture = Fixture::without_broker();
-    fixture.assert_rejected(&["no file declares a topic or a connector"]);
+    fixture.assert_rejected(&["no file declares a topic, a subject or a connector"]);
     fixture.write("a - Copy.properties", "topic=a");
     fixture.write("a.properties", "topic=a");
     fixture.write("b.properties", "topic=b\nreplication_factor=1");

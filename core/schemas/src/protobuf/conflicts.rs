@@ -23,7 +23,7 @@ pub fn written_name(linked: &str) -> &str {
 }
 
 /// Finds a value by its name in the text.
-pub(super) fn value_named(enumeration: &EnumDescriptor, name: &str) -> Option<EnumValueDescriptor> {
+pub fn value_named(enumeration: &EnumDescriptor, name: &str) -> Option<EnumValueDescriptor> {
     let marked = || enumeration.get_value_by_name(&format!("{name}{MARK}{}", enumeration.name()));
     enumeration.get_value_by_name(name).or_else(marked)
 }

@@ -16,6 +16,6 @@ mod schema;
 mod source;
 
 pub(crate) use compatibility::can_read;
-pub use conflicts::written_name;
+pub use conflicts::{value_named, written_name};
 pub use prost_reflect;
 pub use schema::{MessageType, ProtobufSchema};

@@ -5,16 +5,18 @@ use tidelog_client::{Consumed, Record};
 use tidelog_html::{escape, escape_block};
 
 use super::produce::send;
+use super::schemas::url_of_id;
 use crate::context::Cx;
 use crate::params::{Params, url};
 use crate::problem::Problem;
 use crate::records::decode::{Decoded, FORMATS, Kind};
 use crate::records::search::read_one;
+use crate::schemas::Decoding;
 use crate::view::form::input;
 use crate::view::format::{bytes, count, time};
 use crate::view::json::highlight;
 use crate::view::layout::{Reply, View};
-use crate::view::widgets::{card, stat, table};
+use crate::view::widgets::{card, stat, table, warning};
 
 const SHOWN_BYTES_MAX: usize = 64 * 1024;
 const HEADERS_MAX: usize = 200;
@@ -30,12 +32,21 @@ pub(super) fn record_url(record: &Consumed, format: &str) -> String {
     )
 }
 
+/// Decodes the key and the value, if the console has a schema registry and the page does not ask for bytes.
+pub(super) async fn decode(cx: &Cx, record: &Consumed) -> [Decoding; 2] {
+    match cx.decoder() {
+        Some(schemas) => schemas.decode(record).await,
+        None => Default::default(),
+    }
+}
+
 /// Shows the start of a key, value or header on one line.
-pub(super) fn preview(data: Option<&[u8]>, format: &str, limit: usize) -> Markup {
+pub(super) fn preview(data: Option<&[u8]>, decoding: &Decoding, format: &str, limit: usize) -> Markup {
     let decoded = match data {
         None => return html! { span.badge { "null" } },
-        Some([]) => return html! { span.badge { "empty" } },
-        Some(data) => Decoded::new(data, format, limit),
+        // With the id in a header, a Protobuf message without fields has no bytes.
+        Some([]) if !matches!(decoding, Decoding::Decoded(_)) => return html! { span.badge { "empty" } },
+        Some(data) => Decoded::with_schema(data, decoding, format, limit),
     };
     html! {
         @if !decoded.is_verbatim() { span.badge { (decoded.label()) } " " }
@@ -47,6 +58,7 @@ pub(super) fn preview(data: Option<&[u8]>, format: &str, limit: usize) -> Markup
 pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     let (query, format) = (&cx.query, cx.query.text("format"));
     let record = read_one(&mut cx.client().await?, query).await?;
+    let [key, value] = decode(cx, &record).await;
     let body = html! {
         dl.stats {
             (stat("Partition", record.partition))
@@ -63,8 +75,8 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
                 }
             }
             div.record.body.stack {
-                (part(query, "Key", record.key.as_deref()))
-                (part(query, "Value", record.value.as_deref()))
+                (part(query, "Key", record.key.as_deref(), &key))
+                (part(query, "Value", record.value.as_deref(), &value))
                 @if !record.headers.is_empty() { (headers(&record)) }
                 p.permalink {
                     a href=(record_url(&record, format)) { @if cx.can_write() { "Open or resend" } @else { "Open" } }
@@ -76,9 +88,12 @@ pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     Ok(View::of_topic(&record.topic, body))
 }
 
-fn part(query: &Params, title: &str, data: Option<&[u8]>) -> Markup {
-    let Some(data @ [_, ..]) = data else { return html! { div.caption { h2 { (title) } (preview(data, "", 0)) } } };
-    let (decoded, part) = (Decoded::new(data, query.text("format"), SHOWN_BYTES_MAX), title.to_lowercase());
+fn part(query: &Params, title: &str, data: Option<&[u8]>, decoding: &Decoding) -> Markup {
+    let Some(data @ [_, ..]) = data else {
+        return html! { div.caption { h2 { (title) } (preview(data, decoding, "", SHOWN_BYTES_MAX)) } };
+    };
+    let decoded = Decoded::with_schema(data, decoding, query.text("format"), SHOWN_BYTES_MAX);
+    let part = title.to_lowercase();
     html! {
         div {
             div.caption {
@@ -86,7 +101,15 @@ fn part(query: &Params, title: &str, data: Option<&[u8]>) -> Markup {
                 span.badge.info { (decoded.label()) }
                 span.muted { (bytes(data.len() as i64)) }
                 @if decoded.is_cut { span.badge.warn { "only the first " (bytes(SHOWN_BYTES_MAX as i64)) } }
+                @if let Decoding::Decoded(content) = decoding {
+                    a href=(url_of_id(&format!("{}-{part}", query.text("name")), content.id)) { "Schema of the " (part) }
+                }
                 a href=(query.url("/topic/download", &[("part", &part)])) { "Download " (part) }
+            }
+            @match decoding {
+                Decoding::Invalid(why) => (warning(&format!("The {part} is not decoded: {why}"))),
+                Decoding::Unavailable(problem) => (warning(&problem.message)),
+                Decoding::Raw | Decoding::Decoded(_) => {},
             }
             pre.(part).dump[decoded.kind == Kind::Hex] tabindex="0" {
                 @let text = escape_block(&decoded.block());
@@ -100,8 +123,8 @@ fn headers(record: &Consumed) -> Markup {
     let rows = html! {
         @for (name, value) in record.headers.iter().take(HEADERS_MAX) {
             tr {
-                td.mono.name { (preview(Some(name.as_bytes()), "text", HEADER_BYTES_MAX)) }
-                td.mono.name { (preview(value.as_deref(), "", HEADER_BYTES_MAX)) }
+                td.mono.name { (preview(Some(name.as_bytes()), &Decoding::Raw, "text", HEADER_BYTES_MAX)) }
+                td.mono.name { (preview(value.as_deref(), &Decoding::Raw, "", HEADER_BYTES_MAX)) }
             }
         }
     };

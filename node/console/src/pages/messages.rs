@@ -10,13 +10,14 @@ use tidelog_client::Consumed;
 use tidelog_client::scan::PARTITIONS_MAX;
 use tidelog_service::http::StatusCode;
 
-use super::message::{preview, record_url};
+use super::message::{decode, preview, record_url};
 use crate::context::Cx;
 use crate::params::Params;
 use crate::problem::Problem;
 use crate::records::decode::FORMATS;
 use crate::records::filter::MODES;
 use crate::records::search::{STARTS, Search, partitions};
+use crate::schemas::Decoding;
 use crate::view::form::{checkbox, hidden, input, select};
 use crate::view::format::{bytes, count, or_dash, time};
 use crate::view::layout::View;
@@ -64,8 +65,9 @@ fn restart(query: &Params, path: &str, change: (&str, &str)) -> String {
 
 async fn results(cx: &Cx) -> Result<Markup, Problem> {
     let (query, is_live, selected) = (&cx.query, cx.query.has("live"), partitions(&cx.query)?);
-    let mut search = Search::new(query, selected.clone())?;
+    let mut search = Search::new(query, selected.clone(), cx.decoder())?;
     let records = search.next(&mut cx.client().await?, if query.has("after") { TAIL_ROWS } else { PAGE_ROWS }).await?;
+    let (rows, outage) = rows(cx, &records).await;
     let total = search.require_partition(query, selected.start)?;
     let is_partial =
         search.scan.failures().next().is_some() || selected.end.min(total) - selected.start > PARTITIONS_MAX;
@@ -79,7 +81,7 @@ async fn results(cx: &Cx) -> Result<Markup, Problem> {
     };
     Ok(html! {
         (partition_limit(query, selected.start..selected.end.min(total), total))
-        div #unreadable { @if let Err(problem) = search.require_all_partitions() { (warning(&problem.message)) } }
+        div #unreadable { @for it in search.require_all_partitions().err().iter().chain(&outage) { (warning(&it.message)) } }
         div #messages .card data-tail[is_live] data-rows=(if is_live { TAIL_ROWS } else { PAGE_ROWS }) {
             div.bar {
                 @if is_live { span #tailing .badge.state.ok hidden { "Live" } }
@@ -92,7 +94,7 @@ async fn results(cx: &Cx) -> Result<Markup, Problem> {
             }
             table.messages {
                 (table_head(&["#Offset", "#Partition", "Time (UTC)", "Key", "Value", "#Size"]))
-                tbody #rows { @for record in &records { (row(record, query.text("format"))) } }
+                tbody #rows { (rows) }
             }
             p #empty .empty { (empty) }
             div #more .footer {
@@ -149,14 +151,30 @@ fn partition_limit(query: &Params, selected: Range<i32>, total: i32) -> Markup {
     }
 }
 
-fn row(record: &Consumed, format: &str) -> Markup {
+/// Also returns the reason if the schema registry has failed, so that some rows are not decoded.
+async fn rows(cx: &Cx, records: &[Consumed]) -> (Markup, Option<Problem>) {
+    let mut rows = Vec::new();
+    let mut outage = None;
+    for record in records {
+        let decodings = decode(cx, record).await;
+        rows.push(row(record, &decodings, cx.query.text("format")));
+        for decoding in decodings {
+            if let Decoding::Unavailable(problem) = decoding {
+                outage = Some(problem);
+            }
+        }
+    }
+    (html! { @for row in rows { (row) } }, outage)
+}
+
+fn row(record: &Consumed, [key, value]: &[Decoding; 2], format: &str) -> Markup {
     html! {
         tr.message {
             td.number { a href=(record_url(record, format)) { (record.offset.0) } }
             td.number.partition { (record.partition) }
             td.time { (time(record.timestamp)) }
-            td.mono.key { (preview(record.key.as_deref(), format, PREVIEW_BYTES)) }
-            td.mono.value { (preview(record.value.as_deref(), format, PREVIEW_BYTES)) }
+            td.mono.key { (preview(record.key.as_deref(), key, format, PREVIEW_BYTES)) }
+            td.mono.value { (preview(record.value.as_deref(), value, format, PREVIEW_BYTES)) }
             td.number.muted.size { (or_dash(record.value.as_ref().map(|value| bytes(value.len() as i64)))) }
         }
     }

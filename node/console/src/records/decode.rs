@@ -2,6 +2,8 @@
 
 use serde::de::IgnoredAny;
 
+use crate::schemas::{Content, Decoding, title};
+
 /// The `format` parameter's values and their labels.
 pub(crate) const FORMATS: [(&str, &str); 5] =
     [("", "Auto"), ("json", "JSON"), ("text", "Text"), ("hex", "Hex"), ("registry", "Schema registry")];
@@ -19,6 +21,8 @@ pub(crate) enum Kind {
 pub(crate) struct Decoded<'a> {
     pub(crate) kind: Kind,
     schema_id: Option<u32>,
+    /// Set if the bytes are the JSON that a schema has decoded.
+    content: Option<&'a Content>,
     shown: &'a [u8],
     pub(crate) is_cut: bool,
 }
@@ -46,10 +50,19 @@ impl<'a> Decoded<'a> {
         };
         let end = (0..=limit.min(payload.len())).rfind(|end| text.is_none_or(|text| text.is_char_boundary(*end)));
         let shown = &payload[..end.unwrap_or(0)];
-        Self { kind, schema_id: framed.map(|(id, _)| id), shown, is_cut: shown.len() < payload.len() }
+        Self { kind, schema_id: framed.map(|(id, _)| id), content: None, shown, is_cut: shown.len() < payload.len() }
+    }
+
+    /// Like [`Self::new`], but shows the JSON if a schema has decoded the bytes.
+    pub(crate) fn with_schema(bytes: &'a [u8], decoding: &'a Decoding, format: &str, limit: usize) -> Self {
+        let Decoding::Decoded(content) = decoding else { return Self::new(bytes, format, limit) };
+        Self { kind: Kind::Json, content: Some(content), ..Self::new(content.json.as_bytes(), "text", limit) }
     }
 
     pub(crate) fn label(&self) -> String {
+        if let Some(Content { id, schema_type, .. }) = self.content {
+            return format!("schema {:.8}, {}", id.to_string(), title(*schema_type));
+        }
         let kind = match self.kind {
             Kind::Json => "JSON",
             Kind::Text => "text",
@@ -60,7 +73,7 @@ impl<'a> Decoded<'a> {
 
     /// Whether [`Self::line`] is the bytes as they are, so that it needs no label.
     pub(crate) fn is_verbatim(&self) -> bool {
-        self.kind != Kind::Hex && self.schema_id.is_none()
+        self.kind != Kind::Hex && self.schema_id.is_none() && self.content.is_none()
     }
 
     pub(crate) fn line(&self) -> String {
@@ -87,7 +100,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 /// Changes only the whitespace of valid JSON or of its start. Parsing would round numbers and drop repeated keys.
-fn indent(json: &str) -> String {
+pub(crate) fn indent(json: &str) -> String {
     let (mut out, mut depth, mut characters) = (String::new(), 0_usize, json.chars());
     while let Some(character) = characters.find(|it| !it.is_ascii_whitespace()) {
         let (closes, follows_opening) = (matches!(character, '}' | ']'), out.ends_with(['{', '[']));

@@ -1,6 +1,7 @@
 //! Runs the scan that the parameters of a messages page describe, a bounded part at a time.
 
 use std::ops::Range;
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use tidelog_client::scan::{Cursor, Scan, Selection};
@@ -12,6 +13,7 @@ use super::filter::Filter;
 use crate::kafka::Client;
 use crate::params::Params;
 use crate::problem::Problem;
+use crate::schemas::{Decoding, Schemas};
 
 /// The `from` parameter's values and their labels.
 pub(crate) const STARTS: [(&str, &str); 4] =
@@ -25,6 +27,8 @@ const SEARCH_TIME_MAX: Duration = Duration::from_millis(100);
 pub(crate) struct Search {
     topic: String,
     filter: Filter,
+    /// Decodes the records for the filter.
+    schemas: Option<Rc<Schemas>>,
     time_max: Duration,
     pub(crate) scan: Scan,
     /// The number of records that the filter has seen.
@@ -47,7 +51,7 @@ pub(crate) fn partitions(query: &Params) -> Result<Range<i32>, Problem> {
 }
 
 impl Search {
-    pub(crate) fn new(query: &Params, partitions: Range<i32>) -> Result<Self, Problem> {
+    pub(crate) fn new(query: &Params, partitions: Range<i32>, schemas: Option<Rc<Schemas>>) -> Result<Self, Problem> {
         let from = match query.text("from") {
             _ if query.has("live") => OffsetSpec::Latest,
             "" | "newest" => OffsetSpec::Latest,
@@ -65,7 +69,9 @@ impl Search {
         if query.has("committed") {
             selection.level = IsolationLevel::ReadCommitted;
         }
-        Ok(Self::of(selection, Filter::parse(query.text("match"), query.text("q"))?))
+        let filter = Filter::parse(query.text("match"), query.text("q"))?;
+        let schemas = if matches!(filter, Filter::All) { None } else { schemas };
+        Ok(Self { schemas, ..Self::of(selection, filter) })
     }
 
     fn of(selection: Selection, filter: Filter) -> Self {
@@ -75,6 +81,7 @@ impl Search {
         Self {
             topic: selection.topic.clone(),
             filter,
+            schemas: None,
             time_max,
             scan: Scan::new(selection),
             scanned: 0,
@@ -94,10 +101,16 @@ impl Search {
                 && let Some(record) = self.scan.next_record()
             {
                 self.scanned += 1;
-                if self.filter.matches(&record) {
+                let decoded = self.decode(&record).await?;
+                let searched = decoded.as_ref().unwrap_or(&record);
+                if self.filter.matches(searched) {
                     found.push(record);
-                } else if self.filter.cannot_read(&record) {
+                } else if self.filter.cannot_read(searched) {
                     self.without_fields += 1;
+                }
+                // A few bytes can take long to decode, so their size does not bound the time.
+                if self.schemas.is_some() && Instant::now() >= deadline + TIME_MAX {
+                    return Ok(found);
                 }
                 continue;
             }
@@ -112,6 +125,23 @@ impl Search {
         let is_drained = found.len() < count || self.scan.remaining() == 0;
         self.is_complete = is_drained && self.scan.next_operation().is_none();
         Ok(found)
+    }
+
+    /// Returns the record with JSON in place of what a schema decodes. Fails if a search could miss it.
+    async fn decode(&self, record: &Consumed) -> Result<Option<Consumed>, Problem> {
+        let Some(schemas) = &self.schemas else { return Ok(None) };
+        let mut decoded = None;
+        for (is_key, decoding) in [true, false].into_iter().zip(schemas.decode(record).await) {
+            match decoding {
+                Decoding::Decoded(content) => {
+                    let Consumed { key, value, .. } = decoded.get_or_insert_with(|| record.clone());
+                    *(if is_key { key } else { value }) = Some(content.json.into());
+                }
+                Decoding::Unavailable(problem) => return Err(problem),
+                Decoding::Raw | Decoding::Invalid(_) => {}
+            }
+        }
+        Ok(decoded)
     }
 
     fn explain(&self, failure: Failure) -> Problem {

@@ -4,14 +4,12 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use tracing::warn;
-
 /// The endings of backups, merge leftovers and documentation, which are skipped without a warning.
 const IGNORED_ENDINGS: [&str; 10] = ["~", "#", ".bak", ".old", ".orig", ".rej", ".save", ".swp", ".tmp", ".md"];
 
 /// Returns the given files, and the configuration files in and below the given directories in order of their names.
 /// A file that several paths lead to is returned once.
-pub(super) fn find(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
+pub(super) fn find(paths: &[PathBuf]) -> Result<Search, String> {
     let mut search = Search::default();
     for path in paths {
         if path.is_dir() {
@@ -20,20 +18,27 @@ pub(super) fn find(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
             search.add_file(path);
         }
     }
-    Ok(search.files)
+    Ok(search)
+}
+
+/// Returns one path for all that lead to a file.
+pub(super) fn canonical(path: &Path) -> PathBuf {
+    // Reading the file reports a path that cannot be resolved.
+    path.canonicalize().unwrap_or_else(|_| path.to_owned())
 }
 
 #[derive(Default)]
-struct Search {
-    files: Vec<PathBuf>,
+pub(super) struct Search {
+    pub(super) files: Vec<PathBuf>,
+    /// The files in the directories whose names do not end with .properties or .json.
+    pub(super) others: Vec<PathBuf>,
     /// Canonical paths, so that a cycle of symbolic links ends.
     visited: BTreeSet<PathBuf>,
 }
 
 impl Search {
     fn is_first_visit(&mut self, path: &Path) -> bool {
-        // Reading the file reports a path that cannot be resolved.
-        self.visited.insert(path.canonicalize().unwrap_or_else(|_| path.to_owned()))
+        self.visited.insert(canonical(path))
     }
 
     fn add_file(&mut self, file: &Path) {
@@ -60,7 +65,7 @@ impl Search {
             } else if name.ends_with(".properties") || name.ends_with(".json") {
                 self.add_file(&path);
             } else {
-                warn!("skipping {}, because its name does not end with .properties or .json", path.display());
+                self.others.push(path);
             }
         }
         Ok(())

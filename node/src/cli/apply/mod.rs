@@ -1,15 +1,19 @@
-//! `tidelog apply`: creates or changes topics and connectors to match configuration files.
+//! `tidelog apply`: creates or changes topics, subjects and connectors to match configuration files.
 //!
-//! The command first reads every file and has the brokers and the worker validate it. It changes nothing unless all
-//! files are valid. It then applies topics before connectors, because a source would create its topic with defaults.
+//! The command first reads every file and has the brokers, the registry and the worker validate it. It changes nothing
+//! unless all files are valid. It then applies topics and subjects before connectors, because a source would create
+//! them with defaults.
 //! It never deletes anything, and a second run with the same files makes no change.
 
 mod declarations;
 mod files;
 mod repeated_keys;
+mod schema_file;
+mod schema_plan;
 mod topic_file;
 mod topic_plan;
 
+use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -23,6 +27,7 @@ use super::client::{ClientArgs, print_json};
 use super::connector::plan::{ConnectorPlan, DeclaredConnector};
 use super::connector::rest::{self, RestClient};
 use super::error::CommandError;
+use super::schema::rest::RegistryClient;
 use super::{log, output};
 use declarations::Declarations;
 use topic_file::DeclaredTopic;
@@ -49,6 +54,10 @@ pub struct ApplyArgs {
         value_parser = rest::url
     )]
     pub url: String,
+    /// Register schemas with the registry at this URL [default: TIDELOG_SCHEMA_REGISTRY_URL, schema.registry.url of
+    /// --command-config, or http://127.0.0.1:8081]
+    #[arg(long, value_name = "URL", value_parser = rest::url)]
+    pub schema_registry: Option<String>,
     /// Connection and output flags.
     #[command(flatten)]
     pub client: ClientArgs,
@@ -61,6 +70,11 @@ pub(super) fn run(args: &ApplyArgs) -> Result<(), CommandError> {
     let declared = Declarations::read(&files::find(&args.files)?, &mut errors);
     require_valid(&errors)?;
     let topics = plan_topics(&args.client, declared.topics, &mut errors)?;
+    let mut subjects = None;
+    if !declared.schemas.is_empty() {
+        let mut registry = RegistryClient::new(args.schema_registry.as_deref(), args.client.command_config.as_deref())?;
+        subjects = Some((schema_plan::plan_all(&mut registry, declared.schemas, &mut errors)?, registry));
+    }
     let connectors = plan_connectors(&mut worker, declared.connectors, &mut errors)?;
     require_valid(&errors)?;
 
@@ -75,6 +89,15 @@ pub(super) fn run(args: &ApplyArgs) -> Result<(), CommandError> {
             }
             Ok(())
         })?;
+    }
+    if let Some((plans, mut registry)) = subjects {
+        let mut registered = BTreeMap::new();
+        for plan in &plans {
+            if !args.dry_run {
+                plan.apply(&mut registry, &mut registered).map_err(incomplete)?;
+            }
+            report.print(("subject", &plan.declared.subject), &plan.declared.file, plan.effect, &plan.changes)?;
+        }
     }
     for connector in &connectors {
         if !args.dry_run {
@@ -142,7 +165,7 @@ fn plan_connectors(
     Ok(plans)
 }
 
-/// Prints what happens to each topic and connector.
+/// Prints what happens to each topic, subject and connector.
 struct Report {
     json: bool,
     dry_run: bool,

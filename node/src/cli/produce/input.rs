@@ -12,6 +12,7 @@ use tokio::sync::mpsc;
 use tracing::warn;
 
 use super::ProduceArgs;
+use crate::cli::schema::records::Encoder;
 use crate::limits;
 use crate::record_json::{self, Exported};
 
@@ -24,6 +25,7 @@ pub(super) struct Input {
 /// Parses the lines of one input, in order.
 pub(super) struct Parser<'a> {
     args: &'a ProduceArgs,
+    encoder: &'a Encoder,
     separator: Option<Vec<u8>>,
     headers: Vec<(String, Option<Bytes>)>,
     partition_count: usize,
@@ -36,9 +38,10 @@ pub(super) struct Parser<'a> {
 }
 
 impl<'a> Parser<'a> {
-    pub(super) fn new(args: &'a ProduceArgs, partition_count: usize) -> Self {
+    pub(super) fn new(args: &'a ProduceArgs, encoder: &'a Encoder, partition_count: usize) -> Self {
         Self {
             args,
+            encoder,
             separator: args.key_separator.as_deref().map(unescape),
             headers: args.headers.iter().map(|header| to_header(header)).collect(),
             partition_count,
@@ -55,6 +58,18 @@ impl<'a> Parser<'a> {
         let mut input = match self.args.from_json {
             true if line.trim_ascii().is_empty() => return Ok(None),
             true => self.parse_export(&line)?,
+            false if self.encoder.is_active() => {
+                let line = Bytes::from(line);
+                // `check_file` leaves the byte order mark in the first line.
+                let line = line.slice_ref(line.strip_prefix(UTF8_BOM).unwrap_or(&line));
+                if line.trim_ascii().is_empty() {
+                    return Ok(None);
+                }
+                let mut record = to_record(line, self.separator.as_deref());
+                self.has_found_separator |= record.key.is_some();
+                self.encoder.encode(&mut record)?;
+                Input { partition: self.args.partition, record }
+            }
             false => {
                 if self.line == 1 && record_json::parse(&line).is_ok_and(|it| it.offset.is_some()) {
                     warn!("stdin looks like an export, but each line becomes a value: to restore it, pass --from-json");

@@ -1,34 +1,28 @@
 //! The subcommands that read and change one registry.
 
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
+use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
-use clap::{Args, ValueEnum};
 use serde_json::{Value as Json, json};
 use tidelog_core::connect::encoded;
-use tidelog_schemas::{SchemaType, Value};
+use tidelog_schemas::SchemaType;
 
-use super::rest::{DEFAULT_URL, RegistryClient, subject_path};
+use super::file::{self, Format, SubjectVersion};
+use super::rest::{RegistryClient, reasons, subject_path};
 use crate::cli::client::print_result;
 use crate::cli::connector::rest::url;
 use crate::cli::error::CommandError;
 use crate::cli::output;
-use crate::text_file;
 
 /// Connection and output flags.
 #[derive(Clone, Debug, Args)]
 pub(super) struct ConnectionArgs {
     /// Connect to the schema registry at this URL; for basic authentication, put USER:PASSWORD@ before the host
-    #[arg(
-        long,
-        env = "TIDELOG_SCHEMA_REGISTRY_URL",
-        hide_env_values = true,
-        value_name = "URL",
-        default_value = DEFAULT_URL,
-        value_parser = url
-    )]
-    url: String,
+    /// [default: schema.registry.url of --command-config, or http://127.0.0.1:8081]
+    #[arg(long, env = "TIDELOG_SCHEMA_REGISTRY_URL", hide_env_values = true, value_name = "URL", value_parser = url)]
+    url: Option<String>,
     /// Read the trust store and the client certificate for an HTTPS URL from this file of client properties
     #[arg(long, value_name = "FILE", env = "TIDELOG_COMMAND_CONFIG", hide_env_values = true)]
     command_config: Option<PathBuf>,
@@ -39,15 +33,8 @@ pub(super) struct ConnectionArgs {
 
 impl ConnectionArgs {
     fn client(&self) -> Result<RegistryClient, String> {
-        RegistryClient::new(&self.url, self.command_config.as_deref())
+        RegistryClient::new(self.url.as_deref(), self.command_config.as_deref())
     }
-}
-
-#[derive(Clone, Copy, Debug, ValueEnum)]
-enum Format {
-    Avro,
-    Json,
-    Protobuf,
 }
 
 /// A schema file and its subject.
@@ -64,44 +51,18 @@ pub(super) struct FileArgs {
     format: Option<Format>,
     /// Resolve the type name, import or $ref NAME with a registered schema, by default in its latest version; can be
     /// repeated
-    #[arg(long = "reference", value_name = "NAME=SUBJECT[:VERSION]", value_parser = reference)]
-    references: Vec<(String, String, Option<u32>)>,
+    #[arg(long = "reference", value_name = "NAME=SUBJECT[:VERSION]", value_parser = file::reference)]
+    references: Vec<(String, SubjectVersion)>,
     /// Store and compare the schema in its normal form
     #[arg(long)]
     normalize: bool,
 }
 
-fn reference(text: &str) -> Result<(String, String, Option<u32>), &'static str> {
-    let parts = text.rsplit_once('=').filter(|(name, target)| !name.is_empty() && !target.is_empty());
-    let (name, target) = parts.ok_or("expected NAME=SUBJECT or NAME=SUBJECT:VERSION")?;
-    Ok(match target.rsplit_once(':').and_then(|(subject, version)| Some((subject, version.parse().ok()?))) {
-        Some((subject, version)) => (name.to_owned(), subject.to_owned(), Some(version)),
-        None => (name.to_owned(), target.to_owned(), None),
-    })
-}
-
-/// Reads a schema as an editor has saved it.
-fn read_schema(file: &Path, format: Option<Format>) -> Result<(SchemaType, String), String> {
-    let text = text_file::read(file).map_err(|error| error.to_string())?.replace("\r\n", "\n").replace('\r', "\n");
-    let extension = file.extension().unwrap_or_default().to_string_lossy().to_lowercase();
-    let schema_type = match (format, extension.as_str()) {
-        (Some(Format::Protobuf), _) | (None, "proto") => return Ok((SchemaType::Protobuf, text)),
-        (Some(Format::Avro), _) | (None, "avsc") => SchemaType::Avro,
-        (Some(Format::Json), _) | (None, "json") => SchemaType::Json,
-        _ => return Err(format!("{} does not end in .avsc, .json or .proto: pass --type", file.display())),
-    };
-    let text = tidelog_text::json::strict(&text);
-    let parsed = Value::from_json(&text).map_err(|error| format!("{}: {error}", file.display()))?;
-    // Avro schemas are often saved as `.json`, and JSON Schema has no such type.
-    let is_record = parsed.get("type").and_then(Value::as_str) == Some("record");
-    Ok((if is_record && format.is_none() { SchemaType::Avro } else { schema_type }, text))
-}
-
 impl FileArgs {
     fn body(&self, client: &mut RegistryClient) -> Result<Json, String> {
-        let (schema_type, text) = read_schema(&self.file, self.format)?;
+        let (schema_type, text) = file::read(&self.file, self.format, "pass --type")?;
         let mut references = Vec::new();
-        for (name, subject, version) in &self.references {
+        for (name, SubjectVersion { subject, version }) in &self.references {
             // Not every registry accepts -1 for the latest version.
             let path = subject_path(subject, "/versions/latest");
             let version = match version {
@@ -206,7 +167,7 @@ pub(super) fn check(args: &ConnectionArgs, file: &FileArgs) -> Result<(), Comman
         format!("/compatibility{}", subject_path(subject, &format!("/versions?verbose=true&normalize={normalize}")));
     let result = client.call(&format!("check {}", file.file.display()), "POST", &path, Some(&body))?;
     let is_compatible = result["is_compatible"] == true;
-    let messages: Vec<&str> = result["messages"].as_array().into_iter().flatten().filter_map(Json::as_str).collect();
+    let messages = reasons(&result);
     let mut out = output::stdout();
     if args.json {
         writeln!(out, "{}", json!({ "subject": subject, "compatible": is_compatible, "messages": messages }))?;

@@ -24,8 +24,8 @@ struct Version {
 }
 
 pub(super) fn run(from: &str, to: &str, command_config: Option<&Path>, json: bool) -> Result<(), CommandError> {
-    let mut source = RegistryClient::new(from, command_config)?;
-    let mut target = RegistryClient::new(to, command_config)?;
+    let mut source = RegistryClient::new(Some(from), command_config)?;
+    let mut target = RegistryClient::new(Some(to), command_config)?;
     if source.url == target.url {
         return Err("--from and --to name the same registry".to_owned().into());
     }

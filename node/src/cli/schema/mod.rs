@@ -2,7 +2,9 @@
 
 mod commands;
 mod copy;
-mod rest;
+pub(super) mod file;
+pub(super) mod records;
+pub(super) mod rest;
 pub(super) mod server;
 
 use std::path::PathBuf;

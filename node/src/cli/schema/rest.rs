@@ -8,39 +8,56 @@ use tidelog_schemas::client::encoded;
 use tidelog_service::registry_client::RegistryHttp;
 
 use crate::cli::client::read_command_config;
+use crate::client::ClientProperties;
 
-pub(super) const DEFAULT_URL: &str = "http://127.0.0.1:8081";
+const DEFAULT_URL: &str = "http://127.0.0.1:8081";
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(100);
 
-pub(super) fn subject_path(subject: &str, suffix: &str) -> String {
+/// Returns the URL for a command whose `--schema-registry` may be missing or without a value.
+pub(super) fn resolve_url(given: Option<&str>, properties: &ClientProperties) -> String {
+    let from_environment = std::env::var("TIDELOG_SCHEMA_REGISTRY_URL").ok().filter(|url| !url.is_empty());
+    given.or(from_environment.as_deref()).or(properties.get("schema.registry.url")).unwrap_or(DEFAULT_URL).to_owned()
+}
+
+/// Adds the next step to the reason that a request got no response.
+pub(super) fn explain_unreachable(why: &str) -> String {
+    let cause = why.to_lowercase();
+    if cause.contains("certificate") {
+        format!("{why}; --command-config takes ssl.truststore.location and ssl.keystore.location")
+    } else if cause.contains("refused") {
+        format!("{why}: start a registry with `tidelog node --schema-registry`, or pass its URL")
+    } else {
+        format!("{why}: check the scheme, host and port of the registry's URL")
+    }
+}
+
+/// Returns the messages of a compatibility check, without the one that quotes the old schema.
+pub(in crate::cli) fn reasons(result: &Json) -> Vec<&str> {
+    let messages = result["messages"].as_array().into_iter().flatten().filter_map(Json::as_str);
+    messages.filter(|message| !message.starts_with("{oldSchema:")).collect()
+}
+
+pub(in crate::cli) fn subject_path(subject: &str, suffix: &str) -> String {
     format!("/subjects/{}{suffix}", encoded(subject))
 }
 
-pub(super) struct RegistryClient {
+pub(in crate::cli) struct RegistryClient {
     /// Without credentials.
     pub(super) url: String,
     http: RegistryHttp,
 }
 
 impl RegistryClient {
-    pub(super) fn new(url: &str, command_config: Option<&Path>) -> Result<Self, String> {
+    pub(in crate::cli) fn new(url: Option<&str>, command_config: Option<&Path>) -> Result<Self, String> {
         let properties = command_config.map(read_command_config).transpose()?.unwrap_or_default();
-        let http = RegistryHttp::new(url, &properties, RESPONSE_TIMEOUT).map_err(|error| error.to_string())?;
+        let http = RegistryHttp::new(&resolve_url(url, &properties), &properties, RESPONSE_TIMEOUT)
+            .map_err(|error| error.to_string())?;
         Ok(Self { url: http.urls(), http })
     }
 
     fn send(&mut self, method: &'static str, path: &str, body: Option<&Json>) -> Result<(u16, Json), String> {
         let body = body.map(Json::to_string).unwrap_or_default();
-        let response = self.http.exchange(method, path, body, None).map_err(|why| {
-            let cause = why.to_lowercase();
-            if cause.contains("certificate") {
-                format!("{why}; --command-config takes ssl.truststore.location and ssl.keystore.location")
-            } else if cause.contains("refused") {
-                format!("{why}: start a registry with `tidelog node --schema-registry`, or pass its URL")
-            } else {
-                format!("{why}: check the scheme, host and port of the registry's URL")
-            }
-        })?;
+        let response = self.http.exchange(method, path, body, None).map_err(|why| explain_unreachable(&why))?;
         let parsed = serde_json::from_slice(&response.body).map_err(|_| {
             format!("{} returned HTTP {} without JSON: pass the URL of a schema registry", self.url, response.status)
         })?;
@@ -48,7 +65,7 @@ impl RegistryClient {
     }
 
     /// Sends a request and returns the JSON body. A failure becomes the error "could not `action`".
-    pub(super) fn call(
+    pub(in crate::cli) fn call(
         &mut self,
         action: &str,
         method: &'static str,
@@ -61,13 +78,24 @@ impl RegistryClient {
         }
     }
 
-    pub(super) fn get(&mut self, action: &str, path: &str) -> Result<Json, String> {
+    pub(in crate::cli) fn get(&mut self, action: &str, path: &str) -> Result<Json, String> {
         self.call(action, "GET", path, None)
     }
 
     /// Like [`Self::get`], but returns `None` if the resource does not exist.
-    pub(super) fn find(&mut self, action: &str, path: &str) -> Result<Option<Json>, String> {
-        match self.send("GET", path, None)? {
+    pub(in crate::cli) fn find(&mut self, action: &str, path: &str) -> Result<Option<Json>, String> {
+        self.call_if_found(action, "GET", path, None)
+    }
+
+    /// Like [`Self::call`], but returns `None` if the resource does not exist.
+    pub(in crate::cli) fn call_if_found(
+        &mut self,
+        action: &str,
+        method: &'static str,
+        path: &str,
+        body: Option<&Json>,
+    ) -> Result<Option<Json>, String> {
+        match self.send(method, path, body)? {
             (200..300, parsed) => Ok(Some(parsed)),
             (404, _) => Ok(None),
             (code, parsed) => Err(rejection(action, code, &parsed)),
@@ -81,14 +109,14 @@ impl RegistryClient {
     }
 
     /// Lists the versions of a subject, which need not exist.
-    pub(super) fn versions(&mut self, subject: &str, with_deleted: bool) -> Result<Vec<i64>, String> {
+    pub(in crate::cli) fn versions(&mut self, subject: &str, with_deleted: bool) -> Result<Vec<i64>, String> {
         let path = subject_path(subject, &format!("/versions?deleted={with_deleted}"));
         let listed = self.find(&format!("list the versions of {subject}"), &path)?.unwrap_or_default();
         Ok(listed.as_array().into_iter().flatten().filter_map(Json::as_i64).collect())
     }
 
     /// Reads a version, even if it has been soft-deleted.
-    pub(super) fn version(&mut self, subject: &str, version: i64) -> Result<Json, String> {
+    pub(in crate::cli) fn version(&mut self, subject: &str, version: i64) -> Result<Json, String> {
         let path = subject_path(subject, &format!("/versions/{version}?deleted=true"));
         self.get(&format!("read version {version} of {subject}"), &path)
     }
@@ -96,6 +124,8 @@ impl RegistryClient {
 
 fn rejection(action: &str, code: u16, response: &Json) -> String {
     let why = response["message"].as_str().map_or_else(|| format!("the registry returned HTTP {code}"), str::to_owned);
+    // A refusal may quote the whole old schema.
+    let why = why.split_once(", {oldSchema:").map_or_else(|| why.clone(), |(reasons, _)| format!("{reasons}]"));
     let hint = match response["error_code"].as_u64() {
         _ if code == 401 => "; put USER:PASSWORD@ before the host in the URL",
         Some(40401) => "; list the subjects with `tidelog schema list`",

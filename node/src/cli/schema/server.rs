@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use tidelog_registry::Status;
-use tidelog_registry_server::{Config, DEFAULT_ADDRESS, Plan};
+use tidelog_registry_server::{Config, DEFAULT_ADDRESS, Plan, Reader};
 use tidelog_service::caller::Identity;
 use tidelog_service::rest::{CallerTarget, Running};
 
@@ -92,7 +92,7 @@ impl Bound {
         server: &Server,
         rules: &Rules<'_>,
         has_authorizer: bool,
-    ) -> Result<(String, Running<Status>), String> {
+    ) -> Result<(String, (Running<Status>, Reader)), String> {
         let flag = self.port.names.config_flag;
         let own = Target::choose(server.listeners(), &self.config.client).map_err(|why| format!("{flag}: {why}"))?;
         let (bootstrap, Identity::Shared(security)) = own.into_parts() else {
@@ -118,7 +118,7 @@ impl Bound {
         Logins { bootstrap, security, callers }: Logins,
         rules: &Rules<'_>,
         server: Option<&Server>,
-    ) -> Result<(String, Running<Status>), String> {
+    ) -> Result<(String, (Running<Status>, Reader)), String> {
         let (url, endpoint) = self.port.open(&callers.identity, rules, server)?;
         let plan = Plan { config: self.config, endpoint, bootstrap, security, callers };
         rest_service::started(SERVICE, url, tidelog_registry_server::start(plan))
@@ -143,5 +143,8 @@ pub(super) fn run(args: &ServerArgs) -> Result<(), CommandError> {
     bound.port.validate(&callers.identity, &auth)?;
     rest_service::check_brokers(&bootstrap, Some(&security))?;
     let rules = Rules { auth: &auth, hosts: &args.http_hosts };
-    rest_service::run_until_signal(SERVICE, || bound.start(Logins { bootstrap, security, callers }, &rules, None))
+    rest_service::run_until_signal(SERVICE, || {
+        let (url, (running, _)) = bound.start(Logins { bootstrap, security, callers }, &rules, None)?;
+        Ok((url, running))
+    })
 }

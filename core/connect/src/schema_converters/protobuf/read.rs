@@ -6,6 +6,7 @@ use tidelog_schemas::Value as Proto;
 use tidelog_schemas::protobuf::prost_reflect::{
     EnumDescriptor, FieldDescriptor, Kind as ProtoKind, MessageDescriptor, Value as Reflected,
 };
+use tidelog_schemas::protobuf::{value_named, written_name};
 use tidelog_spi::mapping::{GENERAL_UNION, MappingError, PRECISION, set_parameter};
 use tidelog_spi::size::{Budget, VALUE_BYTES};
 use tidelog_spi::{Datum, Field, Kind, Schema, Value};
@@ -100,7 +101,7 @@ fn convert(shape: &Shape, value: &Proto, schema: &Arc<Schema>, budget: &mut Budg
         (Shape::Logical(logical), ..) => logical.read(value, schema)?,
         (Shape::Wrapper, ..) => scalar(value.get("value").unwrap_or(&Proto::Null), &schema.kind, budget)?,
         (Shape::Enum(known), Proto::Enum(symbol), Kind::Int32) => {
-            Value::Int32(known.get_value_by_name(symbol).map_or(0, |value| value.number()))
+            Value::Int32(value_named(known, symbol).map_or(0, |value| value.number()))
         }
         // Java's library gives this name to a value of a later version.
         (Shape::Enum(known), Proto::Int(number), Kind::String) => {
@@ -203,7 +204,8 @@ fn default_of(field: &FieldDescriptor) -> Proto {
         Reflected::Bytes(bytes) => Proto::Bytes(bytes.to_vec()),
         Reflected::EnumNumber(number) => {
             let known = field.kind().as_enum().and_then(|enumeration| enumeration.get_value(number));
-            known.map_or(Proto::Int(number.into()), |known| Proto::Enum(known.name().into()))
+            let known = known.filter(|known| !written_name(known.name()).is_empty());
+            known.map_or(Proto::Int(number.into()), |known| Proto::Enum(written_name(known.name()).into()))
         }
         Reflected::List(_) | Reflected::Map(_) => Proto::Array(Vec::new()),
         Reflected::Message(_) => Proto::Object(Vec::new()),
@@ -292,7 +294,7 @@ impl Mapper<'_> {
         let is_null = is_in_oneof || (self.is_nullable(field) && !self.options.fills_absent_fields);
         let absent = if is_null { Proto::Null } else { default_of(field) };
         let member = Member { position: numbers.binary_search(&field.number()).ok(), shape, absent };
-        Ok((Field { name: field.name().to_owned(), schema }, member))
+        Ok((Field { name: written_name(field.name()).to_owned(), schema }, member))
     }
 
     fn is_nullable(&self, field: &FieldDescriptor) -> bool {
@@ -369,10 +371,10 @@ impl Mapper<'_> {
         let mut schema = Schema::new(if self.options.has_int_enums { Kind::Int32 } else { Kind::String });
         schema.name = Some(self.name(enumeration.full_name()));
         set_parameter(&mut schema, marker, enumeration.name());
-        let values = enumeration.enum_descriptor_proto().value.iter();
-        schema
-            .parameters
-            .extend(values.map(|value| (format!("{marker}.{}", value.name()), value.number().to_string())));
+        let values = enumeration.enum_descriptor_proto().value.iter().filter(|it| !written_name(it.name()).is_empty());
+        schema.parameters.extend(
+            values.map(|value| (format!("{marker}.{}", written_name(value.name())), value.number().to_string())),
+        );
         schema
     }
 }

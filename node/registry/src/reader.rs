@@ -1,0 +1,24 @@
+//! Lets the console of the same process read the registry without HTTP.
+
+use tidelog_registry::{Call, Request, Response};
+use tokio::sync::{mpsc, oneshot};
+
+use crate::driver::Responder;
+
+/// A handle that can only read, which the registry allows all of its users. The holder logs its own users in.
+#[derive(Clone)]
+pub struct Reader(pub(crate) mpsc::UnboundedSender<(Call, Responder)>);
+
+impl Reader {
+    /// Returns the response to a GET request for a path with its query.
+    pub async fn get(self, target: String) -> Response {
+        let call = match Call::parse(&Request { method: "GET", target: &target, body: &[], accepts_new_members: false })
+        {
+            Ok(call) => call,
+            Err(response) => return response,
+        };
+        let (sender, reply) = oneshot::channel();
+        let _ = self.0.send((call, Responder { sender, _memory: None }));
+        reply.await.unwrap_or_else(|_| Response::error(500, "The schema registry has failed; see its log."))
+    }
+}
