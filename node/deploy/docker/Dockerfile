@@ -40,6 +40,6 @@ WORKDIR /var/lib/kafka
 # KAFKA_LOG_DIRS takes precedence over this default, and so does a volume at the data path of another image.
 ENV KAFKA_LOG_DIR=/var/lib/kafka/data
 VOLUME /var/lib/kafka/data
-EXPOSE 9092 9080
+EXPOSE 9092 9080 8081 8082
 ENTRYPOINT ["tidelog"]
 CMD ["node", "--config-env", "--admin-listen", "0.0.0.0:9080"]

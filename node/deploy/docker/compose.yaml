@@ -1,6 +1,7 @@
 # Three brokers for development, without TLS or logins. Ports are published on the host's loopback address only.
 #   docker compose -f node/deploy/docker/compose.yaml up --build --wait
 # Clients on the host connect to 127.0.0.1:9092, and clients in other containers to broker1:19092.
+# The first broker also runs a schema registry on port 8081 and a REST proxy on port 8082.
 name: tidelog
 
 x-broker: &broker
@@ -28,11 +29,20 @@ x-settings: &settings
 services:
   broker1:
     <<: *broker
+    command:
+      - node
+      - --config-env
+      - --admin-listen=0.0.0.0:9080
+      - --schema-registry=0.0.0.0:8081
+      - --rest-proxy=0.0.0.0:8082
+      # Both need no login, like the Kafka port. The same flag would open the console.
+      - --http-auth=none
+      - --console=off
     environment:
       <<: *settings
       KAFKA_NODE_ID: 1
       KAFKA_ADVERTISED_LISTENERS: INTERNAL://broker1:19092,HOST://127.0.0.1:9092
-    ports: ["127.0.0.1:9092:9092", "127.0.0.1:9291:9080"]
+    ports: ["127.0.0.1:9092:9092", "127.0.0.1:9291:9080", "127.0.0.1:8081:8081", "127.0.0.1:8082:8082"]
     volumes: ["data1:/var/lib/kafka/data"]
 
   broker2:

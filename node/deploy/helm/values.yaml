@@ -61,6 +61,20 @@ external:
   # Allows the listener although clients need no login.
   allowAnonymous: false
 
+# A schema registry in each broker's pod, on port 8081 of the Service RELEASE. With TLS it serves HTTPS. With SASL its
+# callers log in as Kafka users. If clients need no login, neither do they, unless extraArgs has --http-auth.
+schemaRegistry:
+  enabled: false
+  # A Secret with the registry's settings file under the key `properties`. It is required if clients need a login, and
+  # then holds the registry's own.
+  configSecretName: ""
+
+# A REST proxy in each broker's pod, on port 8082, with the same logins. It uses the registry in its pod.
+restProxy:
+  enabled: false
+  # A Secret with the proxy's settings file under the key `properties`. It is required with tls.clientAuth=required.
+  configSecretName: ""
+
 # Further broker settings by their Kafka names, such as `num.partitions: 6`. They are visible in the pod's arguments,
 # so pass a secret as ${env:NAME} with extraEnv.
 config: {}

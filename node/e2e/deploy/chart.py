@@ -8,13 +8,14 @@ from typing import Any
 
 from harness import ROOT, run, wait_until, wait_while_running
 
-from .containers import Container, read_records, resolve_names, started, volume, write_records
+from .containers import Container, read_records, resolve_names, started, use_rest_services, volume, write_records
 from .control_plane import NAMESPACE, control_plane
 from .processes import DEPLOY, expect_failure
 
 CHART = [str(DEPLOY / "helm"), "--set=image.repository=localhost/tidelog"]
 DOMAIN = f"{NAMESPACE}.svc.cluster.local"
 PREVIOUS_RELEASE = "7605460"
+REST_SERVICES = {"schemaRegistry": {"enabled": True}, "restProxy": {"enabled": True}}
 Object = dict[str, Any]
 
 
@@ -50,7 +51,11 @@ def container_of(pod: Object, address: str) -> Container:
     urls = [f"{request['scheme']}://{host}:{ports[request['port']]}{request['path']}" for request in requests]
     probes = [["curl", "--fail", "--cacert", "certs/ca.crt", url] for url in urls]
     user = "{runAsUser}:{runAsGroup}".format(**spec["securityContext"])
-    return Container(host, address, environment, mounts, probes, arguments, user)
+    container = Container(host, address, environment, mounts, probes, arguments, user)
+    # A settings file names other mounts.
+    for file in (directory / "properties" for directory in mounts.values() if (directory / "properties").exists()):
+        file.write_text(container.localize(file.read_text()))
+    return container
 
 
 def install(release: str, brokers: int, **values: object) -> list[Container]:
@@ -87,6 +92,12 @@ def create_tls_secret(release: str) -> None:
     run("kubectl", "create", "secret", "generic", release, f"--from-file={files}")
 
 
+def rest_urls(release: str, scheme: str) -> list[str]:
+    """Returns the URLs of the registry and of the proxy, by the ports of the release's Service."""
+    ports = {port["name"]: port["port"] for port in get("service", release)["spec"]["ports"]}
+    return [f"{scheme}://{release}.{DOMAIN}:{ports[name]}" for name in ("schema-registry", "rest-proxy")]
+
+
 def check_invalid_values() -> None:
     for value, message in [
         ("image.repository=", "Set image.repository"),
@@ -100,6 +111,8 @@ def check_invalid_values() -> None:
         ("sasl.secretName=admin", "Set tls.secretName"),
         ("tls.clientAuth=required", "Set tls.secretName"),
         ("acls.enabled=true", "needs a super user"),
+        ("schemaRegistry.enabled=true,tls.secretName=a,sasl.secretName=b", "Set schemaRegistry.configSecretName"),
+        ("restProxy.enabled=true,tls.secretName=a,tls.clientAuth=required", "Set restProxy.configSecretName"),
         ("config.listeners=SSL://:1", "manages the setting listeners"),
     ]:
         expect_failure(message, "helm", "template", "invalid", *CHART, f"--set={value}")
@@ -108,11 +121,13 @@ def check_invalid_values() -> None:
 def check_plaintext() -> None:
     config = {"log.retention.ms": 86400000, "broker.rack": 'a: "$(NODE_ID)"'}
     flag = f"--bootstrap-server=plain.{DOMAIN}:9092"
-    containers = install("plain", 3, config=config)
+    containers = install("plain", 3, config=config, **REST_SERVICES)
     assert {f"--config={key}={value}" for key, value in config.items()} <= set(containers[0].arguments)
     with started(containers):
         write_records(3, flag)
         read_records(3, flag)
+        use_rest_services(*rest_urls("plain", "http"))
+        expect_failure("404", "curl", "--fail", f"http://plain.{DOMAIN}:9080/topics")
     version = run("tidelog", "--version").split()[1]
     image = get("pod", "plain-1")["spec"]["containers"][0]["image"]
     assert image.endswith(f":{version}"), f"Set appVersion in Chart.yaml to {version}"
@@ -210,11 +225,19 @@ def check_sasl() -> None:
     scram = ["security.protocol=SASL_SSL", "sasl.mechanism=SCRAM-SHA-512", "sasl.password=test-password"]
     admin, tenant = (client("tidelog", name, *scram, f"sasl.username={name}") for name in ("admin", "tenant"))
     values = {"tls": {"secretName": "tidelog"}, "sasl": {"secretName": "admin"}, "acls": {"enabled": True}}
-    with started(install("tidelog", 3, **values)):
+    own = [*scram, "sasl.username=admin", "ssl.ca.location=/etc/tidelog/tls/ca.crt"]
+    own.append(f"bootstrap.servers=tidelog.{DOMAIN}:9092")
+    run("kubectl", "create", "secret", "generic", "registry", "--from-literal=properties=" + "\n".join(own))
+    services = REST_SERVICES | {"schemaRegistry": {"enabled": True, "configSecretName": "registry"}}
+    with started(install("tidelog", 3, **values, **services)):
         run("tidelog", "user", "create", "tenant", "--password-file=-", *admin, stdin="test-password")
         write_records(3, *admin)
         read_records(3, *admin)
         expect_failure("AUTHORIZATION_FAILED", "tidelog", "produce", "tides", *tenant, stdin="denied\n")
+        urls = rest_urls("tidelog", "https")
+        use_rest_services(*urls, "--cacert", "certs/ca.crt", "--user", "admin:test-password")
+        for url in (f"{urls[0]}/subjects", f"{urls[1]}/topics"):
+            expect_failure("401", "curl", "--fail", "--cacert", "certs/ca.crt", url)
     assert "--config=tidelog.scram.decoy.key.file=/etc/tidelog/decoy/key" in run("helm", "get", "manifest", "tidelog")
     key = get("secret", "tidelog-decoy-key")["data"]
     run("helm", "upgrade", "tidelog", *CHART, "--values=values.json")

@@ -1,4 +1,4 @@
-"""Renders the compose file, runs its brokers, and uses them through both listeners."""
+"""Renders the compose file, runs its brokers, and uses them through both listeners and the REST services."""
 
 import json
 from pathlib import Path
@@ -6,7 +6,7 @@ from typing import Any
 
 from harness import run
 
-from .containers import Container, read_records, resolve_names, started, volume, write_records
+from .containers import Container, read_records, resolve_names, started, use_rest_services, volume, write_records
 from .processes import DEPLOY
 
 
@@ -15,6 +15,7 @@ def container_of(name: str, service: dict[str, Any], address: str) -> Container:
     mounts = {mount["target"]: volume(mount["source"], 1000) for mount in service["volumes"]}
     published = {str(port["target"]): f"{port['host_ip']}:{port['published']}" for port in service["ports"]}
     container = Container(name, address, service["environment"], mounts, [], published=published)
+    container.arguments = service.get("command") or container.arguments
     _, *probe = service["healthcheck"]["test"]
     container.probes.append([container.localize(word.replace("127.0.0.1", "0.0.0.0")) for word in probe])
     return container
@@ -31,6 +32,7 @@ def main() -> None:
         status = run("tidelog", "cluster", "status")
         assert "127.0.0.1:9094" in status and ":19092" not in status, status
         read_records(3)
+        use_rest_services("http://127.0.0.1:8081", "http://127.0.0.1:8082")
 
 
 if __name__ == "__main__":

@@ -11,6 +11,7 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 from harness import Program, run
 
@@ -88,3 +89,16 @@ def write_records(brokers: int, *client: str) -> None:
 def read_records(brokers: int, *client: str) -> None:
     records = run("tidelog", "consume", "tides", "--from-beginning", "--exit-at-end", *client).split()
     assert sorted(map(int, records)) == list(range(brokers)), records
+
+
+def use_rest_services(registry: str, proxy: str, *curl: str) -> None:
+    """Registers a schema, and produces a record with it through the proxy. `curl` has further options."""
+
+    def post(url: str, media_type: str, body: object) -> Any:
+        options = ["--fail-with-body", "--silent", f"-HContent-Type: application/{media_type}+json", *curl]
+        return json.loads(run("curl", *options, "--data", json.dumps(body), url))
+
+    wait_for_success("curl", "--fail", *curl, f"{registry}/readyz")
+    registered = post(f"{registry}/subjects/tides-value/versions", "vnd.schemaregistry.v1", {"schema": '"int"'})
+    body = {"value_schema_id": registered["id"], "records": [{"value": 7, "partition": 0}]}
+    assert post(f"{proxy}/topics/tides", "vnd.kafka.avro.v2", body)["offsets"][0]["offset"] == 1

@@ -35,6 +35,29 @@ app.kubernetes.io/version: {{ quote .Chart.AppVersion }}
 {{- merge (deepCopy (.Values.external | default dict)) (dict "type" "LoadBalancer") | toYaml }}
 {{- end }}
 
+{{/* The enabled REST services as a YAML list. A service's name is also that of its flag and of its port. */}}
+{{- define "tidelog.restServices" -}}
+{{- range list (list "schemaRegistry" "schema-registry" 8081) (list "restProxy" "rest-proxy" 8082) }}
+{{- $values := get $.Values (first .) | default dict }}
+{{- if $values.enabled }}
+- {{ dict "key" (first .) "name" (index . 1) "port" (last .) "secret" $values.configSecretName | toJson }}
+{{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The flags that open those services to all callers, if the Kafka port is open too, as a YAML list. */}}
+{{- define "tidelog.anonymousFlags" -}}
+{{- $flags := join " " (.Values.extraArgs | default list) }}
+{{- $needsLogin := or .Values.sasl.secretName (eq .Values.tls.clientAuth "required") }}
+{{- if and (include "tidelog.restServices" .) (not $needsLogin) (not (contains "--http-auth" $flags)) }}
+- --http-auth=none
+{{- /* That flag would also open the console, which is otherwise off. */}}
+{{- if not (regexMatch "--console[= ]" $flags) }}
+- --console=off
+{{- end }}
+{{- end }}
+{{- end }}
+
 {{/* The broker settings that the chart manages, as YAML. Kubernetes expands $(NAME) from the pod's environment. */}}
 {{- define "tidelog.settings" -}}
 {{- /* Nothing here may depend on the number of brokers, or scaling would restart every pod. */}}

@@ -11,6 +11,9 @@ spec:
   selector: {{- include "tidelog.selector" . | nindent 4 }}
   ports:
     - { name: kafka, port: 9092, targetPort: kafka }
+    {{- range include "tidelog.restServices" . | fromYamlArray }}
+    - { name: {{ .name }}, port: {{ .port }}, targetPort: {{ .name }} }
+    {{- end }}
 ---
 apiVersion: v1
 kind: Service
@@ -26,6 +29,9 @@ spec:
     - { name: kafka, port: 9092, targetPort: kafka }
     - { name: peer, port: 9093, targetPort: peer }
     - { name: admin, port: 9080, targetPort: admin }
+    {{- range include "tidelog.restServices" . | fromYamlArray }}
+    - { name: {{ .name }}, port: {{ .port }}, targetPort: {{ .name }} }
+    {{- end }}
 {{- $external := include "tidelog.external" . | fromYaml }}
 {{- if $external.address }}
 {{- range $id := untilStep 1 (int (add1 .Values.brokers)) 1 }}

@@ -1,3 +1,4 @@
+{{- $services := include "tidelog.restServices" . | fromYamlArray -}}
 {{- $scheme := ternary "HTTP" "HTTPS" (empty .Values.tls.secretName) -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -54,6 +55,15 @@ spec:
             {{- $text := ternary $value (toJson $value) (kindIs "string" $value) | replace "$" "$$" }}
             - {{ printf "--config=%s=%s" $key $text | quote }}
             {{- end }}
+            {{- range $services }}
+            - --{{ .name }}=0.0.0.0:{{ .port }}
+            {{- if .secret }}
+            - --{{ .name }}-config=/etc/tidelog/{{ .name }}/properties
+            {{- end }}
+            {{- end }}
+            {{- range include "tidelog.anonymousFlags" . | fromYamlArray }}
+            - {{ . }}
+            {{- end }}
             {{- range .Values.extraArgs }}
             - {{ quote . }}
             {{- end }}
@@ -71,6 +81,9 @@ spec:
             - { name: admin, containerPort: 9080 }
             {{- if (include "tidelog.external" . | fromYaml).address }}
             - { name: external, containerPort: 9094 }
+            {{- end }}
+            {{- range $services }}
+            - { name: {{ .name }}, containerPort: {{ .port }} }
             {{- end }}
           startupProbe:
             httpGet: { path: /livez, port: admin, scheme: {{ $scheme }} }
@@ -102,6 +115,11 @@ spec:
             - { name: sasl, mountPath: /etc/tidelog/sasl, readOnly: true }
             - { name: decoy, mountPath: /etc/tidelog/decoy, readOnly: true }
             {{- end }}
+            {{- range $services }}
+            {{- if .secret }}
+            - { name: {{ .name }}, mountPath: /etc/tidelog/{{ .name }}, readOnly: true }
+            {{- end }}
+            {{- end }}
             {{- range .Values.extraVolumeMounts }}
             - {{ toJson . }}
             {{- end }}
@@ -116,6 +134,11 @@ spec:
           secret:
             secretName: {{ $.Values.sasl.decoyKeySecretName | default (printf "%s-decoy-key" $.Release.Name) | quote }}
             defaultMode: 0440
+        {{- end }}
+        {{- range $services }}
+        {{- if .secret }}
+        - { name: {{ .name }}, secret: { secretName: {{ quote .secret }}, defaultMode: 0440 } }
+        {{- end }}
         {{- end }}
         {{- range .Values.extraVolumes }}
         - {{ toJson . }}

@@ -20,6 +20,13 @@
 {{- end }}
 {{- end }}
 
+{{- range include "tidelog.restServices" . | fromYamlArray }}
+{{- $needsPassword := and $.Values.sasl.secretName (eq .key "schemaRegistry") }}
+{{- if and (or $needsPassword (eq $.Values.tls.clientAuth "required")) (not .secret) }}
+{{- fail (printf "%s needs a Kafka login of its own. Set %s.configSecretName." .key .key) }}
+{{- end }}
+{{- end }}
+
 {{- $external := include "tidelog.external" . | fromYaml }}
 {{- if $external.address }}
 {{- if not (or .Values.sasl.secretName (eq .Values.tls.clientAuth "required") $external.allowAnonymous) }}
