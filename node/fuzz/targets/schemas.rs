@@ -1,5 +1,5 @@
-//! Schemas of all three formats, their compatibility, values and the wire format. The tests of `tidelog-schemas` run the
-//! same function on the seeds.
+//! Schemas of all three formats, their compatibility, values and the wire format. The tests of `tidelog-schemas` run
+//! the same function on the seeds.
 #![no_main]
 
 #[path = "../../../core/schemas/tests/fuzzing/exercise.rs"]
