@@ -159,7 +159,8 @@ def test_avro_texts_and_verdicts(registry: Registry) -> None:
     differences = []
     for number, (case, theirs) in enumerate(zip(cases, expected, strict=True)):
         if (ours := own_result(registry, f"s{number}", *case)) != theirs:
-            differences.append("\n".join([*case, *(f"ours:   {a}\ntheirs: {b}" for a, b in zip(ours, theirs) if a != b)]))
+            fields = [f"ours:   {a}\ntheirs: {b}" for a, b in zip(ours, theirs) if a != b]
+            differences.append("\n".join([*case, *fields]))
     assert not differences, f"{len(differences)} differ:\n" + "\n\n".join(differences[:20])
 
 

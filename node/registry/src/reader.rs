@@ -1,6 +1,7 @@
 //! Lets the console of the same process read the registry without HTTP.
 
 use tidelog_registry::{Call, Request, Response};
+use tidelog_service::rest::Reservation;
 use tokio::sync::{mpsc, oneshot};
 
 use crate::driver::Responder;
@@ -18,7 +19,7 @@ impl Reader {
             Err(response) => return response,
         };
         let (sender, reply) = oneshot::channel();
-        let _ = self.0.send((call, Responder { sender, _memory: None }));
+        let _ = self.0.send((call, Responder { sender, _memory: Reservation::default() }));
         reply.await.unwrap_or_else(|_| Response::error(500, "The schema registry has failed; see its log."))
     }
 }

@@ -102,7 +102,8 @@ fn part(query: &Params, title: &str, data: Option<&[u8]>, decoding: &Decoding) -
                 span.muted { (bytes(data.len() as i64)) }
                 @if decoded.is_cut { span.badge.warn { "only the first " (bytes(SHOWN_BYTES_MAX as i64)) } }
                 @if let Decoding::Decoded(content) = decoding {
-                    a href=(url_of_id(&format!("{}-{part}", query.text("name")), content.id)) { "Schema of the " (part) }
+                    @let subject = format!("{}-{part}", query.text("name"));
+                    a href=(url_of_id(&subject, content.id)) { "Schema of the " (part) }
                 }
                 a href=(query.url("/topic/download", &[("part", &part)])) { "Download " (part) }
             }

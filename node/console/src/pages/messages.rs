@@ -81,7 +81,9 @@ async fn results(cx: &Cx) -> Result<Markup, Problem> {
     };
     Ok(html! {
         (partition_limit(query, selected.start..selected.end.min(total), total))
-        div #unreadable { @for it in search.require_all_partitions().err().iter().chain(&outage) { (warning(&it.message)) } }
+        div #unreadable {
+            @for it in search.require_all_partitions().err().iter().chain(&outage) { (warning(&it.message)) }
+        }
         div #messages .card data-tail[is_live] data-rows=(if is_live { TAIL_ROWS } else { PAGE_ROWS }) {
             div.bar {
                 @if is_live { span #tailing .badge.state.ok hidden { "Live" } }

@@ -47,10 +47,11 @@ pub(crate) fn form(cx: &Cx) -> Result<View, Problem> {
 
 /// The stylesheet shows these fields while the field above them has the encoding "Schema".
 fn schema_fields(form: &Params, topic: &str, part: Part, label: &str) -> Markup {
+    let field = part.name();
     html! {
         div.row.subject {
-            (input(form, &format!("{label} subject"), &format!("{}-subject", part.name()), &part.subject(topic)))
-            (input(form, &format!("{label} message type"), &format!("{}-message", part.name()), "The first, for Protobuf"))
+            (input(form, &format!("{label} subject"), &format!("{field}-subject"), &part.subject(topic)))
+            (input(form, &format!("{label} message type"), &format!("{field}-message"), "The first, for Protobuf"))
         }
     }
 }

@@ -25,8 +25,8 @@ const LINES_MAX: usize = 3_000;
 const VERSIONS_MAX: usize = 500;
 
 pub(super) fn registry(cx: &Cx) -> Result<&Schemas, Problem> {
-    let message = "This node has no schema registry. Start it with --schema-registry, or pass the address of a registry \
-                   with --schema-registry-url.";
+    let message = "This node has no schema registry. Start it with --schema-registry, or pass the address of a \
+                   registry with --schema-registry-url.";
     cx.console.schemas.as_deref().ok_or_else(|| Problem::not_found(message))
 }
 
@@ -163,7 +163,11 @@ async fn compare(registry: &Schemas, subject: &str, new: &Json, other: i64, conf
                 (other, number, can_read(&old.schema, &new.schema, policy)),
             ] {
                 div.verdict {
-                    @if differences.is_empty() { span.badge.state.ok { "compatible" } } @else { span.badge.state.warn { "incompatible" } }
+                    @if differences.is_empty() {
+                        span.badge.state.ok { "compatible" }
+                    } @else {
+                        span.badge.state.warn { "incompatible" }
+                    }
                     " Version " (reader) @if differences.is_empty() { " reads" } @else { " does not read" }
                     " all data of version " (writer) "."
                     @for difference in differences { p.muted { (escape(&difference.to_string())) } }
@@ -187,7 +191,9 @@ fn text(version: &Json) -> Markup {
             pre #schema tabindex="0" {
                 code { @if type_of(version) == Some(SchemaType::Protobuf) { (shown) } @else { (highlight(&shown)) } }
             }
-            @if end < whole.len() { p.muted { "These are the first lines. " code { "tidelog schema get" } " prints all." } }
+            @if end < whole.len() {
+                p.muted { "These are the first lines. " code { "tidelog schema get" } " prints all." }
+            }
         }
     }
 }
