@@ -8,7 +8,16 @@ from typing import Any
 
 from harness import ROOT, run, wait_until, wait_while_running
 
-from .containers import Container, read_records, resolve_names, started, use_rest_services, volume, write_records
+from .containers import (
+    LOCAL_HOST,
+    Container,
+    read_records,
+    resolve_names,
+    started,
+    use_rest_services,
+    volume,
+    write_records,
+)
 from .control_plane import NAMESPACE, control_plane
 from .processes import DEPLOY, expect_failure
 
@@ -237,7 +246,7 @@ def check_sasl() -> None:
         urls = rest_urls("tidelog", "https")
         use_rest_services(*urls, "--cacert", "certs/ca.crt", "--user", "admin:test-password")
         for url in (f"{urls[0]}/subjects", f"{urls[1]}/topics"):
-            expect_failure("401", "curl", "--fail", "--cacert", "certs/ca.crt", url)
+            expect_failure("401", "curl", "--fail", LOCAL_HOST, "--cacert", "certs/ca.crt", url)
     assert "--config=tidelog.scram.decoy.key.file=/etc/tidelog/decoy/key" in run("helm", "get", "manifest", "tidelog")
     key = get("secret", "tidelog-decoy-key")["data"]
     run("helm", "upgrade", "tidelog", *CHART, "--values=values.json")

@@ -17,6 +17,9 @@ from harness import Program, run
 
 from .processes import DEPLOY, wait_for_success
 
+#: Here a container listens on loopback, where HTTP ports refuse other host names.
+LOCAL_HOST = "-HHost: localhost"
+
 
 def instructions(keyword: str) -> list[str]:
     """Returns the arguments of the Dockerfile's instructions with this keyword."""
@@ -95,8 +98,8 @@ def use_rest_services(registry: str, proxy: str, *curl: str) -> None:
     """Registers a schema, and produces a record with it through the proxy. `curl` has further options."""
 
     def post(url: str, media_type: str, body: object) -> Any:
-        options = ["--fail-with-body", "--silent", f"-HContent-Type: application/{media_type}+json", *curl]
-        return json.loads(run("curl", *options, "--data", json.dumps(body), url))
+        options = ["--fail-with-body", "--silent", f"-HContent-Type: application/{media_type}+json"]
+        return json.loads(run("curl", *options, LOCAL_HOST, *curl, "--data", json.dumps(body), url))
 
     wait_for_success("curl", "--fail", *curl, f"{registry}/readyz")
     registered = post(f"{registry}/subjects/tides-value/versions", "vnd.schemaregistry.v1", {"schema": '"int"'})
