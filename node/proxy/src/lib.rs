@@ -18,6 +18,7 @@ use std::sync::Arc;
 
 use tidelog_proxy::{Proxy, Status};
 use tidelog_service::host::random;
+use tidelog_service::registry_client::LocalRegistry;
 use tidelog_service::rest::{CallerTarget, Endpoint, Running};
 
 pub use config::{Config, DEFAULT_ADDRESS};
@@ -35,8 +36,7 @@ pub struct Plan {
     pub callers: CallerTarget,
     /// The host in `base_uri`, unless the settings name one. Without either, it is the one that the caller has used.
     pub host: Option<String>,
-    /// The URL of the schema registry in this process.
-    pub local_registry: Option<String>,
+    pub local_registry: Option<LocalRegistry>,
 }
 
 /// Starts a proxy on a thread of its own.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidelog_proxy::Input;
 use tidelog_schemas::client::Request;
-use tidelog_service::registry_client::{Header, RESPONSE_TIMEOUT, RegistryHttp, SettingsError};
+use tidelog_service::registry_client::{Header, LocalRegistry, RESPONSE_TIMEOUT, RegistryHttp, SettingsError};
 use tokio::sync::{Semaphore, mpsc};
 
 use crate::config::RegistryConfig;
@@ -28,12 +28,12 @@ pub(crate) struct Registry {
 }
 
 impl Registry {
-    /// `local` is the URL of the registry in this process.
-    pub(crate) fn new(config: &RegistryConfig, local: Option<String>) -> Result<Self, SettingsError> {
+    pub(crate) fn new(config: &RegistryConfig, local: Option<LocalRegistry>) -> Result<Self, SettingsError> {
         let is_local = config.url.is_none() && local.is_some();
-        let url = config.url.as_deref().or(local.as_deref()).unwrap_or(DEFAULT_URL);
-        let mut http = RegistryHttp::new(url, &config.properties, RESPONSE_TIMEOUT)?;
-        http.bypasses_proxy = is_local;
+        let http = match (config.url.as_deref(), local) {
+            (None, Some(local)) => RegistryHttp::local(local, &config.properties)?,
+            (url, _) => RegistryHttp::new(url.unwrap_or(DEFAULT_URL), &config.properties, RESPONSE_TIMEOUT)?,
+        };
         let forwarding = match (is_local, config.inherits_login()) {
             (true, inherits) if inherits || !config.has_login() => Forwarding::Everything,
             (_, true) => Forwarding::Password,

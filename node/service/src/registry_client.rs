@@ -18,6 +18,7 @@ use tidelog_schemas::{JsonStyle, Value, ValueError};
 use tidelog_spi::json::base64;
 
 use crate::client::ClientProperties;
+use crate::tls::ClientTls;
 use crate::web::UreqClient;
 
 /// The prefix of the settings that apply to the registry and not to the brokers, as in Confluent's clients.
@@ -43,6 +44,14 @@ struct Server {
     authorization: Option<Secret>,
 }
 
+/// How a client reaches the registry in its process.
+#[derive(Clone)]
+pub struct LocalRegistry {
+    pub url: String,
+    /// Trusts the registry's certificate, whose names need not include the address in the URL.
+    pub tls: Option<ClientTls>,
+}
+
 /// The connections to the servers of one registry. Threads may share it.
 #[derive(Debug)]
 pub struct RegistryHttp {
@@ -51,7 +60,7 @@ pub struct RegistryHttp {
     current: AtomicUsize,
     http: UreqClient,
     /// Whether requests ignore `HTTP_PROXY` and `HTTPS_PROXY`.
-    pub bypasses_proxy: bool,
+    bypasses_proxy: bool,
 }
 
 /// The name and the value of an HTTP header.
@@ -92,6 +101,13 @@ impl RegistryHttp {
         let tls = if needs_tls { properties.load_tls().map_err(SettingsError::Tls)? } else { None };
         let http = UreqClient::with_optional_tls(tls, CONNECT_TIMEOUT, response_timeout);
         Ok(Self { servers, current: AtomicUsize::new(0), http, bypasses_proxy: false })
+    }
+
+    /// Connects to the registry in this process. Its own trust applies unless `properties` has `ssl.*`.
+    pub fn local(registry: LocalRegistry, properties: &ClientProperties) -> Result<Self, SettingsError> {
+        let configured = properties.scoped(PREFIX).load_tls().map_err(SettingsError::Tls)?;
+        let http = UreqClient::with_optional_tls(configured.or(registry.tls), CONNECT_TIMEOUT, RESPONSE_TIMEOUT);
+        Ok(Self { http, bypasses_proxy: true, ..Self::new(&registry.url, properties, RESPONSE_TIMEOUT)? })
     }
 
     /// Returns the URLs without their credentials.

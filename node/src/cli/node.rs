@@ -255,10 +255,11 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     }
     let rules = Rules { auth: &auth, hosts: &hosts };
     let registry = registry.map(|it| it.start_in_node(&server, &rules, has_authorizer)).transpose()?;
-    let (registry_url, registry) = registry.unzip();
+    let (local_registry, registry) = registry.unzip();
+    let registry_url = local_registry.as_ref().map(|it| it.url.clone());
     let (registry, schemas) = registry.unzip();
     let mut exporters = Vec::from_iter(registry.map(|it| Box::new(it.metrics) as Box<dyn Exporter>));
-    let proxy = proxy.map(|it| it.start_in_node(&server, &rules, has_authorizer, registry_url.clone())).transpose()?;
+    let proxy = proxy.map(|it| it.start_in_node(&server, &rules, has_authorizer, local_registry)).transpose()?;
     let (proxy_url, proxy) = proxy.unzip();
     exporters.extend(proxy.map(|it| Box::new(it.metrics) as Box<dyn Exporter>));
     let (worker, rest_api) = connectors.map(|plan| start_worker(plan, &server, &mut exporters)).transpose()?.unzip();

@@ -9,6 +9,7 @@ use clap::Args;
 use tidelog_proxy::Status;
 use tidelog_proxy_server::{Config, DEFAULT_ADDRESS, Plan};
 use tidelog_service::caller::Identity;
+use tidelog_service::registry_client::LocalRegistry;
 use tidelog_service::rest::{CallerTarget, Running};
 
 use super::console::HttpAuth;
@@ -78,13 +79,13 @@ impl Bound {
         Ok(Self { config, port })
     }
 
-    /// Starts the proxy as a client of `server`, and of the schema registry at `registry`. Returns its URL.
+    /// Starts the proxy as a client of `server`, and of the node's schema registry. Returns its URL.
     pub(super) fn start_in_node(
         self,
         server: &Server,
         rules: &Rules<'_>,
         has_authorizer: bool,
-        registry: Option<String>,
+        registry: Option<LocalRegistry>,
     ) -> Result<(String, Running<Status>), String> {
         let flag = self.port.names.config_flag;
         let mut properties = self.config.client.clone();

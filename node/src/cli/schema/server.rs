@@ -9,6 +9,7 @@ use clap::Args;
 use tidelog_registry::Status;
 use tidelog_registry_server::{Config, DEFAULT_ADDRESS, Plan, Reader};
 use tidelog_service::caller::Identity;
+use tidelog_service::registry_client::LocalRegistry;
 use tidelog_service::rest::{CallerTarget, Running};
 
 use crate::advertise::Advertise;
@@ -86,13 +87,13 @@ impl Bound {
         Ok(Self { config, port })
     }
 
-    /// Starts the registry as a client of `server`. Returns its URL.
+    /// Starts the registry as a client of `server`. Returns its address and its handles.
     pub(in crate::cli) fn start_in_node(
         self,
         server: &Server,
         rules: &Rules<'_>,
         has_authorizer: bool,
-    ) -> Result<(String, (Running<Status>, Reader)), String> {
+    ) -> Result<(LocalRegistry, (Running<Status>, Reader)), String> {
         let flag = self.port.names.config_flag;
         let own = Target::choose(server.listeners(), &self.config.client).map_err(|why| format!("{flag}: {why}"))?;
         let (bootstrap, Identity::Shared(security)) = own.into_parts() else {
@@ -118,10 +119,12 @@ impl Bound {
         Logins { bootstrap, security, callers }: Logins,
         rules: &Rules<'_>,
         server: Option<&Server>,
-    ) -> Result<(String, (Running<Status>, Reader)), String> {
+    ) -> Result<(LocalRegistry, (Running<Status>, Reader)), String> {
         let (url, endpoint) = self.port.open(&callers.identity, rules, server)?;
+        let tls = endpoint.tls.as_ref().map(|tls| tls.local_client(None)).transpose()?;
         let plan = Plan { config: self.config, endpoint, bootstrap, security, callers };
-        rest_service::started(SERVICE, url, tidelog_registry_server::start(plan))
+        let (url, handles) = rest_service::started(SERVICE, url, tidelog_registry_server::start(plan))?;
+        Ok((LocalRegistry { url, tls }, handles))
     }
 }
 
@@ -144,7 +147,8 @@ pub(super) fn run(args: &ServerArgs) -> Result<(), CommandError> {
     rest_service::check_brokers(&bootstrap, Some(&security))?;
     let rules = Rules { auth: &auth, hosts: &args.http_hosts };
     rest_service::run_until_signal(SERVICE, || {
-        let (url, (running, _)) = bound.start(Logins { bootstrap, security, callers }, &rules, None)?;
+        let (LocalRegistry { url, .. }, (running, _)) =
+            bound.start(Logins { bootstrap, security, callers }, &rules, None)?;
         Ok((url, running))
     })
 }
