@@ -33,8 +33,8 @@ HISTORY = [
     version("doors-value", 1, 41, STATE, schemaType="PROTOBUF"),
     version("retired", 1, 42, '"string"'),
     entry("DELETE_SUBJECT", "retired", {"subject": "retired", "version": 1}),
-    version("erased", 1, 43, '"int"'),
-    version("erased", 1, 43, '"int"', deleted=True),
+    version("erased", 1, 30, '"int"'),
+    version("erased", 1, 30, '"int"', deleted=True),
     entry("SCHEMA", "erased", None, version=1),
 ]
 
@@ -58,7 +58,7 @@ def test_takeover_and_the_way_back(kind: Callable[..., Broker]) -> None:
                 return int(http_request("POST", f"{url}/subjects/s{number}/versions", {"schema": schema})[1]["id"])
 
             with ThreadPoolExecutor(4) as pool:
-                assert sorted(pool.map(register, range(8))) == list(range(44, 52))
+                assert sorted(pool.map(register, range(8))) == list(range(43, 51))
             assert http_request("POST", f"{second.url}/subjects/item/versions", {"schema": ITEM}) == (200, {"id": 1})
 
             second.kill_and_restart()

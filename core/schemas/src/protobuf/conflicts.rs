@@ -16,8 +16,8 @@ const MARK: char = '#';
 const COMPARISONS_MAX: usize = 1_000_000;
 const EXTENSION_RANGES_MAX: usize = 1_000;
 
-/// Returns the name that a linked field or enum value has in the text. It is empty for the value 0 of a proto3 enum that
-/// does not define one.
+/// Returns the name that a linked field or enum value has in the text. It is empty for the value 0 of a proto3 enum
+/// that does not define one.
 pub fn written_name(linked: &str) -> &str {
     linked.split_once(MARK).map_or(linked, |(written, _)| written)
 }

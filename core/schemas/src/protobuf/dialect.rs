@@ -1,7 +1,7 @@
 //! Rewrites the syntax that Confluent's parser accepts and `protoc` does not, so that `protox-parse` can read it.
 //!
-//! That is a list as the value of an option, a default in proto3, and an import such as `../common.proto`. The rewritten
-//! text has the same lines as the original.
+//! That is a list as the value of an option, a default in proto3, and an import such as `../common.proto`. The
+//! rewritten text has the same lines as the original.
 
 use prost_reflect::prost_types::{FileDescriptorProto, UninterpretedOption};
 

@@ -24,12 +24,7 @@ pub(super) fn setting(option: &UninterpretedOption) -> Setting {
         false => part.name_part.clone(),
     });
     let value = if let Some(text) = &option.aggregate_value {
-        match Tokens(text).message() {
-            OptionValue::Message(mut fields) if matches!(&fields[..], [(key, OptionValue::List(_))] if key == LIST_FIELD) => {
-                fields.remove(0).1
-            }
-            message => message,
-        }
+        Tokens(text).message().without_list_wrapper()
     } else if let Some(bytes) = &option.string_value {
         OptionValue::Scalar(quote(bytes))
     } else {
@@ -75,6 +70,15 @@ impl OptionValue {
             *known = Self::List(items);
         }
         Self::Message(fields)
+    }
+
+    fn without_list_wrapper(self) -> Self {
+        match self {
+            Self::Message(mut fields) if matches!(&fields[..], [(name, Self::List(_))] if name == LIST_FIELD) => {
+                fields.remove(0).1
+            }
+            other => other,
+        }
     }
 
     fn into_items(self) -> Vec<Self> {

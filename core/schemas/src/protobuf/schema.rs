@@ -86,7 +86,8 @@ impl ProtobufSchema {
         BASE64_STANDARD.encode(file.encode_to_vec())
     }
 
-    /// Returns the linked file. Pass the names of its fields and enum values through [`written_name`](super::written_name).
+    /// Returns the linked file. Pass the names of its fields and enum values through
+    /// [`written_name`](super::written_name).
     pub fn file(&self) -> &FileDescriptor {
         &self.file
     }

@@ -232,7 +232,8 @@ impl PartEncoder {
         };
         let json = Value::from_json(text).map_err(|error| {
             let error = error.to_string().replace(" at line 1, column ", " at column ");
-            format!("has a {part} that is not one line of JSON ({error})")
+            let hint = if text.contains('\r') { ": convert the line ends with `tr '\\r' '\\n'`" } else { "" };
+            format!("has a {part} that is not one line of JSON ({error}){hint}")
         })?;
         let encoded = self.registered.encode_json(self.message.as_deref(), &json);
         encoded
