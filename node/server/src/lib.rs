@@ -27,6 +27,7 @@ mod inbox;
 mod link;
 mod net;
 mod node_keys;
+mod peer_settings;
 mod sasl;
 mod tasks;
 

@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use crate::advertise::Advertise;
-use crate::peer::settings::PeerSettings;
+use crate::peer_settings::PeerSettings;
 use crate::sasl::settings::{AccessSettings, SaslSettings};
 use crate::tls::{PeerTls, ServerTls};
 

@@ -15,7 +15,6 @@ use crate::cluster::Cluster;
 #[doc(hidden)]
 pub use crate::compat::Advertise;
 use crate::error::StartError;
-use crate::peer::settings::PeerSettings;
 use crate::record::Recorder;
 
 /// The startup options of a node. [`Options::default`] matches the defaults of the command line.
@@ -130,13 +129,6 @@ impl Options {
             }
             Err(error) => Err(StartError::NoRecording { file: file.to_owned(), error }),
         }
-    }
-
-    /// Returns the inter-broker listen address, or `None` if the node has neither a voter list nor `peer_listen`.
-    ///
-    /// Fails if the other brokers could not be given an address for this one.
-    pub fn listen_for_peers(&self) -> Result<Option<String>, StartError> {
-        Ok(PeerSettings::default().port(self)?.map(|port| port.listen))
     }
 }
 

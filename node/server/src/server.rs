@@ -46,7 +46,7 @@ use crate::metrics::Counters;
 use crate::net::{ClientSocket, Port};
 use crate::options::{Options, resolve};
 use crate::peer;
-use crate::peer::settings::{Contacts, PeerSettings};
+use crate::peer_settings::{Contacts, PeerSettings};
 use crate::services::ServiceHost;
 use crate::tasks::{Bounds, NetworkTasks, Sockets};
 use crate::thread::drive;

@@ -5,14 +5,13 @@ use tidelog_core::broker;
 use tidelog_core::membership::{NodeRole, WANTED_VOTERS_MAX};
 
 use super::listeners::host_name;
-use super::quorum::{BOOTSTRAP_SERVERS, ROLES, VOTERS};
+use super::quorum::{BOOTSTRAP_SERVERS, JOIN, ROLES, VOTERS};
 use super::values::{KafkaSettings, integer, items};
 use crate::advertise::Advertise;
 use crate::cluster::{Cluster, VOTERS_MAX};
 use crate::options::Options;
-use crate::peer::settings::{PeerSettings, default_listen};
+use crate::peer_settings::{PeerSettings, default_listen};
 
-pub(super) const JOIN: &str = "tidelog.join";
 const LISTEN: &str = "tidelog.peer.listen";
 const ADVERTISE: &str = "tidelog.peer.advertise";
 const WANTED_VOTERS: &str = "tidelog.controller.voters";

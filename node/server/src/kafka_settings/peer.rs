@@ -14,7 +14,7 @@ use super::listeners::Protocol;
 use super::security::principals;
 use super::values::{KafkaSettings, listener_prefix};
 use crate::options::Options;
-use crate::peer::settings::PeerSettings;
+use crate::peer_settings::PeerSettings;
 use crate::text_file;
 use crate::tls::{ClientAuth, PeerTls, ServerTls, TlsSettings, Watched};
 

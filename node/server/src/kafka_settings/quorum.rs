@@ -10,15 +10,15 @@ use tidelog_core::membership::NodeRole;
 use tidelog_service::warn;
 
 use super::listeners::host_name;
-use super::membership::JOIN;
 use super::values::{KafkaSettings, items};
 use crate::advertise::Advertise;
 use crate::data_dir::is_formatted;
 use crate::options::Options;
-use crate::peer::settings::PeerSettings;
+use crate::peer_settings::PeerSettings;
 
 pub(super) const VOTERS: &str = "controller.quorum.voters";
 pub(super) const BOOTSTRAP_SERVERS: &str = "controller.quorum.bootstrap.servers";
+pub(super) const JOIN: &str = "tidelog.join";
 pub(super) const ROLES: &str = "process.roles";
 const ZOOKEEPER: &str = "zookeeper.connect";
 const OFFSETS_REPLICAS: &str = "offsets.topic.replication.factor";

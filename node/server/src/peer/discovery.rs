@@ -76,7 +76,7 @@ impl Discovery {
         let node = registry.own.node;
         let dialer = Dialer { registry: Arc::clone(registry), to: node, tls: self.tls.clone() };
         let Err(error) = dialer.connect(address).await else { return Ok(()) };
-        let is_alone = registry.other_members().unwrap_or(0) == 0;
+        let is_alone = registry.has_always_been_alone();
         let problem = match error.code {
             Some(code::ITSELF) if registry.contacts.join.len() == 1 && registry.other_members().is_none() => {
                 return Err("this is the node's own address".to_owned().into());

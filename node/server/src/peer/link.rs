@@ -119,10 +119,11 @@ impl Link {
     /// Stops this node if the rejection shows that it can never be a member.
     fn stop_node_if_fatal(&self, error: &ConnectError, address: &Advertise) {
         let registry = &self.dialer.registry;
+        let is_single_node = registry.other_members().is_some() && registry.has_always_been_alone();
         let problem = match error.code {
             Some(code::REMOVED) => removal_message(registry.own.node),
-            // A member of a larger cluster has merely been given a wrong address, and is needed where it is.
-            Some(code::FOREIGN_CLUSTER) if registry.other_members() == Some(0) => format!(
+            // For a node that has had peers, another cluster may have taken over the address of one that left.
+            Some(code::FOREIGN_CLUSTER) if is_single_node => format!(
                 "cannot join the cluster at {address}, because this node's data directory belongs to another cluster: \
                  start it with an empty data directory, or without --join"
             ),

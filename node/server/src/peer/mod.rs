@@ -15,7 +15,6 @@ mod link;
 mod listener;
 mod queue;
 mod registry;
-pub(crate) mod settings;
 
 use std::sync::{Arc, Mutex};
 
@@ -31,6 +30,7 @@ use crate::inbox::Inbox;
 use crate::metrics::{Counters, PeerConnections};
 use crate::net::{FramePool, memory_budget};
 use crate::node_keys::NodeKeys;
+use crate::peer_settings::Contacts;
 use crate::tls::PeerTls;
 use dialer::Dialer;
 use discovery::Discovery;
@@ -39,7 +39,6 @@ use link::{Backoff, Link};
 use listener::{PeerListener, Shared};
 pub(crate) use registry::LINKS_MAX;
 use registry::{NewLink, Registry};
-use settings::Contacts;
 
 /// The driver's queues to the other brokers. When this is dropped, the queued envelopes are sent and the connections
 /// close.

@@ -15,8 +15,8 @@ use tokio::sync::{Notify, mpsc, watch};
 
 use super::hello::{Caller, Introduction, PeerIdentity, Rejection};
 use super::queue::{self, Receiver, Sender};
-use super::settings::Contacts;
 use crate::advertise::Advertise;
+use crate::peer_settings::Contacts;
 
 /// A node that is not a member gets no link if this many exist.
 pub(crate) const LINKS_MAX: usize = MEMBERS_MAX + 4;
@@ -194,6 +194,12 @@ impl Registry {
         members.push(self.own.node);
         members.sort_unstable();
         Some(members)
+    }
+
+    /// Whether this node knows of no other member, present or past.
+    pub(super) fn has_always_been_alone(&self) -> bool {
+        let is_alone = |table: &PeerTable| table.removed.is_empty() && table.members.iter().all(BTreeMap::is_empty);
+        self.state().table.as_ref().is_none_or(is_alone)
     }
 
     /// Returns the number of other members, or `None` while this node has no metadata image.

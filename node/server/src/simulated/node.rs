@@ -18,7 +18,7 @@ use crate::metrics::Counters;
 use crate::net::ClientSocket;
 use crate::options::{Options, resolve};
 use crate::peer;
-use crate::peer::settings::PeerSettings;
+use crate::peer_settings::PeerSettings;
 use crate::tasks::{Bounds, NetworkTasks, Sockets};
 
 /// The memory budgets are barely larger than the largest frame of a run, so that a leaked permit soon causes a stall.

@@ -41,10 +41,10 @@ pub(crate) struct Contacts {
     /// The node's own address, if it has a peer port.
     pub(crate) address: Option<Advertise>,
     /// Whether that address is its entry in the voter list.
-    pub(super) is_listed: bool,
+    pub(crate) is_listed: bool,
     /// The other nodes in the voter list.
-    pub(super) listed: BTreeMap<NodeId, Advertise>,
-    pub(super) join: Vec<Advertise>,
+    pub(crate) listed: BTreeMap<NodeId, Advertise>,
+    pub(crate) join: Vec<Advertise>,
 }
 
 impl PeerSettings {
@@ -101,6 +101,15 @@ impl PeerSettings {
         if self.role != NodeRole::Combined {
             membership.role = self.role;
         }
+    }
+}
+
+impl Options {
+    /// Returns the inter-broker listen address, or `None` if the node has neither a voter list nor `peer_listen`.
+    ///
+    /// Fails if the other brokers could not be given an address for this one.
+    pub fn listen_for_peers(&self) -> Result<Option<String>, StartError> {
+        Ok(PeerSettings::default().port(self)?.map(|port| port.listen))
     }
 }
 
