@@ -1,17 +1,21 @@
 //! Both sides of the greeting between brokers. Each side accepts exactly the expected bytes.
 #![no_main]
 
-// The greeting is private to the node, and needs only the identifiers from the core.
+// The greeting is private to the node, and needs only the identifiers from the core and the parser of addresses.
+extern crate self as tidelog_connect;
 extern crate tidelog_protocol as tidelog_core;
 
+#[path = "../../service/src/advertise.rs"]
+mod advertise;
 #[allow(dead_code, reason = "the node uses the rest")]
 #[path = "../../server/src/peer/hello.rs"]
 mod hello;
 
+use std::convert::Infallible;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker};
 
-use hello::{MAGIC, PeerIdentity, Rejection, VERSION};
+use hello::{Caller, MAGIC, PeerIdentity, Rejection, VERSION};
 use tidelog_core::id::{DirectoryId, NodeId};
 use tokio::io::{join, sink};
 
@@ -23,17 +27,28 @@ libfuzzer_sys::fuzz_target!(|data: &[u8]| {
     let header = [&MAGIC[..], &VERSION.to_be_bytes(), &PEER.0.to_be_bytes()].concat();
     let greeting = [&header[..], &OWN.0.to_be_bytes(), &CHALLENGE.to_be_bytes()].concat();
 
-    let authorize =
-        |peer: PeerIdentity| if peer.node == PEER { Ok(()) } else { Err(Rejection::UnknownNode(peer.node)) };
-    let accepted = run(hello::accept(&mut join(data, sink()), OWN, CHALLENGE, authorize));
+    let authorize = |caller: &Caller| match caller.identity.node {
+        PEER => Ok(()),
+        node => Err(Rejection::UnknownNode(node)),
+    };
+    let accepted = run(hello::accept(&mut join(data, sink()), OWN, CHALLENGE, false, authorize));
     let directory = data.strip_prefix(&greeting[..]).and_then(<[u8]>::first_chunk);
-    assert_eq!(accepted.ok().map(|peer| peer.directory.0), directory.copied());
+    assert_eq!(accepted.as_ref().ok().map(|caller| caller.identity.directory.0), directory.copied());
 
-    let own = PeerIdentity { node: OWN, directory: DirectoryId::ZERO };
-    let connected = run(hello::connect(&mut join(data, sink()), own, PEER));
+    // A broker that also accepts version 2 treats version 1 as before.
+    let newer = run(hello::accept(&mut join(data, sink()), OWN, CHALLENGE, true, authorize));
+    assert_eq!(newer.ok().filter(|caller| caller.introduction.is_none()), accepted.ok());
+
+    let own = Caller { identity: PeerIdentity { node: OWN, directory: DirectoryId::ZERO }, introduction: None };
+    let connected = run(hello::connect(&mut join(data, sink()), &own, PEER));
     let result_code = data.strip_prefix(&header[..]).and_then(|rest| rest.get(size_of_val(&CHALLENGE)));
     assert_eq!(connected.is_ok(), result_code == Some(&0));
 });
+
+/// Stands in for the function of that name in Connect, which would make the build much longer.
+fn strip_listener_name(address: &str) -> Result<&str, Infallible> {
+    Ok(address)
+}
 
 fn run<T>(future: impl Future<Output = T>) -> T {
     match pin!(future).poll(&mut Context::from_waker(Waker::noop())) {
