@@ -4,20 +4,12 @@ use tidelog_core::halt::Halt;
 use tidelog_core::id::NodeId;
 use tidelog_core::kafka::ResponseBody;
 use tidelog_core::kafka::messages::InitProducerIdRequest;
+use tidelog_core::level::FeatureLevel;
 use tidelog_core::membership::{ControllerRecovery, NodeRole};
 use tidelog_core::time::Duration;
 
-use crate::support::members::{UNREGISTER, founded};
-use crate::support::test_cluster::{TestCluster, TestNode};
-
-/// Performs a step on a node that has no network.
-fn recover(cluster: &mut TestCluster, id: u32, stopped: Option<TestNode>, step: ControllerRecovery) -> TestNode {
-    cluster.cut_off.insert(NodeId(id));
-    cluster.start_joiner(id, stopped, |options| options.membership.recovery = Some(step));
-    cluster.wait_until("the recovery ends", |cluster| cluster.nodes[&NodeId(id)].stopped);
-    cluster.cut_off.clear();
-    cluster.stop(NodeId(id))
-}
+use crate::support::members::{UNREGISTER, founded, recover};
+use crate::support::test_cluster::TestCluster;
 
 fn producer_id(cluster: &mut TestCluster, node: NodeId) -> i64 {
     let request = InitProducerIdRequest { transaction_timeout_ms: 1_000, ..InitProducerIdRequest::default() };
@@ -82,6 +74,19 @@ fn learner_can_be_the_survivor_and_the_recovery_can_be_repeated() {
     cluster.start_joiner(4, Some(survivor), |_| {});
     assert_eq!(cluster.controller_leader(), NodeId(4));
     assert_eq!(cluster.replica_lists("t"), [[1, 2, 3, 4]]);
+}
+
+#[test]
+fn recovery_raises_the_feature_level_so_that_the_lost_voters_can_be_replaced() {
+    let older = FeatureLevel(FeatureLevel::SCALING.0 - 1);
+    let mut cluster = founded(3, |cluster| cluster.newest = [1, 2, 3].map(|id| (NodeId(id), older)).into());
+    let survivor = cluster.stop(NodeId(3));
+    cluster.nodes.clear();
+    cluster.newest.clear();
+    let survivor = recover(&mut cluster, 3, Some(survivor), ControllerRecovery::Force);
+    cluster.start_joiner(3, Some(survivor), |_| {});
+    cluster.join([4, 5]);
+    cluster.wait_for_voters(&[3, 4, 5]);
 }
 
 #[test]

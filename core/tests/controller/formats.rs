@@ -239,9 +239,9 @@ fn an_index_is_applied_once() {
 #[test]
 fn newer_versions_and_impossible_commands_are_refused() {
     let version = |version: u8| Bytes::from(vec![8, version]);
-    assert_eq!(Command::decode(version(7), FeatureLevel::NEWEST), Err(CommandError::Version(7)));
+    assert_eq!(Command::decode(version(99), FeatureLevel::NEWEST), Err(CommandError::Version(99)));
     assert_eq!(Command::decode(version(5), FeatureLevel::RETENTION), Err(CommandError::Version(5)));
-    assert_eq!(Image::decode(version(6), FeatureLevel::NEWEST), Err(SnapshotError::Version(6)));
+    assert_eq!(Image::decode(version(99), FeatureLevel::NEWEST), Err(SnapshotError::Version(99)));
     assert_eq!(Command::decode(Bytes::new(), FeatureLevel::NEWEST), Err(CommandError::Version(0)));
     assert_eq!(Command::decode(Bytes::from_static(&[8, 1]), FeatureLevel::NEWEST), Err(CommandError::Field("kind")));
     let nobody = Command::RegisterBroker(RegisterBroker { node: NodeId(1 << 31), ..register(1) });

@@ -1,11 +1,13 @@
 //! The moves that the controller starts by itself.
 
 use tidelog_core::client::{Reassignment, call};
+use tidelog_core::disk::DiskSpace;
+use tidelog_core::effect::Input;
 use tidelog_core::id::NodeId;
 
 use super::support::{Fixture, MANY, SEND_RATE};
 use crate::client::hosted::HostedClient;
-use crate::support::members::DECOMMISSION;
+use crate::support::members::{CANCEL, DECOMMISSION};
 
 impl Fixture {
     fn unpin(&mut self, topic: &str) {
@@ -134,6 +136,17 @@ fn lost_broker_is_drained_and_an_obstacle_is_reported() {
     fixture.start(down);
     fixture.until("the broker is removed", |it| !it.image().brokers().contains_key(&NodeId(3)));
     fixture.assert_ends_on(&[1, 2, 5]);
+}
+
+#[test]
+fn drain_may_exceed_the_default_disk_limit_and_stops_when_it_is_cancelled() {
+    let mut fixture = Fixture::new(2, &[1], MANY);
+    fixture.cluster.inputs.push_back((NodeId(2), Input::DiskSpace(DiskSpace::new(100 << 30, 10 << 30))));
+    fixture.configure(SEND_RATE, Some("1"));
+    assert_eq!(fixture.cluster.unregister(1, DECOMMISSION), Ok(()));
+    fixture.until_state("copying");
+    assert_eq!(fixture.cluster.unregister(1, CANCEL), Ok(()));
+    fixture.assert_ends_on(&[1]);
 }
 
 #[test]

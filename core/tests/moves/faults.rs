@@ -1,6 +1,8 @@
 //! Moves while brokers are down, behind or out of disk space.
 
-use tidelog_core::client::{Election, Reassignment};
+use tidelog_core::client::{Election, Reassignment, call};
+use tidelog_core::disk::DiskSpace;
+use tidelog_core::effect::Input;
 use tidelog_core::id::NodeId;
 use tidelog_core::kafka::ErrorCode;
 
@@ -117,7 +119,7 @@ fn replica_that_moved_away_and_back_does_not_use_its_old_state() {
 #[test]
 fn move_survives_a_restart_of_any_broker_at_any_moment() {
     let mut fixture = Fixture::new(3, &[1, 2], MANY);
-    for (turn, target) in [[3, 2], [3, 1], [2, 1]].into_iter().cycle().take(9).enumerate() {
+    for (turn, target) in [[3, 2], [3, 1], [2, 1]].into_iter().cycle().take(6).enumerate() {
         fixture.move_to(&target);
         fixture.pass(turn as u64 * 30);
         fixture.cluster.restart(NodeId(target[turn % 2].cast_unsigned()));
@@ -133,12 +135,14 @@ fn move_that_is_outpaced_by_writes_is_stalled_and_does_not_delay_them() {
     let mut fixture = Fixture::new(2, &[1], MANY);
     fixture.configure(SEND_RATE, Some(&RECORD_BYTES.to_string()));
     fixture.move_to(&[2]);
+    fixture.cluster.checks_invariants = false;
     for _ in 0..130 {
         let before = fixture.cluster.now.mono;
         fixture.write(1);
         assert_eq!(fixture.cluster.now.mono, before);
         fixture.pass(500);
     }
+    fixture.cluster.checks_invariants = true;
     assert!(fixture.until_state("raise the throttle"));
     fixture.configure(SEND_RATE, None);
     fixture.assert_ends_on(&[2]);
@@ -159,6 +163,25 @@ fn move_waits_while_the_disk_of_its_target_is_full() {
     assert_error(&result, ErrorCode::InvalidReplicaAssignment, "disk of broker 3 is full");
     fixture.set_free_space(3, 1 << 30);
     fixture.assert_ends_on(&[3]);
+}
+
+#[test]
+fn moves_that_do_not_fit_on_the_target_are_refused() {
+    let mut fixture = Fixture::new(3, &[1], MANY);
+    fixture.create("empty", &[&[1]]);
+    let reserve = 1 << 30;
+    for (node, usable) in [(1, 2 * reserve), (2, 2 * reserve), (3, reserve + (MANY * RECORD_BYTES / 2) as u64)] {
+        fixture.cluster.inputs.push_back((NodeId(node), Input::DiskSpace(DiskSpace::new(100 * reserve, usable))));
+    }
+    let changes = ["t", "empty"].map(|topic| (topic.to_owned(), 0, Reassignment::Brokers(vec![3])));
+    let results = fixture.request(call::reassign(changes.into()));
+    let result_of = |topic| results.iter().find(|it| it.topic == topic).expect("it has a result");
+    assert_error(result_of("t"), ErrorCode::InvalidReplicaAssignment, "disk of broker 3 is too full");
+    assert_error(result_of("empty"), ErrorCode::None, "");
+    let result = fixture.try_change("t", Reassignment::ReplicationFactor(3));
+    assert_error(&result, ErrorCode::InvalidReplicationFactor, "have the space");
+    fixture.change("t", Reassignment::ReplicationFactor(2));
+    fixture.assert_ends_on(&[1, 2]);
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 mod balancer;
 mod faults;
+mod forgotten;
+mod formats;
 mod recovery;
 mod requests;
 mod support;

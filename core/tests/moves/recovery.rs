@@ -10,7 +10,7 @@ use crate::support::disk::MemoryDisk;
 
 pub(super) const RECOVER: Election = Election::Unclean { is_dry_run: false, may_be_empty: false };
 const DRY_RUN: Election = Election::Unclean { is_dry_run: true, may_be_empty: false };
-const RESTART_EMPTY: Election = Election::Unclean { is_dry_run: false, may_be_empty: true };
+pub(super) const RESTART_EMPTY: Election = Election::Unclean { is_dry_run: false, may_be_empty: true };
 
 #[test]
 fn survivor_takes_over_and_the_lost_majority_is_rebuilt_when_it_returns() {

@@ -69,7 +69,10 @@ impl Fixture {
     pub(super) fn new(nodes: u32, brokers: &[i32], records: usize) -> Self {
         let mut fixture = Self::empty(nodes, |_| {});
         fixture.create("t", &[brokers]);
+        // Other tests check plain writes, and the checks would take most of the time.
+        fixture.cluster.checks_invariants = false;
         fixture.write(records);
+        fixture.cluster.checks_invariants = true;
         fixture
     }
 

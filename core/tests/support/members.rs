@@ -5,7 +5,7 @@ use tidelog_core::effect::Input;
 use tidelog_core::id::{ConnId, DirectoryId, NodeId, RaftGroupId, TopicId};
 use tidelog_core::kafka::messages::*;
 use tidelog_core::kafka::{ErrorCode, RequestBody, ResponseBody};
-use tidelog_core::membership::PeerAddress;
+use tidelog_core::membership::{ControllerRecovery, PeerAddress};
 use tidelog_core::time::Duration;
 
 use super::disk::MemoryDisk;
@@ -27,6 +27,20 @@ pub(crate) fn founded(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> Tes
         cluster.strict = false;
         prepare(cluster);
     })
+}
+
+/// Performs a step of a controller recovery on a node that has no network.
+pub(crate) fn recover(
+    cluster: &mut TestCluster,
+    id: u32,
+    stopped: Option<TestNode>,
+    step: ControllerRecovery,
+) -> TestNode {
+    cluster.cut_off.insert(NodeId(id));
+    cluster.start_joiner(id, stopped, |options| options.membership.recovery = Some(step));
+    cluster.wait_until("the recovery ends", |cluster| cluster.nodes[&NodeId(id)].stopped);
+    cluster.cut_off.clear();
+    cluster.stop(NodeId(id))
 }
 
 impl TestCluster {

@@ -232,6 +232,7 @@ fn hint(action: &str, error: ErrorCode, message: &str) -> &'static str {
         ErrorCode::InvalidTopicException => {
             "; a topic name has at most 249 characters: letters, digits, '.', '_' and '-'"
         }
+        ErrorCode::InvalidReplicationFactor if message.contains("would remain") => "",
         ErrorCode::InvalidReplicationFactor => "; --replication-factor cannot exceed the number of brokers",
         ErrorCode::InvalidPartitions => "; choose another value for --partitions",
         ErrorCode::InvalidConfig => "; `tidelog topic describe TOPIC --all` lists the configs of a topic",

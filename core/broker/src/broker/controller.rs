@@ -25,6 +25,7 @@ impl Broker {
             }
             (Purpose::RenewReplicas, _) => {}
             (Purpose::FinishMoves, _) => self.cluster.moves.is_finishing = false,
+            (Purpose::Claim, _) => self.cluster.moves.is_claiming = false,
             (Purpose::Balance, _) => self.cluster.moves.balancer.is_proposing = false,
         }
     }

@@ -493,7 +493,11 @@ impl Broker {
             for (group, replica) in image.replicas_on(self.config.node) {
                 let here =
                     self.replicas.get(group).is_none_or(|it| it.raft.replica() == replica || it.raft.is_stopped());
-                assert!(here, "each replica has the id that the image assigns to it");
+                let is_claimed = || {
+                    let (node, stored) = (self.config.node, self.replicas.owner(group));
+                    image.partition_of(group).is_some_and(|(.., it)| image.due_claim(it, node, stored).is_some())
+                };
+                assert!(here || is_claimed(), "each replica has the id that the image assigns to it");
             }
         }
     }

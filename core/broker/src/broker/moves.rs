@@ -65,6 +65,19 @@ impl Broker {
         }
     }
 
+    /// Reports where the image disagrees with this broker's disk because of a recovery of the controller.
+    fn submit_claims(&mut self) {
+        let Some(image) = self.current_image() else { return };
+        if !image.was_controller_recovered() || self.cluster.moves.is_claiming {
+            return;
+        }
+        let (node, replicas) = (self.config.node, &self.replicas);
+        let intact = image.moved_partitions().filter(|partition| !replicas.suspended.contains(partition.group));
+        let claims = intact.filter_map(|it| Some((it.group, image.due_claim(it, node, replicas.owner(it.group))?)));
+        let claims = claims.take(PARTITIONS_PER_COMMAND_MAX).collect();
+        self.cluster.moves.is_claiming = self.submit_moves(claims, Purpose::Claim);
+    }
+
     /// Returns whether there were any changes to submit.
     fn submit_moves(&mut self, changes: Vec<(RaftGroupId, MoveChange)>, purpose: Purpose) -> bool {
         if changes.is_empty() {
@@ -81,6 +94,7 @@ impl Broker {
         if self.replicas.level() < FeatureLevel::SCALING {
             return;
         }
+        self.submit_claims();
         let (node, now, moves) = (self.config.node, self.now.mono, &mut self.cluster.moves);
         moves.reports.expire(now, Duration(self.config.settings.gossip_every.0.saturating_mul(REPORT_ROUNDS)));
         let changes = moves.balancer.round(now, &self.replicas, &moves.reports, (&self.config, &self.options));
@@ -133,7 +147,7 @@ impl Broker {
         }
         let transfers = status.elections.iter().filter(|group| self.elect_preferred_leader(**group));
         transfers.take(ELECTIONS_PER_ROUND_MAX).for_each(drop);
-        self.requests.changed |= !status.replicas.is_empty();
+        self.requests.changed |= !status.replicas.is_empty() || status.usage.is_some();
         self.cluster.moves.reports.insert(from, status, self.now.mono);
     }
 

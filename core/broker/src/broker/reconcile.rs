@@ -106,7 +106,7 @@ impl Broker {
     }
 
     /// Returns the metadata image, if its assignments for this broker are up to date.
-    fn current_image(&self) -> Option<&Image> {
+    pub(super) fn current_image(&self) -> Option<&Image> {
         let (node, image) = (self.config.node, self.replicas.image()?);
         // Replica ids are bound to a data directory. The same node on another disk must not act as the replica that it
         // replaces, so wait for the entry that admitted this directory.

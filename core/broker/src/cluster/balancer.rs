@@ -78,7 +78,7 @@ impl Balancer {
         if let Some(leadership) = &self.leadership {
             status.balancer.clone_from(&leadership.description);
             status.is_balancer_blocked = leadership.is_blocked;
-            status.wants_usage = leadership.has_work;
+            status.wants_usage |= leadership.has_work;
         }
     }
 }

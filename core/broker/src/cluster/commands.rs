@@ -27,6 +27,8 @@ pub(crate) enum Purpose {
     RenewReplicas,
     /// The end of moves that this broker leads.
     FinishMoves,
+    /// This broker's claims after a recovery of the controller.
+    Claim,
     /// The balancer's changes.
     Balance,
 }

@@ -84,6 +84,7 @@ impl Cluster {
             profile: options.membership.profile(),
             listeners: options.listeners.iter().map(|endpoint| endpoint.listener.clone()).collect(),
             authorizer: options.security.authorizer || options.security.allow_without_authorizer,
+            replica: None,
         };
         let joining = Joining::new(options.membership.joins, application);
         self.formation = Some(Formation::open_with(setup, joining, files, others));
@@ -160,7 +161,7 @@ impl Cluster {
         for (removed, _) in image.removed().iter().filter(|(removed, _)| !members.contains_key(removed)) {
             self.peers.forget(*removed);
         }
-        self.formation().set_members(members.keys().copied().collect());
+        self.formation().set_members(members.iter().map(|(node, member)| (*node, member.directory)).collect());
         if let Some(own) = members.get(&node).filter(|member| member.directory == directory) {
             self.formation().set_needed_for_majority(own.voter && image.voters().len() < 3);
         }
@@ -237,6 +238,9 @@ impl Cluster {
             && envelope.status.is_some()
         {
             self.formation().send_removal(*node, *directory);
+        }
+        if image.was_controller_recovered() && envelope.status.is_some() {
+            self.formation().request_application(envelope.from);
         }
         let is_accepted = members::keep_newer_controller_messages(envelope, image);
         if !is_accepted && is_current && removed.is_none() {

@@ -20,6 +20,8 @@ pub(crate) struct Moves {
     pub(crate) balancer: Balancer,
     /// Whether this broker's command that finishes moves is pending.
     pub(crate) is_finishing: bool,
+    /// Whether its command with claims is pending.
+    pub(crate) is_claiming: bool,
     copies: BTreeMap<RaftGroupId, CopyWatch>,
 }
 

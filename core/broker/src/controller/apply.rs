@@ -348,16 +348,21 @@ impl Image {
             let message = format!("The cluster is at feature level {}, which cannot be lowered.", self.level);
             return Err(Rejection::new(ErrorCode::InvalidUpdateVersion, message));
         }
-        if self.level < FeatureLevel::RETENTION && raise.level >= FeatureLevel::RETENTION {
+        self.set_level(raise.level);
+        Ok(Applied::LevelRaised { level: raise.level })
+    }
+
+    /// Converts the image to a feature level that is at least the current one.
+    pub(super) fn set_level(&mut self, level: FeatureLevel) {
+        if self.level < FeatureLevel::RETENTION && level >= FeatureLevel::RETENTION {
             // Existing topics were created with unlimited retention. The 7-day default must not start deleting their
             // data.
             for topic in self.topics.values_mut() {
                 topic.configs.entry("retention.ms".to_owned()).or_insert_with(|| "-1".to_owned());
             }
         }
-        self.moves.is_upgraded |= self.level < FeatureLevel::SCALING && raise.level >= FeatureLevel::SCALING;
-        self.level = raise.level;
-        Ok(Applied::LevelRaised { level: raise.level })
+        self.moves.is_upgraded |= self.level < FeatureLevel::SCALING && level >= FeatureLevel::SCALING;
+        self.level = level;
     }
 
     fn alter_configs(&mut self, alter: &AlterConfigs) -> Result<Applied, Rejection> {

@@ -5,13 +5,10 @@
 
 use super::image::{Controller, Image, Rejection};
 use super::members::{DrainAction, MembersCommand, MembersRequest, REMOVED_DIRECTORIES_MAX};
-use crate::id::{DirectoryId, Index, NodeId, ReplicaId};
+use crate::id::{DirectoryId, NodeId, ReplicaId};
 use crate::kafka::ErrorCode;
 use crate::membership::{Application, MEMBERS_MAX, MembershipChange, Profile, WANTED_VOTERS_MAX};
 use crate::security::state::BrokerListeners;
-
-/// How far a forced recovery advances the replica ids, past any that the lost entries may have assigned.
-const RECOVERY_REPLICA_IDS_SKIPPED: u64 = 10_000;
 
 fn invalid<T>(message: String) -> Result<T, Rejection> {
     Err(Rejection::new(ErrorCode::InvalidRequest, message))
@@ -35,7 +32,7 @@ impl Image {
     pub(super) fn has_consistent_members(&self) -> bool {
         let state = &self.members;
         let mut nodes = state.profiles.keys().chain(&state.joined).chain(&state.draining);
-        nodes.all(|node| self.controllers.contains_key(node))
+        nodes.all(|node| self.controllers.contains_key(node)) && state.uncertain_below <= self.next_controller
     }
 
     fn has_member(&self, node: NodeId, directory: DirectoryId) -> bool {
@@ -59,6 +56,12 @@ impl Image {
         }
         if self.controllers.len() >= MEMBERS_MAX {
             return invalid(format!("The cluster has {MEMBERS_MAX} members, which is the limit. Decommission one."));
+        }
+        let is_forgotten = |replica: ReplicaId| {
+            replica < self.members.uncertain_below && self.controllers.values().all(|member| member.replica != replica)
+        };
+        if !application.replica.is_none_or(is_forgotten) {
+            return invalid(format!("Data directory {directory} was used before. Start with an empty one."));
         }
         if !application.profile.role.is_broker() {
             return Ok(());
@@ -93,8 +96,8 @@ impl Image {
             return Ok(MembershipChange::Unchanged);
         }
         self.validate_join(node, directory, &application)?;
-        let replica = self.next_controller;
-        self.next_controller = ReplicaId(replica.0 + 1);
+        let replica = application.replica.unwrap_or(self.next_controller);
+        self.next_controller = self.next_controller.max(ReplicaId(replica.0 + 1));
         self.controllers.insert(node, Controller { replica, directory, voter: false, renewed: 0 });
         self.members.joined.insert(node);
         self.store_profile(node, application.profile);
@@ -270,23 +273,5 @@ impl Image {
         state.removed.drain(..excess);
         self.forget_listeners(node);
         Ok(MembershipChange::Removed { node, directory })
-    }
-
-    /// Makes `node` the only voter under a new replica id, which it returns, and moves the image to `index`. This is
-    /// not a command: it is done offline, after the majority of the voters was lost.
-    pub(crate) fn force_sole_voter(&mut self, node: NodeId, index: Index) -> ReplicaId {
-        self.pass(index);
-        let replica = ReplicaId(self.next_controller.0 + RECOVERY_REPLICA_IDS_SKIPPED);
-        self.next_controller = ReplicaId(replica.0 + 1);
-        for (member_node, member) in &mut self.controllers {
-            member.voter = *member_node == node;
-            if member.voter {
-                member.replica = replica;
-            }
-        }
-        for partition in self.topics.values_mut().flat_map(|topic| &mut topic.partitions) {
-            partition.next_replica = ReplicaId(partition.next_replica.0 + RECOVERY_REPLICA_IDS_SKIPPED);
-        }
-        replica
     }
 }

@@ -14,6 +14,7 @@ const RECOVERY_INDEXES_SKIPPED: u64 = 1 << 40;
 const RECOVERY_TERMS_SKIPPED: u64 = 1 << 17;
 /// No recovery starts above this term, which leaves room for elections within Kafka's 31-bit leader epochs.
 const RECOVERY_TERM_MAX: u64 = 1 << 29;
+const RECOVERY_INDEX_MAX: u64 = u64::MAX / 4;
 
 fn invalid_assignment(message: String) -> Rejection {
     Rejection::new(ErrorCode::InvalidReplicaAssignment, message)
@@ -62,7 +63,8 @@ impl Image {
                 Ok(MoveOutcome::SameReplicas)
             }
             MoveChange::Finish { index: finished } => self.finish(index, group, finished),
-            MoveChange::Force { node, survivor, term } => self.force(index, group, node, survivor, term),
+            MoveChange::Force { node, survivor, term, last } => self.force(index, group, node, survivor, (term, last)),
+            MoveChange::Claim { node, stored } => Ok(self.claim(index, group, node, stored)),
         }
     }
 
@@ -130,22 +132,27 @@ impl Image {
         self.listed_outcome(group)
     }
 
-    /// Drops the replicas that were being removed. After a recovery, it starts to rebuild the lost ones.
+    /// Ends a move whose target is confirmed, which lets the brokers delete all replicas outside it.
     fn finish(&mut self, index: Index, group: RaftGroupId, finished: Index) -> Result<MoveOutcome, Rejection> {
         if self.move_of(group).ok_or_else(no_move)?.index != finished {
             return Err(outdated());
         }
-        let mut restore = self.moves.running.remove(&group).map(|running| running.restore).unwrap_or_default();
-        let partition = self.partition_mut(group);
-        let (next_replica, survivor) = (partition.next_replica, partition.replicas[0].0);
+        let next_replica = self.partition_mut(group).next_replica;
         let history = self.history_mut(group);
         history.retired_below = next_replica;
         history.lost.clear();
+        self.end_move(index, group);
+        Ok(self.listed_outcome(group))
+    }
+
+    /// Drops the replicas that were being removed. After a recovery, it starts to rebuild the lost ones.
+    pub(super) fn end_move(&mut self, index: Index, group: RaftGroupId) {
+        let mut restore = self.moves.running.remove(&group).map(|running| running.restore).unwrap_or_default();
+        let survivor = self.partition_mut(group).replicas[0].0;
         restore.retain(|node| *node == survivor || self.accepts_replicas(*node));
         if restore.len() > 1 {
             self.set_target(index, group, &restore, Cause::Restore);
         }
-        Ok(self.listed_outcome(group))
     }
 
     /// Makes a new replica on `node` the only one in the target. It takes over the state of `survivor`.
@@ -155,7 +162,7 @@ impl Image {
         group: RaftGroupId,
         node: NodeId,
         survivor: Option<ReplicaId>,
-        term: Term,
+        (term, last): (Term, Index),
     ) -> Result<MoveOutcome, Rejection> {
         let (.., partition) = self.partition_of(group).ok_or_else(outdated)?;
         let listed = self.replica_on(partition, node);
@@ -168,7 +175,10 @@ impl Image {
         }
         let before = self.moves.histories.get(&group).and_then(|history| history.recovery);
         let term = Term(before.map_or(term, |before| before.term.max(term)).0.saturating_add(RECOVERY_TERMS_SKIPPED));
-        if term.0 > RECOVERY_TERM_MAX {
+        // The replicas may know of a recovery that the controller has forgotten.
+        let recoveries = before.map_or(last, |before| before.index.max(last)).0 / RECOVERY_INDEXES_SKIPPED;
+        let log_index = Index((recoveries + 1).saturating_mul(RECOVERY_INDEXES_SKIPPED));
+        if term.0 > RECOVERY_TERM_MAX || log_index.0 > RECOVERY_INDEX_MAX {
             let message = "The partition has run out of leader epochs. Delete and recreate its topic.";
             return Err(Rejection::new(ErrorCode::PolicyViolation, message));
         }
@@ -186,7 +196,6 @@ impl Image {
         let replica = partition.take_replica_id();
         partition.replicas = vec![(node, replica)];
         let history = self.history_mut(group);
-        let log_index = Index(before.map_or(0, |before| before.index.0).saturating_add(RECOVERY_INDEXES_SKIPPED));
         history.recovery = Some(Recovery { survivor, replica, index: log_index, term });
         history.retired_below = replica;
         history.lost.clear();
@@ -196,7 +205,7 @@ impl Image {
         Ok(self.listed_outcome(group))
     }
 
-    fn listed_outcome(&mut self, group: RaftGroupId) -> MoveOutcome {
+    pub(super) fn listed_outcome(&mut self, group: RaftGroupId) -> MoveOutcome {
         let replicas = self.partition_mut(group).replicas.clone();
         let running = self.move_of(group);
         let removing = running.map(|running| running.removing.clone()).unwrap_or_default();
@@ -204,11 +213,12 @@ impl Image {
     }
 
     /// Returns a partition's history. The first call must precede the first change of its replicas.
-    fn history_mut(&mut self, group: RaftGroupId) -> &mut History {
+    pub(super) fn history_mut(&mut self, group: RaftGroupId) -> &mut History {
         let partition = self.partition_mut(group);
         let first = History {
             recorded_from: partition.next_replica,
             retired_below: ReplicaId(0),
+            uncertain_below: ReplicaId(0),
             lost: partition.replaced_beyond_repair().collect(),
             recovery: None,
         };
@@ -217,22 +227,28 @@ impl Image {
 
     /// Gives the listed replica on `node` a new id, because its state was lost.
     pub(super) fn renew_replica(&mut self, group: RaftGroupId, node: NodeId) {
-        let (index, can_be_rebuilt) = (self.applied, self.can_rebuild(group, node));
+        let can_be_rebuilt = self.can_rebuild(group, node);
         let is_empty_recovery = self.recovery_of(group).is_some_and(|recovery| recovery.survivor.is_none());
-        let partition = self.partition_mut(group);
-        let replica = partition.take_replica_id();
-        let in_target = partition.replicas.iter_mut().find(|(holder, _)| *holder == node);
-        let is_in_target = in_target.map(|listed| listed.1 = replica).is_some();
-        if let Some(running) = self.moves.running.get_mut(&group) {
-            running.index = index;
-            running.removing.iter_mut().filter(|(holder, _)| *holder == node).for_each(|listed| listed.1 = replica);
-        }
+        self.relist(group, node, None);
+        let in_target = self.partition_mut(group).replicas.iter().find(|(holder, _)| *holder == node).copied();
         let Some(history) = self.moves.histories.get_mut(&group) else { return };
-        if let Some(recovery) = history.recovery.as_mut().filter(|_| is_empty_recovery && is_in_target) {
+        if is_empty_recovery && let Some((recovery, (_, replica))) = history.recovery.as_mut().zip(in_target) {
             recovery.replica = replica;
         }
         if !can_be_rebuilt && !history.lost.contains(&node) {
             history.lost.push(node);
+        }
+    }
+
+    /// Changes the id of the listed replica on `node` to `replica`, or to a new one.
+    pub(super) fn relist(&mut self, group: RaftGroupId, node: NodeId, replica: Option<ReplicaId>) {
+        let index = self.applied;
+        let partition = self.partition_mut(group);
+        let replica = replica.unwrap_or_else(|| partition.take_replica_id());
+        partition.replicas.iter_mut().filter(|(holder, _)| *holder == node).for_each(|listed| listed.1 = replica);
+        if let Some(running) = self.moves.running.get_mut(&group) {
+            running.index = index;
+            running.removing.iter_mut().filter(|(holder, _)| *holder == node).for_each(|listed| listed.1 = replica);
         }
     }
 
@@ -256,10 +272,11 @@ impl Image {
     pub(super) fn has_consistent_moves(&self) -> bool {
         let state = &self.moves;
         let has_valid_recovery = |history: &History| {
-            history.recovery.is_none_or(|it| it.index.0 <= u64::MAX / 4 && it.term.0 <= RECOVERY_TERM_MAX)
+            history.recovery.is_none_or(|it| it.index.0 <= RECOVERY_INDEX_MAX && it.term.0 <= RECOVERY_TERM_MAX)
         };
         state.histories.keys().chain(&state.pinned).all(|group| self.partition_of(*group).is_some())
             && state.histories.values().all(has_valid_recovery)
+            && self.moved_partitions().all(|it| state.histories[&it.group].uncertain_below <= it.next_replica)
             && state.running.iter().all(|(group, running)| self.is_consistent_move(*group, running))
     }
 

@@ -83,6 +83,11 @@ impl Image {
         self.members.removed.iter().any(|(_, removed)| *removed == directory)
     }
 
+    /// Returns whether the controller has ever been recovered from a lost majority, and so may have lost entries.
+    pub(crate) fn was_controller_recovered(&self) -> bool {
+        self.members.uncertain_below > ReplicaId(0)
+    }
+
     /// Returns the lowest controller replica id that this image has not assigned yet.
     pub(crate) fn next_controller(&self) -> ReplicaId {
         self.next_controller

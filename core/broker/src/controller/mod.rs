@@ -24,6 +24,7 @@ pub mod alter;
 mod apply;
 mod apply_members;
 mod apply_moves;
+mod apply_recovery;
 pub(crate) mod balance;
 mod broker_configs;
 pub mod command;

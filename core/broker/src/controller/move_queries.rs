@@ -1,7 +1,7 @@
 //! Reads what the metadata image holds about moves, and decides what a broker must do with its replica of a partition.
 
 use super::image::{Image, PartitionInfo};
-use super::moves::{Cause, Move, Recovery};
+use super::moves::{Cause, Move, MoveChange, Recovery};
 use crate::id::{Index, NodeId, RaftGroupId, ReplicaId};
 
 /// Identifies the replica to which the journal's state of a Raft group belongs.
@@ -18,7 +18,7 @@ pub(crate) enum Duty {
     Run { replica: ReplicaId, owner: Owner, stopped_below: Index },
     /// Delete the stored state, whose replica has been removed.
     Delete,
-    /// Neither start a replica nor delete anything. Any stored state is newer than this image.
+    /// Neither start a replica nor delete anything. Any stored state is newer than this image, or a claim is due.
     Nothing,
 }
 
@@ -107,11 +107,37 @@ impl Image {
         history.into_iter().flat_map(|history| history.lost.iter().copied()).chain(unmoved.into_iter().flatten())
     }
 
+    /// Returns the [claim](super::apply_recovery) that the broker `node` must submit, if this image disagrees with its
+    /// disk because of a recovery of the controller. `stored` is the owner of its state, if it has any.
+    pub(crate) fn due_claim(
+        &self,
+        partition: &PartitionInfo,
+        node: NodeId,
+        stored: Option<Owner>,
+    ) -> Option<MoveChange> {
+        // A new replica would be stopped until the forced recovery of its partition ends.
+        let must_wait = stored.is_none() && self.recovery_of(partition.group).is_some();
+        let is_due = self.disagrees(partition, node, stored) && !must_wait;
+        is_due.then(|| MoveChange::Claim { node, stored: stored.and_then(|Owner(id)| id) })
+    }
+
+    fn disagrees(&self, partition: &PartitionInfo, node: NodeId, stored: Option<Owner>) -> bool {
+        let Some(history) = self.moves.histories.get(&partition.group) else { return false };
+        let listed = self.replica_on(partition, node);
+        match stored {
+            None => listed.is_some_and(|listed| listed < history.uncertain_below),
+            Some(Owner(id)) => id != listed && id.is_some_and(|id| history.is_forgotten(id)),
+        }
+    }
+
     /// Returns what the broker `node` must do with a partition. `stored` is the owner of its state, if it has any.
     pub(crate) fn duty(&self, partition: &PartitionInfo, node: NodeId, stored: Option<Owner>) -> Duty {
         let history = self.moves.histories.get(&partition.group);
         let owner_of = |replica| Owner(history.and_then(|history| history.recorded(replica)));
         let run = |replica, stopped_below| Duty::Run { replica, owner: owner_of(replica), stopped_below };
+        if self.disagrees(partition, node, stored) {
+            return stored.and_then(|Owner(id)| id).map_or(Duty::Nothing, |replica| run(replica, Index(0)));
+        }
         if let Some(listed) = self.replica_on(partition, node) {
             let recovery = self.recovery_of(partition.group);
             let own_recovery = recovery.filter(|recovery| recovery.replica == listed);

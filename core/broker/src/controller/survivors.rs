@@ -64,10 +64,11 @@ pub(crate) fn recovery(
         return Err(Rejection::new(ErrorCode::ElectionNotNeeded, message));
     }
     let term = reports.values().map(|report| report.term).max().unwrap_or_default();
+    let last = reports.values().map(|report| report.last.1).max().unwrap_or_default();
     let is_listed = |node: NodeId, report: &ReplicaReport| image.replica_on(partition, node) == Some(report.replica);
     let survivors = reports.iter().filter(|(node, report)| report.is_survivor() && is_listed(**node, report));
     if let Some((node, report)) = survivors.max_by_key(|(_, report)| (report.last, !report.is_damaged)) {
-        return Ok(MoveChange::Force { node: *node, survivor: Some(report.replica), term });
+        return Ok(MoveChange::Force { node: *node, survivor: Some(report.replica), term, last });
     }
     let unavailable = |message| Rejection::new(ErrorCode::EligibleLeadersNotAvailable, message);
     if !may_be_empty {
@@ -84,5 +85,6 @@ pub(crate) fn recovery(
         node: node.ok_or_else(|| unavailable("No broker can take a replica."))?,
         survivor: None,
         term,
+        last,
     })
 }

@@ -5,6 +5,9 @@
 //! 2. It keeps sending `Join`. A member that does not know its node id responds with `ApplicationWanted`.
 //! 3. The member checks the [`Application`]. It either responds with `Refused`, or proposes the node to the controller.
 //! 4. Once the controller has added the node, the next `Join` gets `Admitted`.
+//!
+//! A member that a recovery of the controller has forgotten repeats steps 2 and 3 with its gossip in place of `Join`. It
+//! keeps its replica id and its data.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,8 +29,8 @@ pub(crate) struct Joining {
     /// The reason that a member last gave for not adding this node.
     refusal: Option<String>,
     is_removed: bool,
-    /// The members according to the metadata image, once there is one.
-    members: Option<BTreeSet<NodeId>>,
+    /// The members and their data directories according to the metadata image, once there is one.
+    members: Option<BTreeMap<NodeId, DirectoryId>>,
     received: BTreeMap<NodeId, (DirectoryId, Application)>,
 }
 
@@ -36,9 +39,18 @@ impl Joining {
         Self { joins, application, ..Self::default() }
     }
 
+    pub(super) fn knows_members(&self) -> bool {
+        self.members.is_some()
+    }
+
     /// Returns whether the metadata image shows that `node` is not a member.
     pub(super) fn is_newcomer(&self, node: NodeId) -> bool {
-        self.members.as_ref().is_some_and(|members| !members.contains(&node))
+        self.members.as_ref().is_some_and(|members| !members.contains_key(&node))
+    }
+
+    /// Returns whether the metadata image lists `node` with this data directory.
+    pub(super) fn has_joined(&self, node: NodeId, directory: DirectoryId) -> bool {
+        self.members.as_ref().is_some_and(|members| members.get(&node) == Some(&directory))
     }
 }
 
@@ -68,7 +80,7 @@ impl Formation {
     }
 
     /// Records the members that the metadata image lists.
-    pub(crate) fn set_members(&mut self, members: BTreeSet<NodeId>) {
+    pub(crate) fn set_members(&mut self, members: BTreeMap<NodeId, DirectoryId>) {
         self.joining.members = Some(members);
     }
 
@@ -124,8 +136,9 @@ impl Formation {
     }
 
     pub(super) fn on_application_wanted(&mut self, from: NodeId) {
-        if let Some(Record::Charter(bootstrap, Role::Observer)) = &self.record {
-            let application = self.joining.application.clone();
+        if let Some(Record::Charter(bootstrap, role)) = &self.record {
+            let replica = if let Role::Member(replica) = role { Some(*replica) } else { None };
+            let application = Application { replica, ..self.joining.application.clone() };
             let message = Message::Apply { directory: self.setup.directory, cluster: bootstrap.cluster, application };
             self.sends.push((from, message));
         }

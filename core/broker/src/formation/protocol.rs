@@ -232,6 +232,11 @@ impl Formation {
         if bootstrap.cluster != cluster {
             return self.send_bootstrap_record(from);
         }
+        // Only the metadata image shows whether any other node is new. It repeats its request.
+        let is_founder = bootstrap.voters().any(|voter| voter == from);
+        if !is_founder && self.level >= FeatureLevel::SCALING && !self.joining.knows_members() {
+            return;
+        }
         self.join_requests.insert(from);
         if self.applicants.len() >= UNCONFIRMED_BROKERS_MAX {
             self.applicants.retain(|node, _| !self.joining.is_newcomer(*node));
@@ -243,7 +248,7 @@ impl Formation {
         let Applicant { directory, renews, .. } = applicant;
         self.applicants.insert(from, applicant);
         // A new node needs no operator.
-        if self.joining.is_newcomer(from) {
+        if self.joining.is_newcomer(from) || (!is_founder && renews == 0 && self.joining.has_joined(from, directory)) {
             return;
         }
         self.note(match renews {

@@ -8,7 +8,7 @@ pub(crate) mod wire;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::id::{ClusterId, DirectoryId, Index, NodeId, Term};
+use crate::id::{ClusterId, DirectoryId, Index, NodeId, ReplicaId, Term};
 use crate::time::Duration;
 
 /// The most members of a cluster: 50 brokers, and separate controllers.
@@ -156,6 +156,8 @@ pub struct Application {
     pub(crate) listeners: Vec<String>,
     /// Whether it enforces ACLs, or its operator has explicitly turned them off.
     pub(crate) authorizer: bool,
+    /// Its controller replica id, if it has joined before and a recovery of the controller has forgotten that.
+    pub(crate) replica: Option<ReplicaId>,
 }
 
 /// The result of a command that concerns the members.

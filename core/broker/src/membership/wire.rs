@@ -1,6 +1,7 @@
 //! The protobuf messages of the membership types. Field tags must never be reused.
 
 use super::{Application, NodeRole, PeerAddress, Profile, WANTED_VOTERS_MAX};
+use crate::id::ReplicaId;
 
 /// The longest host name (RFC 1035) or listener name.
 const NAME_BYTES_MAX: usize = 255;
@@ -67,12 +68,20 @@ pub(crate) struct ApplicationRecord {
     listeners: Vec<String>,
     #[prost(bool, tag = "3")]
     authorizer: bool,
+    /// Zero for a new node.
+    #[prost(uint64, tag = "4")]
+    replica: u64,
 }
 
 impl ApplicationRecord {
     pub(crate) fn new(application: &Application) -> Self {
-        let Application { profile, listeners, authorizer } = application;
-        Self { profile: Some(ProfileRecord::new(profile)), listeners: listeners.clone(), authorizer: *authorizer }
+        let Application { profile, listeners, authorizer, replica } = application;
+        Self {
+            profile: Some(ProfileRecord::new(profile)),
+            listeners: listeners.clone(),
+            authorizer: *authorizer,
+            replica: replica.unwrap_or_default().0,
+        }
     }
 
     /// Returns `None` if a field is missing or out of range.
@@ -80,6 +89,12 @@ impl ApplicationRecord {
         if self.listeners.len() > LISTENERS_MAX || self.listeners.iter().any(|name| name.len() > NAME_BYTES_MAX) {
             return None;
         }
-        Some(Application { profile: self.profile?.parse()?, listeners: self.listeners, authorizer: self.authorizer })
+        let replica = (self.replica > 0).then_some(ReplicaId(self.replica));
+        Some(Application {
+            profile: self.profile?.parse()?,
+            listeners: self.listeners,
+            authorizer: self.authorizer,
+            replica,
+        })
     }
 }

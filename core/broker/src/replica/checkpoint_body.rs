@@ -71,7 +71,7 @@ mod tests {
     use crate::id::{FileId, FileKind, NodeId, Offset};
 
     #[test]
-    fn version_1_is_written_and_read() {
+    fn versions_1_and_4_are_written_and_read() {
         let body = CheckpointBody {
             version: 1,
             manifest: Manifest {
@@ -88,7 +88,21 @@ mod tests {
         let golden = "08011219080110878080808380808004186420effdb6f50d28ac0230021a100801120201021a020b0c22010b2a010c";
         assert_eq!(hex, golden);
         let decoded = CheckpointBody::decode(body.encode(Owner(None)), FeatureLevel::FIRST);
-        assert_eq!(decoded, Ok((Owner(None), Some(body))));
+        assert_eq!(decoded, Ok((Owner(None), Some(body.clone()))));
+
+        let owner = Owner(Some(ReplicaId(11)));
+        let moved = body.encode(owner);
+        assert_eq!(moved, [&[0x08, 0x04], &body.encode(Owner(None))[2..], &[0x20, 0x0b]].concat());
+        let decoded = CheckpointBody::decode(moved.clone(), FeatureLevel::SCALING);
+        assert_eq!(decoded, Ok((owner, Some(CheckpointBody { version: 4, ..body }))));
+        assert!(matches!(CheckpointBody::decode(moved, FeatureLevel::BULK_FILES), Err(Unreadable::Newer(_))));
+    }
+
+    #[test]
+    fn first_record_of_a_moved_replica_holds_only_its_id() {
+        let golden = Bytes::from_static(&[0x08, 0x04, 0x20, 0x0b]);
+        assert_eq!(CheckpointBody::encode_first(ReplicaId(11)), golden);
+        assert_eq!(CheckpointBody::decode(golden, FeatureLevel::SCALING), Ok((Owner(Some(ReplicaId(11))), None)));
     }
 
     #[test]

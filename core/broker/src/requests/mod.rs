@@ -25,6 +25,7 @@ mod features;
 mod fenced_brokers;
 mod fetch;
 mod follower_fetch;
+mod free_space;
 mod groups;
 mod handler;
 mod leader_epoch;
@@ -564,7 +565,7 @@ impl Requests {
 
     /// What the pending ElectLeaders requests need from the other brokers.
     pub(crate) fn moves_status(&self) -> MovesStatus {
-        self.handlers.elections.status()
+        MovesStatus { wants_usage: self.handlers.reassignments.wants_usage(), ..self.handlers.elections.status() }
     }
 
     /// Statistics on the consumer groups that this broker coordinates.

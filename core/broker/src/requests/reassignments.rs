@@ -1,9 +1,11 @@
 //! AlterPartitionReassignments and ListPartitionReassignments (KIP-455), and AlterReplicaLogDirs (KIP-113).
 //!
-//! A reassignment is acknowledged once the controller has stored the new target. The replicas move afterwards.
+//! A request that adds replicas first waits for the brokers to report their [free space](super::free_space). A
+//! reassignment is acknowledged once the controller has stored the new target. The replicas move afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::free_space::FreeSpace;
 use super::handler::Handler;
 use super::move_commands::{
     MoveCommands, Position, TIMEOUT_MS_MIN, broker_id, error_fields, find_partition, repeated_partition, require_level,
@@ -19,12 +21,17 @@ use crate::controller::moves::{Cause, Move, MoveChange};
 use crate::id::{NodeId, RaftGroupId};
 use crate::kafka::ErrorCode;
 use crate::kafka::messages::*;
-use crate::time::Instant;
+use crate::time::{Duration, Instant};
+
+/// A request waits at most this many gossip rounds for the brokers' reports, which normally take one or two.
+const REPORT_ROUNDS_MAX: u64 = 4;
 
 /// A pending AlterPartitionReassignments request.
 #[derive(Debug)]
 struct Reassignment {
     caller: Caller,
+    /// Until the changes are submitted: the request, and the end of its wait for the brokers' reports.
+    waiting: Option<(AlterPartitionReassignmentsRequest, Instant)>,
     response: AlterPartitionReassignmentsResponse,
     /// The partitions whose change has not been applied.
     open: BTreeMap<RaftGroupId, Position>,
@@ -32,6 +39,41 @@ struct Reassignment {
 }
 
 impl Reassignment {
+    /// Rejects the invalid changes in the response, and returns the others.
+    fn plan(
+        &mut self,
+        mut planner: Changes<'_>,
+        request: &AlterPartitionReassignmentsRequest,
+    ) -> Vec<(RaftGroupId, MoveChange)> {
+        let mut changes = Vec::new();
+        self.open.clear();
+        self.response.responses.clear();
+        for (topic_at, topic) in request.topics.iter().enumerate() {
+            let partitions = topic.partitions.iter().enumerate().map(|(at, wanted)| {
+                let found = find_partition(planner.image, &topic.name, wanted.partition_index);
+                let result = found.and_then(|(topic, partition)| {
+                    if self.open.contains_key(&partition.group) {
+                        return Err(repeated_partition());
+                    }
+                    if let Some(change) = planner.change(topic.kind, partition, wanted)? {
+                        self.open.insert(partition.group, (topic_at, at));
+                        changes.push((partition.group, change));
+                    }
+                    Ok(())
+                });
+                build::<ReassignablePartitionResponse>(|it| {
+                    it.partition_index = wanted.partition_index;
+                    (it.error_code, it.error_message) = error_fields(result);
+                })
+            });
+            let mut response = ReassignableTopicResponse::default();
+            response.name.clone_from(&topic.name);
+            response.partitions = partitions.collect();
+            self.response.responses.push(response);
+        }
+        changes
+    }
+
     fn complete(&mut self, group: RaftGroupId, result: Result<(), Rejection>) {
         if let Some((topic, at)) = self.open.remove(&group) {
             let partition = &mut self.response.responses[topic].partitions[at];
@@ -47,9 +89,25 @@ struct Changes<'a> {
     allows_factor_change: bool,
     /// The load of the brokers, from the first change of a replication factor on.
     brokers: Option<Brokers>,
+    space: FreeSpace,
 }
 
-impl Changes<'_> {
+/// Returns the brokers in `target` that have no replica of the partition.
+fn new_brokers(image: &Image, partition: &PartitionInfo, target: &[NodeId]) -> Vec<NodeId> {
+    target.iter().copied().filter(|node| image.replica_on(partition, *node).is_none()).collect()
+}
+
+fn adds_replicas(image: &Image, (group, change): &(RaftGroupId, MoveChange)) -> bool {
+    let MoveChange::Reassign { target, .. } = change else { return false };
+    image.partition_of(*group).is_some_and(|(.., partition)| !new_brokers(image, partition, target).is_empty())
+}
+
+impl<'a> Changes<'a> {
+    fn new(view: &'a dyn View, image: &'a Image, request: &AlterPartitionReassignmentsRequest) -> Self {
+        let allows_factor_change = request.allow_replication_factor_change;
+        Self { view, image, allows_factor_change, brokers: None, space: FreeSpace::new(view, image) }
+    }
+
     /// Returns `None` if the partition is as requested.
     fn change(
         &mut self,
@@ -74,7 +132,7 @@ impl Changes<'_> {
         }
     }
 
-    fn reassign(&self, partition: &PartitionInfo, target: &[i32]) -> Result<MoveChange, Rejection> {
+    fn reassign(&mut self, partition: &PartitionInfo, target: &[i32]) -> Result<MoveChange, Rejection> {
         let invalid = |message| Rejection::new(ErrorCode::InvalidReplicaAssignment, message);
         let node = |id: &i32| {
             u32::try_from(*id).map(NodeId).map_err(|_| invalid(format!("The replica list has the negative id {id}.")))
@@ -82,12 +140,13 @@ impl Changes<'_> {
         let target = target.iter().map(node).collect::<Result<Vec<_>, _>>()?;
         self.image.validate_target(partition, &target)?;
         self.validate_factor(partition, target.len())?;
-        let mut new = target.iter().filter(|node| self.image.replica_on(partition, **node).is_none());
-        if let Some(node) = new.find(|node| self.view.has_full_disk(**node)) {
+        let new = new_brokers(self.image, partition, &target);
+        if let Some(node) = new.iter().find(|node| self.view.has_full_disk(**node)) {
             return Err(invalid(format!(
                 "The disk of broker {node} is full. Free space there or choose another broker."
             )));
         }
+        self.space.reserve(partition, &new)?;
         Ok(MoveChange::Reassign { target, expected: Vec::new(), cause: Cause::Operator })
     }
 
@@ -116,9 +175,16 @@ impl Changes<'_> {
         }
         let in_sync = self.view.in_sync_replicas(partition.group);
         let brokers = self.brokers.get_or_insert_with(|| Brokers::new(self.image));
-        let Some(target) = brokers.resize(kind, partition, factor, |node| in_sync.contains(&node)) else {
-            return Err(invalid(format!("Too few brokers are running for a replication factor of {factor}.")));
+        let has_space = |node| {
+            let has_replica = self.image.replica_on(partition, node).is_some();
+            has_replica || (self.space.fits(partition, node) && !self.view.has_full_disk(node))
         };
+        let Some(target) = brokers.resize(kind, partition, factor, |node| in_sync.contains(&node), has_space) else {
+            let message =
+                format!("Too few brokers are running and have the space for a replication factor of {factor}.");
+            return Err(invalid(message));
+        };
+        self.space.reserve(partition, &new_brokers(self.image, partition, &target))?;
         Ok(Some(MoveChange::Reassign {
             target,
             expected: partition.nodes().collect(),
@@ -144,42 +210,43 @@ impl Reassignments {
         let Some(image) = cx.view.image() else {
             return cx.close_as_starting(&caller);
         };
-        let allows_factor_change = request.allow_replication_factor_change;
-        let mut planned = Changes { view: cx.view, image, allows_factor_change, brokers: None };
-        let mut response = AlterPartitionReassignmentsResponse::default();
-        response.allow_replication_factor_change = allows_factor_change;
-        let mut open = BTreeMap::new();
-        let mut changes = Vec::new();
-        for (topic_at, topic) in request.topics.into_iter().enumerate() {
-            let partitions = topic.partitions.iter().enumerate().map(|(at, wanted)| {
-                let result =
-                    find_partition(image, &topic.name, wanted.partition_index).and_then(|(topic, partition)| {
-                        if open.contains_key(&partition.group) {
-                            return Err(repeated_partition());
-                        }
-                        if let Some(change) = planned.change(topic.kind, partition, wanted)? {
-                            open.insert(partition.group, (topic_at, at));
-                            changes.push((partition.group, change));
-                        }
-                        Ok(())
-                    });
-                build::<ReassignablePartitionResponse>(|it| {
-                    it.partition_index = wanted.partition_index;
-                    (it.error_code, it.error_message) = error_fields(result);
-                })
-            });
-            let partitions = partitions.collect();
-            response
-                .responses
-                .push(build::<ReassignableTopicResponse>(|it| (it.name, it.partitions) = (topic.name, partitions)));
-        }
-        if changes.is_empty() {
-            return cx.respond(&caller, response);
-        }
+        let now = cx.now.mono;
         let deadline = cx.deadline(request.timeout_ms.max(TIMEOUT_MS_MIN));
-        let mut commands = MoveCommands::new(Kind::Reassignments, key, deadline);
-        commands.submit(cx, &changes);
-        self.requests.insert(key, Reassignment { caller, response, open, commands }, deadline);
+        let mut response = AlterPartitionReassignmentsResponse::default();
+        response.allow_replication_factor_change = request.allow_replication_factor_change;
+        let commands = MoveCommands::new(Kind::Reassignments, key, deadline);
+        let mut pending = Reassignment { caller, waiting: None, response, open: BTreeMap::new(), commands };
+        let changes = pending.plan(Changes::new(cx.view, image, &request), &request);
+        if changes.is_empty() {
+            return cx.respond(&pending.caller, pending.response);
+        }
+        // A host that does not measure this broker's disk is unlikely to measure the others.
+        if cx.disk_space.is_some() && changes.iter().any(|change| adds_replicas(image, change)) {
+            let wait = cx.config.settings.gossip_every.0.saturating_mul(REPORT_ROUNDS_MAX);
+            pending.waiting = Some((request, now + Duration(wait.min(deadline.since(now).0 / 2))));
+        } else {
+            pending.commands.submit(cx, &changes);
+        }
+        self.requests.insert(key, pending, deadline);
+        self.advance(cx, key);
+    }
+
+    /// Submits the changes of a request that waits for the brokers' reports, unless it must wait longer.
+    fn advance(&mut self, cx: &mut Cx<'_>, key: Key) {
+        let view = cx.view;
+        let Some((image, pending)) = view.image().zip(self.requests.get_mut(key)) else { return };
+        let waiting = pending.waiting.take_if(|(_, end)| cx.now.mono >= *end || FreeSpace::is_reported(view, image));
+        let Some((request, _)) = waiting else { return };
+        let changes = pending.plan(Changes::new(view, image, &request), &request);
+        pending.commands.submit(cx, &changes);
+        if changes.is_empty() {
+            self.expire(cx, key);
+        }
+    }
+
+    /// Returns whether a request waits for the brokers' reports.
+    pub(super) fn wants_usage(&self) -> bool {
+        self.requests.iter().any(|(_, request)| request.waiting.is_some())
     }
 }
 
@@ -191,6 +258,13 @@ impl Handler for Reassignments {
         }
         if request.open.is_empty() {
             self.expire(cx, waiter.key);
+        }
+    }
+
+    fn metadata_changed(&mut self, cx: &mut Cx<'_>) {
+        let waiting = self.requests.iter().filter(|(_, request)| request.waiting.is_some());
+        for key in waiting.map(|(key, _)| key).collect::<Vec<_>>() {
+            self.advance(cx, key);
         }
     }
 
@@ -209,7 +283,7 @@ impl Handler for Reassignments {
     }
 
     fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
-        self.requests.check(now, |request, _| request.commands.waits().collect(), all);
+        self.requests.check(now, |request, _| request.commands.waits().chain([Wait::Image]).collect(), all);
     }
 }
 

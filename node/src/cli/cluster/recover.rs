@@ -24,8 +24,8 @@ use crate::error::StartError;
 use crate::options::Options;
 use crate::server::{self, Ended, Server};
 
-const WARNING: &str = "Every change of the metadata after that entry is lost: topics, configs, moves, users and ACLs. \
-                       Access that was revoked may be valid again.";
+const WARNING: &str = "Every change of the metadata after that entry is lost: topics, configs, users and ACLs. Access \
+                       that was revoked may be valid again. Partitions that were moved return to their former brokers.";
 
 /// A broker whose report outlives it.
 struct Recovery {

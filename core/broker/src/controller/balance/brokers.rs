@@ -55,6 +55,8 @@ pub(crate) struct Brokers {
     pub(super) all: BTreeMap<NodeId, Broker>,
     /// `None` if disks and the number of moves do not matter.
     limits: Option<Policy>,
+    /// Whether [`Policy::disk_percent_max`] applies to the moves that are being planned.
+    pub(super) observes_disk_limit: bool,
 }
 
 impl Brokers {
@@ -71,7 +73,11 @@ impl Brokers {
             incoming_bytes: 0,
             disk: None,
         };
-        let mut brokers = Self { all: infos.keys().map(|node| (*node, broker(*node))).collect(), limits: None };
+        let mut brokers = Self {
+            all: infos.keys().map(|node| (*node, broker(*node))).collect(),
+            limits: None,
+            observes_disk_limit: false,
+        };
         for topic in image.topics().values() {
             for partition in &topic.partitions {
                 brokers.count(topic.kind, partition.nodes(), 1);
@@ -83,6 +89,7 @@ impl Brokers {
     /// Adds the limits on disks and moves, and counts the running moves against them.
     pub(super) fn limit(&mut self, image: &Image, policy: &Policy, usage: &Usage) {
         self.limits = Some(*policy);
+        self.observes_disk_limit = policy.has_own_disk_limit;
         self.all.iter_mut().for_each(|(node, broker)| broker.disk = usage.disks.get(node).copied());
         for (group, running) in image.moves() {
             let Some((.., partition)) = image.partition_of(group) else { continue };
@@ -130,9 +137,11 @@ impl Brokers {
     pub(super) fn has_space(&self, node: NodeId, bytes: u64) -> bool {
         let broker = &self.all[&node];
         let Some((policy, disk)) = self.limits.zip(broker.disk) else { return true };
-        let used = u128::from(disk.used_bytes) + u128::from(broker.incoming_bytes) + u128::from(bytes);
-        let fits = used * 100 <= u128::from(disk.total_bytes) * u128::from(policy.disk_percent_max);
-        !disk.is_full && (fits || disk.total_bytes == 0)
+        let Some(available) = disk.available_bytes() else { return !disk.is_full };
+        let added = broker.incoming_bytes.saturating_add(bytes);
+        let used = u128::from(disk.used_bytes) + u128::from(added);
+        let is_within_limit = used * 100 <= u128::from(disk.total_bytes) * u128::from(policy.disk_percent_max);
+        !disk.is_full && added < available && (is_within_limit || !self.observes_disk_limit)
     }
 
     /// Returns whether a broker may start to receive a partition of `bytes` now.
@@ -146,13 +155,26 @@ impl Brokers {
     /// Returns the best broker for another replica of a partition that keeps those on `kept`. It may have to wait for
     /// its [turn](Self::has_turn).
     pub(super) fn destination(&self, kind: TopicKind, kept: &[NodeId], bytes: u64) -> Result<NodeId, Obstacle> {
+        self.destination_where(kind, kept, |node| self.has_space(node, bytes))
+    }
+
+    fn destination_where(
+        &self,
+        kind: TopicKind,
+        kept: &[NodeId],
+        has_space: impl Fn(NodeId) -> bool,
+    ) -> Result<NodeId, Obstacle> {
         let mut free = self.all.iter().filter(|(node, broker)| broker.can_receive() && !kept.contains(node)).peekable();
         free.peek().ok_or(Obstacle::NoBroker)?;
-        let best = free.filter(|(node, _)| self.has_space(**node, bytes)).min_by_key(|(node, broker)| {
+        let best = free.filter(|(node, _)| has_space(**node)).min_by_key(|(node, broker)| {
             let total: i64 = broker.replicas.0.iter().sum();
             (self.rack_mates(**node, kept.iter().copied()), broker.replicas.of(kind), total)
         });
-        best.map(|(node, _)| *node).ok_or(Obstacle::NoSpace)
+        best.map(|(node, _)| *node).ok_or(if self.observes_disk_limit {
+            Obstacle::DiskLimit
+        } else {
+            Obstacle::NoSpace
+        })
     }
 
     /// Returns the position in `nodes` of the replica that is best removed.
@@ -165,13 +187,14 @@ impl Brokers {
     }
 
     /// Returns a target with `factor` replicas that keeps as many of the current ones as possible, and records it.
-    /// Returns `None` if too few brokers are running. `is_in_sync` tells which replicas are best kept.
+    /// Returns `None` if too few running brokers have the space. `is_in_sync` tells which replicas are best kept.
     pub(crate) fn resize(
         &mut self,
         kind: TopicKind,
         partition: &PartitionInfo,
         factor: usize,
         is_in_sync: impl Fn(NodeId) -> bool,
+        has_space: impl Fn(NodeId) -> bool,
     ) -> Option<Vec<NodeId>> {
         let mut target: Vec<NodeId> = partition.nodes().collect();
         while target.len() > factor {
@@ -179,7 +202,7 @@ impl Brokers {
             target.remove(behind.or_else(|| self.surplus(kind, &target))?);
         }
         while target.len() < factor {
-            target.push(self.destination(kind, &target, 0).ok()?);
+            target.push(self.destination_where(kind, &target, &has_space).ok()?);
         }
         self.assign(kind, partition, &target, 0);
         Some(target)

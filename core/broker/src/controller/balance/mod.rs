@@ -7,7 +7,8 @@
 //!
 //! Counts are those of the targets, so a running move counts as done. Every balancing move lowers the number of replica
 //! pairs that share a rack, or keeps that number and lowers the sum of the squared counts. The balancer therefore stops.
-//! No move may fill a disk beyond the limit, even if that leaves a rack violation.
+//! No such move may fill a disk beyond the limit, even if that leaves a rack violation. The first two kinds observe that
+//! limit only if an operator has set it, and otherwise need the same free space as an operator's move.
 
 mod brokers;
 mod planner;
@@ -31,6 +32,8 @@ pub(crate) struct Policy {
     /// The number of moves of any size that a broker may receive at once.
     pub(crate) moves_max: usize,
     pub(crate) disk_percent_max: u64,
+    /// Whether an operator has set that limit.
+    pub(crate) has_own_disk_limit: bool,
     /// Whether the replication factors of `__consumer_offsets` and `__transaction_state` follow the cluster's size.
     pub(crate) grows_offsets: bool,
     pub(crate) grows_transactions: bool,
@@ -46,6 +49,7 @@ impl Policy {
             delay: Duration(number(BALANCER_DELAY).unwrap_or(5 * 60 * 1_000).saturating_mul(1_000)),
             moves_max: number(BALANCER_MOVES).and_then(|moves| usize::try_from(moves).ok()).unwrap_or(2),
             disk_percent_max: number(BALANCER_DISK_PERCENT).unwrap_or(80),
+            has_own_disk_limit: number(BALANCER_DISK_PERCENT).is_some(),
             grows_offsets: true,
             grows_transactions: true,
         }
@@ -59,6 +63,15 @@ pub(crate) struct Disk {
     pub(crate) total_bytes: u64,
     pub(crate) used_bytes: u64,
     pub(crate) is_full: bool,
+}
+
+impl Disk {
+    /// Returns the bytes that moves may add, or `None` if the size is unknown. A twentieth of the disk stays free, up to
+    /// 1 GiB.
+    pub(crate) fn available_bytes(self) -> Option<u64> {
+        let reserve = (self.total_bytes / 20).min(1 << 30);
+        (self.total_bytes > 0).then(|| self.total_bytes.saturating_sub(self.used_bytes).saturating_sub(reserve))
+    }
 }
 
 /// What the brokers have reported to the controller leader.
@@ -76,6 +89,8 @@ pub(crate) enum Obstacle {
     Busy,
     NoLeader,
     NoBroker,
+    /// It would exceed [`Policy::disk_percent_max`].
+    DiskLimit,
     NoSpace,
 }
 
@@ -118,7 +133,8 @@ impl Plan {
                 Obstacle::Busy => "other moves come first".to_owned(),
                 Obstacle::NoLeader => "it has no leader".to_owned(),
                 Obstacle::NoBroker => "no other broker is running that could take it".to_owned(),
-                Obstacle::NoSpace => {
+                Obstacle::NoSpace => "it would fill a disk".to_owned(),
+                Obstacle::DiskLimit => {
                     let percent = policy.disk_percent_max;
                     format!("it would fill a disk beyond {percent} % ({BALANCER_DISK_PERCENT})")
                 }

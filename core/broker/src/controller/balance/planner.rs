@@ -48,7 +48,7 @@ impl<'a> Planner<'a> {
     }
 
     pub(super) fn run(mut self, is_settled: bool) -> Plan {
-        self.cancel_moves_to_fenced_brokers();
+        self.cancel_obsolete_moves();
         self.drain();
         let is_draining = self.plan.has_work || self.image.moves().any(|(_, it)| it.cause == Cause::Drain);
         self.grow_internal_topics();
@@ -56,6 +56,7 @@ impl<'a> Planner<'a> {
         if self.plan.pause.is_some() {
             return self.plan;
         }
+        self.brokers.observes_disk_limit = true;
         self.repair_racks();
         for kind in [TopicKind::Records, TopicKind::Offsets, TopicKind::Transactions] {
             self.even_out_replicas(kind);
@@ -118,13 +119,23 @@ impl<'a> Planner<'a> {
         is_automatic && self.image.is_adding(group, node) && self.image.is_fenced(node)
     }
 
-    fn cancel_moves_to_fenced_brokers(&mut self) {
+    /// Cancels the balancing moves to fenced brokers, and the moves of a decommission that was cancelled.
+    fn cancel_obsolete_moves(&mut self) {
         let image = self.image;
-        for (group, _) in image.moves().filter(|(_, running)| running.cause == Cause::Balance) {
+        for (group, running) in image.moves() {
             let Some((.., partition)) = image.partition_of(group) else { continue };
-            if partition.nodes().any(|node| self.is_fenced_destination(group, node)) && !self.is_full() {
+            let mut leaving = running.removing.iter().map(|(node, _)| *node);
+            let is_obsolete = match running.cause {
+                Cause::Balance => partition.nodes().any(|node| self.is_fenced_destination(group, node)),
+                Cause::Drain => {
+                    leaving.clone().any(|node| running.original.contains(&node))
+                        && !leaving.any(|node| image.is_draining(node))
+                }
+                _ => false,
+            };
+            if is_obsolete && !self.is_full() {
                 self.planned.insert(group);
-                self.plan.changes.push((group, MoveChange::Cancel { cause: Cause::Balance }));
+                self.plan.changes.push((group, MoveChange::Cancel { cause: running.cause }));
             }
         }
     }
@@ -217,7 +228,7 @@ impl<'a> Planner<'a> {
             }
             let to = self.size(partition).and_then(|size| self.brokers.destination(topic.kind, &kept, size));
             let target =
-                to.and_then(|to| improves(&to).then(|| replaced(partition, from, to)).ok_or(Obstacle::NoSpace));
+                to.and_then(|to| improves(&to).then(|| replaced(partition, from, to)).ok_or(Obstacle::DiskLimit));
             self.start((topic, partition), target, Cause::Balance);
         }
     }
@@ -231,7 +242,8 @@ impl<'a> Planner<'a> {
             let before = self.plan.changes.len();
             if let Some((topic, partition)) = self.candidate(placement, from, to) {
                 let fits = self.size(partition).map(|size| self.brokers.has_space(to, size));
-                let target = fits.and_then(|fits| fits.then(|| replaced(partition, from, to)).ok_or(Obstacle::NoSpace));
+                let target =
+                    fits.and_then(|fits| fits.then(|| replaced(partition, from, to)).ok_or(Obstacle::DiskLimit));
                 self.start((topic, partition), target, Cause::Balance);
                 if self.plan.changes.len() > before {
                     *placement.per_topic.entry((topic.id, from)).or_default() -= 1;

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::digest::Digest;
 use super::origin::Origin;
-use crate::id::{DirectoryId, NodeId};
+use crate::id::{DirectoryId, NodeId, ReplicaId};
 use crate::membership::{Application, MembershipChange, Profile};
 
 /// The most data directories of removed nodes that the image remembers.
@@ -30,6 +30,9 @@ pub(crate) struct MembersState {
     pub(super) removed: Vec<(NodeId, DirectoryId)>,
     /// The number of voters after an operator last promoted or demoted one.
     pub(super) chosen_voters: Option<u16>,
+    /// The lower controller replica ids were assigned before the latest recovery of the controller, which may have
+    /// forgotten their nodes. Zero if there was none.
+    pub(super) uncertain_below: ReplicaId,
 }
 
 /// A command that changes the members of the cluster. Only the broker builds it.

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::{DrainAction, MembersCommand, MembersRequest, MembersState, REMOVED_DIRECTORIES_MAX};
 use crate::controller::origin::OriginRecord;
-use crate::id::{DirectoryId, NodeId};
+use crate::id::{DirectoryId, NodeId, ReplicaId};
 use crate::membership::wire::{ApplicationRecord, ProfileRecord, parse_voters};
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -182,6 +182,8 @@ pub(in crate::controller) struct StateRecord {
     removed: Vec<Member>,
     #[prost(uint32, optional, tag = "5")]
     chosen_voters: Option<u32>,
+    #[prost(uint64, tag = "6")]
+    uncertain_below: u64,
 }
 
 impl StateRecord {
@@ -193,6 +195,7 @@ impl StateRecord {
             draining: raw_nodes(&state.draining),
             removed: state.removed.iter().map(|(node, directory)| Member::new(*node, *directory)).collect(),
             chosen_voters: state.chosen_voters.map(u32::from),
+            uncertain_below: state.uncertain_below.0,
         })
     }
 
@@ -208,6 +211,7 @@ impl StateRecord {
             draining: parse_nodes(self.draining)?,
             removed: self.removed.into_iter().map(Member::parse).collect::<Option<_>>()?,
             chosen_voters: parse_voters(self.chosen_voters)?,
+            uncertain_below: ReplicaId(self.uncertain_below),
         })
     }
 }

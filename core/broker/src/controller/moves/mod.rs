@@ -66,10 +66,12 @@ pub enum Cause {
     Recovery = 6,
     /// The other replicas are being rebuilt after such a recovery.
     Restore = 7,
+    /// A recovery of the controller has forgotten a move, so the partition returns to its former brokers.
+    Forgotten = 8,
 }
 
 impl Cause {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::Operator,
         Self::ReplicationFactor,
         Self::Balance,
@@ -77,6 +79,7 @@ impl Cause {
         Self::InternalTopic,
         Self::Recovery,
         Self::Restore,
+        Self::Forgotten,
     ];
 
     /// Returns whether the controller starts such moves by itself.
@@ -94,6 +97,7 @@ impl Cause {
             Self::InternalTopic => "internal topic",
             Self::Recovery => "recovery",
             Self::Restore => "restore",
+            Self::Forgotten => "controller recovery",
         }
     }
 }
@@ -105,6 +109,9 @@ pub(crate) struct History {
     pub(super) recorded_from: ReplicaId,
     /// A lower id that is not listed has been removed, so its files may be deleted.
     pub(super) retired_below: ReplicaId,
+    /// A lower id was assigned before the latest recovery of the controller. It may be listed although its state was
+    /// deleted, or unlisted although its Raft group needs it.
+    pub(super) uncertain_below: ReplicaId,
     /// The brokers whose replica was lost with their disk while the others were too few to rebuild it.
     pub(super) lost: Vec<NodeId>,
     /// The latest forced recovery.
@@ -115,6 +122,11 @@ impl History {
     /// Returns the id that the journal holds for `replica`.
     pub(super) fn recorded(&self, replica: ReplicaId) -> Option<ReplicaId> {
         (replica >= self.recorded_from).then_some(replica)
+    }
+
+    /// Returns whether an unlisted replica can be the result of a move that the controller has forgotten.
+    pub(super) fn is_forgotten(&self, replica: ReplicaId) -> bool {
+        (self.retired_below.max(self.recorded_from)..self.uncertain_below).contains(&replica)
     }
 }
 
@@ -149,8 +161,11 @@ pub(crate) enum MoveChange {
     Unpin,
     /// Ends the move, if `index` is still that of its latest change.
     Finish { index: Index },
-    /// Recovers from a lost majority on the broker `node`. `term` is the highest term that any replica reported.
-    Force { node: NodeId, survivor: Option<ReplicaId>, term: Term },
+    /// Recovers from a lost majority on the broker `node`. `term` and `last` are the highest term and log index that any
+    /// replica reported.
+    Force { node: NodeId, survivor: Option<ReplicaId>, term: Term, last: Index },
+    /// After a recovery of the controller: the broker `node` has the state of this replica, or none.
+    Claim { node: NodeId, stored: Option<ReplicaId> },
 }
 
 impl MovesCommand {

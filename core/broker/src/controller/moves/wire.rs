@@ -18,7 +18,7 @@ pub(in crate::controller) struct CommandRecord {
 struct ChangeRecord {
     #[prost(uint64, tag = "1")]
     group: u64,
-    /// 1 reassign, 2 cancel, 3 unpin, 4 finish, 5 force.
+    /// 1 reassign, 2 cancel, 3 unpin, 4 finish, 5 force, 6 claim.
     #[prost(uint32, tag = "2")]
     kind: u32,
     #[prost(uint32, tag = "3")]
@@ -30,7 +30,7 @@ struct ChangeRecord {
     #[prost(uint64, tag = "6")]
     index: u64,
     #[prost(uint64, optional, tag = "7")]
-    survivor: Option<u64>,
+    replica: Option<u64>,
     #[prost(uint64, tag = "8")]
     term: u64,
 }
@@ -73,6 +73,8 @@ struct HistoryRecord {
     lost: Vec<u32>,
     #[prost(message, optional, tag = "4")]
     recovery: Option<RecoveryRecord>,
+    #[prost(uint64, tag = "5")]
+    uncertain_below: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -122,8 +124,11 @@ impl ChangeRecord {
             MoveChange::Cancel { cause } => Self { cause: *cause as u32, ..of(2) },
             MoveChange::Unpin => of(3),
             MoveChange::Finish { index } => Self { index: index.0, ..of(4) },
-            MoveChange::Force { node, survivor, term } => {
-                Self { target: vec![node.0], survivor: survivor.map(|id| id.0), term: term.0, ..of(5) }
+            MoveChange::Force { node, survivor, term, last } => {
+                Self { target: vec![node.0], replica: survivor.map(|id| id.0), term: term.0, index: last.0, ..of(5) }
+            }
+            MoveChange::Claim { node, stored } => {
+                Self { target: vec![node.0], replica: stored.map(|id| id.0), ..of(6) }
             }
         }
     }
@@ -138,9 +143,11 @@ impl ChangeRecord {
             4 => MoveChange::Finish { index: Index(self.index) },
             5 => MoveChange::Force {
                 node: NodeId(*self.target.first()?),
-                survivor: self.survivor.map(ReplicaId),
+                survivor: self.replica.map(ReplicaId),
                 term: Term(self.term),
+                last: Index(self.index),
             },
+            6 => MoveChange::Claim { node: NodeId(*self.target.first()?), stored: self.replica.map(ReplicaId) },
             _ => return None,
         };
         let group = RaftGroupId(self.group);
@@ -203,6 +210,7 @@ impl HistoryRecord {
         Self {
             recorded_from: history.recorded_from.0,
             retired_below: history.retired_below.0,
+            uncertain_below: history.uncertain_below.0,
             lost: raw(&history.lost),
             recovery: history.recovery.map(|it| RecoveryRecord {
                 survivor: it.survivor.map(|id| id.0),
@@ -217,6 +225,7 @@ impl HistoryRecord {
         History {
             recorded_from: ReplicaId(self.recorded_from),
             retired_below: ReplicaId(self.retired_below),
+            uncertain_below: ReplicaId(self.uncertain_below),
             lost: nodes(&self.lost),
             recovery: self.recovery.as_ref().map(|it| Recovery {
                 survivor: it.survivor.map(ReplicaId),
