@@ -12,6 +12,7 @@ use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time;
 use tidelog_server::local_broker::LocalBroker;
 use tidelog_service::availability::missing_coordinators;
+use tidelog_service::cluster_status::{hide_new_replicas, may_have_new_replicas};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::problem::Problem;
@@ -142,6 +143,15 @@ impl Client<'_> {
         let mut topics = self.read(call::describe(names)).await?.topics;
         topics.retain(|topic| !topic.partitions.is_empty());
         Ok(topics)
+    }
+
+    /// Leaves out the replicas that a move is still filling, if the user may list the moves.
+    pub(super) async fn hide_new_replicas(&mut self, topics: &mut [Topic]) {
+        if may_have_new_replicas(topics)
+            && let Ok(moves) = self.read(call::list_moves()).await
+        {
+            hide_new_replicas(topics, &moves);
+        }
     }
 
     /// Describes a topic. Unless `id` is empty, the topic must still have that id.

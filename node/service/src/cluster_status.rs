@@ -41,7 +41,13 @@ pub fn partition_counts(topics: &[Topic]) -> (usize, usize, usize) {
     (count(|_| true), count(|it| it.in_sync.len() < it.replicas.len()), count(|it| it.leader.is_none()))
 }
 
-fn hide_new_replicas(topics: &mut [Topic], moves: &Moves) {
+/// Returns whether a move may be filling a replica of these topics, so that the moves are worth a request.
+pub fn may_have_new_replicas(topics: &[Topic]) -> bool {
+    partition_counts(topics).1 > 0
+}
+
+/// Leaves out the replicas that a move is still filling, so that they do not count as out of sync.
+pub fn hide_new_replicas(topics: &mut [Topic], moves: &Moves) {
     for topic in topics {
         for Partition { partition, replicas, in_sync, .. } in &mut topic.partitions {
             let found = moves.running.binary_search_by(|it| (&it.topic, it.partition).cmp(&(&topic.name, *partition)));

@@ -20,7 +20,8 @@ use crate::view::widgets::{card, health, live, optional_warning, stat, table};
 
 pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     let (name, mut client) = (cx.name()?, cx.client().await?);
-    let topic = client.topic(name, "").await?;
+    let mut topic = client.topic(name, "").await?;
+    client.hide_new_replicas(std::slice::from_mut(&mut topic)).await;
     let (shown, pager) = paginate(&cx.query, &topic.partitions)?;
     let (starts, ends) = client.watermarks(from_ref(&topic)).await;
     let sizes = client.sizes(from_ref(&topic)).await;

@@ -27,6 +27,7 @@ pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
     let mut topics = client.topics(None).await?;
     filter(&cx.query, &mut topics, |topic| &topic.name);
     topics.sort_by_key(|topic| topic.name.starts_with("__"));
+    client.hide_new_replicas(&mut topics).await;
     let (shown, pager) = paginate(&cx.query, &topics)?;
     let (starts, ends) = client.watermarks(shown).await;
     let sizes = client.sizes(shown).await;

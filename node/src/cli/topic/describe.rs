@@ -8,6 +8,7 @@ use serde_json::json;
 use tidelog_core::client::call::{self, TopicConfigs};
 use tidelog_core::client::{ConfigEntry, Failure, Partition, Topic};
 use tidelog_core::kafka::ErrorCode;
+use tidelog_service::cluster_status::{hide_new_replicas, may_have_new_replicas};
 
 use crate::cli::client::lookup::{OfflineReplicas, select_topics};
 use crate::cli::client::{operation_error, print_json};
@@ -19,7 +20,7 @@ use crate::client::Driver;
 #[derive(Clone, Debug, Default, Args)]
 #[non_exhaustive]
 pub struct TopicFilters {
-    /// Show only partitions with a replica that is not in sync
+    /// Show only partitions with a replica that is not in sync, other than one that a move is adding
     #[arg(long)]
     pub under_replicated_partitions: bool,
     /// Show only partitions without a leader
@@ -75,12 +76,20 @@ pub(super) async fn run(
     json: bool,
 ) -> Result<(), CommandError> {
     let (topics, offline) = select_topics(driver, name).await?;
+    let mut established = topics.clone();
+    // Without the right to list the moves, or in a cluster that has none, every replica counts.
+    if filters.filters_partitions()
+        && may_have_new_replicas(&topics)
+        && let Ok(moves) = driver.request(call::list_moves()).await
+    {
+        hide_new_replicas(&mut established, &moves);
+    }
     let calls = topics.iter().map(|topic| call::describe_topic_configs(&topic.name));
     let results = driver.request_all(calls, std::time::Duration::MAX).await;
     // Like kafka-topics, show the values that a broker's settings have changed, such as its retention.
     let shows = |entry: &ConfigEntry| with_defaults || (!entry.is_default && !filters.filters_partitions());
     let mut out = output::stdout();
-    for (topic, result) in topics.iter().zip(results) {
+    for ((topic, established), result) in topics.iter().zip(&established).zip(results) {
         let (configs, overrides) = match result {
             Some(Ok(TopicConfigs { entries, overrides, .. })) => (entries, overrides),
             // Describe the topic without configs if the broker does not support DescribeConfigs.
@@ -97,7 +106,8 @@ pub(super) async fn run(
                 return Err(operation_error(&format!("read the configs of topic {}", topic.name), &failure));
             }
         };
-        let partitions: Vec<_> = topic.partitions.iter().filter(|it| filters.shows(it, &configs)).collect();
+        let pairs = topic.partitions.iter().zip(&established.partitions);
+        let partitions: Vec<_> = pairs.filter(|(_, it)| filters.shows(it, &configs)).map(|(it, _)| it).collect();
         if partitions.is_empty() || (filters.topics_with_overrides && overrides.is_empty()) {
             continue;
         }
