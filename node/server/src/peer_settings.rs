@@ -24,6 +24,10 @@ pub struct PeerSettings {
     pub(crate) role: NodeRole,
     /// Whether the node is only a controller, and was given no client listener.
     pub(crate) has_no_clients: bool,
+    /// Whether the node starts without its peer port if it cannot bind it.
+    pub(crate) is_port_optional: bool,
+    /// Whether the peer port refuses the nodes that are not members.
+    pub(crate) refuses_joins: bool,
 }
 
 /// Where a node listens for the others, and where they reach it.
@@ -45,6 +49,7 @@ pub(crate) struct Contacts {
     /// The other nodes in the voter list.
     pub(crate) listed: BTreeMap<NodeId, Advertise>,
     pub(crate) join: Vec<Advertise>,
+    pub(crate) refuses_joins: bool,
 }
 
 impl PeerSettings {
@@ -91,6 +96,7 @@ impl PeerSettings {
             address,
             listed: others.map(|(node, address)| (node, address.clone())).collect(),
             join: self.join.clone(),
+            refuses_joins: self.refuses_joins,
         }
     }
 

@@ -18,9 +18,9 @@ use tidelog_core::broker::{self, Broker, Config, Status};
 use tidelog_core::halt::Halt;
 use tidelog_service::caller::Access;
 use tidelog_service::http::Handler;
-use tidelog_service::info;
 use tidelog_service::metrics::Exporter;
 use tidelog_service::net::raise_file_limit;
+use tidelog_service::{info, warn};
 use tokio::runtime::{self, Runtime};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::oneshot;
@@ -175,10 +175,17 @@ impl Ports {
     fn bind(options: &Options, peers: &PeerSettings, access: &ClientAccess) -> Result<Self, StartError> {
         let (mut listeners, clients) = if peers.has_clients() { access.bind(options)? } else { Default::default() };
         let admin = options.admin_listen.as_deref().map(|listen| bind("--admin-listen", listen)).transpose()?;
-        let Some(port) = peers.port(options)? else {
+        let bound = peers.port(options)?.map(|port| bind("--peer-listen", &port.listen).map(|socket| (port, socket)));
+        let bound = match bound.transpose() {
+            Err(error) if peers.is_port_optional => {
+                warn!("no broker can join this node, because its controller listener is not available: {error}");
+                None
+            }
+            bound => bound?,
+        };
+        let Some((port, socket)) = bound else {
             return Ok(Self { listeners, clients, admin, peer_socket: None, contacts: Contacts::default() });
         };
-        let socket = bind("--peer-listen", &port.listen)?;
         let address = local_address(&socket);
         let advertised = port.advertised(address.port());
         // Every node registers an address. That of a controller is never sent to clients.

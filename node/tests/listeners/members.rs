@@ -120,6 +120,52 @@ fn node_joins_with_tls_once_its_principal_is_in_the_file() {
 }
 
 #[test]
+fn cluster_with_acls_needs_consent_for_joins_without_tls() {
+    let nodes = Nodes::new("127.0.0.67");
+    let acls =
+        "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer\nsuper.users=User:ANONYMOUS";
+    let consenting = format!("{acls}\ntidelog.peer.allow.unauthenticated.join=true");
+    let mut founder = nodes.found(1, acls);
+    let error = nodes.join(2, 1, acls).exit().unwrap_err();
+    assert!(error.contains("any other process could join too"), "{error}");
+    let joiner = nodes.join(2, 1, &consenting);
+    joiner.expect_log("lets no node join without a certificate");
+    founder.expect_log("node 2, which is not a member");
+    assert_eq!(nodes.members(1), "1");
+
+    founder.stop();
+    let mut founder = nodes.found(1, &consenting);
+    let mut joiner = joiner.ready().unwrap();
+    joiner.stop();
+    founder.stop();
+    let _members = [nodes.found(1, acls), nodes.join(2, 1, acls).ready().unwrap()];
+    assert_eq!(nodes.members(2), "12");
+}
+
+#[test]
+fn plain_broker_joins_a_single_voter_with_both_roles() {
+    let nodes = Nodes::new("127.0.0.68");
+    let controller = nodes.addresses[1][1];
+    let spawn = |id: usize, roles: &str, more_listeners: &str| {
+        let listeners = format!("listeners=PLAINTEXT://{}{more_listeners}", nodes.addresses[id][0]);
+        let settings =
+            format!("node.id={id}\nprocess.roles={roles}\ncontroller.quorum.voters=1@{controller}\n{listeners}");
+        let flags = if id == 1 { String::new() } else { format!("--peer-listen {}", nodes.addresses[id][1]) };
+        nodes.fixture.spawn(&format!("node{id}"), &format!("--console off {flags}"), &settings).ready().unwrap()
+    };
+    let start_voter = || spawn(1, "broker,controller", &format!(",CONTROLLER://{controller}"));
+    let occupied = TcpListener::bind(controller).unwrap();
+    let mut alone = start_voter();
+    alone.expect_log("no broker can join this node");
+    alone.stop();
+    drop(occupied);
+
+    let _all = [start_voter(), spawn(2, "broker", "")];
+    nodes.run(2, "topic create both --replication-factor 2").unwrap();
+    nodes.expect_status(2, "  observer", 1);
+}
+
+#[test]
 fn invalid_principals_file_stops_the_start() {
     let nodes = Nodes::new("127.0.0.64");
     let settings = format!("{STORES}tidelog.peer.tls=required\ntidelog.peer.principals.file=principals");

@@ -171,7 +171,9 @@ impl KafkaSettings {
             return Ok(());
         }
         if self.get(ADVERTISED).is_none() {
-            self.set(ADVERTISED, "PLAINTEXT://localhost:9092");
+            // A plain broker has its controller on another host, which must be able to reach it.
+            let is_remote = self.role().is_ok_and(|role| !role.may_vote()) && self.check_is_voter().is_err();
+            self.set(ADVERTISED, if is_remote { "PLAINTEXT://:9092" } else { "PLAINTEXT://localhost:9092" });
         }
         let derive = |listener: &Listener| format!("{}://0.0.0.0:{}", listener.name, listener.port);
         self.set(LISTENERS, &self.listeners_in(ADVERTISED)?.iter().map(derive).collect::<Vec<_>>().join(","));

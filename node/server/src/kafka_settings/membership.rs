@@ -100,7 +100,8 @@ impl KafkaSettings {
         let has_port = peers.role == NodeRole::Controller || options.peer_listen.is_some() || peers.advertise.is_some();
         // A single voter has no peer port unless it needs one, so `Options` does not have its list yet.
         let single = if options.cluster.is_none() { self.parsed(VOTERS, Cluster::parse)? } else { None };
-        let is_single_voter = single.as_ref().is_some_and(|list| list.address(options.node).is_some());
+        let single_address = single.as_ref().and_then(|list| list.address(options.node)).cloned();
+        let is_single_voter = single_address.is_some();
         let restores_list = single.is_some() && if is_single_voter { has_port } else { self.id().is_some() };
         if restores_list {
             options.cluster = single;
@@ -120,11 +121,38 @@ impl KafkaSettings {
         }
         if !is_listed && (has_port || peers.joins(options)) {
             self.derive_peer_addresses(&mut peers, options)?;
+        } else if !is_listed {
+            let own = single_address.or_else(|| Advertise::parse(self.get(BOOTSTRAP_SERVERS)?).ok());
+            own.map(|own| self.open_controller_listener(own, &mut peers, options)).transpose()?;
         }
         let has_client_listener =
             self.has_client_listener()? || options.listen != self.client_listeners()?[0].address();
         peers.has_no_clients = peers.role == NodeRole::Controller && !has_client_listener;
         Ok(peers)
+    }
+
+    /// Makes the controller listener of a single voter with both roles its peer port, so that plain brokers can join.
+    ///
+    /// Most such nodes stay alone, and release 0.2.0 did not open that listener. It therefore stays closed if it would
+    /// give access to anyone who has none through the client listeners.
+    fn open_controller_listener(
+        &self,
+        own: Advertise,
+        peers: &mut PeerSettings,
+        options: &mut Options,
+    ) -> Result<(), String> {
+        let Some(listen) = self.controller_listener()?.map(|listener| listener.address()) else { return Ok(()) };
+        let host = |address: &str| address.rsplit_once(':').unwrap_or_default().0.to_owned();
+        let others = self.client_listeners()?.into_iter().skip(1).map(|listener| listener.address());
+        let mut client_hosts = others.chain([options.listen.clone()]).map(|address| host(&address));
+        let is_as_reachable = ["localhost", "127.0.0.1", "[::1]"].contains(&host(&listen).as_str())
+            || client_hosts.any(|client| client == host(&listen) || ["0.0.0.0", "[::]"].contains(&client.as_str()));
+        if is_as_reachable && self.allows_joins(self.peer_mode()?)? {
+            options.peer_listen = Some(listen);
+            peers.advertise = Some(own);
+            peers.is_port_optional = true;
+        }
+        Ok(())
     }
 
     /// Takes the addresses of a node that is not in the voter list from its controller listener. A node without one
@@ -182,6 +210,7 @@ mod tests {
         let one = "controller.quorum.voters=1@c1:9093";
         let controller = "process.roles=controller node.id=1 listeners=CONTROLLER://:9093";
         let combined = "node.id=1 listeners=PLAINTEXT://a:9092,CONTROLLER://a:9093";
+        let acls = "authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer";
         let broker = "process.roles=broker node.id=4 listeners=OUT://:9092,IN://:19092 inter.broker.listener.name=IN \
                       advertised.listeners=OUT://localhost:29092,IN://k1:19092 \
                       listener.security.protocol.map=IN:PLAINTEXT,OUT:PLAINTEXT";
@@ -191,8 +220,16 @@ mod tests {
             (format!("{broker} {three}"), "broker joins, 0.0.0.0:19192 as k1:7"),
             (format!("{broker} {one}"), "broker joins, 0.0.0.0:19192 as k1:7"),
             (format!("{broker} {BOOTSTRAP_SERVERS}=c1:9093,c2:9093"), "broker joins, 0.0.0.0:19192 as k1:7"),
-            (format!("{combined} {one}"), "broker,controller founds, closed"),
-            (format!("{combined} {one} process.roles=broker"), "broker,controller founds, closed"),
+            (format!("{combined} {one}"), "broker,controller founds, a:9093 as c1:9093"),
+            (format!("{combined} {one} process.roles=broker"), "broker,controller founds, a:9093 as c1:9093"),
+            (format!("{combined} {BOOTSTRAP_SERVERS}=a:9093"), "broker,controller founds, a:9093 as a:9093"),
+            (format!("{combined} {one} {acls}"), "broker,controller founds, closed"),
+            (
+                format!("{combined} {one} {acls} tidelog.peer.tls=required"),
+                "broker,controller founds, a:9093 as c1:9093",
+            ),
+            (format!("{one} listeners=PLAINTEXT://localhost:1,CONTROLLER://:2"), "broker,controller founds, closed"),
+            (combined.to_owned(), "broker,controller founds, closed"),
             (format!("{combined} {one} {LISTEN}=a:1"), "broker,controller founds, a:1 as c1:9093"),
             (format!("{combined} {three} process.roles=broker"), "broker,controller founds, a:9093 as c1:9093"),
             (format!("{combined} {three} node.id=4"), "broker,controller joins, a:9093 as a:7"),

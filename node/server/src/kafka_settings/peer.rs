@@ -3,6 +3,9 @@
 //! Kafka's brokers use two listeners among themselves, the controller listener and the inter-broker listener. Here the
 //! peer port carries the traffic of both, so it needs mutual TLS if either is secured. Only `tidelog.peer.tls` can
 //! lower that.
+//!
+//! A node that joins receives all data and credentials. A secured node whose peer port does not require TLS therefore
+//! lets none join, unless its operator allows that.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -13,12 +16,15 @@ use tidelog_service::warn;
 use super::listeners::Protocol;
 use super::security::principals;
 use super::values::{KafkaSettings, listener_prefix};
+use crate::data_dir::is_formatted;
 use crate::options::Options;
+use crate::peer::hello::JOIN_HINT;
 use crate::peer_settings::PeerSettings;
 use crate::text_file;
 use crate::tls::{ClientAuth, PeerTls, ServerTls, TlsSettings, Watched};
 
 const MODE: &str = "tidelog.peer.tls";
+const ALLOW_JOIN: &str = "tidelog.peer.allow.unauthenticated.join";
 const PRINCIPALS: &str = "tidelog.peer.principals";
 const PRINCIPALS_FILE: &str = "tidelog.peer.principals.file";
 
@@ -57,7 +63,19 @@ impl KafkaSettings {
         self.parsed(MODE, parse_mode)
     }
 
-    pub(super) fn peer_tls(&self, options: &Options, peers: &PeerSettings) -> Result<Option<PeerTls>, String> {
+    /// Whether any listener uses TLS or SASL, or the node enforces ACLs.
+    fn is_secured(&self) -> Result<bool, String> {
+        let secures_clients = self.client_listeners()?.iter().any(|it| it.protocol != Protocol::PLAINTEXT);
+        Ok(secures_clients || !self.secured_broker_listeners()?.is_empty() || self.has_authorizer()?)
+    }
+
+    /// Whether nodes may join through a peer port with this mode.
+    pub(super) fn allows_joins(&self, mode: Option<Mode>) -> Result<bool, String> {
+        Ok(self.flag(ALLOW_JOIN)? || mode == Some(Mode::Required) || !self.is_secured()?)
+    }
+
+    /// Returns the TLS settings of the peer port, and decides whether nodes may join through it.
+    pub(super) fn peer_tls(&self, options: &Options, peers: &mut PeerSettings) -> Result<Option<PeerTls>, String> {
         let chosen = self.peer_mode()?;
         // A single node has no peer port. An invalid address is reported when the port is bound.
         let Ok(Some(port)) = peers.port(options) else { return Ok(None) };
@@ -77,8 +95,14 @@ impl KafkaSettings {
                 ));
             }
         };
-        let secures_clients = self.client_listeners()?.iter().any(|it| it.protocol != Protocol::PLAINTEXT);
-        if mode != Mode::Required && (secures_clients || !secured.is_empty() || self.has_authorizer()?) {
+        peers.refuses_joins = !self.allows_joins(Some(mode))?;
+        if peers.refuses_joins && peers.joins(options) && !is_formatted(&options.data_dir) {
+            return Err(format!(
+                "cannot join a cluster that uses TLS, SASL or ACLs through peer ports without authentication, because \
+                 any other process could join too: {JOIN_HINT}"
+            ));
+        }
+        if mode != Mode::Required && self.is_secured()? {
             warn!(
                 "the peer port {own} accepts connections without TLS, so any process that reaches it can read and \
                  change all data, whatever the ACLs and the client listeners require: set {MODE}=required"

@@ -124,7 +124,10 @@ impl KafkaSettings {
         let brokers = options.cluster.as_ref().map_or(1, |cluster| cluster.voters().count());
         for (key, feature) in [(OFFSETS_REPLICAS, "consumer groups"), (TRANSACTION_REPLICAS, "transactions")] {
             if let Some(replicas) = self.number(key).filter(|replicas| *replicas > brokers) {
-                warn!("{feature} need {key}={replicas} brokers, but the cluster has {brokers}: lower the setting");
+                warn!(
+                    "{feature} need {key}={replicas} brokers, but the cluster has {brokers} founder(s): lower the \
+                     setting unless more brokers join"
+                );
             }
         }
     }

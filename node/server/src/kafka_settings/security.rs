@@ -58,8 +58,8 @@ impl KafkaSettings {
             errors.ok(self.peer_mode());
             return None;
         }
-        let peers = errors.ok_at("process.roles", self.peer_settings(options))?;
-        let peer_tls = errors.ok_at("tidelog.peer.tls", self.peer_tls(options, &peers))?;
+        let mut peers = errors.ok_at("process.roles", self.peer_settings(options))?;
+        let peer_tls = errors.ok_at("tidelog.peer.tls", self.peer_tls(options, &mut peers))?;
         Some(NetworkOptions { listeners, access, rest_shares: 0, peers, peer_tls, admin_tls })
     }
 

@@ -204,9 +204,16 @@ pub const SECURITY_SETTINGS: &[SecuritySetting] = &[
          `super.users` is not the default.",
     ),
     setting(
+        "tidelog.peer.allow.unauthenticated.join",
+        BOOLEAN,
+        "false",
+        "Lets any process that reaches the peer port [join](../operate/scaling.md#secured-clusters), although the node \
+         uses TLS, SASL or ACLs.",
+    ),
+    setting(
         "tidelog.peer.listen",
         STRING,
-        "the controller listener, if there are other nodes",
+        "the controller listener",
         "The address of the peer port. With it, a single node lets others join. Same as `--peer-listen`.",
     ),
     setting(

@@ -74,7 +74,8 @@ impl Dialer {
         let Some((introduction, is_preferred)) = self.registry.introduction() else {
             return self.connect_for(address, &purpose(None)).await;
         };
-        let (first, second, retried) = if is_preferred || self.to == self.registry.own.node {
+        let is_listed = self.registry.contacts.listed.contains_key(&self.to);
+        let (first, second, retried) = if is_preferred || !is_listed {
             (Some(introduction), None, code::VERSION)
         } else {
             (None, Some(introduction), code::UNKNOWN_NODE)

@@ -49,7 +49,7 @@ impl Discovery {
                         address,
                         reason,
                         "cannot connect to an address in --join; retrying. It must be the peer port of a member, which \
-                         a single node opens only with --peer-listen"
+                         a single node opens with --peer-listen"
                     );
                     last_reason = Some(reason);
                 }

@@ -49,7 +49,12 @@ pub(super) mod code {
     pub(crate) const REMOVED: u8 = 9;
     pub(super) const TOO_MANY_NODES: u8 = 10;
     pub(crate) const ITSELF: u8 = 11;
+    pub(super) const JOIN_REFUSED: u8 = 12;
 }
+
+/// What lets nodes join a cluster that protects its data from clients.
+pub(crate) const JOIN_HINT: &str = "set tidelog.peer.tls=required on all nodes, or, if only they can reach the peer \
+                                    ports, tidelog.peer.allow.unauthenticated.join=true";
 
 /// The reason why this broker rejects a handshake.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -78,14 +83,23 @@ pub(super) enum Rejection {
     TooManyNodes,
     /// This broker has connected to itself, through an address in `--join`.
     Itself,
+    /// The peer is not a member, and this broker lets no node join without authentication.
+    JoinRefused(NodeId),
 }
 
 impl fmt::Display for Rejection {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Magic => {
-                write!(f, "the peer does not use tidelog's inter-broker protocol; check the addresses in --cluster")
-            }
+            Self::Magic => write!(
+                f,
+                "the peer does not use tidelog's inter-broker protocol; check the addresses in --cluster, and give \
+                 Kafka's tools a broker's client port with --bootstrap-server in place of --bootstrap-controller"
+            ),
+            Self::JoinRefused(node) => write!(
+                f,
+                "the peer is node {node}, which is not a member and would receive all data and credentials; to let \
+                 it join, {JOIN_HINT}"
+            ),
             Self::Version(version) => {
                 write!(
                     f,
@@ -174,6 +188,9 @@ impl fmt::Display for HandshakeError {
             Self::RejectedByPeer(code::FOREIGN_CLUSTER) => write!(f, "the peer is a member of another cluster"),
             Self::RejectedByPeer(code::REMOVED) => write!(f, "this node was removed from the cluster"),
             Self::RejectedByPeer(code::TOO_MANY_NODES) => write!(f, "too many nodes are connected to the peer"),
+            Self::RejectedByPeer(code::JOIN_REFUSED) => {
+                write!(f, "the peer uses TLS, SASL or ACLs, and lets no node join without a certificate; {JOIN_HINT}")
+            }
             Self::RejectedByPeer(code) => write!(f, "the peer rejected the handshake with code {code}"),
         }
     }
@@ -192,6 +209,7 @@ fn rejection_code(rejection: Rejection) -> u8 {
         Rejection::Removed(_) => code::REMOVED,
         Rejection::TooManyNodes => code::TOO_MANY_NODES,
         Rejection::Itself => code::ITSELF,
+        Rejection::JoinRefused(_) => code::JOIN_REFUSED,
     }
 }
 

@@ -145,6 +145,7 @@ impl Fault {
             Self::Rejected(Rejection::ForeignCluster(node)) => (15, node.0),
             Self::Rejected(Rejection::Removed(node)) => (16, node.0),
             Self::Rejected(Rejection::TooManyNodes | Rejection::Itself) => (17, 0),
+            Self::Rejected(Rejection::JoinRefused(node)) => (18, node.0),
         }
     }
 }

@@ -160,7 +160,7 @@ impl Registry {
         let is_listed = self.contacts.listed.contains_key(&node);
         let member = state.member(node);
         match &caller.introduction {
-            None if is_listed || member.is_some() => {}
+            None if member.is_some() || (is_listed && !(self.contacts.refuses_joins && state.has_left(node))) => {}
             None => return Err(Rejection::UnknownNode(node)),
             // The broker decides whether a listed node or this one has the wrong data directory.
             Some(introduction) if state.is_foreign(introduction) && !is_listed => {
@@ -168,7 +168,9 @@ impl Registry {
             }
             Some(_) if caller.identity == self.own => return Err(Rejection::Itself),
             Some(_) if node == self.own.node => return Err(Rejection::DuplicateNodeId(node)),
-            Some(_) if is_listed || member.is_some() || state.links.contains_key(&node) => {}
+            Some(_) if member.is_some() || (is_listed && !state.has_left(node)) => {}
+            Some(_) if self.contacts.refuses_joins => return Err(Rejection::JoinRefused(node)),
+            Some(_) if is_listed || state.links.contains_key(&node) => {}
             Some(_) if state.links.len() < LINKS_MAX => {}
             Some(_) => return Err(Rejection::TooManyNodes),
         }
