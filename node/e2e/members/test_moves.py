@@ -3,17 +3,16 @@
 import concurrent.futures
 import contextlib
 import json
+import urllib.request
 from collections.abc import Iterator
-from typing import Any
 
 import pytest
-from harness import TIMEOUT, Broker, Cluster, attempt, jars, java, run, scratch_directory, wait_until
-from harness.observer import COMMITTED, PARTITIONS, UNCOMMITTED, Observer, expect_same_records
+from harness import TIMEOUT, Broker, Cluster, attempt, http_request, jars, java, run, scratch_directory, wait_until
+from harness.observer import COMMITTED, PARTITIONS, UNCOMMITTED, Observer
 
-from .test_growth import SETTINGS, CopyLoop, replicas, status
+from .load import COORDINATORS, SETTINGS, CopyLoop, moves, replicas, status
 
 REASSIGN = "reassign.ReassignPartitionsCommand"
-COORDINATORS = ("__consumer_offsets", "__transaction_state")
 
 
 class Fixture:
@@ -45,17 +44,8 @@ class Fixture:
         file.write_text(json.dumps(plan))
         return self.tool(REASSIGN, action, "--reassignment-json-file", file, *more)
 
-    def moves(self) -> list[Any]:
-        return [json.loads(line) for line in self.node.cli("partition", "list", "--json").splitlines()]
-
     def await_moves(self) -> None:
-        self.loop.run_until("the end of the moves", lambda: not self.moves())
-
-    def assert_copied_once(self) -> None:
-        self.loop.write()
-        wait_until(self.loop.copy, "the rest of the input")
-        self.observer.await_stable("output")
-        expect_same_records("output", self.loop.written, self.observer.read("output", COMMITTED))
+        self.loop.run_until("the end of the moves", lambda: not moves(self.node))
 
 
 def plan_of(topic: str, brokers: list[int]) -> object:
@@ -81,42 +71,56 @@ def test_generated_plan_empties_a_broker(fixture: Fixture) -> None:
     verified = fixture.reassign("--verify", plan)
     assert verified.count("is completed") == len(plan["partitions"]) and "Clearing broker-level" in verified, verified
     for wanted in plan["partitions"]:
-        assert replicas(fixture.observer, wanted["topic"])[wanted["partition"]] == wanted["replicas"]
-    fixture.assert_copied_once()
+        assert replicas(fixture.node, wanted["topic"])[wanted["partition"]] == wanted["replicas"]
+    fixture.loop.assert_copied_once(fixture.observer)
 
 
 def test_throttled_move_is_listed_and_cancelled(fixture: Fixture) -> None:
     plan = plan_of("large", [2])
     fixture.reassign("--execute", plan, "--throttle", 1)
     assert "large-0: replicas: 2,1. adding: 2. removing: 1." in fixture.tool(REASSIGN, "--list")
-    (move,) = fixture.moves()
+    (move,) = moves(fixture.node)
     assert (move["target"], move["cause"]) == ([2], "operator") and move["remaining_bytes"] > 0
     assert status(fixture.node)["partitions"]["under_replicated"] == 0
+    assert fixture.node.cli("topic", "describe", "--under-replicated-partitions") == ""
     assert "Successfully cancelled" in fixture.reassign("--cancel", plan)
     fixture.await_moves()
-    assert replicas(fixture.observer, "large") == [[1]]
+    assert replicas(fixture.node, "large") == [[1]]
+
+
+def test_console_shows_and_cancels_a_move(fixture: Fixture) -> None:
+    console = f"http://{fixture.node.admin_address}"
+    fixture.node.cli("partition", "throttle", 1)
+    fixture.node.cli("partition", "move", "large", "--to=3")
+    wait_until(lambda: "copying" in http_request("GET", console)[1], "the card of the moves")
+    assert "tidelog_moving_partitions 1" in http_request("GET", f"http://{fixture.cluster.nodes[1].admin_address}/metrics")[1]
+    assert "under-replicated" not in http_request("GET", f"{console}/topics")[1]
+    with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(console, b"topic=large&partition=0", TIMEOUT):
+        fixture.await_moves()
+    assert replicas(fixture.node, "large") == [[1]]
+    fixture.node.cli("partition", "throttle", "--off")
 
 
 def test_election_tool_makes_the_first_replica_the_leader(fixture: Fixture) -> None:
-    brokers = replicas(fixture.observer, "output")[0][::-1]
+    brokers = replicas(fixture.node, "output")[0][::-1]
     fixture.node.cli("partition", "move", "output", "--partition=0", "--to", ",".join(map(str, brokers)))
     fixture.tool("LeaderElectionCommand", "--election-type=preferred", "--all-topic-partitions")
     assert "leaders already" in fixture.node.cli("partition", "elect")
     assert fixture.observer.admin.list_topics("output", TIMEOUT).topics["output"].partitions[0].leader == brokers[0]
-    fixture.assert_copied_once()
+    fixture.loop.assert_copied_once(fixture.observer)
 
 
 def test_apply_changes_the_replication_factor(fixture: Fixture) -> None:
     file = fixture.directory / "input.properties"
     file.write_text("topic=input\nreplication.factor=3\n")
     assert "sending: 50000000 bytes" in fixture.node.cli("partition", "throttle", 50_000_000)
-    assert "replication.factor" in fixture.node.cli("apply", file)
+    assert "replication.factor" in fixture.node.cli("apply", "--file", file)
     fixture.await_moves()
-    assert [len(brokers) for brokers in replicas(fixture.observer, "input")] == [3] * PARTITIONS
-    assert "replication.factor" not in fixture.node.cli("apply", file)
+    assert [len(brokers) for brokers in replicas(fixture.node, "input")] == [3] * PARTITIONS
+    assert "replication.factor" not in fixture.node.cli("apply", "--file", file)
     assert "no limit" in fixture.node.cli("partition", "throttle", "--off")
     assert fixture.node.cli("partition", "balancer", "off") == "tidelog.balancer.enable=false\n"
-    fixture.assert_copied_once()
+    fixture.loop.assert_copied_once(fixture.observer)
     fixture.cluster.assert_healthy()
 
 
@@ -144,3 +148,11 @@ def test_recovery_needs_consent_and_aborts_open_transactions(fixture: Fixture) -
     assert observer.ends("large", COMMITTED) == observer.ends("large", UNCOMMITTED) == [32]
     assert "no transaction" in fixture.node.cli("partition", "recover", "--transactions-only")
     assert "broker 1 is down" in fixture.node.cli("cluster", "status")
+
+
+def test_lost_broker_is_decommissioned(fixture: Fixture) -> None:
+    """The previous test has stopped broker 1, which the move of `large` still waits for."""
+    fixture.node.cli("cluster", "decommission", 1)
+    fixture.loop.run_until("the removal", lambda: len(status(fixture.node)["nodes"]) == 3)
+    assert [len(brokers) for brokers in replicas(fixture.node, "large")] == [2]
+    fixture.loop.assert_copied_once(Observer(fixture.node.address))
