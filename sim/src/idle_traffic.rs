@@ -1,7 +1,7 @@
 //! Measures the traffic between the brokers of a large, idle cluster.
 //!
-//! The brokers have a node's settings. The hosts are simpler than a [`World`](crate::World)'s, which supports only a few
-//! brokers: they have no faults and no oracles, and every message and disk operation takes a millisecond.
+//! The brokers have a node's settings. A [`World`](crate::World) supports only a few of them, so these hosts are
+//! simpler: they have no faults and no oracles, and every message and disk operation takes a millisecond.
 
 use bytes::Bytes;
 use tidelog_core::broker::Options;

@@ -46,7 +46,8 @@ fn replicas_move_within_the_throttle_while_followers_serve_consumers() {
 #[test]
 fn nodes_join_change_their_addresses_and_are_removed() {
     let scaling = json!({
-        "members": SECOND, "joins_within": SECOND, "losses": 2 * SECOND, "address_changes": 2 * SECOND, "balancer": true,
+        "members": SECOND, "joins_within": SECOND, "losses": 2 * SECOND,
+        "address_changes": 2 * SECOND, "balancer": true,
     });
     assert_covers(&["node_removed", "address_change", "broker_lost"], |seed| (scenario(seed, 8, &scaling), plan([])));
 }
@@ -99,6 +100,41 @@ mod planted {
     #[test]
     fn a_move_that_ends_without_confirmation_is_found() {
         assert_caught("move-not-confirmed", &["replica-deleted-early"], |seed| (moves(seed), plan([])));
+    }
+
+    /// The coordinator receives nothing while the partition moves, so it sends the marker to the former leader.
+    #[test]
+    fn a_marker_dropped_by_a_former_leader_is_found() {
+        let file = r#"
+            duration = "7s"
+            settle = "5s"
+            fault = [
+                { at = "100ms", kind = "move", partition = "orders-0", to = [4] },
+                { at = "1500ms", kind = "move", partition = "orders-0", to = [5] },
+                { at = "1400ms", kind = "isolate", target = "transaction_coordinator:shop", direction = "inbound", clients = false, for = "4500ms" },
+            ]
+            [cluster]
+            brokers = 5
+            config = { "transaction.state.log.replication.factor" = 1, "transaction.state.log.num.partitions" = 1 }
+            [topic.orders]
+            replication = 1
+            [producer.shop]
+            records = 1
+            commit_every = "5s"
+            config = { "transactional.id" = "shop" }
+            [consumer.audit]
+            config = { "isolation.level" = "read_committed" }
+        "#;
+        let experiment = tidelog_sim::lab::Experiment::parse(file, &[]).expect("the file is valid");
+        let findings = |seed, mutants| {
+            let options = Options { mutants, ..Options::default() };
+            let mut world = tidelog_sim::World::with_lab(&experiment.points()[0].spec, seed, options);
+            world.run();
+            world.outcome().findings
+        };
+        let mutants = Mutants::named("marker-dropped-after-move").expect("in the registry");
+        let caught = (1..=16).find(|seed| findings(*seed, mutants).iter().any(|it| it.property == "stuck"));
+        assert_eq!(findings(caught.expect("a seed catches the bug"), Mutants::default()), []);
     }
 
     /// A partition moves away from a broker and back while that broker is down.

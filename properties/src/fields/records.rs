@@ -22,6 +22,15 @@ fn is_one_batch(records: &Records) -> bool {
     length.is_none_or(|length| LENGTH_ENDS as i64 + i64::from(i32::from_be_bytes(length)) == bytes.len() as i64)
 }
 
+/// Checks that only a consumer with a rack is sent to another replica.
+fn check_read_replica(request: &FetchRequest, data: &PartitionData) -> Result<(), WrongField> {
+    if request.rack_id.is_empty() {
+        expect_eq("preferred_read_replica", data.preferred_read_replica, -1)
+    } else {
+        Ok(())
+    }
+}
+
 /// A partition as a request refers to it: by topic name or by topic id.
 struct PartitionRef<'a> {
     name: &'a str,
@@ -72,9 +81,7 @@ impl Fields {
                 ));
             }
             let tp = PartitionRef { name, id, partition: want.partition };
-            if request.rack_id.is_empty() {
-                expect_eq(format_args!("preferred_read_replica of {tp}"), data.preferred_read_replica, -1)?;
-            }
+            check_read_replica(request, data).map_err(|problem| problem.within(&tp))?;
             self.isolation(request.isolation_level, data).map_err(|problem| problem.within(&tp))?;
             if let Some(records) = data.records.as_ref().filter(|it| it.len() as i64 > want.partition_max_bytes.into())
                 && !is_one_batch(records)

@@ -60,7 +60,8 @@ pub(crate) enum Command {
 #[derive(Debug, clap::Args)]
 pub(crate) struct Traffic {
     /// Simulate a cluster of each of these sizes. Separate the numbers with commas.
-    #[arg(long, value_name = "N", value_delimiter = ',', default_value = "5,15,50", value_parser = clap::value_parser!(u32).range(1..=60))]
+    #[arg(long, value_name = "N", value_delimiter = ',', default_value = "5,15,50")]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..=60))]
     pub(crate) brokers: Vec<u32>,
     /// Give each cluster this many partitions.
     #[arg(long, value_name = "N", default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(1..=10_000))]

@@ -12,7 +12,8 @@ const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause 
          bad_piece bad_read wrong_list duplicate_message late_message clock_glitch skipped_sequences slow_deletion trial \
     delayed_request stale_marker transaction_crash worker_kill worker_stop worker_pause worker_partition \
     server_kill server_pause server_partition lost_response registry_outage \
-    held_operation damaged_read lasting_fault worker_suspension worker_clock_jump";
+    held_operation damaged_read lasting_fault worker_suspension worker_clock_jump \
+    address_change metadata_delay disk_replaced broker_lost";
 
 /// The kinds of faults and the oracle rules that are disabled in a run.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
@@ -115,6 +116,7 @@ impl Without {
             ];
             faults.into_iter().filter(|(name, _)| self.0.contains(name)).for_each(|(_, rate)| *rate = 0);
         }
+        self.remove_scaling_faults(&mut scenario.variations);
         self.remove_aimed_faults(&mut scenario.variations);
         self.remove_server_faults(&mut scenario.variations);
         let storms = plan
@@ -143,6 +145,17 @@ impl Without {
         if self.0.contains("lost_response") {
             variations.proxy.iter_mut().for_each(|spec| spec.lost_responses = 0);
         }
+    }
+
+    fn remove_scaling_faults(&self, variations: &mut Variations) {
+        let Some(spec) = &mut variations.scaling else { return };
+        let faults = [
+            (&["address_change"][..], &mut spec.address_changes),
+            (&["metadata_delay"], &mut spec.metadata_delays),
+            (&["disk_replaced", "broker_lost"], &mut spec.losses),
+        ];
+        let is_disabled = |names: &[&str]| names.iter().any(|name| self.0.contains(name));
+        faults.into_iter().filter(|(names, _)| is_disabled(names)).for_each(|(_, interval)| *interval = 0);
     }
 
     fn remove_aimed_faults(&self, variations: &mut Variations) {

@@ -86,14 +86,7 @@ pub(crate) fn check(
     tally: &mut Tally,
 ) -> Result<(), TestFailure> {
     let files = files_of(&host.disk).collect();
-    let machine = Machine {
-        voters: voter_count(host),
-        config: host.config.clone(),
-        boots: host.incarnation,
-        files,
-        fails: None,
-        unreadable: None,
-    };
+    let machine = Machine::new(host, files);
     let intact = machine.clone().start();
     if !intact.started {
         return if host.corrupted {
@@ -193,7 +186,7 @@ fn check_recovery(mut machine: Machine, intact: &StartOutcome, stimulus: &str) -
     }
 }
 
-/// Returns the number of voters that decides whether the broker can be readmitted. It can change from feature level 9 on.
+/// Returns the number of the controller's voters, which can change from feature level 9 on.
 fn voter_count(host: &Host) -> usize {
     let image = host.process.as_ref().and_then(|process| process.broker.inspect().image());
     match image.filter(|image| image.level() >= FeatureLevel::SCALING) {
@@ -216,6 +209,11 @@ fn files_of(disk: &Disk) -> impl Iterator<Item = (FileId, Bytes)> {
 }
 
 impl Machine {
+    fn new(host: &Host, files: BTreeMap<FileId, Bytes>) -> Self {
+        let config = host.config.clone();
+        Self { voters: voter_count(host), config, boots: host.incarnation, files, fails: None, unreadable: None }
+    }
+
     /// Simulates a power loss during the write of the next formation record. A run never tears such a record, because
     /// it fits in one sector.
     fn with_torn_record(mut self) -> Self {

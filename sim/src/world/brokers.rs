@@ -409,9 +409,7 @@ impl World {
                         process.users.set_stored(credentials);
                     }
                 }
-                Effect::Peers(table) => {
-                    self.scaling.iter_mut().for_each(|run| run.on_peers(NodeId(broker_index + 1), (*table).clone()));
-                }
+                Effect::Peers(table) => self.scaling.iter_mut().for_each(|run| run.on_peers(broker_index, &table)),
                 Effect::Flush { conn } => self.flush(broker_index, incarnation, at, conn),
                 Effect::Mute { conn } => self.set_muted(broker_index, incarnation, conn, true),
                 Effect::Unmute { conn } => self.set_muted(broker_index, incarnation, conn, false),

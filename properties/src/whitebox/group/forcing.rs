@@ -1,8 +1,8 @@
 //! Follows a forced recovery, in which a survivor applies its whole log and continues as the only voter under a new id.
 //!
 //! Its log then skips many indexes. The checker numbers the entries without that gap, and treats the survivor's new
-//! checkpoint as one committed entry. The survivor must have every committed entry: the checker cannot follow a recovery
-//! that loses some, and reports it.
+//! checkpoint as one committed entry. The survivor must have every committed entry: the checker cannot follow a
+//! recovery that loses some, and reports it.
 
 use std::collections::BTreeMap;
 

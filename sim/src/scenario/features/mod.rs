@@ -79,14 +79,23 @@ register! {
         brokers_min: 3,
         work: &[("move_finished", 1)],
         weight: 3,
-        profile: Profile { records_per_second: 20, faults: Rates { storm: 6, full: 4, targeted_crash: 4, ..CRASHES }, ..PROFILE },
+        profile: Profile {
+            records_per_second: 20,
+            faults: Rates { storm: 6, full: 4, targeted_crash: 4, ..CRASHES },
+            ..PROFILE
+        },
         ..ENTRY
     };
     Membership, "membership", "Nodes that join, change their addresses and votes, and are decommissioned.", Entry {
         brokers_min: 3,
         work: &[("members_changed", 1)],
         weight: 2,
-        profile: Profile { seconds: 14, records_per_second: 10, faults: Rates { storm: 6, targeted_crash: 3, ..CRASHES }, ..PROFILE },
+        profile: Profile {
+            seconds: 14,
+            records_per_second: 10,
+            faults: Rates { storm: 6, targeted_crash: 3, ..CRASHES },
+            ..PROFILE
+        },
         ..ENTRY
     };
     RestProxy, "rest-proxy", "Two REST proxies, through which two users produce and consume.", Entry {

@@ -173,7 +173,7 @@ impl ScalingOperator {
     }
 
     fn change_partition(&mut self, view: &ClusterView) -> Option<Operation> {
-        // Changing one partition again and again makes its moves overlap, and brings it back to brokers that it has left.
+        // Repeated changes of one partition overlap, and bring it back to brokers that it has left.
         let latest = self.latest.take().filter(|_| self.rng.per_mille(500));
         let topic = match &latest {
             Some(latest) => latest.topic.clone(),

@@ -1,5 +1,5 @@
-//! Which peer addresses each node knows. A node learns them from its flags, from the handshake of a node that connects to
-//! it, and from the table that its broker derives from the metadata image.
+//! Which peer addresses each node knows. A node learns them from its flags, from the handshake of a node that connects
+//! to it, and from the table that its broker derives from the metadata image.
 
 use std::collections::BTreeMap;
 

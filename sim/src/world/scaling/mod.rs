@@ -84,8 +84,8 @@ impl ScalingRun {
         self.addresses.on_start(host, hosts);
     }
 
-    pub(super) fn on_peers(&mut self, node: NodeId, table: PeerTable) {
-        self.addresses.set_table(node, table);
+    pub(super) fn on_peers(&mut self, broker_index: u32, table: &PeerTable) {
+        self.addresses.set_table(NodeId(broker_index + 1), table.clone());
     }
 
     pub(super) fn on_membership_change(&mut self, change: &MembershipChange) {
@@ -179,7 +179,7 @@ impl ScalingRun {
         starts
     }
 
-    /// Tells each node that waits to join or to be renewed about another one, as its host does for `--join`.
+    /// Reports another node to each one that waits to join or to be renewed, as its host does for `--join`.
     fn introduce_new_nodes(&mut self, world: &mut World) {
         for broker_index in 0..world.scenario.nodes() {
             let host = &world.hosts[broker_index as usize];
