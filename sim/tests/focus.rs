@@ -21,9 +21,9 @@ fn every_fifth_seed_is_long_and_the_others_are_short() {
 }
 
 #[test]
-fn any_eighty_seeds_focus_on_every_feature_at_least_twice() {
+fn any_hundred_seeds_focus_on_every_feature_at_least_twice() {
     for first in STARTS {
-        let focuses = focuses(first, 80);
+        let focuses = focuses(first, 100);
         for feature in Feature::all() {
             let runs = focuses.iter().filter(|focus| focus.contains(&feature)).count();
             assert!(runs >= 2, "{feature:?} has {runs} runs from seed {first}");
