@@ -166,10 +166,11 @@ impl KafkaSettings {
             None => options.advertise.clone(),
         };
         peers.host = Some(advertised.map_or_else(host_name, |address| address.host));
-        if options.peer_listen.is_some() {
+        let controller = self.controller_listener()?;
+        if options.peer_listen.is_some() && options.peer_listen != controller.as_ref().map(|it| it.address()) {
             return Ok(());
         }
-        if let Some(controller) = self.controller_listener()? {
+        if let Some(controller) = controller {
             options.peer_listen = Some(controller.address());
             peers.advertise = peers.advertise.take().or(self.advertised(&controller)?);
         } else if peers.advertise.is_none() {
@@ -233,6 +234,10 @@ mod tests {
             (format!("{combined} {one} {LISTEN}=a:1"), "broker,controller founds, a:1 as c1:9093"),
             (format!("{combined} {three} process.roles=broker"), "broker,controller founds, a:9093 as c1:9093"),
             (format!("{combined} {three} node.id=4"), "broker,controller joins, a:9093 as a:7"),
+            (
+                format!("{combined} {three} node.id=4 advertised.listeners=PLAINTEXT://b:1,CONTROLLER://p:5"),
+                "broker,controller joins, a:9093 as p:5",
+            ),
             (format!("{combined} {JOIN}=c2:9093 {ADVERTISE}=p:5"), "broker,controller joins, a:9093 as p:5"),
             (format!("{combined} {BOOTSTRAP_SERVERS}=127.0.0.1:1"), "broker,controller joins, a:9093 as a:7"),
         ] {
