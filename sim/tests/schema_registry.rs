@@ -6,11 +6,19 @@ use tidelog_sim::{Options, Outcome, SECOND, Verdict};
 
 use crate::fixtures::{plain, plan, run};
 
-/// Runs the workloads of `variations` without other clients, and without faults of the brokers.
+/// Runs the workloads of `variations` without other clients, and without faults of the brokers. A converter
+/// runs on a standalone worker, unless there is a cluster of workers.
 fn outcome(seed: u64, variations: &Value, mutants: Mutants) -> Outcome {
     let mut scenario = plain(seed, 8);
     (scenario.producers, scenario.consumers) = (Vec::new(), Vec::new());
     scenario.variations = serde_json::from_value(variations.clone()).expect("valid variations");
+    if variations["registry"]["converter"].is_string() && variations["connect_cluster"].is_null() {
+        let worker = json!({
+            "pause": 200_000, "lives": 3 * SECOND, "power": 0, "full": 0, "flush_ms": 300, "restart_ms": 100,
+            "orders": 0, "format": 0,
+        });
+        scenario.connect = Some(serde_json::from_value(worker).expect("a valid worker"));
+    }
     run((scenario, plan([])), Options { mutants, ..Options::default() })
 }
 
@@ -24,6 +32,10 @@ fn assert_passes(variations: &Value, names: &[&str]) {
             "{name} is missing from {tally:?}"
         );
     }
+}
+
+fn converters(format: &str) -> Value {
+    json!({"focus": ["schema-registry"], "registry": {"pause": SECOND / 2, "outages": 600, "converter": format}})
 }
 
 fn proxies() -> Value {
@@ -46,6 +58,20 @@ fn proxies_skip_no_record_when_responses_are_lost() {
     assert_passes(&variations, &["lost_response", "registry_outage", "registry_served_client"]);
 }
 
+#[test]
+fn converters_skip_no_record_during_outages() {
+    for format in ["avro", "protobuf", "json_schema"] {
+        assert_passes(&converters(format), &["converter_request_sent", "registry_outage", "source_lines_written"]);
+    }
+}
+
+#[test]
+fn converter_of_an_exactly_once_source_repeats_no_record_during_outages() {
+    let mut variations = converters("avro");
+    variations["connect_cluster"] = json!({"exactly_once": "poll", "session": 2 * SECOND});
+    assert_passes(&variations, &["converter_request_sent", "registry_outage", "cluster_rows_written"]);
+}
+
 #[cfg(feature = "mutants")]
 mod planted {
     use super::*;
@@ -64,6 +90,11 @@ mod planted {
     #[test]
     fn a_reused_id_is_found() {
         assert_caught("schema-id-reused", "schema-id-reused", &registries());
+    }
+
+    #[test]
+    fn a_record_that_is_skipped_during_an_outage_is_found() {
+        assert_caught("registry-outage-skips-record", "row-skipped", &converters("avro"));
     }
 
     #[test]

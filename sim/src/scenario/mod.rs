@@ -44,7 +44,7 @@ pub use mirror::MirrorSpec;
 pub use pairs::LoginSpec;
 pub use proxy::ProxySpec;
 pub use raw::RawSpec;
-pub use registry::RegistrySpec;
+pub use registry::{RegistrySpec, SchemaFormat};
 pub use scaling::ScalingSpec;
 use serde::{Deserialize, Serialize};
 pub use tables::TableSpec;

@@ -10,6 +10,21 @@ use crate::random::streams;
 
 /// The share of runs that have schema registries.
 const REGISTRY_PER_MILLE: u64 = 150;
+const FORMATS: [SchemaFormat; 4] =
+    [SchemaFormat::Avro, SchemaFormat::Avro, SchemaFormat::Protobuf, SchemaFormat::JsonSchema];
+
+/// A format whose converter needs a schema registry.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum SchemaFormat {
+    /// Avro.
+    Avro,
+    /// Protobuf.
+    Protobuf,
+    /// JSON Schema.
+    JsonSchema,
+}
 
 /// The schema registries and their clients. Durations are in microseconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -28,6 +43,8 @@ pub struct RegistrySpec {
     pub tombstone_retention: u64,
     /// The share of the requests of converters and proxies, per thousand, that start an outage of all registries.
     pub outages: u64,
+    /// The value converter of the standalone Connect worker and of the cluster of workers, if it uses the registries.
+    pub converter: Option<SchemaFormat>,
 }
 
 impl Default for RegistrySpec {
@@ -39,6 +56,7 @@ impl Default for RegistrySpec {
             compact_after: SECOND,
             tombstone_retention: 0,
             outages: 0,
+            converter: None,
         }
     }
 }
@@ -59,6 +77,7 @@ impl Scenario {
             compact_after: rng.between(SECOND / 2, 2 * SECOND),
             tombstone_retention: if removes_tombstones { rng.between(4 * SECOND, 8 * SECOND) } else { 0 },
             outages: rng.between(50, 300),
+            converter: FORMATS.get(rng.below(FORMATS.len() as u64 + 1) as usize).copied(),
         });
         // Compaction and the timeout of a killed writer's transaction are writes that follow the last client by seconds.
         self.ending.retain(|check| !matches!(check, LivenessCheck::Silence { .. }));

@@ -18,10 +18,25 @@ pub(super) struct Ticket(u64);
 #[derive(Debug, Default)]
 pub(super) struct RegistryExchange {
     /// The workloads that may still send requests. The registries run until there are none.
-    pub(super) users: BTreeSet<&'static str>,
+    users: BTreeSet<&'static str>,
     pub(super) requests: Vec<(Ticket, Request)>,
     pub(super) results: BTreeMap<Ticket, HttpResult>,
     sent: u64,
+}
+
+impl RegistryExchange {
+    /// Notes whether a workload may still send requests.
+    pub(super) fn set_used(&mut self, workload: &'static str, is_used: bool) {
+        if is_used {
+            self.users.insert(workload);
+        } else {
+            self.users.remove(workload);
+        }
+    }
+
+    pub(super) fn is_used(&self) -> bool {
+        !self.users.is_empty()
+    }
 }
 
 /// The pending requests of one sender, each with a tag that tells where its result goes.

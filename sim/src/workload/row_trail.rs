@@ -29,6 +29,26 @@ impl RowId {
     }
 }
 
+/// Returns the number of a row within its source partition.
+pub(super) fn row_number(row: &[u8]) -> Option<u64> {
+    Some(RowId::parse(row)?.number)
+}
+
+/// Returns the string in a value that has a schema id, in any of the three formats. Any other value stays as it is.
+pub(super) fn unframed(value: &[u8]) -> &[u8] {
+    /// Reads a length, which Avro doubles, and the rest if it has that length.
+    fn sized(mut bytes: &[u8], factor: usize) -> Option<&[u8]> {
+        let length = prost::decode_length_delimiter(&mut bytes).ok()?;
+        (length == factor * bytes.len()).then_some(bytes)
+    }
+    match value {
+        [0, _, _, _, _, b'"', row @ .., b'"'] => row,
+        // Protobuf has the index of the message and the tag of its field before the length.
+        [0, _, _, _, _, body @ ..] => sized(body, 2).or_else(|| sized(body.get(3..)?, 1)).unwrap_or(value),
+        _ => value,
+    }
+}
+
 /// A batch in the topic between the source and the sink.
 #[derive(Debug)]
 struct StoredBatch {
@@ -133,7 +153,8 @@ impl RowTrail {
     /// Finds the last copy of a row in the topic. Earlier ones may belong to aborted transactions.
     fn locate(&self, row: RowId) -> Option<Location> {
         // A JSON converter puts the row into quotes.
-        let holds = |value: &[u8]| value.split(|byte| *byte == b'"').any(|part| RowId::parse(part) == Some(row));
+        let holds =
+            |value: &[u8]| unframed(value).split(|byte| *byte == b'"').any(|part| RowId::parse(part) == Some(row));
         let copies = self.batches.iter().filter_map(|((partition, _), batch)| {
             let view = views(batch.bytes.clone(), Check::Header).next()?.ok()?;
             let records = view.records().ok()?;

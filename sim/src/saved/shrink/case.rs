@@ -102,6 +102,7 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.registry.iter_mut().for_each(|spec| spec.faults = 0),
     |it| it.variations.registry.iter_mut().for_each(|spec| spec.tombstone_retention = 0),
     |it| it.variations.registry.iter_mut().for_each(|spec| spec.outages = 0),
+    |it| it.variations.registry.iter_mut().for_each(|spec| spec.converter = None),
     |it| it.variations.proxy.iter_mut().for_each(|spec| spec.faults = 0),
     |it| it.variations.proxy.iter_mut().for_each(|spec| spec.lost_responses = 0),
     |it| it.variations.logins.iter_mut().for_each(|spec| spec.changes = 0),

@@ -1,6 +1,7 @@
 //! The workloads of Kafka Connect: a [`standalone`] worker, a [`cluster`] of distributed ones, and the [`mirror`].
 
 pub(crate) mod cluster;
+mod converters;
 pub(crate) mod mirror;
 pub(super) mod standalone;
 

@@ -340,7 +340,7 @@ impl Program for Host {
         if cx.shared.has_few_replicas() {
             self.phase = Phase::Finished;
         }
-        cx.shared.servers.registry.users.insert(CLIENT_ID);
+        cx.shared.servers.registry.set_used(CLIENT_ID, true);
         if !self.idle() {
             if !cx.shared.servers.topics.contains(TOPIC) {
                 cx.wake = Some(cx.now + SECOND / 10);
@@ -349,7 +349,7 @@ impl Program for Host {
             self.run(cx);
         }
         if self.idle() {
-            cx.shared.servers.registry.users.remove(CLIENT_ID);
+            cx.shared.servers.registry.set_used(CLIENT_ID, false);
             return self.servers.shut_down(cx);
         }
         let callers = self.consumers.iter().filter_map(|it| it.next_at).chain(self.losses.iter().map(|loss| loss.at));

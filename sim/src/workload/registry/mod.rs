@@ -244,7 +244,7 @@ impl Program for Host {
         if cx.shared.has_few_replicas() {
             self.phase = Phase::Finished;
         }
-        let is_used = !cx.shared.servers.registry.users.is_empty();
+        let is_used = cx.shared.servers.registry.is_used();
         if self.idle() && !is_used {
             return self.servers.shut_down(cx);
         }

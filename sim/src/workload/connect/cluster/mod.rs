@@ -68,6 +68,7 @@ pub(in crate::workload) fn programs(
     let cluster = Cluster {
         config: Config { client_id: CLIENT_ID.to_owned(), ..config.clone() },
         logs_in: scenario.variations.logins.is_some(),
+        uses_registry: setup.converter.is_some(),
         workers: Workers::new(&setup, stream(2)),
         faults: Faults::new(&setup, stream(3)),
         rest: RestClient::new(&setup, stream(4)),
@@ -90,6 +91,7 @@ struct Cluster {
     config: Config,
     /// Whether logins and requests may be denied for a while.
     logs_in: bool,
+    uses_registry: bool,
     workers: Workers,
     faults: Faults,
     rest: RestClient,
@@ -102,7 +104,10 @@ impl Cluster {
         if cx.shared.workers.finished {
             return;
         }
-        if let Err(violation) = self.try_run_due(cx) {
+        let result = self.try_run_due(cx);
+        let is_running = result.is_ok() && !cx.shared.workers.have_stopped;
+        cx.shared.servers.registry.set_used(CLIENT_ID, self.uses_registry && is_running);
+        if let Err(violation) = result {
             (cx.shared.workers.violation, cx.shared.workers.finished) = (Some(*violation), true);
             return self.workers.running().into_iter().for_each(|worker| self.workers.kill(worker, None, cx));
         }

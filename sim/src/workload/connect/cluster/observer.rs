@@ -19,6 +19,7 @@ use super::settings::{self, EXTRA, IDLE, SINK, SOURCE};
 use super::{CONFIG_TOPIC, OFFSETS_TOPIC, ROWS_TOPIC, TOPIC_PARTITIONS};
 use crate::scenario::SECOND;
 use crate::workload::program::{PendingCalls, Program, WorkloadContext, config_for_incarnation};
+use crate::workload::row_trail::unframed;
 
 /// The time between two calls while the workers run, and after a failure, in microseconds.
 const PAUSE: u64 = SECOND;
@@ -88,6 +89,7 @@ impl Observer {
         let (key, value) = (record.key.as_deref().unwrap_or_default(), record.value.as_deref().unwrap_or(b"null"));
         match record.topic.as_str() {
             ROWS_TOPIC => {
+                let value = unframed(value);
                 let read_at = std::str::from_utf8(key).ok().and_then(|key| key.parse().ok());
                 cx.recorder.row_committed(
                     value,

@@ -17,6 +17,7 @@ use super::traffic::{self, Sent};
 use super::worker_name;
 use crate::machine::clock::Clock;
 use crate::scenario::SECOND;
+use crate::workload::connect::converters::Requests;
 use crate::workload::connect::{MESSAGE_DELAY_MAX, SPIN_STEPS};
 use crate::workload::history::ConnectEvent;
 use crate::workload::program::WorkloadContext;
@@ -57,6 +58,9 @@ pub(super) struct Process {
     worker: Worker,
     alarm: Option<Instant>,
     tasks: BTreeMap<u64, HostedTask>,
+    registry: Requests<u64>,
+    /// When to look next for the results of those requests.
+    registry_poll: Option<u64>,
     /// The queued inputs, by their time and a sequence number.
     messages: BTreeMap<(u64, u64), Message>,
     /// The source of task keys and sequence numbers.
@@ -83,6 +87,8 @@ impl Process {
             worker,
             alarm: None,
             tasks: BTreeMap::new(),
+            registry: Requests::default(),
+            registry_poll: None,
             messages: BTreeMap::from([((now, 0), Message::Worker(WorkerInput::Begin))]),
             counter: 0,
             last_message_at: 0,
@@ -120,7 +126,8 @@ impl Process {
     pub(super) fn next_step(&self) -> Option<u64> {
         let alarm = self.tasks.values().filter_map(|task| task.alarm).chain(self.alarm).min();
         let connectors = self.tasks.values().filter_map(HostedTask::next_step);
-        let others = [self.messages.keys().next().map(|(at, _)| *at), self.connections.next_flush()];
+        let others =
+            [self.messages.keys().next().map(|(at, _)| *at), self.connections.next_flush(), self.registry_poll];
         let next = connectors.chain(others.into_iter().flatten()).chain(alarm.map(|at| self.clock.when(at))).min()?;
         Some(next.max(self.paused_until))
     }
@@ -133,6 +140,10 @@ impl Process {
         for (owner, input) in self.connections.flush(cx.now, &mut cx.net_effects) {
             self.receive(cx.now, owner, input);
         }
+        for (key, input) in self.registry.poll(cx) {
+            self.enqueue(cx.now, Message::Task(key, input));
+        }
+        self.registry_poll = self.registry.next_poll(cx.now);
         match self.next_message(cx.now) {
             Some(Message::Worker(input)) => self.step_worker(input, cx),
             Some(Message::Task(key, input)) => self.step_task(key, input, cx),
@@ -224,7 +235,9 @@ impl Process {
                 TaskEffect::WakeAt(at) => task.alarm = Some(at),
                 TaskEffect::Launch { attempt } => task.launch(attempt, &self.setup, cx),
                 TaskEffect::Connector { attempt, message } => task.deliver(attempt, message, &mut self.rng, cx),
-                TaskEffect::Registry { .. } => unreachable!("no converter uses a schema registry"),
+                TaskEffect::Registry { attempt, id, request, .. } => {
+                    self.registry.send(key, (attempt, id), request, cx)
+                }
                 TaskEffect::Kill { attempt } => task.kill(attempt),
                 TaskEffect::Net(effect) => self.transmit(Owner::Task(key), effect, cx),
                 TaskEffect::Worker(message) => self.send_to_worker(key, message, cx),

@@ -12,7 +12,7 @@ use tidelog_properties::connect::Config;
 use super::connectors::{Model, ROW_BYTES_MAX, Role, SETTINGS, Systems};
 use super::{CONFIG_TOPIC, GROUP, OFFSETS_TOPIC, ROWS_TOPIC, STATUS_TOPIC, TOPIC_PARTITIONS};
 use crate::scenario::{ConnectClusterSpec, Scenario, TransactionBoundary};
-use crate::workload::connect::SHARED_SINK_SETTINGS;
+use crate::workload::connect::{SHARED_SINK_SETTINGS, converters};
 use crate::workload::shared_topics::sink_topics;
 
 pub(super) const SOURCE: &str = "source";
@@ -22,6 +22,7 @@ pub(super) const IDLE: [&str; 2] = ["idle-a", "idle-b"];
 /// The connector that is changed once the cluster is stable.
 pub(super) const EXTRA: &str = "extra";
 
+const STRING_CONVERTER: &str = "org.apache.kafka.connect.storage.StringConverter";
 /// The clocks of brokers and workers may be hours apart.
 const ANY_TIMESTAMP: &str = "message.timestamp.after.max.ms=9223372036854775807";
 
@@ -37,6 +38,8 @@ pub(super) struct Setup {
     pub(super) has_broker_fault: bool,
     /// The topics of other workloads that the sink also reads.
     pub(super) shared_topics: Vec<String>,
+    /// The value converter with its settings, if it uses the schema registries.
+    pub(super) converter: Option<String>,
     mutants: Mutants,
 }
 
@@ -69,7 +72,9 @@ pub(super) fn parse_config(config: &Json) -> Option<Config> {
 impl Setup {
     pub(super) fn new(scenario: &Scenario, spec: ConnectClusterSpec, mutants: Mutants) -> Self {
         let has_broker_fault = scenario.variations.lasting_fault.is_some();
-        let shared_topics = sink_topics(scenario, ROWS_TOPIC);
+        let converter = converters::setting(scenario);
+        // The records of the other workloads have no schema id.
+        let shared_topics = if converter.is_some() { Vec::new() } else { sink_topics(scenario, ROWS_TOPIC) };
         Self {
             spec,
             brokers: scenario.brokers,
@@ -77,6 +82,7 @@ impl Setup {
             systems: Systems::default(),
             has_broker_fault,
             shared_topics,
+            converter,
             mutants,
         }
     }
@@ -103,8 +109,8 @@ impl Setup {
             "status.storage.partitions=1".to_owned(),
             "offset.flush.interval.ms=800".to_owned(),
             "tidelog.restart.pause.max.ms=1000".to_owned(),
-            "key.converter=org.apache.kafka.connect.storage.StringConverter".to_owned(),
-            "value.converter=org.apache.kafka.connect.storage.StringConverter".to_owned(),
+            format!("key.converter={STRING_CONVERTER}"),
+            format!("value.converter={}", self.converter.as_deref().unwrap_or(STRING_CONVERTER)),
         ];
         for (kind, topic) in [("config", CONFIG_TOPIC), ("offset", OFFSETS_TOPIC), ("status", STATUS_TOPIC)] {
             let mut configs =

@@ -11,7 +11,7 @@ use tidelog_spi::contract::{Class, FromConnector, ToConnector};
 use super::connectors::{Model, NoIo, Role, parse_offset};
 use super::settings::Setup;
 use super::{READER, ROWS_TOPIC, worker_name};
-use crate::workload::connect::MESSAGE_DELAY_MAX;
+use crate::workload::connect::{MESSAGE_DELAY_MAX, converters};
 use crate::workload::history::ConnectEvent;
 use crate::workload::program::WorkloadContext;
 
@@ -185,6 +185,9 @@ impl HostedTask {
         }
         let now = cx.recorder.stamp();
         cx.recorder.cluster_trail.on_connector_messages(now, &said);
+        if setup.converter.is_some() {
+            converters::vary_schemas(&mut said);
+        }
         (!said.is_empty()).then_some(TaskInput::Connector { attempt, said })
     }
 }

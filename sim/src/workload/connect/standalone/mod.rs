@@ -29,6 +29,7 @@ use tidelog_core::time::Duration;
 use tidelog_properties::Subject;
 use tidelog_spi::contract::ToConnector;
 
+use super::converters::{self, Requests};
 use super::{MESSAGE_DELAY_MAX, SAVE_DELAY_MAX, SPIN_STEPS, is_denial};
 use crate::scenario::{ConnectSpec, SECOND, Scenario};
 use crate::workload::history::ConnectEvent;
@@ -118,6 +119,7 @@ pub(in crate::workload) struct Worker {
     offsets: OffsetsFile,
     machine: Option<Machine>,
     tasks: Vec<RunningTask>,
+    registry: Requests<usize>,
     conns: Vec<u64>,
     due: BTreeMap<Due, Event>,
     events: u64,
@@ -151,6 +153,7 @@ impl Worker {
             offsets: OffsetsFile::new(scenario),
             machine: None,
             tasks: Vec::new(),
+            registry: Requests::default(),
             conns: Vec::new(),
             due: BTreeMap::new(),
             events: 0,
@@ -190,6 +193,9 @@ impl Worker {
             self.next_rest_request_at = cx.now + self.rng.between(self.spec.orders / 4, self.spec.orders * 7 / 4);
             self.random_rest_request(cx.now);
         }
+        for (nth, input) in self.registry.poll(cx) {
+            self.schedule(cx.now, Event::Task(nth, input));
+        }
         while let Some(first) = self.due.first_entry().filter(|first| first.key().0 <= cx.now) {
             match first.remove() {
                 Event::Worker(input) => self.step_worker(input, cx),
@@ -209,7 +215,9 @@ impl Worker {
         let writes = self.source.next_write(self.draining);
         let next = self.due.first_key_value().map(|((at, _), _)| *at);
         let orders = orders.then_some(self.next_rest_request_at);
-        cx.wake = writes.into_iter().chain(next).chain(self.start_or_crash_at).chain(orders).chain(audit).min();
+        let times = [writes, next, self.start_or_crash_at, orders, audit, self.registry.next_poll(cx.now)];
+        cx.wake = times.into_iter().flatten().min();
+        cx.shared.servers.registry.set_used("standalone worker", self.setup.converter.is_some() && !self.halted);
     }
 
     /// Sends a random REST request, regardless of the state of the connectors.
@@ -290,6 +298,7 @@ impl Worker {
         self.sinks.letters.end(power, &mut self.rng);
         self.due.clear();
         self.tasks.clear();
+        self.registry = Requests::default();
         (self.machine, self.incarnation) = (None, self.incarnation + 1);
         power
     }
@@ -405,7 +414,9 @@ impl Worker {
                     self.tasks[nth].connector = None;
                     self.delay_stale_messages(nth, cx.now);
                 }
-                TaskEffect::Registry { .. } => unreachable!("no converter uses a schema registry"),
+                TaskEffect::Registry { attempt, id, request, .. } => {
+                    self.registry.send(nth, (attempt, id), request, cx)
+                }
                 TaskEffect::Net(effect) => self.transmit(nth as u64, effect, cx),
             }
         }
@@ -495,6 +506,9 @@ impl Worker {
             ConnectorImpl::Real(connector) => connector.step(&mut SimulatedIo(disk, server), inbox, &mut outbox),
             ConnectorImpl::Model(reader) => reader.step(&mut self.source.lines(self.draining), inbox, &mut outbox),
         };
+        if self.setup.converter.is_some() {
+            converters::vary_schemas(&mut outbox);
+        }
         if !outbox.is_empty() {
             let now = cx.recorder.stamp();
             cx.recorder.row_trail.on_connector_messages(now, &outbox);

@@ -6,12 +6,15 @@ use super::server::SECRET;
 use super::shared_sink::{self, SharedSink};
 use super::upstream::{HEARTBEATS, System};
 use crate::scenario::{ConnectSpec, Scenario};
+use crate::workload::connect::converters;
 use crate::workload::topic_names::LINES_TOPIC;
 
 #[derive(Debug)]
 pub(super) struct Setup {
     spec: ConnectSpec,
     replicas: u32,
+    /// The value converter with its settings, if it uses the schema registries. It replaces the one in `spec`.
+    pub(super) converter: Option<String>,
 }
 
 fn read(text: &str) -> Settings {
@@ -20,7 +23,7 @@ fn read(text: &str) -> Settings {
 
 impl Setup {
     pub(super) fn new(spec: &ConnectSpec, scenario: &Scenario) -> Self {
-        Self { spec: spec.clone(), replicas: scenario.brokers.min(3) }
+        Self { spec: spec.clone(), replicas: scenario.brokers.min(3), converter: converters::setting(scenario) }
     }
 
     pub(super) fn worker(&self) -> WorkerConfig {
@@ -29,6 +32,7 @@ impl Setup {
             1 => "org.apache.kafka.connect.json.JsonConverter\nvalue.converter.schemas.enable=false",
             _ => "org.apache.kafka.connect.storage.StringConverter",
         };
+        let format = self.converter.as_deref().unwrap_or(format);
         let ConnectSpec { flush_ms, restart_ms, .. } = self.spec;
         let text = format!(
             "offset.flush.interval.ms={flush_ms}\ntidelog.restart.pause.max.ms={restart_ms}\nvalue.converter={format}"
@@ -80,9 +84,12 @@ impl Setup {
     /// Returns the connectors with which the worker starts.
     pub(super) fn connectors(&self, is_draining: bool, shared: &SharedSink) -> Vec<(ConnectorConfig, TargetState)> {
         let letters = (self.spec.outlet != 0).then(|| "FileStreamSink\nfile=letters\ntopics=letters".to_owned());
+        // These connectors would skip a record that a converter takes for invalid during an outage of the registries.
+        let tolerance = if self.converter.is_some() { "\nerrors.tolerance=all" } else { "" };
+        let sink_tolerance = if self.spec.outlet == 0 { tolerance } else { "" };
         let connectors = [
-            ("source", Some(self.source())),
-            ("sink", Some(self.sink(is_draining) + shared.main_sink_settings())),
+            ("source", Some(self.source() + tolerance)),
+            ("sink", Some(self.sink(is_draining) + sink_tolerance + shared.main_sink_settings())),
             ("letters", letters),
             (shared_sink::NAME, shared.settings()),
         ];
