@@ -9,14 +9,14 @@ import pyarrow.parquet
 import pytest
 from harness import DEAD_LETTERS, Registry, wait_until
 from postgres_capture import source_config
-from postgres_workload import SCALARS, SETUP
+from postgres_workload import SETUP
 from servers.object_store import Folder
 from sql_support import Database, on
 
 UNWRAP = {"transforms": "unwrap", "transforms.unwrap.type": "io.debezium.transforms.ExtractNewRecordState"}
+# Protobuf has no place for the names of Debezium's logical types.
 CLASSES = {
     "avro": "io.confluent.connect.avro.AvroConverter",
-    "protobuf": "io.confluent.connect.protobuf.ProtobufConverter",
     "json": "io.confluent.connect.json.JsonSchemaConverter",
 }
 
@@ -34,9 +34,8 @@ def origin(postgres):
     database.connection.close()
 
 
-def converters(registry, name="avro", **options):
+def converters(registry, name="avro"):
     own = {"": CLASSES[name], ".schema.registry.url": registry.url}
-    own |= {f".{option.replace('_', '.')}": value for option, value in options.items()}
     return {f"{part}.converter{suffix}": value for part in ("key", "value") for suffix, value in own.items()}
 
 
@@ -89,9 +88,11 @@ def test_column_types_arrive_unchanged(db, origin, broker, registry, worker, nam
     lossy = ["box", "pair", "pg_lsn", "int4multirange"]
     for database in (origin, db):
         database(*SETUP, *[f'ALTER TABLE scalars DROP "{kind}"' for kind in lossy])
-        database(*[f'ALTER TABLE scalars RENAME "{it}" TO c{n}' for n, it in enumerate(SCALARS) if it not in lossy])
+        names = database("SELECT quote_ident(attname) FROM pg_attribute WHERE attrelid = 'scalars'::regclass "
+                         "AND attnum > 1 AND NOT attisdropped ORDER BY attnum")
+        database(*[f"ALTER TABLE scalars RENAME {it} TO c{n}" for n, (it,) in enumerate(names)])
     db("TRUNCATE scalars")
-    settings = converters(registry, name, optional_for_nullables=True)
+    settings = converters(registry, name)
     captured = {"table.include.list": "public.scalars"}
     worker.create("in", source_config(origin.server, origin.name) | settings | captured)
     worker.create("out", replica(db, "shop.public.scalars") | settings | DEAD_LETTERS | {"errors.log.enable": True})

@@ -52,7 +52,8 @@ def message_class(name: str) -> Any:
 
 
 def lines(file: Path, count: int) -> list[str]:
-    return list(wait_until(lambda: file.exists() and len(it := file.read_text().splitlines()) >= count and it, "lines"))
+    wait_until(lambda: file.exists() and file.read_bytes().count(b"\n") >= count, "lines")
+    return file.read_text().splitlines()
 
 
 @dataclass
