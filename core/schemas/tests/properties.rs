@@ -92,7 +92,9 @@ fn avro_type(choices: &mut Choices<'_>, name: &str) -> String {
                 let schema = inner(choices, index);
                 let default = if schema.starts_with('[') { r#","default":null"# } else { "" };
                 let name = choices.pick(&["f", "f", "f", "g"]);
-                format!(r#"{{"name":"{name}{index}","aliases":["f{index}"],"type":{schema}{default}}}"#)
+                // As in Java, a field that has its own name as an alias reads no field.
+                let aliases = if name == "g" { format!("\"f{index}\"") } else { String::new() };
+                format!(r#"{{"name":"{name}{index}","aliases":[{aliases}],"type":{schema}{default}}}"#)
             });
             format!(r#"{{"type":"record","name":"{name}","fields":[{}]}}"#, fields.join(","))
         }

@@ -136,7 +136,7 @@ def check_plaintext() -> None:
         write_records(3, flag)
         read_records(3, flag)
         use_rest_services(*rest_urls("plain", "http"))
-        expect_failure("404", "curl", "--fail", f"http://plain.{DOMAIN}:9080/topics")
+        expect_failure("404", "curl", "--fail", LOCAL_HOST, f"http://plain.{DOMAIN}:9080/topics")
     version = run("tidelog", "--version").split()[1]
     image = get("pod", "plain-1")["spec"]["containers"][0]["image"]
     assert image.endswith(f":{version}"), f"Set appVersion in Chart.yaml to {version}"
