@@ -17,7 +17,7 @@ DEFAULTS: dict[str, Any] = {
     "null": None, "boolean": True, "int": 1, "long": 2**40, "float": 1.5, "double": 1e21, "bytes": "ÿ",
     "string": 'a"\n€', "array": [], "map": {}, "enum": "A", "fixed": "ab",
 }
-ANNOTATED = [
+ANNOTATED: list[dict[str, Any]] = [
     {"type": "long", "logicalType": "timestamp-millis", "connect.version": 1},
     {"scale": 2, "type": "bytes", "precision": 9, "logicalType": "decimal"},
     {"type": "string", "z": {"b": 1.0, "a": [0.00001]}, "avro.java.string": "String"},
