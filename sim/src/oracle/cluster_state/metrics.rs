@@ -38,10 +38,16 @@ pub(super) fn wrong_metrics(
     for topic in &metadata.topics {
         let configured = image.topic(topic.topic_id).and_then(|it| it.configs.get("min.insync.replicas")?.parse().ok());
         for partition in &topic.partitions {
-            let (replicas, in_sync) = (partition.replica_nodes.len(), partition.isr_nodes.len());
+            let group = broker.inspect().partition_group(topic.topic_id, partition.partition_index);
+            // The replicas that a move is adding do not make a partition under-replicated.
+            let established = group.and_then(|group| {
+                Some(image.move_of(group)?.original.len().min(image.partition_of(group)?.2.replicas.len()))
+            });
+            let replicas = established.unwrap_or(partition.replica_nodes.len());
+            let in_sync = partition.isr_nodes.len();
             expected.partitions += u64::from(partition.replica_nodes.contains(&status.node.0.cast_signed()));
             expected.offline += u64::from(partition.leader_id < 0);
-            if broker.inspect().partition_group(topic.topic_id, partition.partition_index).is_some_and(is_serving) {
+            if group.is_some_and(is_serving) {
                 expected.leaders += 1;
                 expected.under_replicated += u64::from(in_sync < replicas);
                 expected.under_min_isr += u64::from(in_sync < configured.unwrap_or(1).min(replicas));
