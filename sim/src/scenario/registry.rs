@@ -79,6 +79,11 @@ impl Scenario {
             outages: rng.between(50, 300),
             converter: FORMATS.get(rng.below(FORMATS.len() as u64 + 1) as usize).copied(),
         });
+        // The cluster's bad records have no schema. A converter registers one for them that allows any value, and the
+        // registry then rightly refuses the next schema of the rows.
+        if self.variations.registry.is_some_and(|spec| spec.converter.is_some()) {
+            self.variations.connect_cluster.iter_mut().for_each(|spec| spec.bad_records = false);
+        }
         // Compaction and the timeout of a killed writer's transaction are writes that follow the last client by seconds.
         self.ending.retain(|check| !matches!(check, LivenessCheck::Silence { .. }));
     }
