@@ -118,7 +118,7 @@ fn acknowledged(client: &mut Client, header: &RequestHeader) -> i64 {
 fn consume(client: &mut Client, name: &str, partition: i32, count: usize) -> BTreeMap<i64, Bytes> {
     let mut values: BTreeMap<i64, Bytes> = BTreeMap::new();
     while values.len() < count {
-        let next = values.last_key_value().map_or(0, |(offset, _)| offset + 1);
+        let next = values.last_key_value().map_or(0, |(offset, _)| *offset + 1);
         let request = RequestBody::Fetch(FetchRequest {
             max_wait_ms: 1_000,
             min_bytes: 1,

@@ -82,6 +82,7 @@ fn led_partitions(host: &Host) -> Vec<(i32, bool)> {
     led.collect()
 }
 
+#[expect(clippy::large_enum_variant, reason = "most events are inputs")]
 enum Due {
     Input(Input),
     Disk(tidelog_core::id::OpId),

@@ -8,15 +8,16 @@ use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX;
 
 /// Returns a failure if the operation is invalid and must not be sent.
+#[expect(clippy::too_many_lines, reason = "one arm for each operation")]
 pub(super) fn validate(operation: &Operation) -> Option<Failure> {
     match operation {
         Operation::Produce { topic, .. }
         | Operation::ListOffsets { topic, .. }
         | Operation::ListOffsetsWithIsolation { topic, .. }
         | Operation::DescribeProducers { topic, .. }
+        | Operation::DeleteRecords { topic, .. }
         | Operation::AbortProducerTransaction { topic, .. } => check_name(topic),
         Operation::AlterTopic { name, .. } | Operation::CreatePartitions { name, .. } => check_name(name),
-        Operation::DeleteRecords { topic, .. } => check_name(topic),
         Operation::ValidateOnly { operation } => check_validate_only(operation),
         Operation::CreateTopic { name, configs, .. } => check_name(name).or_else(|| check_configs(configs)),
         Operation::DeleteTopic { name } | Operation::DescribeTopicConfigs { name } => check_name(name),

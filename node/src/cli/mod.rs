@@ -87,6 +87,7 @@ pub struct Cli {
 
 /// The top-level commands.
 #[derive(Clone, Debug, Subcommand)]
+#[allow(clippy::large_enum_variant, reason = "released variants cannot be boxed")]
 pub enum Command {
     /// Run a broker
     Node(NodeArgs),

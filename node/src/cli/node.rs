@@ -375,7 +375,7 @@ fn wait_ready(server: &Server) -> bool {
             return ready;
         }
         timeout = NOT_READY_LOG_INTERVAL;
-        let Some(status) = server.status() else { continue };
+        let Some(status) = server.status().filter(|it| !it.waiting_for.is_empty()) else { continue };
         if server.is_open() {
             info!("waiting for {}", status.waiting_for);
         } else {

@@ -215,7 +215,7 @@ impl Oracle for MovesOracle {
                     cx.findings.situations.insert("consumer_redirected");
                 }
                 for batch in data.records.iter().flat_map(|it| views(it.to_bytes(), Check::Header)).flatten() {
-                    self.check_batch(cx, group, batch.last_offset().0, &batch.bytes());
+                    self.check_batch(cx, group, batch.last_offset().0, batch.bytes());
                 }
             }
         }

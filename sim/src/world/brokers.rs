@@ -7,7 +7,7 @@ use tidelog_core::disk::DiskCommand;
 use tidelog_core::effect::{Effect, Effects, Input};
 use tidelog_core::event::Event;
 use tidelog_core::halt::Halt;
-use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileKind, NodeId, OpId, RaftGroupId, ReplicaId, Term};
+use tidelog_core::id::{ClusterId, DirectoryId, FileId, FileKind, JobId, NodeId, OpId, RaftGroupId, ReplicaId, Term};
 use tidelog_core::kafka::{Request, RequestBody};
 use tidelog_core::level::FeatureLevel;
 use tidelog_core::rng::Rng;
@@ -273,9 +273,7 @@ impl World {
             }
             Event::Recovered { .. } | Event::Persisted { .. } | Event::Audit(_) | Event::Placement(_) => {}
             Event::Judged { group, judged, .. } => self.observe_connect_batch(broker_index, *group, judged.fate),
-            Event::MembershipChanged(change) => {
-                self.scaling.iter_mut().for_each(|run| run.on_membership_change(change))
-            }
+            Event::MembershipChanged(it) => self.scaling.iter_mut().for_each(|run| run.on_membership_change(it)),
             Event::Appended { group, index, .. } => self.liveness_on_appended(broker_index, *group, *index),
             Event::Commanded { ruling, origin, .. } => self.on_command_decided(*origin, *ruling),
             Event::Serving { group, .. } => self.liveness_on_serving(broker_index, *group),
@@ -415,20 +413,7 @@ impl World {
                 Effect::Unmute { conn } => self.set_muted(broker_index, incarnation, conn, false),
                 Effect::Send { to, envelope } => self.send_envelope(broker_index, at, to, envelope),
                 Effect::Disk { op, command } => self.issue_disk_command(broker_index, incarnation, at, op, command),
-                Effect::Compute { job, job_input } => {
-                    self.digest.word(job.0);
-                    let input = match &job_input {
-                        Job::Compact { batches, .. } => batches.clone(),
-                        _ => Bytes::new(),
-                    };
-                    let output = Box::new(job_input.run());
-                    if let Output::Compacted(compacted) = &*output {
-                        self.if_recording(|scope| compacted.iter().for_each(|it| scope.compacted(&input, it)));
-                        self.maybe_crash_in_compaction(broker_index);
-                    }
-                    let completion = SimEvent::Computed { broker_index, incarnation, job, output };
-                    self.complete_or_hold(broker_index, at + COMPUTE_MICROS, completion);
-                }
+                Effect::Compute { job, job_input } => self.compute(broker_index, incarnation, at, job, job_input),
                 Effect::WakeAt(moment) => {
                     let now = self.now;
                     let Some(process) = self.hosts[broker_index as usize].alive(incarnation) else {
@@ -446,6 +431,21 @@ impl World {
                 }
             }
         }
+    }
+
+    fn compute(&mut self, broker_index: u32, incarnation: u64, at: u64, job: JobId, job_input: Job) {
+        self.digest.word(job.0);
+        let input = match &job_input {
+            Job::Compact { batches, .. } => batches.clone(),
+            _ => Bytes::new(),
+        };
+        let output = Box::new(job_input.run());
+        if let Output::Compacted(compacted) = &*output {
+            self.if_recording(|scope| compacted.iter().for_each(|it| scope.compacted(&input, it)));
+            self.maybe_crash_in_compaction(broker_index);
+        }
+        let completion = SimEvent::Computed { broker_index, incarnation, job, output };
+        self.complete_or_hold(broker_index, at + COMPUTE_MICROS, completion);
     }
 
     fn issue_disk_command(&mut self, broker_index: u32, incarnation: u64, at: u64, op: OpId, command: DiskCommand) {

@@ -673,22 +673,7 @@ impl Image {
                     "a Raft group belongs to one partition"
                 );
                 assert!((Index(1)..=self.applied).contains(&Self::created_at(partition.group)));
-                let founding: BTreeSet<ReplicaId> = partition.founding.iter().map(|(_, replica)| *replica).collect();
-                let assigned = founding.iter().filter(|replica| (1..partition.next_replica.0).contains(&replica.0));
-                assert_eq!(
-                    assigned.count(),
-                    partition.founding.len(),
-                    "initial replica ids are distinct and below next_replica"
-                );
-                assert!(!partition.replicas.is_empty(), "every partition has a replica");
-                assert!(!partition.founding.is_empty(), "every partition has an initial replica");
-                let mut nodes = BTreeSet::new();
-                let mut replicas = BTreeSet::new();
-                for (node, replica) in &partition.replicas {
-                    assert!(self.brokers.contains_key(node), "replicas are on registered brokers");
-                    assert!(nodes.insert(node) && replicas.insert(replica), "replicas are distinct");
-                    assert!(replica.0 >= 1 && *replica < partition.next_replica, "replica ids are below next_replica");
-                }
+                self.check_replicas(partition);
             }
         }
         for BrokerInfo { window, .. } in self.brokers.values() {
@@ -720,6 +705,25 @@ impl Image {
         let last: BTreeMap<&str, Index> =
             self.tombstones.iter().map(|(index, tombstone)| (tombstone.name.as_str(), *index)).collect();
         assert!(last.into_iter().eq(self.last_deletions.iter().map(|(name, index)| (name.as_str(), *index))));
+    }
+
+    fn check_replicas(&self, partition: &PartitionInfo) {
+        let founding: BTreeSet<ReplicaId> = partition.founding.iter().map(|(_, replica)| *replica).collect();
+        let assigned = founding.iter().filter(|replica| (1..partition.next_replica.0).contains(&replica.0));
+        assert_eq!(
+            assigned.count(),
+            partition.founding.len(),
+            "initial replica ids are distinct and below next_replica"
+        );
+        assert!(!partition.replicas.is_empty(), "every partition has a replica");
+        assert!(!partition.founding.is_empty(), "every partition has an initial replica");
+        let mut nodes = BTreeSet::new();
+        let mut replicas = BTreeSet::new();
+        for (node, replica) in &partition.replicas {
+            assert!(self.brokers.contains_key(node), "replicas are on registered brokers");
+            assert!(nodes.insert(node) && replicas.insert(replica), "replicas are distinct");
+            assert!(replica.0 >= 1 && *replica < partition.next_replica, "replica ids are below next_replica");
+        }
     }
 }
 

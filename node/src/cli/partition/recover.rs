@@ -188,7 +188,7 @@ async fn open_at_coordinators(driver: &mut Driver) -> Result<BTreeSet<(ProducerI
 async fn abort(driver: &mut Driver, ((topic, partition), producer): &Open, json: bool) -> Result<(), CommandError> {
     let id = producer.producer_id.0;
     let operation =
-        Operation::AbortProducerTransaction { topic: topic.clone(), partition: *partition, producer: producer.clone() };
+        Operation::AbortProducerTransaction { topic: topic.clone(), partition: *partition, producer: *producer };
     let subject = format!("the transaction of producer {id} in {topic}-{partition}");
     match driver.run(operation).await {
         Ok(_) => {
