@@ -43,6 +43,10 @@ impl Budget {
         self.0.is_some()
     }
 
+    pub(crate) fn left(&self) -> usize {
+        self.0.unwrap_or(0)
+    }
+
     pub(crate) fn is_spent(&self) -> bool {
         self.0.is_none()
     }

@@ -182,13 +182,23 @@ impl Schema {
     /// Encodes a key or value, with `id` in front. `message` is the name of a Protobuf message type; the default is the
     /// first. Fails if the value does not match the schema.
     pub fn encode(&self, id: SchemaId, message: Option<&str>, value: &Value) -> Result<Vec<u8>, ValueError> {
+        self.encode_counting(id, message, value, &mut 0)
+    }
+
+    fn encode_counting(
+        &self,
+        id: SchemaId,
+        message: Option<&str>,
+        value: &Value,
+        steps: &mut usize,
+    ) -> Result<Vec<u8>, ValueError> {
         let mut out = Vec::new();
         id.write(&mut out);
         match &self.model {
             Model::Avro(schema) if schema.is_bytes() => out.extend(crate::avro::bytes_of(value)?.iter()),
-            Model::Avro(schema) => schema.encode(value, &mut out)?,
+            Model::Avro(schema) => schema.encode_counting(schema.root(), value, &mut out, steps)?,
             Model::Json(schema) => {
-                schema.validate(value)?;
+                schema.validate_counting(value, steps)?;
                 out.extend(value.to_string().as_bytes());
             }
             Model::Protobuf(schema) => select(schema, message, &mut out)?.encode(value, &mut out)?,
@@ -198,10 +208,22 @@ impl Schema {
 
     /// Like [`Self::encode`], for JSON in any [`JsonStyle`].
     pub fn encode_json(&self, id: SchemaId, message: Option<&str>, json: &Value) -> Result<Vec<u8>, ValueError> {
-        let Model::Protobuf(schema) = &self.model else { return self.encode(id, message, json) };
+        self.encode_json_counting(id, message, json, &mut 0)
+    }
+
+    /// Like [`Self::encode_json`], and adds its work to `steps`, even if it fails. The limits apply to each value, so a
+    /// caller that encodes many at once must limit the sum.
+    pub fn encode_json_counting(
+        &self,
+        id: SchemaId,
+        message: Option<&str>,
+        json: &Value,
+        steps: &mut usize,
+    ) -> Result<Vec<u8>, ValueError> {
+        let Model::Protobuf(schema) = &self.model else { return self.encode_counting(id, message, json, steps) };
         let mut out = Vec::new();
         id.write(&mut out);
-        select(schema, message, &mut out)?.encode_json(json, &mut out)?;
+        select(schema, message, &mut out)?.encode_json_counting(json, &mut out, steps)?;
         Ok(out)
     }
 }

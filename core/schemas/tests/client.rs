@@ -91,3 +91,18 @@ fn least_recently_used_schema_is_evicted() {
     request_of(client.get(&by_id(1), 0));
     client.get(&by_id(2), 0).unwrap();
 }
+
+#[test]
+fn new_schema_does_not_get_the_old_answer_for_its_reference() {
+    let mut client = Client::default();
+    let references = json!([{ "name": "F", "subject": "f", "version": 1 }]);
+    for (id, now_ms) in [(1, 0), (2, 5_000)] {
+        let fixed = json!({ "type": "fixed", "name": "F", "size": id }).to_string();
+        for body in [json!({ "schema": "[\"F\"]", "references": references }), json!({ "schema": fixed, "id": 9 })] {
+            let request = request_of(client.get(&by_id(id), now_ms));
+            client.receive(&request, Ok(Response { status: 200, body: body.to_string().into() }), now_ms).unwrap();
+        }
+        let value = "x".repeat(id as usize).as_str().into();
+        client.get(&by_id(id), now_ms).unwrap().encode_json(None, &value).unwrap();
+    }
+}

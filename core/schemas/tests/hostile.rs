@@ -3,7 +3,7 @@
 use tidelog_schemas::SchemaType::{Avro, Json, Protobuf};
 use tidelog_schemas::{JsonStyle, Model, Schema, SchemaError};
 
-use crate::support::{decode, encode, framed, parse, try_parse};
+use crate::support::{assert_invalid, decode, encode, framed, parse, try_parse};
 
 const TOO_LONG: &str = "validating the value would take too long";
 
@@ -78,4 +78,41 @@ fn long_chain_of_referenced_avro_types_has_no_resolved_text() {
     };
     assert_eq!(resolved(r#"["R0"]"#).as_deref(), Some(r#"[{"type":"fixed","name":"R0","size":1}]"#));
     assert_eq!(resolved(r#"["R5000"]"#), None);
+}
+
+#[test]
+fn protobuf_value_that_repeats_a_long_name_is_an_error() {
+    let with_value = |length| format!("enum E {{ {} = 0; }} message M {{ repeated E e = 1; }}", "A".repeat(length));
+    // The first message, and a packed field with 16,384 elements.
+    let record = framed(&[&[0, 0x0a, 0x80, 0x80, 1], &[0; 16_384][..]].concat());
+    decode(&parse(Protobuf, &with_value(10)), &record, JsonStyle::Plain).unwrap();
+    let error = decode(&parse(Protobuf, &with_value(1_024)), &record, JsonStyle::Plain).map(drop).unwrap_err();
+    assert!(error.contains("expands to more than"), "{error}");
+    assert_invalid(Protobuf, &with_value(1_025), "longer than 1024 bytes");
+    let renamed = format!("message M {{ optional int32 n = 1 [json_name = '{}']; }}", "a".repeat(1_025));
+    assert_invalid(Protobuf, &renamed, "longer than 1024 bytes");
+}
+
+#[test]
+fn long_option_at_a_great_depth_is_refused_before_it_is_printed() {
+    let list = format!("[{}1]", "1,".repeat(80_000));
+    let nested = format!("option (o) = {}{list}{};", "{a:".repeat(60), "}".repeat(60));
+    assert_invalid(Protobuf, &nested, "too much of the schema is deeply nested");
+    assert_invalid(Protobuf, &format!("option (o){} = {{a:{list}}};", ".a".repeat(60)), "too much of the schema");
+}
+
+#[test]
+fn encoding_counts_the_steps_that_take_no_bytes() {
+    let many = |item: &dyn Fn(usize) -> String, separator| (1..=100).map(item).collect::<Vec<_>>().join(separator);
+    let nulls = many(&|n| format!(r#"{{"name":"f{n}","type":"null","default":null}}"#), ",");
+    for (format, text) in [
+        (Avro, format!(r#"{{"type":"record","name":"R","fields":[{nulls}]}}"#)),
+        (Protobuf, format!("message M {{ {} }}", many(&|n| format!("optional int32 f{n} = {n};"), ""))),
+        (Json, format!(r#"{{"allOf":[{}]}}"#, many(&|n| format!(r#"{{"maxProperties":{n}}}"#), ","))),
+    ] {
+        let mut steps = 0;
+        let empty = tidelog_schemas::Value::Object(Vec::new());
+        parse(format, &text).encode_json_counting(crate::support::ID, None, &empty, &mut steps).unwrap();
+        assert!((100..1_000).contains(&steps), "{format}: {steps}");
+    }
 }

@@ -79,6 +79,7 @@ impl Schemas {
         let mut expiry = Expiry::default();
         // A form uses the version that is the latest when it is submitted.
         expiry.latest_ms = Some(0);
+        expiry.version_ms = Some(1_000);
         Self { registry, client: Client::new(expiry).into(), created: Instant::now(), last_outage: RefCell::default() }
     }
 

@@ -20,7 +20,21 @@ impl AvroSchema {
 
     /// Like [`Self::encode`], for a value of one of the schema's types.
     pub fn encode_type(&self, id: TypeId, value: &Value, out: &mut Vec<u8>) -> Result<(), ValueError> {
-        Encoder { schema: self, out, budget: Budget::new(STEPS_MAX) }.value(id, value, 0)
+        self.encode_counting(id, value, out, &mut 0)
+    }
+
+    /// Like [`Self::encode_type`], and adds its work to `steps`.
+    pub(crate) fn encode_counting(
+        &self,
+        id: TypeId,
+        value: &Value,
+        out: &mut Vec<u8>,
+        steps: &mut usize,
+    ) -> Result<(), ValueError> {
+        let mut encoder = Encoder { schema: self, out, budget: Budget::new(STEPS_MAX) };
+        let result = encoder.value(id, value, 0);
+        *steps += STEPS_MAX - encoder.budget.left();
+        result
     }
 }
 

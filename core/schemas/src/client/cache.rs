@@ -25,6 +25,7 @@ struct Entry {
     content: Content,
     /// The last time at which the entry is valid.
     valid_until_ms: Option<u64>,
+    received_ms: u64,
     bytes: usize,
     last_use: u64,
 }
@@ -47,18 +48,29 @@ impl Cache {
         Some(&entry.content)
     }
 
-    pub(super) fn insert(&mut self, query: Query, content: Content, valid_until_ms: Option<u64>) {
-        self.put(query, content, valid_until_ms, 0);
+    pub(super) fn received_ms(&self, query: &Query) -> Option<u64> {
+        self.entries.get(query).map(|entry| entry.received_ms)
+    }
+
+    pub(super) fn insert(&mut self, query: Query, content: Content, now_ms: u64, lifetime_ms: Option<u64>) {
+        self.put(query, content, now_ms, lifetime_ms.map(|lifetime| now_ms.saturating_add(lifetime)), 0);
     }
 
     /// Changes the content of an entry, but not its expiry.
     pub(super) fn replace(&mut self, query: &Query, content: Content, extra_bytes: usize) {
-        if let Some(valid_until_ms) = self.entries.get(query).map(|entry| entry.valid_until_ms) {
-            self.put(query.clone(), content, valid_until_ms, extra_bytes);
+        if let Some(&Entry { received_ms, valid_until_ms, .. }) = self.entries.get(query) {
+            self.put(query.clone(), content, received_ms, valid_until_ms, extra_bytes);
         }
     }
 
-    fn put(&mut self, query: Query, content: Content, valid_until_ms: Option<u64>, extra_bytes: usize) {
+    fn put(
+        &mut self,
+        query: Query,
+        content: Content,
+        received_ms: u64,
+        valid_until_ms: Option<u64>,
+        extra_bytes: usize,
+    ) {
         let own_bytes = match &content {
             Content::Stored(stored) | Content::Parsed(stored, _) => stored.bytes(),
             Content::Refused(refusal) => refusal.message.len() + query.submission().map_or(0, |it| it.text.len()),
@@ -71,7 +83,7 @@ impl Cache {
         }
         self.uses += 1;
         self.bytes += bytes;
-        self.entries.insert(query, Entry { content, valid_until_ms, bytes, last_use: self.uses });
+        self.entries.insert(query, Entry { content, valid_until_ms, received_ms, bytes, last_use: self.uses });
     }
 
     fn remove(&mut self, query: &Query) {

@@ -26,19 +26,26 @@ use crate::schema::Schema;
 use crate::value::Value;
 use crate::wire::{Frame, SchemaId};
 
+/// How much older the answer for a reference may be than the schema that has it. After a permanent deletion, the same
+/// version can be another schema.
+const REFERENCE_MS: u64 = 1_000;
+
 /// How long answers that can change stay in the cache.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub struct Expiry {
     /// For the latest version of a subject. `None` keeps it until it is evicted.
     pub latest_ms: Option<u64>,
+    /// For a numbered version, a lookup and a registration, which change only after a permanent deletion. `None` keeps
+    /// them until they are evicted.
+    pub version_ms: Option<u64>,
     /// For a refusal, so that a run of records with one unknown id does not cost a request each.
     pub refusal_ms: u64,
 }
 
 impl Default for Expiry {
     fn default() -> Self {
-        Self { latest_ms: Some(60_000), refusal_ms: 1_000 }
+        Self { latest_ms: Some(60_000), version_ms: None, refusal_ms: 1_000 }
     }
 }
 
@@ -140,10 +147,11 @@ impl Client {
             return Ok(Arc::clone(registered));
         }
         let stored = self.stored(query, now_ms)?;
+        let received_ms = self.cache.received_ms(query).unwrap_or(now_ms);
         let mut miss = None;
         let resolved = references::resolve(&stored.references, |reference| {
             let query = Query::Referenced { subject: reference.subject.clone(), version: reference.version };
-            let found = self.stored(&query, now_ms).map_err(|it| miss = Some(it)).ok()?;
+            let found = self.referenced(&query, received_ms, now_ms).map_err(|it| miss = Some(it)).ok()?;
             Some((Arc::clone(&found.text), found.references.clone()))
         });
         let dependencies = match (resolved, miss) {
@@ -165,11 +173,10 @@ impl Client {
     pub fn receive(&mut self, request: &Request, result: Result<Response, String>, now_ms: u64) -> Result<(), Outage> {
         let query = request.query();
         let (content, lifetime) = match http::interpret(query, result)? {
-            Ok(stored) if query.is_latest() => (Content::Stored(Arc::new(stored)), self.expiry.latest_ms),
-            Ok(stored) => (Content::Stored(Arc::new(stored)), None),
+            Ok(stored) => (Content::Stored(Arc::new(stored)), self.lifetime_ms(query)),
             Err(refusal) => (Content::Refused(refusal), Some(self.expiry.refusal_ms)),
         };
-        self.cache.insert(query.clone(), content, lifetime.map(|lifetime| now_ms.saturating_add(lifetime)));
+        self.cache.insert(query.clone(), content, now_ms, lifetime);
         Ok(())
     }
 
@@ -196,6 +203,23 @@ impl Client {
         let (registered, frame) = self.schema_of(framed, now_ms)?;
         let value = registered.schema.decode_json(&frame, style)?;
         Ok((registered, value))
+    }
+
+    fn lifetime_ms(&self, query: &Query) -> Option<u64> {
+        match query {
+            Query::ById { .. } => None,
+            Query::Referenced { .. } => Some(REFERENCE_MS),
+            Query::Version { version: None, .. } => self.expiry.latest_ms,
+            Query::Version { .. } | Query::Register(_) | Query::LookUp(_) => self.expiry.version_ms,
+        }
+    }
+
+    /// A referenced version cannot be deleted, so an answer that was valid when its referrer arrived stays valid.
+    fn referenced(&mut self, query: &Query, referrer_ms: u64, now_ms: u64) -> Result<Arc<Stored>, Miss> {
+        if let Some(Content::Stored(stored) | Content::Parsed(stored, _)) = self.cache.get(query, referrer_ms) {
+            return Ok(Arc::clone(stored));
+        }
+        self.stored(query, now_ms)
     }
 
     fn stored(&mut self, query: &Query, now_ms: u64) -> Result<Arc<Stored>, Miss> {

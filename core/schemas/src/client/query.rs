@@ -115,10 +115,6 @@ impl Query {
         }
     }
 
-    pub(super) fn is_latest(&self) -> bool {
-        matches!(self, Self::Version { version: None, .. })
-    }
-
     pub(super) fn submission(&self) -> Option<&Submission> {
         match self {
             Self::Register(submission) | Self::LookUp(submission) => Some(submission),

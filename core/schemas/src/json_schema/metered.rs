@@ -17,10 +17,18 @@ use crate::limits::CHECK_STEPS_MAX;
 /// The bytes of a string that one step pays for.
 const BYTES_PER_STEP: usize = 32;
 
-/// Calls `validate` with a value that allows this many accesses. Returns `None` if they are not enough.
-pub(super) fn within_budget<T>(json: &Json, steps: usize, validate: impl FnOnce(Part<'_, Json>) -> T) -> Option<T> {
+/// Calls `validate` with a value that allows this many accesses. Returns `None` if they are not enough. Adds
+/// those that were made to `spent`.
+pub(super) fn within_budget<T>(
+    json: &Json,
+    steps: usize,
+    spent: &mut usize,
+    validate: impl FnOnce(Part<'_, Json>) -> T,
+) -> Option<T> {
     let left = Cell::new(steps);
-    catch_unwind(AssertUnwindSafe(|| validate(Part { json, left: &left }))).ok()
+    let result = catch_unwind(AssertUnwindSafe(|| validate(Part { json, left: &left }))).ok();
+    *spent += steps - left.get();
+    result
 }
 
 /// Returns the steps that reading all of a value takes.

@@ -56,8 +56,13 @@ impl JsonSchema {
     /// Fails if a value does not match the schema, if the schema does not match its metaschema, or if the validation
     /// exceeds the [limits](crate::limits).
     pub fn validate(&self, value: &Value) -> Result<(), ValueError> {
+        self.validate_counting(value, &mut 0)
+    }
+
+    /// Like [`Self::validate`], and adds its work to `steps`.
+    pub(crate) fn validate_counting(&self, value: &Value, steps: &mut usize) -> Result<(), ValueError> {
         let compile = || Validation::compile(&to_serde(&self.document), all_to_serde(&self.references), &self.graph);
-        self.validation.get_or_init(compile).as_ref().map_err(Clone::clone)?.validate(&to_serde(value))
+        self.validation.get_or_init(compile).as_ref().map_err(Clone::clone)?.validate(&to_serde(value), steps)
     }
 }
 

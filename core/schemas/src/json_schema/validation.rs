@@ -42,16 +42,16 @@ impl Validation {
         }
     }
 
-    pub(super) fn validate(&self, value: &Json) -> Result<(), ValueError> {
+    pub(super) fn validate(&self, value: &Json, spent: &mut usize) -> Result<(), ValueError> {
         if self.chain * depth(value) > VALIDATION_DEPTH_MAX {
             return Err(too_complex());
         }
         let steps = CHECK_STEPS_MAX + READS_MAX * metered::size(value);
-        if metered::within_budget(value, steps, |it| self.validator.is_valid(it)).ok_or_else(too_complex)? {
+        if metered::within_budget(value, steps, spent, |it| self.validator.is_valid(it)).ok_or_else(too_complex)? {
             return Ok(());
         }
         // An explanation holds the errors of all alternatives, so it gets fewer steps.
-        let explained = metered::within_budget(value, steps / 8, |it| {
+        let explained = metered::within_budget(value, steps / 8, spent, |it| {
             let error = self.validator.validate(it).err()?;
             let path = error.instance_path().to_string();
             let parts = path.rsplit('/').filter(|part| !part.is_empty());

@@ -1,5 +1,7 @@
 //! Converts the messages of `prost-reflect` to values and to JSON. Its maps have a random order, so they are sorted.
 
+use std::io;
+
 use prost_reflect::{
     DynamicMessage, FieldDescriptor, Kind, MapKey, MessageDescriptor, ReflectMessage as _, SerializeOptions,
     Value as Field,
@@ -8,7 +10,7 @@ use prost_reflect::{
 use super::conflicts::{value_named, written_name};
 use crate::error::{ValueError, excerpt};
 use crate::json::{self, JsonStyle};
-use crate::limits::{Budget, name_steps};
+use crate::limits::{Budget, VALUE_BYTES_MAX, name_steps};
 use crate::value::Value;
 
 /// The types whose JSON has other fields than the type.
@@ -16,9 +18,40 @@ const FREE_FORM: [&str; 4] =
     ["google.protobuf.Any", "google.protobuf.ListValue", "google.protobuf.Struct", "google.protobuf.Value"];
 
 const NESTED_ANYS_MAX: usize = 4;
+/// The JSON of any payload may have this size, and more for each of its bytes.
+const JSON_BYTES_BASE: usize = 8 * 1024 * 1024;
+const JSON_BYTES_PER_BYTE: usize = 256;
+/// The number of fields, set or not, in a message that is read from JSON.
+const FROM_JSON_STEPS_MAX: usize = 4_000_000;
 
 fn failed(error: impl std::fmt::Display) -> ValueError {
     ValueError::new(excerpt(error))
+}
+
+/// The JSON of a message. It repeats names that the payload does not have, so it can be far larger.
+struct BoundedText {
+    bytes: Vec<u8>,
+    limit: usize,
+}
+
+impl BoundedText {
+    fn for_payload(payload: &[u8]) -> Self {
+        Self { bytes: Vec::new(), limit: VALUE_BYTES_MAX.min(JSON_BYTES_BASE + JSON_BYTES_PER_BYTE * payload.len()) }
+    }
+}
+
+impl io::Write for BoundedText {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        if self.bytes.len() + bytes.len() > self.limit {
+            return Err(io::Error::other(format!("the value expands to more than {} bytes of JSON", self.limit)));
+        }
+        self.bytes.extend_from_slice(bytes);
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 pub(super) fn to_value(descriptor: &MessageDescriptor, payload: &[u8]) -> Result<Value, ValueError> {
@@ -32,16 +65,20 @@ pub(super) fn to_json(descriptor: &MessageDescriptor, payload: &[u8], style: Jso
     let is_plain = style == JsonStyle::Plain;
     let options = SerializeOptions::new().skip_default_fields(false);
     let options = options.use_proto_field_name(is_plain).stringify_64_bit_integers(!is_plain);
-    let mut text = Vec::new();
+    let mut text = BoundedText::for_payload(payload);
     decoded.serialize_with_options(&mut serde_json::Serializer::new(&mut text), &options).map_err(failed)?;
-    let mut json = Value::from_json(&String::from_utf8_lossy(&text))?;
+    let mut json = Value::from_json(&String::from_utf8_lossy(&text.bytes))?;
     sort_maps(descriptor, &mut json);
     Ok(json)
 }
 
-pub(super) fn from_json(descriptor: &MessageDescriptor, json: &Value) -> Result<Value, ValueError> {
+/// Adds its work to `steps`.
+pub(super) fn from_json(descriptor: &MessageDescriptor, json: &Value, steps: &mut usize) -> Result<Value, ValueError> {
     let parsed = DynamicMessage::deserialize(descriptor.clone(), json::to_serde(json)).map_err(failed)?;
-    message(&parsed, &mut Budget::new(4_000_000))
+    let mut budget = Budget::new(FROM_JSON_STEPS_MAX);
+    let value = message(&parsed, &mut budget);
+    *steps += FROM_JSON_STEPS_MAX - budget.left();
+    value
 }
 
 /// Limits the JSON of a message, which has all default values and the content of each `Any`. The decoder's own limit

@@ -11,6 +11,7 @@ use super::link::Linker;
 use super::{conflicts, decode, descriptor, encode, normalize, print, source};
 use crate::error::{SchemaError, ValueError, invalid};
 use crate::json::JsonStyle;
+use crate::limits::SCHEMA_BYTES_MAX;
 use crate::references::Dependency;
 use crate::value::Value;
 
@@ -46,6 +47,9 @@ impl ProtobufSchema {
         let file = Linker::new(dependencies)?.finish(&source)?;
         // The parser passes on almost anything as the value of an option.
         let printed = print::file(&source, false);
+        if printed.len() > SCHEMA_BYTES_MAX {
+            return Err(SchemaError::TooLarge(printed.len()));
+        }
         if printed != text {
             source::parse(&printed)
                 .map_err(|error| error.within("the schema cannot be stored, because its text is invalid"))?;
@@ -146,11 +150,21 @@ impl MessageType {
 
     /// Appends the encoding of Protobuf's JSON.
     pub fn encode_json(&self, json: &Value, out: &mut Vec<u8>) -> Result<(), ValueError> {
+        self.encode_json_counting(json, out, &mut 0)
+    }
+
+    /// Like [`Self::encode_json`], and adds its work to `steps`.
+    pub(crate) fn encode_json_counting(
+        &self,
+        json: &Value,
+        out: &mut Vec<u8>,
+        steps: &mut usize,
+    ) -> Result<(), ValueError> {
         if !self.has_marks {
-            return self.encode(&decode::from_json(&self.descriptor, json)?, out);
+            return self.encode(&decode::from_json(&self.descriptor, json, steps)?, out);
         }
         let mut json = json.clone();
         decode::use_linked_names(&self.descriptor, &mut json);
-        self.encode(&decode::from_json(&self.descriptor, &json)?, out)
+        self.encode(&decode::from_json(&self.descriptor, &json, steps)?, out)
     }
 }

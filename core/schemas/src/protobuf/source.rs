@@ -6,10 +6,12 @@ use prost_reflect::prost_types::{
 
 use super::dialect::{self, Rewritten};
 use crate::error::{SchemaError, excerpt, invalid, validate_name_length};
-use crate::limits::SCHEMA_DEPTH_MAX;
+use crate::limits::{SCHEMA_BYTES_MAX, SCHEMA_DEPTH_MAX};
 
 /// The number of `syntax` in a file descriptor.
 const SYNTAX_FIELD: i32 = 12;
+/// The sum of the depths of all tokens. It bounds the indentation of the printed text, before that is built.
+const INDENTATION_MAX: usize = 2 * SCHEMA_BYTES_MAX;
 
 /// Parses a file. Its `syntax` is set only if the text has that statement.
 pub(super) fn parse(text: &str) -> Result<FileDescriptorProto, SchemaError> {
@@ -31,14 +33,33 @@ pub(super) fn parse(text: &str) -> Result<FileDescriptorProto, SchemaError> {
     validate_name_length(file.package())?;
     let package = file.package().to_owned();
     file.message_type.iter().try_for_each(|message| validate_names(message, &package))?;
-    let enums = file.enum_type.iter().map(|it| it.name());
-    enums.chain(file.service.iter().map(|it| it.name())).try_for_each(validate_name_length)?;
+    let services = file.service.iter().map(|it| it.name());
+    file.enum_type.iter().flat_map(enum_names).chain(services).try_for_each(validate_name_length)?;
+    let mut indentation = 0;
     let mut is_too_deep = package.matches('.').count() > SCHEMA_DEPTH_MAX;
     for_each_option_list(&mut file, &mut |_, options| {
         options.iter_mut().for_each(dialect::restore_default);
         is_too_deep |= options.iter().any(|option| option.name.len() > SCHEMA_DEPTH_MAX);
+        // In the normal form, each part of an option's name is a level around its value.
+        indentation +=
+            options.iter().map(|it| it.name.len() * it.aggregate_value().matches(' ').count()).sum::<usize>();
     });
-    if is_too_deep { Err(SchemaError::TooDeep) } else { Ok(file) }
+    if is_too_deep {
+        return Err(SchemaError::TooDeep);
+    }
+    validate_indentation(indentation)?;
+    Ok(file)
+}
+
+fn validate_indentation(indentation: usize) -> Result<(), SchemaError> {
+    if indentation > INDENTATION_MAX {
+        return Err(invalid("too much of the schema is deeply nested: use shorter options, or fewer levels"));
+    }
+    Ok(())
+}
+
+fn enum_names(enumeration: &EnumDescriptorProto) -> impl Iterator<Item = &str> {
+    enumeration.value.iter().map(|it| it.name()).chain([enumeration.name()])
 }
 
 fn at_line(text: &str, position: usize, message: &str) -> SchemaError {
@@ -50,6 +71,7 @@ fn at_line(text: &str, position: usize, message: &str) -> SchemaError {
 fn validate_depth(text: &str) -> Result<(), SchemaError> {
     let mut closers = Vec::new();
     let mut position = 0;
+    let mut indentation = 0;
     for lexeme in dialect::lexemes(text) {
         match *lexeme.as_bytes() {
             // In ASCII, each of these brackets is closed by the next character but one.
@@ -63,17 +85,20 @@ fn validate_depth(text: &str) -> Result<(), SchemaError> {
         if closers.len() > SCHEMA_DEPTH_MAX {
             return Err(SchemaError::TooDeep);
         }
+        if !lexeme.trim_ascii().is_empty() {
+            indentation += closers.len();
+        }
         position += lexeme.len();
     }
-    Ok(())
+    validate_indentation(indentation)
 }
 
 /// Each field repeats the full name of its message, so a long name would multiply the memory.
 fn validate_names(message: &DescriptorProto, scope: &str) -> Result<(), SchemaError> {
     let name = join(scope, message.name());
     validate_name_length(&name)?;
-    let fields = message.field.iter().map(|it| it.name());
-    fields.chain(message.enum_type.iter().map(|it| it.name())).try_for_each(validate_name_length)?;
+    let fields = message.field.iter().flat_map(|it| [it.name(), it.json_name()]);
+    fields.chain(message.enum_type.iter().flat_map(enum_names)).try_for_each(validate_name_length)?;
     message.nested_type.iter().try_for_each(|nested| validate_names(nested, &name))
 }
 
