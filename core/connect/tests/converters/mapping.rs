@@ -146,3 +146,22 @@ fn decimal_with_a_scale_that_avro_does_not_allow_has_no_logical_type() {
     assert!(!fixture.last_text().contains("logicalType"));
     assert_eq!(fixture.read(&record).unwrap(), hundreds);
 }
+
+#[test]
+fn json_properties_of_branches_become_optional_fields() {
+    let base = json!({ "properties": { "id": { "type": "integer" } } });
+    let branch = |name: &str, code: &str| {
+        let properties = json!({ name: { "type": "string" }, "kind": { "const": name }, "code": { "type": code } });
+        json!({ "allOf": [{ "$ref": "#" }], "properties": properties, "required": [name] })
+    };
+    let branches = json!([branch("card", "integer"), branch("iban", "boolean")]);
+    for schema in [
+        json!({ "properties": base["properties"], "oneOf": branches }),
+        json!({ "allOf": [base, { "anyOf": branches }] }),
+        json!({ "allOf": [base], "oneOf": branches }),
+        json!({ "properties": base["properties"], "if": {}, "then": branches[0], "else": branches[1] }),
+    ] {
+        let read = read_json(&schema, &json!({ "id": 1, "iban": "x", "kind": "iban", "code": true })).unwrap();
+        assert_eq!(read["payload"], json!({ "id": 1, "card": null, "iban": "x", "kind": "iban", "code": "true" }));
+    }
+}

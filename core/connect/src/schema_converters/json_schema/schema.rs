@@ -36,11 +36,34 @@ fn is_null(node: Node<'_>) -> bool {
     node.text("type") == Some("null")
 }
 
+/// Returns the subschemas that apply to only some values of `node`.
+fn branches_of(node: Node<'_>) -> Vec<Node<'_>> {
+    let mut all: Vec<_> = ["oneOf", "anyOf"].into_iter().filter_map(|keyword| node.list(keyword)).flatten().collect();
+    all.extend(["then", "else"].into_iter().filter_map(|keyword| node.get(keyword)));
+    for keyword in ["dependentSchemas", "dependencies"] {
+        if let Some(Json::Object(dependents)) = node.json.get(keyword) {
+            all.extend(dependents.iter().map(|(_, json)| node.child(json)));
+        }
+    }
+    all
+}
+
+/// Returns a schema for a property that two branches declare.
+fn either(first: &Schema, second: Schema) -> Schema {
+    if first.kind == second.kind && first.name == second.name && first.parameters == second.parameters {
+        return second;
+    }
+    let is_text = |schema: &Schema| schema.kind == Kind::String && parameter(schema, EMBEDDED).is_none();
+    if is_text(first) && is_text(&second) { Schema::new(Kind::String).optional() } else { any_json() }
+}
+
 /// The properties of an object, and the names of those that it requires.
 #[derive(Default)]
 struct Properties<'a> {
     declared: Vec<(&'a str, Node<'a>)>,
     required: Vec<&'a str>,
+    /// Those that only a branch declares, such as one of a `oneOf`.
+    conditional: Vec<(&'a str, Node<'a>)>,
 }
 
 struct Mapper<'a> {
@@ -91,7 +114,7 @@ impl<'a> Mapper<'a> {
     }
 
     fn shape(&mut self, node: Node<'a>) -> Result<Schema, MappingError> {
-        let has_properties = node.get("properties").is_some();
+        let has_properties = node.get("properties").is_some() || self.includes_properties_beside_branches(node)?;
         if let (Some(target), false) = (self.target(node), has_properties) {
             return self.schema(target);
         }
@@ -120,6 +143,12 @@ impl<'a> Mapper<'a> {
         };
         schema.optional |= others.len() < types.len();
         Ok(schema)
+    }
+
+    /// Such a subschema is an object, and not a union or only the target of its reference.
+    fn includes_properties_beside_branches(&mut self, node: Node<'a>) -> Result<bool, MappingError> {
+        let includes_others = node.get("$ref").is_some() || node.get("allOf").is_some();
+        Ok(includes_others && !branches_of(node).is_empty() && !self.properties(node)?.declared.is_empty())
     }
 
     fn typed(&mut self, node: Node<'a>, name: &str) -> Result<Schema, MappingError> {
@@ -152,8 +181,7 @@ impl<'a> Mapper<'a> {
     }
 
     fn object(&mut self, node: Node<'a>) -> Result<Schema, MappingError> {
-        let mut properties = Properties::default();
-        self.collect(node, &mut properties)?;
+        let properties = self.properties(node)?;
         let others = node.get("additionalProperties");
         let is_closed =
             others.is_some_and(|it| *it.json == Json::Bool(false)) && node.get("patternProperties").is_none();
@@ -169,8 +197,7 @@ impl<'a> Mapper<'a> {
     }
 
     fn all_of(&mut self, node: Node<'a>, parts: &[Node<'a>]) -> Result<Schema, MappingError> {
-        let mut properties = Properties::default();
-        self.collect(node, &mut properties)?;
+        let properties = self.properties(node)?;
         if !properties.declared.is_empty() {
             return self.structure(properties);
         }
@@ -183,12 +210,34 @@ impl<'a> Mapper<'a> {
         Ok(any_json())
     }
 
-    /// Adds the properties of a subschema, and of those that it includes.
-    fn collect(&mut self, node: Node<'a>, properties: &mut Properties<'a>) -> Result<(), MappingError> {
+    /// Returns the properties of the subschema that was entered last.
+    fn properties(&mut self, node: Node<'a>) -> Result<Properties<'a>, MappingError> {
+        let mut properties = Properties::default();
+        self.collect(node, self.enclosing.len() - 1, &mut properties)?;
+        Ok(properties)
+    }
+
+    /// Collects the properties of a part of the object that is at `start` in `enclosing`.
+    fn include(&mut self, part: Node<'a>, start: usize, properties: &mut Properties<'a>) -> Result<(), MappingError> {
+        // A branch often includes the base type that lists it.
+        if self.enclosing[start..].iter().any(|known| std::ptr::eq(*known, part.json)) {
+            return Ok(self.budget.charge(VALUE_BYTES)?);
+        }
+        self.enter(part)?;
+        self.collect(part, start, properties)?;
+        self.enclosing.pop();
+        Ok(())
+    }
+
+    /// Adds the properties of a subschema, of those that it includes, and of its branches.
+    fn collect(&mut self, node: Node<'a>, start: usize, properties: &mut Properties<'a>) -> Result<(), MappingError> {
         for included in self.target(node).into_iter().chain(node.list("allOf").unwrap_or_default()) {
-            self.enter(included)?;
-            self.collect(included, properties)?;
-            self.enclosing.pop();
+            self.include(included, start, properties)?;
+        }
+        for branch in branches_of(node) {
+            let mut own = Properties::default();
+            self.include(branch, start, &mut own)?;
+            properties.conditional.extend(own.declared.into_iter().chain(own.conditional));
         }
         if let Some(Json::Object(declared)) = node.json.get("properties") {
             self.budget.charge(declared.len() * VALUE_BYTES)?;
@@ -198,7 +247,8 @@ impl<'a> Mapper<'a> {
         Ok(())
     }
 
-    fn structure(&mut self, Properties { mut declared, required }: Properties<'a>) -> Result<Schema, MappingError> {
+    fn structure(&mut self, properties: Properties<'a>) -> Result<Schema, MappingError> {
+        let Properties { mut declared, required, conditional } = properties;
         let index = |node: Node<'_>| node.json.get("connect.index").and_then(Json::as_integer::<u64>);
         declared.sort_by_key(|(_, node)| index(*node).unwrap_or(u64::MAX));
         let mut fields: Vec<Field> = Vec::new();
@@ -213,6 +263,20 @@ impl<'a> Mapper<'a> {
                 // Another part of an `allOf` may only add a constraint.
                 Some(_) if is_open => {}
                 Some(known) => known.schema = Arc::new(schema),
+                None => fields.push(Field { name: name.to_owned(), schema: Arc::new(schema) }),
+            }
+        }
+        let declared_count = fields.len();
+        for (name, node) in conditional {
+            self.budget.charge(name.len() + fields.len())?;
+            let position = fields.iter().position(|known| known.name == name);
+            if position.is_some_and(|position| position < declared_count) {
+                continue;
+            }
+            // The default of one branch does not apply to the values of another.
+            let schema = Schema { default: None, ..self.schema(node).map_err(|error| error.within(name))?.optional() };
+            match position {
+                Some(position) => fields[position].schema = Arc::new(either(&fields[position].schema, schema)),
                 None => fields.push(Field { name: name.to_owned(), schema: Arc::new(schema) }),
             }
         }
