@@ -23,7 +23,11 @@ fn source(converter: &[(&str, &str)]) -> Json {
 
 /// Returns the URL and the settings of a task's first request.
 fn first_request(converter: &[(&str, &str)]) -> (String, Vec<String>) {
-    let mut world = World::of(WORKER);
+    first_request_on(WORKER, converter)
+}
+
+fn first_request_on(worker: &str, converter: &[(&str, &str)]) -> (String, Vec<String>) {
+    let mut world = World::of(worker);
     let response = world.ask("PUT", "/connectors/s/config", &source(converter));
     let spec = world.effects.iter().find_map(|it| if let WorkerEffect::Start(spec) = it { Some(spec) } else { None });
     let spec = *spec.unwrap_or_else(|| panic!("{response:?}")).clone();
@@ -40,6 +44,16 @@ fn first_request(converter: &[(&str, &str)]) -> (String, Vec<String>) {
         Some((format!("{}{}", endpoint.urls(), request.path()), properties.collect()))
     });
     request.expect("a request")
+}
+
+#[test]
+fn login_in_the_workers_url_is_a_credential() {
+    let worker = WORKER.replace("https://worker", "https://u:hush@a,https://u:hush@b");
+    let urls = |converter: &[(&str, &str)]| first_request_on(&worker, converter).0;
+    assert!(urls(&[]).starts_with("https://u:hush@a,https://u:hush@b/"));
+    for own in [("basic.auth.user.info", "own:word"), ("schema.registry.ssl.truststore.certificates", "PEM")] {
+        assert!(urls(&[own]).starts_with("https://a,https://b/"), "{own:?}");
+    }
 }
 
 #[test]

@@ -136,6 +136,15 @@ fn is_credential(name: &str) -> bool {
     ["basic.auth.", "bearer.auth.", "ssl.key", "ssl.certificate"].iter().any(|start| name.starts_with(start))
 }
 
+/// Removes `USER:PASSWORD@` from each URL of a list.
+fn without_logins(urls: &str) -> String {
+    let bare = urls.split(',').map(|url| match (url.split_once("://"), url.rsplit_once('@')) {
+        (Some((scheme, _)), Some((_, host))) => format!("{scheme}://{host}"),
+        _ => url.to_owned(),
+    });
+    bare.collect::<Vec<_>>().join(",")
+}
+
 impl SchemaFormat {
     /// Reads the converter of a part, if it uses a registry. `worker` is `None` for the worker's own settings.
     pub fn read(settings: &Reader<'_>, part: Part, worker: Option<&Inherited>) -> Option<Self> {
@@ -163,7 +172,10 @@ impl SchemaFormat {
                 settings.fail(&key, format!("{key} is not allowed, because a connector cannot name key files: {hint}"));
             }
         }
-        let layers = inherited.under(&prefix).filter(|(name, _)| is_inherited(name)).chain(own.clone());
+        let bare_urls = without_logins(inherited.get(&format!("{prefix}{URL}")).unwrap_or_default());
+        let kept = inherited.under(&prefix).filter(|(name, _)| is_inherited(name));
+        let kept = kept.map(|(name, value)| (name, if name == URL && has_own_login { &*bare_urls } else { value }));
+        let layers = kept.chain(own.clone());
         let merged: Vec<(String, &str)> = layers.map(|(name, value)| (format!("{prefix}{name}"), value)).collect();
         let definitions = keys::all();
         let merged = Reader::new(merged.iter().map(|(key, value)| (key.as_str(), *value)));
