@@ -280,7 +280,9 @@ impl Registry {
     /// Responds to a request, or queues it for a write. The state is current, unless the table has stopped.
     fn serve(&mut self, request: Pending, out: &mut Vec<Effect>) {
         let Decision { response, edits } = self.decide(&request.call);
-        let is_unsure = self.store.table.error().is_some() && (response.status == 404 || !self.status.is_loaded);
+        // `tidelog schema copy` rescues the state in memory, and must learn which subjects have no config.
+        let is_missing = || response.status == 404 && !response.has_code(code::CONFIG_NOT_FOUND);
+        let is_unsure = self.store.table.error().is_some() && (is_missing() || !self.status.is_loaded);
         match &self.read_only {
             Some(why) if is_unsure || !edits.is_empty() => {
                 let message = format!("The schema registry cannot use its topic, because {why}.");

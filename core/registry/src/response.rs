@@ -27,6 +27,10 @@ impl Response {
         let status = if code < 1_000 { code } else { code / 100 };
         Self { status: status as u16, body: json!({ "error_code": code, "message": message.to_string() }).to_string() }
     }
+
+    pub(crate) fn has_code(&self, code: u32) -> bool {
+        serde_json::from_str::<Json>(&self.body).is_ok_and(|body| body["error_code"] == code)
+    }
 }
 
 /// The result of a handler.

@@ -159,6 +159,7 @@ fn registry_serves_from_memory_after_its_topic_was_replaced() {
     it.run_until(|it| it.processes[0].registry.status().is_read_only);
     assert_eq!((it.get(0, "/subjects"), it.register(0, "s", &avro(&[]))), (json!(["s"]), 1));
     it.fails(0, "GET /schemas/ids/2", &Null, 50001);
+    it.fails(0, "GET /config/s", &Null, 40408);
     assert!(it.fails(0, "POST /subjects/s/versions", &avro(&["a"]), 50001).contains("tidelog schema copy"));
 }
 

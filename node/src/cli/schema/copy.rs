@@ -56,8 +56,10 @@ pub(super) fn run(from: &str, to: &str, command_config: Option<&Path>, json: boo
 
 fn read_all(client: &mut RegistryClient, subjects: &[String]) -> Result<BTreeMap<Name, Version>, String> {
     let mut all = BTreeMap::new();
+    // A registry that has lost its topic fails where it would respond with 404, as it does for a soft-deleted subject.
+    let live_subjects: BTreeSet<String> = client.subjects(false)?.into_iter().collect();
     for subject in subjects {
-        let live = client.versions(subject, false)?;
+        let live = if live_subjects.contains(subject) { client.versions(subject, false)? } else { Vec::new() };
         for number in client.versions(subject, true)? {
             let found = client.version(subject, number)?;
             let body = IMPORTED.into_iter().filter_map(|key| Some((key, found.get(key)?.clone()))).collect();
