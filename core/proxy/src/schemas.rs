@@ -60,6 +60,21 @@ pub(crate) struct Search {
     subject: String,
     /// The result of the registration, while its version is looked up.
     registered: Option<Arc<Registered>>,
+    may_register: bool,
+}
+
+impl Search {
+    /// Returns the subject of a registration that waits for [`Self::authorize`].
+    pub(crate) fn unauthorized_subject(&self) -> Option<&str> {
+        match &self.current {
+            Some((Query::Register(submission), _)) if !self.may_register => Some(&submission.subject),
+            _ => None,
+        }
+    }
+
+    pub(crate) fn authorize(&mut self) {
+        self.may_register = true;
+    }
 }
 
 #[derive(Debug)]
@@ -82,6 +97,7 @@ impl Schemas {
         // A caller expects to use a schema as soon as it has registered it.
         let mut expiry = Expiry::default();
         expiry.latest_ms = Some(1_000);
+        expiry.version_ms = Some(1_000);
         expiry.refusal_ms = 0;
         Self { client: Client::new(expiry), in_flight: BTreeMap::new(), unsent: Vec::new(), outage: None, last_id: 0 }
     }
@@ -126,7 +142,8 @@ impl Schemas {
     }
 
     /// Finds a schema, and registers a text that its subject does not have. With `needs_version`, a schema that is
-    /// given by id must be in the subject.
+    /// given by id must be in the subject. It stays pending while the search has an
+    /// [unauthorized subject](Search::unauthorized_subject).
     pub(crate) fn resolve(
         &mut self,
         (now, login): (Now, u64),
@@ -140,6 +157,9 @@ impl Schemas {
             search.current = Some((first_query(topic, choice)?, now_ms));
         }
         let registered = loop {
+            if search.unauthorized_subject().is_some() {
+                return Poll::Pending;
+            }
             let (query, since) = search.current.as_ref().expect("a query is running");
             let result = self.client.get(query, *since);
             let result = ready!(self.complete(login, code::REJECTED_BY_REGISTRY, result));

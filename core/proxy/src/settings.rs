@@ -35,6 +35,9 @@ pub struct Settings {
     pub instances_max: usize,
     /// The most logins whose clients stay connected between requests.
     pub sessions_max: usize,
+    /// Whether the host passes each caller's login to the schema registry. Otherwise the proxy itself checks the right
+    /// to register under a subject.
+    pub forwards_logins: bool,
 }
 
 impl Settings {
@@ -60,6 +63,7 @@ impl Settings {
             instance_timeout: Duration::from_secs(300),
             instances_max: 256,
             sessions_max: 64,
+            forwards_logins: false,
         }
     }
 }

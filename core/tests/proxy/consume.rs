@@ -211,3 +211,15 @@ fn schema_formats_round_trip_and_an_outage_of_the_registry_skips_nothing() {
         assert_eq!([&records[0]["key"], &records[0]["value"], &records[1]["value"]], [&value, &value, &Json::Null]);
     }
 }
+
+#[test]
+fn fetch_that_a_later_one_overlaps_returns_no_records() {
+    let mut it = Fixture::new(1, |_| {});
+    let path = it.subscribed("a", true);
+    let [first, second] = [(); 2].map(|()| it.send(&format!("GET {path}/records?timeout=60000"), ""));
+    it.write(0, &["1"]);
+    assert_eq!(it.receive(first), (200, json!([])));
+    it.step(Input::Undelivered(first));
+    assert_eq!(it.receive(second).1[0]["value"], 1);
+    assert!(!it.committed().contains(&1));
+}

@@ -9,7 +9,7 @@ use tidelog_core::time::Duration;
 use tidelog_proxy::{Call, Caller, Effect, Input, Proxy, Request, Response, Settings};
 use tidelog_schemas::client as schemas;
 
-use crate::client::hosted::HostedClient;
+use crate::client::hosted::{HostedClient, one_broker};
 use crate::registry::fixture::Fixture as Registries;
 use crate::support::test_cluster::TestCluster;
 use crate::support::wire::Wire;
@@ -32,7 +32,11 @@ pub(super) struct Fixture {
 impl Fixture {
     /// Starts with the topic `t`, which has this many partitions.
     pub(super) fn new(partitions: i32, configure: impl FnOnce(&mut Settings)) -> Self {
-        let mut registries = Registries::new(0);
+        Self::on(one_broker(|_| {}), partitions, configure)
+    }
+
+    pub(super) fn on(cluster: TestCluster, partitions: i32, configure: impl FnOnce(&mut Settings)) -> Self {
+        let mut registries = Registries::on(cluster, 0);
         registries.create_topic("t", partitions, "delete");
         let client =
             Config { delivery_timeout: Duration::from_secs(8), ..Config::new(vec![("host1".to_owned(), 9092)]) };
@@ -54,6 +58,11 @@ impl Fixture {
 
     pub(super) fn admin(&mut self) -> (&mut HostedClient, &mut TestCluster) {
         (&mut self.registries.admin, &mut self.registries.cluster)
+    }
+
+    /// Sends a request to the registry that the proxy has used.
+    pub(super) fn registry(&mut self, line: &str, body: &Json) -> Reply {
+        self.registries.call(0, line, body)
     }
 
     pub(super) fn step(&mut self, first: Input) {
@@ -83,7 +92,8 @@ impl Fixture {
             return Err("connection refused".to_owned());
         }
         if self.registries.processes.is_empty() {
-            self.registries.start("_schemas");
+            // The registry is anonymous like the callers, so their ACLs on `_schemas` must not apply to its topic.
+            self.registries.start("schemas");
         }
         let body = serde_json::from_str(&request.body()).unwrap_or_default();
         let (status, body) = self.registries.call(0, &format!("{} {}", request.method(), request.path()), &body);

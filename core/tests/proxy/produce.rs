@@ -1,11 +1,13 @@
 //! Produce requests and metadata.
 
 use serde_json::{Value as Json, json};
-use tidelog_core::client::{Consumed, Operation};
+use tidelog_core::client::{Acl, Consumed, Operation, SecurityOperation};
+use tidelog_core::security::{AclOperation, AclPermission, PatternType, ResourceType};
 use tidelog_core::time::Duration;
 use tidelog_proxy::RecordStream;
 
 use super::fixture::Fixture;
+use crate::client::hosted::one_broker;
 
 const AVRO: &str = r#"{"type":"record","name":"R","fields":[{"name":"n","type":["null","long"],"default":null}]}"#;
 
@@ -199,4 +201,71 @@ fn v3_finds_a_schema_by_text_id_version_or_subject() {
     }
     assert_eq!(results[6]["error_code"], 42207);
     assert_eq!(values(it.read(0)), ["\0\0\0\0\u{1}\u{2}\u{2}"; 6]);
+}
+
+#[test]
+fn schema_is_registered_again_after_a_permanent_deletion() {
+    let mut it = Fixture::new(1, |_| {});
+    it.format = "avro";
+    let body = json!({ "value_schema": AVRO, "records": [{ "value": {} }] });
+    assert_eq!(it.ok("POST /topics/t", &body)["value_schema_id"], 1);
+    it.registry("DELETE /subjects/t-value", &Json::Null);
+    it.registry("DELETE /subjects/t-value?permanent=true", &Json::Null);
+    it.pass(1_100);
+    assert_eq!(it.ok("POST /topics/t", &body)["value_schema_id"], 2);
+}
+
+#[test]
+fn records_of_a_request_share_one_step_budget() {
+    let mut it = Fixture::new(1, |_| {});
+    it.format = "avro";
+    // Each level has ten fields of the level below, and no value takes a byte.
+    let schema = (1..=5).fold(json!({ "type": "record", "name": "R0", "fields": [] }), |inner, level| {
+        let field =
+            |n| json!({ "name": format!("f{n}"), "type": if n == 0 { &inner } else { &inner["name"] }, "default": {} });
+        json!({ "type": "record", "name": format!("R{level}"), "fields": (0..10).map(field).collect::<Json>() })
+    });
+    let body = |count| json!({ "value_schema": schema.to_string(), "records": vec![json!({ "value": {} }); count] });
+    it.ok("POST /topics/t", body(2));
+    assert!(it.fails("POST /topics/t", body(100), 413).contains("would take too long"));
+    assert_eq!(it.read(0).len(), 2);
+}
+
+#[test]
+fn outage_fails_the_later_rounds_of_a_request_at_once() {
+    let mut it = Fixture::new(1, |_| {});
+    let pair = [json!({ "key": 1 }), json!({ "partition": 0 })];
+    it.ok("POST /topics/t", json!({ "records": pair }));
+    it.admin().1.slow = |_| true;
+    let (_, reply) = it.call("POST /topics/t", json!({ "records": pair.iter().cycle().take(40).collect::<Vec<_>>() }));
+    assert_eq!(reply["offsets"][39]["error_code"], 50003);
+    assert!(reply["offsets"][39]["error"].as_str().unwrap().contains("was not sent"), "{reply}");
+}
+
+#[test]
+fn registration_under_another_subject_needs_write_on_the_registrys_topic() {
+    for forwards_logins in [false, true] {
+        let cluster = one_broker(|cluster| {
+            cluster.options.security.authorizer = true;
+            cluster.options.security.allow_if_no_acl = true;
+        });
+        let mut it = Fixture::on(cluster, 1, |settings| settings.forwards_logins = forwards_logins);
+        let rule = (AclOperation::Read, AclPermission::Allow);
+        let acl = Acl::new((ResourceType::Topic, "_schemas", PatternType::Literal), ("User:ANONYMOUS", "*"), rule);
+        let (admin, cluster) = it.admin();
+        admin.ok(cluster, Operation::Security(Box::new(SecurityOperation::CreateAcls(vec![acl]))));
+        let line = format!("POST {}", v3_path(&mut it));
+        let code = |it: &mut Fixture, name: &str, value: &str| {
+            let record = json!({ "value": { "type": "AVRO", "schema": AVRO, "data": {}, name: value } });
+            it.call(&line, record).1["error_code"].take()
+        };
+        let expected = if forwards_logins { 200 } else { 40301 };
+        assert_eq!(code(&mut it, "subject", "t-value"), 200);
+        assert_eq!(code(&mut it, "subject", "b-value"), expected);
+        assert_eq!(it.registry("GET /subjects/b-value/versions", &Json::Null).0 == 200, forwards_logins);
+        assert_eq!(code(&mut it, "subject_name_strategy", "RECORD_NAME"), expected);
+        it.registry("POST /subjects/R/versions", &json!({ "schema": AVRO }));
+        it.pass(20);
+        assert_eq!(code(&mut it, "subject_name_strategy", "RECORD_NAME"), 200);
+    }
 }

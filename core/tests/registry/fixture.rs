@@ -74,7 +74,10 @@ fn is_commit(effect: &client::Effect) -> bool {
 impl Fixture {
     /// Starts a broker and this many registries.
     pub(crate) fn new(registries: usize) -> Self {
-        let mut cluster = one_broker(|_| {});
+        Self::on(one_broker(|_| {}), registries)
+    }
+
+    pub(crate) fn on(mut cluster: TestCluster, registries: usize) -> Self {
         let admin = HostedClient::new(&mut cluster, 1);
         let mut fixture = Self { cluster, admin, processes: Vec::new(), last_request: 0 };
         (0..registries).for_each(|_| _ = fixture.start(TOPIC));

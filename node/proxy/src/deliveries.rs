@@ -12,7 +12,7 @@ type Instance = [String; 3];
 
 pub(crate) struct Deliveries {
     inputs: mpsc::UnboundedSender<Input>,
-    /// The fetch whose response is being written.
+    /// The latest fetch, until its response has been written.
     sending: Mutex<BTreeMap<Instance, u64>>,
 }
 
@@ -21,11 +21,11 @@ impl Deliveries {
         Self { inputs, sending: Mutex::default() }
     }
 
-    /// Call this before the proxy gets the fetch. A caller who fetches while the last response is still being written
+    /// Call this before the proxy gets the fetch. A caller who fetches before the last response has been written
     /// has given that one up, even if its connection has not failed yet.
     pub(crate) fn begin(self: &Arc<Self>, id: u64, user: &str, [group, name]: [&str; 2]) -> Delivery {
         let instance = [user, group, name].map(str::to_owned);
-        if let Some(stalled) = self.sending().remove(&instance) {
+        if let Some(stalled) = self.sending().insert(instance.clone(), id) {
             let _ = self.inputs.send(Input::Undelivered(stalled));
         }
         Delivery { all: Arc::clone(self), id, instance, is_sent: false }
@@ -47,7 +47,6 @@ pub(crate) struct Delivery {
 impl Delivery {
     /// Call this when the response is ready.
     pub(crate) fn send_on(self, connection: &Connection) {
-        self.all.sending().insert(self.instance.clone(), self.id);
         connection.after_response(move || self.finish());
     }
 

@@ -46,6 +46,7 @@ pub fn start(plan: Plan) -> io::Result<Running<Status>> {
     let origin = config.origin(endpoint.tls.is_some(), host, endpoint.listener.local_addr()?.port());
     let mut settings = config.settings;
     settings.client.bootstrap.clone_from(&callers.bootstrap);
+    settings.forwards_logins = registry.forwarding != registry::Forwarding::Nothing;
     settings.client.seed = u64::from_ne_bytes(random());
     let metrics = metrics::Metrics::new(METRICS);
     let own_metrics = metrics.clone();

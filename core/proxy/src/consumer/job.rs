@@ -60,7 +60,7 @@ pub(super) enum Urgency {
     None,
     /// Another request waits.
     Interrupted,
-    /// The caller has disconnected.
+    /// The caller has disconnected, or has sent a request that would confirm the response.
     Abandoned,
 }
 

@@ -98,6 +98,11 @@ impl Instance {
             return cx.respond(id, Err(Error::new(code::TOO_MANY, message)));
         }
         self.consumer.reader.kafka.login = login;
+        // These would confirm the response to an earlier fetch before it is sent, so that fetch must return no records.
+        if matches!(action, Action::Fetch(_) | Action::Commit(None) | Action::Delete) {
+            let fetches = self.queue.iter_mut().filter(|queued| matches!(queued.action, Action::Fetch(_)));
+            fetches.for_each(|queued| queued.is_abandoned = true);
+        }
         self.queue.push_back(Queued { id: Some(id), action, is_abandoned: false });
     }
 

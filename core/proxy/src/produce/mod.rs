@@ -18,16 +18,20 @@ use crate::context::Context;
 use crate::kafka::{Kafka, Slot};
 use crate::metadata::{check_cluster_id, partition_not_found};
 use crate::response::{Error, Response, code};
-use crate::schemas::{Resolved, Search, Source};
+use crate::schemas::{Choice, Resolved, Search, Source};
 use crate::settings::BODY_BYTES_MAX;
 
 /// Defaults can make encoded records larger than their JSON.
 const ENCODED_BYTES_MAX: usize = 2 * BODY_BYTES_MAX;
+/// The work of encoding a request: this many steps, and more for each byte. Some defaults and checks take steps but no
+/// bytes, and all callers share one thread.
+const STEPS_BASE: usize = 4_000_000;
+const STEPS_PER_BYTE: usize = 8;
 
 #[derive(Debug)]
 enum Stage {
     Topic(Box<Check>),
-    Schemas(Search),
+    Schemas(Search, Slot),
     Records(Slot),
 }
 
@@ -73,14 +77,12 @@ impl Produce {
                 Stage::Topic(check) => {
                     ready!(check_topic(cx, clients, &mut self.batch, check))?;
                     self.first_error()?;
-                    self.stage = Stage::Schemas(Search::default());
+                    self.stage = Stage::Schemas(Search::default(), Slot::default());
                 }
-                Stage::Schemas(search) => {
-                    let Batch { api, topic, schemas, .. } = &self.batch;
+                Stage::Schemas(search, slot) => {
+                    let Batch { api, schemas, .. } = &self.batch;
                     while let Some(choice) = schemas.get(self.schemas.len()) {
-                        let caller = (cx.now, clients.main.login);
-                        let result =
-                            ready!(cx.schemas.resolve(caller, topic, choice, matches!(api, Api::V3 { .. }), search));
+                        let result = ready!(resolve(cx, clients, &self.batch, choice, search, slot));
                         *search = Search::default();
                         self.schemas.push(if let Api::V2 { .. } = api { Ok(result?) } else { result });
                     }
@@ -88,13 +90,26 @@ impl Produce {
                     self.stage = Stage::Records(Slot::default());
                 }
                 Stage::Records(slot) => {
-                    while slot.is_running() || self.sent < self.batch.records.len() {
-                        let results = ready!(send(cx, &mut clients.main, slot, &self.batch, &mut self.sent));
-                        self.produced.extend(results);
+                    if !slot.is_running() && self.sent == self.batch.records.len() {
+                        return Poll::Ready(Ok(()));
                     }
-                    return Poll::Ready(Ok(()));
+                    let results = ready!(send(cx, &mut clients.main, slot, &self.batch, &mut self.sent));
+                    let first = self.produced.len();
+                    self.produced.extend(results);
+                    self.stop_after_outage(first);
                 }
             }
+        }
+    }
+
+    /// Fails the unsent records if a result from `first` on is a retriable failure. Each further round would wait for
+    /// the delivery timeout again.
+    fn stop_after_outage(&mut self, first: usize) {
+        if self.produced[first..].iter().any(|result| result.as_ref().is_err_and(|error| error.code == code::RETRIABLE))
+        {
+            let error = Error::new(code::RETRIABLE, "The record was not sent, because an earlier one has failed.");
+            self.produced.extend(self.batch.records[self.sent..].iter().flatten().map(|_| Err(error.clone())));
+            self.sent = self.batch.records.len();
         }
     }
 
@@ -112,11 +127,16 @@ impl Produce {
             return Ok(());
         }
         let mut total = 0;
+        let mut steps = 0;
         for record in &mut self.batch.records {
             let Ok(draft) = record else { continue };
+            if steps > STEPS_BASE + STEPS_PER_BYTE * self.batch.body_bytes.max(total) {
+                let message = "Encoding the records would take too long: send fewer at a time, or simplify the schema.";
+                return Err(Error::new(code::TOO_LARGE, message));
+            }
             let parts = [("key", &mut draft.key), ("value", &mut draft.value)];
             let encoded = parts.into_iter().try_for_each(|(name, data)| match data {
-                Some(data) => encode(data, &self.schemas).map_err(|error| error.within(name)),
+                Some(data) => encode(data, &self.schemas, &mut steps).map_err(|error| error.within(name)),
                 None => Ok(()),
             });
             total += draft.bytes();
@@ -187,11 +207,34 @@ fn check_topic(
     Poll::Ready(Ok(()))
 }
 
-fn encode(data: &mut Data, schemas: &[Result<Resolved, Error>]) -> Result<(), Error> {
+/// Finds a schema, and checks the caller's right before it registers one.
+fn resolve(
+    cx: &mut Context<'_>,
+    clients: &mut Clients,
+    batch: &Batch,
+    choice: &Choice,
+    search: &mut Search,
+    slot: &mut Slot,
+) -> Poll<Result<Resolved, Error>> {
+    let needs_version = matches!(batch.api, Api::V3 { .. });
+    loop {
+        if let Some(subject) = search.unauthorized_subject() {
+            ready!(clients.check_subject(cx, slot, &batch.topic, subject))?;
+            search.authorize();
+        }
+        let result = cx.schemas.resolve((cx.now, clients.main.login), &batch.topic, choice, needs_version, search);
+        if search.unauthorized_subject().is_none() {
+            return result;
+        }
+    }
+}
+
+fn encode(data: &mut Data, schemas: &[Result<Resolved, Error>], steps: &mut usize) -> Result<(), Error> {
     let Some(index) = data.schema else { return Ok(()) };
     let schema = &schemas[index].as_ref().map_err(Error::clone)?.registered;
     let Some(json) = &data.bytes else { return Ok(()) };
-    let encoded = Value::from_json(&String::from_utf8_lossy(json)).and_then(|value| schema.encode_json(None, &value));
+    let encoded = Value::from_json(&String::from_utf8_lossy(json))
+        .and_then(|value| schema.schema.encode_json_counting(schema.id, None, &value, steps));
     let mismatch =
         |error| Error::new(code::SCHEMA_MISMATCH, format!("it does not match schema {}: {error}", schema.id));
     data.bytes = Some(encoded.map_err(mismatch)?.into());

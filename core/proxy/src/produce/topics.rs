@@ -8,12 +8,15 @@ use tidelog_client::{ErrorCode, Topic};
 use tidelog_protocol::rng::mix;
 use tidelog_protocol::security::AclOperation;
 use tidelog_protocol::time::{Duration, Instant};
+use tidelog_schemas::client::Part;
 
 use crate::context::Context;
 use crate::kafka::{Kafka, Slot};
 use crate::metadata::find_topic;
-use crate::response::{Error, code};
+use crate::response::{Error, code, quote};
 
+/// Write on this topic allows a registration under any subject, as it does in the registry.
+const REGISTRY_TOPIC: &str = "_schemas";
 const VALID_FOR: Duration = Duration::from_secs(5);
 const TOPICS_MAX: usize = 1_000;
 /// While Kafka creates a topic, it reports it as it does one that it will not create.
@@ -105,6 +108,29 @@ impl Clients {
             self.remember(cx, cluster, topic, need.registers);
         }
         Poll::Ready(Ok(self.known.get_mut(need.topic).expect("the topic is known")))
+    }
+
+    /// Checks that a caller with Write on `topic` may register under `subject`.
+    pub(super) fn check_subject(
+        &mut self,
+        cx: &mut Context<'_>,
+        slot: &mut Slot,
+        topic: &str,
+        subject: &str,
+    ) -> Poll<Result<(), Error>> {
+        if cx.settings.forwards_logins || [Part::Key, Part::Value].iter().any(|part| part.subject(topic) == subject) {
+            return Poll::Ready(Ok(()));
+        }
+        let rights = ready!(self.main.run(cx, slot, || call::describe_topic_rights(REGISTRY_TOPIC.to_owned())))?;
+        if rights.contains(&AclOperation::Write) {
+            return Poll::Ready(Ok(()));
+        }
+        let message = format!(
+            "Not authorized to register under subject {}, which needs Write on topic {REGISTRY_TOPIC}: register the \
+             schema in the registry first.",
+            quote(subject)
+        );
+        Poll::Ready(Err(Error::new(code::UNAUTHORIZED, message)))
     }
 
     fn describe(&mut self, cx: &mut Context<'_>, name: &str, check: &mut Check) -> Poll<Result<Cluster, Error>> {
