@@ -10,4 +10,4 @@ mod producing;
 mod streams;
 mod transactions;
 mod typed_calls;
-mod world;
+pub(crate) mod world;

@@ -1,12 +1,13 @@
 //! Transactions whose partitions or coordinators move, or are recovered.
 
-use tidelog_core::client::{Operation, Reassignment, call};
+use tidelog_core::client::{Operation, Reassignment, TransactionProtocol, call};
 use tidelog_core::id::NodeId;
 use tidelog_core::kafka::ErrorCode;
 
 use super::recovery::RECOVER;
 use super::support::{Fixture, assert_error, freeze_replica};
 use crate::client::hosted::HostedClient;
+use crate::client::world::produce;
 
 const STATE: &str = "__transaction_state";
 
@@ -74,6 +75,38 @@ fn transaction_whose_marker_was_lost_in_a_recovery_can_be_aborted() {
     assert_log(&mut fixture, &["open"], 0);
     abort_open_transaction(&mut fixture);
     assert_log(&mut fixture, &["open", "abort"], 2);
+}
+
+#[test]
+fn next_transaction_aborts_the_one_whose_marker_was_lost_instead_of_joining_it() {
+    for protocol in [TransactionProtocol::V1, TransactionProtocol::V2] {
+        let mut fixture = Fixture::new(5, &[1, 2, 3], 0);
+        let mut producer = HostedClient::producer(&mut fixture.cluster, 11, "id", Some(protocol));
+        fixture.change(STATE, Reassignment::Brokers(vec![4]));
+        fixture.until("the coordinator has moved", |it| !it.is_moving());
+        producer.write(&mut fixture.cluster, &["first"]);
+        fixture.pass(200);
+        fixture.cluster.spoils = freeze_replica::<3>;
+        producer.ok(&mut fixture.cluster, Operation::CommitTransaction);
+        assert_log(&mut fixture, &["first", "commit"], 2);
+        let _lost = fixture.stop([1, 2]);
+        fixture.cluster.spoils = |_| {};
+        assert_error(&fixture.elect(RECOVER), ErrorCode::None, "");
+        producer.write(&mut fixture.cluster, &["second"]);
+        producer.ok(&mut fixture.cluster, Operation::CommitTransaction);
+        assert_log(&mut fixture, &["first", "abort", "second", "commit"], 4);
+    }
+}
+
+#[test]
+fn transaction_that_is_ongoing_during_a_recovery_can_continue() {
+    let mut fixture = Fixture::new(5, &[1, 2, 3], 0);
+    let mut producer = open_transaction(&mut fixture, &[4]);
+    let _lost = fixture.stop([1, 2]);
+    assert_error(&fixture.elect(RECOVER), ErrorCode::None, "");
+    producer.ok(&mut fixture.cluster, produce("t", 0, "more"));
+    producer.ok(&mut fixture.cluster, Operation::CommitTransaction);
+    assert_log(&mut fixture, &["open", "more", "commit"], 3);
 }
 
 #[test]

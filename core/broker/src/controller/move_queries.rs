@@ -55,13 +55,18 @@ impl Image {
 
     /// Returns whether a partition has ever been recovered from a lost majority, and so may have lost entries.
     pub(crate) fn was_recovered(&self, group: RaftGroupId) -> bool {
-        self.moves.histories.get(&group).is_some_and(|history| history.recovery.is_some())
+        self.last_recovery(group).is_some()
+    }
+
+    /// Returns the latest forced recovery of a partition, even if it has finished.
+    pub(crate) fn last_recovery(&self, group: RaftGroupId) -> Option<Recovery> {
+        self.moves.histories.get(&group)?.recovery
     }
 
     /// Returns the forced recovery of a partition, until the new voter has committed an entry.
     pub(crate) fn recovery_of(&self, group: RaftGroupId) -> Option<Recovery> {
         self.move_of(group).filter(|running| running.cause == Cause::Recovery)?;
-        self.moves.histories.get(&group)?.recovery
+        self.last_recovery(group)
     }
 
     /// Returns a partition's target replicas, followed by those that are being removed.

@@ -3,12 +3,16 @@
 //! Without this, a delayed write could open a transaction that no coordinator would ever end (KAFKA-14402). A write
 //! needs no verification once its transaction is open in the partition. A producer's writes to one partition leave the
 //! queue in arrival order (KAFKA-14904).
+//!
+//! A transaction that was open before a forced recovery is the exception. It may be an *orphan*, which its coordinator
+//! has ended or forgotten, and the writes of the producer's next transaction must not join it.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use super::Cx;
 use super::coordinator::partition_of;
 use super::resend::Resend;
+use super::view::View;
 use crate::controller::command::TopicKind;
 use crate::coordinator::sequence::TxnSequence;
 use crate::coverage;
@@ -92,11 +96,37 @@ impl<T> Queue<T> {
     }
 }
 
+/// Returns the writer's open transaction, if it began before a forced recovery of its partition or its coordinator.
+fn possible_orphan(view: &dyn View, (partition, producer): Writer) -> Option<TxnSequence> {
+    let image = view.image()?;
+    let (_, latest) = view.producers(partition)?.transaction(producer)?;
+    let first_offset = latest.first_offset()?;
+    let sequence = latest.sequence;
+    let may_be_forgotten = image.last_recovery(sequence.coordinator).is_some_and(|it| sequence.index <= it.index);
+    let may_lack_marker = image.last_recovery(partition).is_some_and(|recovery| {
+        let epoch = i32::try_from(recovery.term.0).unwrap_or(i32::MAX);
+        recovery.survivor.is_some() && view.epoch_end(partition, epoch - 1).is_none_or(|(_, end)| first_offset < end)
+    });
+    (may_be_forgotten || may_lack_marker).then_some(sequence)
+}
+
+/// Requests the abort of the writer's open transaction if its coordinator has begun a later one, `verified`. The
+/// producer retries its write until the orphan has ended, so a lost request is repeated.
+fn abort_orphan(cx: &mut Cx<'_>, writer: Writer, verified: Index) {
+    let Some(TxnSequence { coordinator, index }) = possible_orphan(cx.view, writer) else { return };
+    if index < verified {
+        let (partition, producer) = writer;
+        let body = TxnBody::Abort { sequence: index };
+        Resend::default().poll(cx, coordinator, || TxnMessage { coordinator, partition, producer, body });
+    }
+}
+
 impl<T> Verifications<T> {
     /// The transaction of a write that can skip verification.
     pub(super) fn known(&self, cx: &Cx<'_>, writer: Writer, epoch: i16) -> Option<TxnSequence> {
-        let open = cx.view.producers(writer.0)?.open_transaction(writer.1, epoch);
-        open.filter(|_| !self.queues.contains_key(&writer))
+        let open = cx.view.producers(writer.0)?.open_transaction(writer.1, epoch)?;
+        let must_verify = self.queues.contains_key(&writer) || possible_orphan(cx.view, writer).is_some();
+        (!must_verify).then_some(open)
     }
 
     /// Adds a write to the end of its queue.
@@ -125,6 +155,9 @@ impl<T> Verifications<T> {
             Err(ErrorCode::ProducerFenced) => Err(ErrorCode::InvalidProducerEpoch),
             result => result,
         };
+        if let Ok(verified) = result {
+            abort_orphan(cx, writer, verified);
+        }
         self.finish(cx, writer, result.map(|index| TxnSequence { coordinator, index }))
     }
 

@@ -14,7 +14,7 @@ use crate::requests::Cx;
 use crate::requests::resend::Resend;
 use crate::requests::view::View;
 
-/// Returns the marker for an operator's abort of a transaction that is open in a partition, but not at its coordinator.
+/// Returns the marker for the abort of a transaction that is open in a partition, but not at its coordinator.
 ///
 /// Only a forced recovery leaves such a transaction: the partition has lost the marker, or the coordinator has lost the
 /// transaction. No other marker will come for it, because the coordinator has applied the entry that began it.
