@@ -90,6 +90,32 @@ fn recovery_raises_the_feature_level_so_that_the_lost_voters_can_be_replaced() {
 }
 
 #[test]
+fn recovery_on_two_nodes_halts_one_and_can_be_repeated_on_the_other() {
+    let mut cluster = founded(3, |_| {});
+    cluster.join([4]);
+    cluster.pass(Duration::from_secs(1));
+    let [second, third, observer] = [2, 3, 4].map(|id| cluster.stop(NodeId(id)));
+    cluster.nodes.clear();
+    let second = recover(&mut cluster, 2, Some(second), ControllerRecovery::Force);
+    let third = recover(&mut cluster, 3, Some(third), ControllerRecovery::Force);
+    cluster.start_joiner(2, Some(second), |_| {});
+    cluster.start_joiner(4, Some(observer), |_| {});
+    cluster.ready();
+    cluster.start_joiner(3, Some(third), |_| {});
+    cluster.wait_until("a node halts", |cluster| cluster.running().len() < 3);
+    let [second, third, observer] = [2, 3, 4].map(|id| cluster.stop(NodeId(id)));
+    let halted = second.halted.as_ref().or(third.halted.as_ref());
+    assert!(matches!(halted, Some(Halt::Foreign(why)) if why.contains("recovered on both")), "{halted:?}");
+
+    let third = recover(&mut cluster, 3, Some(third), ControllerRecovery::Force);
+    cluster.start_joiner(3, Some(third), |_| {});
+    cluster.start_joiner(4, Some(observer), |_| {});
+    cluster.ready();
+    assert_eq!(cluster.create_topic("t", 1, 1), 0);
+    assert_eq!(cluster.running(), [3, 4]);
+}
+
+#[test]
 fn empty_directory_cannot_be_recovered() {
     let mut cluster = TestCluster::empty(0);
     let halted = recover(&mut cluster, 1, None, ControllerRecovery::Force).halted;

@@ -131,7 +131,8 @@ impl Broker {
         self.warn_if_sole_founder(out);
     }
 
-    /// Returns why this node must stop: it was removed, or its settings do not suit its place in the cluster.
+    /// Returns why this node must stop: it was removed, the cluster has a second controller, or its settings do not
+    /// suit its place in the cluster.
     fn reason_to_leave(&mut self, out: &mut Effects) -> Option<Halt> {
         let node = self.config.node;
         let image = self.replicas.image();
@@ -150,6 +151,19 @@ impl Broker {
             return Some(Halt::Foreign(reason));
         }
         let raft = &self.replicas.get(RaftGroupId::CONTROLLER)?.raft;
+        // No replica can win a term without the sole voter, so such a leader stems from another offline recovery.
+        if image.was_controller_recovered()
+            && raft.sole_voter()
+            && let Some(other) = self.cluster.leaders.announced(RaftGroupId::CONTROLLER)
+            && other.node != node
+            && raft.serves_in().is_some_and(|term| term <= other.term)
+        {
+            return Some(Halt::Foreign(format!(
+                "the controller was recovered on both node {node} and node {}: stop all nodes, repeat `tidelog cluster \
+                 recover` on one of the two, and never start the other with its data directory again",
+                other.node
+            )));
+        }
         if !self.awaits_controller_role() || !raft.is_caught_up() || raft.applied_index() < raft.commit() {
             return None;
         }

@@ -52,6 +52,11 @@ impl Leaders {
         newest(announced, own).or(unrecoverable)
     }
 
+    /// Returns the newest leader that another broker has announced, even if it has been lost since.
+    pub(crate) fn announced(&self, group: RaftGroupId) -> Option<Route> {
+        self.routes.get(&group).copied()
+    }
+
     /// Returns whether the announced leader of `term` has since disconnected or stepped down.
     pub(crate) fn is_lost(&self, group: RaftGroupId, term: Term) -> bool {
         self.routes.get(&group).is_some_and(|route| route.term == term && route.lost)

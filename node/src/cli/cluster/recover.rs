@@ -118,7 +118,7 @@ pub(super) fn run(data_dir: &Path, accepts_data_loss: bool, json: bool) -> Resul
         out.flush()?;
         return Err(CommandError::Failed(
             "nothing was changed: stop all nodes, run this command on each, and repeat it with --accept-data-loss on \
-             the one with the highest epoch, and then the highest entry"
+             the one with the highest epoch, and then the highest entry (on only one node, even if several tie)"
                 .to_owned(),
         ));
     }

@@ -51,7 +51,7 @@ impl RaftGroup {
         self.conf.voters.contains(&self.setup.replica) && self.conf.outgoing.is_empty()
     }
 
-    pub(super) fn sole_voter(&self) -> bool {
+    pub(crate) fn sole_voter(&self) -> bool {
         let own = self.setup.replica;
         self.conf.voters == [own] && self.conf.outgoing.iter().all(|replica| *replica == own)
     }
