@@ -2,11 +2,13 @@
 
 use tidelog_core::client::{Election, Operation, Reassignment};
 use tidelog_core::id::{DirectoryId, NodeId};
-use tidelog_core::kafka::ErrorCode;
 use tidelog_core::kafka::messages::ElectLeadersRequest;
+use tidelog_core::kafka::{ErrorCode, ResponseBody};
+use tidelog_core::peer::Envelope;
 
 use super::support::{Fixture, MANY, assert_error, freeze_replica};
 use crate::support::disk::MemoryDisk;
+use crate::support::members::DECOMMISSION;
 
 pub(super) const RECOVER: Election = Election::Unclean { is_dry_run: false, may_be_empty: false };
 const DRY_RUN: Election = Election::Unclean { is_dry_run: true, may_be_empty: false };
@@ -107,4 +109,77 @@ fn partition_with_two_replicas_is_recovered_after_a_disk_was_replaced() {
     fixture.assert_ends_on(&[1, 2]);
     fixture.change("t", Reassignment::ReplicationFactor(3));
     fixture.assert_ends_on(&[1, 2, 3]);
+}
+
+#[test]
+fn decommission_before_the_recovery_keeps_the_replication_factor() {
+    let mut fixture = Fixture::new(5, &[1, 2, 3], 5);
+    let _lost = fixture.stop([2, 3]);
+    for id in [2, 3] {
+        assert_eq!(fixture.cluster.unregister(id, DECOMMISSION), Ok(()));
+    }
+    assert_eq!(fixture.elect(RECOVER).new_leader, Some(1));
+    fixture.until("the brokers are removed", |it| it.cluster.member_ids() == [1, 4, 5]);
+    assert_eq!(fixture.cluster.replica_lists("t"), [[1, 4, 5]]);
+    let target = fixture.targets("t").remove(0);
+    fixture.assert_ends_on(&target);
+}
+
+fn drop_commands<const NODE: u32>(envelope: &mut Envelope) {
+    if envelope.from == NodeId(NODE) {
+        envelope.commands.clear();
+    }
+}
+
+fn restart_empty_request() -> ElectLeadersRequest {
+    let mut request = ElectLeadersRequest::default();
+    request.election_type = 101;
+    request
+}
+
+/// Requests an empty restart from broker 2 or 3, whose command does not reach the controller for now.
+fn delay_empty_restart(fixture: &mut Fixture) {
+    let requester = if fixture.cluster.controller_leader() == NodeId(2) { NodeId(3) } else { NodeId(2) };
+    fixture.cluster.spoils = if requester == NodeId(2) { drop_commands::<2> } else { drop_commands::<3> };
+    let conn = fixture.cluster.connect_to(requester);
+    fixture.cluster.send(requester, conn, 2, &restart_empty_request().into());
+    fixture.pass(2_000);
+    assert!(!fixture.is_moving());
+}
+
+#[track_caller]
+fn assert_delayed_restart_is_rejected(fixture: &mut Fixture) {
+    fixture.cluster.answers.clear();
+    fixture.cluster.spoils = |_| {};
+    fixture.until("the delayed request ends", |it| !it.cluster.answers.is_empty());
+    let (.., response) = fixture.cluster.answers.pop().expect("it has ended");
+    let ResponseBody::ElectLeaders(response) = response.body else { unreachable!() };
+    let result = &response.replica_election_results[0].partition_result[0];
+    assert_eq!(result.error_code, ErrorCode::ReassignmentInProgress.code(), "{result:?}");
+}
+
+#[test]
+fn late_recovery_is_rejected_if_a_lost_broker_has_returned() {
+    let mut fixture = Fixture::new(3, &[1], 5);
+    let lost = fixture.stop([1]);
+    delay_empty_restart(&mut fixture);
+    fixture.start(lost);
+    fixture.until("the broker is back", |it| it.leads(1) && !it.image().is_fenced(NodeId(1)));
+    assert_delayed_restart_is_rejected(&mut fixture);
+    fixture.assert_ends_on(&[1]);
+}
+
+#[test]
+fn late_recovery_is_rejected_if_another_one_has_restarted_the_partition() {
+    let mut fixture = Fixture::new(3, &[1], 0);
+    let _lost = fixture.stop([1]);
+    delay_empty_restart(&mut fixture);
+    let controller = fixture.cluster.controller_leader();
+    let conn = fixture.cluster.connect_to(controller);
+    fixture.cluster.send(controller, conn, 2, &restart_empty_request().into());
+    fixture.until("the partition has restarted", |it| (it.leads(2) || it.leads(3)) && !it.is_moving());
+    fixture.write(2);
+    let target = fixture.targets("t").remove(0);
+    assert_delayed_restart_is_rejected(&mut fixture);
+    fixture.assert_ends_on(&target);
 }

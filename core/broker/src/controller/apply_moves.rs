@@ -63,7 +63,12 @@ impl Image {
                 Ok(MoveOutcome::SameReplicas)
             }
             MoveChange::Finish { index: finished } => self.finish(index, group, finished),
-            MoveChange::Force { node, survivor, term, last } => self.force(index, group, node, survivor, (term, last)),
+            MoveChange::Force { node, survivor, term, last, fenced, next_replica } => {
+                if partition.next_replica != next_replica || fenced.iter().any(|node| !self.is_fenced(*node)) {
+                    return Err(outdated());
+                }
+                self.force(index, group, node, survivor, (term, last))
+            }
             MoveChange::Claim { node, stored } => Ok(self.claim(index, group, node, stored)),
         }
     }
@@ -149,7 +154,8 @@ impl Image {
     pub(super) fn end_move(&mut self, index: Index, group: RaftGroupId) {
         let mut restore = self.moves.running.remove(&group).map(|running| running.restore).unwrap_or_default();
         let survivor = self.partition_mut(group).replicas[0].0;
-        restore.retain(|node| *node == survivor || self.accepts_replicas(*node));
+        // A draining broker stays in the target, so that its decommission finds a replacement.
+        restore.retain(|node| *node == survivor || self.is_broker(*node));
         if restore.len() > 1 {
             self.set_target(index, group, &restore, Cause::Restore);
         }

@@ -65,10 +65,14 @@ pub(crate) fn recovery(
     }
     let term = reports.values().map(|report| report.term).max().unwrap_or_default();
     let last = reports.values().map(|report| report.last.1).max().unwrap_or_default();
+    let listed = image.listed_replicas(partition).map(|(node, _)| node);
+    let fenced = listed.filter(|node| image.is_fenced(*node) && !reports.contains_key(node)).collect();
+    let next_replica = partition.next_replica;
+    let force = |node, survivor| MoveChange::Force { node, survivor, term, last, fenced, next_replica };
     let is_listed = |node: NodeId, report: &ReplicaReport| image.replica_on(partition, node) == Some(report.replica);
     let survivors = reports.iter().filter(|(node, report)| report.is_survivor() && is_listed(**node, report));
     if let Some((node, report)) = survivors.max_by_key(|(_, report)| (report.last, !report.is_damaged)) {
-        return Ok(MoveChange::Force { node: *node, survivor: Some(report.replica), term, last });
+        return Ok(force(*node, Some(report.replica)));
     }
     let unavailable = |message| Rejection::new(ErrorCode::EligibleLeadersNotAvailable, message);
     if !may_be_empty {
@@ -81,10 +85,5 @@ pub(crate) fn recovery(
     let hosts: Vec<NodeId> = image.replica_hosts().filter(|node| !image.is_fenced(*node)).collect();
     let other = (partition.group.0 as usize).checked_rem(hosts.len()).map(|at| hosts[at]);
     let node = partition.nodes().find(|node| hosts.contains(node)).or(other);
-    Ok(MoveChange::Force {
-        node: node.ok_or_else(|| unavailable("No broker can take a replica."))?,
-        survivor: None,
-        term,
-        last,
-    })
+    Ok(force(node.ok_or_else(|| unavailable("No broker can take a replica."))?, None))
 }

@@ -162,8 +162,16 @@ pub(crate) enum MoveChange {
     /// Ends the move, if `index` is still that of its latest change.
     Finish { index: Index },
     /// Recovers from a lost majority on the broker `node`. `term` and `last` are the highest term and log index that any
-    /// replica reported.
-    Force { node: NodeId, survivor: Option<ReplicaId>, term: Term, last: Index },
+    /// replica reported. It applies only if the brokers in `fenced`, which reported nothing, are still fenced, and the
+    /// partition has assigned no replica id from `next_replica` on.
+    Force {
+        node: NodeId,
+        survivor: Option<ReplicaId>,
+        term: Term,
+        last: Index,
+        fenced: Vec<NodeId>,
+        next_replica: ReplicaId,
+    },
     /// After a recovery of the controller: the broker `node` has the state of this replica, or none.
     Claim { node: NodeId, stored: Option<ReplicaId> },
 }

@@ -33,6 +33,10 @@ struct ChangeRecord {
     replica: Option<u64>,
     #[prost(uint64, tag = "8")]
     term: u64,
+    #[prost(uint32, repeated, tag = "9")]
+    fenced: Vec<u32>,
+    #[prost(uint64, tag = "10")]
+    next_replica: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -124,9 +128,15 @@ impl ChangeRecord {
             MoveChange::Cancel { cause } => Self { cause: *cause as u32, ..of(2) },
             MoveChange::Unpin => of(3),
             MoveChange::Finish { index } => Self { index: index.0, ..of(4) },
-            MoveChange::Force { node, survivor, term, last } => {
-                Self { target: vec![node.0], replica: survivor.map(|id| id.0), term: term.0, index: last.0, ..of(5) }
-            }
+            MoveChange::Force { node, survivor, term, last, fenced, next_replica } => Self {
+                target: vec![node.0],
+                replica: survivor.map(|id| id.0),
+                term: term.0,
+                index: last.0,
+                fenced: raw(fenced),
+                next_replica: next_replica.0,
+                ..of(5)
+            },
             MoveChange::Claim { node, stored } => {
                 Self { target: vec![node.0], replica: stored.map(|id| id.0), ..of(6) }
             }
@@ -146,6 +156,8 @@ impl ChangeRecord {
                 survivor: self.replica.map(ReplicaId),
                 term: Term(self.term),
                 last: Index(self.index),
+                fenced: nodes(&self.fenced),
+                next_replica: ReplicaId(self.next_replica),
             },
             6 => MoveChange::Claim { node: NodeId(*self.target.first()?), stored: self.replica.map(ReplicaId) },
             _ => return None,
