@@ -77,7 +77,13 @@ async fn recover(driver: &mut Driver, args: &RecoverArgs) -> Result<(), CommandE
         ));
     }
     let ended = end_transactions(driver, done, json).await;
-    first_failure(&results, "recover").map_or(ended, |message| Err(message.into()))
+    let Some(mut message) = first_failure(&results, "recover") else { return ended };
+    // A recovery that has timed out may still finish, and a second run would then skip its transactions.
+    let has_timed_out = results.iter().any(|result| result.error == ErrorCode::RequestTimedOut);
+    if !is_dry_run && (has_timed_out || ended.is_err()) {
+        message = format!("{}; {RETRY_HINT}", message.trim_end_matches('.'));
+    }
+    Err(message.into())
 }
 
 fn write_result(out: &mut impl Write, result: &PartitionResult, is_dry_run: bool, json: bool) -> io::Result<()> {
