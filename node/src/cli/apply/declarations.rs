@@ -8,7 +8,7 @@ use serde_json::Value as Json;
 use tidelog_core::connect::Settings;
 use tracing::warn;
 
-use super::files::{Search, canonical};
+use super::files::{Search, canonical, warn_skipped};
 use super::repeated_keys;
 use super::schema_file::{self, DeclaredSchema, SCHEMA_FILE, SUBJECT};
 use super::topic_file::{self, DeclaredTopic};
@@ -39,7 +39,7 @@ impl Declarations {
         });
         let schemas: BTreeSet<PathBuf> = named.collect();
         for file in others.iter().filter(|file| !schemas.contains(&canonical(file))) {
-            warn!("skipping {}, because its name does not end with .properties or .json", file.display());
+            warn_skipped(file);
         }
         let mut all = Self::default();
         for (file, text) in files.iter().zip(texts).filter(|(file, _)| !schemas.contains(&canonical(file))) {

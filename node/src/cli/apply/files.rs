@@ -21,6 +21,11 @@ pub(super) fn find(paths: &[PathBuf]) -> Result<Search, String> {
     Ok(search)
 }
 
+/// Warns of one of [`Search::others`] that no subject uses as its schema.
+pub(super) fn warn_skipped(path: &Path) {
+    tracing::warn!("skipping {}, because its name does not end with .properties or .json", path.display());
+}
+
 /// Returns one path for all that lead to a file.
 pub(super) fn canonical(path: &Path) -> PathBuf {
     // Reading the file reports a path that cannot be resolved.
