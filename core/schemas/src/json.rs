@@ -17,7 +17,8 @@ pub enum JsonStyle {
     /// The format's own JSON encoding, as in Confluent's tools. Avro wraps the value of a union in an object that names
     /// its type. Protobuf uses lowerCamelCase names, and writes 64-bit integers as strings.
     Standard,
-    /// For people and queries: no wrappers, the field names of the schema, and all integers as numbers.
+    /// For people and queries: no wrappers, the field names of the schema, and all integers and Avro's
+    /// decimals as numbers.
     Plain,
 }
 

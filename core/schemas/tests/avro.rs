@@ -153,3 +153,27 @@ fn lengths_that_claim_gigabytes_and_endless_recursion_are_errors() {
         assert!(error.contains(why), "{schema}: {error}");
     }
 }
+
+#[test]
+fn decimals_are_numbers_in_plain_json() {
+    let schema = parse(Avro, &field(r#"["null",{"type":"bytes","logicalType":"decimal","precision":8,"scale":2}]"#));
+    for (given, bytes, printed) in [
+        ("12.34", &[0x04, 0xd2][..], "12.34"),
+        ("-0.05", &[0xfb], "-0.05"),
+        ("1.28", &[0x00, 0x80], "1.28"),
+        ("-1.280", &[0x80], "-1.28"),
+        ("0", &[0x00], "0.00"),
+        ("1e1", &[0x03, 0xe8], "10.00"),
+        (r#"{"bytes":"\u0004\u00d2"}"#, &[0x04, 0xd2], "12.34"),
+    ] {
+        let data = framed(&[&[2, 2 * bytes.len() as u8], bytes].concat());
+        assert_eq!(encode(&schema, &format!(r#"{{"f":{given}}}"#)), Ok(data.clone()), "{given}");
+        assert_eq!(decode(&schema, &data, JsonStyle::Plain), Ok(format!(r#"{{"f":{printed}}}"#)));
+    }
+    for (given, expected) in [(r#""12.34""#, "without quotes"), ("1.234", "does not fit"), ("1e6", "does not fit")] {
+        let error = encode(&schema, &format!(r#"{{"f":{given}}}"#)).unwrap_err();
+        assert!(error.contains(expected), "{error}");
+    }
+    let fixed = parse(Avro, r#"{"type":"fixed","name":"F","size":3,"logicalType":"decimal","precision":6}"#);
+    assert_eq!(encode(&fixed, "-2"), Ok(framed(&[0xff, 0xff, 0xfe])));
+}

@@ -1,5 +1,6 @@
 //! Reads Avro's binary encoding.
 
+use super::decimal::Decimal;
 use super::model::{AvroSchema, Kind, TypeId};
 use crate::error::ValueError;
 use crate::json::JsonStyle;
@@ -57,11 +58,11 @@ impl<'a> Decoder<'a> {
                 }
                 Ok(Value::Object(fields))
             }
-            scalar => self.scalar(scalar),
+            scalar => self.scalar(id, scalar),
         }
     }
 
-    fn scalar(&mut self, kind: &Kind) -> Result<Value, ValueError> {
+    fn scalar(&mut self, id: TypeId, kind: &Kind) -> Result<Value, ValueError> {
         Ok(match kind {
             Kind::Boolean => Value::Bool(self.array::<1>()? == [1]),
             Kind::Int => {
@@ -76,7 +77,13 @@ impl<'a> Decoder<'a> {
             Kind::Bytes | Kind::Fixed(..) => {
                 let length = if let Kind::Fixed(_, size) = kind { *size as i64 } else { self.long()? };
                 let bytes = self.take(length)?;
-                if self.style.is_some() { bytes_to_json(bytes) } else { Value::Bytes(bytes.to_vec()) }
+                match self.style {
+                    None => Value::Bytes(bytes.to_vec()),
+                    Some(JsonStyle::Standard) => bytes_to_json(bytes),
+                    Some(JsonStyle::Plain) => Decimal::of(self.schema.get(id))
+                        .and_then(|decimal| decimal.to_number(bytes))
+                        .unwrap_or_else(|| bytes_to_json(bytes)),
+                }
             }
             Kind::Enum(enumeration) => {
                 let symbol = &enumeration.symbols[self.index(enumeration.symbols.len(), "symbol")?];

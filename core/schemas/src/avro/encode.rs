@@ -2,7 +2,8 @@
 
 use std::borrow::Cow;
 
-use super::model::{AvroSchema, Kind, Record, TypeId};
+use super::decimal::Decimal;
+use super::model::{AvroSchema, Kind, Record, Type, TypeId};
 use crate::error::{ValueError, excerpt};
 use crate::limits::{Budget, VALUE_BYTES_MAX, VALUE_DEPTH_MAX};
 use crate::value::{Name, Value};
@@ -88,7 +89,10 @@ impl Encoder<'_> {
             (Kind::Map(item), Value::Map(entries)) => self.block(entries, |encoder, _, (key, value)| {
                 encoder.entry(*item, key.as_str().ok_or_else(|| mismatch("a string key", key))?, value, depth)
             }),
-            (kind, _) => self.scalar(kind, value),
+            (kind, _) => match Decimal::of(self.schema.get(id)).map_or(Ok(None), |it| it.to_bytes(value))? {
+                Some(bytes) => self.scalar(kind, &Value::Bytes(bytes)),
+                None => self.scalar(kind, value),
+            },
         }
     }
 
@@ -178,7 +182,7 @@ impl Encoder<'_> {
             _ => {}
         }
         for fit in [Fit::Exact, Fit::Converted] {
-            let fitting = (0..branches.len()).filter(|index| fit_of(schema.kind(branches[*index]), value) == Some(fit));
+            let fitting = (0..branches.len()).filter(|index| fit_of(schema.get(branches[*index]), value) == Some(fit));
             candidates.extend(fitting.map(|index| (index, value)));
         }
         let start = self.out.len();
@@ -206,8 +210,8 @@ enum Fit {
 }
 
 /// Returns whether a value may belong to a branch, without looking inside it.
-fn fit_of(kind: &Kind, value: &Value) -> Option<Fit> {
-    match (kind, value) {
+fn fit_of(branch: &Type, value: &Value) -> Option<Fit> {
+    match (&branch.kind, value) {
         (Kind::Null, Value::Null)
         | (Kind::Boolean, Value::Bool(_))
         | (Kind::Int | Kind::Long, Value::Int(_) | Value::UInt(_))
@@ -223,6 +227,7 @@ fn fit_of(kind: &Kind, value: &Value) -> Option<Fit> {
         (Kind::Enum(_) | Kind::Bytes | Kind::Fixed(..), Value::String(_))
         | (Kind::String, Value::Enum(_))
         | (Kind::Map(_), Value::Object(_)) => Some(Fit::Converted),
+        (_, Value::Int(_) | Value::Number(_)) => Decimal::of(branch).map(|_| Fit::Converted),
         _ => None,
     }
 }

@@ -2,6 +2,7 @@
 //! them can read each other's data.
 
 mod compatibility;
+mod decimal;
 mod decode;
 mod defaults;
 mod encode;

@@ -21,6 +21,7 @@ use crate::cli::output;
 pub(super) struct ConnectionArgs {
     /// Connect to the schema registry at this URL; for basic authentication, put USER:PASSWORD@ before the host
     /// [default: schema.registry.url of --command-config, or http://127.0.0.1:8081]
+    #[arg(alias = "schema-registry")]
     #[arg(long, env = "TIDELOG_SCHEMA_REGISTRY_URL", hide_env_values = true, value_name = "URL", value_parser = url)]
     url: Option<String>,
     /// Read the trust store and the client certificate for an HTTPS URL from this file of client properties
@@ -146,13 +147,23 @@ pub(super) fn register(args: &ConnectionArgs, file: &FileArgs, level: Option<&st
     let FileArgs { subject, normalize, .. } = file;
     let mut client = args.client()?;
     let body = file.body(&mut client)?;
+    let config_path = format!("/config/{}", encoded(subject));
+    let mut former_config = None;
     if let Some(level) = level {
+        former_config = client.find("read the compatibility level", &config_path)?;
         let config = json!({ "compatibility": level.to_uppercase() });
-        client.call("set the compatibility level", "PUT", &format!("/config/{}", encoded(subject)), Some(&config))?;
+        client.call("set the compatibility level", "PUT", &config_path, Some(&config))?;
     }
     let action = format!("register {}", file.file.display());
     let path = subject_path(subject, &format!("/versions?normalize={normalize}"));
-    let id = client.call(&action, "POST", &path, Some(&body))?["id"].take();
+    let result = client.call(&action, "POST", &path, Some(&body));
+    if let (Err(error), Some(_)) = (&result, level) {
+        let former = former_config.map(|config| json!({ "compatibility": config["compatibilityLevel"] }));
+        let method = if former.is_some() { "PUT" } else { "DELETE" };
+        let restored = client.call("restore the compatibility level", method, &config_path, former.as_ref());
+        restored.map_err(|second| format!("{error}; {second}"))?;
+    }
+    let id = result?["id"].take();
     let path = subject_path(subject, &format!("?normalize={normalize}"));
     let version = client.call("look up the registered version", "POST", &path, Some(&body))?["version"].take();
     let text = format!("Subject {subject} has the schema as version {version}, with id {id}.");
@@ -171,6 +182,8 @@ pub(super) fn check(args: &ConnectionArgs, file: &FileArgs) -> Result<(), Comman
     let mut out = output::stdout();
     if args.json {
         writeln!(out, "{}", json!({ "subject": subject, "compatible": is_compatible, "messages": messages }))?;
+    } else if is_compatible && client.versions(subject, false)?.is_empty() {
+        writeln!(out, "Subject {subject} does not exist, so {} would be its first version.", file.file.display())?;
     } else if is_compatible {
         writeln!(out, "{} is compatible with subject {subject}.", file.file.display())?;
     } else {

@@ -1,0 +1,97 @@
+//! Converts between JSON numbers and the bytes of Avro's `decimal` type, for up to 38 digits.
+
+use super::model::{Kind, Type};
+use crate::error::{ValueError, excerpt};
+use crate::value::Value;
+
+/// The most digits that an `i128` always holds.
+const DIGITS_MAX: u32 = 38;
+
+#[derive(Clone, Copy)]
+pub(super) struct Decimal {
+    precision: u32,
+    scale: u32,
+    /// The length of a `fixed`.
+    size: Option<usize>,
+}
+
+impl Decimal {
+    /// Returns `None` for other types. As the specification requires, that includes an invalid decimal.
+    pub(super) fn of(annotated: &Type) -> Option<Self> {
+        let size = match annotated.kind {
+            Kind::Bytes => None,
+            Kind::Fixed(_, size @ 1..=64) => Some(size),
+            _ => return None,
+        };
+        if annotated.attribute("logicalType")?.as_str()? != "decimal" {
+            return None;
+        }
+        let precision: u32 = annotated.attribute("precision")?.as_integer()?;
+        let scale: u32 = annotated.attribute("scale").map_or(Some(0), Value::as_integer)?;
+        (precision > 0 && scale <= precision.min(DIGITS_MAX)).then_some(Self { precision, scale, size })
+    }
+
+    /// Returns the number that `bytes` hold, or `None` if it has too many digits.
+    pub(super) fn to_number(self, bytes: &[u8]) -> Option<Value> {
+        let unscaled = from_bytes(bytes).filter(|it| self.holds(*it))?;
+        let scale = self.scale as usize;
+        let mut text = format!("{:0>width$}", unscaled.unsigned_abs(), width = scale + 1);
+        if scale > 0 {
+            text.insert(text.len() - scale, '.');
+        }
+        let sign = if unscaled < 0 { "-" } else { "" };
+        Some(Value::Number(format!("{sign}{text}").into()))
+    }
+
+    /// Returns the bytes of a JSON number, or `None` for any other valid value.
+    pub(super) fn to_bytes(self, value: &Value) -> Result<Option<Vec<u8>>, ValueError> {
+        let Self { precision, scale, size } = self;
+        let text = match value {
+            Value::Int(number) => number.to_string(),
+            Value::Number(text) => text.to_string(),
+            // Each character of a string stands for a byte, so quoted digits would become another number.
+            Value::String(text) if precision <= DIGITS_MAX && self.is_quoted_number(text) => {
+                return Err(ValueError::new(format!("write the decimal {} without quotes", excerpt(text))));
+            }
+            _ => return Ok(None),
+        };
+        let error = || {
+            let digits = precision.min(DIGITS_MAX);
+            ValueError::new(format!("{} does not fit {digits} digits with {scale} after the point", excerpt(&text)))
+        };
+        let unscaled = unscaled(&text, scale).filter(|it| self.holds(*it)).ok_or_else(error)?;
+        let sign_bits = if unscaled < 0 { unscaled.leading_ones() } else { unscaled.leading_zeros() };
+        let needed = (129 - sign_bits as usize).div_ceil(8);
+        let padding = size.unwrap_or(needed).checked_sub(needed).ok_or_else(error)?;
+        let mut bytes = vec![if unscaled < 0 { 0xff } else { 0 }; padding];
+        bytes.extend_from_slice(&unscaled.to_be_bytes()[16 - needed..]);
+        Ok(Some(bytes))
+    }
+
+    /// Whether `text` reads as a number, and cannot be meant as the bytes of one.
+    fn is_quoted_number(self, text: &str) -> bool {
+        unscaled(text, self.scale).is_some() && self.to_number(text.as_bytes()).is_none()
+    }
+
+    fn holds(self, unscaled: i128) -> bool {
+        unscaled.unsigned_abs() < 10_u128.pow(self.precision.min(DIGITS_MAX))
+    }
+}
+
+/// Reads a big-endian number in two's complement.
+fn from_bytes(bytes: &[u8]) -> Option<i128> {
+    let (first, rest) = bytes.split_first()?;
+    let start = i128::from(i8::from_be_bytes([*first]));
+    rest.iter().try_fold(start, |number, byte| number.checked_mul(256)?.checked_add(i128::from(*byte)))
+}
+
+/// Returns a number times ten to the power of `scale`, if that is an integer.
+fn unscaled(text: &str, scale: u32) -> Option<i128> {
+    let (mantissa, exponent) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
+    let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
+    let fraction = fraction.trim_end_matches('0');
+    let digits: i128 = format!("{whole}{fraction}").parse().ok()?;
+    let shift = i64::from(exponent.parse::<i32>().ok()?) + i64::from(scale) - fraction.len() as i64;
+    let factor = 10_i128.checked_pow(u32::try_from(shift.unsigned_abs()).ok()?)?;
+    if shift >= 0 { digits.checked_mul(factor) } else { (digits % factor == 0).then_some(digits / factor) }
+}
