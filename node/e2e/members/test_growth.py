@@ -63,13 +63,20 @@ def test_founder_leaves(case: str) -> None:
         loop.run_until("the balancer", lambda: is_balanced(founder, size))
         assert {"input", "output"} <= set(status(founder)["single_replica_topics"])
 
+        # librdkafka hangs if a broker leaves while a producer still takes it for the group's coordinator (its issue
+        # 5511). So that coordinator moves first, and a transaction finds the new one.
+        founder.cli("partition", "move", "__consumer_offsets", "--to=2,3,4")
+        loop.run_until("the move", lambda: not any(1 in it for it in replicas(founder, "__consumer_offsets")))
+        written = len(loop.written)
+        loop.run_until("a transaction with the new coordinator", lambda: loop.copied > written)
+
         founder.cli("cluster", "decommission", 1)
         loop.run_until("the founder to stop", lambda: founder.process and founder.process.poll() is not None)
         assert founder.wait() == 0
         nodes = status(others[0])["nodes"]
         assert [node["node"] for node in nodes] == [node.node_id for node in others]
         assert sum(node["voter"] for node in nodes) == 3
-        for brokers in replicas(others[0], "__consumer_offsets"):
+        for brokers in replicas(others[0], "__transaction_state"):
             assert len({broker % 3 for broker in brokers}) == 3, f"{brokers} are not in three racks"
 
         observer = Observer(others[0].address)

@@ -44,7 +44,7 @@ enum PartitionCommand {
         /// Add or remove replicas until each partition has this many, on brokers that the cluster chooses
         #[arg(long, value_name = "N", group = "target", value_parser = clap::value_parser!(i16).range(1..))]
         replication_factor: Option<i16>,
-        /// Return only when the moves have ended
+        /// Return only when the moves have ended, and fail if one was cancelled or replaced
         #[arg(long)]
         wait: bool,
         #[command(flatten)]
@@ -146,7 +146,11 @@ pub(super) fn run(args: PartitionArgs) -> Result<(), CommandError> {
             client.run(client.config(), async |mut driver| {
                 let partitions = selection.list(&mut driver).await?;
                 start_moves(&mut driver, partitions, (&to, replication_factor), client.json).await?;
-                if wait { moves::wait(&mut driver, &selection, client.json).await } else { Ok(()) }
+                if !wait {
+                    return Ok(());
+                }
+                moves::wait(&mut driver, &selection, client.json).await?;
+                moves::verify(&mut driver, &selection, &to, replication_factor).await
             })
         }
         PartitionCommand::List { selection, client } => {

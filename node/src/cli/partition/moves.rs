@@ -9,12 +9,15 @@ use tidelog_core::client::{Moves, PartitionMove, call};
 use tracing::warn;
 
 use super::{Selection, print_if_empty};
+use crate::cli::client::lookup::find_topic;
 use crate::cli::client::{print_json, request};
 use crate::cli::error::CommandError;
 use crate::cli::output;
 use crate::client::Driver;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The broker that describes a topic can be behind the one that listed the moves.
+const VERIFY_ATTEMPTS: u32 = 10;
 /// `tidelog cluster status` names at most this many stalled moves.
 const STALLED_SHOWN_MAX: usize = 10;
 
@@ -108,5 +111,32 @@ pub(in crate::cli) fn write_status(out: &mut impl Write, moves: &Moves) -> io::R
     match &moves.balancer {
         Some(state) if moves.is_balancer_blocked => writeln!(out, "balancer: {state}"),
         Some(_) | None => Ok(()),
+    }
+}
+
+/// Fails unless every selected partition is on `brokers`, or has the `replication_factor`.
+pub(super) async fn verify(
+    driver: &mut Driver,
+    selection: &Selection,
+    brokers: &[i32],
+    replication_factor: Option<i16>,
+) -> Result<(), CommandError> {
+    let Some(name) = &selection.topic else { return Ok(()) };
+    let is_reached = |replicas: &[i32]| match replication_factor {
+        Some(factor) => i16::try_from(replicas.len()) == Ok(factor),
+        None => BTreeSet::from_iter(replicas) == BTreeSet::from_iter(brokers),
+    };
+    let mut attempts = 0;
+    loop {
+        let partitions = find_topic(driver, name).await?.partitions;
+        let missed = partitions.iter().find(|it| selection.contains(name, it.partition) && !is_reached(&it.replicas));
+        let Some(missed) = missed else { return Ok(()) };
+        attempts += 1;
+        if attempts == VERIFY_ATTEMPTS {
+            let index = missed.partition;
+            let replicas = self::brokers(&missed.replicas);
+            return Err(format!("the move of {name}-{index} was cancelled or replaced: it is on {replicas}").into());
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
