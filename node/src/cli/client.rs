@@ -216,6 +216,7 @@ pub(super) fn failure_message(action: &str, failure: &Failure) -> String {
     }
 }
 
+#[expect(clippy::too_many_lines, reason = "one arm for each error code")]
 fn hint(action: &str, error: ErrorCode, message: &str) -> &'static str {
     match error {
         // The message has the cause and the next step.
