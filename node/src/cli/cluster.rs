@@ -52,6 +52,15 @@ pub enum ClusterCommand {
         #[command(flatten)]
         client: ClientArgs,
     },
+    /// Raise the cluster's feature level to the newest that this version supports
+    ///
+    /// Run this after you have upgraded every broker. It cannot be undone: older versions can no longer run in the
+    /// cluster.
+    Upgrade {
+        /// Connection and output flags.
+        #[command(flatten)]
+        client: ClientArgs,
+    },
     /// Move the replicas and the vote of a node to others, then remove it from the cluster
     ///
     /// The node may be running or lost. The command returns at once, and `tidelog cluster status` shows the progress. A
@@ -99,15 +108,6 @@ pub enum ClusterCommand {
         /// Print the result as JSON
         #[arg(long)]
         json: bool,
-    },
-    /// Raise the cluster's feature level to the newest that this version supports
-    ///
-    /// Run this after you have upgraded every broker. It cannot be undone: older versions can no longer run in the
-    /// cluster.
-    Upgrade {
-        /// Connection and output flags.
-        #[command(flatten)]
-        client: ClientArgs,
     },
 }
 
