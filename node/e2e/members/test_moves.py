@@ -147,7 +147,7 @@ def test_recovery_needs_consent_and_aborts_open_transactions(fixture: Fixture) -
     observer = Observer(fixture.node.address)
     assert observer.ends("large", COMMITTED) == observer.ends("large", UNCOMMITTED) == [32]
     assert "no transaction" in fixture.node.cli("partition", "recover", "--transactions-only")
-    assert "broker 1 is down" in fixture.node.cli("cluster", "status")
+    wait_until(lambda: "broker 1 is down" in fixture.node.cli("cluster", "status"), "the reason why the rebuild waits")
 
 
 def test_lost_broker_is_decommissioned(fixture: Fixture) -> None:
