@@ -20,7 +20,7 @@ use crate::schemas::Schemas;
 use crate::session::Session;
 use crate::settings::Settings;
 
-/// Who has sent a request.
+/// The sender of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Caller {
     /// The owner of the consumer instances that the caller creates and finds.

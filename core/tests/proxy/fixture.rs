@@ -23,7 +23,7 @@ pub(super) struct Fixture {
     wire: Wire,
     responses: BTreeMap<u64, Response>,
     pub(super) last_request: u64,
-    /// Who sends the next requests, and the `FORMAT` in their `Content-Type` and `Accept`.
+    /// The user of the next requests, and the `FORMAT` in their `Content-Type` and `Accept`.
     pub(super) user: &'static str,
     pub(super) format: &'static str,
     pub(super) is_registry_down: bool,

@@ -84,7 +84,7 @@ pub struct Refusal {
     pub status: u16,
     /// The registry's `error_code`, such as 40403.
     pub error_code: i64,
-    /// What was asked, and the registry's reason.
+    /// The operation, and the registry's reason for refusing it.
     pub message: String,
 }
 
@@ -95,7 +95,7 @@ pub struct Refusal {
 pub struct Outage {
     /// The HTTP status, if there was a response.
     pub status: Option<u16>,
-    /// What was asked, and what happened.
+    /// The operation, and the cause of its failure.
     pub message: String,
 }
 
