@@ -1,5 +1,7 @@
 //! Replaces the matches of a pattern, as Java's `Matcher` does.
 
+use std::ops::Range;
+
 use fancy_regex::Regex;
 
 use crate::{InvalidPattern, Mode, Pattern, TooExpensive, compile, syntax};
@@ -111,11 +113,53 @@ impl Rewrite {
         self.replace(text, usize::MAX)
     }
 
-    fn replace(&self, text: &str, mut limit: usize) -> Result<Option<String>, TooExpensive> {
-        if !self.whole.is_full_match(text)? {
-            return Ok(None);
-        }
-        let (mut out, mut copied, mut from) = (String::new(), 0, 0);
+    /// Like [`Self::replace_all`], but the pattern need not match the entire text.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the backtracking limit is exceeded.
+    pub fn replace_anywhere(&self, text: &str) -> Result<String, TooExpensive> {
+        self.replace_matches(text, usize::MAX)
+    }
+
+    /// Returns the position of a group in each of the first `limit` matches, or `None` where it has not matched. Group 0
+    /// is the whole match.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the backtracking limit is exceeded.
+    pub fn find(&self, text: &str, group: usize, limit: usize) -> Result<Vec<Option<Range<usize>>>, TooExpensive> {
+        let mut found = Vec::new();
+        self.for_each_match(text, limit, |_, groups| found.push(groups(group)))?;
+        Ok(found)
+    }
+
+    fn replace(&self, text: &str, limit: usize) -> Result<Option<String>, TooExpensive> {
+        if self.whole.is_full_match(text)? { self.replace_matches(text, limit).map(Some) } else { Ok(None) }
+    }
+
+    fn replace_matches(&self, text: &str, limit: usize) -> Result<String, TooExpensive> {
+        let mut out = String::new();
+        let rest = self.for_each_match(text, limit, |before, groups| {
+            out.push_str(before);
+            for part in &self.replacement {
+                match part {
+                    Part::Literal(character) => out.push(*character),
+                    Part::Group(group) => out.push_str(groups(*group).map_or("", |range| &text[range])),
+                }
+            }
+        })?;
+        Ok(out + rest)
+    }
+
+    /// Calls `visit` with the text before each match and with its groups. Returns the text after the last match.
+    fn for_each_match<'a>(
+        &self,
+        text: &'a str,
+        mut limit: usize,
+        mut visit: impl FnMut(&str, &dyn Fn(usize) -> Option<Range<usize>>),
+    ) -> Result<&'a str, TooExpensive> {
+        let (mut copied, mut from) = (0, 0);
         while limit > 0 && from <= text.len() {
             let groups = self.part.captures_from_pos(text, from).map_err(|cause| TooExpensive::new(text, &cause))?;
             let Some((found, groups)) = groups.and_then(|groups| Some((groups.get(0)?.range(), groups))) else { break };
@@ -123,17 +167,11 @@ impl Rewrite {
             let Some(before) = text.get(copied..found.start) else {
                 return Err(TooExpensive { text: text.to_owned(), cause: "its matches overlap".to_owned() });
             };
-            out.push_str(before);
-            for part in &self.replacement {
-                match part {
-                    Part::Literal(character) => out.push(*character),
-                    Part::Group(group) => out.push_str(groups.get(*group).map_or("", |group| group.as_str())),
-                }
-            }
+            visit(before, &|group| groups.get(group).map(|group| group.range()));
             copied = found.end;
             from = copied + if found.is_empty() { text[copied..].chars().next().map_or(1, char::len_utf8) } else { 0 };
             limit -= 1;
         }
-        Ok(Some(out + &text[copied..]))
+        Ok(&text[copied..])
     }
 }
