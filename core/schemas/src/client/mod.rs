@@ -64,6 +64,11 @@ pub struct Registered {
 }
 
 impl Registered {
+    /// Pairs a schema with an id, for a registry that is not reached through a [`Client`].
+    pub fn new(id: SchemaId, schema: Schema) -> Self {
+        Self { id, version: None, references: Vec::new(), schema }
+    }
+
     /// Encodes a key or value with the id in front. See [`Schema::encode`].
     pub fn encode(&self, message: Option<&str>, value: &Value) -> Result<Vec<u8>, ValueError> {
         self.schema.encode(self.id, message, value)
