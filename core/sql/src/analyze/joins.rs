@@ -1,0 +1,178 @@
+//! Plans the FROM clause, and finds the key of its rows.
+
+use super::binder::Binder;
+use super::environment::{find_source, require_distinct};
+use super::scope::{Class, Scope};
+use crate::catalog::Catalog;
+use crate::error::{Result, SqlError, excerpt};
+use crate::expr::{Comparison, Expr};
+use crate::format::KeyWindow;
+use crate::plan::{Input, Join, JoinKind, JoinMethod, JoinWindow};
+use crate::source::Source;
+use crate::syntax::ast::{JoinClause, NodeKind, Query};
+use crate::time::DAY_MS;
+use crate::types::SqlType;
+
+/// The rows of a FROM clause.
+pub(super) struct Rows {
+    pub(super) inputs: Vec<Input>,
+    pub(super) joins: Vec<Join>,
+    pub(super) keys: Vec<Expr>,
+    /// The start and end of the window, if the keys have one.
+    pub(super) bounds: Vec<Expr>,
+    /// After a join, the expressions that equal its key. The columns among them may stand for the key in SELECT.
+    pub(super) equivalents: Vec<Expr>,
+}
+
+impl Rows {
+    pub(super) fn first(&self) -> &Source {
+        &self.inputs[0].source
+    }
+
+    /// Returns the keys and the bounds.
+    pub(super) fn full_key(&self) -> Vec<Expr> {
+        [&self.keys[..], &self.bounds[..]].concat()
+    }
+}
+
+pub(super) fn plan_from(query: &Query, catalog: &Catalog, binder: &mut Binder<'_>) -> Result<Rows> {
+    let sources = query.relations().map(|relation| (&*relation.source.text, relation.source.position));
+    require_distinct(sources, "stream or table")
+        .map_err(|it| it.hint("For a self join, declare a second one on the same topic."))?;
+    require_distinct(query.relations().map(|relation| (&*relation.alias.text, relation.alias.position)), "alias")?;
+    let first = &find_source(catalog, &query.from.source)?.source;
+    binder.scope.add_input(&query.from.alias.text, first, !query.joins.is_empty());
+    let mut rows = Rows {
+        inputs: vec![Input { source: first.clone(), columns: Vec::new() }],
+        joins: Vec::new(),
+        keys: binder.scope.of_class(0, Class::Key),
+        bounds: binder.scope.of_class(0, Class::WindowBound),
+        equivalents: Vec::new(),
+    };
+    for clause in &query.joins {
+        let right = &find_source(catalog, &clause.relation.source)?.source;
+        binder.scope.add_input(&clause.relation.alias.text, right, true);
+        let keys = condition(clause, binder).map_err(|error| error.at(clause.condition.position))?;
+        add_join(&mut rows, clause, right, keys, &mut binder.scope)
+            .map_err(|it| it.at(clause.relation.source.position))?;
+    }
+    Ok(rows)
+}
+
+/// Returns the left and the right side of the condition.
+fn condition(clause: &JoinClause, binder: &mut Binder<'_>) -> Result<[Expr; 2]> {
+    let (NodeKind::Compare(Comparison::Equal), [first, second]) = (&clause.condition.kind, &clause.condition.args[..])
+    else {
+        let error = SqlError::new("The condition of a join must be one equality");
+        return Err(error.hint("Move other conditions to WHERE, or compare two STRUCTs."));
+    };
+    let mut sides = [binder.bind(first, "ON")?, binder.bind(second, "ON")?];
+    let scope = &binder.scope;
+    let input = |side: &Expr| {
+        let inputs: Vec<_> = side.columns().into_iter().map(|column| scope.input_of(column)).collect();
+        if inputs.windows(2).all(|pair| pair[0] == pair[1]) { *inputs.first()? } else { None }
+    };
+    sides.sort_by_key(input);
+    let last = scope.aliases.len() - 1;
+    if !matches!(sides.each_ref().map(input), [Some(left), Some(right)] if left < last && right == last) {
+        let message = format!(
+            "The join must compare columns of {} with columns of one input before it",
+            excerpt(&scope.aliases[last])
+        );
+        return Err(SqlError::new(message).hint("Write it like ON a.id = b.id."));
+    }
+    if sides[0].ty != sides[1].ty {
+        let [left, right] = sides.map(|side| format!("{} ({})", excerpt(&side), excerpt(&side.ty)));
+        return Err(
+            SqlError::new(format!("Cannot join {left} with {right}")).hint("Convert the side of the stream with CAST.")
+        );
+    }
+    require_key_type(&sides[0].ty)?;
+    Ok(sides)
+}
+
+pub(super) fn require_key_type(ty: &SqlType) -> Result<()> {
+    if ty.contains(&|ty| matches!(ty, SqlType::Map(..))) {
+        return Err(SqlError::new(format!("A key cannot have the type {}", excerpt(ty)))
+            .hint("Use a STRUCT instead of the MAP."));
+    }
+    Ok(())
+}
+
+fn add_join(
+    rows: &mut Rows,
+    clause: &JoinClause,
+    source: &Source,
+    [left, right]: [Expr; 2],
+    scope: &mut Scope,
+) -> Result<()> {
+    let input = rows.inputs.len();
+    let is_current_key = rows.equivalents.contains(&left) || rows.keys == [left.clone()];
+    let is_left_key = is_current_key || (0..input).any(|earlier| scope.of_class(earlier, Class::Key) == [left.clone()]);
+    let is_right_key = scope.of_class(input, Class::Key) == [right.clone()];
+    check_windows(rows.first(), source, is_left_key && is_right_key)?;
+    let mut method = method(clause, rows.first(), source)?;
+    if source.is_table() && !is_right_key {
+        let error = SqlError::new(format!("A join with the table {} must be on its whole primary key", source.name));
+        return Err(error.hint("Create a table that has this column as its key, with GROUP BY."));
+    }
+    let mut left_key = if is_current_key { rows.keys[0].clone() } else { left.clone() };
+    if let JoinMethod::TableTable { required } = &mut method {
+        if !is_left_key {
+            let error = SqlError::new(format!(
+                "Foreign-key joins are not supported, and {} is not a primary key",
+                excerpt(&left)
+            ));
+            return Err(error.hint("Join a stream with the table, or join on both primary keys."));
+        }
+        *required = (!is_current_key).then(|| left.clone());
+        left_key = rows.keys[0].clone();
+    }
+    let left_keys = [&[left_key], &rows.bounds[..]].concat();
+    let right_keys = [vec![right.clone()], scope.of_class(input, Class::WindowBound)].concat();
+    rows.keys = vec![scope.append(format!("the key of join {input}"), right.ty.clone())];
+    rows.bounds = rows.bounds.iter().map(|bound| scope.append(bound.to_string(), SqlType::BigInt)).collect();
+    if !rows.equivalents.contains(&left) {
+        rows.equivalents = vec![left];
+    }
+    rows.equivalents.push(right);
+    if clause.kind == JoinKind::Full {
+        rows.equivalents.clear();
+    }
+    rows.joins.push(Join { kind: clause.kind, method, left_keys, right_keys });
+    rows.inputs.push(Input { source: source.clone(), columns: Vec::new() });
+    Ok(())
+}
+
+fn check_windows(left: &Source, right: &Source, is_on_keys: bool) -> Result<()> {
+    let is_session = |source: &Source| source.window.map(|window| window == KeyWindow::Session);
+    if is_session(left) != is_session(right) {
+        let error =
+            SqlError::new(format!("The keys of {} and {} have different kinds of window", left.name, right.name));
+        return Err(error.hint("Join only inputs that both have no windows, time windows or sessions."));
+    }
+    if left.window.is_some() && !is_on_keys {
+        return Err(SqlError::new("A join of windowed inputs must be on their keys")
+            .hint("Use PARTITION BY in a query before it."));
+    }
+    Ok(())
+}
+
+fn method(clause: &JoinClause, left: &Source, right: &Source) -> Result<JoinMethod> {
+    let fail = |message: &str, hint: &str| Err(SqlError::new(message).hint(hint));
+    match (left.is_table(), right.is_table(), clause.within) {
+        (true, false, _) => fail("A table cannot be joined with a stream", "Put the stream first."),
+        (_, true, Some(_)) => fail("Only a join of two streams has WITHIN", "Remove it."),
+        (true, true, None) => Ok(JoinMethod::TableTable { required: None }),
+        (false, true, None) if matches!(clause.kind, JoinKind::Inner | JoinKind::Left) => Ok(JoinMethod::StreamTable),
+        (false, true, None) => fail("A stream and a table have no RIGHT or FULL join", "Use JOIN or LEFT JOIN."),
+        (false, false, None) => fail(
+            "A join of two streams needs WITHIN",
+            "Add, for example, WITHIN 1 HOUR GRACE PERIOD 1 MINUTE before ON.",
+        ),
+        (false, false, Some((before, after))) => {
+            let grace = clause.grace.unwrap_or((DAY_MS - before - after).max(0));
+            Ok(JoinMethod::StreamStream(JoinWindow { before, after, grace, is_eager: clause.grace.is_none() }))
+        }
+    }
+}

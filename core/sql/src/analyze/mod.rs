@@ -1,0 +1,26 @@
+//! Checks a statement against a catalog, and decides what the host must do for it. Nothing is changed here.
+
+mod action;
+mod binder;
+mod call;
+mod coerce;
+mod create;
+mod environment;
+mod grouping;
+mod insert;
+mod joins;
+mod lookups;
+mod persistent;
+mod projection;
+mod properties;
+mod query;
+mod replace;
+mod scope;
+mod signature;
+mod statement;
+
+pub use action::{Action, Analysis, Change, NewRecord, Partitions, TopicSpec};
+pub use environment::Environment;
+pub use insert::RowWriter;
+pub use replace::check_replacement;
+pub use statement::analyze;

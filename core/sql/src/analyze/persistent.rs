@@ -1,0 +1,288 @@
+//! Plans CREATE AS SELECT and INSERT INTO SELECT.
+
+use std::collections::BTreeSet;
+
+use super::action::{Change, Partitions};
+use super::coerce::{convert, is_assignable};
+use super::create::{PARTS, fields_by_id, new_schema, require_own_name, validate};
+use super::environment::{Environment, require_distinct};
+use super::insert::writable;
+use super::projection::Selected;
+use super::properties::{COMMON, Properties, QUERY};
+use super::query::{Draft, Mode};
+use super::replace::{check_layout, check_replacement};
+use crate::catalog::{Catalog, Definition, Edit, Query};
+use crate::error::{Result, SqlError, excerpt, list};
+use crate::expr::Expr;
+use crate::format::{Format, FormatKind, Part};
+use crate::plan::{Options, Output, Plan, Target};
+use crate::session::TOPIC_PREFIX;
+use crate::source::{Column, Role, Source, SourceKind};
+use crate::syntax::ast::{self, Create, Name, Property};
+use crate::types::Field;
+
+/// The selected columns of the key, in its order, and those of the value.
+type Parts = [Vec<Selected>; 2];
+
+fn split(draft: &Draft, query: &ast::Query) -> Result<Parts> {
+    let mut values = draft.selected.clone();
+    let mut keys = Vec::new();
+    for key in &draft.keys {
+        let mut found: Vec<Selected> = values.extract_if(.., |item| item.expr == *key).collect();
+        if let [_, second, ..] = &found[..] {
+            let error = SqlError::new(format!("The key {} is selected twice", excerpt(key))).at(second.position);
+            return Err(error.hint("Use AS_VALUE to copy a key into the value."));
+        }
+        keys.push(found.pop().ok_or_else(|| {
+            let hint = if draft.is_table() {
+                "Add it to SELECT."
+            } else {
+                "Add it to SELECT, or use PARTITION BY NULL for records without a key."
+            };
+            SqlError::new(format!("The result lacks its key {}", excerpt(key))).at(query.position).hint(hint)
+        })?);
+    }
+    // The bounds are a part of the key already.
+    values.retain(|item| !(matches!(&*item.name, "WINDOWSTART" | "WINDOWEND") && item.expr.to_string() == item.name));
+    // After PARTITION BY ROWTIME, the key keeps that name.
+    let renamed = keys.iter().filter(|item| query.partition_by.is_empty() || item.expr.to_string() != item.name);
+    renamed.chain(&values).try_for_each(|item| require_own_name(&item.name, item.position))?;
+    require_distinct(keys.iter().chain(&values).map(|item| (&*item.name, item.position)), "column")?;
+    if values.is_empty() {
+        let error = SqlError::new("The result has no columns besides its key").at(query.position);
+        return Err(error.hint("Select another column, or copy the key with AS_VALUE."));
+    }
+    Ok([keys, values])
+}
+
+fn finish(draft: Draft, columns: Vec<Expr>, sink: Source, options: Options) -> Plan {
+    let window = sink.window.and(draft.window.clone()).map(|(_, bounds)| bounds);
+    draft.finish(Output { columns, window, target: Target::Topic(Box::new(sink)) }, options)
+}
+
+/// Returns the plan, and the change without its edits.
+pub(super) fn plan_create(create: &Create, query: &ast::Query, env: &mut Environment<'_>) -> Result<(Plan, Change)> {
+    let properties = Properties::new(&create.properties, &[COMMON, QUERY], env.session)?;
+    let draft = Draft::new(query, Mode::Persistent, env)?;
+    if draft.is_table() != (create.kind == SourceKind::Table) {
+        let (result, statement) = if draft.is_table() { ("table", "TABLE") } else { ("stream", "STREAM") };
+        let hint = if draft.is_table() { "" } else { ", or aggregate with GROUP BY" };
+        return Err(SqlError::new(format!("The result of the query is a {result}"))
+            .hint(format!("Use CREATE {statement}{hint}.")));
+    }
+    let mut parts = split(&draft, query)?;
+    let first = draft.rows.first();
+    let mut key_format =
+        properties.format(Part::Key, Some(&first.key_format).filter(|it| it.kind != FormatKind::None))?;
+    if parts[0].is_empty() {
+        if properties.get("KEY_FORMAT").is_some_and(|name| !name.eq_ignore_ascii_case("NONE")) {
+            return Err(properties.error(
+                "KEY_FORMAT",
+                "The result has no key",
+                "Remove KEY_FORMAT, or add PARTITION BY.",
+            ));
+        }
+        key_format = Format::new(FormatKind::None);
+    }
+    key_format.name_key_record(&create.name.text);
+    let mut formats = [key_format, properties.format(Part::Value, Some(&first.value_format))?];
+    for ((part, format), selected) in PARTS.into_iter().zip(&mut formats).zip(&mut parts) {
+        format.is_unwrapped = properties.is_unwrapped(part, format.kind, selected.len())?;
+        if format.schema_id.is_some() {
+            match_schema(selected, format, &fields_by_id(format, part, env)?)?;
+        }
+    }
+    let roles = parts
+        .iter()
+        .zip([Role::Key, Role::Value])
+        .flat_map(|(items, role)| items.iter().map(move |it| (it, role.clone())));
+    let columns: Vec<Column> =
+        roles.map(|(item, role)| Column { field: Field::new(&item.name, item.expr.ty.clone()), role }).collect();
+    let [key_format, value_format] = formats;
+    let sink = Source {
+        name: create.name.text.clone(),
+        kind: create.kind,
+        topic: properties.topic_name(Some(format!(
+            "{}{}",
+            env.session.get(TOPIC_PREFIX).unwrap_or_default(),
+            create.name.text
+        )))?,
+        window: if parts[0].is_empty() { None } else { draft.window.as_ref().map(|(window, _)| *window) },
+        timestamp: properties.timestamp(&columns)?,
+        is_read_only: false,
+        columns,
+        key_format,
+        value_format,
+    };
+    validate(&sink, create.name.position)?;
+    let retention = query.window.as_ref().and_then(|window| window.retention);
+    let topic = Some(properties.topic(&sink, Partitions::Like(first.topic.clone()), retention)?);
+    let schemas = [new_schema(&sink, Part::Key)?, new_schema(&sink, Part::Value)?].into_iter().flatten().collect();
+    let columns = parts.into_iter().flatten().map(|item| item.expr).collect();
+    Ok((finish(draft, columns, sink, properties.options()?), Change { topic, schemas, ..Change::default() }))
+}
+
+/// Checks that the selected columns are the first ones of a schema, and gives them its types.
+fn match_schema(selected: &mut [Selected], format: &Format, fields: &[Field]) -> Result<()> {
+    for (index, item) in selected.iter_mut().enumerate() {
+        let is_match = |field: &&Field| {
+            (format.is_unwrapped || field.name == item.name) && is_assignable(&item.expr.ty, &field.ty)
+        };
+        let field = fields.get(index).filter(is_match).ok_or_else(|| {
+            let column = Field::new(&item.name, item.expr.ty.clone());
+            let message = format!(
+                "The column {} does not match schema {}",
+                excerpt(column),
+                format.schema_id.unwrap_or_default()
+            );
+            SqlError::new(message).at(item.position).hint(format!("Select {}, in this order.", excerpt(list(fields))))
+        })?;
+        item.expr = convert(item.expr.clone(), &field.ty)?;
+    }
+    Ok(())
+}
+
+pub(super) fn create(
+    create: &Create,
+    plan: Plan,
+    change: Change,
+    statement: &str,
+    env: &Environment<'_>,
+) -> Result<Change> {
+    let name = &create.name.text;
+    let Some(source) = plan.sink().cloned() else { return Ok(change) };
+    refuse_cycle(&plan, &source, env.catalog)?;
+    let running = env.catalog.writers(name).find(|query| !query.is_insert);
+    match (running, env.catalog.sources().get(name)) {
+        (Some(running), _) if running.plan == plan => {
+            let message = format!("The query {} is unchanged", running.id);
+            return Ok(Change { query_id: Some(running.id.clone()), ..Change::new(message, Vec::new()) });
+        }
+        (Some(running), _) => check_replacement(&running.plan, &plan)?,
+        (None, Some(old)) => check_layout(&old.source, &source)?,
+        (None, None) => {}
+    }
+    let prefix = if source.is_table() { "CTAS" } else { "CSAS" };
+    let legal: String = name
+        .chars()
+        .take(100)
+        .map(|it| if it.is_ascii_alphanumeric() { it.to_ascii_uppercase() } else { '_' })
+        .collect();
+    let mut query = new_query(format!("{prefix}_{legal}_{}", env.catalog.next_query()), plan, statement, env);
+    if let Some(running) = running {
+        query = Query { id: running.id.clone(), number: running.number, is_paused: running.is_paused, ..query };
+    }
+    let definition = Definition { source, statement: statement.to_owned(), is_derived: true };
+    Ok(with_query(
+        Change { edits: vec![Edit::Source(name.clone(), Some(Box::new(definition)))], ..change },
+        query,
+        env.catalog,
+    ))
+}
+
+fn new_query(id: String, plan: Plan, statement: &str, env: &Environment<'_>) -> Query {
+    let settings = env.session.settings().clone();
+    Query {
+        id,
+        number: env.catalog.next_query(),
+        statement: statement.to_owned(),
+        plan,
+        is_insert: false,
+        is_paused: false,
+        settings,
+    }
+}
+
+fn with_query(mut change: Change, query: Query, catalog: &Catalog) -> Change {
+    let is_new = !catalog.queries().contains_key(&query.id);
+    change.message = format!("{} query with ID {}", if is_new { "Created" } else { "Replaced" }, query.id);
+    change.query_id = Some(query.id.clone());
+    change.edits.extend(is_new.then_some(Edit::NextQuery(query.number + 1)));
+    change.edits.push(Edit::Query(query.id.clone(), Some(Box::new(query))));
+    change
+}
+
+/// Returns the plan, and the id that the statement names.
+pub(super) fn plan_insert(
+    target: &Name,
+    properties: &[Property],
+    query: &ast::Query,
+    env: &Environment<'_>,
+) -> Result<(Plan, Option<String>)> {
+    let properties = Properties::new(properties, &[QUERY, "QUERY_ID"], env.session)?;
+    let sink = writable(env.catalog, target)?;
+    let draft = Draft::new(query, Mode::Persistent, env)?;
+    if sink.is_table() || draft.is_table() || sink.columns.iter().any(Column::is_header) {
+        let error = SqlError::new("INSERT INTO ... SELECT writes only a stream into a stream without header columns");
+        return Err(error.at(target.position).hint("Use CREATE ... AS SELECT."));
+    }
+    let parts = split(&draft, query)?;
+    let mut columns = Vec::new();
+    let mut fits = sink.window == draft.window.as_ref().map(|(window, _)| *window);
+    for (part, selected) in PARTS.into_iter().zip(&parts) {
+        let wanted = sink.fields(part);
+        fits &= wanted.len() == selected.len()
+            && selected.iter().zip(&wanted).all(|(it, to)| is_assignable(&it.expr.ty, &to.ty));
+        columns.extend(
+            sink.positions(part).into_iter().zip(selected).map(|(position, item)| (position, item.expr.clone())),
+        );
+    }
+    if !fits {
+        let describe = |[keys, values]: [Vec<Field>; 2]| {
+            format!("the key ({}) and the value ({})", excerpt(list(keys)), excerpt(list(values)))
+        };
+        let result = describe(parts.map(|items| items.into_iter().map(|it| Field::new(it.name, it.expr.ty)).collect()));
+        let message = format!(
+            "The result has {result}, but {} has {}",
+            excerpt(&sink.name),
+            describe(PARTS.map(|it| sink.fields(it)))
+        );
+        return Err(SqlError::new(message)
+            .at(query.position)
+            .hint("Select the same types in the same order, with the same windows."));
+    }
+    columns.sort_by_key(|(position, _)| *position);
+    let columns = columns
+        .into_iter()
+        .map(|(position, expr)| convert(expr, &sink.columns[position].field.ty))
+        .collect::<Result<_>>()?;
+    let id = properties.parse(
+        "QUERY_ID",
+        "Use letters, digits and underscores, and no prefix of a generated id.",
+        |id| {
+            let id = id.to_uppercase();
+            let is_generated = ["CSAS_", "CTAS_", "INSERTQUERY_"].iter().any(|prefix| id.starts_with(prefix));
+            let is_word =
+                (1..=100).contains(&id.len()) && id.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+            (is_word && !is_generated && id != "ALL").then_some(id)
+        },
+    )?;
+    Ok((finish(draft, columns, sink.clone(), properties.options()?), id))
+}
+
+pub(super) fn insert(plan: Plan, id: Option<String>, statement: &str, env: &Environment<'_>) -> Result<Change> {
+    plan.sink().map_or(Ok(()), |sink| refuse_cycle(&plan, sink, env.catalog))?;
+    let id = id.unwrap_or_else(|| format!("INSERTQUERY_{}", env.catalog.next_query()));
+    if env.catalog.queries().contains_key(&id) {
+        return Err(
+            SqlError::new(format!("The query {id} exists already")).hint("TERMINATE it, or choose another QUERY_ID.")
+        );
+    }
+    Ok(with_query(Change::default(), Query { is_insert: true, ..new_query(id, plan, statement, env) }, env.catalog))
+}
+
+/// Fails if the records that the plan writes would come back to it.
+fn refuse_cycle(plan: &Plan, sink: &Source, catalog: &Catalog) -> Result<()> {
+    let reads = |plan: &Plan, topic: &str| plan.inputs.iter().any(|input| input.source.topic == topic);
+    let mut seen = BTreeSet::from([&*sink.topic]);
+    let mut pending = vec![&*sink.topic];
+    while let Some(topic) = pending.pop() {
+        if reads(plan, topic) {
+            let error = SqlError::new(format!("The query would read its own results from the topic {topic}"));
+            return Err(error.hint("Write to another topic."));
+        }
+        let readers = catalog.queries().values().filter(|query| reads(&query.plan, topic));
+        pending.extend(readers.filter_map(|query| Some(&*query.plan.sink()?.topic)).filter(|topic| seen.insert(topic)));
+    }
+    Ok(())
+}

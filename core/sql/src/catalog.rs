@@ -1,0 +1,134 @@
+//! The streams, tables, types and persistent queries that exist. A catalog is a value: the host stores each [`Edit`] as
+//! one record of a compacted topic, and applies the records that it reads.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::plan::{self, Plan, StoredError};
+use crate::source::Source;
+use crate::types::SqlType;
+
+/// Everything that statements have created.
+#[derive(Clone, PartialEq, Debug, Default)]
+pub struct Catalog {
+    sources: BTreeMap<String, Definition>,
+    types: BTreeMap<String, SqlType>,
+    queries: BTreeMap<String, Query>,
+    next_query: u64,
+}
+
+/// A stream or table in the catalog.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Definition {
+    /// The stream or table.
+    pub source: Source,
+    /// The statement that created it.
+    pub statement: String,
+    /// Whether that has `AS SELECT`.
+    pub is_derived: bool,
+}
+
+/// A persistent query.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Query {
+    /// An id such as `CSAS_ORDERS_3`. It has only letters, digits and underscores.
+    pub id: String,
+    /// A number that no other query has had, for the names of its topics. A replacement keeps it.
+    pub number: u64,
+    /// The statement.
+    pub statement: String,
+    /// The plan.
+    pub plan: Plan,
+    /// Whether the statement is `INSERT INTO`.
+    pub is_insert: bool,
+    /// Whether it has been paused.
+    pub is_paused: bool,
+    /// The session's settings when it was created.
+    pub settings: BTreeMap<String, String>,
+}
+
+/// A change to one entry. `None` removes it.
+#[derive(Clone, PartialEq, Debug)]
+pub enum Edit {
+    /// A stream or table, by name.
+    Source(String, Option<Box<Definition>>),
+    /// A type, by name.
+    Type(String, Option<SqlType>),
+    /// A query, by id.
+    Query(String, Option<Box<Query>>),
+    /// The number of the next query.
+    NextQuery(u64),
+}
+
+impl Edit {
+    /// Returns the key and the value of a record.
+    pub fn encode(&self) -> (String, Option<String>) {
+        match self {
+            Self::Source(name, source) => (format!("source-{name}"), source.as_ref().map(plan::encode)),
+            Self::Type(name, ty) => (format!("type-{name}"), ty.as_ref().map(plan::encode)),
+            Self::Query(id, query) => (format!("query-{id}"), query.as_ref().map(plan::encode)),
+            Self::NextQuery(number) => ("next-query".to_owned(), Some(plan::encode(number))),
+        }
+    }
+
+    /// Reads the result of [`Self::encode`].
+    pub fn decode(key: &str, value: Option<&str>) -> Result<Self, StoredError> {
+        Ok(match key.split_once('-').unwrap_or_default() {
+            ("source", name) => Self::Source(name.to_owned(), value.map(plan::decode).transpose()?),
+            ("type", name) => Self::Type(name.to_owned(), value.map(plan::decode).transpose()?),
+            ("query", id) => Self::Query(id.to_owned(), value.map(plan::decode).transpose()?),
+            ("next", "query") => Self::NextQuery(value.map_or(Ok(0), plan::decode)?),
+            _ => return Err(StoredError::Damaged("its key is unknown".to_owned())),
+        })
+    }
+}
+
+impl Catalog {
+    /// Applies an edit.
+    pub fn apply(&mut self, edit: Edit) {
+        fn set<T>(map: &mut BTreeMap<String, T>, key: String, value: Option<T>) {
+            match value {
+                Some(value) => map.insert(key, value),
+                None => map.remove(&key),
+            };
+        }
+        match edit {
+            Edit::Source(name, source) => set(&mut self.sources, name, source.map(|source| *source)),
+            Edit::Type(name, ty) => set(&mut self.types, name, ty),
+            Edit::Query(id, query) => set(&mut self.queries, id, query.map(|query| *query)),
+            Edit::NextQuery(number) => self.next_query = number,
+        }
+    }
+
+    /// Returns the streams and tables by name.
+    pub fn sources(&self) -> &BTreeMap<String, Definition> {
+        &self.sources
+    }
+
+    /// Returns the types of `CREATE TYPE` by name.
+    pub fn types(&self) -> &BTreeMap<String, SqlType> {
+        &self.types
+    }
+
+    /// Returns the persistent queries by id.
+    pub fn queries(&self) -> &BTreeMap<String, Query> {
+        &self.queries
+    }
+
+    /// Returns the queries that read a stream or table.
+    pub fn readers(&self, name: &str) -> impl Iterator<Item = &Query> {
+        self.queries.values().filter(move |query| query.plan.inputs.iter().any(|input| input.source.name == name))
+    }
+
+    /// Returns the queries that write to a stream or table.
+    pub fn writers(&self, name: &str) -> impl Iterator<Item = &Query> {
+        self.queries.values().filter(move |query| query.plan.sink().is_some_and(|sink| sink.name == name))
+    }
+
+    pub(crate) fn next_query(&self) -> u64 {
+        self.next_query
+    }
+}

@@ -1,0 +1,27 @@
+//! Runs a plan, one row at a time.
+//!
+//! The host passes records to an [`Engine`], lets it run, and ends a [`Step`] from time to time. A step has the output,
+//! the error records, the changes to the state and the [`Progress`]. If the host commits each step atomically, and
+//! opens the next engine with the last committed progress and state, the results are exactly once.
+
+mod aggregate;
+mod cache;
+mod inputs;
+mod join;
+mod pipeline;
+mod reader;
+mod records;
+mod run;
+mod sink;
+mod store;
+mod table_copy;
+mod timers;
+mod work;
+
+pub use inputs::{Fetch, Now};
+pub use records::{
+    ErrorRecord, Header, OutputRecord, PartitionProgress, Problem, Progress, QueryError, Record, ResultRow, Step,
+};
+pub use run::{Engine, Settings, Status};
+pub use store::{Change, MemoryStore, Store, StoreError};
+pub use table_copy::{CopyError, TableCopy, TableScan};

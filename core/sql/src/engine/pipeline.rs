@@ -1,0 +1,221 @@
+//! Passes rows through the operators of a plan, and advances their watermarks.
+
+use super::aggregate::Aggregator;
+use super::cache::Row;
+use super::inputs::Inputs;
+use super::join::{Hand, Joiner};
+use super::sink::Sink;
+use super::store::Store;
+use super::work::{Event, Memory, Outcome, Work};
+use crate::binary;
+use crate::evaluate::{evaluate, passes};
+use crate::expr::Expr;
+use crate::plan::Plan;
+use crate::value::Value;
+
+/// The first byte of the keys that mark the rows of a table which are in the output.
+const EMITTED: u8 = 2;
+
+pub(super) struct Pipeline {
+    joins: Vec<Joiner>,
+    filter: Option<Expr>,
+    table_functions: Vec<Expr>,
+    table_key: Option<Vec<Expr>>,
+    aggregator: Option<Aggregator>,
+    pub(super) sink: Sink,
+    /// Whether a record with a null value is passed on as it is.
+    forwards_tombstones: bool,
+    has_windows: bool,
+    /// For each input, whether it is a stream.
+    is_stream: Vec<bool>,
+    advance_on_idle: Option<u64>,
+    /// When all partitions of all streams had become idle.
+    idle_since: Option<u64>,
+    /// Buffers for the results of joins.
+    spare: Vec<Vec<Event>>,
+}
+
+impl Pipeline {
+    pub(super) fn new(plan: &Plan, watermarks: &[i64], record_bytes: usize) -> Self {
+        let watermark = |index: usize| watermarks.get(index).copied().unwrap_or(i64::MIN);
+        let mut width = plan.inputs[0].columns.len();
+        let mut joins = Vec::new();
+        for (index, join) in plan.joins.iter().enumerate() {
+            joins.push(Joiner::new(plan, index, width, watermark(index)));
+            width += plan.inputs[index + 1].columns.len() + join.left_keys.len();
+        }
+        let is_plain =
+            joins.is_empty() && plan.filter.is_none() && plan.table_functions.is_empty() && plan.aggregation.is_none();
+        Self {
+            filter: plan.filter.clone(),
+            table_functions: plan.table_functions.clone(),
+            table_key: plan.table_key.clone(),
+            aggregator: plan.aggregation.as_ref().map(|it| Aggregator::new(it, plan.is_pull(), watermark(joins.len()))),
+            sink: Sink::new(plan, record_bytes),
+            forwards_tombstones: is_plain && (plan.sink().is_some() || plan.table_key.is_some()),
+            has_windows: plan.window().is_some() || joins.iter().any(|join| join.delay().is_some()),
+            is_stream: plan.inputs.iter().map(|input| !input.source.is_table()).collect(),
+            advance_on_idle: plan.options.advance_on_idle,
+            idle_since: None,
+            spare: Vec::new(),
+            joins,
+        }
+    }
+
+    pub(super) fn watermarks(&self) -> Vec<i64> {
+        self.joins.iter().map(|join| join.watermark).chain(self.aggregator.as_ref().map(|it| it.watermark)).collect()
+    }
+
+    /// Processes a row of an input. Returns a buffer that can hold another row.
+    pub(super) fn process(&mut self, input: usize, event: Event, work: &mut Work<'_>) -> Outcome<Vec<Value>> {
+        match input.checked_sub(1) {
+            Some(join) => self.join(join, Hand::Right, event, work),
+            None => self.feed(0, event, work),
+        }
+    }
+
+    /// Passes a row to the left side of a join, or to what follows the last one.
+    fn feed(&mut self, join: usize, mut event: Event, work: &mut Work<'_>) -> Outcome<Vec<Value>> {
+        if join < self.joins.len() {
+            return self.join(join, Hand::Left, event, work);
+        }
+        work.cx.start_row();
+        self.after_joins(&mut event, work)?;
+        event.row.clear();
+        Ok(event.row)
+    }
+
+    fn join(&mut self, join: usize, hand: Hand, event: Event, work: &mut Work<'_>) -> Outcome<Vec<Value>> {
+        let mut results = self.spare.pop().unwrap_or_default();
+        self.joins[join].add(hand, event, &mut results, work)?;
+        self.feed_all(join + 1, results, work)
+    }
+
+    fn feed_all(&mut self, join: usize, mut events: Vec<Event>, work: &mut Work<'_>) -> Outcome<Vec<Value>> {
+        let mut buffer = Vec::new();
+        for event in events.drain(..) {
+            buffer = self.feed(join, event, work)?;
+        }
+        self.spare.push(events);
+        Ok(buffer)
+    }
+
+    fn after_joins(&mut self, event: &mut Event, work: &mut Work<'_>) -> Outcome {
+        let is_present = !event.is_tombstone && passes(self.filter.as_ref(), &event.row, work.cx);
+        match (&self.table_key, &mut self.aggregator) {
+            (Some(keys), aggregator) => {
+                let mut key = vec![EMITTED];
+                keys.iter().for_each(|part| binary::write(&evaluate(part, &event.row, work.cx), &mut key));
+                if let Some(aggregator) = aggregator {
+                    return aggregator.replace(&key[1..], is_present.then_some(&event.row[..]), event.time, work);
+                }
+                let was_present = work.state.get(&key)?.is_some();
+                if was_present != is_present {
+                    work.state.replace(&key, is_present.then(Row::default))?;
+                }
+                if !is_present && !was_present && !self.forwards_tombstones {
+                    return Ok(());
+                }
+            }
+            _ if !is_present && !self.forwards_tombstones => return Ok(()),
+            (None, Some(aggregator)) => return aggregator.add(event, &mut self.sink, work),
+            (None, None) if !self.table_functions.is_empty() => return self.explode(event, work),
+            (None, None) => {}
+        }
+        self.sink.emit(&event.row, event.time, !is_present, work)
+    }
+
+    fn explode(&mut self, event: &mut Event, work: &mut Work<'_>) -> Outcome {
+        let results: Vec<Value> = self.table_functions.iter().map(|call| evaluate(call, &event.row, work.cx)).collect();
+        let count = results.iter().map(|result| result.items().len()).max().unwrap_or(0);
+        work.count_rows(count)?;
+        let width = event.row.len();
+        for index in 0..count {
+            event.row.truncate(width);
+            event.row.extend(results.iter().map(|result| result.items().get(index).cloned().unwrap_or_default()));
+            work.cx.start_row();
+            self.sink.emit(&event.row, event.time, false, work)?;
+        }
+        Ok(())
+    }
+
+    /// Returns how far the watermarks run ahead of the stream times, because all streams have been idle for long.
+    fn idle_advance(&mut self, inputs: &mut Inputs, elapsed: u64) -> i64 {
+        let Some(wait) = self.advance_on_idle else { return 0 };
+        let is_idle = (0..self.is_stream.len()).all(|input| !self.is_stream[input] || inputs.times(input).0.is_none());
+        self.idle_since = is_idle.then(|| self.idle_since.unwrap_or(elapsed));
+        let idle = self.idle_since.map_or(0, |since| elapsed.saturating_sub(since));
+        if idle >= wait { idle.try_into().unwrap_or(i64::MAX) } else { 0 }
+    }
+
+    /// Advances the watermarks, and closes the windows that are due. Returns false if the step has filled up before all
+    /// were closed. An operator advances only after those before it have emitted all their rows.
+    pub(super) fn close_windows(
+        &mut self,
+        inputs: &mut Inputs,
+        elapsed: u64,
+        memory: &mut Memory,
+        store: &mut dyn Store,
+    ) -> Outcome<bool> {
+        if !self.has_windows {
+            return Ok(true);
+        }
+        let advance = self.idle_advance(inputs, elapsed);
+        let watermark = |(least, largest): (Option<i64>, i64)| {
+            least.unwrap_or(if largest == i64::MIN { largest } else { largest.saturating_add(advance) })
+        };
+        let mut times = inputs.times(0);
+        for index in 0..self.joins.len() {
+            let Some(delay) = self.joins[index].delay() else { continue };
+            let (least, largest) = inputs.times(index + 1);
+            times = (times.0.into_iter().chain(least).min(), times.1.max(largest));
+            self.joins[index].watermark = self.joins[index].watermark.max(watermark(times));
+            times = (times.0.map(|least| least.saturating_sub(delay)), times.1.saturating_sub(delay));
+            if !repeat(memory, store, |work| self.close_row(index, work))? {
+                return Ok(false);
+            }
+        }
+        let Some(aggregator) = &mut self.aggregator else { return Ok(true) };
+        aggregator.watermark = aggregator.watermark.max(watermark(times));
+        repeat(memory, store, |work| aggregator.close_next(false, &mut self.sink, work))
+    }
+
+    fn close_row(&mut self, join: usize, work: &mut Work<'_>) -> Outcome<bool> {
+        let mut results = self.spare.pop().unwrap_or_default();
+        let was_due = self.joins[join].close_next(&mut results, work)?;
+        self.feed_all(join + 1, results, work).map(|_| was_due)
+    }
+
+    /// Emits what a pull query has held back. Returns false if the step has filled up before that was done.
+    pub(super) fn finish(&mut self, memory: &mut Memory, store: &mut dyn Store) -> Outcome<bool> {
+        if let Some(aggregator) = &mut self.aggregator
+            && !repeat(memory, store, |work| aggregator.close_next(true, &mut self.sink, work))?
+        {
+            return Ok(false);
+        }
+        self.sink.finish(&mut memory.work(store));
+        Ok(true)
+    }
+
+    pub(super) fn end_step(&mut self, work: &mut Work<'_>) -> Outcome {
+        self.aggregator.iter_mut().try_for_each(|aggregator| aggregator.end_step(&mut self.sink, work))?;
+        self.sink.end_step();
+        Ok(())
+    }
+}
+
+/// Calls `next` until it returns false. Returns false if the step fills up before that.
+fn repeat(
+    memory: &mut Memory,
+    store: &mut dyn Store,
+    mut next: impl FnMut(&mut Work<'_>) -> Outcome<bool>,
+) -> Outcome<bool> {
+    while !memory.is_step_full() {
+        let mut work = memory.work(store);
+        if !next(&mut work)? {
+            return Ok(true);
+        }
+        work.finish()?;
+    }
+    Ok(false)
+}

@@ -1,0 +1,206 @@
+//! What goes into an engine and comes out of it.
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+
+use super::store::{Change, StoreError};
+use crate::limits::{RECORD_WORK_BYTES_MAX, ROWS_PER_RECORD_MAX};
+use crate::value::Value;
+
+/// The name and the value of a header.
+pub type Header = (String, Option<Bytes>);
+
+/// A committed record of an input topic.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[allow(missing_docs, reason = "Kafka's names")]
+pub struct Record {
+    pub partition: u32,
+    pub offset: i64,
+    pub timestamp: i64,
+    pub key: Option<Bytes>,
+    pub value: Option<Bytes>,
+    pub headers: Vec<Header>,
+}
+
+impl Record {
+    /// Returns the value of the last header with a name.
+    pub(super) fn header(&self, name: &str) -> Option<&[u8]> {
+        self.headers.iter().rfind(|(known, _)| known == name)?.1.as_deref()
+    }
+
+    pub(super) fn size(&self) -> usize {
+        size_of::<Self>() + payload_size(&self.key, &self.value, &self.headers)
+    }
+}
+
+pub(super) fn payload_size(key: &Option<Bytes>, value: &Option<Bytes>, headers: &[Header]) -> usize {
+    let length = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+    length(key) + length(value) + headers.iter().map(|(name, value)| 10 + name.len() + length(value)).sum::<usize>()
+}
+
+/// A record for the topic of a persistent query.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[allow(missing_docs, reason = "Kafka's names")]
+pub struct OutputRecord {
+    pub timestamp: i64,
+    pub key: Option<Bytes>,
+    pub value: Option<Bytes>,
+    pub headers: Vec<Header>,
+    pub(super) window_bytes: usize,
+}
+
+impl OutputRecord {
+    /// Returns the bytes that choose the partition. As in Kafka Streams, all windows of a key share one partition.
+    pub fn partitioning_key(&self) -> Option<&[u8]> {
+        self.key.as_ref().map(|key| &key[..key.len() - self.window_bytes])
+    }
+}
+
+/// A row of a push or pull query.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct ResultRow {
+    /// One value for each of the plan's [fields](crate::plan::Client::fields).
+    pub values: Vec<Value>,
+    /// Whether the row of a table is deleted. Then only the key columns have values.
+    pub is_tombstone: bool,
+}
+
+/// The kinds of [`ErrorRecord`].
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[non_exhaustive]
+pub enum Problem {
+    /// The key or value does not have the declared format or types.
+    Undecodable,
+    /// The time is missing, negative or too far in the future.
+    InvalidTime,
+    /// All windows of the record have closed.
+    Late,
+    /// The key of a table, a group or an inner join is NULL.
+    NullKey,
+    /// The result does not fit its format.
+    Unencodable,
+    /// The result is larger than the topic allows.
+    TooLarge,
+    /// An expression has failed and become NULL. This is the only kind for which the row is not skipped.
+    Expression,
+}
+
+impl Problem {
+    /// Returns the name for error records and metrics.
+    pub fn name(self) -> &'static str {
+        ["undecodable", "invalid_time", "late", "null_key", "unencodable", "too_large", "expression"][self as usize]
+    }
+}
+
+/// The explanation for a skipped record or a failed expression. It may quote a short part of the record.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct ErrorRecord {
+    /// The kind.
+    pub problem: Problem,
+    /// The cause.
+    pub message: String,
+    /// The topic, partition and offset of the record. The result of an aggregation has none.
+    pub origin: Option<(String, u32, i64)>,
+}
+
+impl ErrorRecord {
+    /// Returns the value for the query's error topic.
+    pub fn to_json(&self) -> String {
+        let mut json = serde_json::json!({"problem": self.problem.name(), "message": self.message});
+        if let Some((topic, partition, offset)) = &self.origin {
+            json["topic"] = topic.as_str().into();
+            json["partition"] = (*partition).into();
+            json["offset"] = (*offset).into();
+        }
+        json.to_string()
+    }
+}
+
+impl std::fmt::Display for ErrorRecord {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if let Some((topic, partition, offset)) = &self.origin {
+            write!(f, "{topic}-{partition} at offset {offset}: ")?;
+        }
+        f.write_str(&tidelog_text::escape(&self.message))
+    }
+}
+
+/// Everything that an engine has produced since the previous step.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Step {
+    /// The output of a persistent query.
+    pub records: Vec<OutputRecord>,
+    /// The output of a push or pull query.
+    pub rows: Vec<ResultRow>,
+    /// The records for the error topic.
+    pub errors: Vec<ErrorRecord>,
+    /// The records for the changelog topic. If the query is stateful, the last one holds the number of the step.
+    pub changelog: Vec<Change>,
+    /// Where the next engine continues.
+    pub progress: Progress,
+}
+
+/// The state of a query outside of its store. The default is that of a new query.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Progress {
+    /// The number of the last step. The first one is 1.
+    pub step: u64,
+    /// For each input, its partitions.
+    pub inputs: Vec<Vec<PartitionProgress>>,
+    /// The watermark of each join, and then that of the aggregation. It is `i64::MIN` until there is one.
+    pub watermarks: Vec<i64>,
+    /// The size of the keys and values in the store.
+    pub state_bytes: u64,
+    /// The number of rows that have been numbered.
+    pub(super) sequence: i64,
+    pub(super) has_loaded_tables: bool,
+}
+
+/// How far a query has read a partition.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct PartitionProgress {
+    /// The offset of the next record.
+    pub offset: i64,
+    /// The largest ROWTIME so far, or `i64::MIN`.
+    pub stream_time: i64,
+}
+
+/// The reason that a query cannot continue. The host drops the engine together with its unfinished step.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum QueryError {
+    /// The store has failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+    /// The store does not hold the state of the step in the progress.
+    #[error("the state is that of step {found}, but the query has committed step {expected}")]
+    WrongState {
+        /// The step in the progress.
+        expected: u64,
+        /// The step in the store, or 0.
+        found: u64,
+    },
+    /// A record would be skipped, but `errors.tolerance` is `none`.
+    #[error("{0}. To skip such records, set errors.tolerance to all")]
+    Skipped(ErrorRecord),
+    /// One record has produced too much.
+    #[error(
+        "one record produces more than {ROWS_PER_RECORD_MAX} rows or {RECORD_WORK_BYTES_MAX} bytes: narrow the join \
+            or the array"
+    )]
+    TooManyRows,
+    /// A row of the state has this many bytes.
+    #[error(
+        "a row of the state has {0} bytes, which is more than the changelog topic allows: limit COLLECT_LIST and \
+            similar aggregates"
+    )]
+    StateRowTooLarge(usize),
+    /// The schema of the output cannot be registered or read.
+    #[error("{0}")]
+    Schema(crate::error::DataError),
+}

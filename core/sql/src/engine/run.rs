@@ -1,0 +1,244 @@
+//! The interface between a running query and its host.
+
+use super::cache::Cache;
+use super::inputs::{Fetch, Inputs, Next, Now};
+use super::pipeline::Pipeline;
+use super::reader::Unread;
+use super::records::{PartitionProgress, Progress, QueryError, Record, Step};
+use super::store::{Store, StoreError};
+use super::work::Memory;
+use crate::context::Context;
+use crate::format::{CodecError, Registry};
+use crate::limits::CACHE_BYTES;
+use crate::plan::Plan;
+
+/// The most records that one call of [`Engine::run`] processes.
+const RECORDS_PER_RUN: usize = 1_000;
+
+/// What the host decides about an engine.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The size of the cache.
+    pub cache_bytes: usize,
+    /// The largest key, value and headers that the output topic accepts.
+    pub record_bytes: usize,
+    /// The same for the changelog topic.
+    pub changelog_record_bytes: usize,
+    /// The seed of `RANDOM` and `UUID`. It must differ each time that an engine is opened.
+    pub seed: u64,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self { cache_bytes: CACHE_BYTES, record_bytes: 1_000_000, changelog_record_bytes: 1_000_000, seed: 0 }
+    }
+}
+
+/// Why [`Engine::run`] has returned.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Status {
+    /// It needs more records or reports. Run it after each, and about once a second, so that idle time counts.
+    Drained,
+    /// It has more to do. Run it again, after ending the step if that is old enough.
+    Yielded,
+    /// End the step, and then run it again.
+    StepFull,
+    /// The cache is full of changes. Run it again after a [flush](Engine::flush).
+    NeedsFlush,
+    /// The registry has returned [`Pending`](crate::format::Lookup::Pending). Run it again after the response.
+    NeedsSchema,
+    /// The state is larger than `STATE_LIMIT`, so it processes no more records. End the step, and pause the query.
+    StateLimit,
+    /// The query has returned all its rows. End the last step.
+    Finished,
+}
+
+/// A running query. Inputs are numbered as in the plan, and a method panics if there is no such input.
+pub struct Engine {
+    plan: Plan,
+    settings: Settings,
+    inputs: Inputs,
+    pipeline: Pipeline,
+    memory: Memory,
+    /// As of the last step.
+    progress: Progress,
+    has_input_ended: bool,
+}
+
+impl Engine {
+    /// Starts or continues a query. The store must hold the state of exactly the step in `progress`, and every later
+    /// call must get the same store. A stateless query never uses it.
+    pub fn open(plan: Plan, progress: Progress, settings: Settings, store: &mut dyn Store) -> Result<Self, QueryError> {
+        let mut cache = if plan.is_stateful() {
+            Cache::open(store, progress.step, settings.cache_bytes / 4)?
+        } else {
+            Cache::default()
+        };
+        cache.state_bytes = progress.state_bytes;
+        let memory = Memory {
+            cx: Context::new(settings.seed),
+            step: Step::default(),
+            output_bytes: 0,
+            sequence: progress.sequence,
+            tolerates_errors: plan.options.tolerates_errors,
+            cache,
+        };
+        let inputs = Inputs::new(&plan, &progress);
+        let pipeline = Pipeline::new(&plan, &progress.watermarks, settings.record_bytes);
+        Ok(Self { plan, settings, inputs, pipeline, memory, progress, has_input_ended: false })
+    }
+
+    /// Returns the plan.
+    pub fn plan(&self) -> &Plan {
+        &self.plan
+    }
+
+    /// Returns how far each partition of each input has been processed, including the current step.
+    pub fn positions(&self) -> Vec<Vec<PartitionProgress>> {
+        self.inputs.progress()
+    }
+
+    /// Adds the next partition of an input, which is read from `offset`. Add all of them before the first run.
+    pub fn add_partition(&mut self, input: usize, offset: i64) {
+        self.inputs.add_partition(input, offset);
+    }
+
+    /// Returns whether the host should fetch more of a partition.
+    pub fn wants(&self, input: usize, partition: u32) -> bool {
+        self.inputs.wants((input, partition as usize))
+    }
+
+    /// Queues the next record of a partition.
+    pub fn push(&mut self, input: usize, record: Record) {
+        self.inputs.push(input, record);
+    }
+
+    /// Reports the outcome of a fetch, after its records have been pushed. `offset` is where the next fetch starts.
+    pub fn report(&mut self, input: usize, partition: u32, offset: i64, fetch: Fetch, now: Now) {
+        self.inputs.report((input, partition as usize), offset, fetch, now.elapsed);
+    }
+
+    /// Tells a pull query that it has got all its records.
+    pub fn end_input(&mut self) {
+        self.has_input_ended = self.plan.is_pull();
+    }
+
+    /// Returns the input and the partition that hold back the watermarks.
+    pub fn slowest_partition(&self) -> Option<(usize, u32)> {
+        self.inputs.slowest().map(|(input, partition)| (input, partition as u32))
+    }
+
+    /// Processes queued records, and closes the windows that are due.
+    pub fn run(&mut self, now: Now, store: &mut dyn Store, registry: &mut dyn Registry) -> Result<Status, QueryError> {
+        match self.pipeline.sink.prepare(registry) {
+            Err(CodecError::Pending) => return Ok(Status::NeedsSchema),
+            Err(CodecError::Invalid(error)) => return Err(QueryError::Schema(error)),
+            Ok(()) => {}
+        }
+        self.memory.cx.now = now.wall;
+        self.inputs.rotate();
+        for _ in 0..RECORDS_PER_RUN {
+            if let Some(status) =
+                self.obstacle().map_or_else(|| self.process_next(now, store, registry), |it| Ok(Some(it)))?
+            {
+                return Ok(status);
+            }
+        }
+        Ok(Status::Yielded)
+    }
+
+    fn obstacle(&mut self) -> Option<Status> {
+        let cache = &mut self.memory.cache;
+        if self.pipeline.sink.is_done() {
+            Some(Status::Finished)
+        } else if cache.state_bytes > self.plan.options.state_limit {
+            Some(Status::StateLimit)
+        } else if !cache.trim(self.settings.cache_bytes) {
+            Some(if cache.has_changes() { Status::StepFull } else { Status::NeedsFlush })
+        } else {
+            self.memory.is_step_full().then_some(Status::StepFull)
+        }
+    }
+
+    /// Returns `None` if it has processed a record.
+    fn process_next(
+        &mut self,
+        now: Now,
+        store: &mut dyn Store,
+        registry: &mut dyn Registry,
+    ) -> Result<Option<Status>, QueryError> {
+        let next = self.inputs.next(registry, &mut self.memory.cx);
+        if let Next::Ready(index) = next {
+            self.inputs.observe(index);
+        }
+        if !self.pipeline.close_windows(&mut self.inputs, now.elapsed, &mut self.memory, store)? {
+            return Ok(Some(Status::StepFull));
+        }
+        let (index, skipped) = match next {
+            Next::Ready(index) => (index, None),
+            Next::Unread(index, Unread::Skipped(problem, message)) => (index, Some((problem, message))),
+            Next::Unread(_, Unread::NeedsSchema) => return Ok(Some(Status::NeedsSchema)),
+            Next::None if self.has_input_ended && self.inputs.is_empty() => {
+                return Ok(Some(if self.pipeline.finish(&mut self.memory, store)? {
+                    Status::Finished
+                } else {
+                    Status::StepFull
+                }));
+            }
+            Next::None => return Ok(Some(Status::Drained)),
+        };
+        let (record, event) = self.inputs.pop(index);
+        let mut work = self.memory.work(store);
+        work.origin = Some((&self.plan.inputs[index.0].source.topic, record.partition, record.offset));
+        work.headers = record.headers;
+        if let Some((problem, message)) = skipped {
+            work.skip(problem, message)?;
+        }
+        if let Some(event) = event {
+            self.inputs.spare = self.pipeline.process(index.0, event, &mut work)?;
+        }
+        work.finish().map(|()| None)
+    }
+
+    /// Ends the current step. Returns `None` if nothing has changed since the last one.
+    pub fn end_step(&mut self, store: &mut dyn Store) -> Result<Option<Step>, QueryError> {
+        self.pipeline.end_step(&mut self.memory.work(store))?;
+        let mut step = std::mem::take(&mut self.memory.step);
+        step.progress = Progress {
+            inputs: self.inputs.progress(),
+            watermarks: self.pipeline.watermarks(),
+            sequence: self.memory.sequence,
+            has_loaded_tables: self.inputs.has_loaded_tables,
+            ..self.progress
+        };
+        self.memory.output_bytes = 0;
+        let has_output = !step.records.is_empty() || !step.rows.is_empty() || !step.errors.is_empty();
+        if step.progress == self.progress && !has_output && !self.memory.cache.has_changes() {
+            return Ok(None);
+        }
+        step.progress.step += 1;
+        if self.plan.is_stateful() {
+            let limit = if self.plan.sink().is_some() {
+                self.settings.changelog_record_bytes
+            } else {
+                self.settings.cache_bytes.max(CACHE_BYTES)
+            };
+            step.changelog = self.memory.cache.end_step(step.progress.step, limit)?;
+            step.progress.state_bytes = self.memory.cache.state_bytes;
+        }
+        self.progress = step.progress.clone();
+        Ok(Some(step))
+    }
+
+    /// Returns the size of the changes that a flush up to the step `committed` would write.
+    pub fn unflushed_bytes(&self, committed: u64) -> usize {
+        self.memory.cache.unflushed_bytes(committed)
+    }
+
+    /// Writes the changes of all steps up to `committed` to the store, with one [`Store::write`]. That step must be
+    /// committed, unless the store is temporary.
+    pub fn flush(&mut self, committed: u64, store: &mut dyn Store) -> Result<(), StoreError> {
+        self.memory.cache.flush(store, committed)
+    }
+}

@@ -1,0 +1,255 @@
+//! Computes the columns of the result, and turns them into records or rows for a client.
+
+use std::cmp::Ordering;
+use std::collections::BTreeMap;
+
+use bytes::{Bytes, BytesMut};
+
+use super::reader::column_time;
+use super::records::{OutputRecord, Problem, ResultRow, payload_size};
+use super::work::{Outcome, Work};
+use crate::error::DataError;
+use crate::evaluate::evaluate;
+use crate::expr::Expr;
+use crate::format::{CodecError, Encoder, Part, Registry};
+use crate::plan::{Client, Plan, Target};
+use crate::source::Source;
+use crate::value::Value;
+
+/// The size of the buffers that the keys and values of several records share.
+const BUFFER_BYTES: usize = 64 * 1024;
+
+pub(super) struct Sink {
+    columns: Vec<Expr>,
+    /// For each column, whether it is computed for a tombstone.
+    is_in_tombstone: Vec<bool>,
+    values: Vec<Value>,
+    destination: Destination,
+}
+
+enum Destination {
+    Topic(Box<Topic>),
+    Client(Rows),
+}
+
+struct Topic {
+    source: Source,
+    window: Option<[Expr; 2]>,
+    key_count: usize,
+    /// Whether PARTITION BY builds a key of several columns. That is not null even if they all are.
+    has_new_keys: bool,
+    /// The position of the timestamp column among the keys and values.
+    time_position: Option<usize>,
+    encoders: Option<[Encoder; 2]>,
+    record_bytes: usize,
+    scratch: Vec<u8>,
+    buffer: BytesMut,
+    /// For a table without an aggregation, the position of each key in the records of the step.
+    positions: Option<BTreeMap<Bytes, usize>>,
+}
+
+struct Rows {
+    client: Client,
+    returned: u64,
+    /// With ORDER BY, the best rows so far, each after its sort keys.
+    best: Vec<(Vec<Value>, Vec<Value>)>,
+}
+
+impl Sink {
+    pub(super) fn new(plan: &Plan, record_bytes: usize) -> Self {
+        let source = match &plan.output.target {
+            Target::Topic(source) => source,
+            Target::Client(client) => {
+                let destination = Destination::Client(Rows { client: client.clone(), returned: 0, best: Vec::new() });
+                return Self {
+                    columns: plan.output.columns.clone(),
+                    is_in_tombstone: client.is_key.clone(),
+                    values: Vec::new(),
+                    destination,
+                };
+            }
+        };
+        let order = [source.positions(Part::Key), source.positions(Part::Value)].concat();
+        let columns: Vec<Expr> = order.iter().map(|position| plan.output.columns[*position].clone()).collect();
+        let key_count = source.positions(Part::Key).len();
+        // The new key of a stream's record without a value is known only if it depends on nothing but the old key.
+        let input = &plan.inputs[0];
+        let own_keys = input.source.positions(Part::Key).into_iter().map(|it| input.columns.binary_search(&it).ok());
+        let own_keys: Vec<Option<usize>> = own_keys.collect();
+        let is_known = |(index, key): (usize, &Expr)| {
+            index < key_count && (source.is_table() || key.columns().iter().all(|it| own_keys.contains(&Some(*it))))
+        };
+        let topic = Topic {
+            has_new_keys: key_count > 1 && !columns[..key_count].iter().map(Expr::as_column).eq(own_keys.clone()),
+            source: Source::clone(source),
+            window: plan.output.window.clone(),
+            time_position: source.timestamp.as_ref().and_then(|time| order.iter().position(|it| *it == time.column)),
+            encoders: None,
+            scratch: Vec::new(),
+            buffer: BytesMut::new(),
+            positions: (source.is_table() && plan.aggregation.is_none()).then(BTreeMap::new),
+            key_count,
+            record_bytes,
+        };
+        let is_in_tombstone = columns.iter().enumerate().map(is_known).collect();
+        Self { columns, is_in_tombstone, values: Vec::new(), destination: Destination::Topic(Box::new(topic)) }
+    }
+
+    /// Gets the schemas of the output. It must have succeeded before the first row.
+    pub(super) fn prepare(&mut self, registry: &mut dyn Registry) -> Result<(), CodecError> {
+        if let Destination::Topic(topic) = &mut self.destination
+            && topic.encoders.is_none()
+        {
+            let source = &topic.source;
+            let mut encoder = |part: Part| {
+                Encoder::new(source.format(part), source.fields(part), &part.subject(&source.topic), registry)
+            };
+            topic.encoders = Some([encoder(Part::Key)?, encoder(Part::Value)?]);
+        }
+        Ok(())
+    }
+
+    pub(super) fn emit(&mut self, row: &[Value], time: i64, is_tombstone: bool, work: &mut Work<'_>) -> Outcome {
+        self.values.clear();
+        for (column, is_in_tombstone) in self.columns.iter().zip(&self.is_in_tombstone) {
+            self.values.push(if is_tombstone && !is_in_tombstone {
+                Value::Null
+            } else {
+                evaluate(column, row, work.cx)
+            });
+        }
+        match &mut self.destination {
+            Destination::Topic(topic) => topic.write(&self.values, row, time, is_tombstone, work),
+            Destination::Client(rows) => rows.add(self.values.clone(), row, is_tombstone, work),
+        }
+    }
+
+    /// Returns whether a client has got all rows of its LIMIT.
+    pub(super) fn is_done(&self) -> bool {
+        matches!(&self.destination, Destination::Client(rows) if rows.is_done())
+    }
+
+    /// Returns the sorted rows of a pull query whose input has ended.
+    pub(super) fn finish(&mut self, work: &mut Work<'_>) {
+        if let Destination::Client(rows) = &mut self.destination {
+            rows.keep_best();
+            work.step.rows.extend(rows.best.drain(..).map(|(_, values)| ResultRow { values, is_tombstone: false }));
+        }
+    }
+
+    pub(super) fn end_step(&mut self) {
+        if let Destination::Topic(topic) = &mut self.destination {
+            topic.positions.iter_mut().for_each(BTreeMap::clear);
+        }
+    }
+}
+
+impl Topic {
+    fn write(
+        &mut self,
+        values: &[Value],
+        row: &[Value],
+        mut time: i64,
+        is_tombstone: bool,
+        work: &mut Work<'_>,
+    ) -> Outcome {
+        if let Some((position, timestamp)) = self.time_position.zip(self.source.timestamp.as_ref())
+            && !is_tombstone
+        {
+            time = match column_time(&values[position], timestamp, work.cx) {
+                Ok(time @ 0..) => time,
+                Ok(time) => {
+                    return work.skip(Problem::InvalidTime, format!("the time {time} of the result is before 1970"));
+                }
+                Err(error) => return work.skip(Problem::InvalidTime, format!("the result has no time: {error}")),
+            };
+        }
+        let bounds =
+            self.window.as_ref().map(|bounds| bounds.each_ref().map(|bound| evaluate(bound, row, work.cx).as_i64()));
+        let mut record = match self.encode(values, bounds, is_tombstone, time) {
+            Ok(record) => record,
+            Err(error) => return work.skip(Problem::Unencodable, format!("cannot encode the result: {error}")),
+        };
+        // The schema ids of the input do not describe the output.
+        let is_kept = |name: &str| name != Part::Key.header() && name != Part::Value.header();
+        record.headers.extend(work.headers.iter().filter(|(name, _)| is_kept(name)).cloned());
+        let size = payload_size(&record.key, &record.value, &record.headers);
+        if size > self.record_bytes {
+            return work.skip(
+                Problem::TooLarge,
+                format!("the result has {size} bytes, and the topic allows {}", self.record_bytes),
+            );
+        }
+        let records = &mut work.step.records;
+        let position = match (&mut self.positions, &record.key) {
+            (_, None) if self.source.is_table() => return work.skip(Problem::NullKey, "the key of the result is NULL"),
+            (Some(positions), Some(key)) => *positions.entry(key.clone()).or_insert(records.len()),
+            _ => records.len(),
+        };
+        match records.get_mut(position) {
+            Some(earlier) => *earlier = record,
+            None => records.push(record),
+        }
+        work.count_output(size + 64)
+    }
+
+    fn encode(
+        &mut self,
+        values: &[Value],
+        bounds: Option<[i64; 2]>,
+        is_tombstone: bool,
+        timestamp: i64,
+    ) -> Result<OutputRecord, DataError> {
+        let [key_encoder, value_encoder] =
+            self.encoders.as_ref().ok_or_else(|| DataError::new("its schema is not known"))?;
+        let (keys, values) = values.split_at(self.key_count);
+        self.scratch.clear();
+        let has_key =
+            (self.has_new_keys || !keys.iter().all(Value::is_null)) && key_encoder.encode(keys, &mut self.scratch)?;
+        let own_bytes = self.scratch.len();
+        if let (true, Some(window), Some(bounds)) = (has_key, self.source.window, bounds) {
+            window.write(bounds, &mut self.scratch);
+        }
+        let key_bytes = self.scratch.len();
+        let has_value = !is_tombstone && value_encoder.encode(values, &mut self.scratch)?;
+        if self.buffer.capacity() < self.scratch.len() {
+            self.buffer = BytesMut::with_capacity(BUFFER_BYTES.max(self.scratch.len()));
+        }
+        self.buffer.extend_from_slice(&self.scratch);
+        let key = has_key.then(|| self.buffer.split_to(key_bytes).freeze());
+        let value = has_value.then(|| self.buffer.split().freeze());
+        Ok(OutputRecord { timestamp, key, value, headers: Vec::new(), window_bytes: key_bytes - own_bytes })
+    }
+}
+
+impl Rows {
+    fn is_done(&self) -> bool {
+        self.client.limit.is_some_and(|limit| self.returned >= limit)
+    }
+
+    fn add(&mut self, values: Vec<Value>, row: &[Value], is_tombstone: bool, work: &mut Work<'_>) -> Outcome {
+        if !self.client.order.is_empty() {
+            self.best.push((self.client.order.iter().map(|(by, _)| evaluate(by, row, work.cx)).collect(), values));
+            if self.best.len() as u64 > 2 * self.client.limit.unwrap_or(0) {
+                self.keep_best();
+            }
+        } else if !self.is_done() {
+            self.returned += 1;
+            work.count_output(values.iter().map(Value::size).sum())?;
+            work.step.rows.push(ResultRow { values, is_tombstone });
+        }
+        Ok(())
+    }
+
+    /// NULL comes last in both directions.
+    fn keep_best(&mut self) {
+        let order = |(a, _): &(Vec<Value>, _), (b, _): &(Vec<Value>, _)| {
+            let each = a.iter().zip(b).zip(&self.client.order).map(|((a, b), (_, is_descending))| {
+                a.is_null().cmp(&b.is_null()).then_with(|| if *is_descending { b.cmp(a) } else { a.cmp(b) })
+            });
+            each.fold(Ordering::Equal, Ordering::then)
+        };
+        self.best.sort_by(order);
+        self.best.truncate(self.client.limit.unwrap_or(0).try_into().unwrap_or(usize::MAX));
+    }
+}

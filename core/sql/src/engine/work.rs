@@ -1,0 +1,110 @@
+//! What the operators share while they process one record or close one window.
+
+use super::cache::{Cache, State};
+use super::records::{ErrorRecord, Header, Problem, QueryError, Step};
+use super::store::Store;
+use crate::context::Context;
+use crate::limits::{RECORD_WORK_BYTES_MAX, ROWS_PER_RECORD_MAX, STEP_BYTES};
+use crate::value::Value;
+
+pub(super) type Outcome<T = ()> = Result<T, QueryError>;
+
+/// A row on its way through the operators.
+pub(super) struct Event {
+    pub(super) row: Vec<Value>,
+    pub(super) time: i64,
+    /// The stream time of the row's own partition, or `i64::MIN` after a windowed join.
+    pub(super) stream_time: i64,
+    /// Whether the record's value is null. In a table, the row is deleted, and only its key columns count.
+    pub(super) is_tombstone: bool,
+}
+
+/// The part of an engine that outlives a [`Work`].
+pub(super) struct Memory {
+    pub(super) cache: Cache,
+    pub(super) cx: Context,
+    pub(super) step: Step,
+    /// The size of `step`.
+    pub(super) output_bytes: usize,
+    pub(super) sequence: i64,
+    pub(super) tolerates_errors: bool,
+}
+
+pub(super) struct Work<'a> {
+    pub(super) state: State<'a>,
+    pub(super) cx: &'a mut Context,
+    pub(super) step: &'a mut Step,
+    /// The topic, partition and offset of the record.
+    pub(super) origin: Option<(&'a str, u32, i64)>,
+    pub(super) headers: Vec<Header>,
+    output_bytes: &'a mut usize,
+    sequence: &'a mut i64,
+    tolerates_errors: bool,
+    rows: usize,
+    bytes: usize,
+}
+
+impl Memory {
+    pub(super) fn work<'a>(&'a mut self, store: &'a mut dyn Store) -> Work<'a> {
+        self.cx.start_row();
+        Work {
+            state: State { cache: &mut self.cache, store },
+            cx: &mut self.cx,
+            step: &mut self.step,
+            origin: None,
+            headers: Vec::new(),
+            output_bytes: &mut self.output_bytes,
+            sequence: &mut self.sequence,
+            tolerates_errors: self.tolerates_errors,
+            rows: 0,
+            bytes: 0,
+        }
+    }
+
+    pub(super) fn is_step_full(&self) -> bool {
+        self.output_bytes + self.cache.step_bytes >= STEP_BYTES
+    }
+}
+
+impl Work<'_> {
+    /// Returns a number that is larger than all before it.
+    pub(super) fn next_number(&mut self) -> i64 {
+        *self.sequence += 1;
+        *self.sequence
+    }
+
+    /// Counts the rows that a join or a table function produces.
+    pub(super) fn count_rows(&mut self, rows: usize) -> Outcome {
+        self.rows += rows;
+        if self.rows > ROWS_PER_RECORD_MAX { Err(QueryError::TooManyRows) } else { Ok(()) }
+    }
+
+    /// Counts output towards the size of the step.
+    pub(super) fn count_output(&mut self, bytes: usize) -> Outcome {
+        *self.output_bytes += bytes;
+        self.bytes += bytes;
+        if self.bytes > RECORD_WORK_BYTES_MAX { Err(QueryError::TooManyRows) } else { Ok(()) }
+    }
+
+    /// Explains why a row is skipped.
+    pub(super) fn skip(&mut self, problem: Problem, message: impl Into<String>) -> Outcome {
+        let origin = self.origin.map(|(topic, partition, offset)| (topic.to_owned(), partition, offset));
+        let error = ErrorRecord { problem, message: message.into(), origin };
+        if !self.tolerates_errors && problem != Problem::Expression {
+            return Err(QueryError::Skipped(error));
+        }
+        *self.output_bytes += error.message.len() + 128;
+        self.step.errors.push(error);
+        Ok(())
+    }
+
+    /// Reports the expressions that have failed, and starts the limits of one record again.
+    pub(super) fn finish(&mut self) -> Outcome {
+        self.cx.start_row();
+        self.rows = 0;
+        self.bytes = 0;
+        std::mem::take(&mut self.cx.errors)
+            .into_iter()
+            .try_for_each(|error| self.skip(Problem::Expression, error.to_string()))
+    }
+}

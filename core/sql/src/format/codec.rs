@@ -1,0 +1,255 @@
+//! Decodes and encodes a key or a value in any format.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use tidelog_schemas::client::{Query, Registered};
+use tidelog_schemas::wire::{Frame, SchemaId};
+use tidelog_schemas::{Model, Value as Datum};
+
+use super::registry::{CodecError, Registry, by_id, require, submission};
+use super::schema::{generate, shape_of};
+use super::shape::Shape;
+use super::spec::{Format, FormatKind};
+use super::{convert, delimited, kafka};
+use crate::cast;
+use crate::error::{DataError, excerpt};
+use crate::json::{self, Style};
+use crate::types::Field;
+use crate::value::Value;
+
+/// The most schemas that a decoder remembers.
+const WRITERS_MAX: usize = 64;
+
+/// Decodes the columns that a query uses, and skips the others.
+pub(crate) struct Decoder {
+    format: Format,
+    all: Vec<Field>,
+    used: Vec<Field>,
+    /// For each of `all`, its position in the row.
+    slots: Vec<Option<usize>>,
+    /// The same for each of `used`.
+    used_slots: Vec<usize>,
+    /// By schema id and Protobuf message.
+    writers: BTreeMap<(SchemaId, Vec<usize>), Writer>,
+}
+
+/// A schema with which records were written.
+struct Writer {
+    registered: Arc<Registered>,
+    shape: Shape,
+    /// For each used column, its member of the shape.
+    members: Vec<Option<usize>>,
+}
+
+impl Decoder {
+    /// `slots` has the position in the row of each field that is used.
+    pub(crate) fn new(format: &Format, all: Vec<Field>, slots: Vec<Option<usize>>) -> Self {
+        let (used, used_slots) =
+            all.iter().zip(&slots).filter_map(|(field, slot)| Some((field.clone(), (*slot)?))).unzip();
+        Self { format: format.clone(), all, used, slots, used_slots, writers: BTreeMap::new() }
+    }
+
+    /// Creates a decoder for all fields.
+    pub(crate) fn whole(format: &Format, all: Vec<Field>) -> Self {
+        let slots = (0..all.len()).map(Some).collect();
+        Self::new(format, all, slots)
+    }
+
+    /// Writes the columns into `row`. Returns false if the bytes stand for null. `header` may hold the schema id.
+    pub(crate) fn decode(
+        &mut self,
+        bytes: &[u8],
+        header: Option<&[u8]>,
+        registry: &mut dyn Registry,
+        row: &mut [Value],
+    ) -> Result<bool, CodecError> {
+        match self.format.kind {
+            _ if self.all.is_empty() => {}
+            FormatKind::Json => return Ok(self.json(bytes, row)?),
+            FormatKind::JsonSchema => return Ok(self.json(Frame::parse(bytes, header)?.payload(), row)?),
+            FormatKind::Delimited => self.delimited(bytes, row)?,
+            FormatKind::Kafka | FormatKind::None => {
+                if let Some(slot) = self.slots[0] {
+                    row[slot] = kafka::read(bytes, &self.all[0].ty)?;
+                }
+            }
+            _ => return self.with_schema(bytes, header, registry, row),
+        }
+        Ok(true)
+    }
+
+    fn json(&self, bytes: &[u8], row: &mut [Value]) -> Result<bool, DataError> {
+        let mut reader = json::Reader::new(bytes)?;
+        if self.format.is_unwrapped {
+            return Ok(self.set_only(reader.value(&self.all[0].ty)?, row));
+        }
+        reader.object(&self.used, |index, value| row[self.used_slots[index]] = value)
+    }
+
+    fn set_only(&self, value: Value, row: &mut [Value]) -> bool {
+        let is_present = !value.is_null();
+        if let Some(slot) = self.slots[0] {
+            row[slot] = value;
+        }
+        is_present
+    }
+
+    fn delimited(&self, bytes: &[u8], row: &mut [Value]) -> Result<(), DataError> {
+        let count = delimited::read(&String::from_utf8_lossy(bytes), self.format.delimiter, |index, text| {
+            if let Some(Some(slot)) = self.slots.get(index)
+                && !text.is_empty()
+            {
+                let field = &self.all[index];
+                row[*slot] = cast::parse_field(text, &field.ty).map_err(|error| error.within(&field.name))?;
+            }
+            Ok(())
+        })?;
+        if count != self.all.len() {
+            return Err(DataError::new(format!("expected {} fields, but found {count}", self.all.len())));
+        }
+        Ok(())
+    }
+
+    fn with_schema(
+        &mut self,
+        bytes: &[u8],
+        header: Option<&[u8]>,
+        registry: &mut dyn Registry,
+        row: &mut [Value],
+    ) -> Result<bool, CodecError> {
+        let frame = if self.format.kind.uses_registry() { Some(Frame::parse(bytes, header)?) } else { None };
+        let (indexes, payload) = match &frame {
+            Some(frame) if self.format.kind.is_protobuf() => frame.indexed_payload()?,
+            Some(_) => (Vec::new(), bytes),
+            None => (vec![0], bytes),
+        };
+        let key = (frame.map_or(SchemaId::Id(0), |frame| frame.id), indexes);
+        if !self.writers.contains_key(&key) {
+            let writer = self.writer(&key, registry)?;
+            if self.writers.len() == WRITERS_MAX {
+                self.writers.pop_first();
+            }
+            self.writers.insert(key.clone(), writer);
+        }
+        let writer = &self.writers[&key];
+        let datum = match (writer.registered.schema.model(), frame) {
+            (Model::Protobuf(schema), _) => schema.message_at(&key.1)?.decode(payload)?,
+            (_, frame) => frame.map_or(Ok(Datum::Null), |frame| writer.registered.schema.decode(&frame))?,
+        };
+        Ok(self.convert(&datum, writer, row)?)
+    }
+
+    fn writer(
+        &self,
+        (id, indexes): &(SchemaId, Vec<usize>),
+        registry: &mut dyn Registry,
+    ) -> Result<Writer, CodecError> {
+        let own = if self.format.kind.uses_registry() { None } else { generate(&self.format, &self.all)? };
+        let registered = match own {
+            Some(schema) => Arc::new(Registered::new(*id, schema)),
+            None => require(registry, &by_id(*id))?,
+        };
+        let shape = shape_of(&registered.schema, &self.format, Some(indexes))?;
+        let members = if let Shape::Struct(members) = &shape { &members[..] } else { &[] };
+        Ok(Writer {
+            registered,
+            members: self.used.iter().map(|field| convert::member_of(members, field)).collect(),
+            shape,
+        })
+    }
+
+    fn convert(&self, datum: &Datum, writer: &Writer, row: &mut [Value]) -> Result<bool, DataError> {
+        match (datum, &writer.shape) {
+            _ if self.format.is_unwrapped => {
+                Ok(self.set_only(convert::read(datum, &writer.shape, &self.all[0].ty)?, row))
+            }
+            (Datum::Null, _) => Ok(false),
+            (Datum::Branch(_, inner), Shape::Struct(_)) => self.convert(inner, writer, row),
+            (Datum::Object(_), Shape::Struct(members)) => {
+                for ((field, slot), member) in self.used.iter().zip(&self.used_slots).zip(&writer.members) {
+                    if let Some(member) = member {
+                        row[*slot] = convert::read_member(datum, &members[*member], field)?;
+                    }
+                }
+                Ok(true)
+            }
+            _ => Err(DataError::new(format!("expected a record, but found {}", excerpt(datum)))),
+        }
+    }
+}
+
+/// Encodes the columns of a key or a value.
+pub(crate) struct Encoder {
+    format: Format,
+    fields: Vec<Field>,
+    schema: Option<(Arc<Registered>, Shape)>,
+}
+
+impl Encoder {
+    /// Uses the format's schema id, or registers a schema for the fields under `subject`.
+    pub(crate) fn new(
+        format: &Format,
+        fields: Vec<Field>,
+        subject: &str,
+        registry: &mut dyn Registry,
+    ) -> Result<Self, CodecError> {
+        let schema = match format.schema_id {
+            Some(id) => Some(require(registry, &by_id(SchemaId::Id(id)))?),
+            None => match generate(format, &fields)? {
+                Some(schema) if format.kind.uses_registry() => {
+                    Some(require(registry, &Query::Register(submission(subject, &schema)))?)
+                }
+                own => own.map(|schema| Arc::new(Registered::new(SchemaId::Id(0), schema))),
+            },
+        };
+        Ok(Self::with_schema(format, fields, schema)?)
+    }
+
+    pub(crate) fn with_schema(
+        format: &Format,
+        fields: Vec<Field>,
+        schema: Option<Arc<Registered>>,
+    ) -> Result<Self, DataError> {
+        let shape = schema.as_ref().map(|registered| shape_of(&registered.schema, format, None)).transpose()?;
+        Ok(Self { format: format.clone(), fields, schema: schema.zip(shape) })
+    }
+
+    /// Appends the encoding. Returns false, and appends nothing, if the key or value is null.
+    pub(crate) fn encode(&self, values: &[Value], out: &mut Vec<u8>) -> Result<bool, DataError> {
+        let Some(first) = values.first() else { return Ok(false) };
+        if first.is_null() && (self.format.is_unwrapped || self.format.kind == FormatKind::Kafka) {
+            return Ok(false);
+        }
+        match (self.format.kind, &self.schema) {
+            (FormatKind::Delimited, _) => delimited::write(values, self.format.delimiter, out),
+            (FormatKind::Json, _) => self.json(values, out),
+            (FormatKind::JsonSchema, Some((registered, _))) => {
+                registered.id.write(out);
+                self.json(values, out);
+            }
+            (kind, Some((registered, shape))) => {
+                let datum = match shape {
+                    Shape::Struct(members) if !self.format.is_unwrapped => {
+                        convert::write_object(values, &self.fields, members)?
+                    }
+                    _ => convert::write(first, &self.fields[0].ty, shape)?,
+                };
+                match registered.schema.model() {
+                    Model::Protobuf(schema) if !kind.uses_registry() => schema.message_at(&[0])?.encode(&datum, out)?,
+                    _ => out.extend(registered.encode(self.format.full_name.as_deref(), &datum)?),
+                }
+            }
+            (_, None) => kafka::write(first, out),
+        }
+        Ok(true)
+    }
+
+    fn json(&self, values: &[Value], out: &mut Vec<u8>) {
+        if self.format.is_unwrapped {
+            json::write(&values[0], &self.fields[0].ty, Style::Record, out);
+        } else {
+            json::write_object(values, &self.fields, Style::Record, out);
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! Reads and generates Protobuf schemas, with the conventions of Kafka Connect's converter.
+
+use std::collections::BTreeSet;
+
+use tidelog_schemas::protobuf::prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
+
+use super::shape::{Budget, DEFAULT_PRECISION, Member, Shape, schema_name};
+use super::spec::Nullable;
+use crate::error::DataError;
+use crate::types::{Field, SqlType};
+
+pub(super) fn shape(message: &MessageDescriptor, budget: &mut Budget) -> Shape {
+    budget.enter(message.full_name(), |budget| {
+        // The oneofs come first, as in Confluent's converter.
+        let oneofs = message.oneofs().filter(|oneof| !oneof.is_synthetic());
+        let mut members: Vec<Member> = Vec::new();
+        let mut plain = Vec::new();
+        let mut groups: Vec<_> = oneofs.map(|oneof| (oneof, Vec::new())).collect();
+        for (index, field) in message.fields().enumerate() {
+            let member = Member { name: field.name().into(), index: Some(index), shape: field_shape(&field, budget) };
+            match groups.iter_mut().find(|(oneof, _)| field.containing_oneof().as_ref() == Some(oneof)) {
+                Some((_, alternatives)) => alternatives.push(member),
+                None => plain.push(member),
+            }
+        }
+        for (number, (oneof, alternatives)) in groups.into_iter().enumerate() {
+            let name = format!("{}_{number}", oneof.name()).into();
+            members.push(Member { name, index: None, shape: Shape::Struct(alternatives) });
+        }
+        members.extend(plain);
+        Shape::Struct(members)
+    })
+}
+
+fn field_shape(field: &FieldDescriptor, budget: &mut Budget) -> Shape {
+    if let Kind::Message(entry) = field.kind()
+        && (field.is_map() || field.is_list())
+        && entry.name().ends_with("Entry")
+        && entry.fields().len() == 2
+        && let (Some(key), Some(value)) = (entry.get_field_by_name("key"), entry.get_field_by_name("value"))
+    {
+        return budget.enter(entry.full_name(), |budget| {
+            let shapes = Box::new([field_shape(&key, budget), field_shape(&value, budget)]);
+            if field.is_map() { Shape::Map(shapes) } else { Shape::Entries(shapes) }
+        });
+    }
+    let item = match field.kind() {
+        Kind::Message(message) => well_known(field, &message, budget).unwrap_or_else(|| shape(&message, budget)),
+        Kind::Bool => Shape::Plain(SqlType::Boolean),
+        Kind::Int32 | Kind::Sint32 | Kind::Sfixed32 => Shape::Plain(SqlType::Int),
+        Kind::Float | Kind::Double => Shape::Plain(SqlType::Double),
+        Kind::String | Kind::Enum(_) => Shape::Plain(SqlType::String),
+        Kind::Bytes => Shape::Plain(SqlType::Bytes),
+        _ => Shape::Plain(SqlType::BigInt),
+    };
+    if field.is_list() { Shape::Array(Box::new(item)) } else { item }
+}
+
+fn well_known(field: &FieldDescriptor, message: &MessageDescriptor, budget: &mut Budget) -> Option<Shape> {
+    Some(match message.full_name() {
+        "google.protobuf.Timestamp" => Shape::Message(SqlType::Timestamp),
+        "google.type.Date" => Shape::Message(SqlType::Date),
+        "google.type.TimeOfDay" => Shape::Message(SqlType::Time),
+        "confluent.type.Decimal" => {
+            let precision = parameter(field, "precision").unwrap_or(DEFAULT_PRECISION);
+            Shape::Message(SqlType::Decimal(precision, parameter(field, "scale").unwrap_or(0)))
+        }
+        name if message.parent_file().name() == "google/protobuf/wrappers.proto" => {
+            let value = message.get_field_by_name("value")?;
+            budget.enter(name, |budget| Shape::Wrapper(Box::new(field_shape(&value, budget))))
+        }
+        _ => return None,
+    })
+}
+
+/// Returns a number from the option `confluent.field_meta`.
+fn parameter(field: &FieldDescriptor, name: &str) -> Option<u32> {
+    let options = field.options();
+    let (_, meta) = options.extensions().find(|(extension, _)| extension.full_name() == "confluent.field_meta")?;
+    let parameters = meta.as_message()?.get_field_by_name("params")?;
+    parameters.as_list()?.iter().find_map(|entry| {
+        let text = |part: &str| Some(entry.as_message()?.get_field_by_name(part)?.as_str()?.to_owned());
+        if text("key")? == name { text("value")?.parse().ok() } else { None }
+    })
+}
+
+pub(super) fn generate(fields: &[Field], full_name: Option<&str>, nullable: Nullable) -> Result<String, DataError> {
+    let full_name = full_name.unwrap_or("ConnectDefault1");
+    let (package, name) = full_name.rsplit_once('.').unwrap_or(("", full_name));
+    full_name.split('.').try_for_each(validate_name)?;
+    let mut generator = Generator { nullable, imports: BTreeSet::new(), messages: 1 };
+    let message = generator.message(name, fields)?;
+    let package = if package.is_empty() { String::new() } else { format!("package {package};\n") };
+    let imports: Vec<String> = generator.imports.iter().map(|path| format!("import \"{path}.proto\";\n")).collect();
+    Ok(format!("syntax = \"proto3\";\n{package}{}{message}", imports.concat()))
+}
+
+/// Keeps a name from becoming a part of the schema's syntax.
+fn validate_name(name: &str) -> Result<(), DataError> {
+    let is_word = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    if is_word && name.starts_with(|first: char| !first.is_ascii_digit()) {
+        return Ok(());
+    }
+    Err(DataError::new("Protobuf does not allow this name").within(name))
+}
+
+struct Generator {
+    nullable: Nullable,
+    imports: BTreeSet<&'static str>,
+    messages: usize,
+}
+
+impl Generator {
+    fn message(&mut self, name: &str, fields: &[Field]) -> Result<String, DataError> {
+        let mut body = String::new();
+        for (field, number) in fields.iter().zip(1..) {
+            let name = schema_name(&field.name);
+            validate_name(&name)?;
+            let (label, item) = match &field.ty {
+                SqlType::Array(item) => ("repeated ", &**item),
+                SqlType::Map(..) => ("repeated ", &field.ty),
+                ty if self.nullable == Nullable::Optional && !ty.is_nested() => ("optional ", ty),
+                ty => ("", ty),
+            };
+            if matches!((&field.ty, item), (SqlType::Array(_), SqlType::Array(_) | SqlType::Map(..))) {
+                return Err(
+                    DataError::new("Protobuf has no arrays of arrays or maps: put them in a STRUCT").within(&name)
+                );
+            }
+            let type_name = self.type_name(item, &mut body)?;
+            body += &format!("{label}{type_name} {name} = {number}{};\n", self.options(item));
+        }
+        Ok(format!("message {name} {{\n{body}}}\n"))
+    }
+
+    /// Returns the name of a type, and appends its definition to `body` if it needs one.
+    fn type_name(&mut self, ty: &SqlType, body: &mut String) -> Result<String, DataError> {
+        let scalar = |plain: &'static str, wrapper: &'static str| match self.nullable {
+            Nullable::Wrapper => (wrapper, Some("google/protobuf/wrappers")),
+            _ => (plain, None),
+        };
+        let (name, import) = match ty {
+            SqlType::Struct(fields) => return self.nested("", fields, body),
+            SqlType::Map(key, value) => {
+                let fields = [Field::new("key", SqlType::clone(key)), Field::new("value", SqlType::clone(value))];
+                return self.nested("Entry", &fields, body);
+            }
+            SqlType::Boolean => scalar("bool", "google.protobuf.BoolValue"),
+            SqlType::Int => scalar("int32", "google.protobuf.Int32Value"),
+            SqlType::BigInt => scalar("int64", "google.protobuf.Int64Value"),
+            SqlType::Double => scalar("double", "google.protobuf.DoubleValue"),
+            SqlType::Bytes => scalar("bytes", "google.protobuf.BytesValue"),
+            SqlType::Decimal(..) => ("confluent.type.Decimal", Some("confluent/type/decimal")),
+            SqlType::Date => ("google.type.Date", Some("google/type/date")),
+            SqlType::Time => ("google.type.TimeOfDay", Some("google/type/timeofday")),
+            SqlType::Timestamp => ("google.protobuf.Timestamp", Some("google/protobuf/timestamp")),
+            _ => scalar("string", "google.protobuf.StringValue"),
+        };
+        self.imports.extend(import);
+        Ok(if import.is_some() { format!(".{name}") } else { name.to_owned() })
+    }
+
+    fn nested(&mut self, suffix: &str, fields: &[Field], body: &mut String) -> Result<String, DataError> {
+        self.messages += 1;
+        let name = format!("ConnectDefault{}{suffix}", self.messages);
+        *body += &self.message(&name, fields)?;
+        Ok(name)
+    }
+
+    fn options(&mut self, ty: &SqlType) -> String {
+        let SqlType::Decimal(precision, scale) = ty else { return String::new() };
+        self.imports.insert("confluent/meta");
+        let entry = |key: &str, value: &u32| format!("{{ key: \"{key}\", value: \"{value}\" }}");
+        format!(
+            " [(confluent.field_meta) = {{ params: [{}, {}] }}]",
+            entry("precision", precision),
+            entry("scale", scale)
+        )
+    }
+}

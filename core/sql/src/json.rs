@@ -1,0 +1,325 @@
+//! Converts between JSON and typed values, without a tree in between.
+
+use std::borrow::Cow;
+
+use crate::error::{DataError, excerpt, list};
+use crate::types::{Field, SqlType};
+use crate::value::Value;
+use crate::{cast, decimal};
+
+/// How deeply the JSON that is skipped may be nested.
+const DEPTH_MAX: usize = 200;
+
+/// How dates and times are written.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Style {
+    /// As numbers, like in a topic.
+    Record,
+    /// As ISO 8601 strings, like in the REST API.
+    Client,
+}
+
+/// Appends a value of type `ty` as JSON. Bytes are written in base64, and infinities and NaN as strings.
+pub fn write(value: &Value, ty: &SqlType, style: Style, out: &mut Vec<u8>) {
+    match (value, ty) {
+        (Value::String(text), _) => write_string(text, out),
+        (Value::Double(number), _) if number.is_finite() => cast::write_double(*number, out),
+        (Value::Date(_) | Value::Time(_) | Value::Timestamp(_), _) if style == Style::Client => {
+            write_string(&cast::text(value, ty), out);
+        }
+        (Value::Int(_) | Value::BigInt(_) | Value::Date(_) | Value::Time(_) | Value::Timestamp(_), _) => {
+            serde_json::to_writer(out, &value.as_i64()).expect("writing to a Vec cannot fail");
+        }
+        (Value::Boolean(flag), _) => out.extend_from_slice(if *flag { b"true" } else { b"false" }),
+        (Value::Decimal(number), _) => out.extend(number.to_plain_string().as_bytes()),
+        (Value::Double(_) | Value::Bytes(_), _) => write_string(&cast::text(value, ty), out),
+        (Value::Array(items), SqlType::Array(ty)) => {
+            write_list(*b"[]", items.iter(), out, |item, out| write(item, ty, style, out));
+        }
+        (Value::Map(entries), SqlType::Map(key_type, ty)) => write_list(*b"{}", entries.iter(), out, |entry, out| {
+            write_string(&cast::text(&entry.0, key_type), out);
+            out.push(b':');
+            write(&entry.1, ty, style, out);
+        }),
+        (Value::Struct(values), SqlType::Struct(fields)) => write_object(values, fields, style, out),
+        _ => out.extend_from_slice(b"null"),
+    }
+}
+
+/// Appends a row as an object.
+pub fn write_object(values: &[Value], fields: &[Field], style: Style, out: &mut Vec<u8>) {
+    write_list(*b"{}", values.iter().zip(fields), out, |(value, field), out| {
+        write_string(&field.name, out);
+        out.push(b':');
+        write(value, &field.ty, style, out);
+    });
+}
+
+fn write_list<T>(
+    brackets: [u8; 2],
+    items: impl Iterator<Item = T>,
+    out: &mut Vec<u8>,
+    write: impl Fn(T, &mut Vec<u8>),
+) {
+    out.push(brackets[0]);
+    for (index, item) in items.enumerate() {
+        if index > 0 {
+            out.push(b',');
+        }
+        write(item, out);
+    }
+    out.push(brackets[1]);
+}
+
+fn write_string(text: &str, out: &mut Vec<u8>) {
+    serde_json::to_writer(out, text).expect("writing to a Vec cannot fail");
+}
+
+/// Reads JSON that a person or a client wrote as a value of type `ty`. The names of fields match in any case, and dates
+/// and times may have either [`Style`].
+pub fn read(json: &str, ty: &SqlType) -> Result<Value, DataError> {
+    Reader { text: json, at: 0, is_lenient: true }.value(ty)
+}
+
+/// Reads the JSON of a record. As in ksqlDB, a key matches a field that has its name or its name in upper case, and
+/// text after the first value is ignored.
+pub(crate) struct Reader<'a> {
+    text: &'a str,
+    at: usize,
+    is_lenient: bool,
+}
+
+impl<'a> Reader<'a> {
+    pub(crate) fn new(bytes: &'a [u8]) -> Result<Self, DataError> {
+        let text = str::from_utf8(bytes).map_err(|_| DataError::new("the JSON is not UTF-8"))?;
+        Ok(Self { text: text.trim_start_matches('\u{feff}'), at: 0, is_lenient: false })
+    }
+
+    /// Reads an object, and passes the values of `fields` to `set` with their index. Returns false for `null`.
+    pub(crate) fn object(&mut self, fields: &[Field], mut set: impl FnMut(usize, Value)) -> Result<bool, DataError> {
+        if self.peek() != b'{' {
+            return self.value(&SqlType::Struct(Vec::new())).map(|_| false);
+        }
+        // The fields whose exact name has been read, which counts more than another case.
+        let mut exact = 0_u128;
+        self.members(|reader, key| {
+            let start = reader.at;
+            for (index, field) in fields.iter().enumerate().filter(|(_, field)| field.name.len() == key.len()) {
+                let bit = 1_u128.checked_shl(index as u32).unwrap_or(0);
+                if field.name == key {
+                    exact |= bit;
+                } else if exact & bit != 0 || !reader.matches(&field.name, key) {
+                    continue;
+                }
+                reader.at = start;
+                set(index, reader.value(&field.ty).map_err(|error| error.within(&field.name))?);
+            }
+            if reader.at == start { reader.skip(0) } else { Ok(()) }
+        })?;
+        Ok(true)
+    }
+
+    fn matches(&self, name: &str, key: &str) -> bool {
+        name.bytes().zip(key.bytes()).all(|(name, key)| name == key.to_ascii_uppercase())
+            || self.is_lenient && name.eq_ignore_ascii_case(key)
+    }
+
+    pub(crate) fn value(&mut self, ty: &SqlType) -> Result<Value, DataError> {
+        match (self.peek(), ty) {
+            (b'"', _) if !ty.is_nested() && *ty != SqlType::Boolean => {
+                let text = self.string()?;
+                match cast::parse_field(&text, ty) {
+                    Err(_) if self.is_lenient && ty.is_temporal() => cast::cast(&Value::string(text), ty, ty),
+                    result => result,
+                }
+            }
+            (b'n', _) => self.word("null").map(|()| Value::Null),
+            (b't', SqlType::Boolean) => self.word("true").map(|()| Value::Boolean(true)),
+            (b'f', SqlType::Boolean) => self.word("false").map(|()| Value::Boolean(false)),
+            (b'-' | b'0'..=b'9', _) if ty.is_number() || ty.is_temporal() => number(self.number()?, ty),
+            (b'[', SqlType::Array(ty)) => self.array(ty).map(Value::array),
+            (b'[', SqlType::String) if !self.is_lenient => self.array_text(),
+            (b'{', SqlType::Map(key_type, ty)) => {
+                let mut entries = Vec::new();
+                self.members(|reader, key| {
+                    let value = reader.value(ty).map_err(|error| error.within(key))?;
+                    entries.push((cast::parse_field(key, key_type)?, value));
+                    Ok(())
+                })?;
+                Ok(Value::map(entries))
+            }
+            (b'{', SqlType::Struct(fields)) => {
+                let mut values = vec![Value::Null; fields.len()];
+                self.object(fields, |index, value| values[index] = value)?;
+                Ok(Value::structure(values))
+            }
+            (b'{', SqlType::String) => Ok(Value::string(tidelog_schemas::Value::from_json(self.raw()?)?.to_string())),
+            (_, SqlType::String) => self.raw().map(Value::string),
+            _ => Err(DataError::new(format!("expected {}, but found {}", ty.keyword(), excerpt(self.raw()?)))),
+        }
+    }
+
+    fn array(&mut self, ty: &SqlType) -> Result<Vec<Value>, DataError> {
+        let mut items = Vec::new();
+        self.sequence(b']', |reader| reader.value(ty).map(|item| items.push(item)))?;
+        Ok(items)
+    }
+
+    /// Reads an array as a string. Like ksqlDB, it drops the quotes of the items.
+    fn array_text(&mut self) -> Result<Value, DataError> {
+        // Skipping checks the depth before the recursion.
+        let items = Self { text: self.raw()?, at: 0, is_lenient: false }.array(&SqlType::String)?;
+        let texts: Vec<String> = items.iter().map(|item| cast::text(item, &SqlType::String)).collect();
+        Ok(Value::string(format!("[{}]", texts.join(","))))
+    }
+
+    /// Skips a value, and returns its text.
+    pub(crate) fn raw(&mut self) -> Result<&'a str, DataError> {
+        self.peek();
+        let start = self.at;
+        self.skip(0)?;
+        Ok(&self.text[start..self.at])
+    }
+
+    fn skip(&mut self, depth: usize) -> Result<(), DataError> {
+        match self.peek() {
+            _ if depth > DEPTH_MAX => {
+                Err(DataError::new(format!("the JSON is nested more than {DEPTH_MAX} levels deep")))
+            }
+            b'"' => self.quoted().map(drop),
+            b'{' => self.members(|reader, _| reader.skip(depth + 1)),
+            b'[' => self.sequence(b']', |reader| reader.skip(depth + 1)),
+            b't' => self.word("true"),
+            b'f' => self.word("false"),
+            b'n' => self.word("null"),
+            _ => self.number().map(drop),
+        }
+    }
+
+    fn members(&mut self, mut member: impl FnMut(&mut Self, &str) -> Result<(), DataError>) -> Result<(), DataError> {
+        self.sequence(b'}', |reader| {
+            let key = reader.string()?;
+            reader.expect(b":")?;
+            member(reader, &key)
+        })
+    }
+
+    /// Reads the items between the bracket at the current position and `close`.
+    fn sequence(
+        &mut self,
+        close: u8,
+        mut item: impl FnMut(&mut Self) -> Result<(), DataError>,
+    ) -> Result<(), DataError> {
+        self.at += 1;
+        if self.peek() == close {
+            self.at += 1;
+            return Ok(());
+        }
+        loop {
+            item(self)?;
+            if self.expect(&[b',', close])? == close {
+                return Ok(());
+            }
+        }
+    }
+
+    fn string(&mut self) -> Result<Cow<'a, str>, DataError> {
+        match self.quoted()? {
+            (quoted, false) => Ok(Cow::Borrowed(&quoted[1..quoted.len() - 1])),
+            (quoted, true) => serde_json::from_str(quoted).map(Cow::Owned).map_err(|_| self.invalid("a valid escape")),
+        }
+    }
+
+    /// Returns a string with its quotes, and whether it has escapes.
+    fn quoted(&mut self) -> Result<(&'a str, bool), DataError> {
+        self.expect(b"\"")?;
+        let start = self.at - 1;
+        let mut has_escapes = false;
+        loop {
+            let rest = self.text.as_bytes().get(self.at..).unwrap_or_default();
+            let length = rest.iter().position(|byte| matches!(byte, b'"' | b'\\')).ok_or_else(|| self.invalid("\""))?;
+            self.at += length + 1;
+            if rest[length] == b'"' {
+                return Ok((&self.text[start..self.at], has_escapes));
+            }
+            has_escapes = true;
+            self.at += 1;
+        }
+    }
+
+    fn number(&mut self) -> Result<&'a str, DataError> {
+        let start = self.at;
+        self.take(b"-");
+        self.digits()?;
+        if self.take(b".") {
+            self.digits()?;
+        }
+        if self.take(b"eE") {
+            self.take(b"+-");
+            self.digits()?;
+        }
+        Ok(&self.text[start..self.at])
+    }
+
+    fn digits(&mut self) -> Result<(), DataError> {
+        let count = self.text.as_bytes()[self.at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
+        self.at += count;
+        if count == 0 { Err(self.invalid("a value")) } else { Ok(()) }
+    }
+
+    fn word(&mut self, word: &str) -> Result<(), DataError> {
+        if !self.text.as_bytes()[self.at..].starts_with(word.as_bytes()) {
+            return Err(self.invalid("a value"));
+        }
+        self.at += word.len();
+        Ok(())
+    }
+
+    fn take(&mut self, options: &[u8]) -> bool {
+        let is_next = self.text.as_bytes().get(self.at).is_some_and(|next| options.contains(next));
+        self.at += usize::from(is_next);
+        is_next
+    }
+
+    fn expect(&mut self, options: &[u8]) -> Result<u8, DataError> {
+        let next = self.peek();
+        if self.take(options) {
+            Ok(next)
+        } else {
+            Err(self.invalid(&list(options.iter().map(|it| format!("'{}'", *it as char)))))
+        }
+    }
+
+    /// Skips whitespace, and returns the next byte, or 0 at the end.
+    fn peek(&mut self) -> u8 {
+        loop {
+            match self.text.as_bytes().get(self.at) {
+                Some(b' ' | b'\t' | b'\n' | b'\r') => self.at += 1,
+                next => return next.copied().unwrap_or(0),
+            }
+        }
+    }
+
+    #[cold]
+    fn invalid(&self, expected: &str) -> DataError {
+        if self.text.starts_with('\0') {
+            return DataError::new("the record starts with a schema id: use the format AVRO, PROTOBUF or JSON_SR");
+        }
+        DataError::new(format!("invalid JSON at byte {}: expected {expected}", self.at))
+    }
+}
+
+/// Converts a number. As in ksqlDB, an integer column drops the fraction.
+fn number(text: &str, ty: &SqlType) -> Result<Value, DataError> {
+    if matches!(ty, SqlType::Double | SqlType::Decimal(..)) {
+        return cast::parse_field(text, ty);
+    }
+    let integer = match text.parse() {
+        Ok(integer) => integer,
+        Err(_) => {
+            let exact = decimal::parse(text).ok_or_else(|| cast::not_a(text, ty))?;
+            cast::number(&Value::decimal(exact), &SqlType::BigInt)?.as_i64()
+        }
+    };
+    cast::from_integer(integer, ty)
+}

@@ -1,0 +1,348 @@
+//! A query in the form that is stored and run. Stored SQL is never planned again, so a later release must run a plan of
+//! this [`VERSION`] with the same results and the same stored state.
+//!
+//! A row starts with the used columns of the first input. Each join appends the used columns of its own input, and then
+//! its keys. The filter follows, and then each table function appends its result. An aggregation replaces the row with
+//! its keys, the results of its aggregates, and the start and end of the window. All times are milliseconds.
+
+use std::fmt;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde::{Deserialize, Serialize};
+
+use crate::error::list;
+use crate::expr::Expr;
+use crate::source::{Source, SourceKind};
+use crate::types::Field;
+use crate::value::Value;
+
+/// The version of the plans that this release writes.
+pub const VERSION: u32 = 1;
+
+/// A query.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Plan {
+    /// The streams and tables that it reads.
+    pub inputs: Vec<Input>,
+    /// One for each input after the first.
+    pub joins: Vec<Join>,
+    /// `WHERE`.
+    pub filter: Option<Expr>,
+    /// The calls of table functions. Each has the type of one result.
+    pub table_functions: Vec<Expr>,
+    /// `GROUP BY`, `WINDOW` and `HAVING`.
+    pub aggregation: Option<Aggregation>,
+    /// If the rows before the aggregation are those of a table, its key. A row replaces the previous one of its key.
+    pub table_key: Option<Vec<Expr>>,
+    /// `SELECT` and `PARTITION BY`.
+    pub output: Output,
+    /// How it runs.
+    pub options: Options,
+}
+
+/// A stream or table that a query reads.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Input {
+    /// Its definition when the query was created.
+    pub source: Source,
+    /// The used columns, as ascending positions in [`Source::all_fields`].
+    pub columns: Vec<usize>,
+}
+
+/// A join of the rows so far with the next input.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Join {
+    /// Which unmatched rows are kept.
+    pub kind: JoinKind,
+    /// What is joined.
+    pub method: JoinMethod,
+    /// The key of the left row, followed by the bounds of its window if the inputs are windowed.
+    pub left_keys: Vec<Expr>,
+    /// The same for the right row. Its columns are counted from the start of that row.
+    pub right_keys: Vec<Expr>,
+}
+
+/// The kinds of join.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "SQL's names")]
+pub enum JoinKind {
+    Inner,
+    Left,
+    Right,
+    Full,
+}
+
+/// What a join combines.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub enum JoinMethod {
+    /// Each row of a stream with the current row of a table.
+    StreamTable,
+    /// The rows of two streams that are close in time.
+    StreamStream(JoinWindow),
+    /// The current rows of two tables.
+    TableTable {
+        /// After a full join, the column that is joined on. A left row in which it is NULL counts as deleted.
+        required: Option<Expr>,
+    },
+}
+
+/// `WITHIN` and `GRACE PERIOD`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct JoinWindow {
+    /// How much earlier than the left row the right one may be.
+    pub before: i64,
+    /// How much later it may be.
+    pub after: i64,
+    /// How long a row is kept after its window.
+    pub grace: i64,
+    /// Whether an unmatched row is emitted at once, and not when its window closes.
+    pub is_eager: bool,
+}
+
+/// The groups of a query.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Aggregation {
+    /// `GROUP BY`.
+    pub keys: Vec<Expr>,
+    /// The calls of aggregate functions.
+    pub aggregates: Vec<Expr>,
+    /// `WINDOW`.
+    pub window: Option<Window>,
+    /// `HAVING`, on the aggregated row.
+    pub having: Option<Expr>,
+    /// Whether each group is emitted once: when its window closes, or at the end of a pull query.
+    pub is_final: bool,
+}
+
+/// The windows of an aggregation.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Window {
+    /// The kind and size.
+    pub kind: WindowKind,
+    /// How long a window accepts rows after its end.
+    pub grace: i64,
+}
+
+/// The kinds of window.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[allow(missing_docs, reason = "SQL's names")]
+pub enum WindowKind {
+    Tumbling { size: i64 },
+    Hopping { size: i64, advance: i64 },
+    Session { gap: i64 },
+}
+
+/// The result of a query.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Output {
+    /// The columns of the target, in its order.
+    pub columns: Vec<Expr>,
+    /// The start and end of the window in the target's keys.
+    pub window: Option<[Expr; 2]>,
+    /// Where the rows go.
+    pub target: Target,
+}
+
+/// Where the rows of a query go.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+pub enum Target {
+    /// A persistent query writes to the topic of a stream or table.
+    Topic(Box<Source>),
+    /// A push or pull query returns rows.
+    Client(Client),
+}
+
+/// The result of a push or pull query.
+#[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Client {
+    /// The columns.
+    pub fields: Vec<Field>,
+    /// For each column, whether it is a part of the key, and so has a value in a tombstone.
+    pub is_key: Vec<bool>,
+    /// Whether the query ends at the current end of its input.
+    pub is_pull: bool,
+    /// For a pull query on a table, the only keys that can satisfy the filter.
+    pub lookups: Option<Vec<Vec<Value>>>,
+    /// `ORDER BY`: each expression, and whether it is descending.
+    pub order: Vec<(Expr, bool)>,
+    /// `LIMIT`.
+    pub limit: Option<u64>,
+}
+
+/// The settings of a query.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Options {
+    /// `ADVANCE_ON_IDLE`.
+    pub advance_on_idle: Option<u64>,
+    /// `LOAD_TABLE_FIRST`.
+    pub loads_tables_first: bool,
+    /// `STATE_LIMIT` in bytes.
+    pub state_limit: u64,
+    /// Whether `errors.tolerance` is `all`.
+    pub tolerates_errors: bool,
+}
+
+/// The reason that a stored plan or catalog entry cannot be read.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum StoredError {
+    /// A later release has written it.
+    #[error("it has version {0}, and this server supports only version {VERSION}: upgrade the server")]
+    UnsupportedVersion(u32),
+    /// It is not what any release writes.
+    #[error("it is damaged: {0}")]
+    Damaged(String),
+}
+
+/// Returns the version and base64, so that no config provider finds a user's `${...}` in it.
+pub(crate) fn encode<T: Serialize>(item: &T) -> String {
+    format!(
+        "{VERSION}:{}",
+        BASE64_STANDARD.encode(serde_json::to_vec(item).expect("plans have no maps that JSON rejects"))
+    )
+}
+
+pub(crate) fn decode<T: serde::de::DeserializeOwned>(text: &str) -> Result<T, StoredError> {
+    let damaged = |error: &dyn fmt::Display| StoredError::Damaged(error.to_string());
+    let (version, content) = text.split_once(':').unwrap_or_default();
+    match version.parse().map_err(|_| damaged(&"it has no version"))? {
+        VERSION => {
+            let json = BASE64_STANDARD.decode(content).map_err(|error| damaged(&error))?;
+            serde_json::from_slice(&json).map_err(|error| damaged(&error))
+        }
+        other => Err(StoredError::UnsupportedVersion(other)),
+    }
+}
+
+impl Plan {
+    /// Returns the text in which the plan is stored. It has only letters, digits and `:+/=`.
+    pub fn encode(&self) -> String {
+        encode(self)
+    }
+
+    /// Reads the result of [`Self::encode`].
+    pub fn decode(text: &str) -> Result<Self, StoredError> {
+        decode(text)
+    }
+
+    /// Returns the stream or table that a persistent query writes to.
+    pub fn sink(&self) -> Option<&Source> {
+        if let Target::Topic(sink) = &self.output.target { Some(sink) } else { None }
+    }
+
+    /// Returns the result of a push or pull query.
+    pub fn client(&self) -> Option<&Client> {
+        if let Target::Client(client) = &self.output.target { Some(client) } else { None }
+    }
+
+    /// Returns whether the result is a stream or a table.
+    pub fn kind(&self) -> SourceKind {
+        if self.aggregation.is_some() || self.table_key.is_some() { SourceKind::Table } else { SourceKind::Stream }
+    }
+
+    /// Returns whether the query needs a store, and if it is persistent, a changelog topic.
+    pub fn is_stateful(&self) -> bool {
+        !self.joins.is_empty() || self.kind() == SourceKind::Table
+    }
+
+    pub(crate) fn is_pull(&self) -> bool {
+        self.client().is_some_and(|client| client.is_pull)
+    }
+
+    pub(crate) fn window(&self) -> Option<Window> {
+        self.aggregation.as_ref()?.window
+    }
+
+    /// Returns all expressions on the joined row, apart from those on a right input alone.
+    pub(crate) fn row_expressions(&mut self) -> Vec<&mut Expr> {
+        let mut all: Vec<&mut Expr> = self.filter.iter_mut().chain(&mut self.table_functions).collect();
+        all.extend(self.table_key.iter_mut().flatten());
+        for join in &mut self.joins {
+            all.extend(&mut join.left_keys);
+            if let JoinMethod::TableTable { required } = &mut join.method {
+                all.extend(required);
+            }
+        }
+        if let Some(aggregation) = &mut self.aggregation {
+            all.extend(aggregation.keys.iter_mut().chain(&mut aggregation.aggregates));
+            return all;
+        }
+        all.extend(self.output.columns.iter_mut().chain(self.output.window.iter_mut().flatten()));
+        if let Target::Client(client) = &mut self.output.target {
+            all.extend(client.order.iter_mut().map(|(expr, _)| expr));
+        }
+        all
+    }
+}
+
+/// Formats one step on each line, for EXPLAIN.
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "Read {}", self.inputs[0])?;
+        for (join, input) in self.joins.iter().zip(&self.inputs[1..]) {
+            writeln!(f, "{join} with {input}")?;
+        }
+        self.filter.iter().try_for_each(|filter| writeln!(f, "Keep rows where {filter}"))?;
+        self.table_functions.iter().try_for_each(|call| writeln!(f, "Produce rows with {call}"))?;
+        if let Some(Aggregation { keys, aggregates, window, having, is_final }) = &self.aggregation {
+            let keys = if keys.is_empty() { "all rows".to_owned() } else { format!("each {}", list(keys)) };
+            let window = window.map(|window| format!(" in {window}")).unwrap_or_default();
+            writeln!(f, "Compute {} for {keys}{window}{}", list(aggregates), if *is_final { ", once" } else { "" })?;
+            having.iter().try_for_each(|having| writeln!(f, "Keep groups where {having}"))?;
+        }
+        let columns = list(&self.output.columns);
+        match &self.output.target {
+            Target::Topic(sink) => write!(f, "Write {columns} to {} {} (topic {})", sink.kind, sink.name, sink.topic),
+            Target::Client(Client { lookups, order, limit, .. }) => {
+                write!(f, "Return {columns}")?;
+                lookups.iter().try_for_each(|keys| write!(f, ", looking up {} keys", keys.len()))?;
+                order.iter().try_for_each(|(by, is_descending)| {
+                    write!(f, ", by {by}{}", if *is_descending { " DESC" } else { "" })
+                })?;
+                limit.iter().try_for_each(|limit| write!(f, ", at most {limit} rows"))
+            }
+        }
+    }
+}
+
+impl fmt::Display for Input {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Source { kind, name, topic, .. } = &self.source;
+        let fields = self.source.all_fields();
+        write!(f, "{kind} {name} (topic {topic}; columns {})", list(self.columns.iter().map(|it| &fields[*it])))
+    }
+}
+
+impl fmt::Display for Join {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} join on {} = {}", self.kind, self.left_keys[0], self.right_keys[0])?;
+        let JoinMethod::StreamStream(JoinWindow { before, after, grace, is_eager }) = self.method else {
+            return Ok(());
+        };
+        write!(
+            f,
+            " within ({before} ms, {after} ms) and {}{grace} ms of grace",
+            if is_eager { "the default " } else { "" }
+        )
+    }
+}
+
+impl fmt::Display for Window {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.kind {
+            WindowKind::Tumbling { size } => write!(f, "tumbling windows of {size} ms")?,
+            WindowKind::Hopping { size, advance } => write!(f, "windows of {size} ms every {advance} ms")?,
+            WindowKind::Session { gap } => write!(f, "sessions with a gap of {gap} ms")?,
+        }
+        write!(f, " with {} ms of grace", self.grace)
+    }
+}

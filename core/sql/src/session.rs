@@ -1,0 +1,103 @@
+//! The settings and variables of one client.
+
+use std::collections::BTreeMap;
+
+use crate::error::{Result, SqlError, excerpt, list};
+use crate::format::FormatKind;
+use crate::syntax::Statement;
+use crate::syntax::ast::Body;
+
+pub(crate) const KEY_FORMAT: &str = "ksql.persistence.default.format.key";
+pub(crate) const VALUE_FORMAT: &str = "ksql.persistence.default.format.value";
+pub(crate) const WRAP: &str = "ksql.persistence.wrap.single.values";
+pub(crate) const TOPIC_PREFIX: &str = "ksql.output.topic.name.prefix";
+pub(crate) const TOLERANCE: &str = "errors.tolerance";
+const OFFSET_RESET: &str = "auto.offset.reset";
+
+/// The settings that have an effect, and their values if there are only a few.
+const SETTINGS: [(&str, &[&str]); 13] = [
+    (OFFSET_RESET, &["earliest", "latest"]),
+    (TOLERANCE, &["all", "none"]),
+    (KEY_FORMAT, &[]),
+    (VALUE_FORMAT, &[]),
+    (WRAP, &["true", "false"]),
+    (TOPIC_PREFIX, &[]),
+    ("ksql.functions.collect_list.limit", &[]),
+    ("ksql.functions.collect_set.limit", &[]),
+    ("tidelog.advance.on.idle", &[]),
+    ("tidelog.load.table.first", &["true", "false"]),
+    ("tidelog.state.limit", &[]),
+    ("tidelog.engine", &["native", "flink"]),
+    ("tidelog.flink.parallelism", &[]),
+];
+
+/// The prefixes of the settings that tune ksqlDB or Kafka Streams. They are accepted, so that existing scripts run.
+const IGNORED: &str = "ksql. cache. commit. consumer. producer. processing. statestore. max. num. fetch. topology. \
+    default. compression. linger. batch. replication. isolation.";
+
+/// What `SET` and `DEFINE` change. A REST request carries both.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Session {
+    /// The variables by name.
+    pub variables: BTreeMap<String, String>,
+    settings: BTreeMap<String, String>,
+}
+
+impl Session {
+    /// Returns the settings that have been set and have an effect.
+    pub fn settings(&self) -> &BTreeMap<String, String> {
+        &self.settings
+    }
+
+    /// Sets or unsets a setting. Fails if the name or the value is unknown.
+    pub fn set(&mut self, name: &str, value: Option<&str>) -> Result<()> {
+        let name = if name.starts_with("ksql.") && name.ends_with(OFFSET_RESET) { OFFSET_RESET } else { name };
+        let known = SETTINGS.iter().find(|(known, _)| *known == name);
+        if known.is_none() && !IGNORED.split(' ').any(|prefix| name.starts_with(prefix)) {
+            let error =
+                SqlError::new(format!("Unknown setting {}", excerpt(name))).hint("The manual lists the settings.");
+            return Err(error.suggest(name, SETTINGS.map(|(name, _)| name)));
+        }
+        // A setting without effect is not kept, since it may be a password.
+        let (Some((_, choices)), Some(value)) = (known, value) else {
+            self.settings.remove(name);
+            return Ok(());
+        };
+        let invalid = || SqlError::new(format!("Invalid value '{}' for {name}", excerpt(value)));
+        let value = match name {
+            _ if !choices.is_empty() => {
+                let choice = choices.iter().find(|choice| choice.eq_ignore_ascii_case(value));
+                choice.ok_or_else(|| invalid().hint(format!("Use one of {}.", list(*choices))))?
+            }
+            KEY_FORMAT | VALUE_FORMAT => FormatKind::named(value)?.name(),
+            _ if name.contains(".collect_") && !matches!(value.parse(), Ok(0..=i32::MAX)) => {
+                return Err(invalid().hint("Use a whole number."));
+            }
+            _ => value,
+        };
+        self.settings.insert(name.to_owned(), value.to_owned());
+        Ok(())
+    }
+
+    /// Runs SET, UNSET, DEFINE or UNDEFINE. Returns false for any other statement.
+    pub fn apply(&mut self, statement: &Statement) -> Result<bool> {
+        match &statement.body {
+            Body::Set(name, value) => {
+                self.set(&name.text, value.as_deref()).map_err(|error| error.at(name.position))?
+            }
+            Body::Define(name, Some(value)) => drop(self.variables.insert(name.clone(), value.clone())),
+            Body::Define(name, None) => drop(self.variables.remove(name)),
+            _ => return Ok(false),
+        }
+        Ok(true)
+    }
+
+    /// Returns whether a new query reads streams from their start. It always reads tables from there.
+    pub fn reads_from_start(&self) -> bool {
+        self.get(OFFSET_RESET) == Some("earliest")
+    }
+
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        self.settings.get(name).map(String::as_str)
+    }
+}

@@ -1,0 +1,72 @@
+//! The bytes of records, and the wait for schemas.
+
+use tidelog_schemas::client::Client;
+use tidelog_sql::analyze::{Action, Environment, analyze};
+use tidelog_sql::engine::{Record, Settings, Status};
+use tidelog_sql::format::ClientRegistry;
+use tidelog_sql::{ErrorKind, syntax};
+
+use crate::host::{Server, Task, record};
+
+#[test]
+fn inserted_values_have_the_bytes_of_their_format() {
+    let cases: [(&str, &[u8]); 5] = [
+        ("KAFKA", &[0, 0, 1, 44]),
+        ("JSON", br#"{"X":300}"#),
+        ("AVRO", &[0, 0, 0, 0, 1, 2, 0xd8, 4]),
+        ("PROTOBUF", &[0, 0, 0, 0, 1, 0, 8, 0xac, 2]),
+        ("PROTOBUF_NOSR", &[8, 0xac, 2]),
+    ];
+    for (format, expected) in cases {
+        let script = format!(
+            "CREATE STREAM s (x INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='{format}'); INSERT INTO s VALUES (300)"
+        );
+        let Action::Insert(inserted) = Server::default().execute(&script).unwrap() else { panic!("{format}") };
+        assert_eq!(inserted.value.unwrap(), expected, "{format}");
+    }
+}
+
+#[test]
+fn windowed_keys_have_the_layout_of_kafka_streams() {
+    let cases: [(&str, &[i64]); 2] = [("TUMBLING (SIZE 10 MILLISECONDS)", &[10]), ("SESSION (1 SECOND)", &[13, 11])];
+    for (window, times) in cases {
+        let script = format!("CREATE TABLE o AS SELECT k, COUNT(*) FROM a WINDOW {window} GROUP BY k");
+        let mut task = Task::new(&script, 1, Settings::default());
+        task.push(0, 0, 11, "x", "{}");
+        task.push(0, 0, 13, "x", "{}");
+        let [record] = &task.step().records[..] else { panic!("{window}") };
+        let expected: Vec<u8> = [b'x'].into_iter().chain(times.iter().flat_map(|time| time.to_be_bytes())).collect();
+        assert_eq!(record.key.as_deref(), Some(&expected[..]));
+        assert_eq!(record.partitioning_key(), Some(&b"x"[..]));
+    }
+}
+
+#[test]
+fn a_record_waits_for_its_schema_and_loses_the_header_with_its_id() {
+    let script = "CREATE STREAM s (x INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO');
+        CREATE STREAM o WITH (VALUE_FORMAT='JSON') AS SELECT * FROM s";
+    let mut task = Task::new(script, 1, Settings::default());
+    let headers = vec![("__value_schema_id".to_owned(), Some(vec![0, 0, 0, 0, 1].into()))];
+    task.engine.push(0, Record { headers, ..record(0, "", "\x02\x06") });
+    let mut client = Client::default();
+    let mut waiting = ClientRegistry { client: Some(&mut client), now_ms: 0, request: None };
+    assert_eq!(task.engine.run(task.now, &mut task.store, &mut waiting), Ok(Status::NeedsSchema));
+    assert!(waiting.request.is_some());
+    assert_eq!(task.engine.positions()[0][0].offset, 0);
+    let [output] = &task.step().records[..] else { panic!("no record") };
+    assert_eq!((output.value.as_deref(), output.headers.len()), (Some(&br#"{"X":3}"#[..]), 0));
+}
+
+#[test]
+fn inference_waits_for_the_registry_or_reports_that_there_is_none() {
+    let server = Server::default();
+    let piece = syntax::split("CREATE STREAM s WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO')").next().unwrap();
+    let statement = syntax::parse(&piece, &server.session.variables).unwrap();
+    let error = |client: Option<&mut Client>| {
+        let registry = &mut ClientRegistry { client, now_ms: 0, request: None };
+        let mut env = Environment { catalog: &server.catalog, session: &server.session, registry, now: 0, seed: 0 };
+        analyze(&statement, &mut env).unwrap_err()
+    };
+    assert_eq!(error(Some(&mut Client::default())).kind, ErrorKind::NeedsSchema);
+    assert!(error(None).message.ends_with("no schema registry is configured"));
+}

@@ -1,0 +1,12 @@
+//! Tests of the SQL crate. Most of the language is covered by the scripts in `cases`.
+
+#![allow(clippy::disallowed_methods, reason = "tests read the environment and the reference page")]
+
+mod cases;
+mod catalog;
+mod engine;
+mod formats;
+mod functions;
+mod host;
+mod recovery;
+mod syntax;
