@@ -513,6 +513,22 @@ pub enum Mutant {
     RegistryOutageSkipsRecord,
     /// The REST proxy serves a consumer instance to a user who did not create it.
     ProxyServesOtherUser,
+    /// A query writes the changes of a step to its local store before the step has committed.
+    SqlFlushBeforeCommit,
+    /// A query starts before it has read its changelog to the end.
+    SqlRestoreStopsEarly,
+    /// A query's watermark is the largest stream time of its partitions instead of the smallest.
+    SqlWatermarkIsMaximum,
+    /// A pull query reads the local copy of a table without checking the caller's rights.
+    SqlPullUnauthorized,
+    /// A consumer group assigns a partition that another member has not yet revoked.
+    AssignBeforeRevoked,
+    /// A share partition delivers a record again that a member has accepted.
+    RedeliverAfterAccept,
+    /// A share partition moves its start offset past a record that is still available.
+    ShareSkipsRecord,
+    /// A share session acquires records of a topic that its principal may no longer read.
+    ShareSessionUnauthorized,
 }
 
 /// Selects the planted bug, if any.

@@ -666,6 +666,46 @@ pub const REGISTRY: &[(Mutant, &str, &str)] = &[
         "proxy-serves-other-user",
         "the REST proxy serves a consumer instance to a user who did not create it",
     ),
+    (
+        Mutant::SqlFlushBeforeCommit,
+        "sql-flush-before-commit",
+        "a query writes the changes of a step to its local store before the step has committed",
+    ),
+    (
+        Mutant::SqlRestoreStopsEarly,
+        "sql-restore-stops-early",
+        "a query starts before it has read its changelog to the end",
+    ),
+    (
+        Mutant::SqlWatermarkIsMaximum,
+        "sql-watermark-is-maximum",
+        "a query's watermark is the largest stream time of its partitions instead of the smallest",
+    ),
+    (
+        Mutant::SqlPullUnauthorized,
+        "sql-pull-unauthorized",
+        "a pull query reads the local copy of a table without checking the caller's rights",
+    ),
+    (
+        Mutant::AssignBeforeRevoked,
+        "assign-before-revoked",
+        "a consumer group assigns a partition that another member has not yet revoked",
+    ),
+    (
+        Mutant::RedeliverAfterAccept,
+        "redeliver-after-accept",
+        "a share partition delivers a record again that a member has accepted",
+    ),
+    (
+        Mutant::ShareSkipsRecord,
+        "share-skips-record",
+        "a share partition moves its start offset past a record that is still available",
+    ),
+    (
+        Mutant::ShareSessionUnauthorized,
+        "share-session-unauthorized",
+        "a share session acquires records of a topic that its principal may no longer read",
+    ),
 ];
 
 /// A harmless change in behaviour. A test that fails because of it has a false positive.

@@ -1,0 +1,1 @@
+//! The host of tidelog's SQL server: its HTTP port, worker, local stores and metrics.
