@@ -81,6 +81,15 @@ fn a_start_makes_the_spares_that_it_does_not_find() {
 }
 
 #[test]
+fn surplus_free_files_are_shortened_to_spares() {
+    let disk = with_free_files(MemoryDisk::default(), &mut FileIds::new(1), &[FIRST; 6]);
+    let mut host = Host::start(disk, 2, roomy());
+    host.settle();
+    assert_eq!(host.disk.files.len(), 6);
+    assert_eq!(host.disk.taken() as u64, 4 * FIRST + 2 * SPARE);
+}
+
+#[test]
 fn a_start_moves_entries_only_to_a_file_that_is_long_enough_for_them_and_its_base() {
     for (len, lengths, full, needed) in [(1100, &[2048][..], true, 2), (100_000, &[4 * FIRST, FIRST], false, 1)] {
         let mut host = Host::with(roomy());

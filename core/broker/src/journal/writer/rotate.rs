@@ -399,9 +399,22 @@ impl Writer {
         self.full_retry = false;
         let len = self.spare_bytes();
         let slot = self.free.iter().filter(|slot| slot.len < len).max_by_key(|slot| slot.len).copied();
+        if let (None, Some(surplus)) = (slot, self.surplus_file()) {
+            self.shorten(surplus, len);
+            return true;
+        }
         let slot = slot.unwrap_or_else(|| Slot::new(ids.mint(FileKind::Journal)));
         self.free.remove(&slot);
         self.make_ready(slot, len, true);
         true
+    }
+
+    /// Returns the shortest free file that is too long for a spare, if there are many. Spares become too long when
+    /// replicas leave the broker, and they would accumulate if each were replaced by a new file.
+    fn surplus_file(&self) -> Option<Slot> {
+        if !self.is_open() || self.full || self.free_non_spares().count() <= SPARES + 1 {
+            return None;
+        }
+        self.free_non_spares().min_by_key(|slot| (slot.len, slot.file)).filter(|slot| slot.len > self.spare_bytes())
     }
 }
