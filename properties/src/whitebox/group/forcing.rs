@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 
 use tidelog_core::event::{Event, PlacementEvent};
-use tidelog_core::id::{Index, NodeId, ReplicaId, Term};
+use tidelog_core::id::{Index, NodeId, Offset, ReplicaId, Term};
 
 use super::{Applied, At, Finding, Group};
 use crate::whitebox::config::Config;
@@ -91,7 +91,8 @@ impl Group {
         }
         self.replica(survivor).crash();
         self.current.remove(&at.node);
-        let Some(before) = self.applied.last().copied() else { return };
+        let empty = Applied { term, digest: 0, next_offset: Offset(0), log_start: Offset(0), at };
+        let before = self.applied.last().copied().unwrap_or(empty);
         self.applied.push(Applied { term, at, ..before });
         let own = Index(self.applied.len() as u64);
         self.forced.checkpoints.insert(index, own);
