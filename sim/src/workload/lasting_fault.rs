@@ -53,7 +53,8 @@ enum Expected {
     TransactionState(&'static str),
     /// The offset is beyond the last record that this client has written to the partition.
     PastOwnRecord(i32),
-    Offset(i64),
+    /// The end offset is the one that the last such call returned, or at first 0.
+    UnchangedEnd,
     /// The broker is in neither the list of brokers, nor an ISR.
     Fenced(i32),
     NoReplicaOn(i32),
@@ -94,6 +95,8 @@ pub(crate) struct Probe {
     /// When the next call is due, or `None` while one is pending.
     due: Option<u64>,
     written: BTreeMap<i32, Offset>,
+    /// The last known end offset of the partition of [`STRICT_TOPIC`].
+    strict_end: Offset,
     last_result: String,
 }
 
@@ -118,6 +121,7 @@ impl Probe {
             calls: Calls::default(),
             due: Some(now),
             written: BTreeMap::new(),
+            strict_end: Offset(0),
             last_result: "no result yet".to_owned(),
         }
     }
@@ -230,9 +234,13 @@ impl Probe {
         self.delete(NEW_TOPIC);
         if let Some(partition) = strict_partition {
             let goal = "the refusal of a record for min.insync.replicas";
+            let refusal = self.script.len();
             self.add(goal, produce(STRICT_TOPIC, partition), Expected::Failure);
             let end = latest(STRICT_TOPIC, partition, IsolationLevel::ReadUncommitted);
-            self.add("a partition that has not stored a refused record", end, Expected::Offset(0));
+            // The leader may notice the silent broker later than the controller. It then stores a record and responds
+            // with NOT_ENOUGH_REPLICAS_AFTER_APPEND, as Kafka does, so the client tries again with another record.
+            let goal = "a partition that has not stored a refused record";
+            self.add(goal, end, Expected::UnchangedEnd).retry_from = refusal;
         }
         self
     }
@@ -290,7 +298,7 @@ impl Probe {
             (Expected::PastOwnRecord(partition), Outcome::Offset { offset, .. }) => {
                 *offset > self.written.get(&partition).copied()
             }
-            (Expected::Offset(wanted), Outcome::Offset { offset, .. }) => *offset == Some(Offset(wanted)),
+            (Expected::UnchangedEnd, Outcome::Offset { offset, .. }) => *offset == Some(self.strict_end),
             (Expected::Fenced(node), Outcome::Cluster { brokers, topics, .. }) => {
                 let mut partitions = topics.iter().flat_map(|topic| &topic.partitions);
                 brokers.iter().all(|broker| broker.id != node)
@@ -365,6 +373,9 @@ impl Program for Probe {
             self.last_result = format!("last result for {}: {}", call.goal, clipped(text, 300));
             RETRY_BACKOFF
         };
+        if let (Expected::UnchangedEnd, Ok(Outcome::Offset { offset: Some(end), .. })) = (call.expected, &result) {
+            self.strict_end = *end;
+        }
         if let Ok(Outcome::Produced { partition, offset: Some(offset), .. }) = result {
             self.written.insert(partition, offset);
         }

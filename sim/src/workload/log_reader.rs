@@ -6,7 +6,7 @@ use tidelog_core::client::{Assignment, Config, Consumed, IsolationLevel, OffsetS
 use tidelog_core::time::Duration;
 use tidelog_properties::transactions::Partition;
 
-/// After this many polls without records, a read starts again, because a topic may have been deleted.
+/// After this many consecutive polls without records, a read starts again, because a topic may have been deleted.
 const EMPTY_POLLS_MAX: u32 = 20;
 
 /// The committed records of a partition, from its log start offset up to its last stable offset.
@@ -107,7 +107,7 @@ impl LogReader {
             (Stage::Poll { .. }, Outcome::Assigned { .. }) => self.stage = Stage::Done,
             (Stage::Poll { empty: EMPTY_POLLS_MAX.. }, _) => *self = Self::new(std::mem::take(&mut self.topics)),
             (Stage::Poll { empty }, Outcome::Polled { records, progress }) => {
-                *empty += u32::from(records.is_empty());
+                *empty = if records.is_empty() { *empty + 1 } else { 0 };
                 for record in records {
                     let log = self.logs.entry((record.topic.clone(), record.partition)).or_default();
                     if record.offset.0 < log.end {

@@ -53,9 +53,16 @@ impl Program for TopicCreator {
     }
 
     fn wake(&mut self, cx: &mut WorkloadContext<'_>) {
-        if !cx.shared.servers.topics.contains(self.name) && !cx.shared.has_few_replicas() {
-            self.pending.begin((), self.operation.clone(), cx);
+        if cx.shared.servers.topics.contains(self.name) {
+            return;
         }
+        // A broker was lost before it registered. Converters would wait forever for a registry without its topic.
+        if let (true, Operation::CreateTopic { replication_factor, .. }) =
+            (cx.shared.has_few_replicas(), &mut self.operation)
+        {
+            *replication_factor = 2.min(*replication_factor);
+        }
+        self.pending.begin((), self.operation.clone(), cx);
     }
 
     fn completed(&mut self, call: CallId, result: Result<Outcome, Failure>, cx: &mut WorkloadContext<'_>) {

@@ -5,6 +5,7 @@ use tidelog_core::effect::Input;
 use tidelog_core::id::{FileKind, NodeId, OpId};
 use tidelog_core::level::FeatureLevel;
 
+use super::scaling::has_redundancy;
 use super::{Phase, SimEvent, World, bulk_damage};
 use crate::network::{CLIENTS, EndpointSet, only};
 use crate::random::distribution;
@@ -229,7 +230,7 @@ impl World {
         }
         // A broker that has not joined the cluster is not registered, so it holds no replicas.
         let few = |topic: &TopicSpec| topic.replication < 3 || topic.min_insync > 2;
-        let few = self.scenario.topics.iter().any(few) || self.shared.has_few_replicas();
+        let few = self.scenario.topics.iter().any(few) || self.shared.has_few_replicas() || !has_redundancy(self);
         if self.hosts[broker_index as usize].member && (few || self.scenario.voters < 3) {
             return;
         }
@@ -394,7 +395,7 @@ impl World {
     /// Whether every Raft group would keep a majority of intact replicas if one more disk were corrupted.
     fn can_lose_a_replica(&self) -> bool {
         let any_disk_damaged = self.hosts.iter().any(|host| host.corrupted && !host.repaired || host.wiped > 0);
-        !any_disk_damaged && !self.shared.has_few_replicas()
+        !any_disk_damaged && !self.shared.has_few_replicas() && has_redundancy(self)
     }
 
     /// Called before a disk operation completes. If it reads a segment and a [`Fault::BadRead`] is pending, may first

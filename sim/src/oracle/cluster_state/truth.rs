@@ -175,7 +175,9 @@ impl<'a> Truth<'a> {
                 false => (!is_offline).then_some(Mistake::NotOffline(group)),
             };
         }
-        if is_offline && self.running[&node].ready {
+        // A replica that was lost with its disk stays offline until it is rebuilt, although its broker is ready.
+        let is_lost = self.hosts[node.0 as usize - 1].wiped > 0 && self.replica(node, group).is_none_or(|it| !it.votes);
+        if is_offline && self.running[&node].ready && !is_lost {
             return Some(Mistake::Offline(group));
         }
         let (replica, (leader_node, leader)) = self.replica(node, group).zip(self.leader(group))?;

@@ -12,6 +12,7 @@ use tidelog_core::rng::Rng;
 use super::{DiskFaults, Kind, READ};
 use crate::machine::host::Host;
 use crate::world::nemesis::RUNS_CORRUPT_MAX;
+use crate::world::scaling::has_redundancy;
 use crate::world::{Phase, SimEvent, World, bulk_damage};
 
 /// The share of the faults, per thousand, in which a read of a running replica fails with an I/O error.
@@ -89,6 +90,7 @@ impl World {
         self.hosts.iter().all(|host| is_intact(host) && host.wiped == 0 && host.member)
             && self.scenario.survives_a_lost_disk()
             && !self.shared.has_few_replicas()
+            && has_redundancy(self)
     }
 
     /// Has the oracles allow damage on a broker. If it `may_go_unnoticed`, a restart makes the broker scrub its files.

@@ -62,6 +62,13 @@ pub(super) fn unfinished_change(hosts: &[Host]) -> Option<String> {
     Placement::of(hosts)?.unfinished_change()
 }
 
+/// Whether the run's changes of membership have left the controller and the internal topics the three replicas that
+/// they need to survive a lost disk.
+pub(super) fn has_redundancy(world: &World) -> bool {
+    let is_changing = world.scenario.variations.scaling.is_some_and(|spec| spec.members > 0);
+    !is_changing || Placement::of(&world.hosts).is_some_and(|placement| placement.has_redundancy())
+}
+
 impl ScalingRun {
     pub(super) fn new(scenario: &Scenario) -> Option<Box<Self>> {
         Some(Box::new(Self {

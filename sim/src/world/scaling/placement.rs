@@ -1,7 +1,7 @@
 //! Compares the replicas that the brokers hold with the metadata image.
 
 use tidelog_core::broker::Status;
-use tidelog_core::controller::image::Image;
+use tidelog_core::controller::image::{Image, PartitionInfo};
 use tidelog_core::id::{NodeId, RaftGroupId, ReplicaId};
 
 use crate::machine::host::Host;
@@ -23,6 +23,19 @@ impl<'a> Placement<'a> {
 
     pub(super) fn has_leader(&self, group: RaftGroupId) -> bool {
         self.statuses.iter().flat_map(|status| &status.groups).any(|it| it.group == group && it.serving)
+    }
+
+    /// Whether the controller has three voters, and each partition of an internal topic three replicas.
+    pub(super) fn has_redundancy(&self) -> bool {
+        let image = self.image;
+        let internal = image.topics().values().filter(|topic| topic.name.starts_with("__"));
+        let mut partitions = internal.flat_map(|topic| &topic.partitions);
+        let replicas = |it: &PartitionInfo| match image.move_of(it.group) {
+            Some(running) => running.original.len(),
+            None => image.listed_replicas(it).count(),
+        };
+        image.controllers().values().filter(|member| member.voter).count() >= 3
+            && partitions.all(|it| replicas(it) >= 3)
     }
 
     /// Whether `node` runs this replica, and it votes or not as given.
