@@ -37,6 +37,7 @@ impl Broker {
         if !self.registered() || self.config.newest_level < FeatureLevel::SCALING {
             return;
         }
+        let emits_peers = self.emits_peers();
         let formation = self.cluster.formation();
         if image.is_removed(directory) {
             return formation.send_removal(node, directory);
@@ -44,10 +45,10 @@ impl Broker {
         if image.controllers().contains_key(&node) {
             return;
         }
-        if image.level() < FeatureLevel::SCALING {
-            formation.send_refusal(node, directory, image.level().too_low_for("New nodes", FeatureLevel::SCALING));
-        } else {
+        if image.level() >= FeatureLevel::SCALING {
             formation.request_application(node);
+        } else if emits_peers {
+            formation.send_refusal(node, directory, image.level().too_low_for("New nodes", FeatureLevel::SCALING));
         }
     }
 

@@ -193,9 +193,12 @@ impl View for BrokerView<'_> {
     }
 
     fn admission_requests(&self) -> Vec<(NodeId, DirectoryId)> {
-        // A new node id joins without an operator.
+        let Some(image) = self.image() else { return Vec::new() };
+        // A new node id joins without an operator. Before that feature level, an operator can admit it if the host
+        // knows all addresses itself.
+        let admits_new = image.level() < FeatureLevel::SCALING && self.options.membership.peer_address.is_none();
         let needs_operator = |(node, directory): &(NodeId, DirectoryId)| {
-            self.image().is_some_and(|image| image.controllers().contains_key(node) && !image.is_removed(*directory))
+            (admits_new || image.controllers().contains_key(node)) && !image.is_removed(*directory)
         };
         self.cluster.applicants().into_iter().filter(needs_operator).collect()
     }
