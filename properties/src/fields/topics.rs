@@ -204,8 +204,10 @@ impl Fields {
         }
         let count = |count: i64| usize::try_from(count).ok().filter(|count| *count > 0);
         let shape = count(parts.into()).zip(count(replicas.into()));
-        let Some((parts, replicas)) = shape.filter(|(parts, replicas)| has_shape(request, *parts, Some(*replicas)))
-        else {
+        // A broker that lags behind the controller reports the replicas that an operator has given the topic since.
+        let is_fixed = !self.topics.reassigned;
+        let fits = |(parts, replicas): &(usize, usize)| has_shape(request, *parts, is_fixed.then_some(*replicas));
+        let Some((parts, replicas)) = shape.filter(fits) else {
             return Err(wrong(
                 "the requested counts",
                 format!("{parts} partitions with {replicas} replicas do not match the request"),
