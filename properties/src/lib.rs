@@ -58,6 +58,7 @@
 //! | [`transactions`] | transactions, polls, descriptions | atomicity, isolation, fencing, and that transactions end |
 //! | [`rows`] | input and output files | connectors deliver every line at least once, or exactly once |
 //! | [`connect`] | REST requests, the actions of tasks | a cluster of workers agrees on configs, and fences old owners |
+//! | [`sql`] | a drawn query, its input and its output | the output equals a batch evaluation, and each skipped record is explained |
 //! | [`access`] | ACLs, requests and responses | a client is served exactly what its ACLs allow |
 //! | [`model`] | requests to a quiescent cluster | responses equal those of a reference model |
 
@@ -77,6 +78,7 @@ pub mod responses;
 pub mod retention;
 pub mod rows;
 pub mod sequences;
+pub mod sql;
 pub mod tables;
 pub mod timestamps;
 pub mod transactions;

@@ -12,6 +12,7 @@ mod released;
 mod responses_in_line;
 mod retention_follows_configs;
 mod sequences_in_flight;
+mod sql;
 mod transactions;
 mod whitebox_accepts_raft;
 mod whitebox_audits;

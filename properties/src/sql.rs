@@ -1,0 +1,26 @@
+//! Checks streaming SQL: draws a query with its input, and compares the committed output with a batch evaluation.
+//!
+//! The evaluator reads the whole input at once, and shares no code with the engine. Where a result depends on the order
+//! in which partitions are read, it lists each allowed result. To tell which order has occurred, every drawn query on a
+//! stream writes the positions of the records that a row is made of. `.ci/full` compares the evaluator with DuckDB.
+//!
+//! | Violation | Meaning |
+//! |---|---|
+//! | `sql-row-missing`, `sql-row-unexpected`, `sql-row-wrong` | The output differs from the evaluation. |
+//! | `sql-row-repeated` | A row of a stream, or a final window, was written more than once. |
+//! | `sql-key-spread` | A key of a table is in several partitions, so it has no last value. |
+//! | `sql-error-missing`, `sql-error-unexpected` | The error records are not exactly those of the skipped records. |
+
+mod aggregates;
+mod case;
+mod check;
+mod draw;
+mod evaluate;
+mod expected;
+mod expr;
+mod joins;
+mod query;
+mod rows;
+
+pub use case::{Case, KINDS};
+pub use rows::{Arrival, Record, Topic};

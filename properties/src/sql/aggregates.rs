@@ -1,0 +1,184 @@
+//! Evaluates GROUP BY, with and without windows.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use super::expected::{Columns, Evaluation, Identity};
+use super::query::{Aggregation, Window};
+use super::rows::{self, Row};
+
+/// Returns the rows that pass the filter, by group. A row whose group is NULL is skipped.
+fn group<'a>(
+    evaluation: &mut Evaluation<'_>,
+    aggregation: &Aggregation,
+    rows: impl IntoIterator<Item = &'a Row>,
+) -> BTreeMap<String, Vec<&'a Row>> {
+    let mut groups: BTreeMap<String, Vec<&Row>> = BTreeMap::new();
+    for row in rows {
+        if row.is_tombstone() || !evaluation.query.passes([Some(row), None]) {
+            continue;
+        }
+        match aggregation.key.evaluate([Some(row), None]) {
+            Value::String(key) => groups.entry(key).or_default().push(row),
+            _ => evaluation.skip(row, "null_key"),
+        }
+    }
+    groups
+}
+
+pub(super) fn of_table(evaluation: &mut Evaluation<'_>, aggregation: &Aggregation, rows: &[Row]) {
+    let current = group(evaluation, aggregation, rows::latest(rows).into_values());
+    // As in ksqlDB, a group stays in the result after its last row has left it.
+    for key in group(evaluation, aggregation, rows).into_keys() {
+        let members = current.get(&key).map_or(&[][..], Vec::as_slice);
+        if aggregation.keeps(members.len()) {
+            evaluation.expected.add(Identity::Key(key, None), results(aggregation, members));
+        }
+    }
+}
+
+pub(super) fn of_stream(evaluation: &mut Evaluation<'_>, aggregation: &Aggregation, rows: &[Row]) {
+    for (key, members) in group(evaluation, aggregation, rows) {
+        match aggregation.window {
+            None => expect(evaluation, aggregation, Identity::Key(key, None), &members),
+            Some(Window::Time { size, advance }) => {
+                time_windows(evaluation, aggregation, &key, &members, size, advance);
+            }
+            Some(Window::Session { gap }) => session_windows(evaluation, aggregation, &key, members, gap),
+        }
+    }
+}
+
+fn expect(evaluation: &mut Evaluation<'_>, aggregation: &Aggregation, identity: Identity, members: &[&Row]) {
+    if !members.is_empty() && aggregation.keeps(members.len()) {
+        let mut columns = results(aggregation, members);
+        let ids: BTreeSet<i64> = members.iter().map(|row| row.id()).collect();
+        columns.insert("IDS".to_owned(), vec![ids.into_iter().collect()]);
+        columns.insert("ROWTIME".to_owned(), vec![members.iter().map(|row| row.time).max().into()]);
+        evaluation.expected.add(identity, columns);
+    }
+}
+
+fn time_windows(
+    evaluation: &mut Evaluation<'_>,
+    aggregation: &Aggregation,
+    key: &str,
+    members: &[&Row],
+    size: i64,
+    advance: i64,
+) {
+    let closing_time = |start: i64| start + size + aggregation.grace;
+    // By start: the rows, and whether each is certainly in the window.
+    let mut windows: BTreeMap<i64, Vec<(&Row, bool)>> = BTreeMap::new();
+    for row in members {
+        let last = row.time - row.time % advance;
+        let watermark = evaluation.latest_watermark(row);
+        if evaluation.skip_if_late(row, closing_time(last) <= row.stream_time, closing_time(last) <= watermark) {
+            continue;
+        }
+        let starts = (0..).map(|back| last - back * advance).take_while(|start| *start >= 0 && start + size > row.time);
+        for start in starts.filter(|start| closing_time(*start) > row.stream_time) {
+            windows.entry(start).or_default().push((row, start == last || closing_time(start) > watermark));
+        }
+    }
+    for (start, candidates) in windows {
+        if aggregation.is_final && closing_time(start) > evaluation.watermark {
+            continue;
+        }
+        let identity = Identity::Key(key.to_owned(), Some([start, start + size]));
+        let shown = evaluation.witness.rows.get(&identity);
+        // Without a row in the output, HAVING may have removed the window for having too many rows.
+        if shown.is_none() && !aggregation.keeps(candidates.len()) {
+            continue;
+        }
+        let is_member =
+            |(row, is_certain): &&(&Row, bool)| *is_certain || shown.is_some_and(|it| it.contains(&row.id()));
+        let members: Vec<&Row> = candidates.iter().filter(is_member).map(|(row, _)| *row).collect();
+        expect(evaluation, aggregation, identity, &members);
+    }
+}
+
+/// Splits rows where their times are more than the gap apart. Each session is sorted by time.
+fn sessions(mut rows: Vec<&Row>, gap: i64) -> Vec<Vec<&Row>> {
+    rows.sort_by_key(|row| row.time);
+    rows.chunk_by(|a, b| b.time - a.time <= gap).map(<[_]>::to_vec).collect()
+}
+
+fn bounds(session: &[&Row]) -> [i64; 2] {
+    [session[0].time, session[session.len() - 1].time]
+}
+
+fn session_windows(evaluation: &mut Evaluation<'_>, aggregation: &Aggregation, key: &str, rows: Vec<&Row>, gap: i64) {
+    let is_closed = |end: i64, watermark: i64| end + gap + aggregation.grace < watermark;
+    let mut accepted = Vec::new();
+    for session in sessions(rows, gap) {
+        // An old row is not late if it joins a session that is still open.
+        for row in &session {
+            let may_be_late = is_closed(row.time, evaluation.latest_watermark(row));
+            if !evaluation.skip_if_late(row, is_closed(bounds(&session)[1], row.stream_time), may_be_late) {
+                accepted.push(*row);
+            }
+        }
+    }
+    for session in sessions(accepted, gap) {
+        // A row that is more out of order than the grace period may find that a neighbouring session has closed.
+        let may_be_split = session.iter().any(|row| row.time + aggregation.grace < evaluation.latest_watermark(row));
+        let parts = if may_be_split { shown_parts(evaluation, aggregation, key, session, gap) } else { vec![session] };
+        for part in parts {
+            if !aggregation.is_final || is_closed(bounds(&part)[1], evaluation.watermark) {
+                expect(evaluation, aggregation, Identity::Key(key.to_owned(), Some(bounds(&part))), &part);
+            }
+        }
+    }
+}
+
+/// Splits a session as the output does. Each row is in at most one part.
+fn shown_parts<'a>(
+    evaluation: &Evaluation<'_>,
+    aggregation: &Aggregation,
+    key: &str,
+    mut rest: Vec<&'a Row>,
+    gap: i64,
+) -> Vec<Vec<&'a Row>> {
+    let mut parts = Vec::new();
+    for (identity, ids) in &evaluation.witness.rows {
+        if matches!(identity, Identity::Key(shown, _) if shown == key) {
+            parts.extend(sessions(rest.extract_if(.., |row| ids.contains(&row.id())).collect(), gap));
+        }
+    }
+    // The other rows may be in parts that HAVING has removed.
+    if aggregation.having.is_none() || !evaluation.witness.has_output {
+        parts.extend(sessions(rest, gap));
+    }
+    parts
+}
+
+fn results(aggregation: &Aggregation, members: &[&Row]) -> Columns {
+    let mut columns = Columns::from([("N".to_owned(), vec![members.len().into()])]);
+    for (index, (function, argument)) in aggregation.calls.iter().enumerate() {
+        let values = members.iter().filter_map(|row| Some((row.id(), argument.evaluate([Some(row), None]).as_i64()?)));
+        let by_partition = |id: i64| id / rows::IDS_PER_PARTITION;
+        let values: BTreeMap<i64, i64> = values.collect();
+        let mut sorted: Vec<i64> = values.values().copied().collect();
+        sorted.sort_unstable();
+        // Any partition may have been read first or last.
+        let per_partition = |ordered: Vec<(&i64, &i64)>| {
+            let last: BTreeMap<i64, i64> = ordered.into_iter().map(|(id, value)| (by_partition(*id), *value)).collect();
+            if last.is_empty() { vec![Value::Null] } else { last.into_values().map(Value::from).collect() }
+        };
+        let allowed = match *function {
+            "COUNT" => vec![sorted.len().into()],
+            "SUM" => vec![sorted.iter().sum::<i64>().into()],
+            "MIN" => vec![sorted.first().copied().into()],
+            "MAX" => vec![sorted.last().copied().into()],
+            "COUNT_DISTINCT" => vec![BTreeSet::from_iter(&sorted).len().into()],
+            "TOPK" => vec![sorted.iter().rev().take(2).copied().collect()],
+            "EARLIEST_BY_OFFSET" => per_partition(values.iter().rev().collect()),
+            "LATEST_BY_OFFSET" => per_partition(values.iter().collect()),
+            _ => unreachable!("no query has the aggregate {function}"),
+        };
+        columns.insert(format!("C{index}"), allowed);
+    }
+    columns
+}

@@ -1,0 +1,115 @@
+//! A query together with its input.
+
+use serde_json::{Value, json};
+use tidelog_core::rng::Rng;
+
+use super::check::{self, Observed};
+use super::draw::Drawer;
+use super::evaluate::evaluate;
+use super::expected::Witness;
+use super::query::{Body, Query};
+use super::rows::{Record, Topic};
+use crate::DetailedViolation;
+
+/// The kinds of query. The last three are joins.
+pub const KINDS: [&str; 10] = [
+    "stream",
+    "table",
+    "aggregate",
+    "table-aggregate",
+    "tumbling",
+    "hopping",
+    "session",
+    "stream-table",
+    "stream-stream",
+    "table-table",
+];
+
+/// A drawn persistent query, with records for its inputs.
+#[derive(Clone, Debug)]
+pub struct Case {
+    kind: &'static str,
+    name: String,
+    query: Query,
+    records: Vec<Record>,
+}
+
+impl Case {
+    /// Draws a case of any kind. The names of its topics start with `name`, which must be a lower-case SQL name. The
+    /// times of its `count` records start at `start`, and rise by about 10 ms.
+    pub fn draw(seed: u64, name: &str, start: i64, count: usize) -> Self {
+        let kind = KINDS[Rng::stream(seed, &[0]).below(KINDS.len() as u64) as usize];
+        Self::draw_kind(kind, seed, name, start, count)
+    }
+
+    /// Like [`Self::draw`], for one of the [`KINDS`].
+    pub fn draw_kind(kind: &'static str, seed: u64, name: &str, start: i64, count: usize) -> Self {
+        assert!(KINDS.contains(&kind), "{kind} is not a kind of query");
+        let mut drawer = Drawer::new(seed);
+        let query = drawer.query(kind, name);
+        let records = drawer.records(&query.inputs, start, count);
+        Self { kind, name: name.to_owned(), query, records }
+    }
+
+    /// Returns one of the [`KINDS`].
+    pub fn kind(&self) -> &'static str {
+        self.kind
+    }
+
+    /// Returns whether the query has a changelog.
+    pub fn is_stateful(&self) -> bool {
+        self.query.is_table() || !matches!(self.query.body, Body::Project { .. })
+    }
+
+    /// Returns the declaration of each input, and then the query. The query must read its streams from their start.
+    pub fn statements(&self) -> Vec<String> {
+        let declare = |Topic { name, partitions, is_table }: &Topic| {
+            let (kind, key) = if *is_table { ("TABLE", "PRIMARY KEY") } else { ("STREAM", "KEY") };
+            // Compaction would remove records that the query has read before the checker can.
+            format!(
+                "CREATE {kind} {name} (k STRING {key}, g STRING, v BIGINT, w BIGINT) WITH (KAFKA_TOPIC='{name}', \
+                 VALUE_FORMAT='JSON', PARTITIONS={partitions}, CLEANUP_POLICY='delete');"
+            )
+        };
+        let kind = if self.query.is_table() { "TABLE" } else { "STREAM" };
+        let output = self.output_topic();
+        let query = format!("CREATE {kind} {output} WITH (KAFKA_TOPIC='{output}') AS {};", self.query.select());
+        self.inputs().iter().map(declare).chain([query]).collect()
+    }
+
+    /// Returns the topics that the query reads.
+    pub fn inputs(&self) -> &[Topic] {
+        &self.query.inputs
+    }
+
+    /// Returns the topic that the query writes.
+    pub fn output_topic(&self) -> String {
+        format!("{}_out", self.name)
+    }
+
+    /// Returns the records to produce, with the offsets that they get in empty topics.
+    pub fn records(&self) -> &[Record] {
+        &self.records
+    }
+
+    /// Checks the committed records of the output and the values of the error topic against the committed `inputs`,
+    /// which may lack or repeat drawn records. The records of each partition must be in the order of their offsets.
+    ///
+    /// The query must have processed all input, and all its partitions must have become idle.
+    pub fn check(&self, inputs: &[Record], output: &[Record], errors: &[Vec<u8>]) -> Vec<DetailedViolation> {
+        let observed = Observed::new(&self.query, output, errors);
+        check::compare(&self.query, &evaluate(&self.query, inputs, &observed.witness()), &observed)
+    }
+
+    /// Returns the structure of the query and the evaluation of `inputs`, for a comparison with another database.
+    pub fn describe(&self, inputs: &[Record]) -> Value {
+        let expected = evaluate(&self.query, inputs, &Witness::default());
+        json!({
+            "kind": self.kind,
+            "select": self.query.select(),
+            "query": self.query,
+            "rows": expected.rows.iter().collect::<Vec<_>>(),
+            "skipped": expected.skipped.iter().collect::<Vec<_>>(),
+        })
+    }
+}

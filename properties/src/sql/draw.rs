@@ -1,0 +1,198 @@
+//! Draws queries and their records.
+//!
+//! Every input has the key `k` and the columns `g`, `v` and `w`. Keys and the values of `g` come from the same few
+//! strings, so that groups have several rows and joins have matches.
+
+use serde_json::{Value, json};
+use tidelog_core::rng::Rng;
+
+use super::expr::Expr;
+use super::query::{Aggregation, Body, Join, Query, Window};
+use super::rows::{Record, Topic};
+
+/// The most milliseconds by which a record is out of order.
+const DISORDER_MAX: i64 = 400;
+const STREAM_FUNCTIONS: [&str; 8] =
+    ["COUNT", "SUM", "MIN", "MAX", "COUNT_DISTINCT", "TOPK", "EARLIEST_BY_OFFSET", "LATEST_BY_OFFSET"];
+/// Those that can subtract a row.
+const TABLE_FUNCTIONS: [&str; 2] = ["COUNT", "SUM"];
+
+pub(super) struct Drawer {
+    rng: Rng,
+    /// The number of inputs that expressions may use.
+    inputs: u64,
+}
+
+impl Drawer {
+    pub(super) fn new(seed: u64) -> Self {
+        Self { rng: Rng::stream(seed, &[1]), inputs: 1 }
+    }
+
+    fn pick<T: Copy>(&mut self, items: &[T]) -> T {
+        items[self.rng.below(items.len() as u64) as usize]
+    }
+
+    fn between(&mut self, low: i64, high: i64) -> i64 {
+        low + self.rng.below((high - low + 1).unsigned_abs()).cast_signed()
+    }
+
+    fn percent(&mut self, percent: u64) -> bool {
+        self.rng.below(100) < percent
+    }
+
+    fn column(&mut self, names: &[&'static str]) -> Expr {
+        Expr::Column(self.rng.below(self.inputs) as usize, self.pick(names))
+    }
+
+    fn number(&mut self, depth: u32) -> Expr {
+        match if depth == 0 { 0 } else { self.rng.below(8) } {
+            0..=2 => self.column(&["v", "w"]),
+            3 => Expr::Call("ABS", vec![self.number(depth - 1)]),
+            4 => Expr::Call("COALESCE", vec![self.number(depth - 1), self.operand(0)]),
+            5 => Expr::Call("CASE", vec![self.condition(depth - 1), self.number(depth - 1), self.operand(0)]),
+            _ => {
+                let operator = self.pick(&["+", "-", "*", "/", "%"]);
+                Expr::Binary(operator, Box::new([self.number(depth - 1), self.operand(depth - 1)]))
+            }
+        }
+    }
+
+    fn operand(&mut self, depth: u32) -> Expr {
+        if self.percent(50) { Expr::Literal(self.between(1, 9)) } else { self.number(depth) }
+    }
+
+    fn text(&mut self) -> Expr {
+        let column = self.column(&["k", "g"]);
+        match self.rng.below(6) {
+            0 => Expr::Call("UCASE", vec![column]),
+            1 => Expr::Call("CONCAT", vec![column, self.column(&["g"])]),
+            _ => column,
+        }
+    }
+
+    fn condition(&mut self, depth: u32) -> Expr {
+        match if depth == 0 { 0 } else { self.rng.below(8) } {
+            0..=2 => Expr::Binary(self.pick(&["<", ">=", ">="]), Box::new([self.number(depth), self.operand(0)])),
+            3 => Expr::Call("NOT", vec![Expr::Call("IS NULL", vec![self.column(&["g", "v", "w"])])]),
+            4 => Expr::Call("NOT", vec![Expr::Binary("=", Box::new([self.text(), self.column(&["g"])]))]),
+            5 => Expr::Call("NOT", vec![self.condition(depth - 1)]),
+            _ => {
+                let operator = self.pick(&["AND", "OR", "OR"]);
+                Expr::Binary(operator, Box::new([self.condition(depth - 1), self.condition(depth - 1)]))
+            }
+        }
+    }
+
+    fn columns(&mut self) -> Vec<Expr> {
+        let mut columns: Vec<Expr> = (0..self.inputs as usize).map(|input| Expr::Column(input, "v")).collect();
+        columns.push(self.number(2));
+        if self.percent(50) {
+            columns.push(Expr::Call("AS_VALUE", vec![self.text()]));
+        }
+        columns
+    }
+
+    pub(super) fn query(&mut self, kind: &str, name: &str) -> Query {
+        let tables: &[bool] = match kind {
+            "table" | "table-aggregate" => &[true],
+            "stream-table" => &[false, true],
+            "stream-stream" => &[false, false],
+            "table-table" => &[true, true],
+            _ => &[false],
+        };
+        self.inputs = tables.len() as u64;
+        let mut inputs = Vec::new();
+        for (index, is_table) in tables.iter().enumerate() {
+            let partitions = self.pick(&[1, 2, 2, 3, 3, 4]);
+            inputs.push(Topic { name: format!("{name}_in{index}"), partitions, is_table: *is_table });
+        }
+        let filter = self.percent(40).then(|| self.condition(2));
+        let body = match kind {
+            "stream" => Body::Project { partition_by: self.percent(50).then(|| self.text()), columns: self.columns() },
+            "table" => Body::Project { partition_by: None, columns: self.columns() },
+            _ if tables.len() == 2 => Body::Join(self.join(tables)),
+            _ => Body::Aggregate(self.aggregation(kind)),
+        };
+        Query { inputs, filter, body }
+    }
+
+    fn aggregation(&mut self, kind: &str) -> Aggregation {
+        let functions: &[&str] = if kind == "table-aggregate" { &TABLE_FUNCTIONS } else { &STREAM_FUNCTIONS };
+        let mut calls = vec![("SUM", Expr::Column(0, "v"))];
+        for _ in 0..self.rng.below(4) {
+            calls.push((self.pick(functions), self.number(1)));
+        }
+        let advance = self.pick(&[20, 35, 50]);
+        let window = match kind {
+            "tumbling" => Some(Window::Time { size: 2 * advance, advance: 2 * advance }),
+            "hopping" => Some(Window::Time { size: advance + self.pick(&[10, 50, 70]), advance }),
+            "session" => Some(Window::Session { gap: self.pick(&[10, 25, 50]) }),
+            _ => None,
+        };
+        let limit = if kind == "aggregate" { self.pick(&[5, 15, 25]) } else { self.pick(&[2, 3]) };
+        Aggregation {
+            key: self.text(),
+            having: self.percent(30).then(|| (self.pick(&["<", ">="]), limit)),
+            grace: self.pick(&[0, 10, 40, 100]),
+            is_final: window.is_some() && self.percent(50),
+            calls,
+            window,
+        }
+    }
+
+    fn join(&mut self, tables: &[bool]) -> Join {
+        let kinds: &[&str] =
+            if tables[0] == tables[1] { &["INNER", "LEFT", "RIGHT", "FULL"] } else { &["INNER", "LEFT"] };
+        let keys = [0, 1].map(|input| Expr::Column(input, if tables[input] { "k" } else { self.pick(&["k", "g"]) }));
+        let within = (!tables[1]).then(|| [self.pick(&[0, 15, 40]), self.pick(&[0, 15, 40])]);
+        let grace = (within.is_some() && self.percent(80)).then(|| self.pick(&[0, 10, 40, 100]));
+        Join { kind: self.pick(kinds), keys, within, grace, columns: self.columns() }
+    }
+
+    /// Returns records whose times rise by about 10 ms, with some disorder.
+    pub(super) fn records(&mut self, inputs: &[Topic], start: i64, count: usize) -> Vec<Record> {
+        let keys = self.pick(&[2, 4, 8]);
+        let jitter = self.pick(&[0, 10, 30]);
+        let mut time = start + DISORDER_MAX;
+        let mut records: Vec<Record> = Vec::new();
+        for _ in 0..count {
+            // Multiples of 5 often fall exactly on the bounds of windows.
+            time += self.pick(&[0, 1, 4, 5, 5, 10, 15, 40]);
+            let delay = if self.percent(8) { self.between(0, DISORDER_MAX) } else { self.between(0, jitter) };
+            let topic = &inputs[self.rng.below(inputs.len() as u64) as usize];
+            let key = self.rng.below(keys);
+            // A key of a table must stay in one partition to have a last value.
+            let partition = if topic.is_table { key } else { self.rng.below(12) } as u32 % topic.partitions;
+            let previous = records.iter().rfind(|record| record.topic == topic.name && record.partition == partition);
+            records.push(Record {
+                topic: topic.name.clone(),
+                partition,
+                offset: previous.map_or(0, |record| record.offset + 1),
+                timestamp: time - delay,
+                key: self.percent(95).then(|| format!("k{key}").into_bytes()),
+                value: self.value(keys, topic.is_table),
+                ..Record::default()
+            });
+        }
+        records
+    }
+
+    fn value(&mut self, keys: u64, is_table: bool) -> Option<Vec<u8>> {
+        if self.percent(if is_table { 20 } else { 5 }) {
+            return None;
+        }
+        if self.percent(4) {
+            return Some(self.pick(&[r#"{"v":1,"#, r#"{"v":[1]}"#, "not JSON"]).into());
+        }
+        let mut value = json!({});
+        let group = Value::from(format!("k{}", self.rng.below(keys)));
+        for (name, drawn) in [("g", group), ("v", self.between(-5, 20).into()), ("w", self.between(-2, 6).into())] {
+            match self.rng.below(20) {
+                0 => {}
+                1 => value[name] = Value::Null,
+                _ => value[name] = drawn,
+            }
+        }
+        Some(value.to_string().into_bytes())
+    }
+}

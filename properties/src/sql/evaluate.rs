@@ -1,0 +1,61 @@
+//! The batch evaluation of a query.
+
+use std::collections::BTreeMap;
+
+use serde_json::Value;
+
+use super::expected::{Evaluation, Expected, Identity, Witness, stream_row, table_row};
+use super::expr::Expr;
+use super::query::{Body, Query};
+use super::rows::{self, Record, Row};
+use super::{aggregates, joins};
+
+/// Returns the results that are allowed for these records, given the choices that the query has shown in `witness`.
+pub(super) fn evaluate(query: &Query, records: &[Record], witness: &Witness) -> Expected {
+    let mut skipped = BTreeMap::new();
+    let inputs: Vec<Vec<Row>> = query.inputs.iter().map(|topic| rows::read(topic, records, &mut skipped)).collect();
+    let streams = inputs.iter().zip(&query.inputs).filter(|(_, topic)| !topic.is_table);
+    let watermark = streams.flat_map(|(rows, _)| rows).map(|row| row.time).max().unwrap_or(i64::MIN);
+    let mut evaluation =
+        Evaluation { query, witness, watermark, expected: Expected { skipped, ..Expected::default() } };
+    let rows = &inputs[0];
+    match (&query.body, query.inputs[0].is_table) {
+        (Body::Project { columns, .. }, true) => project_table(&mut evaluation, columns, rows),
+        (Body::Project { partition_by, columns }, false) => {
+            project_stream(&mut evaluation, partition_by.as_ref(), columns, rows);
+        }
+        (Body::Aggregate(aggregation), true) => aggregates::of_table(&mut evaluation, aggregation, rows),
+        (Body::Aggregate(aggregation), false) => aggregates::of_stream(&mut evaluation, aggregation, rows),
+        (Body::Join(join), true) => joins::two_tables(&mut evaluation, join, [rows, &inputs[1]]),
+        (Body::Join(join), false) => match join.within {
+            Some(within) => joins::two_streams(&mut evaluation, join, within, [rows, &inputs[1]]),
+            None => joins::stream_and_table(&mut evaluation, join, rows, &inputs[1]),
+        },
+    }
+    evaluation.expected
+}
+
+fn project_table(evaluation: &mut Evaluation<'_>, columns: &[Expr], rows: &[Row]) {
+    for (key, row) in rows::latest(rows) {
+        if evaluation.query.passes([Some(row), None]) {
+            evaluation.expected.add(Identity::Key(key.to_owned(), None), table_row(key, columns, [Some(row), None]));
+        }
+    }
+}
+
+fn project_stream(evaluation: &mut Evaluation<'_>, partition_by: Option<&Expr>, columns: &[Expr], rows: &[Row]) {
+    for row in rows {
+        let pair = [Some(row), None];
+        let key = partition_by.map_or_else(|| row.key.clone(), |key| key.evaluate(pair));
+        if !row.is_tombstone() {
+            if evaluation.query.passes(pair) {
+                evaluation.expected.add(Identity::of(pair), stream_row(key, columns, pair));
+            }
+        } else if evaluation.query.filter.is_none() {
+            // As in ksqlDB, a query without a filter forwards a null value, with the new key if that can be computed.
+            let key = if partition_by.is_none_or(Expr::uses_only_the_key) { key } else { Value::Null };
+            let identity = Identity::Tombstone(key.as_str().map(str::to_owned), row.time);
+            evaluation.expected.add(identity, BTreeMap::new());
+        }
+    }
+}

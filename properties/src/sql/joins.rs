@@ -1,0 +1,163 @@
+//! Evaluates the three kinds of join.
+
+use std::collections::BTreeSet;
+
+use serde_json::Value;
+
+use super::expected::{Columns, Evaluation, Identity, stream_row, table_row};
+use super::expr::Pair;
+use super::query::Join;
+use super::rows::{self, Arrival, Row};
+
+/// Without GRACE PERIOD, the grace is nearly a day, which is far longer than any drawn input.
+const DEFAULT_GRACE: i64 = 80_000_000;
+
+/// Returns a pair with only the row of one input.
+fn alone(input: usize, row: &Row) -> Pair<'_> {
+    [0, 1].map(|side| (side == input).then_some(row))
+}
+
+fn key(join: &Join, input: usize, row: &Row) -> Value {
+    join.keys[input].evaluate(alone(input, row))
+}
+
+pub(super) fn two_tables(evaluation: &mut Evaluation<'_>, join: &Join, inputs: [&[Row]; 2]) {
+    let tables = inputs.map(rows::latest);
+    let keys: BTreeSet<&str> = tables.iter().flat_map(|table| table.keys().copied()).collect();
+    for key in keys {
+        let pair = tables.each_ref().map(|table| table.get(key).copied());
+        let is_joined = (0..2).all(|input| pair[input].is_some() || join.keeps_unmatched(1 - input));
+        if is_joined && evaluation.query.passes(pair) {
+            evaluation.expected.add(Identity::Key(key.to_owned(), None), table_row(key, &join.columns, pair));
+        }
+    }
+}
+
+pub(super) fn stream_and_table(evaluation: &mut Evaluation<'_>, join: &Join, stream: &[Row], table: &[Row]) {
+    for row in stream.iter().filter(|row| !row.is_tombstone()) {
+        let key = key(join, 0, row);
+        if key.is_null() && !join.keeps_unmatched(0) {
+            evaluation.skip(row, "null_key");
+            continue;
+        }
+        let result = |version: Option<&Row>| {
+            let pair = [Some(row), version.filter(|version| !version.is_tombstone())];
+            let is_present = (pair[1].is_some() || join.keeps_unmatched(0)) && evaluation.query.passes(pair);
+            let mut columns = stream_row(key.clone(), &join.columns, pair);
+            columns.insert("ROWTIME".to_owned(), vec![row.time.into()]);
+            is_present.then_some(columns)
+        };
+        let results: Vec<Option<Columns>> = versions(row, &key, table).into_iter().map(result).collect();
+        let is_required = results.iter().all(Option::is_some);
+        evaluation.expected.allow(Identity::of(alone(0, row)), results.into_iter().flatten().collect(), is_required);
+    }
+}
+
+/// Returns the versions of a table's row that a stream's row may meet. Each side waits until the other has passed its
+/// stream time or is at its end, and a partition is not at its end before a record that is older than the query.
+fn versions<'a>(row: &Row, key: &Value, table: &'a [Row]) -> Vec<Option<&'a Row>> {
+    let mut versions = vec![None];
+    for version in table.iter().filter(|version| version.key == *key) {
+        let is_earlier = version.stream_time <= row.stream_time;
+        if is_earlier && version.arrival == Arrival::BeforeQuery {
+            versions.clear();
+        }
+        if is_earlier || row.arrival != Arrival::BeforeQuery {
+            versions.push(Some(version));
+        }
+    }
+    versions
+}
+
+/// A row of a stream that is stored for the matches of the other stream.
+struct Stored<'a> {
+    row: &'a Row,
+    key: Value,
+    /// The largest watermark at which its window is still open.
+    open_until: i64,
+    /// The largest watermark at which it may have arrived.
+    arrived_by: i64,
+    has_certain_match: bool,
+    has_possible_match: bool,
+    /// Whether the filter removes a match, so that the output does not show whether that has occurred.
+    has_hidden_match: bool,
+}
+
+/// Returns the rows of a stream that are not skipped. `ahead` is how much later a match may be.
+fn store<'a>(
+    evaluation: &mut Evaluation<'_>,
+    join: &Join,
+    input: usize,
+    rows: &'a [Row],
+    ahead: i64,
+) -> Vec<Stored<'a>> {
+    let mut stored = Vec::new();
+    for row in rows.iter().filter(|row| !row.is_tombstone()) {
+        let key = key(join, input, row);
+        let open_until = row.time + ahead + join.grace.unwrap_or(DEFAULT_GRACE);
+        let arrived_by = evaluation.latest_watermark(row);
+        if key.is_null() && join.keeps_unmatched(input) {
+            expect(evaluation, join, Value::Null, alone(input, row), true);
+        } else if key.is_null() {
+            evaluation.skip(row, "null_key");
+        } else if !evaluation.skip_if_late(row, open_until < row.stream_time, open_until < arrived_by) {
+            stored.push(Stored {
+                row,
+                key,
+                open_until,
+                arrived_by,
+                has_certain_match: false,
+                has_possible_match: false,
+                has_hidden_match: false,
+            });
+        }
+    }
+    stored
+}
+
+fn expect(evaluation: &mut Evaluation<'_>, join: &Join, key: Value, pair: Pair<'_>, is_required: bool) {
+    if evaluation.query.passes(pair) {
+        evaluation.expected.allow(Identity::of(pair), vec![stream_row(key, &join.columns, pair)], is_required);
+    }
+}
+
+pub(super) fn two_streams(
+    evaluation: &mut Evaluation<'_>,
+    join: &Join,
+    [before, after]: [i64; 2],
+    inputs: [&[Row]; 2],
+) {
+    let mut lefts = store(evaluation, join, 0, inputs[0], after);
+    let mut rights = store(evaluation, join, 1, inputs[1], before);
+    for left in &mut lefts {
+        for right in &mut rights {
+            if left.key != right.key || !(-before..=after).contains(&(right.row.time - left.row.time)) {
+                continue;
+            }
+            let pair = [Some(left.row), Some(right.row)];
+            // Otherwise the window of one row may have closed before the other arrived.
+            let is_certain = left.open_until >= right.arrived_by && right.open_until >= left.arrived_by;
+            let has_occurred = is_certain || evaluation.witness.rows.contains_key(&Identity::of(pair));
+            let is_hidden = !evaluation.query.passes(pair);
+            expect(evaluation, join, left.key.clone(), pair, is_certain);
+            for stored in [&mut *left, right] {
+                stored.has_certain_match |= has_occurred;
+                stored.has_possible_match = true;
+                stored.has_hidden_match |= is_hidden;
+            }
+        }
+    }
+    for (input, rows) in [lefts, rights].into_iter().enumerate().filter(|(input, _)| join.keeps_unmatched(*input)) {
+        for stored in rows {
+            let pair = alone(input, stored.row);
+            if join.grace.is_none() {
+                // The row is written at once, unless a match was read before it.
+                expect(evaluation, join, stored.key, pair, !stored.has_possible_match);
+            } else if !stored.has_certain_match && stored.open_until < evaluation.watermark {
+                let may_be_matched =
+                    stored.has_hidden_match || stored.has_possible_match && !evaluation.witness.has_output;
+                expect(evaluation, join, stored.key, pair, !may_be_matched);
+            }
+        }
+    }
+}

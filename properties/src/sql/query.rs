@@ -1,0 +1,152 @@
+//! A drawn query, and its statement. The key of the result is `KK`, and its other columns are `C0`, `C1` and so on.
+//! The ids of the records that a row is made of are in `ID`, `ID_R` or `IDS`.
+
+use serde::Serialize;
+
+use super::expr::{ALIASES, Expr, Pair};
+use super::rows::{IDS_PER_PARTITION, Topic};
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Query {
+    pub(super) inputs: Vec<Topic>,
+    pub(super) filter: Option<Expr>,
+    pub(super) body: Body,
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) enum Body {
+    Project { partition_by: Option<Expr>, columns: Vec<Expr> },
+    Aggregate(Aggregation),
+    Join(Join),
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Aggregation {
+    pub(super) key: Expr,
+    /// Each function with its argument.
+    pub(super) calls: Vec<(&'static str, Expr)>,
+    /// `<` or `>=`, and the number that `COUNT(*)` is compared with.
+    pub(super) having: Option<(&'static str, usize)>,
+    pub(super) window: Option<Window>,
+    pub(super) grace: i64,
+    pub(super) is_final: bool,
+}
+
+#[derive(Clone, Copy, Debug, Serialize)]
+pub(super) enum Window {
+    /// A tumbling window advances by its size.
+    Time {
+        size: i64,
+        advance: i64,
+    },
+    Session {
+        gap: i64,
+    },
+}
+
+#[derive(Clone, Debug, Serialize)]
+pub(super) struct Join {
+    /// `INNER`, `LEFT`, `RIGHT` or `FULL`.
+    pub(super) kind: &'static str,
+    pub(super) keys: [Expr; 2],
+    /// For two streams, how long before and after the left row the right one may be.
+    pub(super) within: Option<[i64; 2]>,
+    pub(super) grace: Option<i64>,
+    pub(super) columns: Vec<Expr>,
+}
+
+impl Query {
+    pub(super) fn passes(&self, rows: Pair<'_>) -> bool {
+        self.filter.as_ref().is_none_or(|filter| filter.evaluate(rows) == true)
+    }
+
+    pub(super) fn is_table(&self) -> bool {
+        self.inputs[0].is_table || matches!(self.body, Body::Aggregate(_))
+    }
+
+    pub(super) fn select(&self) -> String {
+        let filter = self.filter.as_ref().map(|filter| format!(" WHERE {filter}")).unwrap_or_default();
+        let streams = self.inputs.iter().enumerate().filter(|(_, topic)| !topic.is_table);
+        let ids = streams.map(|(input, _)| format!("{} AS {}", id(input), ["ID", "ID_R"][input]));
+        let values = |columns: &[Expr]| {
+            let named = columns.iter().enumerate().map(|(index, column)| format!("{column} AS C{index}"));
+            named.chain(ids).collect::<Vec<_>>().join(", ")
+        };
+        let from = format!("FROM {} l", self.inputs[0].name);
+        match &self.body {
+            Body::Project { partition_by: None, columns } => {
+                format!("SELECT l.k AS KK, {} {from}{filter}", values(columns))
+            }
+            Body::Project { partition_by: Some(key), columns } => {
+                format!("SELECT {key} AS KK, {} {from}{filter} PARTITION BY {key}", values(columns))
+            }
+            Body::Aggregate(aggregation) => aggregation.select(&from, &filter, self.inputs[0].is_table),
+            Body::Join(join) => {
+                let clause = join.clause(&self.inputs[1].name);
+                format!("SELECT {} AS KK, {} {from} {clause}{filter}", join.key(), values(&join.columns))
+            }
+        }
+    }
+}
+
+fn id(input: usize) -> String {
+    format!("{0}.ROWPARTITION * {IDS_PER_PARTITION} + {0}.ROWOFFSET", ALIASES[input])
+}
+
+impl Aggregation {
+    pub(super) fn keeps(&self, count: usize) -> bool {
+        self.having.is_none_or(|(operator, limit)| (count < limit) == (operator == "<"))
+    }
+
+    fn select(&self, from: &str, filter: &str, is_table: bool) -> String {
+        let mut items = vec![format!("{} AS KK", self.key), "COUNT(*) AS N".to_owned()];
+        for (index, (function, argument)) in self.calls.iter().enumerate() {
+            let limit = if *function == "TOPK" { ", 2" } else { "" };
+            items.push(format!("{function}({argument}{limit}) AS C{index}"));
+        }
+        if !is_table {
+            items.push(format!("COLLECT_LIST({}) AS IDS", id(0)));
+        }
+        let window = self.window.map(|window| match window {
+            Window::Time { size, advance } if size == advance => format!("TUMBLING (SIZE {size} MILLISECONDS"),
+            Window::Time { size, advance } => {
+                format!("HOPPING (SIZE {size} MILLISECONDS, ADVANCE BY {advance} MILLISECONDS")
+            }
+            Window::Session { gap } => format!("SESSION ({gap} MILLISECONDS"),
+        });
+        let window = window.map(|window| format!(" WINDOW {window}, GRACE PERIOD {} MILLISECONDS)", self.grace));
+        let having = self.having.map(|(operator, limit)| format!(" HAVING COUNT(*) {operator} {limit}"));
+        format!(
+            "SELECT {} {from}{}{filter} GROUP BY {}{} EMIT {}",
+            items.join(", "),
+            window.unwrap_or_default(),
+            self.key,
+            having.unwrap_or_default(),
+            if self.is_final { "FINAL" } else { "CHANGES" }
+        )
+    }
+}
+
+impl Join {
+    /// Whether a row of this input is in the result without a match.
+    pub(super) fn keeps_unmatched(&self, input: usize) -> bool {
+        self.kind == "FULL" || self.kind == ["LEFT", "RIGHT"][input]
+    }
+
+    fn key(&self) -> String {
+        match self.kind {
+            "FULL" => "ROWKEY".to_owned(),
+            "RIGHT" => self.keys[1].to_string(),
+            _ => self.keys[0].to_string(),
+        }
+    }
+
+    fn clause(&self, right: &str) -> String {
+        let within =
+            self.within.map(|[before, after]| format!(" WITHIN ({before} MILLISECONDS, {after} MILLISECONDS)"));
+        let grace = self.grace.map(|grace| format!(" GRACE PERIOD {grace} MILLISECONDS"));
+        let [left_key, right_key] = &self.keys;
+        let timing = within.unwrap_or_default() + &grace.unwrap_or_default();
+        format!("{} JOIN {right} r{timing} ON {left_key} = {right_key}", self.kind)
+    }
+}

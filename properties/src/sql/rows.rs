@@ -1,0 +1,117 @@
+//! The records of a case, and the rows that the evaluator reads from them.
+
+use std::collections::BTreeMap;
+
+use serde::Serialize;
+use serde_json::Value;
+
+/// A record's id is its partition times this number, plus its offset.
+pub(super) const IDS_PER_PARTITION: i64 = 1_000_000;
+
+/// An input of a query.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Topic {
+    /// The name of the topic, and of its stream or table.
+    pub name: String,
+    /// The number of partitions.
+    pub partitions: u32,
+    /// Whether it is declared as a table.
+    pub is_table: bool,
+}
+
+/// When an input record was committed. The later the variant, the more results are allowed.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+#[non_exhaustive]
+pub enum Arrival {
+    /// Before the query was created.
+    BeforeQuery,
+    /// Later, but before its partition could become idle. A stream-table join may have found the partition at its end.
+    Promptly,
+    /// At any time. The watermark may have moved on without its partition.
+    #[default]
+    AfterPause,
+}
+
+/// A record of an input or of the output.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[allow(missing_docs, reason = "Kafka's names")]
+pub struct Record {
+    pub topic: String,
+    pub partition: u32,
+    pub offset: i64,
+    pub timestamp: i64,
+    pub key: Option<Vec<u8>>,
+    pub value: Option<Vec<u8>>,
+    /// It is ignored in the output.
+    pub arrival: Arrival,
+}
+
+/// The topic, partition and offset of a record.
+pub(super) type Origin = (String, u32, i64);
+
+/// A record that could be decoded.
+#[derive(Clone, Debug)]
+pub(super) struct Row {
+    pub(super) origin: Origin,
+    pub(super) time: i64,
+    /// The largest time in its partition, up to and including this row.
+    pub(super) stream_time: i64,
+    /// The latest arrival in its partition, up to and including this row.
+    pub(super) arrival: Arrival,
+    pub(super) key: Value,
+    /// An object, or null for a tombstone.
+    pub(super) value: Value,
+}
+
+impl Row {
+    pub(super) fn column(&self, name: &str) -> Value {
+        if name == "k" { self.key.clone() } else { self.value[name].clone() }
+    }
+
+    pub(super) fn id(&self) -> i64 {
+        i64::from(self.origin.1) * IDS_PER_PARTITION + self.origin.2
+    }
+
+    pub(super) fn is_tombstone(&self) -> bool {
+        self.value.is_null()
+    }
+}
+
+/// Returns the rows of a topic in the order of their ids. Each record that gives no row is added to `skipped`.
+pub(super) fn read(topic: &Topic, records: &[Record], skipped: &mut BTreeMap<Origin, &'static str>) -> Vec<Row> {
+    let mut rows = Vec::new();
+    for partition in 0..topic.partitions {
+        let mut stream_time = i64::MIN;
+        let mut arrival = Arrival::BeforeQuery;
+        for record in records.iter().filter(|record| record.topic == topic.name && record.partition == partition) {
+            let origin = (topic.name.clone(), partition, record.offset);
+            arrival = arrival.max(record.arrival);
+            if topic.is_table && record.key.is_none() {
+                skipped.insert(origin, "null_key");
+                continue;
+            }
+            let Some(value) = record.value.as_deref().map_or(Some(Value::Null), decode) else {
+                skipped.insert(origin, "undecodable");
+                continue;
+            };
+            stream_time = stream_time.max(record.timestamp);
+            let key = record.key.as_deref().map(String::from_utf8_lossy).into();
+            rows.push(Row { origin, time: record.timestamp, stream_time, arrival, key, value });
+        }
+    }
+    rows
+}
+
+/// Every query uses the column `v`, so a wrong type in it makes a record undecodable.
+fn decode(bytes: &[u8]) -> Option<Value> {
+    let value: Value = serde_json::from_slice(bytes).ok()?;
+    (value.is_object() && (value["v"].is_null() || value["v"].is_i64())).then_some(value)
+}
+
+/// Returns the current rows of a table by key.
+pub(super) fn latest(rows: &[Row]) -> BTreeMap<&str, &Row> {
+    let mut table: BTreeMap<&str, &Row> = rows.iter().filter_map(|row| Some((row.key.as_str()?, row))).collect();
+    table.retain(|_, row| !row.is_tombstone());
+    table
+}
