@@ -7,6 +7,7 @@ use serde_json::{Value as Json, json};
 
 use super::{FromTask, ProviderValues, Reference, TaskId, TaskSpec, ToTask};
 use crate::client;
+use crate::shared::{SharedRequest, SharedResponse};
 use crate::time::Instant;
 
 /// An input to a worker.
@@ -35,6 +36,14 @@ pub enum WorkerInput {
     Stop,
     /// The result of [`WorkerEffect::LookUp`], with an entry for every reference.
     LookedUp(ProviderValues),
+    /// A request of the service that owns a distributed worker. The worker replies with [`WorkerEffect::Shared`].
+    #[doc(hidden)]
+    Shared {
+        /// A request id chosen by the host.
+        id: u64,
+        /// The request.
+        request: SharedRequest,
+    },
 }
 
 /// An action that the host must perform for a worker, in order.
@@ -86,6 +95,14 @@ pub enum WorkerEffect {
         logger: String,
         /// The name of the level, such as `DEBUG`.
         level: String,
+    },
+    /// Pass the result of [`WorkerInput::Shared`] to the service.
+    #[doc(hidden)]
+    Shared {
+        /// The id of the request.
+        id: u64,
+        /// The result.
+        response: SharedResponse,
     },
 }
 

@@ -55,6 +55,8 @@ mod rest;
 pub mod schema_converters;
 mod secrets;
 mod settings;
+#[doc(hidden)]
+pub mod shared;
 mod standalone;
 mod task;
 mod worker;

@@ -9,6 +9,7 @@ use super::herder::Herder;
 use super::offset_admin::OffsetAdmin;
 use super::offsets::{OffsetWriter, Offsets};
 use super::rest::{self, Probe, Tasks as _};
+use super::shared::SharedResponse;
 use super::standalone::Standalone;
 use super::{ExternalCheck, FromTask, ProviderValues, Reference, RestRequest, Settings, State, TaskId, TaskStatus};
 use crate::client;
@@ -96,6 +97,11 @@ impl Worker {
             (WorkerInput::Saved(result), Mode::Standalone(it)) => it.offset_writer.saved(now.mono, result, out),
             (WorkerInput::Stop, Mode::Standalone(standalone)) => standalone.stop(),
             (WorkerInput::LookedUp(values), Mode::Distributed(herder)) => herder.on_looked_up(values),
+            (WorkerInput::Shared { id, request }, Mode::Distributed(herder)) => herder.on_shared(now.mono, id, request),
+            (WorkerInput::Shared { id, .. }, Mode::Standalone(_)) => {
+                let response = SharedResponse::Failed("a standalone worker has no config topic".to_owned());
+                out.push(WorkerEffect::Shared { id, response });
+            }
             (WorkerInput::Stop, Mode::Distributed(herder)) => herder.stop(),
             (WorkerInput::Wake | WorkerInput::Saved(_) | WorkerInput::LookedUp(_), _) => {}
         }

@@ -17,6 +17,7 @@ mod owner;
 mod records;
 mod requests;
 mod resolver;
+mod shared_requests;
 mod source_offsets;
 mod statuses;
 mod tables;
@@ -32,6 +33,7 @@ use crate::connectors::{Change, Connectors, TargetState};
 use crate::coverage;
 use crate::offset_admin::{OffsetRequest, SourceChange};
 use crate::rest::{self, Reply, Tasks};
+use crate::shared::SharedRequest;
 use crate::time::{Duration, Instant, Now};
 use crate::{ConnectorConfig, ProviderValues, SourceOffsets, TaskId, ToTask, client};
 use adoption::Adoptions;
@@ -43,6 +45,7 @@ use offset_requests::OffsetRequests;
 use owner::Owner;
 use requests::{Request, Requests};
 use resolver::Resolver;
+use shared_requests::SharedRequests;
 use view::ClusterTasks;
 
 /// How long a stopping worker waits for its last offsets and statuses, and then for LeaveGroup.
@@ -77,6 +80,7 @@ pub(crate) struct Herder {
     resolver: Resolver,
     adoptions: Adoptions,
     requests: Requests,
+    shared: SharedRequests,
     offset_requests: OffsetRequests,
     /// The requests about offsets that the worker must pass to its admin client.
     admin_requests: Vec<(u64, String, OffsetRequest)>,
@@ -112,6 +116,7 @@ impl Herder {
             resolver: Resolver::default(),
             adoptions: Adoptions::default(),
             requests: Requests::default(),
+            shared: SharedRequests::default(),
             offset_requests: OffsetRequests::default(),
             admin_requests: Vec::new(),
             seeds: seeds.to_vec(),
@@ -158,6 +163,10 @@ impl Herder {
 
     pub(crate) fn on_request(&mut self, now: Instant, request: (u64, RestRequest, ProviderValues)) {
         self.requests.submit(now, request, &mut self.cluster);
+    }
+
+    pub(crate) fn on_shared(&mut self, now: Instant, id: u64, request: SharedRequest) {
+        self.shared.submit(now, id, request, &mut self.cluster);
     }
 
     pub(crate) fn on_looked_up(&mut self, values: ProviderValues) {
@@ -232,6 +241,7 @@ impl Herder {
             let answer = || RestResponse::error(503, "the worker is stopping, and the request may still be applied");
             let abandoned = self.requests.abandon().into_iter().chain(self.offset_requests.abandon());
             out.extend(abandoned.map(|id| WorkerEffect::Answer { id, answer: answer() }));
+            self.shared.abandon(out);
         }
     }
 
@@ -289,10 +299,12 @@ impl Herder {
             }
         }
         self.requests.expire(now, &self.cluster, out);
+        self.shared.expire(now, &self.cluster, out);
         self.offset_requests.drive(now, &mut self.cluster, connectors, out);
         if !self.has_failed {
             self.write(now, connectors, out);
         }
+        self.shared.take_answers().send(&self.cluster, connectors, &self.tasks(now, connectors), out);
         self.cluster.statuses.write(now, out);
         self.check_departure(now, connectors, out);
     }
@@ -414,7 +426,11 @@ impl Herder {
         let writes = writes.into_iter().flatten().filter(|_| !self.has_failed);
         let parts =
             [self.cluster.deadline(), self.leader.deadline(), self.owner.deadline(now), self.stale_at, departure];
-        let requests = [self.requests.deadline(&self.cluster), self.offset_requests.deadline()];
+        let requests = [
+            self.requests.deadline(&self.cluster),
+            self.shared.deadline(&self.cluster),
+            self.offset_requests.deadline(),
+        ];
         let next = parts.into_iter().chain(requests).flatten().chain(writes).min();
         self.cluster.links().chain([&mut self.leader.link]).filter_map(|link| link.deadline()).chain(next).min()
     }

@@ -18,9 +18,9 @@ use crate::time::{Duration, Instant};
 use crate::{ProviderValues, TaskId};
 
 /// How long a read waits for the brokers before it returns what the worker knows.
-const STALE_AFTER: Duration = Duration::from_secs(1);
+pub(super) const STALE_AFTER: Duration = Duration::from_secs(1);
 /// How long a read waits for a worker that is still starting.
-const STARTUP_WAIT: Duration = Duration::from_secs(10);
+pub(super) const STARTUP_WAIT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub(super) struct Request {

@@ -119,10 +119,19 @@ impl SourceOffsets {
 
     /// Returns the offsets that have been read so far.
     pub(super) fn result(&self, read: &Read) -> StoredOffsets {
-        let mut stored = StoredOffsets::new(&self.shared.group, &read.connector);
-        for (topic, _) in &read.tickets {
+        self.collect(&read.connector, read.tickets.iter().map(|(topic, _)| topic))
+    }
+
+    /// Returns the offsets of a connector that the workers' topic has shown so far.
+    pub(super) fn current(&self, connector: &str) -> StoredOffsets {
+        self.collect(connector, [&self.shared.name])
+    }
+
+    fn collect<'a>(&self, connector: &str, topics: impl IntoIterator<Item = &'a String>) -> StoredOffsets {
+        let mut stored = StoredOffsets::new(&self.shared.group, connector);
+        for topic in topics {
             let OffsetsTopic { table, keys } = &self.topics[topic];
-            let keys = keys.get(&read.connector).into_iter().flatten();
+            let keys = keys.get(connector).into_iter().flatten();
             let mut entries: Vec<_> = keys.filter_map(|key| table.entries().get_key_value(key)).collect();
             // Of several spellings of a key, the latest wins.
             entries.sort_by_key(|(_, entry)| entry.timestamp);

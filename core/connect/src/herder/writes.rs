@@ -56,6 +56,7 @@ impl Herder {
     pub(super) fn write(&mut self, now: Instant, connectors: &mut Connectors, out: &mut Vec<WorkerEffect>) {
         self.seeds.retain(|(config, _)| !self.cluster.members.has_joined() || connectors.get(&config.name).is_none());
         let has_updates = !self.requests.queued.is_empty()
+            || self.shared.wants_write()
             || !self.seeds.is_empty()
             || self.adoptions.ready().next().is_some()
             || self.offset_requests.wants_lock(&self.cluster);
@@ -85,7 +86,9 @@ impl Herder {
             }
         }
         self.confirming_since = None;
-        let mut batch = Batch::default();
+        let (updates, touched) = self.shared.decide(&self.cluster, connectors, out);
+        let mut batch = Batch { touched, ..Batch::default() };
+        batch.add(None, updates);
         self.add_requests(now, &mut batch, connectors, out);
         self.add_connectors(&mut batch, connectors);
         if assigns {
@@ -142,6 +145,7 @@ impl Herder {
     }
 
     pub(super) fn on_written(&mut self, written: &Written, out: &mut Vec<WorkerEffect>) {
+        self.shared.on_written(written, &mut self.cluster, out);
         let rejected = match written {
             Written::Rejected(index, why) => self.causes.get(*index).cloned().flatten().map(|connector| {
                 let topic = self.cluster.store.table.name();
