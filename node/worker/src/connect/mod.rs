@@ -14,6 +14,7 @@ mod offsets_file;
 pub mod plugin;
 mod registry;
 mod security;
+mod service;
 mod task;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,8 +25,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tidelog_connect::builtin::Secret;
+use tidelog_connect::shared::SharedResponse;
 use tidelog_connect::{
-    ConnectorConfig, FromTask, Listener, TargetState, TaskId, TaskInput, Worker, WorkerConfig, WorkerEffect,
+    ConnectorConfig, FromTask, Listener, Settings, TargetState, TaskId, TaskInput, Worker, WorkerConfig, WorkerEffect,
     WorkerInput,
 };
 use tidelog_service::caller::Access;
@@ -41,6 +43,9 @@ pub use self::audit::change_of;
 pub use self::config_files::{ConnectorFile, STATE_KEY, parse_connector, read_connector};
 use self::http::WorkerResponse as Response;
 use self::security::WorkerSecurity;
+use self::service::SharedRequests;
+#[doc(hidden)]
+pub use self::service::{Attempt, Launcher, SharedHandle};
 use crate::client::{Connections, Security, sleep};
 use crate::clock::Clock;
 use crate::config_providers;
@@ -256,6 +261,8 @@ impl Plan {
             rest_api,
             scraper,
             scrapes,
+            launcher: None,
+            shared_requests: SharedHandle::new().1,
             _lock: lock,
         })
     }
@@ -287,11 +294,42 @@ pub struct Prepared {
     #[doc(hidden)]
     pub scraper: WorkerScraper,
     scrapes: Scrapes,
+    launcher: Option<Launcher>,
+    shared_requests: SharedRequests,
     /// Keeps other workers from using the offsets file.
     _lock: Option<File>,
 }
 
 impl Prepared {
+    /// Creates a distributed worker without a REST API, which a service controls through the handle. `settings` has the
+    /// security settings of its clients.
+    #[doc(hidden)]
+    pub fn for_service(
+        config: WorkerConfig,
+        settings: &Settings,
+        worker_id: &str,
+        launcher: Launcher,
+    ) -> Result<(Self, SharedHandle), String> {
+        let security = Arc::new(WorkerSecurity::load(settings)?);
+        let worker = Worker::new(&config, &[], &[], &config.client(u64::from_ne_bytes(random())), worker_id)?;
+        let (scraper, scrapes) = WorkerScraper::new(security.stores().collect());
+        let (handle, shared_requests) = SharedHandle::new();
+        let prepared = Self {
+            worker,
+            security,
+            access: Access::default(),
+            file: PathBuf::new(),
+            rest: None,
+            rest_api: None,
+            scraper,
+            scrapes,
+            launcher: Some(launcher),
+            shared_requests,
+            _lock: None,
+        };
+        Ok((prepared, handle))
+    }
+
     /// Runs the worker until `stop` completes and the worker has shut down. A distributed worker also shuts down, and
     /// logs an error, if it cannot use its group or its topics.
     pub async fn run(self, stop: impl Future<Output = ()>) {
@@ -330,6 +368,9 @@ impl Prepared {
             requests,
             check_queries,
             scrapes: self.scrapes,
+            launcher: self.launcher,
+            shared_requests: self.shared_requests,
+            shared_responses: BTreeMap::new(),
             pending_responses: BTreeMap::new(),
             last_request_id: 0,
             failure: None,
@@ -398,6 +439,9 @@ struct Host {
     requests: mpsc::UnboundedReceiver<http::PendingRequest>,
     check_queries: plugin::CheckQueries,
     scrapes: Scrapes,
+    launcher: Option<Launcher>,
+    shared_requests: SharedRequests,
+    shared_responses: BTreeMap<u64, oneshot::Sender<SharedResponse>>,
     /// The response channels of the pending REST requests, by request ID.
     pending_responses: BTreeMap<u64, oneshot::Sender<Response>>,
     last_request_id: u64,
@@ -431,6 +475,11 @@ impl Host {
                     let needed = if is_write { self.worker.references(&request.body) } else { BTreeSet::new() };
                     let found = config_providers::look_up(needed);
                     WorkerInput::Ask { id: self.last_request_id, request, found }
+                }
+                Some((request, reply)) = self.shared_requests.recv() => {
+                    self.last_request_id += 1;
+                    self.shared_responses.insert(self.last_request_id, reply);
+                    WorkerInput::Shared { id: self.last_request_id, request }
                 }
                 Some((request, reply)) = self.check_queries.recv() => {
                     let found = config_providers::look_up(self.worker.references(&request.body));
@@ -468,7 +517,14 @@ impl Host {
                     };
                     self.tasks.insert(spec.id.clone(), sender.clone());
                     let security = self.security.of_task(&spec);
-                    tokio::spawn(task::run(*spec, security, self.clock, (sender, receiver), notify));
+                    tokio::spawn(task::run(
+                        *spec,
+                        security,
+                        self.clock,
+                        self.launcher.clone(),
+                        (sender, receiver),
+                        notify,
+                    ));
                 }
                 WorkerEffect::Task(id, message) => {
                     if let Some(task) = self.tasks.get(&id) {
@@ -501,6 +557,10 @@ impl Host {
                     });
                 }
                 WorkerEffect::SetLogLevel { logger, level } => loggers::set_cluster_level(&logger, &level),
+                // The service may have given the request up.
+                WorkerEffect::Shared { id, response } => {
+                    _ = self.shared_responses.remove(&id).map(|it| it.send(response))
+                }
                 WorkerEffect::Fail(why) => self.failure = Some(why),
                 WorkerEffect::Halt => return false,
             }

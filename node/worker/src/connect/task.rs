@@ -14,6 +14,7 @@ use super::files::Disk;
 use super::mirror;
 use super::plugin::{self, PluginConnector};
 use super::registry::Registries;
+use super::service::{Attempt, Launcher};
 use crate::client::{Connections, Security, sleep};
 use crate::clock::Clock;
 use crate::web::UreqClient;
@@ -54,12 +55,13 @@ struct Runtime {
     attempt: u32,
     outbox: mpsc::UnboundedSender<ToConnector>,
     replies: mpsc::Receiver<Vec<FromConnector>>,
-    task: JoinHandle<()>,
+    /// `None` if a service runs the connector. That stops when `outbox` is dropped.
+    task: Option<JoinHandle<()>>,
 }
 
 impl Drop for Runtime {
     fn drop(&mut self) {
-        self.task.abort();
+        self.task.iter().for_each(JoinHandle::abort);
     }
 }
 
@@ -69,6 +71,7 @@ pub(super) async fn run(
     spec: TaskSpec,
     security: Result<Security, String>,
     clock: Clock,
+    launcher: Option<Launcher>,
     (outbox, mut inbox): Inbox,
     notify: impl Fn(FromTask),
 ) {
@@ -102,7 +105,7 @@ pub(super) async fn run(
         for effect in effects {
             match effect {
                 TaskEffect::WakeAt(at) => wake = Some(at),
-                TaskEffect::Launch { attempt } => runtime = Some(launch(attempt, &builtin, &client)),
+                TaskEffect::Launch { attempt } => runtime = Some(launch(attempt, &builtin, &client, launcher.as_ref())),
                 TaskEffect::Connector { attempt, message } => {
                     let runtime = runtime.as_ref().filter(|runtime| runtime.attempt == attempt);
                     let _ = runtime.map(|runtime| runtime.outbox.send(message));
@@ -139,17 +142,30 @@ async fn report_failure(why: String, inbox: &mut mpsc::UnboundedReceiver<TaskInp
     }
 }
 
-fn launch(attempt: u32, builtin: &Builtin, client: &(tidelog_client::Config, Security)) -> Runtime {
+fn launch(
+    attempt: u32,
+    builtin: &Builtin,
+    client: &(tidelog_client::Config, Security),
+    launcher: Option<&Launcher>,
+) -> Runtime {
     let ((outbox, inbox), (sender, replies)) = (mpsc::unbounded_channel(), mpsc::channel(REPLIES_MAX));
-    let task = if let Some(connector) = builtin.downcast_ref::<PluginConnector>() {
+    let channels = Attempt { client: client.0.clone(), security: client.1.clone(), inbox, replies: sender };
+    let unlaunched = match launcher {
+        Some(launcher) => launcher(builtin, channels),
+        None => Some(channels),
+    };
+    Runtime { attempt, outbox, replies, task: unlaunched.map(|channels| spawn(builtin, channels)) }
+}
+
+fn spawn(builtin: &Builtin, Attempt { client, security, inbox, replies: sender }: Attempt) -> JoinHandle<()> {
+    if let Some(connector) = builtin.downcast_ref::<PluginConnector>() {
         tokio::spawn(plugin::run(connector.clone(), inbox, sender))
     } else if let Some(connector) = builtin.downcast_ref::<MirrorConnector>() {
-        tokio::spawn(mirror::run(connector.clone(), client.clone(), inbox, sender))
+        tokio::spawn(mirror::run(connector.clone(), (client, security), inbox, sender))
     } else {
         let io = TaskIo { disk: Disk::new(builtin.file()), timeouts: builtin.retry_policy(), http: None };
         tokio::spawn(work((builtin.start(), io), inbox, sender))
-    };
-    Runtime { attempt, outbox, replies, task }
+    }
 }
 
 /// Steps a connector on the blocking thread pool whenever it has input or work to do.
