@@ -86,6 +86,8 @@ pub use api::{NodeDescription, NodeOperation};
 pub use api::{OffsetSpec as Position, OffsetToCommit as Done, RetriableError as Trouble};
 pub use application::Kafka;
 pub use assignors::{Subscription, decode_assignment};
+#[doc(hidden)]
+pub use partitioner::partition_of;
 // So that an application depends only on this crate.
 pub use tidelog_protocol::id::Offset;
 pub use tidelog_protocol::kafka::ErrorCode;

@@ -31,6 +31,11 @@ pub(super) fn murmur2(data: &[u8]) -> i32 {
     (h ^ (h >> 15)) as i32
 }
 
+/// Returns the partition that Kafka's Java client chooses for a key. `count` must be positive.
+pub fn partition_of(key: &[u8], count: i32) -> i32 {
+    (murmur2(key) & i32::MAX) % count
+}
+
 /// Partitions by key. Records without a key use a sticky partition per topic (KIP-480).
 #[derive(Debug)]
 pub(super) struct Partitioner {
@@ -46,7 +51,7 @@ impl Partitioner {
     /// Returns the partition for a record. `count` must be positive.
     pub(super) fn choose(&mut self, topic: &str, key: Option<&[u8]>, count: i32) -> i32 {
         match key {
-            Some(key) => (murmur2(key) & i32::MAX) % count,
+            Some(key) => partition_of(key, count),
             None => match self.sticky.get(topic) {
                 Some(partition) if *partition < count => *partition,
                 Some(_) | None => {

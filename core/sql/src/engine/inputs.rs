@@ -2,6 +2,8 @@
 
 use std::collections::VecDeque;
 
+use tidelog_protocol::mutants::{Mutant, Mutants};
+
 use super::reader::{Reader, Unread};
 use super::records::{PartitionProgress, Progress, Record};
 use super::work::Event;
@@ -94,10 +96,11 @@ pub(super) struct Inputs {
     queued_bytes: usize,
     /// A row's buffer for the next record.
     pub(super) spare: Vec<Value>,
+    mutants: Mutants,
 }
 
 impl Inputs {
-    pub(super) fn new(plan: &Plan, progress: &Progress) -> Self {
+    pub(super) fn new(plan: &Plan, progress: &Progress, mutants: Mutants) -> Self {
         let has_windows =
             plan.window().is_some() || plan.joins.iter().any(|join| matches!(join.method, JoinMethod::StreamStream(_)));
         let sources = plan.inputs.iter().enumerate().map(|(index, input)| Source {
@@ -113,6 +116,7 @@ impl Inputs {
             current: 0,
             queued_bytes: 0,
             spare: Vec::new(),
+            mutants,
         }
     }
 
@@ -245,12 +249,17 @@ impl Inputs {
     /// Returns the least stream time of an input's partitions that are not idle, and the largest of all its partitions.
     pub(super) fn times(&mut self, input: usize) -> (Option<i64>, i64) {
         let Source { partitions, times, .. } = &mut self.sources[input];
-        *times.get_or_insert_with(|| {
+        let (least, largest) = *times.get_or_insert_with(|| {
             let least = partitions.iter().filter(|it| !it.is_idle()).map(|it| it.stream_time).min();
             // An input whose partitions are not known yet holds back the watermark.
             let least = if partitions.is_empty() { Some(i64::MIN) } else { least };
             (least, partitions.iter().map(|it| it.stream_time).max().unwrap_or(i64::MIN))
-        })
+        });
+        if self.mutants.planted(Mutant::SqlWatermarkIsMaximum) {
+            (least.map(|_| largest), largest)
+        } else {
+            (least, largest)
+        }
     }
 
     /// Returns the partition of a stream that has the least stream time and is not idle.

@@ -1,5 +1,7 @@
 //! The interface between a running query and its host.
 
+use tidelog_protocol::mutants::Mutants;
+
 use super::cache::Cache;
 use super::inputs::{Fetch, Inputs, Next, Now};
 use super::pipeline::Pipeline;
@@ -27,11 +29,14 @@ pub struct Settings {
     pub changelog_record_bytes: usize,
     /// The seed of `RANDOM` and `UUID`. It must differ each time that an engine is opened.
     pub seed: u64,
+    /// Planted bugs; none in a normal build.
+    pub mutants: Mutants,
 }
 
 impl Default for Settings {
     fn default() -> Self {
-        Self { cache_bytes: CACHE_BYTES, record_bytes: 1_000_000, changelog_record_bytes: 1_000_000, seed: 0 }
+        let mutants = Mutants::default();
+        Self { cache_bytes: CACHE_BYTES, record_bytes: 1_000_000, changelog_record_bytes: 1_000_000, seed: 0, mutants }
     }
 }
 
@@ -84,7 +89,7 @@ impl Engine {
             tolerates_errors: plan.options.tolerates_errors,
             cache,
         };
-        let inputs = Inputs::new(&plan, &progress);
+        let inputs = Inputs::new(&plan, &progress, settings.mutants);
         let pipeline = Pipeline::new(&plan, &progress.watermarks, settings.record_bytes);
         Ok(Self { plan, settings, inputs, pipeline, memory, progress, has_input_ended: false })
     }

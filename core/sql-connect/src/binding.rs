@@ -1,0 +1,69 @@
+//! What was found out about a query's topics when it was created.
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use serde::{Deserialize, Serialize};
+use tidelog_protocol::id::TopicId;
+use tidelog_sql::plan::StoredError;
+
+/// Ties a query to its topics. It is stored beside the query, and in the settings of its connector.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Binding {
+    /// One for each input of the plan.
+    pub inputs: Vec<BoundInput>,
+    /// The id of the output topic.
+    #[serde(with = "topic_id")]
+    pub output: TopicId,
+    /// Its number of partitions. The query does not use any that are added later, because keys would move.
+    pub output_partitions: u32,
+    /// The id of the changelog topic, or zero.
+    #[serde(with = "topic_id")]
+    pub changelog: TopicId,
+    /// How often RESUME has restarted the query after a failure.
+    pub restarts: u32,
+    /// How often that failure was a gap in an input.
+    pub accepted_gaps: u32,
+}
+
+/// The topic of an input, and where the query starts in it.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct BoundInput {
+    /// The topic's id.
+    #[serde(with = "topic_id")]
+    pub id: TopicId,
+    /// The first offset in each partition, or `None` for the earliest.
+    pub offsets: Option<Vec<i64>>,
+}
+
+impl Binding {
+    pub(crate) fn encode(&self) -> String {
+        BASE64_STANDARD.encode(serde_json::json!(self).to_string())
+    }
+
+    pub(crate) fn decode(text: &str) -> Result<Self, StoredError> {
+        let json = BASE64_STANDARD.decode(text).map_err(|error| StoredError::Damaged(error.to_string()))?;
+        serde_json::from_slice(&json).map_err(|error| StoredError::Damaged(error.to_string()))
+    }
+}
+
+/// Returns whether two ids are known to belong to different topics.
+pub(crate) fn differ(a: TopicId, b: TopicId) -> bool {
+    a != b && a != TopicId::ZERO && b != TopicId::ZERO
+}
+
+/// Stores an id in hexadecimal.
+mod topic_id {
+    use serde::de::Error as _;
+    use serde::{Deserialize as _, Deserializer, Serializer};
+    use tidelog_protocol::id::TopicId;
+
+    pub(super) fn serialize<S: Serializer>(id: &TopicId, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(id)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<TopicId, D::Error> {
+        let number = u128::from_str_radix(&String::deserialize(deserializer)?, 16).map_err(D::Error::custom)?;
+        Ok(TopicId(number.to_be_bytes()))
+    }
+}

@@ -1,0 +1,132 @@
+//! The catalog and the status of its queries, as a worker has read them from its topics.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tidelog_connect::shared::{SharedState, SharedTask};
+use tidelog_sql::analyze::Change;
+use tidelog_sql::catalog::{Catalog, Edit, Query};
+use tidelog_sql::plan::StoredError;
+
+use crate::binding::Binding;
+use crate::cleanup::Cleanup;
+use crate::preparation::{BINDING_KEY, Known, Preparation};
+use crate::service::{Service, connector_name};
+use crate::status::QueryStatus;
+
+/// A server's view of its service. Cloning is cheap.
+#[derive(Clone, Debug)]
+pub struct Cluster {
+    service: Service,
+    catalog: Arc<Catalog>,
+    /// By the id of the query.
+    bindings: Arc<BTreeMap<String, Binding>>,
+    next_query: u64,
+    /// Without its records.
+    state: Arc<SharedState>,
+}
+
+impl Cluster {
+    /// Creates the view of an empty catalog.
+    pub fn new(service: Service) -> Self {
+        Self { service, catalog: Arc::default(), bindings: Arc::default(), next_query: 0, state: Arc::default() }
+    }
+
+    /// Takes a response of the worker. A state that is older than the current one is ignored.
+    ///
+    /// # Errors
+    ///
+    /// Fails without a change if a record is damaged, or a later release has written it.
+    pub fn update(&mut self, mut state: SharedState) -> Result<(), StoredError> {
+        if state.version < self.state.version {
+            return Ok(());
+        }
+        let records = std::mem::take(&mut state.records);
+        if state.version != self.state.version {
+            let mut catalog = Catalog::default();
+            let mut bindings = BTreeMap::new();
+            let mut next_query = 0;
+            for (key, value) in records {
+                let value: String =
+                    serde_json::from_slice(&value).map_err(|error| StoredError::Damaged(error.to_string()))?;
+                if let Some(id) = key.strip_prefix(BINDING_KEY) {
+                    bindings.insert(id.to_owned(), Binding::decode(&value)?);
+                    continue;
+                }
+                let edit = Edit::decode(&key, Some(&value))?;
+                if let Edit::NextQuery(number) = edit {
+                    next_query = number;
+                }
+                catalog.apply(edit);
+            }
+            self.catalog = Arc::new(catalog);
+            self.bindings = Arc::new(bindings);
+            self.next_query = next_query;
+        }
+        self.state = Arc::new(state);
+        Ok(())
+    }
+
+    /// Returns the service.
+    pub fn service(&self) -> &Service {
+        &self.service
+    }
+
+    /// Returns the catalog.
+    pub fn catalog(&self) -> &Arc<Catalog> {
+        &self.catalog
+    }
+
+    /// Returns a number that increases with each change of the catalog.
+    pub fn version(&self) -> i64 {
+        self.state.version
+    }
+
+    /// Returns whether this server's worker leads the others.
+    pub fn is_leader(&self) -> bool {
+        self.state.is_leader
+    }
+
+    /// Returns the ids of all workers.
+    pub fn workers(&self) -> &[String] {
+        &self.state.workers
+    }
+
+    /// Returns the id of this server's worker.
+    pub fn own_worker(&self) -> &str {
+        &self.state.worker
+    }
+
+    /// Returns the status of a query of the catalog.
+    pub fn status(&self, query: &Query) -> QueryStatus {
+        QueryStatus::new(query, self.state.tasks.get(&connector_name(query)).unwrap_or(&SharedTask::default()))
+    }
+
+    /// Returns whether a query that has left the catalog may still be running.
+    pub fn is_stopping(&self, query: &Query) -> bool {
+        self.state.stopping.contains(&connector_name(query))
+    }
+
+    /// Returns whether the query of a connector has left the catalog for good.
+    pub fn has_dropped(&self, connector: &str) -> bool {
+        let number = connector.rsplit_once('-').and_then(|(_, number)| number.parse::<u64>().ok());
+        number.is_some_and(|number| number < self.next_query) && !self.state.tasks.contains_key(connector)
+    }
+
+    /// Begins to turn a change that was analyzed on this catalog into a write. The change's topic must exist.
+    pub fn prepare(&self, change: &Change) -> Preparation {
+        let known = Known {
+            catalog: &self.catalog,
+            bindings: &self.bindings,
+            version: self.version(),
+            tasks: &self.state.tasks,
+        };
+        Preparation::new(self.service.clone(), change, &known)
+    }
+
+    /// Begins to delete the topics and groups of the queries that have been dropped and have stopped.
+    pub fn cleanup(&self) -> Cleanup {
+        let used: BTreeSet<String> = self.state.tasks.keys().chain(&self.state.stopping).cloned().collect();
+        Cleanup::new(self.service.clone(), used, self.next_query)
+    }
+}

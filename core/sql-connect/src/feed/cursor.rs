@@ -1,0 +1,67 @@
+//! The position of a feed in one partition of one input.
+
+use tidelog_protocol::time::{Duration, Instant};
+use tidelog_sql::engine::Fetch;
+
+use super::api::Gap;
+use super::lookups::{Key, Lookups};
+
+/// The age at which a lookup no longer shows that a partition is at its end.
+const CONFIRMATION_AGE_MAX: Duration = Duration::from_secs(6);
+
+#[derive(Debug)]
+pub(super) struct Cursor {
+    pub(super) input: usize,
+    pub(super) key: Key,
+    /// The offset of the next record for the target.
+    pub(super) next: i64,
+    /// Where a bounded feed stops.
+    pub(super) bound: Option<i64>,
+    /// Whether the client's assignment serves this cursor.
+    pub(super) is_assigned: bool,
+    /// What the latest fetches have shown.
+    pub(super) last_stable: Option<i64>,
+    pub(super) high_watermark: Option<i64>,
+}
+
+impl Cursor {
+    pub(super) fn new(input: usize, key: Key, next: i64) -> Self {
+        Self { input, key, next, bound: None, is_assigned: false, last_stable: None, high_watermark: None }
+    }
+
+    pub(super) fn partition(&self) -> u32 {
+        self.key.1 as u32
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.bound.is_some_and(|bound| bound <= self.next)
+    }
+
+    /// Returns the offset up to which the partition is known to be readable.
+    pub(super) fn end(&self, ends: &Lookups) -> Option<i64> {
+        self.bound.or_else(|| self.last_stable.max(ends.latest(&self.key).map(|found| found.offset)))
+    }
+
+    /// With `round`, the partition is at its end only if a recent lookup of at least that round has confirmed it.
+    pub(super) fn fetch(&self, now: Instant, ends: &Lookups, round: Option<u64>) -> Fetch {
+        let is_confirmed = round.is_none_or(|round| {
+            ends.latest(&self.key).is_some_and(|it| round <= it.round && now < it.asked_at + CONFIRMATION_AGE_MAX)
+        });
+        if self.is_finished() {
+            Fetch::AtEnd
+        } else if !is_confirmed || self.end(ends).is_none_or(|end| self.next < end) {
+            Fetch::Behind
+        } else if self.high_watermark.is_some_and(|end| self.next < end) {
+            Fetch::AtOpenTransaction
+        } else {
+            Fetch::AtEnd
+        }
+    }
+
+    /// Moves to the start of the partition if that is later, and returns the gap.
+    pub(super) fn skip_to(&mut self, start: i64) -> Option<Gap> {
+        let from = self.next;
+        self.next = from.max(start);
+        (from < start).then(|| Gap { topic: self.key.0.clone(), partition: self.partition(), from, to: start })
+    }
+}

@@ -1,0 +1,97 @@
+//! Follows the steps from the runtime's outbox to their commit, and decides when they go to the local store.
+
+use std::collections::VecDeque;
+
+use tidelog_protocol::time::{Duration, Instant};
+use tidelog_spi::TopicPartition;
+use tidelog_sql::engine::{Engine, PartitionProgress, Store, StoreError};
+
+use super::local::{Checkpoint, Checkpointed};
+
+const FLUSH_INTERVAL: Duration = Duration::from_secs(10);
+const FLUSH_BYTES: usize = 16 * 1024 * 1024;
+
+/// A step that has been passed to the runtime.
+struct Sent {
+    step: u64,
+    /// The number of its last record, which is the source offset. That of its last changelog record is one less.
+    last: u64,
+    /// The offset after that changelog record.
+    changelog_end: Option<i64>,
+    ended_at: i64,
+    positions: Vec<Vec<PartitionProgress>>,
+}
+
+pub(super) struct Commits {
+    sent: VecDeque<Sent>,
+    /// The last committed step.
+    step: u64,
+    /// A checkpoint that is true once that step is in the store.
+    checkpoint: Checkpoint,
+    /// Its positions, until they are taken.
+    pub(super) positions: Option<Vec<Vec<PartitionProgress>>>,
+    /// Set while a committed step is not in the store.
+    flush_at: Option<Instant>,
+}
+
+impl Commits {
+    pub(super) fn new(step: u64, checkpoint: Checkpoint) -> Self {
+        Self { sent: VecDeque::new(), step, checkpoint, positions: None, flush_at: None }
+    }
+
+    pub(super) fn on_sent(&mut self, step: u64, last: u64, ended_at: i64, positions: Vec<Vec<PartitionProgress>>) {
+        self.sent.push_back(Sent { step, last, changelog_end: None, ended_at, positions });
+    }
+
+    pub(super) fn on_produced(&mut self, first: u64, positions: &[Option<(TopicPartition, i64)>]) {
+        for sent in &mut self.sent {
+            if let Some(Some((_, offset))) = sent.last.checked_sub(first + 1).and_then(|it| positions.get(it as usize))
+            {
+                sent.changelog_end = Some(offset + 1);
+            }
+        }
+    }
+
+    /// `through` is the number of the first uncommitted record.
+    pub(super) fn on_committed(&mut self, now: Instant, through: u64) {
+        let count = self.sent.partition_point(|sent| sent.last < through);
+        for sent in self.sent.drain(..count) {
+            self.step = sent.step;
+            self.positions = Some(sent.positions);
+            self.flush_at.get_or_insert(now + FLUSH_INTERVAL);
+            // A broker may not report the offset of a duplicate. An older checkpoint only makes a restore longer.
+            if let Some(offset) = sent.changelog_end {
+                self.checkpoint = Checkpoint { offset, time: sent.ended_at, ..self.checkpoint };
+            }
+        }
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        self.sent.is_empty()
+    }
+
+    /// Writes the committed steps to the store if that is due or `is_urgent`. Returns whether there were any.
+    pub(super) fn flush(
+        &mut self,
+        now: Instant,
+        is_urgent: bool,
+        engine: &mut Engine,
+        store: &mut dyn Store,
+    ) -> Result<bool, StoreError> {
+        let is_due = |at: &mut Instant| is_urgent || *at <= now || engine.unflushed_bytes(self.step) >= FLUSH_BYTES;
+        if self.flush_at.take_if(is_due).is_none() {
+            return Ok(false);
+        }
+        engine.flush(self.step, &mut Checkpointed(store, self.checkpoint)).map(|()| true)
+    }
+
+    /// Writes all steps to the store, for a planted bug.
+    pub(super) fn flush_uncommitted(&mut self, engine: &mut Engine, store: &mut dyn Store) -> Result<(), StoreError> {
+        let checkpoint = Checkpoint { offset: (self.checkpoint.offset - 1).max(0), ..self.checkpoint };
+        engine.flush(u64::MAX, &mut Checkpointed(store, checkpoint))
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.flush_at
+    }
+}

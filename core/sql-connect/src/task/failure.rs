@@ -1,0 +1,60 @@
+//! The ends of an attempt, with what a user can do about each.
+
+use tidelog_spi::Class;
+use tidelog_sql::engine::{QueryError, StoreError};
+
+use crate::class::QuerySpec;
+use crate::feed::FeedError;
+use crate::runner::RunError;
+
+/// RESUME recognizes a gap by this text.
+pub(crate) const GAP_HINT: &str = "RESUME the query to continue at the oldest record";
+const RECOMPUTE_HINT: &str = "its state is lost, so TERMINATE the query and create it again";
+
+pub(super) enum Failure {
+    /// The local store must be deleted and restored.
+    Store(StoreError),
+    /// The runtime repeats the attempt as often as the class allows.
+    Query(Class, String),
+}
+
+impl From<StoreError> for Failure {
+    fn from(error: StoreError) -> Self {
+        Self::Store(error)
+    }
+}
+
+impl Failure {
+    pub(super) fn of(error: impl Into<RunError>, spec: &QuerySpec) -> Self {
+        match error.into() {
+            RunError::Query(QueryError::Store(error)) => Self::Store(error),
+            RunError::Query(error @ QueryError::WrongState { .. }) => {
+                let changelog = spec.service.changelog_topic(&spec.query);
+                Self::Query(Class::Config, format!("topic {changelog} does not match ({error}): {RECOMPUTE_HINT}"))
+            }
+            RunError::Query(error @ QueryError::Schema(_)) => Self::Query(Class::Config, error.to_string()),
+            RunError::Query(error) => Self::Query(Class::Data, error.to_string()),
+            RunError::Feed(error) => Self::of_feed(&error, spec),
+        }
+    }
+
+    fn of_feed(error: &FeedError, spec: &QuerySpec) -> Self {
+        let topic = match error {
+            FeedError::Missing(topic) | FeedError::Recreated(topic) | FeedError::Truncated { topic, .. } => topic,
+            FeedError::Gap(gap) => &gap.topic,
+            FeedError::Failed { .. } => return Self::Query(Class::Config, error.to_string()),
+        };
+        let sources = spec.query.plan.inputs.iter().map(|input| &input.source).chain(spec.query.plan.sink());
+        let name = sources.into_iter().find(|source| source.topic == *topic).map(|source| &source.name);
+        let hint = match (error, name) {
+            (_, None) if *topic == spec.service.error_topic(&spec.query) => "RESUME the query".to_owned(),
+            (_, None) => RECOMPUTE_HINT.to_owned(),
+            (FeedError::Gap(_), _) => GAP_HINT.to_owned(),
+            (FeedError::Missing(_), Some(name)) => format!("create it, and then run CREATE OR REPLACE for {name}"),
+            (_, Some(name)) => format!("to use a new topic from its start, run CREATE OR REPLACE for {name}"),
+        };
+        // A broker's metadata may be out of date, so those failures get more attempts.
+        let class = if matches!(error, FeedError::Gap(_)) { Class::Data } else { Class::Config };
+        Self::Query(class, format!("{error}: {hint}"))
+    }
+}

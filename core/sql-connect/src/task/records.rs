@@ -1,0 +1,113 @@
+//! Turns a step into the records of one transaction: output, errors, changelog, and last the source offset.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde_json::json;
+use tidelog_client::partition_of;
+use tidelog_spi::{Class, Datum, SourcePartition, SourceRecord, Value};
+use tidelog_sql::engine::{OutputRecord, Problem, Step};
+
+use super::failure::Failure;
+use super::limits::Limits;
+use crate::class::QuerySpec;
+use crate::committed::Committed;
+use crate::feed::Gap;
+
+const LAST_ERROR_CHARS_MAX: usize = 300;
+
+pub(super) struct Records {
+    source: Arc<SourcePartition>,
+    output: Arc<str>,
+    errors: Arc<str>,
+    changelog: Arc<str>,
+    partitions: u32,
+    limits: Limits,
+    tolerates_errors: bool,
+    /// The source offset of the last step.
+    pub(super) state: Committed,
+    /// The gaps that the next step reports.
+    pub(super) gaps: Vec<Gap>,
+}
+
+impl Records {
+    pub(super) fn new(spec: &QuerySpec, limits: Limits, state: Committed) -> Self {
+        Self {
+            source: Arc::new(Committed::partition()),
+            output: spec.query.plan.sink().map_or("", |sink| &sink.topic).into(),
+            errors: spec.service.error_topic(&spec.query).into(),
+            changelog: spec.service.changelog_topic(&spec.query).into(),
+            partitions: spec.binding.output_partitions,
+            tolerates_errors: spec.query.plan.options.tolerates_errors,
+            limits,
+            state,
+            gaps: Vec::new(),
+        }
+    }
+
+    pub(super) fn of_step(&mut self, step: Step, now: i64) -> Result<Vec<SourceRecord>, Failure> {
+        let mut records = Vec::with_capacity(step.records.len() + step.errors.len() + step.changelog.len() + 1);
+        // Records without a key share a partition for one step.
+        let sticky = (step.progress.step % u64::from(self.partitions)) as i32;
+        for record in step.records {
+            if let Some(config) = self.limits.rejects(record.timestamp, now) {
+                records.push(self.rejected(record.timestamp, config)?);
+                continue;
+            }
+            let partition = record.partitioning_key().map_or(sticky, |key| partition_of(key, self.partitions as i32));
+            let OutputRecord { timestamp, key, value, headers, .. } = record;
+            let record = self.record(&self.output, partition, key, value);
+            records.push(SourceRecord { headers, timestamp: Some(timestamp), ..record });
+            self.state.counters.written += 1;
+        }
+        for gap in std::mem::take(&mut self.gaps) {
+            let Gap { topic, partition, from, .. } = &gap;
+            let message = gap.to_string();
+            let value =
+                json!({"problem": "gap", "message": message, "topic": topic, "partition": partition, "offset": from});
+            records.push(self.error("gap", value.to_string()));
+            self.note(&message);
+        }
+        records.extend(step.errors.iter().map(|error| self.error(error.problem.name(), error.to_json())));
+        step.errors.last().into_iter().for_each(|error| self.note(&error.to_string()));
+        records
+            .extend(step.changelog.into_iter().map(|(key, value)| self.record(&self.changelog, 0, Some(key), value)));
+        self.state.progress = step.progress;
+        records.push(SourceRecord::offset_only(Arc::clone(&self.source), Arc::new(self.state.offset())));
+        Ok(records)
+    }
+
+    /// Skips a result that would make the brokers abort every transaction from here on.
+    fn rejected(&mut self, timestamp: i64, config: &str) -> Result<SourceRecord, Failure> {
+        let message = format!("a result has the time {timestamp}, which {config} of topic {} rules out", self.output);
+        if !self.tolerates_errors {
+            return Err(Failure::Query(Class::Data, format!("{message}: raise it, or set errors.tolerance to all")));
+        }
+        self.note(&message);
+        let problem = Problem::InvalidTime.name();
+        Ok(self.error(problem, json!({"problem": problem, "message": message}).to_string()))
+    }
+
+    fn note(&mut self, message: &str) {
+        self.state.counters.last_error = Some(message.chars().take(LAST_ERROR_CHARS_MAX).collect());
+    }
+
+    fn error(&mut self, problem: &str, json: String) -> SourceRecord {
+        *self.state.counters.errors.entry(problem.to_owned()).or_default() += 1;
+        self.record(&self.errors, 0, None, Some(json.into()))
+    }
+
+    fn record(&self, topic: &Arc<str>, partition: i32, key: Option<Bytes>, value: Option<Bytes>) -> SourceRecord {
+        let datum = |bytes: Option<Bytes>| Datum { schema: None, value: bytes.map_or(Value::Null, Value::Bytes) };
+        SourceRecord {
+            source: Arc::clone(&self.source),
+            offset: None,
+            topic: Arc::clone(topic),
+            partition: Some(partition),
+            key: datum(key),
+            value: datum(value),
+            headers: Vec::new(),
+            timestamp: None,
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! A query whose state has been restored: it turns its input into steps, and passes them to the runtime.
+
+use tidelog_client::link::Link;
+use tidelog_protocol::id::TopicId;
+use tidelog_protocol::mutants::{Mutant, Mutants};
+use tidelog_protocol::time::{Instant, Now};
+use tidelog_spi::{FromConnector, Outbox};
+use tidelog_sql::engine::{Engine, QueryError, Settings, Status, Store};
+
+use super::commits::Commits;
+use super::failure::Failure;
+use super::limits::Limits;
+use super::local::Checkpoint;
+use super::records::Records;
+use crate::class::QuerySpec;
+use crate::committed::Committed;
+use crate::feed::{Feed, FeedInput, Start};
+use crate::runner::Runner;
+use crate::schemas::Schemas;
+use crate::status::Report;
+
+/// What a task has found out before it restores its state.
+#[derive(Clone)]
+pub(super) struct Opening {
+    pub(super) committed: Committed,
+    pub(super) output: Limits,
+    pub(super) changelog: Limits,
+}
+
+pub(super) struct Running {
+    pub(super) runner: Runner,
+    pub(super) commits: Commits,
+    records: Records,
+    /// The records that earlier attempts have read.
+    read_before: u64,
+    /// Whether a flush has made room, so that the engine must run again.
+    is_unblocked: bool,
+    mutants: Mutants,
+}
+
+impl Running {
+    /// `settings` has the size of the cache and the seed.
+    pub(super) fn open(
+        spec: &QuerySpec,
+        Opening { mut committed, output, changelog }: Opening,
+        (link, schemas, mut settings): (Link, Schemas, Settings),
+        checkpoint: Checkpoint,
+        store: &mut dyn Store,
+    ) -> Result<Self, QueryError> {
+        let QuerySpec { service, query, binding } = spec;
+        let mutants = link.client.config().mutants;
+        let ids: Vec<String> = binding.inputs.iter().map(|input| input.id.to_string()).collect();
+        committed.progress.inputs.resize(ids.len(), Vec::new());
+        let mut inputs = Vec::new();
+        for (index, (input, bound)) in query.plan.inputs.iter().zip(&binding.inputs).enumerate() {
+            let positions = &mut committed.progress.inputs[index];
+            let start = if committed.topic_ids.get(index) == Some(&ids[index]) {
+                Start::Offsets(positions.iter().map(|at| at.offset).collect())
+            } else {
+                positions.clear();
+                bound.offsets.clone().map_or(Start::Earliest, Start::Offsets)
+            };
+            inputs.push(FeedInput { topic: input.source.topic.clone(), id: bound.id, start });
+        }
+        committed.topic_ids = ids;
+        let mut feed = Feed::new(link, inputs).confirming_ends(&query.plan);
+        if std::mem::replace(&mut committed.accepted_gaps, binding.accepted_gaps) < binding.accepted_gaps {
+            feed = feed.skipping_gaps();
+        }
+        query.plan.sink().into_iter().for_each(|sink| feed.watch(&sink.topic, binding.output));
+        feed.watch(&service.error_topic(query), TopicId::ZERO);
+        if query.plan.is_stateful() {
+            feed.watch(&service.changelog_topic(query), binding.changelog);
+        }
+        settings.mutants = mutants;
+        settings.record_bytes = output.record_bytes;
+        settings.changelog_record_bytes = changelog.record_bytes;
+        let engine = Engine::open(query.plan.clone(), committed.progress.clone(), settings, store)?;
+        Ok(Self {
+            runner: Runner::new(engine, feed, schemas),
+            commits: Commits::new(committed.progress.step, checkpoint),
+            read_before: committed.counters.read,
+            records: Records::new(spec, output, committed),
+            is_unblocked: false,
+            mutants,
+        })
+    }
+
+    /// Runs the query for a moment, unless `is_paused` or the runtime has no room for a step.
+    pub(super) fn drive(
+        &mut self,
+        now: Now,
+        spec: &QuerySpec,
+        (outbox, messages): (&mut Outbox, &mut Vec<FromConnector>),
+        store: &mut dyn Store,
+        is_paused: bool,
+    ) -> Result<(), Failure> {
+        let may_run = !is_paused && outbox.credit() > 0;
+        let step = self.runner.drive(now, store, may_run).map_err(|error| Failure::of(error, spec))?;
+        if self.runner.feed.is_positioned() {
+            self.runner.feed.fail_at_gaps();
+        }
+        for gap in self.runner.feed.take_gaps() {
+            messages.push(FromConnector::Warning(format!("{gap}; continuing at the oldest record")));
+            self.records.gaps.push(gap);
+        }
+        if let Some(step) = step {
+            self.records.state.counters.read = self.read_before + self.runner.records_read();
+            messages.push(outbox.send(self.records.of_step(step, now.wall.0)?));
+            let progress = &self.records.state.progress;
+            self.commits.on_sent(progress.step, outbox.sent() - 1, now.wall.0, progress.inputs.clone());
+            if self.mutants.planted(Mutant::SqlFlushBeforeCommit) {
+                self.commits.flush_uncommitted(&mut self.runner.engine, store)?;
+            }
+        }
+        let needs_flush = self.runner.status() == Status::NeedsFlush;
+        let is_urgent = needs_flush || (outbox.is_closing() && self.commits.is_settled());
+        self.is_unblocked = self.commits.flush(now.mono, is_urgent, &mut self.runner.engine, store)? && needs_flush;
+        Ok(())
+    }
+
+    pub(super) fn report(&self, now: Instant) -> Report {
+        let Runner { engine, feed, schemas, .. } = &self.runner;
+        let is_paused = self.runner.status() == Status::StateLimit;
+        let problem = if is_paused {
+            Some(format!(
+                "paused, because the state has reached the STATE_LIMIT of {} bytes: raise it with CREATE OR REPLACE",
+                engine.plan().options.state_limit
+            ))
+        } else {
+            let outage = schemas.outage().map(|why| format!("waiting for the schema registry: {why}"));
+            outage.or_else(|| feed.obstacle(now))
+        };
+        let slowest = if feed.confirms_ends() { engine.slowest_partition() } else { None };
+        Report { lag: feed.lag_of(&engine.positions()), slowest, is_paused, problem }
+    }
+
+    pub(super) fn deadline(&self, now: Instant) -> Option<Instant> {
+        [self.is_unblocked.then_some(now), self.runner.deadline(), self.commits.deadline()].into_iter().flatten().min()
+    }
+}
