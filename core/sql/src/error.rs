@@ -32,6 +32,18 @@ impl Position {
         }
         self
     }
+
+    /// Returns the line of `script` with this position, and a second line that points at the column.
+    pub fn pointer(self, script: &str) -> Option<String> {
+        let script = script.replace("\r\n", "\n").replace('\u{feff}', "");
+        let line = script.split(['\n', '\r']).nth(self.line.checked_sub(1)? as usize)?.replace('\t', " ");
+        let column = self.column.checked_sub(1)? as usize;
+        let skipped = column.saturating_sub(QUOTED_CHARS_MAX - 20);
+        let shown: String = line.chars().skip(skipped).take(QUOTED_CHARS_MAX).collect();
+        let before: String = shown.chars().take(column - skipped).collect();
+        let indent = " ".repeat(tidelog_text::escape(&before).chars().count());
+        Some(format!("{}\n{indent}^", tidelog_text::escape(&shown)))
+    }
 }
 
 /// The kinds of [`SqlError`].
@@ -105,15 +117,7 @@ impl SqlError {
 
     /// Returns the line of `script` that has the mistake, and a second line that points at it.
     pub fn pointer(&self, script: &str) -> Option<String> {
-        let position = self.position?;
-        let script = script.replace("\r\n", "\n").replace('\u{feff}', "");
-        let line = script.split(['\n', '\r']).nth(position.line.checked_sub(1)? as usize)?.replace('\t', " ");
-        let column = position.column.checked_sub(1)? as usize;
-        let skipped = column.saturating_sub(QUOTED_CHARS_MAX - 20);
-        let shown: String = line.chars().skip(skipped).take(QUOTED_CHARS_MAX).collect();
-        let before: String = shown.chars().take(column - skipped).collect();
-        let indent = " ".repeat(tidelog_text::escape(&before).chars().count());
-        Some(format!("{}\n{indent}^", tidelog_text::escape(&shown)))
+        self.position?.pointer(script)
     }
 }
 

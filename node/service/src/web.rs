@@ -68,7 +68,12 @@ impl UreqClient {
     /// Sends a GET request for a body that may be too large for memory.
     pub fn download(&self, url: &str, bypass_proxy: bool) -> Result<Download, String> {
         let request = Request { method: "GET", url: url.to_owned(), headers: Vec::new(), body: Vec::new().into() };
-        self.exchange(&request, bypass_proxy, |response| {
+        self.open(&request, bypass_proxy)
+    }
+
+    /// Sends any request, and returns before the body of the response has been read.
+    pub fn open(&self, request: &Request, bypass_proxy: bool) -> Result<Download, String> {
+        self.exchange(request, bypass_proxy, |response| {
             let location = response.headers().get(http::header::LOCATION).and_then(|value| value.to_str().ok());
             let (code, location) = (response.status().as_u16(), location.map(str::to_owned));
             Ok(Download { code, location, body: Box::new(response.into_body().into_reader()) })

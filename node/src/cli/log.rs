@@ -107,6 +107,11 @@ pub(super) fn report_error(message: &str) {
     report(Level::ERROR, message);
 }
 
+/// Like [`report_error`], for a warning or a hint.
+pub(super) fn report_notice(message: &str) {
+    report(Level::WARN, message);
+}
+
 fn report(level: Level, message: &str) {
     let line = if is_json() { json_line(level, message) } else { format!("tidelog: {message}\n") };
     // If stderr cannot be written, the exit status still reports the failure.

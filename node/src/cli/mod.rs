@@ -29,6 +29,7 @@ mod rest_proxy;
 mod rest_service;
 mod schema;
 mod signals;
+mod sql;
 mod table;
 mod topic;
 mod txn;
@@ -61,6 +62,7 @@ pub use replay::ReplayArgs;
 pub use rest_proxy::{ProxyArgs, RestProxyArgs};
 pub use schema::SchemaArgs;
 pub use schema::server::RegistryArgs;
+pub use sql::SqlArgs;
 pub use topic::{TopicArgs, TopicCommand, TopicFilters};
 pub use txn::{TxnArgs, TxnCommand};
 pub use user::UserArgs;
@@ -115,7 +117,7 @@ pub enum Command {
     Connect(ConnectArgs),
     /// Manage the connectors of a running Connect worker
     Connector(ConnectorArgs),
-    /// Create or change topics, schemas and connectors to match configuration files
+    /// Create or change topics, schemas, connectors and SQL streams to match configuration files
     Apply(ApplyArgs),
     /// Create, test, share and install connector plugins
     Plugin(PluginArgs),
@@ -127,6 +129,8 @@ pub enum Command {
     Schema(SchemaArgs),
     /// Run a REST proxy, to produce and consume over HTTP
     RestProxy(RestProxyArgs),
+    /// Open a shell for streaming SQL, run a SQL server, or test statements without a broker
+    Sql(SqlArgs),
 }
 
 /// Parses the arguments of this process, runs the command, and returns the exit status.
@@ -169,6 +173,7 @@ pub fn run(cli: Cli) -> ExitCode {
         Command::Consume(args) => consume::run(args),
         Command::Schema(args) => schema::run(args),
         Command::RestProxy(args) => rest_proxy::run(&args),
+        Command::Sql(args) => sql::run(args),
         Command::Replay(args) => replay::run(&args),
     };
     match result {

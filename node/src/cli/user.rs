@@ -132,7 +132,7 @@ fn report(client: &ClientArgs, name: &str, (key, done): (&str, bool), text: &str
     print_result(client.json, &json!({"user": name, key: done}), &format!("user {name} {text}"))
 }
 
-fn read_password(file: &Path) -> Result<Secret, String> {
+pub(super) fn read_password(file: &Path) -> Result<Secret, String> {
     let password = match file == Path::new("-") {
         true if io::stdin().is_terminal() => {
             return Err("--password-file - would show the password on the terminal: pipe it in instead".to_owned());

@@ -78,7 +78,7 @@ pub(super) fn alter(old: &Definition, added: &[ColumnDefinition], name: &Name, c
     Ok(Change::new(message, vec![Edit::Source(name.text.clone(), Some(Box::new(new)))]))
 }
 
-fn columns(definitions: &[ColumnDefinition], catalog: &Catalog) -> Result<Vec<Column>> {
+pub(crate) fn columns(definitions: &[ColumnDefinition], catalog: &Catalog) -> Result<Vec<Column>> {
     require_distinct(definitions.iter().map(|column| (&*column.name.text, column.name.position)), "column")?;
     let header = SqlType::Struct(vec![Field::new("KEY", SqlType::String), Field::new("VALUE", SqlType::Bytes)]);
     let mut columns: Vec<Column> = Vec::new();

@@ -24,7 +24,7 @@ pub struct Environment<'a> {
     pub seed: u64,
 }
 
-pub(super) fn find_source<'a>(catalog: &'a Catalog, name: &Name) -> Result<&'a Definition> {
+pub(crate) fn find_source<'a>(catalog: &'a Catalog, name: &Name) -> Result<&'a Definition> {
     catalog.sources().get(&name.text).ok_or_else(|| {
         SqlError::new(format!("The stream or table {} does not exist", excerpt(&name.text)))
             .at(name.position)

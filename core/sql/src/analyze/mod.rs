@@ -20,7 +20,9 @@ mod signature;
 mod statement;
 
 pub use action::{Action, Analysis, Change, NewRecord, Partitions, TopicSpec};
+pub(crate) use create::columns as declared_columns;
 pub use environment::Environment;
+pub(crate) use environment::find_source;
 pub use insert::RowWriter;
 pub use replace::check_replacement;
 pub use statement::analyze;

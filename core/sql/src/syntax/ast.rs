@@ -37,6 +37,21 @@ impl Statement {
         if let Body::Create(create) = &self.body { Some(&create.name.text) } else { None }
     }
 
+    /// Returns whether [`Self::creates`] names a stream or a table.
+    pub fn created_kind(&self) -> Option<SourceKind> {
+        if let Body::Create(create) = &self.body { Some(create.kind) } else { None }
+    }
+
+    /// Returns the type that the statement creates.
+    pub fn creates_type(&self) -> Option<&str> {
+        if let Body::CreateType { name, .. } = &self.body { Some(&name.text) } else { None }
+    }
+
+    /// Returns the stream that the statement's query inserts into.
+    pub fn inserts_into(&self) -> Option<&str> {
+        if let Body::InsertSelect { target, .. } = &self.body { Some(&target.text) } else { None }
+    }
+
     /// Returns the streams and tables that the statement's query reads.
     pub fn reads(&self) -> Vec<&str> {
         let query = match &self.body {
@@ -48,11 +63,16 @@ impl Statement {
     }
 
     /// Makes a CREATE of a stream or table idempotent: OR REPLACE, or IF NOT EXISTS for a read-only one.
-    pub fn allow_replacing(&mut self) {
-        if let Body::Create(create) = &mut self.body {
-            create.if_not_exists |= create.is_read_only;
-            create.or_replace |= !create.if_not_exists;
+    /// Returns whether the statement, and also its text, now has OR REPLACE.
+    pub fn allow_replacing(&mut self) -> bool {
+        let Body::Create(create) = &mut self.body else { return false };
+        create.if_not_exists |= create.is_read_only;
+        if !create.if_not_exists && !create.or_replace {
+            create.or_replace = true;
+            let keyword = self.text.find(|it: char| !it.is_ascii_alphabetic()).unwrap_or(0);
+            self.text.insert_str(keyword, " OR REPLACE");
         }
+        create.or_replace
     }
 }
 

@@ -66,6 +66,10 @@ impl Cursor {
         is_next
     }
 
+    pub(super) fn expect_end(&mut self) -> Result<()> {
+        if self.peek(0).kind == Kind::End { Ok(()) } else { self.expect(";") }
+    }
+
     pub(super) fn expect(&mut self, words: &'static str) -> Result<()> {
         if self.eat(words) { Ok(()) } else { Err(self.unexpected(None)) }
     }

@@ -39,9 +39,7 @@ pub fn parse(piece: &Piece<'_>, variables: &BTreeMap<String, String>) -> Result<
     let (tokens, text) = tokenize(piece, variables)?;
     let mut cursor = Cursor::new(tokens);
     let body = body(&mut cursor)?;
-    if cursor.peek(0).kind != Kind::End {
-        cursor.expect(";")?;
-    }
+    cursor.expect_end()?;
     // A semicolon after a comment must be on a line of its own.
     let text = text.trim_end();
     let end = if text.lines().last().is_some_and(|line| line.contains("--")) { "\n;" } else { ";" };
@@ -80,7 +78,7 @@ fn source_kind(cursor: &mut Cursor) -> Result<SourceKind> {
     cursor.choice(&KINDS).ok_or_else(|| cursor.unexpected(None))
 }
 
-fn create(cursor: &mut Cursor) -> Result<Body> {
+pub(super) fn create(cursor: &mut Cursor) -> Result<Body> {
     if cursor.sees("FUNCTION") {
         let error = SqlError::syntax("User-defined functions are not supported", cursor.position());
         return Err(error.hint("SHOW FUNCTIONS lists those that are built in."));
@@ -119,7 +117,7 @@ fn create(cursor: &mut Cursor) -> Result<Body> {
 }
 
 /// Reads a list in parentheses, if one follows.
-fn parenthesized<T>(cursor: &mut Cursor, item: impl FnMut(&mut Cursor) -> Result<T>) -> Result<Vec<T>> {
+pub(super) fn parenthesized<T>(cursor: &mut Cursor, item: impl FnMut(&mut Cursor) -> Result<T>) -> Result<Vec<T>> {
     if !cursor.eat("(") {
         return Ok(Vec::new());
     }

@@ -13,6 +13,9 @@ pub enum TestError {
     /// The line with this number is not a valid record or schema.
     #[error("Invalid record on line {0}: {1}.")]
     Line(usize, String),
+    /// The item of an array with this number is not valid.
+    #[error("Invalid item {0}: {1}.")]
+    Item(usize, String),
     /// The query with this id has failed.
     #[error("The query {0} has failed: {1}.")]
     Query(String, QueryError),

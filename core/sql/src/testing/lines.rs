@@ -6,6 +6,7 @@ use bytes::Bytes;
 use tidelog_schemas::client::Query;
 use tidelog_schemas::{Dependency, Schema, SchemaType, Value as Json};
 
+use super::documents::{Line, items, member, text};
 use super::error::TestError;
 use super::registry::MemoryRegistry;
 use crate::catalog::Catalog;
@@ -18,35 +19,44 @@ use crate::types::{Field, SqlType};
 use crate::{cast, json};
 
 const PARTITIONS_MAX: u32 = 1_000;
-const RECORD_FIELDS: [&str; 10] =
-    ["topic", "partition", "key", "value", "headers", "timestamp", "window", "key_base64", "value_base64", "comment"];
+const RECORD_FIELDS: [&str; 11] = [
+    "topic",
+    "partition",
+    "key",
+    "value",
+    "headers",
+    "timestamp",
+    "window",
+    "key_base64",
+    "value_base64",
+    "offset",
+    "comment",
+];
 
-/// A line with a record or a schema.
-pub(super) struct Line {
-    pub(super) number: usize,
-    pub(super) json: Json,
+fn is_among(name: &str, known: &[&str]) -> bool {
+    known.iter().any(|known| known.eq_ignore_ascii_case(name))
 }
 
-/// Parses one JSON object on each line. Blank lines and comments are ignored.
-pub(super) fn parse(text: &str) -> Result<Vec<Line>, TestError> {
-    let lines =
-        tidelog_text::content_lines(text).filter(|(line, _)| !line.starts_with("--") && !line.starts_with("//"));
-    let line = |(line, number): (&str, usize)| match Json::from_json(&tidelog_text::json::strict(line)) {
-        Ok(json @ Json::Object(_)) => Ok(Line { number, json }),
-        Ok(_) => Err(TestError::Line(number, "it is not a JSON object".to_owned())),
-        Err(error) => Err(TestError::Line(number, format!("{error}; write one JSON object on each line"))),
-    };
-    lines.map(line).collect()
+/// Refuses a record with a misspelled field, which would otherwise be ignored.
+pub(super) fn require_known_fields(line: &Line, others: &[&str]) -> Result<(), TestError> {
+    let Json::Object(members) = &line.json else { return Ok(()) };
+    match members.iter().find(|(name, _)| !is_among(name, &RECORD_FIELDS) && !is_among(name, others)) {
+        Some((name, _)) => {
+            let known = list(RECORD_FIELDS.iter().chain(others));
+            Err(line.error(format!("the field {} is not one of {known}", excerpt(name))))
+        }
+        None => Ok(()),
+    }
 }
 
-fn member<'a>(object: &'a Json, name: &str) -> &'a Json {
-    let Json::Object(members) = object else { return &Json::Null };
-    members.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map_or(&Json::Null, |(_, value)| value)
-}
-
-/// Returns a string without its quotes, and any other value as JSON.
-fn text(json: &Json) -> String {
-    json.as_str().map_or_else(|| json.to_string(), str::to_owned)
+/// Returns a record of ksqlDB's files without its notes, which may have any name.
+pub(super) fn known_fields(json: &Json) -> Json {
+    match json {
+        Json::Object(members) if json.get("subject").is_none() => {
+            Json::Object(members.iter().filter(|(name, _)| is_among(name, &RECORD_FIELDS)).cloned().collect())
+        }
+        _ => json.clone(),
+    }
 }
 
 fn integer<T: TryFrom<i128>>(object: &Json, name: &str) -> Result<Option<T>, DataError> {
@@ -69,10 +79,6 @@ fn base64(json: &Json) -> Result<Option<Bytes>, DataError> {
 }
 
 impl Line {
-    pub(super) fn error(&self, error: impl std::fmt::Display) -> TestError {
-        TestError::Line(self.number, tidelog_text::escape(&error.to_string()).into_owned())
-    }
-
     pub(super) fn is_schema(&self) -> bool {
         self.json.get("subject").is_some()
     }
@@ -92,8 +98,7 @@ impl Line {
         let name = member(&self.json, "schemaType").as_str().unwrap_or("AVRO");
         let schema_type = SchemaType::from_name(name)
             .ok_or_else(|| DataError::new("the schemaType must be AVRO, PROTOBUF or JSON"))?;
-        let references =
-            if let Json::Array(references) = member(&self.json, "references") { &references[..] } else { &[] };
+        let references = items(member(&self.json, "references"));
         let dependency =
             |it: &Json| Dependency { name: text(member(it, "name")), text: text(member(it, "schema")).into() };
         let dependencies: Vec<Dependency> = references.iter().map(dependency).collect();
@@ -129,11 +134,7 @@ impl Producer {
         registry: &mut MemoryRegistry,
     ) -> Result<Record, TestError> {
         let (topic, partition) = line.destination()?;
-        if let Json::Object(members) = &line.json
-            && let Some((name, _)) = members.iter().find(|(name, _)| !RECORD_FIELDS.contains(&&**name))
-        {
-            return Err(line.error(format!("the field {} is not one of {}", excerpt(name), list(RECORD_FIELDS))));
-        }
+        require_known_fields(line, &[])?;
         let sources = || catalog.sources().values().map(|definition| &definition.source);
         let source = sources()
             .filter(|source| source.topic == topic)

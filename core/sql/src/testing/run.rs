@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 
 use tidelog_schemas::client::Query;
 
+use super::assert;
+use super::documents::{self, Line};
 use super::error::TestError;
-use super::lines::{self, Line, Producer};
+use super::lines::Producer;
 use super::registry::MemoryRegistry;
 use super::render;
 use super::running::Running;
@@ -19,7 +21,7 @@ use crate::format::Registry as _;
 use crate::limits::IDLE_MS;
 use crate::plan::Plan;
 use crate::session::Session;
-use crate::syntax::{self, Command, Piece, Statement};
+use crate::syntax::{self, Assertion, Command, Piece, Statement};
 
 /// The statements that change neither the catalog nor a topic.
 const READING: &str = "SELECT SET UNSET DEFINE UNDEFINE SHOW LIST DESCRIBE EXPLAIN PRINT ASSERT";
@@ -55,25 +57,21 @@ pub struct Report {
 ///
 /// Every query reads its topics from the start. A partition is idle once the input has no more records for it.
 pub fn run(script: &str, input: &str, options: Options) -> Result<Report, TestError> {
-    let lines = lines::parse(input)?;
-    let (schemas, records) = lines.split_at(lines.iter().take_while(|line| line.is_schema()).count());
-    let mut test = Test { options, ..Test::default() };
-    for line in records.iter().filter(|line| !line.is_schema()) {
-        let (topic, partition) = line.destination()?;
-        test.partition(topic, partition).expected += 1;
-        test.expected += 1;
-    }
-    test.feed(schemas)?;
     let pieces: Vec<Piece<'_>> = syntax::split(script).collect();
-    let only_reads = |piece: &&Piece<'_>| {
-        let keyword = piece.text.split(|it: char| !it.is_ascii_alphabetic()).next().unwrap_or_default();
-        READING.split(' ').any(|known| known.eq_ignore_ascii_case(keyword))
-    };
-    let (before, after) = pieces.split_at(pieces.len() - pieces.iter().rev().take_while(only_reads).count());
-    before.iter().try_for_each(|piece| test.execute(piece))?;
-    test.feed(records)?;
-    after.iter().try_for_each(|piece| test.execute(piece))?;
-    Ok(test.report)
+    let (report, result) = run_lines(&pieces, &documents::parse(input, "inputs")?.lines, Session::default(), options);
+    result.map(|()| report)
+}
+
+/// Returns the report also if the test has stopped at an error.
+pub(super) fn run_lines(
+    pieces: &[Piece<'_>],
+    lines: &[Line],
+    session: Session,
+    options: Options,
+) -> (Report, Result<(), TestError>) {
+    let mut test = Test { options, session, ..Test::default() };
+    let result = test.run(pieces, lines);
+    (test.report, result)
 }
 
 #[derive(Clone, Copy, Default)]
@@ -99,9 +97,43 @@ struct Test {
     expected: usize,
     queries: Vec<Running>,
     selects: usize,
+    /// By topic, the length of the log up to the last record that an assertion has read.
+    asserted: BTreeMap<String, usize>,
 }
 
 impl Test {
+    fn run(&mut self, pieces: &[Piece<'_>], lines: &[Line]) -> Result<(), TestError> {
+        let (schemas, records) = lines.split_at(lines.iter().take_while(|line| line.is_schema()).count());
+        for line in records.iter().filter(|line| !line.is_schema()) {
+            let (topic, partition) = line.destination()?;
+            self.partition(topic, partition).expected += 1;
+            self.expected += 1;
+        }
+        self.feed(schemas)?;
+        let only_reads = |piece: &&Piece<'_>| {
+            let keyword = piece.text.split(|it: char| !it.is_ascii_alphabetic()).next().unwrap_or_default();
+            READING.split(' ').any(|known| known.eq_ignore_ascii_case(keyword))
+        };
+        let (before, after) = pieces.split_at(pieces.len() - pieces.iter().rev().take_while(only_reads).count());
+        before.iter().try_for_each(|piece| self.execute(piece))?;
+        self.feed(records)?;
+        after.iter().try_for_each(|piece| self.execute(piece))
+    }
+
+    fn assert(&mut self, piece: &Piece<'_>) -> Result<(), SqlError> {
+        let Self { report: Report { catalog, .. }, session, registry, options, log, asserted, .. } = self;
+        let (insert, is_tombstone) = match syntax::parse_assertion(piece, &session.variables)? {
+            Assertion::Source(wanted) => return assert::source(&wanted, catalog),
+            Assertion::Record { insert, is_tombstone } => (insert, is_tombstone),
+        };
+        let env = &mut Environment { catalog, session, registry, now: options.now, seed: options.settings.seed };
+        assert::record(&insert, is_tombstone, env, |topic| {
+            let start = asserted.entry(topic.to_owned()).or_default();
+            *start += log[*start..].iter().position(|(known, _)| known == topic)? + 1;
+            Some(log[*start - 1].1.clone())
+        })
+    }
+
     fn partition(&mut self, topic: &str, partition: u32) -> &mut Partition {
         let partitions = self.topics.entry(topic.to_owned()).or_default();
         partitions.resize(partitions.len().max(partition as usize + 1), Partition::default());
@@ -133,6 +165,9 @@ impl Test {
     }
 
     fn execute(&mut self, piece: &Piece<'_>) -> Result<(), TestError> {
+        if syntax::is_assertion(piece) {
+            return Ok(self.assert(piece)?);
+        }
         let statement = syntax::parse(piece, &self.session.variables)?;
         let Self { report, session, registry, options, .. } = self;
         let seed = options.settings.seed.wrapping_add(self.log.len() as u64);
