@@ -11,6 +11,7 @@ use tracing::warn;
 use super::files::{Search, canonical, warn_skipped};
 use super::repeated_keys;
 use super::schema_file::{self, DeclaredSchema, SCHEMA_FILE, SUBJECT};
+use super::sql_file::{self, DeclaredStatement};
 use super::topic_file::{self, DeclaredTopic};
 use crate::cli::connector::plan::DeclaredConnector;
 use crate::text_file;
@@ -24,13 +25,14 @@ pub(super) struct Declarations {
     pub(super) topics: Vec<DeclaredTopic>,
     pub(super) schemas: Vec<DeclaredSchema>,
     pub(super) connectors: Vec<DeclaredConnector>,
+    pub(super) statements: Vec<DeclaredStatement>,
     /// The file of each declaration, by a name such as `topic orders`.
     files: BTreeMap<String, PathBuf>,
 }
 
 impl Declarations {
     /// Reads all files but the schemas that others name, and adds an error for each invalid one.
-    pub(super) fn read(Search { files, others, .. }: &Search, errors: &mut Vec<String>) -> Self {
+    pub(super) fn read(Search { files, sql_files, others, .. }: &Search, errors: &mut Vec<String>) -> Self {
         // A pipe can be read only once.
         let texts: Vec<_> = files.iter().map(|file| text_file::read(file).map_err(|error| error.to_string())).collect();
         let named = files.iter().zip(&texts).filter_map(|(file, text)| {
@@ -41,11 +43,11 @@ impl Declarations {
         for file in others.iter().filter(|file| !schemas.contains(&canonical(file))) {
             warn_skipped(file);
         }
-        let mut all = Self::default();
+        let mut all = Self { statements: sql_file::read_all(sql_files, errors), ..Self::default() };
         for (file, text) in files.iter().zip(texts).filter(|(file, _)| !schemas.contains(&canonical(file))) {
             errors.extend(text.and_then(|text| all.add(file, &text)).err());
         }
-        if errors.is_empty() && all.files.is_empty() {
+        if errors.is_empty() && all.files.is_empty() && all.statements.is_empty() {
             errors.push("no file declares a topic, a subject or a connector: check the path after --file".to_owned());
         }
         all

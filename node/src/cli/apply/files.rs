@@ -4,13 +4,16 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use super::sql_file::is_sql;
+
 /// The endings of backups, merge leftovers and documentation, which are skipped without a warning.
 const IGNORED_ENDINGS: [&str; 10] = ["~", "#", ".bak", ".old", ".orig", ".rej", ".save", ".swp", ".tmp", ".md"];
 
 /// Returns the given files, and the configuration files in and below the given directories in order of their names.
-/// A file that several paths lead to is returned once.
-pub(super) fn find(paths: &[PathBuf]) -> Result<Search, String> {
-    let mut search = Search::default();
+/// A file that several paths lead to is returned once. The `.sql` files of a directory may be for a database, so they
+/// count only `with_sql`.
+pub(super) fn find(paths: &[PathBuf], with_sql: bool) -> Result<Search, String> {
+    let mut search = Search { with_sql, ..Search::default() };
     for path in paths {
         if path.is_dir() {
             search.add_directory(path)?;
@@ -23,7 +26,11 @@ pub(super) fn find(paths: &[PathBuf]) -> Result<Search, String> {
 
 /// Warns of one of [`Search::others`] that no subject uses as its schema.
 pub(super) fn warn_skipped(path: &Path) {
-    tracing::warn!("skipping {}, because its name does not end with .properties or .json", path.display());
+    if is_sql(path) {
+        tracing::warn!("skipping {}, because --sql-url is missing", path.display());
+    } else {
+        tracing::warn!("skipping {}, because its name does not end with .properties or .json", path.display());
+    }
 }
 
 /// Returns one path for all that lead to a file.
@@ -35,6 +42,8 @@ pub(super) fn canonical(path: &Path) -> PathBuf {
 #[derive(Default)]
 pub(super) struct Search {
     pub(super) files: Vec<PathBuf>,
+    pub(super) sql_files: Vec<PathBuf>,
+    with_sql: bool,
     /// The files in the directories whose names do not end with .properties or .json.
     pub(super) others: Vec<PathBuf>,
     /// Canonical paths, so that a cycle of symbolic links ends.
@@ -48,7 +57,8 @@ impl Search {
 
     fn add_file(&mut self, file: &Path) {
         if self.is_first_visit(file) {
-            self.files.push(file.to_owned());
+            let files = if is_sql(file) { &mut self.sql_files } else { &mut self.files };
+            files.push(file.to_owned());
         }
     }
 
@@ -67,7 +77,7 @@ impl Search {
             }
             if path.is_dir() {
                 self.add_directory(&path)?;
-            } else if name.ends_with(".properties") || name.ends_with(".json") {
+            } else if name.ends_with(".properties") || name.ends_with(".json") || self.with_sql && is_sql(&path) {
                 self.add_file(&path);
             } else {
                 self.others.push(path);

@@ -1,8 +1,8 @@
-//! `tidelog apply`: creates or changes topics, subjects and connectors to match configuration files.
+//! `tidelog apply`: creates or changes topics, subjects, connectors and streaming SQL to match configuration files.
 //!
 //! The command first reads every file and has the brokers, the registry and the worker validate it. It changes nothing
 //! unless all files are valid. It then applies topics and subjects before connectors, because a source would create
-//! them with defaults.
+//! them with defaults. SQL statements come last.
 //! It never deletes anything, and a second run with the same files makes no change.
 
 mod declarations;
@@ -10,6 +10,8 @@ mod files;
 mod repeated_keys;
 mod schema_file;
 mod schema_plan;
+mod sql_file;
+mod sql_plan;
 mod topic_file;
 mod topic_plan;
 
@@ -28,6 +30,7 @@ use super::connector::plan::{ConnectorPlan, DeclaredConnector};
 use super::connector::rest::{self, RestClient};
 use super::error::CommandError;
 use super::schema::rest::RegistryClient;
+use super::sql::connection;
 use super::{log, output};
 use declarations::Declarations;
 use topic_file::DeclaredTopic;
@@ -58,6 +61,11 @@ pub struct ApplyArgs {
     /// --command-config, or http://127.0.0.1:8081]
     #[arg(long, value_name = "URL", value_parser = rest::url)]
     pub schema_registry: Option<String>,
+    /// Also apply the .sql files in directories, and send statements to the SQL server at this URL [default:
+    /// http://127.0.0.1:8088]
+    #[arg(long, value_name = "URL", num_args = 0..=1, value_parser = rest::url)]
+    #[arg(default_missing_value = connection::DEFAULT_URL)]
+    pub sql_url: Option<String>,
     /// Connection and output flags.
     #[command(flatten)]
     pub client: ClientArgs,
@@ -67,7 +75,7 @@ pub(super) fn run(args: &ApplyArgs) -> Result<(), CommandError> {
     let timeout = Duration::from_secs(args.client.timeout.into());
     let mut worker = RestClient::new(&args.url, args.client.command_config.as_deref())?.retrying_rebalances(timeout);
     let mut errors = Vec::new();
-    let declared = Declarations::read(&files::find(&args.files)?, &mut errors);
+    let declared = Declarations::read(&files::find(&args.files, args.sql_url.is_some())?, &mut errors);
     require_valid(&errors)?;
     let topics = plan_topics(&args.client, declared.topics, &mut errors)?;
     let mut subjects = None;
@@ -76,6 +84,12 @@ pub(super) fn run(args: &ApplyArgs) -> Result<(), CommandError> {
         subjects = Some((schema_plan::plan_all(&mut registry, declared.schemas, &mut errors)?, registry));
     }
     let connectors = plan_connectors(&mut worker, declared.connectors, &mut errors)?;
+    let mut statements = None;
+    if !declared.statements.is_empty() {
+        let url = args.sql_url.as_deref().unwrap_or(connection::DEFAULT_URL);
+        let server = connection::connect(url, args.client.command_config.as_deref())?;
+        statements = Some((sql_plan::plan_all(&server, declared.statements, &mut errors)?, server));
+    }
     require_valid(&errors)?;
 
     let report = Report { json: args.client.json, dry_run: args.dry_run };
@@ -104,6 +118,13 @@ pub(super) fn run(args: &ApplyArgs) -> Result<(), CommandError> {
             connector.apply(&mut worker, timeout).map_err(incomplete)?;
         }
         report.print(("connector", &connector.name), &connector.file, connector.effect, &connector.changes)?;
+    }
+    let Some((plans, server)) = statements else { return Ok(()) };
+    for plan in &plans {
+        if !args.dry_run {
+            plan.apply(&server).map_err(incomplete)?;
+        }
+        report.print((plan.declared.kind(), plan.declared.name()), &plan.declared.file, plan.effect, &plan.changes)?;
     }
     Ok(())
 }
