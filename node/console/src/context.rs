@@ -20,6 +20,7 @@ pub(super) struct Console {
     pub(super) is_read_only: bool,
     pub(super) worker: Option<Worker>,
     pub(super) schemas: Option<Rc<Schemas>>,
+    pub(super) sql: Option<tidelog_sql_client::Client>,
     pub(super) has_authorizer: bool,
     pub(super) sessions: Sessions,
 }
@@ -35,6 +36,8 @@ pub(super) struct Cx {
     pub(super) form: Params,
     /// The `Authorization` header, unless it holds a Kafka password.
     pub(super) authorization: Option<String>,
+    /// The `Authorization` header in any case. Only a service in this process may get it.
+    pub(super) login: Option<String>,
 }
 
 impl Cx {

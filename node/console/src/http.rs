@@ -90,8 +90,9 @@ async fn dispatch(console: Rc<Console>, mut request: Request) -> Response {
     if let Some(user) = &session.user {
         caller.principal = format!("User:{user}");
     }
+    let login = authorization.clone();
     let authorization = authorization.filter(|_| session.user.is_none());
-    let cx = Cx { console, caller, session, query, form: Params::default(), authorization };
+    let cx = Cx { console, caller, session, query, form: Params::default(), authorization, login };
     match request.head.method {
         Method::GET | Method::HEAD => routes::get(&cx, path).await,
         Method::POST => match read_form(&mut request).await {

@@ -48,6 +48,8 @@ pub struct Settings {
     pub is_read_only: bool,
     pub worker: Option<Worker>,
     pub registry: Option<Registry>,
+    /// The SQL server in this process.
+    pub sql: Option<tidelog_sql_client::Client>,
     pub has_authorizer: bool,
     pub target: Target,
 }
@@ -61,12 +63,13 @@ pub fn start(settings: Settings, server: &Server) -> io::Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let (sender, mut requests) = mpsc::unbounded_channel();
     std::thread::Builder::new().name("console".to_owned()).stack_size(STACK_BYTES).spawn(move || {
-        let Settings { guard, is_read_only, worker, registry, has_authorizer, target } = settings;
+        let Settings { guard, is_read_only, worker, registry, sql, has_authorizer, target } = settings;
         LocalSet::new().block_on(&runtime, async {
             // Each user's client has a connection to every broker, usually three, and one to the bootstrap address.
             let sessions = sessions::Sessions::new(broker, access.clone(), target, connections_max / 4);
             let schemas = registry.map(|registry| Rc::new(schemas::Schemas::new(registry)));
-            let console = Rc::new(Console { guard, access, is_read_only, worker, schemas, has_authorizer, sessions });
+            let console =
+                Rc::new(Console { guard, access, is_read_only, worker, schemas, sql, has_authorizer, sessions });
             let expiring = Rc::clone(&console);
             spawn_local(async move { expiring.sessions.expire_forever().await });
             while let Some(request) = requests.recv().await {

@@ -5,7 +5,7 @@ use tidelog_service::http::{Response, StatusCode};
 use super::context::Cx;
 use super::pages::{
     cluster, connector_form, connectors, export, group, groups, message, messages, moves, partitions, produce, reset,
-    schemas, topic_settings, topics, transactions,
+    schemas, sql, topic_settings, topics, transactions,
 };
 use super::problem::Problem;
 use super::view::layout::{Reply, View};
@@ -19,6 +19,7 @@ pub(super) async fn get(cx: &Cx, path: &str) -> Response {
         "/assets/base.css" => ("text/css; charset=utf-8", tidelog_html::STYLESHEET),
         "/assets/console.css" => ("text/css; charset=utf-8", include_str!("assets/console.css")),
         "/assets/console.js" => ("text/javascript; charset=utf-8", include_str!("assets/console.js")),
+        "/assets/sql.js" => ("text/javascript; charset=utf-8", include_str!("assets/sql.js")),
         "/assets/logo.svg" => ("image/svg+xml", include_str!("assets/logo.svg")),
         "/topic/export" => return finish(cx, path, export::messages(cx).await),
         "/topic/download" => return finish(cx, path, export::part(cx).await),
@@ -40,6 +41,7 @@ async fn show(cx: &Cx, path: &str) -> Result<View, Problem> {
         "/transactions" => transactions::list(cx).await,
         "/schemas" => schemas::list(cx).await,
         "/schema" => schemas::show(cx).await,
+        "/sql" => sql::show(cx).await,
         "/connectors" => connectors::list(cx).await,
         "/connector" => connectors::show(cx).await,
         "/topics/new" => topics::form(writable(cx)?),
@@ -62,6 +64,8 @@ async fn submit(cx: &Cx, path: &str) -> Result<Reply, Problem> {
         "/topic/produce" => produce::submit(cx).await,
         "/group" => group::delete(cx).await,
         "/group/reset" => reset::submit(cx).await,
+        "/sql" => sql::submit(cx).await,
+        "/sql/run" => sql::stream(cx),
         "/connector" => connectors::submit(cx).await,
         "/connector/edit" => connector_form::submit(cx).await,
         _ => Err(Problem::not_found("The console has no form at this address.")),

@@ -174,8 +174,15 @@ impl ConsoleArgs {
             None => local_registry.map(read_directly),
         };
         let guard = Guard::new(Some(address), accounts, hosts);
-        let settings =
-            Settings { guard, is_read_only: self.mode == Mode::ReadOnly, worker, registry, has_authorizer, target };
+        let settings = Settings {
+            guard,
+            is_read_only: self.mode == Mode::ReadOnly,
+            worker,
+            registry,
+            sql: None,
+            has_authorizer,
+            target,
+        };
         console::start(settings, server).map_err(|error| {
             format!("could not start the console ({error}): check the limits on threads, or pass --console off")
         })?;

@@ -13,6 +13,7 @@ pub(super) mod partitions;
 pub(super) mod produce;
 pub(super) mod reset;
 pub(super) mod schemas;
+pub(super) mod sql;
 pub(super) mod topic_settings;
 pub(super) mod topics;
 pub(super) mod transactions;

@@ -9,12 +9,13 @@ use crate::params::{named, url};
 use crate::problem::Problem;
 
 /// The path, title and icon of each section. The pages about one item have the section's path in the singular.
-const SECTIONS: [(&str, &str, &str); 6] = [
+const SECTIONS: [(&str, &str, &str); 7] = [
     ("/", "Cluster", "M3 3h14v6H3zM3 11h14v6H3zM6 6h1M6 14h1"),
     ("/topics", "Topics", "M10 3l8 4-8 4-8-4zM2 10.5l8 4 8-4M2 14l8 4 8-4"),
     ("/groups", "Groups", "M7 3a3 3 0 100 6 3 3 0 000-6M2 17a5 5 0 0110 0M13 3a3 3 0 010 6M14 12q4 1 4 5"),
     ("/transactions", "Transactions", "M3 6h14l-3-3M17 14H3l3 3M17 6l-3 3M3 14l3-3"),
     ("/schemas", "Schemas", "M7 3q-3 0-2 4 0 3-2 3 2 0 2 3-1 4 2 4M13 3q3 0 2 4 0 3 2 3-2 0-2 3 1 4-2 4"),
+    ("/sql", "SQL", "M2 4h16v12H2zM5 8l3 2-3 2M10 13h4"),
     ("/connectors", "Connectors", "M7 2v4M13 2v4M4 6h12v3a6 5 0 01-12 0zM10 14v4"),
 ];
 const TOPIC_TABS: [(&str, &str); 4] = [

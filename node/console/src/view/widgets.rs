@@ -47,7 +47,7 @@ pub(crate) fn state(state: &str) -> Markup {
     let tone = match state {
         "up" | "Stable" | "RUNNING" => "ok",
         "Ongoing" => "info",
-        "fenced" | "Dead" | "FAILED" => "error",
+        "fenced" | "Dead" | "FAILED" | "ERROR" => "error",
         "Empty" | "STOPPED" => "neutral",
         _ => "warn",
     };
