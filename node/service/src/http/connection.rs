@@ -18,6 +18,8 @@ use crate::tls::Stream;
 
 /// How long a client may stay idle between requests, take to send a body, or stop reading a response.
 pub(super) const TRANSFER_MAX: Duration = Duration::from_secs(60);
+/// How long a client of HTTP/2 may stay idle. Some never reconnect.
+const MULTIPLEXED_IDLE_MAX: Duration = Duration::from_secs(24 * 60 * 60);
 
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Phase {
@@ -35,6 +37,17 @@ struct State {
     phase: Phase,
     is_write_blocked: bool,
     since: Instant,
+    /// With HTTP/2, the number of handlers that run or stream. They replace the phase, unless that is `Evicted`.
+    streams: Option<usize>,
+}
+
+/// Counts as one of the streams of its connection until it is dropped.
+pub(super) struct OpenStream(Connection);
+
+impl Drop for OpenStream {
+    fn drop(&mut self) {
+        self.0.set_streams(|count| count - 1);
+    }
 }
 
 type Callback = Box<dyn FnOnce() + Send>;
@@ -49,7 +62,7 @@ pub struct Connection {
 
 impl Connection {
     pub(super) fn new(peer: SocketAddr) -> (Self, Watchdog) {
-        let state = State { phase: Phase::Transfer, is_write_blocked: false, since: Instant::now() };
+        let state = State { phase: Phase::Transfer, is_write_blocked: false, since: Instant::now(), streams: None };
         let (state, changes) = watch::channel(state);
         (Self { peer, state, after_response: Arc::default() }, Watchdog(changes))
     }
@@ -60,7 +73,7 @@ impl Connection {
 
     /// Closes the connection if it has waited for its client for `limit`, and returns whether it did.
     pub fn evict_if_stalled(&self, limit: Duration) -> bool {
-        let State { phase, is_write_blocked, since } = *self.state.borrow();
+        let State { phase, is_write_blocked, since, .. } = *self.state.borrow();
         let is_stalled = (phase != Phase::Handler || is_write_blocked) && since.elapsed() >= limit;
         if is_stalled {
             self.enter(Phase::Evicted);
@@ -84,7 +97,31 @@ impl Connection {
     }
 
     pub(super) fn enter(&self, phase: Phase) {
-        self.state.send_modify(|state| *state = State { phase, since: Instant::now(), ..*state });
+        if self.state.borrow().streams.is_none() || phase == Phase::Evicted {
+            self.state.send_modify(|state| *state = State { phase, since: Instant::now(), ..*state });
+        }
+    }
+
+    /// Switches to HTTP/2.
+    pub(super) fn multiplex(&self) {
+        self.set_streams(|_| 0);
+    }
+
+    pub(super) fn open_stream(&self) -> OpenStream {
+        self.set_streams(|count| count + 1);
+        OpenStream(self.clone())
+    }
+
+    fn set_streams(&self, change: fn(usize) -> usize) {
+        self.state.send_modify(|state| {
+            let count = change(state.streams.unwrap_or(0));
+            let phase = match state.phase {
+                Phase::Evicted => Phase::Evicted,
+                _ if count == 0 => Phase::Head,
+                _ => Phase::Handler,
+            };
+            *state = State { phase, since: Instant::now(), streams: Some(count), ..*state };
+        });
     }
 
     fn track_write<T>(&self, poll: Poll<T>) -> Poll<T> {
@@ -107,6 +144,7 @@ impl Watchdog {
             let limit = match state.phase {
                 Phase::Evicted => break,
                 _ if state.is_write_blocked => TRANSFER_MAX,
+                Phase::Head if state.streams.is_some() => MULTIPLEXED_IDLE_MAX,
                 Phase::Head => head_max,
                 Phase::Transfer => 2 * TRANSFER_MAX,
                 Phase::Handler => {

@@ -14,11 +14,14 @@ use hyper::{HeaderMap, StatusCode};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-use super::connection::{Connection, Phase, TRANSFER_MAX};
+use super::connection::{Connection, OpenStream, Phase, TRANSFER_MAX};
 use super::guard::RESPONSE_HEADERS;
 
 /// The most memory that a body gets before it has arrived.
 const PREALLOCATED_BYTES_MAX: usize = 1024 * 1024;
+
+/// Responds to a request. Its future is dropped if the connection closes.
+pub type Handler = Box<dyn Fn(Request) -> Pin<Box<dyn Future<Output = Response> + Send>> + Send + Sync>;
 
 /// A request whose body has not been read yet.
 pub struct Request {
@@ -52,6 +55,11 @@ impl Request {
     /// The announced length of the body, or 0 if it is chunked.
     pub fn content_length(&self) -> u64 {
         self.body.size_hint().lower()
+    }
+
+    /// Whether the body has no announced length.
+    pub fn is_chunked(&self) -> bool {
+        self.body.size_hint().exact().is_none()
     }
 
     /// Reads the body, which may have at most `bytes_max` bytes.
@@ -119,8 +127,10 @@ impl Response {
         Self { chunks: Some(chunks), ..self.header("content-type", content_type) }
     }
 
-    pub(super) fn finish(self, connection: Connection) -> hyper::Response<Body> {
-        let mut response = hyper::Response::new(Body { bytes: self.bytes, chunks: self.chunks, connection });
+    pub(super) fn finish(self, connection: Connection, stream: Option<OpenStream>) -> hyper::Response<Body> {
+        // A client that does not read a complete response must not keep its connection from being evicted.
+        let _stream = if self.chunks.is_some() { stream } else { None };
+        let mut response = hyper::Response::new(Body { bytes: self.bytes, chunks: self.chunks, connection, _stream });
         *response.status_mut() = self.status;
         *response.headers_mut() = self.headers;
         response
@@ -132,6 +142,7 @@ pub(super) struct Body {
     bytes: Bytes,
     chunks: Option<mpsc::Receiver<io::Result<Bytes>>>,
     connection: Connection,
+    _stream: Option<OpenStream>,
 }
 
 impl Drop for Body {

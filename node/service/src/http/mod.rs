@@ -5,12 +5,12 @@
 
 mod connection;
 mod guard;
+mod http2;
 mod message;
 
 use std::convert::Infallible;
 use std::io::{self, Cursor};
 use std::net::SocketAddr;
-use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
 pub use self::connection::Connection;
 use self::connection::{Phase, Socket, TRANSFER_MAX};
 pub use self::guard::{Guard, Refusal};
-pub use self::message::{BodyError, Request, Response};
+pub use self::message::{BodyError, Handler, Request, Response};
 use crate::host::TcpStream;
 use crate::limits::HEALTH_REQUEST_BYTES_MAX;
 use crate::net::{Acceptor, PortSlot, PortSlots};
@@ -33,9 +33,6 @@ const PROBE_HEAD_MAX: Duration = Duration::from_secs(4);
 
 /// With a smaller buffer, a large body costs many more system calls.
 const READ_BUFFER_BYTES: usize = 32 * 1024;
-
-/// Responds to a request. Its future is dropped if the connection closes.
-pub type Handler = Box<dyn Fn(Request) -> Pin<Box<dyn Future<Output = Response> + Send>> + Send + Sync>;
 
 /// The server of one port.
 pub struct HttpServer {
@@ -51,7 +48,16 @@ pub struct HttpServer {
 
 impl HttpServer {
     /// Accepts connections until the future is dropped, and serves each in a task of its own.
-    pub async fn serve(self, mut acceptor: Acceptor) {
+    pub async fn serve(self, acceptor: Acceptor) {
+        self.accept(acceptor, false).await;
+    }
+
+    /// Like [`Self::serve`], and also for clients of HTTP/2. The port must have no probes.
+    pub async fn serve_with_http2(self, acceptor: Acceptor) {
+        self.accept(acceptor, true).await;
+    }
+
+    async fn accept(self, mut acceptor: Acceptor, has_http2: bool) {
         let slots = PortSlots::new(self.connections_max);
         let head_max = if self.is_probe.is_some() { PROBE_HEAD_MAX } else { TRANSFER_MAX };
         let server = Arc::new(self);
@@ -63,7 +69,7 @@ impl HttpServer {
                 let (connection, watchdog) = Connection::new(peer);
                 let result = tokio::select! {
                     biased;
-                    result = server.serve_connection(stream, &connection, &slot) => result,
+                    result = server.serve_connection(stream, &connection, &slot, has_http2) => result,
                     error = watchdog.expire(&slot, head_max) => Err(error),
                 };
                 result.unwrap_or_else(|error| (server.log_failure)(peer, error));
@@ -71,7 +77,7 @@ impl HttpServer {
         }
     }
 
-    async fn serve_connection(&self, stream: TcpStream, connection: &Connection, slot: &PortSlot) -> io::Result<()> {
+    async fn serve_connection(&self, stream: TcpStream, connection: &Connection, slot: &PortSlot, has_http2: bool) -> io::Result<()> {
         stream.set_nodelay(true)?;
         let Some(stream) = self.handshaker.accept(stream, connection.peer).await else { return Ok(()) };
         connection.enter(Phase::Head);
@@ -80,12 +86,19 @@ impl HttpServer {
         let mut line = Vec::new();
         if self.is_probe.is_some() {
             (&mut reader).take(HEALTH_REQUEST_BYTES_MAX as u64).read_until(b'\n', &mut line).await?;
+        } else if has_http2 {
+            (&mut reader).take(http2::PREFACE_START.len() as u64).read_to_end(&mut line).await?;
         }
+        let is_http2 = has_http2 && line == http2::PREFACE_START;
         // A probe may omit the version, and may end its request by closing its side of the connection.
         let probe = self.is_probe.and_then(|is_probe| normalize_probe(&line, is_probe));
         let is_probe = probe.is_some();
         let end: &[u8] = if is_probe { b"\r\n\r\n" } else { b"" };
         let reader = Box::pin(Cursor::new(probe.unwrap_or(line)).chain(reader).chain(end));
+        let socket = Socket { reader, writer, connection: connection.clone() };
+        if is_http2 {
+            return Box::pin(http2::serve(socket, &self.handler)).await;
+        }
         let mut builder = http1::Builder::new();
         builder.keep_alive(self.is_probe.is_none()).header_read_timeout(None).auto_date_header(!is_probe);
         builder.half_close(is_probe).ignore_invalid_headers(is_probe).title_case_headers(is_probe);
@@ -95,10 +108,9 @@ impl HttpServer {
                 let response = response.await;
                 // Busy keep-alive clients are never evicted, so they take turns with those that wait for a slot.
                 let response = if slot.is_port_full() { response.header("connection", "close") } else { response };
-                Ok::<_, Infallible>(response.finish(connection.clone()))
+                Ok::<_, Infallible>(response.finish(connection.clone(), None))
             }
         });
-        let socket = Socket { reader, writer, connection: connection.clone() };
         builder.serve_connection(socket, service).await.map_err(io::Error::other)
     }
 }

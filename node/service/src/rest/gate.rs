@@ -61,7 +61,7 @@ impl Gate {
         bytes_max: usize,
     ) -> Result<(Vec<u8>, Reservation), BodyError> {
         let size = match usize::try_from(request.content_length()) {
-            _ if request.header("transfer-encoding").is_some() => bytes_max,
+            _ if request.is_chunked() => bytes_max,
             Ok(0) => return Ok(Default::default()),
             Ok(size) if size <= bytes_max => size,
             _ => return Err(BodyError::TooLarge),

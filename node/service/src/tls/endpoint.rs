@@ -28,6 +28,7 @@ pub struct ServerTls {
     rules: Arc<MappingRules>,
     client_auth: ClientAuth,
     stores: WatchedStores,
+    offers_http2: bool,
 }
 
 impl ServerTls {
@@ -35,7 +36,7 @@ impl ServerTls {
     pub fn load(listener: &str, settings: &TlsSettings) -> Result<Self, String> {
         let rules = mapping_rules(settings)?;
         let stores = WatchedStores::load(format!("listener {listener}"), settings, Role::Server, |_| Ok(()))?;
-        Ok(Self { listener: listener.into(), rules, client_auth: settings.client_auth, stores })
+        Ok(Self { listener: listener.into(), rules, client_auth: settings.client_auth, stores, offers_http2: false })
     }
 
     /// Loads the stores of both sides of the connections between brokers. At the start and at each reload, a broker
@@ -53,7 +54,7 @@ impl ServerTls {
         };
         let stores = WatchedStores::load(format!("listener {listener}"), settings, Role::Peer, check)?;
         let client = ClientTls(Source::Stores(stores.clone()));
-        Ok((Self { listener: listener.into(), rules, client_auth: settings.client_auth, stores }, client))
+        Ok((Self { listener: listener.into(), rules, client_auth: settings.client_auth, stores, offers_http2: false }, client))
     }
 
     pub fn listener(&self) -> &str {
@@ -66,7 +67,16 @@ impl ServerTls {
     }
 
     pub fn config(&self) -> Arc<ServerConfig> {
-        server_of(&self.stores.get())
+        let mut config = server_of(&self.stores.get());
+        if self.offers_http2 {
+            Arc::make_mut(&mut config).alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
+        }
+        config
+    }
+
+    /// Lets clients choose HTTP/2 in the handshake (RFC 7301).
+    pub fn offering_http2(self) -> Self {
+        Self { offers_http2: true, ..self }
     }
 
     pub fn stores(&self) -> &WatchedStores {
