@@ -7,13 +7,14 @@
 pub use tracing;
 
 /// The part of a module path that is replaced, and its replacement. Any other crate keeps its name.
-const PREFIXES: [(&str, &str); 6] = [
+const PREFIXES: [(&str, &str); 7] = [
     ("tidelog_service", "tidelog"),
     ("tidelog_server", "tidelog"),
     ("tidelog_worker", "tidelog"),
     ("tidelog_console", "tidelog::console"),
     ("tidelog_proxy_server", "tidelog::proxy"),
     ("tidelog_registry_server", "tidelog::registry"),
+    ("tidelog_sql_server", "tidelog::sql"),
 ];
 
 /// A log target that is computed at compile time.

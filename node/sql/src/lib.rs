@@ -1,4 +1,25 @@
-//! The host of tidelog's SQL server: its HTTP port, worker, local stores and metrics.
+//! Hosts the SQL server: serves its HTTP port, runs its Connect worker, and keeps its local stores.
+//!
+//! The service, the worker and each persistent query have threads of their own. Beside a broker, they have a lower
+//! priority than it, and a panic in one of them does not end the process.
+//!
+//! This crate is a part of the `tidelog` crate. Only the items that `tidelog` re-exports are stable.
 
+#![allow(missing_docs, reason = "most public items are for the other parts of `tidelog`")]
+
+mod config;
+mod driver;
+mod exchange;
+mod logins;
+mod metrics;
+mod neighbors;
+mod port;
+mod server;
 pub mod store;
 pub mod task;
+mod worker;
+
+pub use config::{Config, DEFAULT_ADDRESS};
+pub use metrics::METRICS;
+pub use neighbors::Neighbors;
+pub use server::{FILE_SHARES, Plan, Running, start};

@@ -103,6 +103,6 @@ impl Host {
 }
 
 /// The connections share the thread, so a busy query must yield. A timer would make it wait for the next millisecond.
-async fn wait_or_yield(wait: Option<Duration>) {
+pub(crate) async fn wait_or_yield(wait: Option<Duration>) {
     if wait == Some(Duration::ZERO) { tokio::task::yield_now().await } else { sleep(wait).await }
 }

@@ -91,6 +91,13 @@ impl HttpAuth {
     }
 }
 
+/// The other services of a node that its console shows.
+pub(super) struct LocalServices {
+    pub(super) worker: Option<RestApi>,
+    pub(super) registry: Option<Reader>,
+    pub(super) sql: Option<tidelog_sql_client::Client>,
+}
+
 impl ConsoleArgs {
     pub(super) fn is_enabled(&self) -> bool {
         self.mode != Mode::Off
@@ -137,8 +144,7 @@ impl ConsoleArgs {
         server: &Server,
         accounts: Vec<String>,
         hosts: Vec<String>,
-        local_worker: Option<RestApi>,
-        local_registry: Option<Reader>,
+        LocalServices { worker: local_worker, registry: local_registry, sql }: LocalServices,
         has_authorizer: bool,
     ) -> Result<Option<String>, String> {
         let Some(address) = server.admin_address().filter(|_| self.is_enabled()) else { return Ok(None) };
@@ -179,7 +185,7 @@ impl ConsoleArgs {
             is_read_only: self.mode == Mode::ReadOnly,
             worker,
             registry,
-            sql: None,
+            sql,
             has_authorizer,
             target,
         };

@@ -63,6 +63,7 @@ pub use rest_proxy::{ProxyArgs, RestProxyArgs};
 pub use schema::SchemaArgs;
 pub use schema::server::RegistryArgs;
 pub use sql::SqlArgs;
+pub use sql::server::SqlServerArgs;
 pub use topic::{TopicArgs, TopicCommand, TopicFilters};
 pub use txn::{TxnArgs, TxnCommand};
 pub use user::UserArgs;

@@ -12,12 +12,13 @@ use tidelog_core::id::NodeId;
 use tidelog_service::metrics::Exporter;
 use tracing::{Level, info};
 
-use super::console::{ConsoleArgs, DEFAULT_PORT};
+use super::console::{ConsoleArgs, DEFAULT_PORT, LocalServices};
 use super::error::CommandError;
 use super::log;
 use super::rest_proxy::ProxyArgs;
 use super::rest_service::Rules;
 use super::schema::server::RegistryArgs;
+use super::sql::server::SqlServerArgs;
 use super::topic::key_value;
 use crate::advertise::Advertise;
 use crate::cluster::Cluster;
@@ -97,8 +98,9 @@ pub struct NodeArgs {
     /// `tidelog connect standalone`, or with a group.id as for `tidelog connect distributed` [default: none]
     #[arg(long, value_name = "FILE", num_args = 1..)]
     pub connect: Vec<PathBuf>,
-    /// Accept this name in the Host header of requests to a console, schema registry, REST proxy or Connect REST API
-    /// that listens on loopback without a password; can be repeated [default: only IP addresses and names without dots]
+    /// Accept this name in the Host header of requests to a console, schema registry, REST proxy, SQL server or Connect
+    /// REST API that listens on loopback without a password; can be repeated [default: only IP addresses and names
+    /// without dots]
     #[arg(long = "http-host", value_name = "NAME")]
     pub http_hosts: Vec<String>,
     /// The flags of the web console.
@@ -110,6 +112,9 @@ pub struct NodeArgs {
     /// The flags of the REST proxy.
     #[command(flatten)]
     pub proxy: ProxyArgs,
+    /// The flags of the SQL server.
+    #[command(flatten)]
+    pub sql: SqlServerArgs,
     /// Record every input of this broker to a new file for `tidelog replay`; the file grows quickly [default: none]
     #[arg(long, value_name = "FILE")]
     pub record: Option<PathBuf>,
@@ -228,12 +233,14 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     let accounts = auth.accounts();
     let registry = args.registry.bind()?;
     let proxy = args.proxy.bind()?;
+    let sql = args.sql.bind()?;
     let (options, broker, mut network) = args.into_options()?;
     if !network.peers.has_clients() {
         let services = [
             ("--connect", connectors.is_some()),
             ("--schema-registry", registry.is_some()),
             ("--rest-proxy", proxy.is_some()),
+            ("--sql", sql.is_some()),
         ];
         if let Some((flag, _)) = services.into_iter().find(|(_, is_on)| *is_on) {
             return Err(format!("cannot use {flag} with process.roles=controller: pass it to a broker").into());
@@ -242,7 +249,8 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     }
     network.rest_shares = usize::from(connectors.is_some())
         + registry.as_ref().map_or(0, |_| tidelog_registry_server::FILE_SHARES)
-        + proxy.as_ref().map_or(0, |_| tidelog_proxy_server::FILE_SHARES);
+        + proxy.as_ref().map_or(0, |_| tidelog_proxy_server::FILE_SHARES)
+        + sql.as_ref().map_or(0, |_| tidelog_sql_server::FILE_SHARES);
     let wants_admin_port = console.is_enabled() && connectors.as_ref().is_none_or(|it| it.rest_port() != DEFAULT_PORT);
     let has_authorizer = broker.security.authorizer;
     let server = start(&options, broker, network, wants_admin_port).map_err(|error| error.to_string())?;
@@ -259,24 +267,38 @@ pub(super) fn run(args: NodeArgs) -> Result<(), CommandError> {
     let registry_url = local_registry.as_ref().map(|it| it.url.clone());
     let (registry, schemas) = registry.unzip();
     let mut exporters = Vec::from_iter(registry.map(|it| Box::new(it.metrics) as Box<dyn Exporter>));
-    let proxy = proxy.map(|it| it.start_in_node(&server, &rules, has_authorizer, local_registry)).transpose()?;
+    let proxy =
+        proxy.map(|it| it.start_in_node(&server, &rules, has_authorizer, local_registry.clone())).transpose()?;
     let (proxy_url, proxy) = proxy.unzip();
     exporters.extend(proxy.map(|it| Box::new(it.metrics) as Box<dyn Exporter>));
     let (worker, rest_api) = connectors.map(|plan| start_worker(plan, &server, &mut exporters)).transpose()?.unzip();
+    let rest_api = rest_api.flatten();
+    let sql = sql.map(|it| it.start_in_node(&server, &rules, has_authorizer, local_registry, rest_api.as_ref()));
+    let (sql_client, sql) = sql.transpose()?.unzip();
+    exporters.extend(sql.as_ref().map(|it| Box::new(it.metrics.clone()) as Box<dyn Exporter>));
     server.add_worker_metrics(Box::new(exporters));
     hosts.extend(options.admin_listen.clone());
-    let console_url = console.start(&server, accounts, hosts, rest_api.flatten(), schemas, has_authorizer)?;
-    let stop_worker = async {
-        if let Some(worker) = worker {
-            worker.end().await;
-        }
-    };
-    let banner = banner(
-        &server,
-        &options,
-        [("Web console", console_url), ("Schema registry", registry_url), ("REST proxy", proxy_url)],
-    );
-    serve(server, stop_worker, &banner)
+    let sql_url = sql_client.as_ref().map(|it| it.url().to_owned());
+    let services = LocalServices { worker: rest_api, registry: schemas, sql: sql_client };
+    let console_url = console.start(&server, accounts, hosts, services, has_authorizer)?;
+    let urls = [
+        ("Web console", console_url),
+        ("Schema registry", registry_url),
+        ("REST proxy", proxy_url),
+        ("SQL server", sql_url),
+    ];
+    let banner = banner(&server, &options, urls);
+    serve(server, stop_workers(worker, sql), &banner)
+}
+
+/// Lets the tasks commit while the broker still runs.
+async fn stop_workers(connect: Option<EmbeddedWorker>, sql: Option<tidelog_sql_server::Running>) {
+    if let Some(sql) = sql {
+        sql.end().await;
+    }
+    if let Some(worker) = connect {
+        worker.end().await;
+    }
 }
 
 /// Runs a separate controller, which has no client port, and so no console.
@@ -385,7 +407,7 @@ fn wait_ready(server: &Server) -> bool {
 }
 
 /// The startup message, with three commands that can be pasted into a shell.
-fn banner(server: &Server, options: &Options, services: [(&str, Option<String>); 3]) -> String {
+fn banner(server: &Server, options: &Options, services: [(&str, Option<String>); 4]) -> String {
     let program = quoted(&std::env::args().next().unwrap_or_else(|| "tidelog".to_owned()));
     let address = server.advertised();
     let mut server_flag =

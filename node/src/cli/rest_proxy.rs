@@ -88,14 +88,7 @@ impl Bound {
         registry: Option<LocalRegistry>,
     ) -> Result<(String, Running<Status>), String> {
         let flag = self.port.names.config_flag;
-        let mut properties = self.config.client.clone();
-        // Confluent's files name the brokers even if they have no security settings.
-        if properties.get("bootstrap.servers").is_some()
-            && properties.get("security.protocol").is_none()
-            && !properties.has_login()
-        {
-            properties = properties.overlay([("security.protocol", "PLAINTEXT")].into_iter());
-        }
+        let properties = rest_service::with_default_protocol(&self.config.client);
         let target = Target::choose(server.listeners(), &properties).map_err(|why| format!("{flag}: {why}"))?;
         let (bootstrap, identity) = target.into_parts();
         // The name that a caller has used may be that of a load balancer.

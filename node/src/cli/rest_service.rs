@@ -1,4 +1,4 @@
-//! Starts the schema registry or the REST proxy, in a node or in a process of its own, and checks how callers log in.
+//! Starts a service with a REST API, in a node or in a process of its own, and checks how callers log in.
 //!
 //! A service whose callers share one identity needs the operator's confirmation with `--http-auth`, unless it is
 //! anonymous and on loopback.
@@ -11,7 +11,7 @@ use tidelog_service::caller::Identity;
 use tidelog_service::http::Guard;
 use tidelog_service::net::reachable;
 use tidelog_service::rest::config::PortConfig;
-use tidelog_service::rest::{Endpoint, Running};
+use tidelog_service::rest::{CallerTarget, Endpoint, Running};
 use tracing::info;
 
 use super::client::{check_login, wait_for_broker};
@@ -20,6 +20,7 @@ use super::error::CommandError;
 use super::signals::Signals;
 use crate::advertise::Advertise;
 use crate::client::{ClientProperties, Security};
+use crate::console::Target;
 use crate::limits;
 use crate::server::Server;
 use crate::tls::{ClientTls, ServerTls, TlsSettings};
@@ -122,6 +123,72 @@ impl Port {
     }
 }
 
+/// The brokers and the identities of a service that has a login of its own, and of its callers.
+pub(super) struct Logins {
+    pub(super) bootstrap: Vec<(String, u16)>,
+    pub(super) security: Security,
+    pub(super) callers: CallerTarget,
+}
+
+impl Logins {
+    /// Chooses the listeners of the broker in this process.
+    pub(super) fn in_node(
+        port: &Port,
+        properties: &ClientProperties,
+        server: &Server,
+        has_acls: bool,
+    ) -> Result<Self, String> {
+        let Names { service, config_flag: flag, .. } = port.names;
+        let own = Target::choose(server.listeners(), properties).map_err(|why| format!("{flag}: {why}"))?;
+        let (bootstrap, Identity::Shared(security)) = own.into_parts() else {
+            return Err(format!("{service} needs a Kafka login of its own: put one into {flag} FILE"));
+        };
+        let (login_bootstrap, identity) =
+            Target::choose(server.listeners(), &ClientProperties::default())?.into_parts();
+        let callers = match identity {
+            Identity::PerUser { .. } => CallerTarget { bootstrap: login_bootstrap, identity, has_acls },
+            // The callers of an anonymous service are anonymous too, and ACLs may treat their addresses differently.
+            Identity::Shared(_) => shared_identity(&bootstrap, &security, has_acls && !port.has_own_identity),
+        };
+        Ok(Self { bootstrap, security, callers })
+    }
+
+    /// Reads the logins of a service in a process of its own, and checks them with the brokers.
+    pub(super) fn connect(
+        port: &Port,
+        properties: &ClientProperties,
+        flag: &[Advertise],
+        auth: &HttpAuth,
+    ) -> Result<Self, CommandError> {
+        let bootstrap = bootstrap(flag, properties)?;
+        let security = Security::load(properties).map_err(in_file)?;
+        let callers = match security.mechanism().filter(takes_password) {
+            // With a file of accounts, the operator has chosen the service's identity for all callers.
+            Some(own) if !matches!(auth, HttpAuth::Accounts(_)) => CallerTarget {
+                bootstrap: bootstrap.clone(),
+                identity: identity_per_user(properties, own)?,
+                has_acls: true,
+            },
+            _ => shared_identity(&bootstrap, &security, false),
+        };
+        port.validate(&callers.identity, auth)?;
+        check_brokers(&bootstrap, Some(&security))?;
+        Ok(Self { bootstrap, security, callers })
+    }
+}
+
+fn shared_identity(bootstrap: &[(String, u16)], security: &Security, has_acls: bool) -> CallerTarget {
+    CallerTarget { bootstrap: bootstrap.to_vec(), identity: Identity::Shared(security.clone()), has_acls }
+}
+
+/// Confluent's files name the brokers even if they have no security settings.
+pub(super) fn with_default_protocol(properties: &ClientProperties) -> ClientProperties {
+    let is_plain = properties.get("bootstrap.servers").is_some()
+        && properties.get("security.protocol").is_none()
+        && !properties.has_login();
+    properties.overlay(is_plain.then_some(("security.protocol", "PLAINTEXT")).into_iter())
+}
+
 /// Reports the result of starting a service.
 pub(super) fn started<T>(service: &str, url: String, result: io::Result<T>) -> Result<(String, T), String> {
     let running = result.map_err(|error| format!("could not start {service}: {error}"))?;
@@ -167,10 +234,7 @@ pub(super) fn run_until_signal<S: 'static>(
     service: &str,
     start: impl FnOnce() -> Result<(String, Running<S>), String>,
 ) -> Result<(), CommandError> {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| format!("could not start the async runtime ({error}): check the limits"))?;
-    let signals = runtime.block_on(async { Signals::new() });
-    let mut signals = signals.map_err(|error| format!("could not install the signal handlers ({error}): try again"))?;
+    let (runtime, mut signals) = catch_signals()?;
     let (_, running) = start()?;
     runtime.block_on(async {
         tokio::select! {
@@ -178,4 +242,13 @@ pub(super) fn run_until_signal<S: 'static>(
             _ = running.failed => Err(format!("{service} has failed; the log has the cause").into()),
         }
     })
+}
+
+/// Returns the stop signals, and a runtime in which to wait for them.
+pub(super) fn catch_signals() -> Result<(tokio::runtime::Runtime, Signals), String> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| format!("could not start the async runtime ({error}): check the limits"))?;
+    let signals = runtime.block_on(async { Signals::new() });
+    let signals = signals.map_err(|error| format!("could not install the signal handlers ({error}): try again"))?;
+    Ok((runtime, signals))
 }

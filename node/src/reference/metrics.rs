@@ -61,6 +61,9 @@ fn metrics_page_is_current() {
     page.block("### REST proxy");
     page.block("The same holds for a [REST proxy](../use/rest-proxy.md).");
     table(&mut page, tidelog_proxy_server::METRICS);
+    page.block("### SQL server");
+    page.block("The same holds for a [SQL server](../operate/sql.md). It reports the persistent queries that it runs.");
+    table(&mut page, tidelog_sql_server::METRICS);
     limits(&mut page);
     page.check("metrics.md");
 }

@@ -62,6 +62,44 @@ impl Statement {
         query.iter().flat_map(|query| query.relations()).map(|relation| &*relation.source.text).collect()
     }
 
+    /// Returns all streams and tables that the statement names, also within EXPLAIN.
+    pub fn sources(&self) -> Vec<&str> {
+        let body = if let Body::Explain(body) = &self.body { body } else { &self.body };
+        let (target, query) = match body {
+            Body::Query(query) => (None, Some(&**query)),
+            Body::Create(create) => (Some(&create.name.text), create.query.as_ref()),
+            Body::InsertSelect { target, query, .. } => (Some(&target.text), Some(&**query)),
+            Body::InsertValues { target: name, .. } | Body::Alter { name, .. } | Body::Drop { name, .. } => {
+                (Some(&name.text), None)
+            }
+            Body::Command(Command::Describe { name, .. }) => (Some(name), None),
+            _ => (None, None),
+        };
+        let inputs = query.iter().flat_map(|query| query.relations()).map(|relation| &relation.source.text);
+        target.into_iter().chain(inputs).map(String::as_str).collect()
+    }
+
+    /// Returns the query or the type that the statement names.
+    pub fn query_or_type(&self) -> Option<&str> {
+        match &self.body {
+            Body::Control(_, Some(name))
+            | Body::ExplainQuery(name)
+            | Body::CreateType { name, .. }
+            | Body::DropType { name, .. } => Some(&name.text),
+            _ => None,
+        }
+    }
+
+    /// Returns the first keyword in upper case.
+    pub fn keyword(&self) -> String {
+        self.text.chars().take_while(char::is_ascii_alphabetic).collect::<String>().to_uppercase()
+    }
+
+    /// Returns where the statement starts in its script.
+    pub fn position(&self) -> Position {
+        self.position
+    }
+
     /// Makes a CREATE of a stream or table idempotent: OR REPLACE, or IF NOT EXISTS for a read-only one.
     /// Returns whether the statement, and also its text, now has OR REPLACE.
     pub fn allow_replacing(&mut self) -> bool {

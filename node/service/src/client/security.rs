@@ -107,6 +107,16 @@ impl Security {
     }
 
     /// The key store and the trust store, for metrics.
+    /// Returns `USER:PASSWORD` if the login has a password, for a service that accepts Kafka logins over HTTP.
+    pub fn user_info(&self) -> Option<String> {
+        let CredentialSource::Fixed(Credentials::Plain { user, password } | Credentials::Scram { user, password, .. }) =
+            self.sasl.as_ref()?
+        else {
+            return None;
+        };
+        Some(format!("{user}:{}", String::from_utf8_lossy(password.expose())))
+    }
+
     pub fn stores(&self) -> Option<&WatchedStores> {
         self.tls.as_ref()?.stores()
     }

@@ -77,7 +77,13 @@ impl HttpServer {
         }
     }
 
-    async fn serve_connection(&self, stream: TcpStream, connection: &Connection, slot: &PortSlot, has_http2: bool) -> io::Result<()> {
+    async fn serve_connection(
+        &self,
+        stream: TcpStream,
+        connection: &Connection,
+        slot: &PortSlot,
+        has_http2: bool,
+    ) -> io::Result<()> {
         stream.set_nodelay(true)?;
         let Some(stream) = self.handshaker.accept(stream, connection.peer).await else { return Ok(()) };
         connection.enter(Phase::Head);

@@ -46,7 +46,7 @@ pub struct ServiceMetrics<S: 'static> {
     snapshot: Arc<Mutex<Snapshot<S>>>,
 }
 
-impl<S: Copy + Default + Send> ServiceMetrics<S> {
+impl<S: Clone + Default + Send> ServiceMetrics<S> {
     pub fn new(table: &'static [Metric<Source<S>>]) -> Self {
         Self { table, snapshot: Arc::default() }
     }
@@ -56,7 +56,7 @@ impl<S: Copy + Default + Send> ServiceMetrics<S> {
     }
 
     pub fn status(&self) -> S {
-        self.lock().status
+        self.lock().status.clone()
     }
 
     pub fn set_status(&self, status: S) {
@@ -78,14 +78,14 @@ impl<S> Debug for ServiceMetrics<S> {
     }
 }
 
-impl<S: Copy + Default + Send> Collector for ServiceMetrics<S> {
+impl<S: Clone + Default + Send> Collector for ServiceMetrics<S> {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let snapshot = *self.lock();
+        let snapshot = self.lock().clone();
         self.table.iter().try_for_each(|metric| encode_metric(metric, (metric.source)(&snapshot), &mut encoder))
     }
 }
 
-impl<S: Copy + Default + Send> Exporter for ServiceMetrics<S> {
+impl<S: Clone + Default + Send> Exporter for ServiceMetrics<S> {
     fn scrape(&self) -> Pin<Box<dyn Future<Output = Option<String>> + Send + '_>> {
         Box::pin(async { Some(self.text()) })
     }

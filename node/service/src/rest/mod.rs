@@ -56,7 +56,12 @@ impl Listener {
     }
 
     /// Like [`Self::serve`], and also for clients of HTTP/2.
-    pub async fn serve_with_http2(self, connections_max: usize, handler: Handler, log_failure: fn(SocketAddr, io::Error)) {
+    pub async fn serve_with_http2(
+        self,
+        connections_max: usize,
+        handler: Handler,
+        log_failure: fn(SocketAddr, io::Error),
+    ) {
         let handshaker = HttpHandshaker::new(self.tls.map(ServerTls::offering_http2));
         let server = HttpServer { handshaker, connections_max, is_probe: None, handler, log_failure };
         server.serve_with_http2(self.acceptor).await;

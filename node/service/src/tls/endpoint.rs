@@ -54,7 +54,10 @@ impl ServerTls {
         };
         let stores = WatchedStores::load(format!("listener {listener}"), settings, Role::Peer, check)?;
         let client = ClientTls(Source::Stores(stores.clone()));
-        Ok((Self { listener: listener.into(), rules, client_auth: settings.client_auth, stores, offers_http2: false }, client))
+        Ok((
+            Self { listener: listener.into(), rules, client_auth: settings.client_auth, stores, offers_http2: false },
+            client,
+        ))
     }
 
     pub fn listener(&self) -> &str {

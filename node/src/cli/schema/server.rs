@@ -8,16 +8,14 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use tidelog_registry::Status;
 use tidelog_registry_server::{Config, DEFAULT_ADDRESS, Plan, Reader};
-use tidelog_service::caller::Identity;
 use tidelog_service::registry_client::LocalRegistry;
-use tidelog_service::rest::{CallerTarget, Running};
+use tidelog_service::rest::Running;
 
 use crate::advertise::Advertise;
 use crate::cli::console::HttpAuth;
 use crate::cli::error::CommandError;
-use crate::cli::rest_service::{self, Names, Port, Rules};
-use crate::client::{ClientProperties, Security, bootstrap_address};
-use crate::console::Target;
+use crate::cli::rest_service::{self, Logins, Names, Port, Rules};
+use crate::client::bootstrap_address;
 use crate::server::Server;
 
 const SERVICE: &str = "the schema registry";
@@ -63,13 +61,6 @@ pub(in crate::cli) struct Bound {
     port: Port,
 }
 
-/// The brokers and the identities of a registry and of its callers.
-struct Logins {
-    bootstrap: Vec<(String, u16)>,
-    security: Security,
-    callers: CallerTarget,
-}
-
 impl RegistryArgs {
     pub(in crate::cli) fn bind(&self) -> Result<Option<Bound>, String> {
         let Some(address) = &self.schema_registry else { return Ok(None) };
@@ -94,24 +85,8 @@ impl Bound {
         rules: &Rules<'_>,
         has_authorizer: bool,
     ) -> Result<(LocalRegistry, (Running<Status>, Reader)), String> {
-        let flag = self.port.names.config_flag;
-        let own = Target::choose(server.listeners(), &self.config.client).map_err(|why| format!("{flag}: {why}"))?;
-        let (bootstrap, Identity::Shared(security)) = own.into_parts() else {
-            return Err(format!("the schema registry needs a Kafka login of its own: put one into {flag} FILE"));
-        };
-        let (login_bootstrap, identity) =
-            Target::choose(server.listeners(), &ClientProperties::default())?.into_parts();
-        let callers = match identity {
-            Identity::PerUser { .. } => CallerTarget { bootstrap: login_bootstrap, identity, has_acls: has_authorizer },
-            Identity::Shared(_) => self.shared_identity(&bootstrap, &security, has_authorizer),
-        };
-        self.start(Logins { bootstrap, security, callers }, rules, Some(server))
-    }
-
-    /// The callers of an anonymous registry are anonymous too, and ACLs may treat their addresses differently.
-    fn shared_identity(&self, bootstrap: &[(String, u16)], security: &Security, has_acls: bool) -> CallerTarget {
-        let identity = Identity::Shared(security.clone());
-        CallerTarget { bootstrap: bootstrap.to_vec(), identity, has_acls: has_acls && !self.port.has_own_identity }
+        let logins = Logins::in_node(&self.port, &self.config.client, server, has_authorizer)?;
+        self.start(logins, rules, Some(server))
     }
 
     fn start(
@@ -132,23 +107,10 @@ impl Bound {
 pub(super) fn run(args: &ServerArgs) -> Result<(), CommandError> {
     let auth = HttpAuth::read(args.http_auth.as_deref())?;
     let bound = Bound::new(args.command_config.as_deref(), args.listen.as_deref(), Names::of_command(SERVICE))?;
-    let properties = &bound.config.client;
-    let bootstrap = rest_service::bootstrap(&args.bootstrap_server, properties)?;
-    let security = Security::load(properties).map_err(rest_service::in_file)?;
-    let callers = match security.mechanism().filter(rest_service::takes_password) {
-        // With a file of accounts, the operator has chosen the registry's identity for all callers.
-        Some(own) if !matches!(auth, HttpAuth::Accounts(_)) => {
-            let identity = rest_service::identity_per_user(properties, own)?;
-            CallerTarget { bootstrap: bootstrap.clone(), identity, has_acls: true }
-        }
-        _ => bound.shared_identity(&bootstrap, &security, false),
-    };
-    bound.port.validate(&callers.identity, &auth)?;
-    rest_service::check_brokers(&bootstrap, Some(&security))?;
+    let logins = Logins::connect(&bound.port, &bound.config.client, &args.bootstrap_server, &auth)?;
     let rules = Rules { auth: &auth, hosts: &args.http_hosts };
     rest_service::run_until_signal(SERVICE, || {
-        let (LocalRegistry { url, .. }, (running, _)) =
-            bound.start(Logins { bootstrap, security, callers }, &rules, None)?;
+        let (LocalRegistry { url, .. }, (running, _)) = bound.start(logins, &rules, None)?;
         Ok((url, running))
     })
 }

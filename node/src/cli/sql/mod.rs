@@ -3,6 +3,7 @@
 pub(super) mod connection;
 mod print;
 mod run;
+pub(super) mod server;
 mod shell;
 mod test;
 
@@ -43,6 +44,8 @@ pub struct SqlArgs {
 
 #[derive(Clone, Debug, Subcommand)]
 enum SqlCommand {
+    /// Run a SQL server in a process of its own
+    Server(server::ServerArgs),
     /// Run statements on records in files, without a broker, and print or check the output
     Test(test::TestArgs),
 }
@@ -54,6 +57,7 @@ fn definition(text: &str) -> Result<(String, String), &'static str> {
 
 pub(super) fn run(args: SqlArgs) -> Result<(), CommandError> {
     match args.command {
+        Some(SqlCommand::Server(args)) => server::run(args),
         Some(SqlCommand::Test(args)) => test::run(&args),
         None => run_statements(args),
     }

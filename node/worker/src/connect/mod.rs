@@ -27,7 +27,7 @@ use std::sync::Arc;
 use tidelog_connect::builtin::Secret;
 use tidelog_connect::shared::SharedResponse;
 use tidelog_connect::{
-    ConnectorConfig, FromTask, Listener, Settings, TargetState, TaskId, TaskInput, Worker, WorkerConfig, WorkerEffect,
+    ConnectorConfig, FromTask, Listener, TargetState, TaskId, TaskInput, Worker, WorkerConfig, WorkerEffect,
     WorkerInput,
 };
 use tidelog_service::caller::Access;
@@ -301,16 +301,15 @@ pub struct Prepared {
 }
 
 impl Prepared {
-    /// Creates a distributed worker without a REST API, which a service controls through the handle. `settings` has the
-    /// security settings of its clients.
+    /// Creates a distributed worker without a REST API, which a service controls through the handle.
     #[doc(hidden)]
     pub fn for_service(
         config: WorkerConfig,
-        settings: &Settings,
+        security: Security,
         worker_id: &str,
         launcher: Launcher,
     ) -> Result<(Self, SharedHandle), String> {
-        let security = Arc::new(WorkerSecurity::load(settings)?);
+        let security = Arc::new(WorkerSecurity::uniform(security));
         let worker = Worker::new(&config, &[], &[], &config.client(u64::from_ne_bytes(random())), worker_id)?;
         let (scraper, scrapes) = WorkerScraper::new(security.stores().collect());
         let (handle, shared_requests) = SharedHandle::new();

@@ -35,6 +35,12 @@ impl WorkerSecurity {
         Ok(Self { producer: producer?, consumer: consumer?, admin: admin?.1, worker })
     }
 
+    /// Gives all clients the same settings. Connectors must not override them.
+    pub(super) fn uniform(security: Security) -> Self {
+        let of_tasks = (ClientProperties::default(), security.clone());
+        Self { admin: security.clone(), producer: of_tasks.clone(), consumer: of_tasks, worker: security }
+    }
+
     /// Returns the settings that show which listener the clients need. They all connect to the same brokers.
     pub(super) fn representative(&self) -> &Security {
         [&self.worker, &self.producer.1, &self.consumer.1]

@@ -1,0 +1,97 @@
+//! A pull query on a table. It waits until the local copy has reached the end of the topic, and then reads that.
+
+use tidelog_client::Input;
+use tidelog_protocol::id::TopicId;
+use tidelog_sql::engine::{self, Engine, Status, Store, TableScan};
+use tidelog_sql::plan::Plan;
+use tidelog_sql_connect::Schemas;
+
+use super::reading::{self, Report, Rows, SchemaRequest};
+use super::writer::Writer;
+use crate::context::Context;
+use crate::copies::LocalCopy;
+use crate::response::Result;
+
+/// The rows that are read from the copy at once.
+const BATCH_ROWS: usize = 256;
+
+pub(super) struct TableQuery {
+    engine: Engine,
+    store: Box<dyn Store>,
+    scan: TableScan,
+    schemas: Schemas,
+    request: SchemaRequest,
+    status: Status,
+    copy: u64,
+    ticket: u64,
+    records: u64,
+}
+
+impl TableQuery {
+    pub(super) fn new(cx: &mut Context<'_>, plan: Plan, topic_id: TopicId) -> Result<Self> {
+        let now = cx.now.mono;
+        let table = plan.inputs[0].source.clone();
+        let scan = TableScan::new(&plan);
+        let (engine, store) = reading::open_engine(cx, plan)?;
+        let shared = &mut *cx.shared;
+        let copy = shared.copies.find(now, &table, topic_id).unwrap_or_else(|| {
+            let number = shared.next_number();
+            let copy = LocalCopy::new(now, table, topic_id, shared.stores.temporary());
+            shared.copies.add(number, copy, &mut shared.ready);
+            number
+        });
+        let ticket = shared.copies.all.get_mut(&copy).expect("the copy exists").enter(now, cx.job.number);
+        shared.ready.insert(copy);
+        let schemas = Schemas::new(shared.settings.has_registry);
+        let request = SchemaRequest::default();
+        Ok(Self { engine, store, scan, schemas, request, status: Status::Drained, copy, ticket, records: 0 })
+    }
+
+    fn run(&mut self, cx: &mut Context<'_>, writer: &mut Writer) -> Result<()> {
+        if self.status == Status::Drained {
+            let copy = cx.shared.copies.all.get_mut(&self.copy).expect("a copy outlives its users");
+            let records = self.scan.next(&mut *copy.store, BATCH_ROWS).map_err(reading::query_failed)?;
+            if records.is_empty() {
+                self.engine.end_input();
+            }
+            self.records += records.len() as u64;
+            records.into_iter().for_each(|record| self.engine.push(0, record));
+        }
+        let store = &mut *self.store;
+        let now = engine::Now { wall: cx.now.wall.0, elapsed: 0 };
+        self.status = self.engine.run(now, store, &mut self.schemas).map_err(reading::query_failed)?;
+        if let Some(step) = self.engine.end_step(store).map_err(reading::query_failed)? {
+            writer.step(cx.now.mono, &step);
+            self.engine.flush(step.progress.step, store).map_err(reading::query_failed)?;
+        }
+        if self.status == Status::StateLimit { Err(reading::state_too_large()) } else { Ok(()) }
+    }
+}
+
+impl Rows for TableQuery {
+    fn advance(&mut self, cx: &mut Context<'_>, _: Option<&Input>, writer: &mut Writer) -> Result<Report> {
+        let copy = &cx.shared.copies.all[&self.copy];
+        copy.failure.clone().map_or(Ok(()), Err)?;
+        if copy.reached < self.ticket {
+            return Ok(Report { records: copy.records, obstacle: copy.obstacle.clone(), ..Report::default() });
+        }
+        self.request.serve(cx, &mut self.schemas);
+        self.schemas.advance(cx.now.mono);
+        if cx.may_send() && !self.schemas.is_waiting() {
+            self.run(cx, writer)?;
+            cx.wake_at(cx.now.mono);
+        }
+        self.request.serve(cx, &mut self.schemas);
+        self.schemas.deadline().into_iter().for_each(|at| cx.wake_at(at));
+        let is_finished = self.status == Status::Finished;
+        let obstacle = self.schemas.outage().map(str::to_owned);
+        Ok(Report { is_positioned: true, is_finished, is_at_end: is_finished, records: self.records, obstacle })
+    }
+
+    fn close(&mut self, cx: &mut Context<'_>) {
+        if let Some(copy) = cx.shared.copies.all.get_mut(&self.copy) {
+            copy.users.remove(&cx.job.number);
+            cx.shared.ready.insert(self.copy);
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! The state machine: it turns requests into jobs, and advances the jobs that an input concerns.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use tidelog_client as client;
+use tidelog_client::link::CONN_IDS;
+use tidelog_connect::shared::SharedResponse;
+use tidelog_protocol::time::{Instant, Now};
+use tidelog_schemas::client as registry;
+use tidelog_sql_connect::Cluster;
+
+use crate::call::{Call, Endpoint};
+use crate::context::{Context, JobState, QueryKind, Shared};
+use crate::effect::{Caller, Effect, Status};
+use crate::inserts::Inserts;
+use crate::job::Job;
+use crate::maintenance::Maintenance;
+use crate::queries::{Copier, QueryRequest};
+use crate::response::{Error, Result, code};
+use crate::settings::{Settings, Stores};
+use crate::statements::{Statements, Termination};
+
+/// The requests that may be in progress, including queries.
+const REQUESTS_MAX: usize = 1_000;
+
+/// An event for the service. Where a variant starts with the number of a request, it is that of [`Self::Request`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum Input {
+    /// Due at the start, and at the time of the last [`Effect::WakeAt`].
+    Wake,
+    /// An event on a connection to a broker.
+    Net(client::Input),
+    /// The response to an [`Effect::Worker`].
+    Worker(u64, SharedResponse),
+    /// The response to an [`Effect::Http`], or the reason that there is none.
+    Http(u64, Result<registry::Response, String>),
+    /// A request, with a number that the host chooses and does not use again.
+    Request(u64, Caller, Call),
+    /// The response to an [`Effect::Read`]. `None` is the end of the body.
+    Body(u64, Option<Bytes>),
+    /// The connection has taken an [`Effect::Chunk`].
+    Sent(u64),
+    /// The caller has disconnected. The service still ends the response.
+    Closed(u64),
+}
+
+/// A SQL server. The [crate](crate) states its guarantees.
+pub struct Service {
+    shared: Shared,
+    jobs: BTreeMap<u64, (JobState, Box<dyn Job>)>,
+    /// The job of each request.
+    requests: BTreeMap<u64, u64>,
+}
+
+impl Service {
+    /// Creates a service.
+    pub fn new(settings: Settings, stores: Box<dyn Stores>) -> Self {
+        let mut service =
+            Self { shared: Shared::new(settings, stores), jobs: BTreeMap::new(), requests: BTreeMap::new() };
+        let number = service.shared.next_number();
+        service.add(JobState::new(number, None, Caller::default()), Box::<Maintenance>::default());
+        service
+    }
+
+    /// Returns the values of the metrics.
+    pub fn status(&self) -> Status {
+        let Shared { status, view, transients, copies, .. } = &self.shared;
+        let pull_queries = transients.values().filter(|query| query.kind != QueryKind::Push).count();
+        Status {
+            is_ready: view.problem.is_none(),
+            push_queries: transients.len() - pull_queries,
+            pull_queries,
+            table_copies: copies.all.len(),
+            ..*status
+        }
+    }
+
+    /// Returns the catalog and the states of the persistent queries. While the service [is ready](Status::is_ready),
+    /// they are a few seconds old at most.
+    pub fn cluster(&self) -> &Cluster {
+        &self.shared.view.cluster
+    }
+
+    /// Returns the logins that effects can have before a request names another. The host may forget all others.
+    pub fn logins(&self) -> impl Iterator<Item = u64> {
+        self.jobs.values().map(|(state, _)| state.caller.login).chain(self.shared.clients.logins())
+    }
+
+    /// Handles an input, and appends the effects.
+    pub fn step(&mut self, now: Now, input: Input, out: &mut Vec<Effect>) {
+        self.receive(now, input, out);
+        loop {
+            self.shared.clients.drive(now, &mut self.shared.ready, out);
+            if self.shared.ready.is_empty() {
+                break;
+            }
+            for number in std::mem::take(&mut self.shared.ready) {
+                self.advance(now, number, None, out);
+            }
+        }
+        let retry = self.shared.view.start_read(now.mono, out);
+        let jobs = self.jobs.values().filter_map(|(state, _)| state.wake);
+        let next: Option<Instant> = jobs.chain(retry).chain(self.shared.clients.deadline()).min();
+        out.extend(next.map(Effect::WakeAt));
+    }
+
+    fn receive(&mut self, now: Now, input: Input, out: &mut Vec<Effect>) {
+        match input {
+            // Busy jobs ask for the current time. They continue only here, so that the host can put other inputs first.
+            Input::Wake => {
+                let due = self.jobs.iter().filter(|(_, (state, _))| state.wake.is_some_and(|at| at <= now.mono));
+                self.shared.ready.extend(due.map(|(number, _)| *number));
+            }
+            Input::Net(event) => {
+                if let Some(number) = connection(&event).map(|conn| conn / CONN_IDS)
+                    && !self.shared.clients.on_net(now, number, &event, out)
+                {
+                    self.advance(now, number, Some(&event), out);
+                }
+            }
+            Input::Worker(id, response) => self.shared.view.on_response(now.mono, id, response, &mut self.shared.ready),
+            Input::Http(id, result) => {
+                let number = self.shared.http_jobs.remove(&id);
+                self.update(number, |job| {
+                    if let Some((_, slot)) = job.http.get_mut(&id) {
+                        *slot = Some(result);
+                    }
+                });
+            }
+            Input::Request(id, caller, Call(endpoint)) => match self.create_job(endpoint) {
+                Ok(job) => {
+                    let number = self.shared.next_number();
+                    self.requests.insert(id, number);
+                    self.add(JobState::new(number, Some(id), caller), job);
+                }
+                Err(error) => out.push(Effect::Respond(id, error.into())),
+            },
+            Input::Body(id, chunk) => self.update(self.requests.get(&id).copied(), |job| job.body = Some(chunk)),
+            Input::Sent(id) => {
+                self.update(self.requests.get(&id).copied(), |job| {
+                    job.unsent_chunks = job.unsent_chunks.saturating_sub(1)
+                });
+            }
+            Input::Closed(id) => self.update(self.requests.get(&id).copied(), |job| job.is_closed = true),
+        }
+    }
+
+    fn create_job(&self, endpoint: Endpoint) -> Result<Box<dyn Job>> {
+        if self.requests.len() >= REQUESTS_MAX {
+            let error = Error::new(code::TOO_MANY, format!("This server has its maximum of {REQUESTS_MAX} requests"));
+            return Err(error.hint("Try again later."));
+        }
+        let defaults = &self.shared.settings.session;
+        Ok(match endpoint {
+            Endpoint::Statements(submission) => Box::new(Statements::new(defaults, &submission)?),
+            Endpoint::Query(submission, format) => Box::new(QueryRequest::new(defaults, &submission, format)?),
+            Endpoint::Inserts(format) => Box::new(Inserts::new(format)),
+            Endpoint::TerminateService(patterns) => Box::new(Termination::new(&patterns)?),
+            Endpoint::Lookup(lookup) => Box::new(lookup),
+        })
+    }
+
+    fn add(&mut self, state: JobState, job: Box<dyn Job>) {
+        self.shared.ready.insert(state.number);
+        self.jobs.insert(state.number, (state, job));
+    }
+
+    /// Changes the state of a job that may have ended, and lets it advance.
+    fn update(&mut self, number: Option<u64>, change: impl FnOnce(&mut JobState)) {
+        if let Some((state, _)) = number.and_then(|number| self.jobs.get_mut(&number)) {
+            change(state);
+            self.shared.ready.insert(state.number);
+        }
+    }
+
+    fn advance(&mut self, now: Now, number: u64, event: Option<&client::Input>, out: &mut Vec<Effect>) {
+        let Some((state, job)) = self.jobs.get_mut(&number) else { return };
+        state.wake = None;
+        let cx = &mut Context { now, shared: &mut self.shared, job: state, out };
+        if job.advance(cx, event).is_ready() {
+            cx.unlock_catalog();
+            self.shared.clients.forget_job(number);
+            state.request.iter().for_each(|id| _ = self.requests.remove(id));
+            self.jobs.remove(&number);
+        }
+        while let Some(number) = self.shared.copies.unstarted.pop() {
+            self.add(JobState::new(number, None, Caller::default()), Box::<Copier>::default());
+        }
+    }
+}
+
+fn connection(event: &client::Input) -> Option<u64> {
+    use client::Input::{Authenticate, Connected, Disconnected, Received, Rejected};
+    match event {
+        Connected { conn }
+        | Received { conn, .. }
+        | Disconnected { conn }
+        | Authenticate { conn, .. }
+        | Rejected { conn, .. } => Some(*conn),
+        _ => None,
+    }
+}

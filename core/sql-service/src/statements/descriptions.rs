@@ -1,0 +1,254 @@
+//! Describes streams, tables and queries, as far as the caller may describe their topics.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+use std::task::{Poll, ready};
+
+use serde_json::{Value as Json, json};
+use tidelog_client::{Offset, call};
+use tidelog_sql::catalog::{Catalog, Definition, Query};
+use tidelog_sql::format::KeyWindow;
+use tidelog_sql::plan::Plan;
+use tidelog_sql::source::{Column, Role, Source};
+use tidelog_sql::{Field, SqlType};
+use tidelog_sql_connect::{Cluster, QueryState, QueryStatus};
+
+use crate::access::{self, Right, Topics};
+use crate::context::{Context, QueryKind, Transient};
+use crate::response::{Error, Result, excerpt};
+
+/// The catalog as a caller sees it.
+pub(super) struct View {
+    pub(super) catalog: Arc<Catalog>,
+    cluster: Cluster,
+    topics: Topics,
+    /// The offsets that each partition has, if the view is extended.
+    offsets: BTreeMap<(String, i32), Range<Offset>>,
+    is_extended: bool,
+}
+
+impl View {
+    pub(super) fn read(cx: &mut Context<'_>, is_extended: bool) -> Poll<Result<Self>> {
+        let catalog = cx.catalog();
+        let topics = ready!(Topics::describe(cx, catalog.sources().values().map(|it| &*it.source.topic)))?;
+        let mut by_leader = BTreeMap::<i32, Vec<_>>::new();
+        let inputs = catalog.queries().values().flat_map(|query| &query.plan.inputs);
+        let read: BTreeMap<_, _> =
+            inputs.filter_map(|it| topics.get(&it.source.topic)).map(|it| (&it.name, it)).collect();
+        for (name, topic) in if is_extended { read } else { BTreeMap::new() } {
+            for (leader, it) in topic.partitions.iter().filter_map(|it| Some((it.leader?, it))) {
+                by_leader.entry(leader).or_default().push((name.clone(), it.partition, it.leader_epoch));
+            }
+        }
+        let calls = by_leader.into_iter().map(|(leader, partitions)| call::read_watermarks(leader, partitions));
+        let found = ready!(cx.call_all(calls)).into_iter().flatten().flatten();
+        let offsets = found.map(|(topic, partition, range)| ((topic, partition), range)).collect();
+        Poll::Ready(Ok(Self { catalog, cluster: cx.cluster().clone(), topics, offsets, is_extended }))
+    }
+
+    pub(super) fn sources(&self) -> impl Iterator<Item = &Definition> {
+        self.catalog.sources().values().filter(|it| self.topics.is_visible(&it.source.topic))
+    }
+
+    pub(super) fn shows(&self, query: &Query) -> bool {
+        access::rights_for(&query.plan).all(|(topic, _)| self.topics.is_visible(topic))
+    }
+
+    pub(super) fn source(&self, Definition { source, statement, .. }: &Definition) -> Json {
+        let readers: Vec<_> = self.catalog.readers(&source.name).filter(|query| self.shows(query)).collect();
+        let writers: Vec<_> = self.catalog.writers(&source.name).filter(|query| self.shows(query)).collect();
+        let partitions = self.topics.get(&source.topic).map_or(&[][..], |topic| &topic.partitions);
+        let measured = if self.is_extended { &writers[..] } else { &[] };
+        let statuses: Vec<_> = measured.iter().map(|query| (*query, self.cluster.status(query))).collect();
+        let lines = |line: fn(&Query, &QueryStatus) -> String| {
+            statuses.iter().map(|(query, status)| line(query, status)).collect::<Vec<_>>().join("\n")
+        };
+        json!({
+            "name": source.name,
+            "type": kind(source),
+            "windowType": source.window.map(KeyWindow::name),
+            "fields": source.columns.iter().map(column).collect::<Json>(),
+            "timestamp": source.timestamp.as_ref().map_or("", |it| &source.columns[it.column].field.name),
+            "topic": source.topic,
+            "keyFormat": source.key_format.kind.name(),
+            "valueFormat": source.value_format.kind.name(),
+            "partitions": partitions.len(),
+            "replication": partitions.first().map_or(0, |partition| partition.replicas.len()),
+            "statement": statement,
+            "extended": self.is_extended,
+            "readQueries": readers.iter().map(|query| self.query(query, false)).collect::<Json>(),
+            "writeQueries": writers.iter().map(|query| self.query(query, false)).collect::<Json>(),
+            "sourceConstraints": readers.iter().filter_map(|query| Some(&*query.plan.sink()?.name)).collect::<Json>(),
+            "statistics": lines(|query, status| {
+                format!("{}: read {}, written {}", query.id, status.counters.read, status.counters.written)
+            }),
+            "errorStats": lines(|query, status| format!("{}: {} errors", query.id, error_count(status))),
+            "queryOffsetSummaries": statuses.iter().map(|(query, status)| self.offset_summary(query, status)).collect::<Json>(),
+            "clusterStatistics": [],
+            "clusterErrorStats": [],
+        })
+    }
+
+    fn range(&self, topic: &str, partition: u32) -> Option<&Range<Offset>> {
+        self.offsets.get(&(topic.to_owned(), partition as i32))
+    }
+
+    fn offset_summary(&self, query: &Query, status: &QueryStatus) -> Json {
+        let mut topics = BTreeMap::<&str, Vec<Json>>::new();
+        for (topic, partition, offset) in &status.positions {
+            let Some(Range { start, end }) = self.range(topic, *partition) else { continue };
+            topics.entry(topic).or_default().push(json!({
+                "partition": partition, "logStartOffset": start.0, "logEndOffset": end.0, "consumerOffset": offset,
+            }));
+        }
+        let topics = topics.into_iter().map(|(topic, offsets)| json!({ "kafkaTopic": topic, "offsets": offsets }));
+        json!({ "groupId": self.cluster.service().consumer_group(query), "topicSummaries": topics.collect::<Json>() })
+    }
+
+    /// Returns an item of SHOW QUERIES, or with `has_plan` the result of EXPLAIN.
+    pub(super) fn query(&self, query: &Query, has_plan: bool) -> Json {
+        let status = self.cluster.status(query);
+        let (state, phase) = match status.state {
+            QueryState::Starting => ("RUNNING", "starting"),
+            QueryState::Running => ("RUNNING", "running"),
+            QueryState::Paused => ("PAUSED", "paused"),
+            QueryState::Restarting => ("ERROR", "restarting"),
+            QueryState::Failed => ("ERROR", "failed"),
+        };
+        let mut json = summary(&query.id, &query.statement, Some(&query.plan), state, has_plan);
+        let partitions = status.positions.iter().map(|(topic, partition, offset)| {
+            let end = self.range(topic, *partition).map(|range| range.end.0);
+            json!({ "topic": topic, "partition": partition, "offset": offset, "endOffset": end })
+        });
+        let lag = |(topic, partition, offset): &(String, u32, i64)| {
+            Some(self.range(topic, *partition)?.end.0.saturating_sub(*offset).max(0).unsigned_abs())
+        };
+        let measured_lag = if status.positions.is_empty() { None } else { status.positions.iter().map(lag).sum() };
+        let engine = query.settings.get("tidelog.engine").map_or("native", String::as_str);
+        json["tidelog"] = json!({
+            "engine": engine,
+            "phase": phase,
+            "worker": status.worker,
+            "error": status.problem,
+            "errorTopic": (engine == "native").then(|| self.cluster.service().error_topic(query)),
+            "lag": measured_lag.or(status.lag),
+            "stateBytes": status.state_bytes,
+            "records": status.counters.read,
+            "written": status.counters.written,
+            "skipped": error_count(&status) - status.counters.errors.get("expression").copied().unwrap_or(0),
+            "problems": status.counters.errors,
+            "watermark": status.watermark,
+            "slowestPartition": status.slowest.as_ref().map(|(topic, partition)| format!("{topic}-{partition}")),
+            "partitions": partitions.collect::<Json>(),
+        });
+        if has_plan {
+            let error = |message| json!({ "errorMessage": message, "type": "UNKNOWN", "timestamp": 0 });
+            json["queryErrors"] = status.problem.iter().map(error).collect();
+            json["ksqlHostQueryStatus"] = status.worker.iter().map(|worker| (worker.clone(), state)).collect();
+            json["overriddenProperties"] = json!(query.settings);
+            json["consumerGroupId"] = self.cluster.service().consumer_group(query).into();
+        }
+        json
+    }
+}
+
+fn error_count(status: &QueryStatus) -> u64 {
+    status.counters.errors.values().sum()
+}
+
+pub(super) fn kind(source: &Source) -> String {
+    source.kind.to_string().to_uppercase()
+}
+
+fn summary(id: &str, statement: &str, plan: Option<&Plan>, state: &str, has_plan: bool) -> Json {
+    let sink = plan.and_then(Plan::sink);
+    let inputs = plan.iter().flat_map(|plan| &plan.inputs);
+    let mut json = json!({
+        "id": id,
+        "queryString": statement,
+        "queryType": if sink.is_some() { "PERSISTENT" } else { "PUSH" },
+        "state": state,
+        "statusCount": { state: 1 },
+        "sources": inputs.map(|input| &*input.source.name).collect::<Json>(),
+        "sinks": sink.iter().map(|sink| &*sink.name).collect::<Json>(),
+        "sinkKafkaTopics": sink.iter().map(|sink| &*sink.topic).collect::<Json>(),
+    });
+    if has_plan {
+        let selected = plan.and_then(Plan::client).into_iter().flat_map(|client| &client.fields);
+        json["fields"] = sink.iter().flat_map(|sink| &sink.columns).map(column).chain(selected.map(field)).collect();
+        json["statementText"] = statement.into();
+        json["windowType"] = sink.and_then(|sink| sink.window).map(KeyWindow::name).into();
+        json["executionPlan"] = plan.map(Plan::to_string).unwrap_or_default().into();
+        json["topology"] = "".into();
+        json["overriddenProperties"] = json!({});
+        json["ksqlHostQueryStatus"] = json!({});
+        json["queryErrors"] = json!([]);
+        json["tasksMetadata"] = json!([]);
+    }
+    json
+}
+
+/// Other users' queries are not listed, because their text may hold anything.
+pub(super) fn own_push_queries<'a>(cx: &'a Context<'_>) -> impl Iterator<Item = (&'a String, &'a Transient)> {
+    let user = &cx.job.caller.user;
+    cx.shared.transients.iter().filter(move |(_, query)| query.kind == QueryKind::Push && query.user == *user)
+}
+
+pub(super) fn push_query(id: &str, query: &Transient, has_plan: bool) -> Json {
+    summary(id, &query.statement, query.plan.as_ref(), "RUNNING", has_plan)
+}
+
+pub(super) fn schema(ty: &SqlType) -> Json {
+    let mut json = json!({ "type": ty.keyword(), "fields": null, "memberSchema": null });
+    match ty {
+        SqlType::Struct(fields) => json["fields"] = fields.iter().map(field).collect(),
+        SqlType::Array(member) | SqlType::Map(_, member) => json["memberSchema"] = schema(member),
+        SqlType::Decimal(precision, scale) => json["parameters"] = json!({ "precision": precision, "scale": scale }),
+        _ => {}
+    }
+    json
+}
+
+fn field(Field { name, ty }: &Field) -> Json {
+    json!({ "name": name, "schema": schema(ty), "typeName": ty.to_string() })
+}
+
+fn column(column: &Column) -> Json {
+    let mut json = field(&column.field);
+    match &column.role {
+        Role::Key => json["type"] = "KEY".into(),
+        Role::Headers => json["type"] = "HEADER".into(),
+        Role::Header(key) => {
+            json["type"] = "HEADER".into();
+            json["headerKey"] = key.as_str().into();
+        }
+        Role::Value => {}
+    }
+    json
+}
+
+pub(super) fn describe(cx: &mut Context<'_>, name: &str, is_extended: bool) -> Poll<Result<Json>> {
+    let view = ready!(View::read(cx, is_extended))?;
+    let dropped = || Error::bad_statement(format!("The stream or table {} does not exist", excerpt(name)));
+    let definition = view.sources().find(|it| it.source.name == name).ok_or_else(dropped)?;
+    Poll::Ready(Ok(json!({ "@type": "sourceDescription", "sourceDescription": view.source(definition) })))
+}
+
+pub(super) fn explain(cx: &mut Context<'_>, plan: &Plan, id: Option<&str>, statement: &str) -> Poll<Result<Json>> {
+    let catalog = cx.catalog();
+    let description = match id.and_then(|id| catalog.queries().get(id)) {
+        Some(query) => {
+            ready!(access::require(cx, access::rights_for(&query.plan).map(|(topic, _)| (topic, Right::Describe))))?;
+            ready!(View::read(cx, true))?.query(query, true)
+        }
+        None if id.is_some() => return Poll::Ready(Err(Error::bad_statement("The query has been terminated"))),
+        None => {
+            let mut json = summary("", statement, Some(plan), "", true);
+            json["state"] = Json::Null;
+            json["statusCount"] = json!({});
+            json
+        }
+    };
+    Poll::Ready(Ok(json!({ "@type": "queryDescription", "queryDescription": description })))
+}

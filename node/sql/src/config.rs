@@ -1,0 +1,157 @@
+//! The settings of a server. They have the names of ksqlDB's, so that its `ksql-server.properties` works.
+
+use std::path::{Path, PathBuf};
+
+use tidelog_config::Reader;
+use tidelog_protocol::time::Duration;
+use tidelog_service::client::ClientProperties;
+use tidelog_service::registry_client::{RESPONSE_TIMEOUT, RegistryHttp};
+use tidelog_service::rest::config::{self, ConfigError, LISTENERS, PortConfig, Properties, parse_url};
+use tidelog_service::tls;
+use tidelog_sql::Session;
+use tidelog_sql_connect::Service as Names;
+use tidelog_sql_service::Settings;
+
+/// The address of the REST API unless the operator chooses another.
+pub const DEFAULT_ADDRESS: &str = "127.0.0.1:8088";
+
+const DEFAULT_SERVICE_ID: &str = "default_";
+/// A setting of Kafka Streams or of the Kafka client may have this prefix, which takes precedence.
+const STREAMS_PREFIX: &str = "ksql.streams.";
+const REGISTRY_PREFIX: &str = "ksql.schema.registry.";
+const CONNECT_PREFIX: &str = "ksql.connect.";
+const SERVICE_ID: &str = "ksql.service.id";
+const STATE_DIR: &str = "ksql.streams.state.dir";
+const ADVERTISED: &str = "ksql.advertised.listener";
+const QUERIES_MAX: &str = "ksql.max.push.queries";
+const REPLICAS: &str = "ksql.internal.topic.replicas";
+pub(crate) const REGISTRY_URL: &str = "ksql.schema.registry.url";
+pub(crate) const CONNECT_URL: &str = "ksql.connect.url";
+const OWN_KEYS: [&str; 8] =
+    [LISTENERS, SERVICE_ID, STATE_DIR, ADVERTISED, QUERIES_MAX, REPLICAS, REGISTRY_URL, CONNECT_URL];
+/// The settings that the worker gets, and their names there.
+const WORKER_KEYS: [(&str, &str); 4] = [
+    ("session.timeout.ms", "session.timeout.ms"),
+    ("compression.type", "producer.compression.type"),
+    ("producer.compression.type", "producer.compression.type"),
+    ("producer.max.request.size", "producer.max.request.size"),
+];
+pub(crate) const USER_INFO: &str = "basic.auth.user.info";
+pub(crate) const BEARER_TOKEN: &str = "bearer.auth.token";
+pub(crate) const CREDENTIALS_SOURCE: &str = "basic.auth.credentials.source";
+const UNSUPPORTED_KEYS: [&str; 3] =
+    ["ksql.security.extension.class", "ksql.authentication.plugin.class", "ksql.resource.extension.class"];
+const QUERIES_FILE: &str = "ksql.queries.file";
+
+/// How the server reaches the schema registry or a Connect worker.
+#[derive(Default)]
+pub(crate) struct Remote {
+    pub(crate) url: Option<String>,
+    /// The login and `ssl.*`, without a prefix.
+    pub(crate) properties: ClientProperties,
+}
+
+impl Remote {
+    fn parse(reader: &Reader<'_>, prefix: &str) -> Self {
+        let properties = ClientProperties::default().overlay(reader.under(prefix));
+        Self { url: properties.get("url").map(str::to_owned), properties }
+    }
+}
+
+pub struct Config {
+    /// The settings of the server's own Kafka clients.
+    pub client: ClientProperties,
+    pub port: PortConfig,
+    pub state_dir: Option<PathBuf>,
+    pub(crate) settings: Settings,
+    pub(crate) worker: tidelog_connect::Settings,
+    /// The `HOST:PORT` by which the other servers name this one.
+    pub(crate) advertised: Option<String>,
+    pub(crate) registry: Remote,
+    pub(crate) connect: Remote,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self::parse(&Properties::new()).expect("the defaults are valid")
+    }
+}
+
+impl Config {
+    /// Reads a properties file, and logs the settings that have no effect.
+    pub fn read(file: &Path) -> Result<Self, ConfigError> {
+        config::read(file, Self::parse, &OWN_KEYS, is_used)
+    }
+
+    fn parse(all: &Properties) -> Result<Self, String> {
+        let pairs = || all.iter().map(|(key, value)| (key.as_str(), value.as_str()));
+        let reader = Reader::new(pairs());
+        let streams = |key: &str| reader.get(&format!("{STREAMS_PREFIX}{key}")).or_else(|| reader.get(key));
+        let default_names = || Names::new(DEFAULT_SERVICE_ID).expect("the default is valid");
+        let names = reader.parse(SERVICE_ID, Names::new).unwrap_or_else(default_names);
+        let mut worker = tidelog_connect::Settings::default();
+        names.worker_settings().iter().for_each(|(key, value)| worker.set(key, value));
+        WORKER_KEYS.iter().for_each(|(key, name)| streams(key).into_iter().for_each(|value| worker.set(name, value)));
+        if let Some(replicas) = reader.optional_number(REPLICAS, 1..=i16::MAX) {
+            for topic in ["config", "offset", "status"] {
+                worker.set(&format!("{topic}.storage.replication.factor"), &replicas.to_string());
+            }
+        }
+        let mut settings = Settings::new(names, default_client());
+        settings.queries_max = reader.optional_number(QUERIES_MAX, 0..=500).unwrap_or(settings.queries_max);
+        for (key, value) in pairs().filter(|(key, _)| is_session_setting(key)) {
+            if let Err(error) = settings.session.set(key, Some(value)) {
+                reader.fail(key, error.to_string().trim_end_matches('.'));
+            }
+        }
+        if reader.is_set(QUERIES_FILE) {
+            reader.reject(QUERIES_FILE, "is not supported: remove it, and run the file with `tidelog apply`");
+        }
+        let registry = Remote::parse(&reader, REGISTRY_PREFIX);
+        if let Some(url) = &registry.url {
+            reader.ok_at(REGISTRY_URL, RegistryHttp::new(url, &registry.properties, RESPONSE_TIMEOUT));
+        }
+        let connect = Remote::parse(&reader, CONNECT_PREFIX);
+        let advertised = reader.parse(ADVERTISED, |url| parse_url(url).map(|(_, address)| address.to_owned()));
+        let state_dir = streams("state.dir").map(PathBuf::from);
+        let port = PortConfig::parse(&reader, all, &UNSUPPORTED_KEYS)?;
+        // The key of the port is no client certificate.
+        let of_client = pairs().filter(|(key, _)| !(port.has_plain_tls_keys && is_key_store(key)));
+        let client = ClientProperties::default().overlay(of_client).scoped(STREAMS_PREFIX);
+        if let Some(id) = client.get("client.id").filter(|id| id.len() <= i16::MAX as usize) {
+            id.clone_into(&mut settings.client.client_id);
+        }
+        Ok(Self { client, port, state_dir, settings, worker, advertised, registry, connect })
+    }
+}
+
+fn default_client() -> tidelog_client::Config {
+    tidelog_client::Config {
+        client_id: "tidelog-sql".to_owned(),
+        request_timeout: Duration::from_secs(15),
+        delivery_timeout: Duration::from_secs(30),
+        metadata_max_age: Duration::from_secs(10),
+        batch_bytes: 256 * 1024,
+        ..tidelog_client::Config::new(Vec::new())
+    }
+}
+
+fn is_key_store(key: &str) -> bool {
+    key.starts_with("ssl.key") || key == "ssl.client.auth"
+}
+
+/// Returns whether SET has an effect with this name, and whatever value.
+fn is_session_setting(key: &str) -> bool {
+    let mut session = Session::default();
+    session.set(key, None).is_ok() && (session.set(key, Some("")).is_err() || !session.settings().is_empty())
+}
+
+fn is_used(key: &str) -> bool {
+    let plain = key.strip_prefix(STREAMS_PREFIX).unwrap_or(key);
+    let remote = [REGISTRY_PREFIX, CONNECT_PREFIX].iter().find_map(|prefix| key.strip_prefix(prefix));
+    remote.is_some_and(|name| tls::is_setting(name) || [USER_INFO, BEARER_TOKEN, CREDENTIALS_SOURCE].contains(&name))
+        || ClientProperties::is_known(plain)
+        || plain == "state.dir"
+        || WORKER_KEYS.iter().any(|(known, _)| *known == plain)
+        || is_session_setting(key)
+}

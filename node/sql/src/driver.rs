@@ -1,0 +1,251 @@
+//! Feeds inputs to the service and executes its effects.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tidelog_client as client;
+use tidelog_service::caller::{Access, Action};
+use tidelog_service::client::{Connections, Security};
+use tidelog_service::clock::Clock;
+use tidelog_service::host::random;
+use tidelog_service::http::StatusCode;
+use tidelog_service::{error, info, warn};
+use tidelog_sql::engine::Store;
+use tidelog_sql_service::{Audit, Effect, HttpRequest, Input, SERVER_LOGIN, Service, Settings, Stores};
+use tidelog_worker::connect::SharedHandle;
+use tokio::sync::{Semaphore, mpsc};
+
+use crate::exchange::{Message, Pending, Reply};
+use crate::metrics::{self, Metrics, Values};
+use crate::neighbors::Clients;
+use crate::store::StateDir;
+use crate::task::wait_or_yield;
+
+/// How often unused credentials and stores are dropped, and a shortage of files is logged.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
+const METRICS_INTERVAL: Duration = Duration::from_secs(1);
+/// Busy queries continue after this many other inputs at the latest.
+const INPUTS_PER_WAKE_MAX: u32 = 100;
+const HTTP_REQUESTS_MAX: usize = 16;
+
+impl Stores for StateDir {
+    fn temporary(&mut self) -> Box<dyn Store> {
+        Box::new(Self::temporary(self))
+    }
+}
+
+/// What a driver needs, and keeps if the service starts again.
+pub(crate) struct Resources {
+    pub(crate) settings: Settings,
+    pub(crate) security: Security,
+    pub(crate) access: Access,
+    pub(crate) state_dir: StateDir,
+    pub(crate) worker: SharedHandle,
+    pub(crate) neighbors: Arc<Clients>,
+    pub(crate) metrics: Metrics,
+    pub(crate) connections_max: usize,
+}
+
+/// Runs the service. A panic fails the requests in progress, and persistent queries continue.
+pub(crate) async fn run(resources: Resources, mut messages: mpsc::UnboundedReceiver<Message>) {
+    loop {
+        Driver::new(&resources).run(&mut messages).await;
+        error!("the SQL server has ended all its requests because of a bug in tidelog, and continues with new ones");
+        tokio::time::sleep(Duration::from_secs(1)).await;
+    }
+}
+
+struct Driver<'a> {
+    resources: &'a Resources,
+    service: Service,
+    connections: Connections,
+    /// The results of the work that this driver has started.
+    results: (mpsc::UnboundedSender<Input>, mpsc::UnboundedReceiver<Input>),
+    requests: BTreeMap<u64, Box<Pending>>,
+    logins: BTreeMap<u64, Security>,
+    http_turns: Arc<Semaphore>,
+    values: Values,
+    measured: Instant,
+    swept: Instant,
+    is_short_of_files: bool,
+}
+
+impl<'a> Driver<'a> {
+    fn new(resources: &'a Resources) -> Self {
+        let mut settings = resources.settings.clone();
+        settings.client.seed = u64::from_ne_bytes(random());
+        Self {
+            resources,
+            service: Service::new(settings, Box::new(resources.state_dir.clone())),
+            connections: Connections::new(|_| Security::default()),
+            results: mpsc::unbounded_channel(),
+            requests: BTreeMap::new(),
+            logins: BTreeMap::from([(SERVER_LOGIN, resources.security.clone())]),
+            http_turns: Arc::new(Semaphore::new(HTTP_REQUESTS_MAX)),
+            values: Values::default(),
+            measured: Instant::now(),
+            swept: Instant::now(),
+            is_short_of_files: false,
+        }
+    }
+
+    /// Returns if the service panics.
+    async fn run(mut self, messages: &mut mpsc::UnboundedReceiver<Message>) {
+        let clock = Clock::start();
+        let mut input = Input::Wake;
+        let mut wake = None;
+        let mut inputs_since_wake = 0;
+        let mut effects = Vec::new();
+        loop {
+            inputs_since_wake += 1;
+            if matches!(input, Input::Wake) {
+                wake = None;
+                inputs_since_wake = 0;
+            }
+            if catch_unwind(AssertUnwindSafe(|| self.service.step(clock.now(), input, &mut effects))).is_err() {
+                return;
+            }
+            for effect in effects.drain(..) {
+                match effect {
+                    Effect::WakeAt(at) => wake = Some(at),
+                    effect => self.execute(effect),
+                }
+            }
+            self.measure();
+            self.sweep();
+            let wait = wake.map(|at| clock.until(at));
+            let is_overdue = inputs_since_wake >= INPUTS_PER_WAKE_MAX;
+            input = tokio::select! {
+                biased;
+                () = std::future::ready(()), if is_overdue => Input::Wake,
+                Some(input) = self.results.1.recv() => input,
+                Some(message) = messages.recv() => self.accept(message),
+                event = self.connections.next() => Input::Net(event),
+                () = wait_or_yield(wait) => Input::Wake,
+            };
+        }
+    }
+
+    fn accept(&mut self, message: Message) -> Input {
+        match message {
+            Message::Input(input) => input,
+            Message::Request(id, call, pending) => {
+                let caller = pending.login.caller.clone();
+                self.logins.entry(caller.login).or_insert_with(|| pending.login.security.clone());
+                self.requests.insert(id, pending);
+                Input::Request(id, caller, call)
+            }
+        }
+    }
+
+    fn execute(&mut self, effect: Effect) {
+        match effect {
+            Effect::WakeAt(_) => {}
+            Effect::Net(login, effect) => self.execute_net(login, effect),
+            Effect::Worker(id, request) => {
+                let worker = self.resources.worker.clone();
+                let results = self.results.0.clone();
+                tokio::spawn(async move { results.send(Input::Worker(id, worker.request(request).await)).is_ok() });
+            }
+            Effect::Http { id, origin, request } => self.send_http(id, origin, request),
+            Effect::Respond(id, response) => self.reply(id, Reply::Whole(response)),
+            Effect::Begin(id, content_type) => self.reply(id, Reply::Begin(content_type)),
+            Effect::Chunk(id, frames) => self.reply(id, Reply::Chunk(frames)),
+            Effect::Read(id) => self.reply(id, Reply::Read),
+            Effect::End(id) => self.reply(id, Reply::End),
+            Effect::Audit(id, audit) => self.audit(id, audit),
+            Effect::Note(text) => info!("{text}"),
+        }
+    }
+
+    fn reply(&mut self, id: u64, reply: Reply) {
+        let is_last = matches!(reply, Reply::Whole(_) | Reply::End);
+        // The caller may have disconnected.
+        let _ = self.requests.get(&id).map(|pending| pending.replies.send(reply));
+        if is_last {
+            self.requests.remove(&id);
+        }
+    }
+
+    fn execute_net(&mut self, login: u64, effect: client::Effect) {
+        match effect {
+            client::Effect::Connect { conn, .. } if self.connections.count() >= self.resources.connections_max => {
+                self.is_short_of_files = true;
+                let _ = self.results.0.send(Input::Net(client::Input::Disconnected { conn }));
+            }
+            client::Effect::Connect { conn, host, port } => {
+                self.connections.connect_as(self.logins[&login].clone(), conn, host, port);
+            }
+            effect => self.connections.execute(effect),
+        }
+    }
+
+    fn send_http(&self, id: u64, origin: Option<u64>, request: HttpRequest) {
+        let caller = origin.and_then(|origin| self.requests.get(&origin));
+        let headers = caller.map(|pending| pending.login.forwarded.clone()).unwrap_or_default();
+        let neighbors = Arc::clone(&self.resources.neighbors);
+        let turns = Arc::clone(&self.http_turns);
+        let results = self.results.0.clone();
+        tokio::spawn(async move {
+            let _turn = turns.acquire().await;
+            let result = tokio::task::spawn_blocking(move || neighbors.send(request, headers)).await;
+            let _ = results.send(Input::Http(id, result.unwrap_or_else(|error| Err(error.to_string()))));
+        });
+    }
+
+    fn audit(&self, id: u64, audit: Audit) {
+        let Some(caller) = self.requests.get(&id).map(|pending| &pending.login.audited) else { return };
+        let action = |operation, resource_type, resource| Action {
+            api: "Sql",
+            operation,
+            resource_type,
+            resource,
+            detail: String::new(),
+        };
+        let access = &self.resources.access;
+        match audit {
+            Audit::Denied { operation, topic: Some(topic) } => {
+                access.denied(caller, &action(operation, "Topic", topic))
+            }
+            Audit::Denied { operation, topic: None } => {
+                access.denied(caller, &action(operation, "Cluster", "kafka-cluster".to_owned()));
+            }
+            Audit::Change { command_id, status } => {
+                let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+                access.begin_change(caller.clone(), action("Alter", "SqlCatalog", command_id)).finish(status);
+            }
+        }
+    }
+
+    fn measure(&mut self) {
+        self.values.service = self.service.status();
+        if self.measured.elapsed() >= METRICS_INTERVAL {
+            self.measured = Instant::now();
+            self.values.queries = metrics::own_queries(self.service.cluster());
+        }
+        self.resources.metrics.set_status(self.values.clone());
+    }
+
+    fn sweep(&mut self) {
+        if self.swept.elapsed() < SWEEP_INTERVAL {
+            return;
+        }
+        self.swept = Instant::now();
+        let used: BTreeSet<u64> = self.service.logins().chain([SERVER_LOGIN]).collect();
+        self.logins.retain(|login, _| used.contains(login));
+        if self.values.service.is_ready {
+            let state_dir = self.resources.state_dir.clone();
+            let cluster = self.service.cluster().clone();
+            tokio::task::spawn_blocking(move || state_dir.remove_unused(&cluster));
+        }
+        if std::mem::take(&mut self.is_short_of_files) {
+            warn!(
+                "requests to the SQL server wait, because it has its maximum of {} connections to brokers: end push \
+                 queries, raise the open file limit, or run more servers",
+                self.resources.connections_max
+            );
+        }
+    }
+}

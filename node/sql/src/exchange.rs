@@ -1,0 +1,115 @@
+//! The messages between the handler of a request and the driver.
+
+use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use tidelog_service::http::{BodyError, Request};
+use tidelog_service::rest::Reservation;
+use tidelog_sql_service::{Call, Input, Response};
+use tokio::sync::mpsc;
+
+use crate::logins::Login;
+
+/// The effects of the service that concern one request.
+pub(crate) enum Reply {
+    Whole(Response),
+    Begin(&'static str),
+    Chunk(Vec<Bytes>),
+    Read,
+    End,
+}
+
+/// What the driver keeps until the service has ended a request.
+pub(crate) struct Pending {
+    pub(crate) login: Login,
+    pub(crate) replies: mpsc::UnboundedSender<Reply>,
+    _memory: Reservation,
+}
+
+pub(crate) enum Message {
+    Request(u64, Call, Box<Pending>),
+    Input(Input),
+}
+
+/// Passes requests to the driver.
+pub(crate) struct Handle {
+    messages: mpsc::UnboundedSender<Message>,
+    next_id: AtomicU64,
+}
+
+impl Handle {
+    pub(crate) fn new(messages: mpsc::UnboundedSender<Message>) -> Self {
+        Self { messages, next_id: AtomicU64::new(0) }
+    }
+
+    pub(crate) fn submit(&self, request: Request, login: Login, call: Call, memory: Reservation) -> Exchange {
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        let (sender, replies) = mpsc::unbounded_channel();
+        let pending = Box::new(Pending { login, replies: sender, _memory: memory });
+        let _ = self.messages.send(Message::Request(id, call, pending));
+        Exchange { id, request, messages: self.messages.clone(), replies, wants_body: false }
+    }
+}
+
+/// A request in progress. Dropping it tells the service that the caller is gone.
+pub(crate) struct Exchange {
+    id: u64,
+    request: Request,
+    messages: mpsc::UnboundedSender<Message>,
+    replies: mpsc::UnboundedReceiver<Reply>,
+    wants_body: bool,
+}
+
+impl Exchange {
+    fn notify(&self, input: Input) {
+        let _ = self.messages.send(Message::Input(input));
+    }
+
+    /// Returns the next reply other than [`Reply::Read`], or `None` if the service or the body has failed. Cancel safe.
+    pub(crate) async fn next(&mut self) -> Option<Reply> {
+        loop {
+            tokio::select! {
+                reply = self.replies.recv() => match reply? {
+                    Reply::Read => self.wants_body = true,
+                    reply => return Some(reply),
+                },
+                chunk = self.request.read_chunk(), if self.wants_body => match chunk {
+                    Ok(chunk) => {
+                        self.wants_body = false;
+                        self.notify(Input::Body(self.id, chunk));
+                    }
+                    // A client may keep the request open between rows.
+                    Err(BodyError::TimedOut) => {}
+                    Err(_) => return None,
+                },
+            }
+        }
+    }
+
+    /// Passes the rest of a response on to its connection.
+    pub(crate) async fn stream(mut self, body: mpsc::Sender<io::Result<Bytes>>) {
+        loop {
+            let reply = tokio::select! {
+                reply = self.next() => reply,
+                () = body.closed() => return,
+            };
+            match reply {
+                Some(Reply::Chunk(frames)) => {
+                    for frame in frames {
+                        let _ = body.send(Ok(frame)).await;
+                    }
+                    self.notify(Input::Sent(self.id));
+                }
+                Some(_) => return,
+                None => return drop(body.send(Err(io::Error::other("the response is incomplete"))).await),
+            }
+        }
+    }
+}
+
+impl Drop for Exchange {
+    fn drop(&mut self) {
+        self.notify(Input::Closed(self.id));
+    }
+}

@@ -1,0 +1,129 @@
+//! Starts the parts of a server.
+
+use std::io;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use tidelog_connect::WorkerConfig;
+use tidelog_service::caller::Identity;
+use tidelog_service::client::Security;
+use tidelog_service::rest::{CallerTarget, Endpoint, ServiceMetrics};
+use tidelog_worker::connect::Prepared;
+use tokio::sync::{mpsc, oneshot};
+
+use crate::config::{CONNECT_URL, Config, REGISTRY_URL};
+use crate::driver::{self, Resources};
+use crate::exchange::Handle;
+use crate::logins::Logins;
+use crate::metrics::{METRICS, Metrics, Values};
+use crate::neighbors::{Clients, Neighbors};
+use crate::port::Port;
+use crate::store::StateDir;
+use crate::worker::{self, Worker};
+
+/// The server's shares of a node's open files. One is for its port, two for its clients' connections to brokers, and
+/// one for its persistent queries.
+pub const FILE_SHARES: usize = 4;
+
+/// Everything that a server needs to start.
+pub struct Plan<'a> {
+    pub config: Config,
+    pub endpoint: Endpoint,
+    /// The brokers and the login of the worker, the persistent queries and the copies of tables.
+    pub bootstrap: Vec<(String, u16)>,
+    pub security: Security,
+    pub callers: CallerTarget,
+    /// The server uses a directory in it that is named after its service id.
+    pub state_dir: PathBuf,
+    pub neighbors: Neighbors<'a>,
+}
+
+/// A handle to a server. Dropping it stops the persistent queries.
+pub struct Running {
+    pub metrics: ServiceMetrics<Values>,
+    worker: Worker,
+    port_failed: oneshot::Receiver<()>,
+}
+
+impl Running {
+    /// Waits until the server cannot continue, and returns why. Cancel safe.
+    pub async fn failure(&mut self) -> String {
+        tokio::select! {
+            why = self.worker.failure() => why,
+            _ = &mut self.port_failed => "the log has the cause".to_owned(),
+        }
+    }
+
+    /// Commits the persistent queries, and lets other servers take them over at once.
+    pub async fn end(self) {
+        self.worker.end().await;
+    }
+}
+
+/// Starts a server on threads of its own.
+pub fn start(plan: Plan<'_>) -> io::Result<Running> {
+    let Plan { config, endpoint, bootstrap, security, callers, state_dir, neighbors } = plan;
+    let checks_acls = callers.has_acls && matches!(callers.identity, Identity::PerUser { .. });
+    let neighbors = Arc::new(Clients {
+        registry: neighbors.registry(&config.registry, &security).map_err(io::Error::other)?.map(Arc::new),
+        connect: neighbors.connect(&config.connect, checks_acls).map_err(io::Error::other)?,
+    });
+    let mut settings = config.settings;
+    let path = state_dir.join(settings.names.group());
+    let state_dir = StateDir::open(&path).map_err(|error| {
+        io::Error::other(format!("cannot use {} ({error}): set ksql.streams.state.dir", path.display()))
+    })?;
+    let servers: Vec<_> = bootstrap.iter().map(|(host, port)| format!("{host}:{port}")).collect();
+    settings.properties.insert("bootstrap.servers".to_owned(), servers.join(","));
+    settings.properties.extend(neighbors.registry.as_ref().map(|it| (REGISTRY_URL.to_owned(), it.urls())));
+    settings.properties.extend(neighbors.connect.as_ref().map(|it| (CONNECT_URL.to_owned(), it.url.clone())));
+    settings.has_registry = neighbors.registry.is_some();
+    settings.has_connect = neighbors.connect.is_some();
+    settings.callers_bootstrap.clone_from(&callers.bootstrap);
+    settings.client.bootstrap.clone_from(&bootstrap);
+
+    let (mut worker_config, _) = WorkerConfig::read(&config.worker).map_err(io::Error::other)?;
+    worker_config.bootstrap = bootstrap;
+    tidelog_sql_connect::register(worker_config.registry_mut()).map_err(io::Error::other)?;
+    let id = config.advertised.unwrap_or(worker_id(endpoint.listener.local_addr()?));
+    let launcher = crate::task::launcher(state_dir.clone(), neighbors.registry.clone());
+    let (prepared, shared) =
+        Prepared::for_service(worker_config, security.clone(), &id, launcher).map_err(io::Error::other)?;
+    let is_beside_broker = endpoint.node.is_some();
+    let worker = Worker::start(prepared, is_beside_broker)?;
+
+    let metrics = Metrics::new(METRICS);
+    let own_metrics = metrics.clone();
+    let port_failed = endpoint.spawn("sql", FILE_SHARES, move |listener, gate| async move {
+        if is_beside_broker {
+            worker::lower_priority();
+        }
+        let share = listener.files / FILE_SHARES;
+        let access = gate.access.clone();
+        let logins = Logins::new(access.clone(), callers, &settings.client);
+        let (sender, messages) = mpsc::unbounded_channel();
+        let port = Arc::new(Port { gate, logins, handle: Handle::new(sender), metrics: own_metrics.clone() });
+        let connections_max = 2 * share;
+        let resources = Resources {
+            settings,
+            security,
+            access,
+            state_dir,
+            worker: shared,
+            neighbors,
+            metrics: own_metrics,
+            connections_max,
+        };
+        tokio::join!(port.serve(listener, share), driver::run(resources, messages));
+    })?;
+    Ok(Running { metrics, worker, port_failed })
+}
+
+/// A wildcard address would not tell the servers apart, so the host name takes its place.
+fn worker_id(address: SocketAddr) -> String {
+    match address.ip().is_unspecified() {
+        true => format!("{}:{}", rustix::system::uname().nodename().to_string_lossy(), address.port()),
+        false => address.to_string(),
+    }
+}

@@ -1,0 +1,59 @@
+//! Runs the Connect worker that stores the catalog and schedules the persistent queries.
+
+use std::io;
+
+use tidelog_service::error;
+use tidelog_worker::connect::Prepared;
+use tokio::sync::oneshot;
+
+/// On a busy core, a broker then gets three times as much time as each thread of the server.
+const NICE_INCREMENT: i32 = 5;
+
+/// Lowers the priority of this thread, and of those that it starts. Only Linux has a priority for each thread.
+pub(crate) fn lower_priority() {
+    if cfg!(target_os = "linux") {
+        let nice = rustix::process::getpriority_process(None).unwrap_or(0) + NICE_INCREMENT;
+        let _ = rustix::process::setpriority_process(None, nice);
+    }
+}
+
+/// A handle to the worker. Dropping it stops the worker.
+pub(crate) struct Worker {
+    stop: oneshot::Sender<()>,
+    ended: oneshot::Receiver<Result<(), String>>,
+}
+
+impl Worker {
+    pub(crate) fn start(prepared: Prepared, is_beside_broker: bool) -> io::Result<Self> {
+        let (stop, stop_requested) = oneshot::channel();
+        let (report, ended) = oneshot::channel();
+        std::thread::Builder::new().name("sql-worker".to_owned()).spawn(move || {
+            if is_beside_broker {
+                lower_priority();
+            }
+            let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("sql-worker").build();
+            let result = runtime.map_err(|error| error.to_string()).and_then(|runtime| {
+                let result = runtime.block_on(prepared.try_run(async { drop(stop_requested.await) }));
+                runtime.shutdown_background();
+                result
+            });
+            if let Err(why) = &result
+                && is_beside_broker
+            {
+                error!("the SQL server has stopped its queries: {why}");
+            }
+            let _ = report.send(result);
+        })?;
+        Ok(Self { stop, ended })
+    }
+
+    /// Waits until the worker stops by itself, and returns why. Cancel safe.
+    pub(crate) async fn failure(&mut self) -> String {
+        (&mut self.ended).await.ok().and_then(Result::err).unwrap_or_else(|| "the log has the cause".to_owned())
+    }
+
+    pub(crate) async fn end(self) {
+        drop(self.stop);
+        let _ = self.ended.await;
+    }
+}
