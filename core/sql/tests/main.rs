@@ -7,6 +7,8 @@ mod catalog;
 mod engine;
 mod formats;
 mod functions;
+mod fuzzing;
 mod host;
 mod recovery;
 mod syntax;
+mod test_files;

@@ -1,19 +1,19 @@
 //! Checks the ASSERT statements of a test.
 
-use tidelog_schemas::Value as Json;
-
-use super::compare::different_field;
-use super::render::Renderer;
 use crate::analyze::{Action, Environment, analyze, declared_columns, find_source};
 use crate::catalog::{Catalog, Edit};
 use crate::engine::Record;
 use crate::error::{Result, SqlError, excerpt, list};
+use crate::format::{Decoder, Part, Registry};
+use crate::json::{self, Style};
 use crate::source::{Column, Role, Source};
 use crate::syntax::Statement;
 use crate::syntax::ast::{Body, Create};
+use crate::types::Field;
+use crate::value::Value;
 
-/// Compares the next record of a stream or table with the one that `insert` would write. `next` returns the record of a
-/// topic that no assertion has read yet.
+/// Compares the next record of a stream or table with the one that `insert` would write, in the columns that it
+/// names. `next` returns the record of a topic that no assertion has read yet.
 pub(super) fn record(
     insert: &Statement,
     is_tombstone: bool,
@@ -24,30 +24,53 @@ pub(super) fn record(
     let mut definition = find_source(env.catalog, target)?.clone();
     let window = definition.source.window.take();
     definition.source.is_read_only = false;
-    let mut renderer = Renderer::new(&definition.source);
+    let source = definition.source.clone();
     let mut catalog = env.catalog.clone();
     catalog.apply(Edit::Source(target.text.clone(), Some(Box::new(definition))));
     let writable = &mut Environment { catalog: &catalog, session: env.session, registry: env.registry, ..*env };
     let Action::Insert(wanted) = analyze(insert, writable)?.action else { return Ok(()) };
-    let has_time = columns.iter().any(|column| column.text == "ROWTIME");
-    let mut render = |key: Option<&[u8]>, value: Option<&[u8]>, time: i64| {
-        let time = if has_time { format!(r#","timestamp":{time}"#) } else { String::new() };
-        let text = format!("{{{}{time}}}", renderer.key_and_value(key, value, env.registry));
-        Json::from_json(&text).unwrap_or(Json::String(text))
+    let fields = source.all_fields();
+    let is_compared = |position: &usize| match columns.is_empty() {
+        true => *position < source.columns.len(),
+        false => columns.iter().any(|column| column.text == fields[*position].name),
+    };
+    let positions: Vec<usize> = (0..fields.len()).filter(is_compared).collect();
+    let mut describe = |key: Option<&[u8]>, value: Option<&[u8]>, time: i64| {
+        let Some(mut row) = decode(&source, [key, value], env.registry) else {
+            return "a record that cannot be decoded".to_owned();
+        };
+        row.push(Value::BigInt(time));
+        let compared = positions.iter().map(|it| (fields[*it].clone(), row.get(*it).cloned().unwrap_or_default()));
+        let (fields, values): (Vec<Field>, Vec<Value>) = compared.unzip();
+        let mut text = Vec::from(if value.is_none() { "a null value with " } else { "" });
+        json::write_object(&values, &fields, Style::Client, &mut text);
+        String::from_utf8_lossy(&text).into_owned()
     };
     let value = if is_tombstone { None } else { wanted.value.as_deref() };
-    let expected = render(wanted.key.as_deref(), value, wanted.timestamp);
-    let fail = |reason: String| {
-        Err(SqlError::new(format!("Expected {expected} in {}, but {reason}", excerpt(&target.text)))
-            .at(insert.position))
-    };
-    let Some(found) = next(&wanted.topic) else { return fail("it has no more records".to_owned()) };
-    let key = found.key.as_deref().map(|key| window.and_then(|it| it.split(key).ok()).map_or(key, |(own, _)| own));
-    let found = render(key, found.value.as_deref(), found.timestamp);
-    match different_field(&expected, &found, true) {
-        Some(name) => fail(format!("the {name} differs in {found}")),
-        None => Ok(()),
+    let expected = describe(wanted.key.as_deref(), value, wanted.timestamp);
+    let found = next(&wanted.topic).map(|found| {
+        let key = found.key.as_deref().map(|key| window.and_then(|it| it.split(key).ok()).map_or(key, |(own, _)| own));
+        describe(key, found.value.as_deref(), found.timestamp)
+    });
+    if found.as_ref() == Some(&expected) {
+        return Ok(());
     }
+    let found = found.as_deref().unwrap_or("no more records");
+    Err(SqlError::new(format!("Expected {expected} in {}, but found {found}", excerpt(&target.text)))
+        .at(insert.position))
+}
+
+/// Returns the columns of a key and a value.
+fn decode(source: &Source, parts: [Option<&[u8]>; 2], registry: &mut dyn Registry) -> Option<Vec<Value>> {
+    let mut row = vec![Value::Null; source.columns.len()];
+    for (part, bytes) in [Part::Key, Part::Value].into_iter().zip(parts) {
+        let slots: Vec<_> = source.positions(part).into_iter().map(Some).collect();
+        if let (Some(bytes), false) = (bytes, slots.is_empty()) {
+            let mut decoder = Decoder::new(source.format(part), source.fields(part), slots);
+            decoder.decode(bytes, None, registry, &mut row).ok()?;
+        }
+    }
+    Some(row)
 }
 
 /// Compares a stream or table with the kind, the columns and the properties that are given.

@@ -60,7 +60,7 @@ fn destination(line: &Line) -> String {
 }
 
 /// Returns the first field of `wanted` that has another value in `found`.
-pub(super) fn different_field(wanted: &Json, found: &Json, is_lenient: bool) -> Option<&'static str> {
+fn different_field(wanted: &Json, found: &Json, is_lenient: bool) -> Option<&'static str> {
     let Json::Object(members) = wanted else { return None };
     let mut present =
         COMPARED_FIELDS.into_iter().filter(|name| members.iter().any(|(it, _)| it.eq_ignore_ascii_case(name)));

@@ -62,10 +62,11 @@ pub(super) fn known_fields(json: &Json) -> Json {
 fn integer<T: TryFrom<i128>>(object: &Json, name: &str) -> Result<Option<T>, DataError> {
     match member(object, name) {
         Json::Null => Ok(None),
-        json => json
-            .as_integer()
-            .map(Some)
-            .ok_or_else(|| DataError::new(format!("{} is not a valid {name}", excerpt(json)))),
+        // Exports write whole numbers in quotes, or with a point.
+        json => match text(json).trim_end_matches(".0").parse::<i128>().map(T::try_from) {
+            Ok(Ok(number)) => Ok(Some(number)),
+            _ => Err(DataError::new(format!("{} is not a valid {name}", excerpt(json)))),
+        },
     }
 }
 
@@ -141,7 +142,7 @@ impl Producer {
             .min_by_key(|source| source.positions(Part::Key).is_empty());
         let known = || excerpt(list(sources().map(|source| &source.topic)));
         let source = source.ok_or_else(|| {
-            line.error(format!("no stream or table has the topic {}; they have {}", excerpt(topic), known()))
+            line.error(format!("no stream or table has the topic {}; their topics are [{}]", excerpt(topic), known()))
         })?;
         self.encode(&line.json, source, registry)
             .map(|record| Record { partition, ..record })

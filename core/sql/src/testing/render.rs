@@ -33,8 +33,10 @@ impl Renderer {
     }
 
     pub(super) fn record(&mut self, record: &OutputRecord, registry: &mut dyn Registry) -> String {
-        let parts = self.key_and_value(record.partitioning_key(), record.value.as_deref(), registry);
-        let mut line = format!(r#"{{"topic":{},{parts},"timestamp":{}"#, quoted(&self.sink.topic), record.timestamp);
+        let key = self.part(record.partitioning_key(), Part::Key, registry);
+        let value = self.part(record.value.as_deref(), Part::Value, registry);
+        let mut line =
+            format!(r#"{{"topic":{},{key},{value},"timestamp":{}"#, quoted(&self.sink.topic), record.timestamp);
         if let Some(Ok((_, [start, end]))) =
             self.sink.window.zip(record.key.as_ref()).map(|(window, key)| window.split(key))
         {
@@ -46,16 +48,6 @@ impl Renderer {
             line += &format!(r#","headers":{}"#, headers.collect::<serde_json::Value>());
         }
         line + "}"
-    }
-
-    /// Returns two members of the line. The key is without its window.
-    pub(super) fn key_and_value(
-        &mut self,
-        key: Option<&[u8]>,
-        value: Option<&[u8]>,
-        registry: &mut dyn Registry,
-    ) -> String {
-        format!("{},{}", self.part(key, Part::Key, registry), self.part(value, Part::Value, registry))
     }
 
     /// Returns a member of the line.
