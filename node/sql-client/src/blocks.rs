@@ -3,7 +3,7 @@
 use serde_json::Value as Json;
 
 /// The headings for [`query_row`]. A heading that starts with `#` is that of numbers.
-pub const QUERY_COLUMNS: [&str; 6] = ["Query ID", "Type", "State", "Sink", "#Lag", "#Errors"];
+pub const QUERY_COLUMNS: [&str; 6] = ["Query ID", "Type", "State", "Sink", "#Lag", "#Skipped"];
 const SOURCE_COLUMNS: [(&str, &str); 5] = [
     ("Name", "name"),
     ("Topic", "topic"),
@@ -12,17 +12,18 @@ const SOURCE_COLUMNS: [(&str, &str); 5] = [
     ("Windowed", "isWindowed"),
 ];
 /// The labels of the members of a query's status, by JSON pointer.
-const STATUS_FACTS: [(&str, &str); 11] = [
+const STATUS_FACTS: [(&str, &str); 12] = [
     ("State", "/state"),
     ("Problem", "/tidelog/error"),
     ("Engine", "/tidelog/engine"),
     ("Server", "/tidelog/worker"),
     ("Records read", "/tidelog/records"),
+    ("Records written", "/tidelog/written"),
     ("Lag", "/tidelog/lag"),
     ("State bytes", "/tidelog/stateBytes"),
     ("Watermark", "/tidelog/watermark"),
     ("Held back by", "/tidelog/slowestPartition"),
-    ("Error records", "/tidelog/skipped"),
+    ("Records skipped", "/tidelog/skipped"),
     ("Error topic", "/tidelog/errorTopic"),
 ];
 
@@ -93,9 +94,9 @@ impl Block {
             "currentStatus" => Self::Text(text(&entity["commandStatus"]["message"])),
             "warning_entity" => Self::Text(text(&entity["message"])),
             kind @ ("streams" | "tables") => listing(&entity[kind], &SOURCE_COLUMNS),
-            "sourceDescription" => return source(&entity["sourceDescription"], entity),
+            "sourceDescription" => return source(&entity["sourceDescription"]),
             "source_descriptions" => {
-                return items(&entity["sourceDescriptions"]).flat_map(|it| source(it, entity)).collect();
+                return items(&entity["sourceDescriptions"]).flat_map(source).collect();
             }
             "queries" => return queries(&entity["queries"]),
             "queryDescription" => return query(&entity["queryDescription"]),
@@ -103,7 +104,7 @@ impl Block {
             "kafka_topics" | "kafka_topics_extended" => topics(&entity["topics"]),
             "type_list" => {
                 let types = entity["types"].as_object().into_iter().flatten();
-                table(&["Name", "Type"], types.map(|(name, schema)| vec![name.clone(), type_name(schema)]))
+                table(&["Name", "Type"], types.map(|(name, schema)| vec![name.clone(), text(&schema["typeName"])]))
             }
             "function_names" => {
                 listing(&entity["functions"], &[("Name", "name"), ("Kind", "type"), ("Category", "category")])
@@ -129,25 +130,12 @@ impl Block {
     }
 }
 
-fn type_name(schema: &Json) -> String {
-    let field = |field: &Json| format!("{} {}", text(&field["name"]), type_name(&field["schema"]));
-    match schema["type"].as_str().unwrap_or_default() {
-        "STRUCT" => format!("STRUCT<{}>", items(&schema["fields"]).map(field).collect::<Vec<_>>().join(", ")),
-        "ARRAY" => format!("ARRAY<{}>", type_name(&schema["memberSchema"])),
-        "MAP" => format!("MAP<STRING, {}>", type_name(&schema["memberSchema"])),
-        "DECIMAL" => {
-            format!("DECIMAL({}, {})", text(&schema["parameters"]["precision"]), text(&schema["parameters"]["scale"]))
-        }
-        simple => simple.to_owned(),
-    }
-}
-
 fn columns(fields: &Json) -> Block {
     let row = |field: &Json| vec![text(&field["name"]), text(&field["typeName"]), text(&field["type"]).to_lowercase()];
     table(&["Column", "Type", "Part"], items(fields).map(row))
 }
 
-fn source(description: &Json, entity: &Json) -> Vec<Block> {
+fn source(description: &Json) -> Vec<Block> {
     let pointers = [
         ("Name", "/name"),
         ("Type", "/type"),
@@ -158,9 +146,7 @@ fn source(description: &Json, entity: &Json) -> Vec<Block> {
         ("Timestamp", "/timestamp"),
     ];
     let mut facts_shown = facts(description, &pointers);
-    let is_extended =
-        description["extended"] == true || text(&entity["statementText"]).to_uppercase().contains(" EXTENDED");
-    if !is_extended {
+    if description["extended"] != true {
         return vec![Block::Facts(facts_shown), columns(&description["fields"])];
     }
     facts_shown.extend(facts(description, &[("Partitions", "/partitions"), ("Replicas", "/replication")]));

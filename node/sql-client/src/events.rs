@@ -78,6 +78,8 @@ pub(crate) struct Lines {
     /// What to explain if the query gets no input.
     hint: Option<&'static str>,
     quiet_reports: u32,
+    /// What the server has last been waiting for.
+    obstacle: Option<String>,
     /// The skipped records that have been shown, and all of them.
     shown_skips: u64,
     skips: u64,
@@ -150,7 +152,11 @@ impl Lines {
         }
         let hint =
             self.hint.take_if(|_| self.quiet_reports >= QUIET_REPORTS).map(|hint| Event::Notice(hint.to_owned()));
-        hint.into_iter().chain(self.unshown_skips()).chain([Event::Progress]).collect()
+        let obstacle = progress["waitingFor"].as_str().map(str::to_owned);
+        let previous = std::mem::replace(&mut self.obstacle, obstacle);
+        let new = self.obstacle.iter().filter(|obstacle| previous.as_ref() != Some(obstacle));
+        let waiting = new.map(|obstacle| Event::Notice(format!("The query is waiting: {obstacle}."))).next();
+        hint.into_iter().chain(waiting).chain(self.unshown_skips()).chain([Event::Progress]).collect()
     }
 
     /// The server explains only some of many skipped records.

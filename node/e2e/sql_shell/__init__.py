@@ -1,0 +1,1 @@
+"""Tests of `tidelog sql` and of `tidelog apply` with SQL files."""
