@@ -1,5 +1,5 @@
 //! Prints drawn SQL queries with their records and their batch evaluation, one JSON object per line, for
-//! `node/e2e/sql/test_duckdb.py`:
+//! `compare_with_duckdb.py`:
 //!
 //!     cargo run --example sql_cases -- COUNT
 
