@@ -19,6 +19,8 @@ pub mod engine;
 mod error;
 mod evaluate;
 pub mod expr;
+pub mod flink;
+mod flink_job;
 pub mod format;
 pub mod functions;
 pub mod json;

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::error::list;
 use crate::expr::Expr;
+use crate::flink_job::Job;
 use crate::source::{Source, SourceKind};
 use crate::types::Field;
 use crate::value::Value;
@@ -39,6 +40,9 @@ pub struct Plan {
     pub output: Output,
     /// How it runs.
     pub options: Options,
+    /// The script, if the query runs on Flink.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub flink: Option<Box<Job>>,
 }
 
 /// A stream or table that a query reads.
@@ -301,7 +305,10 @@ impl fmt::Display for Plan {
         }
         let columns = list(&self.output.columns);
         match &self.output.target {
-            Target::Topic(sink) => write!(f, "Write {columns} to {} {} (topic {})", sink.kind, sink.name, sink.topic),
+            Target::Topic(sink) => {
+                write!(f, "Write {columns} to {} {} (topic {})", sink.kind, sink.name, sink.topic)?;
+                self.flink.iter().try_for_each(|job| write!(f, "\n\nOn Flink:\n{job}"))
+            }
             Target::Client(Client { lookups, order, limit, .. }) => {
                 write!(f, "Return {columns}")?;
                 lookups.iter().try_for_each(|keys| write!(f, ", looking up {} keys", keys.len()))?;

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::error::{Result, SqlError, excerpt, list};
+use crate::flink_job::PARALLELISM_MAX;
 use crate::format::FormatKind;
 use crate::syntax::Statement;
 use crate::syntax::ast::Body;
@@ -12,6 +13,8 @@ pub(crate) const VALUE_FORMAT: &str = "ksql.persistence.default.format.value";
 pub(crate) const WRAP: &str = "ksql.persistence.wrap.single.values";
 pub(crate) const TOPIC_PREFIX: &str = "ksql.output.topic.name.prefix";
 pub(crate) const TOLERANCE: &str = "errors.tolerance";
+pub(crate) const ENGINE: &str = "tidelog.engine";
+pub(crate) const PARALLELISM: &str = "tidelog.flink.parallelism";
 const OFFSET_RESET: &str = "auto.offset.reset";
 
 /// The settings that have an effect, and their values if there are only a few.
@@ -27,8 +30,8 @@ const SETTINGS: [(&str, &[&str]); 13] = [
     ("tidelog.advance.on.idle", &[]),
     ("tidelog.load.table.first", &["true", "false"]),
     ("tidelog.state.limit", &[]),
-    ("tidelog.engine", &["native", "flink"]),
-    ("tidelog.flink.parallelism", &[]),
+    (ENGINE, &["native", "flink"]),
+    (PARALLELISM, &[]),
 ];
 
 /// The prefixes of the settings that tune ksqlDB or Kafka Streams. They are accepted, so that existing scripts run.
@@ -70,6 +73,9 @@ impl Session {
                 choice.ok_or_else(|| invalid().hint(format!("Use one of {}.", list(*choices))))?
             }
             KEY_FORMAT | VALUE_FORMAT => FormatKind::named(value)?.name(),
+            PARALLELISM if !matches!(value.parse(), Ok(1..=PARALLELISM_MAX)) => {
+                return Err(invalid().hint(format!("Use a whole number from 1 to {PARALLELISM_MAX}.")));
+            }
             _ if name.contains(".collect_") && !matches!(value.parse(), Ok(0..=i32::MAX)) => {
                 return Err(invalid().hint("Use a whole number."));
             }

@@ -5,6 +5,7 @@
 mod cases;
 mod catalog;
 mod engine;
+mod flink;
 mod formats;
 mod functions;
 mod fuzzing;

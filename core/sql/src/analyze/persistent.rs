@@ -14,6 +14,7 @@ use super::replace::{check_layout, check_replacement};
 use crate::catalog::{Catalog, Definition, Edit, Query};
 use crate::error::{Result, SqlError, excerpt, list};
 use crate::expr::Expr;
+use crate::flink;
 use crate::format::{Format, FormatKind, Part};
 use crate::plan::{Options, Output, Plan, Target};
 use crate::session::TOPIC_PREFIX;
@@ -55,9 +56,10 @@ fn split(draft: &Draft, query: &ast::Query) -> Result<Parts> {
     Ok([keys, values])
 }
 
-fn finish(draft: Draft, columns: Vec<Expr>, sink: Source, options: Options) -> Plan {
+fn finish(draft: Draft, columns: Vec<Expr>, sink: Source, options: Options, env: &mut Environment<'_>) -> Result<Plan> {
     let window = sink.window.and(draft.window.clone()).map(|(_, bounds)| bounds);
-    draft.finish(Output { columns, window, target: Target::Topic(Box::new(sink)) }, options)
+    let plan = draft.finish(Output { columns, window, target: Target::Topic(Box::new(sink)) }, options);
+    flink::attach(plan, env.session, env.catalog, env.registry)
 }
 
 /// Returns the plan, and the change without its edits.
@@ -119,7 +121,7 @@ pub(super) fn plan_create(create: &Create, query: &ast::Query, env: &mut Environ
     let topic = Some(properties.topic(&sink, Partitions::Like(first.topic.clone()), retention)?);
     let schemas = [new_schema(&sink, Part::Key)?, new_schema(&sink, Part::Value)?].into_iter().flatten().collect();
     let columns = parts.into_iter().flatten().map(|item| item.expr).collect();
-    Ok((finish(draft, columns, sink, properties.options()?), Change { topic, schemas, ..Change::default() }))
+    Ok((finish(draft, columns, sink, properties.options()?, env)?, Change { topic, schemas, ..Change::default() }))
 }
 
 /// Checks that the selected columns are the first ones of a schema, and gives them its types.
@@ -144,7 +146,7 @@ fn match_schema(selected: &mut [Selected], format: &Format, fields: &[Field]) ->
 
 pub(super) fn create(
     create: &Create,
-    plan: Plan,
+    mut plan: Plan,
     change: Change,
     statement: &str,
     env: &Environment<'_>,
@@ -153,6 +155,9 @@ pub(super) fn create(
     let Some(source) = plan.sink().cloned() else { return Ok(change) };
     refuse_cycle(&plan, &source, env.catalog)?;
     let running = env.catalog.writers(name).find(|query| !query.is_insert);
+    if let Some(running) = running {
+        flink::keep_script(&running.plan, &mut plan);
+    }
     match (running, env.catalog.sources().get(name)) {
         (Some(running), _) if running.plan == plan => {
             let message = format!("The query {} is unchanged", running.id);
@@ -207,7 +212,7 @@ pub(super) fn plan_insert(
     target: &Name,
     properties: &[Property],
     query: &ast::Query,
-    env: &Environment<'_>,
+    env: &mut Environment<'_>,
 ) -> Result<(Plan, Option<String>)> {
     let properties = Properties::new(properties, &[QUERY, "QUERY_ID"], env.session)?;
     let sink = writable(env.catalog, target)?;
@@ -257,7 +262,7 @@ pub(super) fn plan_insert(
             (is_word && !is_generated && id != "ALL").then_some(id)
         },
     )?;
-    Ok((finish(draft, columns, sink.clone(), properties.options()?), id))
+    Ok((finish(draft, columns, sink.clone(), properties.options()?, env)?, id))
 }
 
 pub(super) fn insert(plan: Plan, id: Option<String>, statement: &str, env: &Environment<'_>) -> Result<Change> {

@@ -11,6 +11,7 @@ use super::projection::{Names, Selected, select};
 use super::scope::{Class, Scope, Visible};
 use crate::error::{Position, Result, SqlError, excerpt};
 use crate::expr::{Expr, Op};
+use crate::flink;
 use crate::format::KeyWindow;
 use crate::functions::FunctionKind;
 use crate::limits::{COLUMNS_MAX, ROWS_PER_RECORD_MAX};
@@ -62,6 +63,9 @@ pub(super) fn plan_transient(query: &Query, options: Options, env: &Environment<
 
 /// Returns what the user should know about a plan.
 pub(super) fn warnings(plan: &Plan) -> Vec<String> {
+    if plan.flink.is_some() {
+        return flink::warnings(plan);
+    }
     let mut warnings = Vec::new();
     let is_eager = |method: &JoinMethod| matches!(method, JoinMethod::StreamStream(window) if window.is_eager);
     if plan.joins.iter().any(|join| join.kind != JoinKind::Inner && is_eager(&join.method)) {
@@ -276,7 +280,8 @@ impl Draft {
         let is_pull = matches!(&output.target, Target::Client(client) if client.is_pull);
         let table_key = (self.rows.first().is_table() && !is_pull).then(|| self.rows.full_key());
         let Self { rows: Rows { inputs, joins, .. }, filter, table_functions, aggregation, scope, .. } = self;
-        let mut plan = Plan { inputs, joins, filter, table_functions, aggregation, table_key, output, options };
+        let mut plan =
+            Plan { inputs, joins, filter, table_functions, aggregation, table_key, output, options, flink: None };
         remove_unused_columns(&mut plan, &scope);
         plan
     }

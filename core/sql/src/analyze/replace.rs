@@ -2,6 +2,7 @@
 
 use crate::error::{Result, SqlError, excerpt, list};
 use crate::expr::Expr;
+use crate::flink;
 use crate::format::Part;
 use crate::plan::{JoinMethod, Plan};
 use crate::source::{Role, Source};
@@ -11,6 +12,7 @@ type Facts = Vec<(String, String)>;
 
 /// Checks that `new` can continue with the positions and the stored state of `old`. The error names a difference.
 pub fn check_replacement(old: &Plan, new: &Plan) -> Result<()> {
+    flink::check_replacement(old, new)?;
     compare(&plan_facts(old), &plan_facts(new), "The running query").map_err(|error| {
         error.hint("Only filters and projections may change. TERMINATE the query to start again with empty state.")
     })

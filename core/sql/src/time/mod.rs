@@ -9,5 +9,5 @@ mod zone;
 pub(crate) use calendar::{Civil, DAY_MS, days_from_date, unit_millis};
 pub(crate) use iso::{format_date, format_time, format_timestamp, parse_date, parse_time, parse_timestamp};
 pub(crate) use parse::parse;
-pub(crate) use pattern::TimePattern;
+pub(crate) use pattern::{Part as PatternPart, TimePattern};
 pub(crate) use zone::Zone;

@@ -12,11 +12,11 @@ const PATTERN_BYTES_MAX: usize = 256;
 
 #[derive(Clone, Debug)]
 pub(crate) struct TimePattern {
-    pub(super) parts: Vec<Part>,
+    pub(crate) parts: Vec<Part>,
 }
 
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub(super) enum Part {
+pub(crate) enum Part {
     Literal(char),
     /// A letter and how often it is repeated.
     Field(char, usize),

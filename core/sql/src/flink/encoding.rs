@@ -1,0 +1,108 @@
+//! Encodes and decodes in SQL what Flink reads and writes in its format `raw`: all keys, and the values for which its
+//! own formats would write other bytes.
+
+use super::cast::cast;
+use super::spelling::Spelling;
+use super::text::{coalesce, fill, regex_literal, string, type_name, typed, unsupported};
+use crate::error::{Result, SqlError, excerpt, list};
+use crate::format::{Format, FormatKind, KeyWindow};
+use crate::types::{Field, SqlType};
+
+fn refusal(format: &Format, fields: &[Field]) -> SqlError {
+    unsupported(format!("{} in the format {} as a key or a single value", excerpt(list(fields)), format.kind.name()))
+        .hint("Use the format KAFKA, or JSON with simple types, or SET 'tidelog.engine'='native'.")
+}
+
+/// Returns the type of the column that holds the encoding.
+pub(super) fn raw_type(format: &Format, fields: &[Field]) -> SqlType {
+    match fields {
+        [only] if format.kind == FormatKind::Kafka => only.ty.clone(),
+        _ => SqlType::String,
+    }
+}
+
+fn has_text(field: &Field) -> bool {
+    !field.ty.is_nested() && field.ty != SqlType::Bytes
+}
+
+/// Returns the field at `index` of the encoding `raw`.
+pub(super) fn decode(
+    raw: &str,
+    format: &Format,
+    fields: &[Field],
+    index: usize,
+    spelling: &Spelling,
+) -> Result<String> {
+    let field = &fields[index];
+    let text = match format.kind {
+        FormatKind::Kafka => return Ok(raw.to_owned()),
+        _ if !has_text(field) => return Err(refusal(format, fields)),
+        FormatKind::Json if format.is_unwrapped => fill("JSON_VALUE('[' || {0} || ']', '$[0]')", &[raw])?,
+        FormatKind::Json if field.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_') => {
+            let member = |name: Field| format!("JSON_VALUE({raw}, {})", string(&format!("$.{}", name.name)));
+            coalesce(&spelling.variants(field).into_iter().map(member).collect::<Vec<_>>())
+        }
+        FormatKind::Delimited if fields.len() == 1 => {
+            fill(r#"NULLIF(COALESCE(REPLACE(REGEXP_EXTRACT({0}, '(?s)\A"(.*)"\z', 1), '""', '"'), {0}), '')"#, &[raw])?
+        }
+        _ => return Err(refusal(format, fields)),
+    };
+    match field.ty {
+        SqlType::String => typed(&text, &field.ty),
+        SqlType::Boolean => Ok(format!("(LOWER({text}) = 'true')")),
+        _ => Ok(format!("TRY_CAST({text} AS {})", type_name(&field.ty)?)),
+    }
+}
+
+/// Returns the encoding of the fields' values, which has the [`raw_type`].
+pub(super) fn encode(values: &[String], format: &Format, fields: &[Field]) -> Result<String> {
+    if format.kind == FormatKind::Kafka {
+        return Ok(values[0].clone());
+    }
+    if !matches!(format.kind, FormatKind::Json | FormatKind::Delimited) || !fields.iter().all(has_text) {
+        return Err(refusal(format, fields));
+    }
+    let mut parts = Vec::new();
+    for (index, (value, field)) in values.iter().zip(fields).enumerate() {
+        let text = if field.ty.is_temporal() {
+            typed(value, &SqlType::String)?
+        } else {
+            cast(value, &field.ty, &SqlType::String)?
+        };
+        if format.kind == FormatKind::Delimited {
+            parts.push(delimited(&text, index == 0, format.delimiter)?);
+            continue;
+        }
+        let json = if field.ty == SqlType::String { format!("JSON_STRING({text})") } else { text };
+        if format.is_unwrapped {
+            return Ok(json);
+        }
+        let name = serde_json::Value::from(&*field.name);
+        parts.push(format!("{} || COALESCE({json}, 'null')", string(&format!("{name}:"))));
+    }
+    Ok(match format.kind {
+        FormatKind::Delimited => format!("CONCAT_WS({}, {})", string(&format.delimiter.to_string()), list(parts)),
+        _ => format!("('{{' || CONCAT_WS(',', {}) || '}}')", list(parts)),
+    })
+}
+
+/// Quotes the same fields as `format::delimited`.
+fn delimited(text: &str, is_first: bool, delimiter: char) -> Result<String> {
+    let start = if is_first { r"\A(?![A-Za-z0-9])" } else { r"\A[\x00-#]" };
+    let needs_quotes = string(&format!(r#"{start}|[\x00- ]\z|["\r\n{}]"#, regex_literal(delimiter)));
+    let quoted = fill(r#"'"' || REPLACE({0}, '"', '""') || '"'"#, &[text])?;
+    fill("CASE WHEN {0} IS NULL THEN '' WHEN REGEXP({0}, {1}) THEN {2} ELSE {0} END", &[text, &needs_quotes, &quoted])
+}
+
+/// Appends the bounds of a window to an encoded key, which gives BYTES. Flink can join only their hexadecimal digits.
+pub(super) fn append_window(key: &str, ty: &SqlType, window: KeyWindow, [start, end]: [&str; 2]) -> Result<String> {
+    let long = |number: &str| format!("LPAD(HEX({number}), 16, '0')");
+    let own = match ty {
+        SqlType::String => format!("HEX({key})"),
+        SqlType::BigInt => long(key),
+        SqlType::Int => format!("RIGHT({}, 8)", long(&typed(key, &SqlType::BigInt)?)),
+        _ => return Err(unsupported(format!("windows with a key of the type {ty} in the format KAFKA"))),
+    };
+    let end = if window == KeyWindow::Session { format!("{} || ", long(end)) } else { String::new() };
+    Ok(format!("UNHEX({own} || {end}{})", long(start)))
+}

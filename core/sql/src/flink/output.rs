@@ -1,0 +1,152 @@
+//! Declares the table of the output, and computes its columns from those of the result.
+
+use super::encoding::{append_window, encode, raw_type};
+use super::expression::{translate, translate_all};
+use super::input::{HEADERS, KEY, TIMESTAMP, VALUE, new_table};
+use super::temporal::{column_time, instant};
+use super::text::{column_name, long, type_name, typed, unsupported};
+use crate::error::{Result, excerpt};
+use crate::flink_job::Table;
+use crate::format::{self, FormatKind, Part};
+use crate::plan::Plan;
+use crate::source::Source;
+use crate::time::DAY_MS;
+use crate::types::{Field, SqlType};
+
+/// The output as a script writes it.
+pub(super) struct Writer {
+    pub(super) table: Table,
+    /// One for each column of the table.
+    pub(super) values: Vec<String>,
+    /// What a row must satisfy to be written.
+    pub(super) conditions: Vec<String>,
+}
+
+/// The SQL of the last stage's columns.
+pub(super) struct Rows {
+    pub(super) columns: Vec<String>,
+    pub(super) time: String,
+    pub(super) headers: Option<String>,
+    /// The result of [`key`], if an earlier stage has computed it.
+    pub(super) key: Option<String>,
+}
+
+fn key_type(sink: &Source) -> SqlType {
+    if sink.window.is_some() { SqlType::Bytes } else { raw_type(&sink.key_format, &sink.fields(Part::Key)) }
+}
+
+/// Returns the encoded key of a row of a sink that has keys.
+pub(super) fn key(plan: &Plan, sink: &Source, row: &[String]) -> Result<String> {
+    let fields = sink.fields(Part::Key);
+    let exprs: Vec<_> = sink.positions(Part::Key).into_iter().map(|it| plan.output.columns[it].clone()).collect();
+    let values = translate_all(&exprs, row)?;
+    let mut key = encode(&values, &sink.key_format, &fields)?;
+    if let Some((window, [start, end])) = sink.window.zip(plan.output.window.as_ref()) {
+        let bounds = [translate(start, row)?, translate(end, row)?];
+        key = append_window(&key, &raw_type(&sink.key_format, &fields), window, [&bounds[0], &bounds[1]])?;
+    }
+    // As in the native engine, only new keys of several columns are written if all of those are NULL.
+    let input = &plan.inputs[0];
+    let own_keys = input.source.positions(Part::Key).into_iter().map(|it| input.columns.binary_search(&it).ok());
+    let has_new_keys = values.len() > 1 && !exprs.iter().map(|expr| expr.as_column()).eq(own_keys);
+    if !has_new_keys && !sink.is_table() && sink.key_format.kind != FormatKind::Kafka {
+        let present: Vec<_> = values.iter().map(|value| format!("{value} IS NOT NULL")).collect();
+        key = format!("CASE WHEN {} THEN {key} END", present.join(" OR "));
+    }
+    Ok(key)
+}
+
+impl Writer {
+    pub(super) fn new(plan: &Plan, sink: &Source, rows: Rows) -> Result<Self> {
+        let has_key = !sink.positions(Part::Key).is_empty();
+        let is_upsert = sink.is_table() && !plan.aggregation.as_ref().is_some_and(|it| it.is_final);
+        let table = new_table("output", sink, is_upsert, has_key)?;
+        let mut writer = Self { table, values: Vec::new(), conditions: Vec::new() };
+        if has_key {
+            let key = rows.key.map_or_else(|| key(plan, sink, &rows.columns), Ok)?;
+            writer.add(format!("{KEY} {}", type_name(&key_type(sink))?), key);
+        }
+        let column = |position: usize| translate(&plan.output.columns[position], &rows.columns);
+        writer.add_value(sink, &sink.positions(Part::Value).into_iter().map(column).collect::<Result<Vec<_>>>()?)?;
+        let mut time = rows.time;
+        if let Some(timestamp) = &sink.timestamp {
+            time = column_time(&column(timestamp.column)?, timestamp)?;
+            writer.conditions.push(format!("{time} >= 0"));
+        }
+        writer.add(format!("{TIMESTAMP} TIMESTAMP_LTZ(3) METADATA FROM 'timestamp'"), instant(&time));
+        if let Some(headers) = rows.headers {
+            writer.add(format!("{HEADERS} MAP<STRING, BYTES> METADATA FROM 'headers'"), headers);
+        }
+        let table = &mut writer.table;
+        table.set("sink.delivery-guarantee", "exactly-once");
+        // The default takes a new transactional id for each checkpoint, which brokers remember for a week.
+        table.set("sink.transaction-naming-strategy", "POOLING");
+        table.set("properties.transaction.timeout.ms", "900000");
+        if is_upsert {
+            table.columns.push(format!("PRIMARY KEY ({KEY}) NOT ENFORCED"));
+            // Without the buffer, an update behind a filter is written as a tombstone and then the new row.
+            table.set("sink.buffer-flush.max-rows", "100000");
+            table.set("sink.buffer-flush.interval", "1 s");
+        }
+        Ok(writer)
+    }
+
+    fn add(&mut self, column: String, value: String) {
+        self.table.columns.push(column);
+        self.values.push(value);
+    }
+
+    fn add_value(&mut self, sink: &Source, values: &[String]) -> Result<()> {
+        let format = &sink.value_format;
+        let fields = sink.fields(Part::Value);
+        match format.kind {
+            FormatKind::Json if !format.is_unwrapped => {
+                self.table.set("value.format", "json");
+                self.table.set("value.json.encode.decimal-as-plain-number", "true");
+                for (field, value) in fields.iter().zip(values) {
+                    self.add(format!("{} {}", column_name(&field.name)?, type_name(&field.ty)?), value.clone());
+                }
+            }
+            FormatKind::Json | FormatKind::Kafka | FormatKind::Delimited => {
+                self.table.set("value.format", "raw");
+                let ty = type_name(&raw_type(format, &fields))?;
+                self.add(format!("{VALUE} {ty}"), encode(values, format, &fields)?);
+            }
+            FormatKind::Avro if format.is_unwrapped || format.schema_id.is_some() => {
+                return Err(unsupported("writing AVRO with WRAP_SINGLE_VALUE=false or VALUE_SCHEMA_ID"));
+            }
+            FormatKind::Avro => {
+                // Flink's own schema would be incompatible with the one that CREATE registers.
+                let schema = format::generate(format, &fields).map_err(unsupported)?;
+                self.table.set("value.format", "avro-confluent");
+                self.table.set("value.avro-confluent.schema", schema.as_ref().map_or("", |schema| schema.text()));
+                fields.iter().zip(values).try_for_each(|(field, value)| self.add_avro_field(field, value))?;
+            }
+            kind => return Err(unsupported(format!("the format {}", kind.name()))),
+        }
+        Ok(())
+    }
+
+    /// The type of the column must be the one that Flink derives from the schema.
+    fn add_avro_field(&mut self, field: &Field, value: &str) -> Result<()> {
+        let is_legal = |field: &Field| {
+            !field.name.starts_with(|it: char| it.is_ascii_digit())
+                && field.name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_')
+        };
+        let differs =
+            |ty: &SqlType| ty.is_temporal() || matches!(ty, SqlType::Map(..)) || !ty.fields().iter().all(is_legal);
+        let (ty, value) = match &field.ty {
+            _ if !is_legal(field) => {
+                return Err(unsupported(format!("writing the name of {} as AVRO", excerpt(field))));
+            }
+            SqlType::Timestamp => ("TIMESTAMP(3)".to_owned(), format!("CAST({} AS TIMESTAMP(3))", instant(value))),
+            SqlType::Date => {
+                ("DATE".to_owned(), format!("CAST({} AS DATE)", instant(&format!("{value} * {}", long(DAY_MS)))))
+            }
+            ty if ty.contains(&differs) => return Err(unsupported(format!("writing {} as AVRO", excerpt(field)))),
+            ty => (type_name(ty)?, typed(value, ty)?),
+        };
+        self.add(format!("{} {ty}", column_name(&field.name)?), value);
+        Ok(())
+    }
+}
