@@ -23,6 +23,7 @@ pub(crate) const KEYS: [Key; 3] = [
 
 /// The name has the version of the plan, so that the leader assigns a query only to workers that can run it.
 static NATIVE: Descriptor = Descriptor::source("tidelog.sql.QueryV1", &KEYS);
+pub(crate) static FLINK: Descriptor = Descriptor::source("tidelog.sql.FlinkQueryV1", &KEYS);
 const _: () = assert!(plan::VERSION == 1, "add a class for the new version, and keep the old one");
 
 /// Adds the classes of persistent queries to a registry.
@@ -36,17 +37,18 @@ pub fn register(registry: &mut Registry) -> Result<(), NameTaken> {
 
 /// Returns whether the query runs on this engine, and not on Flink.
 pub(crate) fn is_native(query: &Query) -> bool {
-    query.settings.get("tidelog.engine").is_none_or(|engine| engine == "native")
+    query.plan.flink.is_none()
 }
 
-/// Returns the settings of a query's connector. They do not depend on whether it is paused.
+/// Returns the settings of a query's connector. Only on Flink do they depend on whether it is paused,
+/// because the task must keep running to stop the job.
 pub(crate) fn connector_settings(service: &Service, query: &Query, binding: &Binding) -> Settings {
     let mut stored = Box::new(query.clone());
-    stored.is_paused = false;
+    stored.is_paused &= !is_native(query);
     let (_, encoded) = Edit::Query(query.id.clone(), Some(stored)).encode();
     let mut settings = Settings::default();
     settings.set("name", &connector_name(query));
-    settings.set("connector.class", NATIVE.class);
+    settings.set("connector.class", if is_native(query) { NATIVE.class } else { FLINK.class });
     settings.set("exactly.once.support", "required");
     settings.set(SERVICE, service.id());
     settings.set(QUERY, &encoded.unwrap_or_default());

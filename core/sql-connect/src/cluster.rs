@@ -10,6 +10,7 @@ use tidelog_sql::plan::StoredError;
 
 use crate::binding::Binding;
 use crate::cleanup::Cleanup;
+use crate::flink::Sweep;
 use crate::preparation::{BINDING_KEY, Known, Preparation};
 use crate::service::{Service, connector_name};
 use crate::status::QueryStatus;
@@ -122,6 +123,11 @@ impl Cluster {
             tasks: &self.state.tasks,
         };
         Preparation::new(self.service.clone(), change, &known)
+    }
+
+    /// Begins to stop the Flink jobs of the queries that have been dropped.
+    pub fn sweep(&self) -> Sweep {
+        Sweep::new(self.service.clone(), self.catalog.queries().values().map(connector_name).collect(), self.next_query)
     }
 
     /// Begins to delete the topics and groups of the queries that have been dropped and have stopped.

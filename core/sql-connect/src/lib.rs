@@ -14,6 +14,8 @@ mod cleanup;
 mod cluster;
 mod committed;
 mod feed;
+pub mod flink;
+mod flink_record;
 mod preparation;
 mod round;
 mod runner;

@@ -350,7 +350,8 @@ impl Preparation {
         for item in &self.items {
             let binding = self.bind(item);
             if item.is_edited || item.old.as_ref() != Some(&binding) {
-                let target = if item.query.is_paused { TargetState::Paused } else { TargetState::Started };
+                let stops_task = item.query.is_paused && is_native(&item.query);
+                let target = if stops_task { TargetState::Paused } else { TargetState::Started };
                 let settings = connector_settings(&self.service, &item.query, &binding);
                 write.records.insert(format!("{BINDING_KEY}{}", item.query.id), Some(binding.encode()));
                 write.connectors.insert(connector_name(&item.query), Some((settings, target)));

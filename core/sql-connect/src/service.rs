@@ -84,9 +84,14 @@ impl Service {
 
     /// Returns the connector and the number of the query whose changelog or error topic this is.
     pub(crate) fn query_of<'a>(&self, topic: &'a str) -> Option<(&'a str, u64)> {
-        let (connector, kind) = topic.strip_prefix(&self.group_of(""))?.rsplit_once('-')?;
-        // A query's id has no hyphen, so the topics of a service with a longer id have no number here.
-        let number = connector.split_once('-')?.1.parse().ok()?;
-        [CHANGELOG, ERRORS].contains(&kind).then_some((connector, number))
+        let (group, kind) = topic.rsplit_once('-')?;
+        if [CHANGELOG, ERRORS].contains(&kind) { self.connector_of(group) } else { None }
+    }
+
+    /// Returns the connector and the number of the query whose consumer group this is.
+    pub(crate) fn connector_of<'a>(&self, group: &'a str) -> Option<(&'a str, u64)> {
+        let connector = group.strip_prefix(&self.group_of(""))?;
+        // A query's id has no hyphen, so the groups of a service with a longer id have no number here.
+        Some((connector, connector.split_once('-')?.1.parse().ok()?))
     }
 }

@@ -6,6 +6,7 @@ use tidelog_connect::shared::SharedTask;
 use tidelog_sql::catalog::Query;
 
 use crate::committed::{Committed, Counters};
+use crate::flink_record;
 
 /// What a persistent query is doing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -78,22 +79,28 @@ impl Report {
 impl QueryStatus {
     pub(crate) fn new(query: &Query, task: &SharedTask) -> Self {
         let report = task.progress.as_deref().and_then(Report::decode).unwrap_or_default();
-        let Committed { progress, counters, .. } = Committed::find(&task.offsets).ok().flatten().unwrap_or_default();
+        // A query that has moved to Flink keeps its last offset from the native engine.
+        let committed = if query.plan.flink.is_none() { Committed::find(&task.offsets).ok().flatten() } else { None };
+        let Committed { progress, counters, .. } = committed.unwrap_or_default();
         let topic = |input: usize| Some(query.plan.inputs.get(input)?.source.topic.clone());
         let positions = progress.inputs.iter().enumerate().flat_map(|(input, partitions)| {
             (0..).zip(partitions).filter_map(move |(partition, at)| Some((topic(input)?, partition, at.offset)))
         });
+        // The task of a query on Flink also runs while its job does not.
+        let is_settled = query.plan.flink.as_ref().map(|_| flink_record::has_settled(query, &task.offsets));
+        let has_stopped = query.is_paused && is_settled == Some(true);
         let state = match task.state {
             _ if query.is_paused => QueryState::Paused,
             "FAILED" => QueryState::Failed,
             "RESTARTING" if task.trace.is_some() => QueryState::Restarting,
             "RUNNING" if report.is_paused => QueryState::Paused,
-            "RUNNING" => QueryState::Running,
+            "RUNNING" if is_settled.is_some() && report.problem.is_some() => QueryState::Restarting,
+            "RUNNING" if is_settled != Some(false) => QueryState::Running,
             _ => QueryState::Starting,
         };
         Self {
             state,
-            task_state: task.state,
+            task_state: if has_stopped { "PAUSED" } else { task.state },
             worker: task.worker.clone(),
             problem: report.problem.or_else(|| task.trace.clone()),
             lag: report.lag,

@@ -76,6 +76,8 @@ pub enum HttpTarget {
     Registry,
     /// The REST API of a Connect worker.
     Connect,
+    /// The REST API of Flink.
+    Flink,
 }
 
 impl HttpRequest {

@@ -26,6 +26,7 @@ mod context;
 mod copies;
 mod effect;
 mod endpoints;
+mod flink;
 mod inserts;
 mod job;
 mod maintenance;

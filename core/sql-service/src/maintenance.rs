@@ -10,6 +10,7 @@ use tidelog_sql_connect::Cleanup;
 
 use crate::clients::Batch;
 use crate::context::Context;
+use crate::flink::Sweeper;
 use crate::job::Job;
 
 const READ_INTERVAL: Duration = Duration::from_secs(5);
@@ -36,18 +37,26 @@ pub(crate) struct Maintenance {
     next_read: Instant,
     next_cleanup: Instant,
     cleaner: Option<Cleaner>,
+    next_sweep: Instant,
+    sweeper: Option<Sweeper>,
 }
 
 impl Job for Maintenance {
     fn advance(&mut self, cx: &mut Context<'_>, _: Option<&Input>) -> Poll<()> {
         loop {
             self.cleaner.take_if(|cleaner| cleaner.poll(cx).is_ready());
+            self.sweeper.take_if(|sweeper| sweeper.poll(cx).is_ready());
             if !cx.has_reached(self.next_read) {
                 return Poll::Pending;
             }
             let is_current = ready!(cx.refresh_catalog()).is_ok();
             cx.expire_catalog();
             self.next_read = cx.now.mono + if is_current { READ_INTERVAL } else { Duration::ZERO };
+            // The leader may not be one of the servers that reach Flink.
+            if is_current && cx.shared.settings.has_flink && self.sweeper.is_none() && self.next_sweep <= cx.now.mono {
+                self.next_sweep = cx.now.mono + CLEANUP_INTERVAL;
+                self.sweeper = Some(Sweeper::new(cx));
+            }
             if is_current && cx.cluster().is_leader() && self.cleaner.is_none() && self.next_cleanup <= cx.now.mono {
                 self.next_cleanup = cx.now.mono + CLEANUP_INTERVAL;
                 self.cleaner = Some(Cleaner::new(cx));

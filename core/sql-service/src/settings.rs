@@ -27,6 +27,8 @@ pub struct Settings {
     pub has_registry: bool,
     /// Whether it can send them to a Connect worker.
     pub has_connect: bool,
+    /// Whether it can send them to Flink, and its worker runs the queries on Flink.
+    pub has_flink: bool,
     /// The most push queries that run at once, including PRINT. As many pull queries may scan besides.
     pub queries_max: usize,
     /// The size of the cache of each.
@@ -44,6 +46,7 @@ impl Settings {
             properties: BTreeMap::new(),
             has_registry: false,
             has_connect: false,
+            has_flink: false,
             queries_max: 100,
             cache_bytes: 4 * 1024 * 1024,
         }

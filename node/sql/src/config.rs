@@ -9,7 +9,7 @@ use tidelog_service::registry_client::{RESPONSE_TIMEOUT, RegistryHttp};
 use tidelog_service::rest::config::{self, ConfigError, LISTENERS, PortConfig, Properties, parse_url};
 use tidelog_service::tls;
 use tidelog_sql::Session;
-use tidelog_sql_connect::Service as Names;
+use tidelog_sql_connect::{Service as Names, flink};
 use tidelog_sql_service::Settings;
 
 /// The address of the REST API unless the operator chooses another.
@@ -69,6 +69,8 @@ pub struct Config {
     pub(crate) advertised: Option<String>,
     pub(crate) registry: Remote,
     pub(crate) connect: Remote,
+    /// With the `ssl.*` settings for its REST APIs.
+    pub(crate) flink: Option<(flink::Settings, ClientProperties)>,
 }
 
 impl Default for Config {
@@ -112,6 +114,7 @@ impl Config {
             reader.ok_at(REGISTRY_URL, RegistryHttp::new(url, &registry.properties, RESPONSE_TIMEOUT));
         }
         let connect = Remote::parse(&reader, CONNECT_PREFIX);
+        let flink = flink::Settings::read(&reader).map(|it| (it, Remote::parse(&reader, flink::PREFIX).properties));
         let advertised = reader.parse(ADVERTISED, |url| parse_url(url).map(|(_, address)| address.to_owned()));
         let state_dir = streams("state.dir").map(PathBuf::from);
         let port = PortConfig::parse(&reader, all, &UNSUPPORTED_KEYS)?;
@@ -121,7 +124,7 @@ impl Config {
         if let Some(id) = client.get("client.id").filter(|id| id.len() <= i16::MAX as usize) {
             id.clone_into(&mut settings.client.client_id);
         }
-        Ok(Self { client, port, state_dir, settings, worker, advertised, registry, connect })
+        Ok(Self { client, port, state_dir, settings, worker, advertised, registry, connect, flink })
     }
 }
 
@@ -151,6 +154,8 @@ fn is_used(key: &str) -> bool {
     let remote = [REGISTRY_PREFIX, CONNECT_PREFIX].iter().find_map(|prefix| key.strip_prefix(prefix));
     remote.is_some_and(|name| tls::is_setting(name) || [USER_INFO, BEARER_TOKEN, CREDENTIALS_SOURCE].contains(&name))
         || ClientProperties::is_known(plain)
+        || flink::Settings::is_known(key)
+        || key.strip_prefix(flink::PREFIX).is_some_and(tls::is_setting)
         || plain == "state.dir"
         || WORKER_KEYS.iter().any(|(known, _)| *known == plain)
         || is_session_setting(key)

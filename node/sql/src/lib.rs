@@ -10,6 +10,7 @@
 mod config;
 mod driver;
 mod exchange;
+mod flink;
 mod logins;
 mod metrics;
 mod neighbors;

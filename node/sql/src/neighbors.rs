@@ -1,4 +1,4 @@
-//! Sends the server's requests to the schema registry and to a Connect worker. The calls block.
+//! Sends the server's requests to the schema registry, a Connect worker and Flink. The calls block.
 
 use std::sync::Arc;
 
@@ -9,10 +9,12 @@ use tidelog_service::client::Security;
 use tidelog_service::net::reachable;
 use tidelog_service::registry_client::{Header, LocalRegistry, RESPONSE_TIMEOUT, RegistryHttp, basic_authorization};
 use tidelog_service::web::{UreqClient, json_endpoint};
+use tidelog_sql_connect::flink::Endpoint;
 use tidelog_sql_service::{HttpRequest, HttpTarget};
 use tidelog_worker::connect::RestApi;
 
 use crate::config::{BEARER_TOKEN, CREDENTIALS_SOURCE, Remote, USER_INFO};
+use crate::flink::FlinkHttp;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A worker validates a new connector against its external system.
@@ -30,6 +32,7 @@ pub struct Neighbors<'a> {
 pub(crate) struct Clients {
     pub(crate) registry: Option<Arc<RegistryHttp>>,
     pub(crate) connect: Option<Connect>,
+    pub(crate) flink: Option<Arc<FlinkHttp>>,
 }
 
 pub(crate) struct Connect {
@@ -95,6 +98,9 @@ impl Clients {
     /// Only the worker in this process gets the `caller`'s headers.
     pub(crate) fn send(&self, request: HttpRequest, caller: Vec<Header>) -> Result<Response, String> {
         let HttpRequest { target, method, path, body } = request;
+        if let (HttpTarget::Flink, Some(flink)) = (target, &self.flink) {
+            return flink.call(Endpoint::Rest, method, &path, body);
+        }
         match (target, &self.registry, &self.connect) {
             (HttpTarget::Registry, Some(registry), _) => registry.exchange(method, &path, body, None),
             (HttpTarget::Connect, _, Some(Connect { url, headers, http, is_local })) => {

@@ -15,6 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use crate::config::{CONNECT_URL, Config, REGISTRY_URL};
 use crate::driver::{self, Resources};
 use crate::exchange::Handle;
+use crate::flink::{self, FlinkHttp};
 use crate::logins::Logins;
 use crate::metrics::{METRICS, Metrics, Values};
 use crate::neighbors::{Clients, Neighbors};
@@ -65,7 +66,9 @@ impl Running {
 pub fn start(plan: Plan<'_>) -> io::Result<Running> {
     let Plan { config, endpoint, bootstrap, security, callers, state_dir, neighbors } = plan;
     let checks_acls = callers.has_acls && matches!(callers.identity, Identity::PerUser { .. });
+    let flink_http = config.flink.as_ref().map(|(settings, tls)| FlinkHttp::new(settings, tls).map(Arc::new));
     let neighbors = Arc::new(Clients {
+        flink: flink_http.transpose().map_err(io::Error::other)?,
         registry: neighbors.registry(&config.registry, &security).map_err(io::Error::other)?.map(Arc::new),
         connect: neighbors.connect(&config.connect, checks_acls).map_err(io::Error::other)?,
     });
@@ -79,6 +82,7 @@ pub fn start(plan: Plan<'_>) -> io::Result<Running> {
     settings.properties.extend(neighbors.registry.as_ref().map(|it| (REGISTRY_URL.to_owned(), it.urls())));
     settings.properties.extend(neighbors.connect.as_ref().map(|it| (CONNECT_URL.to_owned(), it.url.clone())));
     settings.has_registry = neighbors.registry.is_some();
+    settings.has_flink = neighbors.flink.is_some();
     settings.has_connect = neighbors.connect.is_some();
     settings.callers_bootstrap.clone_from(&callers.bootstrap);
     settings.client.bootstrap.clone_from(&bootstrap);
@@ -86,6 +90,11 @@ pub fn start(plan: Plan<'_>) -> io::Result<Running> {
     let (mut worker_config, _) = WorkerConfig::read(&config.worker).map_err(io::Error::other)?;
     worker_config.bootstrap = bootstrap;
     tidelog_sql_connect::register(worker_config.registry_mut()).map_err(io::Error::other)?;
+    if let Some(((flink, _), http)) = config.flink.zip(neighbors.flink.clone()) {
+        let registries = settings.properties.get(REGISTRY_URL).map(String::as_str);
+        flink::register(worker_config.registry_mut(), flink, http, &servers.join(","), registries)
+            .map_err(io::Error::other)?;
+    }
     let id = config.advertised.unwrap_or(worker_id(endpoint.listener.local_addr()?));
     let launcher = crate::task::launcher(state_dir.clone(), neighbors.registry.clone());
     let (prepared, shared) =

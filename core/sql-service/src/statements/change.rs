@@ -19,12 +19,14 @@ use crate::access::{self, Right, Topics};
 use crate::clients::Batch;
 use crate::context::Context;
 use crate::effect::{HttpRequest, HttpTarget};
+use crate::flink::{self, Sweeper};
 use crate::maintenance::Cleaner;
 use crate::response::{Error, Result, excerpt};
 
 /// How long a statement waits for its queries to stop, pause or restart.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 const SETTLE_INTERVAL: Duration = Duration::from_millis(50);
+const UNSETTLED: &str = "The catalog has changed, but a server has not applied that to its query yet";
 
 pub(super) enum Outcome {
     /// With warnings.
@@ -51,6 +53,7 @@ enum Stage {
         deadline: Instant,
         read_at: Instant,
     },
+    Sweeping(Sweeper),
     Deleting,
     Cleaning(Cleaner),
 }
@@ -103,14 +106,22 @@ impl Changing {
                     let is_current = ready!(cx.refresh_catalog()).is_ok();
                     cx.unlock_catalog();
                     if is_current && has_settled(&self.change, &self.before, cx.cluster()) {
-                        Stage::Deleting
+                        self.after_settling(cx)
                     } else if cx.now.mono < *deadline {
                         cx.expire_catalog();
                         Stage::Settling { deadline: *deadline, read_at: cx.now.mono + SETTLE_INTERVAL }
                     } else {
-                        self.give_up_waiting()?;
+                        self.give_up_waiting(UNSETTLED)?;
                         break;
                     }
+                }
+                Stage::Sweeping(sweeper) => {
+                    ready!(sweeper.poll(cx)).map_or(Ok(()), |why| {
+                        self.give_up_waiting(&format!(
+                            "The query is terminated, but its Flink job may still run: {why}"
+                        ))
+                    })?;
+                    Stage::Deleting
                 }
                 Stage::Deleting => {
                     ready!(self.delete(cx))?;
@@ -147,6 +158,7 @@ impl Changing {
 
     fn create(&mut self, cx: &mut Context<'_>) -> Poll<Result<()>> {
         ready!(access::require(cx, self.rights()))?;
+        flink::require(cx, &self.change)?;
         let spec = self.change.topic.as_ref();
         let model =
             spec.and_then(|spec| if let Partitions::Like(other) = &spec.partitions { Some(other) } else { None });
@@ -170,8 +182,15 @@ impl Changing {
         spec.zip(partitions).map_or(Poll::Ready(Ok(())), |(spec, partitions)| create_topic(cx, spec, partitions))
     }
 
-    fn give_up_waiting(&mut self) -> Result<()> {
-        let reason = "The catalog has changed, but a server has not applied that to its query yet";
+    fn after_settling(&self, cx: &Context<'_>) -> Stage {
+        if flink::drops_job(&self.change, self.before.catalog()) {
+            Stage::Sweeping(Sweeper::new(cx))
+        } else {
+            Stage::Deleting
+        }
+    }
+
+    fn give_up_waiting(&mut self, reason: &str) -> Result<()> {
         if let Some((topic, _)) = self.deleted.first() {
             let hint = format!("Delete the topic {} later, with `tidelog topic delete`.", excerpt(topic));
             return Err(Error::unavailable(reason).hint(hint));

@@ -1,0 +1,106 @@
+//! The server's settings for Flink. No secret among them reaches a script, since Flink shows scripts in its logs.
+
+use tidelog_config::Reader;
+
+/// The start of all these settings.
+pub const PREFIX: &str = "tidelog.flink.";
+/// The setting without which a server refuses queries for Flink.
+pub const URL: &str = "tidelog.flink.url";
+const REST_URL: &str = "tidelog.flink.rest.url";
+const REGISTRY_URL: &str = "tidelog.flink.schema.registry.url";
+const USERNAME: &str = "tidelog.flink.sasl.username";
+const SECRETS: &str = "tidelog.flink.secrets.file";
+const KAFKA_PREFIX: &str = "tidelog.flink.kafka.";
+const CONFIG_PREFIX: &str = "tidelog.flink.config.";
+/// The package of the Kafka client in `flink-sql-connector-kafka`.
+const CLIENT: &str = "org.apache.flink.kafka.shaded.org.apache.kafka.common";
+/// The client's settings whose values Flink's machines read from the secrets file, if the server's are `secret`.
+const SECRET_KEYS: [&str; 5] =
+    ["sasl.jaas.config", "ssl.key.password", "ssl.keystore.key", "ssl.keystore.password", "ssl.truststore.password"];
+
+/// How the server reaches Flink, and how Flink reaches the brokers.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct Settings {
+    /// The SQL Gateway.
+    pub url: String,
+    /// The REST API.
+    pub rest_url: String,
+    /// The schema registry for Flink's machines.
+    pub registry_url: Option<String>,
+    /// The settings of Flink's Kafka clients.
+    pub(super) kafka: Vec<(String, String)>,
+    /// Flink's own settings for each job.
+    pub(super) config: Vec<(String, String)>,
+}
+
+impl Settings {
+    /// Returns `None` without [`URL`]. Mistakes are reported to the reader.
+    pub fn read(reader: &Reader<'_>) -> Option<Self> {
+        reader.get(URL)?;
+        let url = |key: &str| {
+            reader.parse(key, |url| match url.split_once("://") {
+                Some(("http" | "https", rest)) if !rest.is_empty() => Ok(url.trim_end_matches('/').to_owned()),
+                _ => Err("must start with http:// or https://"),
+            })
+        };
+        reader.required(REST_URL);
+        let registry_url = url(REGISTRY_URL);
+        if registry_url.as_ref().is_some_and(|url| url.contains('@')) {
+            reader.fail(REGISTRY_URL, format!("{REGISTRY_URL} cannot have a login, because scripts would show it"));
+        }
+        Some(Self {
+            url: url(URL).unwrap_or_default(),
+            rest_url: url(REST_URL).unwrap_or_default(),
+            kafka: read_kafka(reader),
+            config: reader.under(CONFIG_PREFIX).map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+            registry_url,
+        })
+    }
+
+    /// Returns whether [`Self::read`] uses a setting.
+    pub fn is_known(key: &str) -> bool {
+        [URL, REST_URL, REGISTRY_URL, USERNAME, SECRETS].contains(&key)
+            || [KAFKA_PREFIX, CONFIG_PREFIX].iter().any(|prefix| key.starts_with(prefix))
+    }
+
+    /// Sets the brokers that Flink uses unless the settings name others.
+    pub fn default_brokers(&mut self, servers: &str) {
+        self.kafka.insert(0, ("bootstrap.servers".to_owned(), servers.to_owned()));
+    }
+}
+
+fn read_kafka(reader: &Reader<'_>) -> Vec<(String, String)> {
+    let file = reader.get(SECRETS);
+    let secret = |key: &str| {
+        if file.is_none() {
+            reader.required(SECRETS);
+        }
+        format!("${{file:{}:{key}}}", file.unwrap_or_default())
+    };
+    let mut kafka = Vec::new();
+    for (name, value) in reader.under(KAFKA_PREFIX) {
+        let is_secret = SECRET_KEYS.contains(&name);
+        if is_secret && value != "secret" {
+            let key = format!("{KAFKA_PREFIX}{name}");
+            reader.fail(
+                &key,
+                format!("{key} would appear in scripts: set it to `secret`, and put {name} into {SECRETS}"),
+            );
+        }
+        kafka.push((name.to_owned(), if is_secret { secret(name) } else { value.to_owned() }));
+    }
+    if let Some(user) = reader.get(USERNAME) {
+        let is_plain = reader.required(&format!("{KAFKA_PREFIX}sasl.mechanism")) == "PLAIN";
+        let module = if is_plain { "plain.PlainLoginModule" } else { "scram.ScramLoginModule" };
+        let user = user.replace('\\', r"\\").replace('"', r#"\""#);
+        let password = secret("sasl.password");
+        let login = format!(r#"{CLIENT}.security.{module} required username="{user}" password="{password}";"#);
+        kafka.push(("sasl.jaas.config".to_owned(), login));
+    }
+    if file.is_some() {
+        kafka.push(("config.providers".to_owned(), "file".to_owned()));
+        kafka.push(("config.providers.file.class".to_owned(), format!("{CLIENT}.config.provider.FileConfigProvider")));
+    }
+    kafka
+}

@@ -1,0 +1,315 @@
+//! The task of a query on Flink. It compares the query with its [`Record`] and with the job's state, and takes one step
+//! towards the query. It may crash between any two steps.
+//!
+//! | Job in Flink | Step |
+//! |---|---|
+//! | Unknown, and never accepted | Submit it, unless the query is paused. |
+//! | Unknown after it was accepted | Fail, because the output is ahead of any known state. |
+//! | Running | Commit that it was accepted. Stop it with a savepoint if the query is paused or has changed. |
+//! | Ended | Commit a new id with the job's last savepoint or checkpoint. Without a savepoint, fail until RESUME. |
+//!
+//! An id is replaced only after its job has ended. So a query never has two jobs, even if a request of a former task
+//! arrives late.
+
+use std::sync::Arc;
+
+use serde_json::{Map, Value as Json};
+use tidelog_connect::SourceOffsets;
+use tidelog_connect::builtin::connector::{ConnectorIo, ConnectorTask, Next};
+use tidelog_protocol::rng::Rng;
+use tidelog_protocol::time::Duration;
+use tidelog_spi::contract::{Class, FromConnector, SourceRecord, ToConnector};
+use tidelog_sql::flink::Deployment;
+use tidelog_sql::plan::StoredError;
+
+use super::api::{Endpoint, Error, Request, Transport, cause, has_ended};
+use super::gateway::Submission;
+use super::settings::Settings;
+use crate::class::QuerySpec;
+use crate::committed::Committed;
+use crate::flink_record::{Failure, Record, job_name, split_job_name, version};
+use crate::status::Report;
+
+const WATCH_INTERVAL: Duration = Duration::from_secs(2);
+/// The interval while the job starts or stops.
+const CHANGE_INTERVAL: Duration = Duration::from_millis(250);
+const STATEMENT_INTERVAL: Duration = Duration::from_millis(50);
+/// How often in a row the gateway may reject the script. It also does so while the cluster is unreachable, or if a
+/// former task has just submitted the job.
+const REJECTIONS_MAX: u32 = 3;
+
+/// What follows a step.
+enum Step {
+    Wait(Duration),
+    Commit(Record),
+    Fail(String),
+}
+
+#[derive(Debug)]
+pub(super) struct Supervisor {
+    spec: QuerySpec,
+    version: String,
+    settings: Settings,
+    transport: Arc<dyn Transport>,
+    rng: Rng,
+    /// Where the first job starts in each input.
+    offsets: Vec<Option<Vec<i64>>>,
+    record: Option<Record>,
+    /// The number of records that were sent, and that the runtime has allowed and committed.
+    sent: u64,
+    credit: u64,
+    committed: u64,
+    submission: Option<Submission>,
+    rejections: u32,
+    /// The id of the request to stop the job.
+    stopping: Option<String>,
+    /// Why the job does not run, or does not stop.
+    problem: Option<String>,
+    reported: String,
+}
+
+impl ConnectorTask for Supervisor {
+    fn step(&mut self, _: &mut dyn ConnectorIo, messages: Vec<ToConnector>, out: &mut Vec<FromConnector>) -> Next {
+        for message in messages {
+            match message {
+                ToConnector::Open { offsets } => match self.open(&offsets) {
+                    Ok(()) => out.push(FromConnector::Opened),
+                    Err(error) => return fail(format!("cannot read the query's progress: {error}"), out),
+                },
+                ToConnector::Credit { records, .. } => self.credit = records,
+                ToConnector::Committed { through } => self.committed = through,
+                ToConnector::Close => {
+                    self.close_session();
+                    out.push(FromConnector::Closed);
+                    return Next::End;
+                }
+                _ => {}
+            }
+        }
+        if self.committed < self.sent || self.credit <= self.sent {
+            return Next::Listen;
+        }
+        let step = self.advance().unwrap_or_else(|error| {
+            self.problem = Some(error.to_string());
+            Step::Wait(WATCH_INTERVAL)
+        });
+        let report = Report { problem: self.problem.clone(), ..Report::default() }.encode();
+        if report != self.reported {
+            self.reported.clone_from(&report);
+            out.extend(self.problem.clone().map(FromConnector::Warning));
+            out.push(FromConnector::Progress(report));
+        }
+        match step {
+            Step::Wait(delay) => Next::Look(delay),
+            Step::Fail(why) => fail(why, out),
+            Step::Commit(record) => {
+                let records = vec![SourceRecord::offset_only(Record::partition().into(), record.offset().into())];
+                out.push(FromConnector::Batch { first: self.sent, records });
+                self.sent += 1;
+                self.record = Some(record);
+                Next::Listen
+            }
+        }
+    }
+}
+
+fn fail(why: String, out: &mut Vec<FromConnector>) -> Next {
+    out.push(FromConnector::Failed { class: Class::Data, why });
+    Next::End
+}
+
+impl Supervisor {
+    pub(super) fn new(spec: QuerySpec, settings: Settings, transport: Arc<dyn Transport>, rng: Rng) -> Self {
+        Self {
+            version: version(&spec.query),
+            offsets: spec.binding.inputs.iter().map(|input| input.offsets.clone()).collect(),
+            record: None,
+            sent: 0,
+            credit: 0,
+            committed: 0,
+            submission: None,
+            rejections: 0,
+            stopping: None,
+            problem: None,
+            reported: String::new(),
+            spec,
+            settings,
+            transport,
+            rng,
+        }
+    }
+
+    fn open(&mut self, offsets: &SourceOffsets) -> Result<(), StoredError> {
+        self.record = Record::find(offsets)?;
+        // The query has run on the native engine, whose task is fenced by now.
+        if let Some(native) = Committed::find(offsets)? {
+            let positions = native.progress.inputs.iter().map(|input| Some(input.iter().map(|at| at.offset).collect()));
+            self.offsets = positions.collect();
+        }
+        Ok(())
+    }
+
+    fn new_record(&mut self, restore: Option<String>, failure: Option<Failure>) -> Step {
+        let job = format!("{:016x}{:016x}", self.rng.next_u64(), self.rng.next_u64());
+        Step::Commit(Record { job, restore, accepted: None, failure })
+    }
+
+    fn advance(&mut self) -> Result<Step, Error> {
+        let Some(record) = self.record.clone() else { return Ok(self.new_record(None, None)) };
+        let is_paused = self.spec.query.is_paused;
+        if let Some(Failure { message, version, restarts }) = &record.failure {
+            let is_unchanged = !is_paused && *version == self.version && *restarts == self.spec.binding.restarts;
+            let cleared = Record { failure: None, ..record.clone() };
+            return Ok(if is_unchanged { Step::Fail(message.clone()) } else { Step::Commit(cleared) });
+        }
+        if self.submission.is_some() {
+            return self.continue_submission();
+        }
+        let job = &record.job;
+        match (self.job_state(job)?, &record.accepted) {
+            (None, Some(_)) => Ok(Step::Fail(format!(
+                "Flink no longer knows the job {job}, and a new one would repeat its output: if the cluster has \
+                recovered the job, RESUME the query, and otherwise TERMINATE it and create it again"
+            ))),
+            (None, None) if is_paused => {
+                self.problem = None;
+                Ok(Step::Wait(WATCH_INTERVAL))
+            }
+            (None, None) => self.submit(&record),
+            (Some(state), _) if has_ended(&state) => self.replace_ended(record, &state),
+            (Some(_), None) => {
+                let name = Request::of_job(job, "config").text(&*self.transport, "/name")?;
+                self.problem = None;
+                Ok(Step::Commit(Record { accepted: Some(split_job_name(&name).1.to_owned()), ..record }))
+            }
+            (Some(state), Some(accepted)) if state == "RUNNING" && (is_paused || *accepted != self.version) => {
+                self.stop(job)
+            }
+            (Some(state), Some(_)) => {
+                let cause = if state == "RESTARTING" { self.last_exception(job)? } else { None };
+                self.problem = cause.map(|cause| format!("Flink restarts the job {job}: {cause}"));
+                Ok(Step::Wait(if state == "RUNNING" { WATCH_INTERVAL } else { CHANGE_INTERVAL }))
+            }
+        }
+    }
+
+    /// Returns `None` if Flink does not know the job.
+    fn job_state(&self, job: &str) -> Result<Option<String>, Error> {
+        match Request::of_job(job, "status").text(&*self.transport, "/status") {
+            // Another server may respond with 404 too, and then names the whole path.
+            Err(Error::Refused { status: 404, cause, .. }) if cause.contains(job) && !cause.contains("/jobs/") => {
+                Ok(None)
+            }
+            result => result.map(Some),
+        }
+    }
+
+    fn last_exception(&self, job: &str) -> Result<Option<String>, Error> {
+        let response = Request::of_job(job, "exceptions?maxExceptions=1").send(&*self.transport)?;
+        Ok(response["exceptionHistory"]["entries"][0]["stacktrace"].as_str().map(cause))
+    }
+
+    fn submit(&mut self, record: &Record) -> Result<Step, Error> {
+        let QuerySpec { service, query, .. } = &self.spec;
+        let job = query.plan.flink.as_ref().expect("the class has checked the plan");
+        let mut deployment = Deployment::default();
+        deployment.kafka.clone_from(&self.settings.kafka);
+        deployment.registry_url.clone_from(&self.settings.registry_url);
+        deployment.group = service.consumer_group(query);
+        deployment.offsets.clone_from(&self.offsets);
+        let mut properties = Map::new();
+        let mut set = |name: &str, value: &str| properties.insert(name.to_owned(), value.into());
+        for (name, value) in job.settings() {
+            set(name, &value);
+        }
+        for (name, value) in &self.settings.config {
+            set(name, value);
+        }
+        set("pipeline.name", &job_name(&deployment.group, &self.version));
+        set("$internal.pipeline.job-id", &record.job);
+        set("table.dml-sync", "false");
+        if let Some(path) = &record.restore {
+            set("execution.state-recovery.path", path);
+        }
+        self.submission = Some(Submission::open(&*self.transport, properties, job.statements(&deployment))?);
+        Ok(Step::Wait(Duration::ZERO))
+    }
+
+    fn continue_submission(&mut self) -> Result<Step, Error> {
+        let result = self.submission.as_mut().map_or(Ok(true), |submission| submission.advance(&*self.transport));
+        if result == Ok(false) {
+            return Ok(Step::Wait(STATEMENT_INTERVAL));
+        }
+        self.close_session();
+        if let Err(Error::Refused { cause, .. }) = &result {
+            self.rejections += 1;
+            if self.rejections >= REJECTIONS_MAX {
+                return Ok(Step::Fail(format!(
+                    "Flink has rejected the script ({cause}): fix that, and RESUME the query"
+                )));
+            }
+        }
+        result.map(|_| Step::Wait(CHANGE_INTERVAL))
+    }
+
+    fn close_session(&mut self) {
+        if let Some(submission) = self.submission.take() {
+            submission.close(&*self.transport);
+        }
+    }
+
+    /// The savepoint is later read from the finished job, which a task can also do after a crash.
+    fn stop(&mut self, job: &str) -> Result<Step, Error> {
+        let Some(request) = self.stopping.take() else {
+            self.stopping = Some(Request::stop(job).text(&*self.transport, "/request-id")?);
+            return Ok(Step::Wait(CHANGE_INTERVAL));
+        };
+        let response = Request::of_job(job, &format!("savepoints/{request}")).send(&*self.transport)?;
+        if let Some(trace) = response["operation"]["failure-cause"]["stack-trace"].as_str() {
+            self.problem = Some(format!("cannot stop the job {job} with a savepoint yet: {}", cause(trace)));
+            return Ok(Step::Wait(WATCH_INTERVAL));
+        }
+        self.stopping = Some(request);
+        Ok(Step::Wait(CHANGE_INTERVAL))
+    }
+
+    fn replace_ended(&mut self, record: Record, state: &str) -> Result<Step, Error> {
+        let job = &record.job;
+        let checkpoints = Request::of_job(job, "checkpoints").send(&*self.transport);
+        let latest = match checkpoints {
+            Ok(checkpoints) if checkpoints["latest"].is_object() => last_state(&checkpoints["latest"]),
+            Ok(_) => return Err(Error::Unexpected(Endpoint::Rest.name())),
+            // A job that has failed to initialize has no statistics.
+            Err(Error::Refused { status: 404, cause, .. }) if cause.contains("not been enabled") => None,
+            Err(error) => return Err(error),
+        };
+        if latest.as_ref().is_some_and(|path| path.starts_with('<')) || latest.is_none() && state == "FINISHED" {
+            return Ok(Step::Fail(format!(
+                "the job {job} has ended, and Flink has kept no state of it: set execution.checkpointing.dir, \
+                TERMINATE the query and create it again"
+            )));
+        }
+        let what = match state {
+            "FINISHED" => None,
+            "FAILED" => Some(format!("has failed ({})", self.last_exception(job)?.unwrap_or_default())),
+            _ => Some("was canceled in Flink".to_owned()),
+        };
+        let failure = what.map(|what| Failure {
+            message: format!("the job {job} {what}: RESUME continues from its last checkpoint"),
+            version: record.accepted.unwrap_or_else(|| self.version.clone()),
+            restarts: self.spec.binding.restarts,
+        });
+        self.stopping = None;
+        self.problem = None;
+        Ok(self.new_record(latest.or(record.restore), failure))
+    }
+}
+
+/// Returns the path of the last state up to which a job may have committed its output. A savepoint commits only if it
+/// stops the job.
+fn last_state(latest: &Json) -> Option<String> {
+    let savepoint = Some(&latest["savepoint"]).filter(|savepoint| savepoint["checkpoint_type"] == "SYNC_SAVEPOINT");
+    let all = [&latest["restored"], &latest["completed"]].into_iter().chain(savepoint);
+    let newest = all.filter(|state| state.is_object()).max_by_key(|state| state["id"].as_u64())?;
+    Some(newest["external_path"].as_str().unwrap_or("<none>").to_owned())
+}
