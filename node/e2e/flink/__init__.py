@@ -1,0 +1,1 @@
+"""Streaming SQL on a real Apache Flink, compared with the native engine."""
