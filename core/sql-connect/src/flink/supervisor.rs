@@ -37,6 +37,8 @@ const STATEMENT_INTERVAL: Duration = Duration::from_millis(50);
 /// How often in a row the gateway may reject the script. It also does so while the cluster is unreachable, or if a
 /// former task has just submitted the job.
 const REJECTIONS_MAX: u32 = 3;
+/// Flink caches a job's checkpoints, by default for 3 seconds. After a job's end, they are current after these lookups.
+const STALE_LOOKUPS: u32 = 4;
 
 /// What follows a step.
 enum Step {
@@ -61,6 +63,8 @@ pub(super) struct Supervisor {
     committed: u64,
     submission: Option<Submission>,
     rejections: u32,
+    /// How often the job was found ended, or missing while the query is paused.
+    lookups: u32,
     /// The id of the request to stop the job.
     stopping: Option<String>,
     /// Why the job does not run, or does not stop.
@@ -129,6 +133,7 @@ impl Supervisor {
             committed: 0,
             submission: None,
             rejections: 0,
+            lookups: 0,
             stopping: None,
             problem: None,
             reported: String::new(),
@@ -151,6 +156,7 @@ impl Supervisor {
 
     fn new_record(&mut self, restore: Option<String>, failure: Option<Failure>) -> Step {
         let job = format!("{:016x}{:016x}", self.rng.next_u64(), self.rng.next_u64());
+        self.lookups = 0;
         Step::Commit(Record { job, restore, accepted: None, failure })
     }
 
@@ -172,14 +178,17 @@ impl Supervisor {
                 recovered the job, RESUME the query, and otherwise TERMINATE it and create it again"
             ))),
             (None, None) if is_paused => {
+                // A former task's submission may still arrive. Flink logs an error for each lookup, so they get rare.
                 self.problem = None;
-                Ok(Step::Wait(WATCH_INTERVAL))
+                self.lookups += 1;
+                Ok(Step::Wait(Duration(WATCH_INTERVAL.0 << self.lookups.min(16))))
             }
             (None, None) => self.submit(&record),
             (Some(state), _) if has_ended(&state) => self.replace_ended(record, &state),
             (Some(_), None) => {
                 let name = Request::of_job(job, "config").text(&*self.transport, "/name")?;
                 self.problem = None;
+                self.lookups = 0;
                 Ok(Step::Commit(Record { accepted: Some(split_job_name(&name).1.to_owned()), ..record }))
             }
             (Some(state), Some(accepted)) if state == "RUNNING" && (is_paused || *accepted != self.version) => {
@@ -196,10 +205,8 @@ impl Supervisor {
     /// Returns `None` if Flink does not know the job.
     fn job_state(&self, job: &str) -> Result<Option<String>, Error> {
         match Request::of_job(job, "status").text(&*self.transport, "/status") {
-            // Another server may respond with 404 too, and then names the whole path.
-            Err(Error::Refused { status: 404, cause, .. }) if cause.contains(job) && !cause.contains("/jobs/") => {
-                Ok(None)
-            }
+            // The HTTP status is 500.
+            Err(Error::Refused { cause, .. }) if cause.contains("FlinkJobNotFoundException") => Ok(None),
             result => result.map(Some),
         }
     }
@@ -277,13 +284,19 @@ impl Supervisor {
         let job = &record.job;
         let checkpoints = Request::of_job(job, "checkpoints").send(&*self.transport);
         let latest = match checkpoints {
-            Ok(checkpoints) if checkpoints["latest"].is_object() => last_state(&checkpoints["latest"]),
+            Ok(mut checkpoints) if checkpoints["latest"].is_object() => checkpoints["latest"].take(),
             Ok(_) => return Err(Error::Unexpected(Endpoint::Rest.name())),
             // A job that has failed to initialize has no statistics.
-            Err(Error::Refused { status: 404, cause, .. }) if cause.contains("not been enabled") => None,
+            Err(Error::Refused { status: 404, cause, .. }) if cause.contains("not been enabled") => Json::Null,
             Err(error) => return Err(error),
         };
-        if latest.as_ref().is_some_and(|path| path.starts_with('<')) || latest.is_none() && state == "FINISHED" {
+        let has_savepoint = state == "FINISHED" && final_savepoint(&latest).is_some();
+        self.lookups += 1;
+        if !has_savepoint && self.lookups <= STALE_LOOKUPS {
+            return Ok(Step::Wait(WATCH_INTERVAL));
+        }
+        let latest = last_state(&latest);
+        if latest.as_ref().is_some_and(|path| path.starts_with('<')) || state == "FINISHED" && !has_savepoint {
             return Ok(Step::Fail(format!(
                 "the job {job} has ended, and Flink has kept no state of it: set execution.checkpointing.dir, \
                 TERMINATE the query and create it again"
@@ -305,11 +318,15 @@ impl Supervisor {
     }
 }
 
-/// Returns the path of the last state up to which a job may have committed its output. A savepoint commits only if it
-/// stops the job.
+/// A savepoint commits a job's output only if it stops the job.
+fn final_savepoint(latest: &Json) -> Option<&Json> {
+    latest.get("savepoint").filter(|savepoint| savepoint["checkpoint_type"] == "SYNC_SAVEPOINT")
+}
+
+/// Returns the path of the last state up to which a job may have committed its output. Flink writes a text in angle
+/// brackets for a checkpoint that was only in memory.
 fn last_state(latest: &Json) -> Option<String> {
-    let savepoint = Some(&latest["savepoint"]).filter(|savepoint| savepoint["checkpoint_type"] == "SYNC_SAVEPOINT");
-    let all = [&latest["restored"], &latest["completed"]].into_iter().chain(savepoint);
+    let all = [&latest["restored"], &latest["completed"]].into_iter().chain(final_savepoint(latest));
     let newest = all.filter(|state| state.is_object()).max_by_key(|state| state["id"].as_u64())?;
     Some(newest["external_path"].as_str().unwrap_or("<none>").to_owned())
 }

@@ -16,6 +16,8 @@ pub(super) struct Job {
     next: u64,
     has_checkpoint: bool,
     is_stopping: bool,
+    /// How many lookups of its checkpoints still get a cached response, which lacks the last one.
+    stale_lookups: u32,
 }
 
 #[derive(Debug, Default)]
@@ -93,8 +95,15 @@ impl State {
             let properties = body["properties"].clone();
             let next = properties["execution.state-recovery.path"].as_str().map_or(0, |it| it[6..].parse().unwrap());
             let state = "INITIALIZING";
-            let job =
-                Job { properties, statements: Vec::new(), state, next, has_checkpoint: false, is_stopping: false };
+            let job = Job {
+                properties,
+                statements: Vec::new(),
+                state,
+                next,
+                has_checkpoint: false,
+                is_stopping: false,
+                stale_lookups: 2,
+            };
             self.sessions.push(job);
             return (200, json!({ "sessionHandle": (self.sessions.len() - 1).to_string() }));
         };
@@ -122,13 +131,17 @@ impl State {
             return (200, json!({ "jobs": self.jobs.iter().map(describe).collect::<Vec<_>>() }));
         }
         let Some(job) = self.jobs.get_mut(path[0]) else {
-            return error(404, &format!("FlinkJobNotFoundException: Could not find Flink job ({})", path[0]));
+            return error(500, &format!("FlinkJobNotFoundException: Could not find Flink job ({})", path[0]));
         };
         let body = match path[1] {
             "status" => json!({ "status": job.state }),
             "config" => json!({ "name": job.properties["pipeline.name"] }),
             "exceptions" => {
                 json!({"exceptionHistory": {"entries": [{"stacktrace": "A: b\nCaused by: IOException: full"}]}})
+            }
+            "checkpoints" if job.stale_lookups > 0 => {
+                job.stale_lookups -= 1;
+                json!({ "latest": { "completed": { "id": 0, "external_path": "file:/0" } } })
             }
             "checkpoints" => {
                 let kind = if job.state == "FINISHED" { "savepoint" } else { "completed" };
