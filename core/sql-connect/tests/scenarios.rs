@@ -1,0 +1,290 @@
+//! The life of a query, and what it does when its topics or its state are not as it left them.
+
+use tidelog_client::{Offset, Operation, Outcome, Record};
+use tidelog_connect::shared::{SharedRequest, SharedResponse};
+use tidelog_protocol::time::Timestamp;
+use tidelog_sql_connect::{QueryState, connector_name};
+
+use crate::world::{STREAM, World};
+
+const FILTER: &str = "CREATE OR REPLACE STREAM f WITH (KAFKA_TOPIC='out') AS SELECT k, v FROM s WHERE v > 0;";
+const SUM: &str = "CREATE OR REPLACE TABLE t WITH (KAFKA_TOPIC='out') AS SELECT k, SUM(v) AS v FROM s GROUP BY k;";
+
+/// Starts a query, and waits until it has processed the value 1.
+fn running(statement: &str) -> World {
+    let mut world = World::new();
+    world.sql(statement);
+    process(&mut world, 1, 1);
+    world
+}
+
+/// Produces a value, and waits until the query has read `count` records in all.
+fn process(world: &mut World, value: i64, count: u64) {
+    world.produce(0, &[value]);
+    world.wait_for(|status| status.counters.read == count);
+}
+
+fn pause(world: &mut World) {
+    world.sql("PAUSE ALL;");
+    world.wait_for(|status| status.task_state == "PAUSED");
+}
+
+fn failure(world: &mut World) -> String {
+    world.wait_for(|status| status.state == QueryState::Failed).problem.unwrap()
+}
+
+fn topics(world: &mut World) -> Vec<String> {
+    let Outcome::Cluster { topics, .. } = world.run(Operation::Describe { topics: None }) else { panic!() };
+    topics.into_iter().map(|topic| topic.name).collect()
+}
+
+#[test]
+fn query_starts_at_the_end_of_a_stream_and_reports_what_it_does() {
+    let mut world = World::new();
+    world.produce(0, &[9]);
+    world.sql(FILTER);
+    world.produce(0, &[1, -2, 3]);
+    let record = Record { value: Some("{".into()), ..Record::default() };
+    world.run(Operation::Produce { topic: "in".to_owned(), partition: Some(0), record });
+    let status = world.wait_for(|status| status.counters.read == 4 && status.lag == Some(0));
+    assert_eq!((status.state, status.counters.written), (QueryState::Running, 2));
+    assert_eq!(Vec::from_iter(status.counters.errors), [("undecodable".to_owned(), 1)]);
+    assert_eq!(status.positions, [("in".to_owned(), 0, 5)]);
+    assert_eq!(world.output(), [1, 3]);
+
+    let service = world.cluster.service().clone();
+    let errors = world.read(&service.error_topic(&world.query()));
+    let error: serde_json::Value = serde_json::from_slice(errors[0].value.as_ref().unwrap()).unwrap();
+    assert_eq!((errors.len(), error["offset"].as_i64()), (1, Some(4)));
+    world.pass(300);
+    let positions = world.run(Operation::GroupPositions { group: service.consumer_group(&world.query()) });
+    assert_eq!(positions, Outcome::Positions { positions: vec![("in".to_owned(), 0, Offset(5))] });
+}
+
+#[test]
+fn write_on_an_old_catalog_is_refused() {
+    let mut world = World::new();
+    let late = world.prepare(SUM).unwrap();
+    world.sql(FILTER);
+    let SharedResponse::Conflict(state) = world.request(SharedRequest::Write(late)) else { panic!("it was written") };
+    assert_eq!(Vec::from_iter(state.tasks.into_keys()), ["CSAS_F_0-0"]);
+}
+
+#[test]
+fn replaced_query_keeps_its_position_and_state() {
+    let mut world = running(SUM);
+    assert_eq!(world.prepare(SUM), None);
+    pause(&mut world);
+    world.sql(&SUM.replace("FROM s", "FROM s WHERE v < 100"));
+    world.produce(0, &[100]);
+    world.sql("RESUME ALL;");
+    process(&mut world, 2, 3);
+    assert_eq!(world.output(), [1, 3]);
+}
+
+#[test]
+fn gap_fails_the_query_until_resume_accepts_it() {
+    let mut world = running(FILTER);
+    for (round, first) in [(1, 1), (2, 4)] {
+        pause(&mut world);
+        world.produce(0, &[7, 8, 10 * round]);
+        world.run(Operation::DeleteRecords { topic: "in".to_owned(), partition: 0, before: Some(Offset(first + 2)) });
+        world.sql("RESUME ALL;");
+        let expected = format!("offsets {first} to {} of in-0 were deleted before they were read: RESUME", first + 1);
+        let problem = failure(&mut world);
+        assert!(problem.starts_with(&expected), "{problem}");
+        world.sql("RESUME ALL;");
+        let status = world.wait_for(|status| status.counters.written == 1 + round as u64);
+        assert_eq!(status.counters.errors["gap"], round as u64);
+    }
+    assert_eq!(world.output(), [1, 10, 20]);
+}
+
+#[test]
+fn recreated_input_fails_the_query_until_its_stream_is_replaced() {
+    let mut world = running(SUM);
+    world.recreate("in");
+    world.produce(0, &[10, 20]);
+    let problem = failure(&mut world);
+    assert!(problem.starts_with("topic in was deleted and created again") && problem.ends_with("for S"), "{problem}");
+    assert_eq!(world.output(), [1]);
+    world.sql(&format!("CREATE OR REPLACE {STREAM}"));
+    world.wait_for(|status| status.counters.read == 3);
+    assert_eq!(world.output().last(), Some(&31));
+}
+
+#[test]
+fn deleted_output_stops_the_query_until_it_is_replaced() {
+    let mut world = running(FILTER);
+    world.run(Operation::DeleteTopic { name: "out".to_owned() });
+    world.produce(0, &[2]);
+    let is_explained = |problem: &String| problem.starts_with("topic out does not exist: create it");
+    world.wait_for(|status| status.problem.as_ref().is_some_and(is_explained) && status.state != QueryState::Running);
+    world.create("out", 1);
+    world.sql(FILTER);
+    process(&mut world, 3, 3);
+    assert_eq!(world.output(), [2, 3]);
+}
+
+#[test]
+fn lost_changelog_is_never_replaced_by_empty_state() {
+    let mut world = running(SUM);
+    pause(&mut world);
+    let changelog = world.cluster.service().changelog_topic(&world.query());
+    world.recreate(&changelog);
+    world.produce(0, &[2]);
+    world.sql(SUM);
+    world.sql("RESUME ALL;");
+    let problem = failure(&mut world);
+    assert!(problem.contains(&changelog) && problem.contains("its state is lost"), "{problem}");
+    assert_eq!(world.output(), [1]);
+}
+
+#[test]
+fn emptied_changelog_fails_a_query_without_a_local_store() {
+    let mut world = running(SUM);
+    pause(&mut world);
+    let topic = world.cluster.service().changelog_topic(&world.query());
+    let configs = vec![("cleanup.policy".to_owned(), Some("delete".to_owned()))];
+    world.run(Operation::AlterTopic { name: topic.clone(), configs });
+    world.run(Operation::DeleteRecords { topic, partition: 0, before: None });
+    world.process.stores.clear();
+    world.sql("RESUME ALL;");
+    let problem = failure(&mut world);
+    assert!(problem.contains("the state is that of step 0"), "{problem}");
+}
+
+#[test]
+fn foreign_and_old_stores_are_restored_from_the_changelog() {
+    let mut world = running(SUM);
+    let name = connector_name(&world.query());
+    // The checkpoint starts with the id of the changelog, and ends with its time.
+    let cases = [(0, "of another changelog"), (26, "older than half")];
+    for (count, (byte, reason)) in (2..).zip(cases) {
+        pause(&mut world);
+        let entries = &mut world.process.stores.get_mut(&name).unwrap().entries.0;
+        let mut checkpoint = entries[&[u8::MAX][..]].to_vec();
+        checkpoint[byte] ^= 1;
+        entries.clear();
+        entries.insert(vec![u8::MAX].into(), checkpoint.into());
+        world.sql("RESUME ALL;");
+        process(&mut world, 1, count);
+        assert!(world.process.log.contains(reason), "{reason}");
+    }
+    assert_eq!(world.output(), [1, 2, 3]);
+}
+
+#[test]
+fn intact_store_is_kept() {
+    let mut world = running(SUM);
+    pause(&mut world);
+    assert_eq!(world.process.stores[&connector_name(&world.query())].entries.0.len(), 3, "a row, a step, a checkpoint");
+    world.sql("RESUME ALL;");
+    process(&mut world, 2, 2);
+    assert_eq!(world.output(), [1, 3]);
+    assert!(!world.process.log.contains("from the start of the changelog"));
+}
+
+#[test]
+fn added_partitions_are_read_but_not_written() {
+    let mut world = running(FILTER);
+    for name in ["in", "out"] {
+        world.run(Operation::CreatePartitions { name: name.to_owned(), partitions: 5 });
+    }
+    world.produce(4, &[2]);
+    world.wait_for(|status| status.counters.read == 2);
+    world.sql(&FILTER.replace("v > 0", "v > 1"));
+    process(&mut world, 3, 3);
+    assert_eq!(world.output(), [1, 2, 3]);
+}
+
+#[test]
+fn query_pauses_at_its_state_limit_until_that_is_raised() {
+    let limited = |limit: &str| SUM.replace("'out'", &format!("'out', STATE_LIMIT='{limit}'"));
+    let mut world = running(&limited("1"));
+    world.produce(0, &[2]);
+    let status = world.wait_for(|status| status.state == QueryState::Paused && status.lag == Some(1));
+    assert!(status.problem.unwrap().contains("STATE_LIMIT of 1 bytes"));
+    world.sql(&limited("1 MiB"));
+    world.wait_for(|status| status.state == QueryState::Running && status.counters.read == 2);
+    assert_eq!(world.output(), [1, 3]);
+}
+
+#[test]
+fn query_pauses_while_its_disk_is_full() {
+    let mut world = running(SUM);
+    world.process.stores.values_mut().for_each(|store| store.is_full = true);
+    let status = world.wait_for(|status| status.state == QueryState::Paused);
+    assert_eq!(status.problem.unwrap(), "paused, because the disk is full");
+    world.produce(0, &[2]);
+    assert_eq!(world.wait_for(|status| status.lag == Some(1)).counters.read, 1);
+    world.process.stores.values_mut().for_each(|store| store.is_full = false);
+    world.wait_for(|status| status.state == QueryState::Running && status.counters.read == 2);
+}
+
+#[test]
+fn results_that_the_output_topic_would_reject_are_skipped() {
+    let mut world = World::new();
+    let configs = [("max.message.bytes", "300"), ("message.timestamp.before.max.ms", "600000")];
+    let configs = configs.map(|(name, value)| (name.to_owned(), Some(value.to_owned()))).into();
+    world.run(Operation::AlterTopic { name: "out".to_owned(), configs });
+    world.sql(&FILTER.replace("k, v", "k, v, LPAD('', CAST(v AS INT), 'x') AS padding"));
+    let record = Record { value: Some(r#"{"v":1}"#.into()), timestamp: Some(Timestamp(5)), ..Record::default() };
+    world.run(Operation::Produce { topic: "in".to_owned(), partition: Some(0), record });
+    world.produce(0, &[500, 2]);
+    let errors = world.wait_for(|status| status.counters.read == 3).counters.errors;
+    assert_eq!(Vec::from_iter(errors), [("invalid_time".to_owned(), 1), ("too_large".to_owned(), 1)]);
+    assert_eq!(world.output(), [2]);
+}
+
+#[test]
+fn query_waits_for_an_unreachable_registry() {
+    let mut world = World::new();
+    world.sql(&FILTER.replace("'out'", "'out', VALUE_FORMAT='AVRO'"));
+    world.produce(0, &[1]);
+    let status = world.wait_for(|status| status.problem.is_some() && status.lag == Some(1));
+    assert!(status.problem.unwrap().starts_with("waiting for the schema registry"));
+    assert_eq!((status.state, status.counters.read), (QueryState::Running, 0));
+}
+
+#[test]
+fn status_names_the_partition_that_holds_back_the_watermark() {
+    let mut world = World::new();
+    world.run(Operation::CreatePartitions { name: "in".to_owned(), partitions: 2 });
+    world.sql(&SUM.replace("GROUP BY k", "WINDOW TUMBLING (SIZE 1 SECOND) GROUP BY k EMIT FINAL"));
+    world.produce(0, &[1]);
+    world.pass(100);
+    world.produce(0, &[2]);
+    let status = world.wait_for(|status| status.counters.read == 2 && status.slowest.is_some());
+    assert_eq!((status.slowest, status.counters.written), (Some(("in".to_owned(), 1)), 0));
+    world.wait_for(|status| status.counters.written == 1 && status.watermark.is_some());
+    assert_eq!(world.output(), [1]);
+}
+
+#[test]
+fn stream_joins_a_table_of_the_same_topic() {
+    let mut world = World::new();
+    world.produce(0, &[5]);
+    world.sql("CREATE TABLE last (k STRING PRIMARY KEY, v BIGINT) WITH (KAFKA_TOPIC='in', VALUE_FORMAT='JSON');");
+    world.sql(
+        "CREATE STREAM j WITH (KAFKA_TOPIC='out') AS SELECT s.k, s.v + last.v AS v FROM s JOIN last ON s.k = last.k;",
+    );
+    process(&mut world, 1, 3);
+    assert_eq!(world.output(), [2]);
+}
+
+#[test]
+fn cleanup_deletes_only_the_topics_of_dropped_queries() {
+    let mut world = running(SUM);
+    let dropped = world.query();
+    world.sql("DROP TABLE t;");
+    assert!(world.cluster.is_stopping(&dropped));
+    world.clean_up();
+    world.sql(SUM);
+    process(&mut world, 5, 1);
+    world.clean_up();
+    assert!(!world.cluster.is_stopping(&dropped) && world.cluster.has_dropped(&connector_name(&dropped)));
+    let own: Vec<String> = topics(&mut world).into_iter().filter(|topic| topic.contains("CTAS")).collect();
+    assert_eq!(own, ["_tidelog-sql-test-CTAS_T_1-1-changelog", "_tidelog-sql-test-CTAS_T_1-1-errors"]);
+    assert_eq!(world.output(), [1, 5]);
+}

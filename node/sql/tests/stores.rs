@@ -1,0 +1,83 @@
+//! The local stores behave like a map, and a damaged one can be replaced.
+
+use std::fs;
+
+use bytes::Bytes;
+use tidelog_sql::engine::{Change, MemoryStore, Store};
+use tidelog_sql_connect::LocalStore as _;
+use tidelog_sql_server::store::StateDir;
+use tidelog_testkit::Scratch;
+
+fn put(key: u8, value: &[u8]) -> Change {
+    (vec![key].into(), Some(Bytes::copy_from_slice(value)))
+}
+
+fn contents(store: &mut dyn Store) -> Vec<(Bytes, Bytes)> {
+    store.scan(&[], &[u8::MAX], usize::MAX).unwrap()
+}
+
+#[test]
+fn persistent_store_keeps_its_writes() {
+    let scratch = Scratch::new();
+    let dir = StateDir::open(&scratch.join("state")).unwrap();
+    let mut store = dir.persistent("q-1");
+    assert_eq!(store.get(&[1]), Ok(None));
+    store.write(&[put(3, b"c"), put(1, b"a"), put(2, b"b"), put(4, b""), put(1, b"A")]).unwrap();
+    store.write(&[(vec![2].into(), None)]).unwrap();
+    drop(store);
+    let mut store = dir.persistent("q-1");
+    assert_eq!(store.get(&[4]), Ok(Some(Bytes::new())));
+    assert_eq!(store.scan(&[1], &[4], 9), Ok(vec![(vec![1].into(), "A".into()), (vec![3].into(), "c".into())]));
+    assert_eq!(store.scan(&[2], &[9], 1), Ok(vec![(vec![3].into(), "c".into())]));
+    assert_eq!(store.scan(&[4], &[1], 9), Ok(Vec::new()));
+}
+
+#[test]
+fn damaged_store_fails_until_it_is_cleared() {
+    let scratch = Scratch::new();
+    let dir = StateDir::open(scratch.path()).unwrap();
+    let path = scratch.join("q-1.redb");
+    let damages: [fn(&mut Vec<u8>); 3] = [
+        |file| file.truncate(file.len() / 3),
+        |file| *file = b"not a database".to_vec(),
+        |file| {
+            let value = file.windows(7).position(|bytes| bytes == b"a value").unwrap();
+            file[value] ^= 1;
+        },
+    ];
+    for damage in damages {
+        dir.persistent("q-1").write(&[put(1, b"a value")]).unwrap();
+        let mut file = fs::read(&path).unwrap();
+        damage(&mut file);
+        fs::write(&path, file).unwrap();
+        let mut store = dir.persistent("q-1");
+        assert!(store.get(&[1]).is_err());
+        store.clear().unwrap();
+        assert_eq!(contents(&mut store), []);
+    }
+}
+
+#[test]
+fn former_task_cannot_write_to_a_cleared_store() {
+    let scratch = Scratch::new();
+    let dir = StateDir::open(scratch.path()).unwrap();
+    let mut former = dir.persistent("q-1");
+    former.write(&[put(1, b"old")]).unwrap();
+    dir.persistent("q-1").clear().unwrap();
+    former.write(&[put(2, b"late")]).unwrap();
+    assert_eq!(contents(&mut dir.persistent("q-1")), []);
+}
+
+#[test]
+fn temporary_store_outgrows_memory_without_leaving_a_file() {
+    let scratch = Scratch::new();
+    let mut store = StateDir::open(scratch.path()).unwrap().temporary();
+    let mut model = MemoryStore::default();
+    for key in 0..6 {
+        let changes = [put(key, &vec![key; 1 << 20]), (vec![key / 2].into(), None)];
+        store.write(&changes).unwrap();
+        model.write(&changes).unwrap();
+        assert!(contents(&mut store) == contents(&mut model), "after key {key}");
+    }
+    assert_eq!(fs::read_dir(scratch.path()).unwrap().count(), 0);
+}
