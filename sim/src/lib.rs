@@ -60,7 +60,7 @@ pub use scenario::{
     Target, TopicSpec, TransactionBoundary, TransactionSpec, Variations, VolumeSpec,
 };
 pub use scenario::{DiskFaultSpec, LastingFault, LastingFaultKind, LastingWorkerFault, ScalingSpec};
-pub use scenario::{ProxySpec, RegistrySpec, SchemaFormat};
+pub use scenario::{ProxySpec, RegistrySpec, SchemaFormat, SqlSpec};
 pub use world::{Options, StepWatch, World};
 
 // For the command line.

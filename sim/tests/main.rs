@@ -43,5 +43,6 @@ mod schema_registry;
 mod security;
 mod serve;
 mod shapes;
+mod sql;
 mod unread_output;
 mod verdicts;

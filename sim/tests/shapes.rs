@@ -23,6 +23,7 @@ fn optional_workloads(scenario: &Scenario) -> Vec<(&'static str, bool)> {
         ("mirror", scenario.variations.mirror.is_some()),
         ("schema-registry", scenario.variations.registry.is_some()),
         ("rest-proxy", scenario.variations.proxy.is_some()),
+        ("sql", scenario.variations.sql.is_some()),
         ("membership", scenario.variations.scaling.is_some_and(|spec| spec.members > 0)),
         ("upgrade", scenario.older),
     ]

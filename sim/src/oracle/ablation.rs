@@ -11,7 +11,7 @@ const FAULTS: &str = "kill power_loss blackout partition storm disk_stall pause 
          rolling_restart disk_full full_start clock_leap bit_rot client_kill version targeted-crash kept_message \
          bad_piece bad_read wrong_list duplicate_message late_message clock_glitch skipped_sequences slow_deletion trial \
     delayed_request stale_marker transaction_crash worker_kill worker_stop worker_pause worker_partition \
-    server_kill server_pause server_partition lost_response registry_outage \
+    server_kill server_pause server_partition lost_response registry_outage step_crash store_damage store_full \
     held_operation damaged_read lasting_fault worker_suspension worker_clock_jump \
     address_change metadata_delay disk_replaced broker_lost";
 
@@ -138,6 +138,10 @@ impl Without {
         if ["server_kill", "server_pause", "server_partition"].iter().any(|name| self.0.contains(name)) {
             variations.registry.iter_mut().for_each(|spec| spec.faults = 0);
             variations.proxy.iter_mut().for_each(|spec| spec.faults = 0);
+            variations.sql.iter_mut().for_each(|spec| spec.faults = 0);
+        }
+        if ["step_crash", "store_damage", "store_full", "worker_stop"].iter().any(|name| self.0.contains(name)) {
+            variations.sql.iter_mut().for_each(|spec| spec.task_faults = 0);
         }
         if self.0.contains("registry_outage") {
             variations.registry.iter_mut().for_each(|spec| spec.outages = 0);

@@ -99,6 +99,11 @@ const OTHER_RULE_SETS: &[(&str, &str)] = &[
     ("mirror", "mirror-lost mirror-extra mirror-repeated mirror-offset-skips mirror-untranslated"),
     ("registry", "schema-id-reused schema-not-found registry-stale registries-differ broken-reference registry-failed"),
     ("proxy", "proxy-skip proxy-wrong-record proxy-wrong-user proxy-failed"),
+    (
+        "sql",
+        "sql-row-missing sql-row-unexpected sql-row-repeated sql-row-wrong sql-key-spread sql-error-missing \
+         sql-error-unexpected sql-pull-wrong sql-pull-unauthorized sql-failed",
+    ),
     ("readers", "reader-skip wrong-reset"),
     ("progress", "stuck lost-leader-awaited runaway"),
     (

@@ -19,7 +19,7 @@ use tidelog_properties::producers::Producers;
 use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded, Run};
 use crate::scenario::{Scenario, Variations};
-use crate::workload::topic_names::{LINES_TOPIC, TOPIC_PREFIX};
+use crate::workload::topic_names::{LINES_TOPIC, SQL_PREFIXES, TOPIC_PREFIX};
 
 pub(super) struct ProducersOracle {
     checker: Producers,
@@ -62,6 +62,7 @@ impl Oracle for ProducersOracle {
         marked
             .extend((transactions.is_some() || connect_cluster.is_some() || mirror.is_some()).then_some(TOPIC_PREFIX));
         marked.extend((transactions.is_some() && shared_topics).then_some(LINES_TOPIC));
+        marked.extend(scenario.variations.sql.iter().flat_map(|_| SQL_PREFIXES));
         marked.extend(scenario.variations.registry.map(|_| tidelog_registry::DEFAULT_TOPIC));
         Self { checker, gaps: Gaps::new(), id_requests: BTreeMap::new(), transactional: BTreeSet::new(), marked }
     }

@@ -130,6 +130,8 @@ pub(crate) const MIRROR: u64 = 191;
 pub(crate) const REGISTRY: u64 = 660;
 /// Whether a run has REST proxies: `[PROXY]`. The parts of their workload: `[PROXY, part]`.
 pub(crate) const PROXY: u64 = 661;
+/// Whether a run has SQL servers: `[SQL]`. The parts of their workload: `[SQL, part]`.
+pub(crate) const SQL: u64 = 670;
 /// Whether a run moves replicas or changes its members: `[SCALING]`. Its operator: `[SCALING, 1]`. Its rack-aware
 /// consumer: `[SCALING, 2]`. Its faults and its new nodes: `[SCALING, 3]`.
 pub(crate) const SCALING: u64 = 265;

@@ -184,6 +184,52 @@ const RULES: &[(&str, Option<&str>, &str)] = &[
         "An application would give up a valid request, or take a lost record for written.",
     ),
     (
+        "sql-row-missing",
+        Some("A SQL query did not write a row that its input calls for."),
+        "An application would miss a result.",
+    ),
+    (
+        "sql-row-unexpected",
+        Some("A SQL query wrote a row that its input does not call for."),
+        "An application would act on a false result.",
+    ),
+    ("sql-row-repeated", Some("A SQL query wrote a row twice."), "An application would process a result twice."),
+    (
+        "sql-row-wrong",
+        Some("A SQL query wrote a row with wrong values."),
+        "An application would act on a wrong count or total.",
+    ),
+    (
+        "sql-key-spread",
+        Some("A SQL query wrote one key to several partitions."),
+        "Consumers could not tell which value of the key is the last.",
+    ),
+    (
+        "sql-error-missing",
+        Some("A SQL query skipped a record without an error record."),
+        "A user would not learn that the results leave out a record.",
+    ),
+    (
+        "sql-error-unexpected",
+        Some("A SQL query wrote a wrong or repeated error record."),
+        "A user would take a processed record for skipped.",
+    ),
+    (
+        "sql-pull-wrong",
+        Some("A pull query did not return the committed rows of its table."),
+        "An application would read old or wrong rows.",
+    ),
+    (
+        "sql-pull-unauthorized",
+        Some("A pull query was answered for a user who may not read its table."),
+        "A user could read records without the right to do so.",
+    ),
+    (
+        "sql-failed",
+        Some("A SQL server or query stopped working after a temporary fault."),
+        "The results would stop until an operator intervenes.",
+    ),
+    (
         "shown-otherwise",
         Some("A consumer received a record that the partition has not committed at that offset."),
         "Applications could process records that later disappear.",

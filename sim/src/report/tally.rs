@@ -10,7 +10,7 @@ const FAULTS: &str = "bad_piece bad_read bit_rot blackout broker_lost client_kil
     damaged_read held_operation address_change metadata_delay \
     kept_message kill late_message partition pause power_loss reset rolling_restart skipped_sequences slow_change \
     slow_deletion slow_start stale_marker stop storm targeted-crash transaction_crash trial unsettled_mark version wipe \
-    server_kill server_partition server_pause lost_response registry_outage \
+    server_kill server_partition server_pause lost_response registry_outage step_crash store_damage store_full \
     worker_clock_jump worker_kill worker_partition worker_pause worker_stop worker_suspension";
 
 /// The keys of [`Tally::marks`] that the simulator adds to those that brokers report.
@@ -24,6 +24,7 @@ const SITUATIONS: &str = "command_of_former_disk disk_drilled exam_cut_short exa
     source_lines_written level_raised topic_changed raw_produce_answered rare_request_answered disk_damaged \
     schema_registered schema_deleted registry_timed_out registry_served_client proxy_record_produced \
     proxy_record_fetched converter_request_sent \
+    sql_query_checked sql_result_checked sql_query_restarted sql_pull_answered sql_request_denied \
     record_acknowledged record_mirrored shared_topics_audited offset_reset account_changed write_below_min_isr \
     held_past_leader_change held_past_truncation held_past_removal held_past_checkpoint lasting_fault \
     move_finished moved_replica_deleted copy_throttled partition_recovered members_changed node_removed \

@@ -104,6 +104,7 @@ impl Scenario {
         self.draw_mirror(shape);
         self.draw_registry(shape);
         self.draw_proxy(shape);
+        self.draw_sql(shape);
         self.draw_security(shape);
     }
 

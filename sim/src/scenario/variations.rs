@@ -76,6 +76,9 @@ pub struct Variations {
     /// The REST proxies, if there are any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub proxy: Option<super::ProxySpec>,
+    /// The SQL servers, if there are any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sql: Option<super::SqlSpec>,
     /// How the clients of the other workloads log in, in a run with security. With `None` they are super users.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub logins: Option<LoginSpec>,

@@ -315,7 +315,10 @@ impl Probe {
 /// Whether the probes use transactions. The other runs have no transaction log.
 pub(crate) fn has_transactions(scenario: &Scenario) -> bool {
     let variations = &scenario.variations;
-    variations.transactions.is_some() || variations.connect_cluster.is_some() || variations.mirror.is_some()
+    variations.transactions.is_some()
+        || variations.connect_cluster.is_some()
+        || variations.mirror.is_some()
+        || variations.sql.is_some()
 }
 
 fn produce(topic: &str, partition: i32) -> Operation {

@@ -41,6 +41,7 @@ pub(crate) mod sequence_gaps;
 mod servers;
 pub(crate) mod shared_state;
 mod shared_topics;
+mod sql;
 mod stalled_rebalance;
 mod static_member_fencing;
 mod subscriptions;
@@ -140,7 +141,7 @@ pub(crate) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Pro
     programs.extend(shared_topics::program(scenario).into_iter().chain(offset_reset::program(scenario, mutants)));
     programs.extend(registry::programs(scenario, mutants));
     programs.extend(proxy::programs(scenario, mutants));
-    programs.extend(scaling::programs(scenario));
+    programs.extend(scaling::programs(scenario).into_iter().chain(sql::programs(scenario, mutants)));
     programs
 }
 

@@ -21,7 +21,7 @@ const PAUSE_MAX: u64 = 5 * SECOND;
 #[derive(Debug)]
 pub(super) enum Event<M> {
     Wake,
-    Net(Input),
+    Net(Owner, Input),
     Message(M),
 }
 
@@ -29,12 +29,16 @@ pub(super) enum Event<M> {
 pub(super) enum Action<O> {
     WakeAt(Instant),
     Net(Owner, Effect),
+    /// Closes the connections of a part that has ended.
+    Close(Owner),
     Log(String),
     Output(O),
+    /// The process ends, and is started again.
+    Exit,
 }
 
 /// The state machine of one process.
-pub(super) trait Service: Debug {
+pub(super) trait Service: Debug + Sized {
     /// The name of a process, without its number.
     const NAME: &'static str;
     type Settings: Debug;
@@ -42,6 +46,8 @@ pub(super) trait Service: Debug {
     type Output;
 
     fn start(settings: &Self::Settings, seed: u64) -> Self;
+    /// Takes over what the previous process has left on its disk.
+    fn inherit(&mut self, _previous: Self) {}
     fn handle(&mut self, now: Now, event: Event<Self::Message>, out: &mut Vec<Action<Self::Output>>);
 }
 
@@ -59,12 +65,23 @@ struct Process<S: Service> {
     inbox: VecDeque<Event<S::Message>>,
     alarm: Option<u64>,
     paused_until: u64,
+    has_exited: bool,
 }
 
 #[derive(Debug)]
 enum Slot<S: Service> {
-    Down { until: u64 },
+    Down { until: u64, previous: Option<S> },
     Up(Box<Process<S>>),
+}
+
+impl<S: Service> Slot<S> {
+    fn end(&mut self, until: u64) {
+        let previous = match std::mem::replace(self, Self::Down { until, previous: None }) {
+            Self::Down { previous, .. } => previous,
+            Self::Up(process) => Some(process.service),
+        };
+        *self = Self::Down { until, previous };
+    }
 }
 
 #[derive(Debug)]
@@ -84,7 +101,7 @@ pub(super) struct Servers<S: Service> {
 impl<S: Service> Servers<S> {
     pub(super) fn new(settings: S::Settings, count: usize, fault_interval: u64, faults_end: u64, mut rng: Rng) -> Self {
         let next_fault_at = if fault_interval > 0 { 2 * SECOND + rng.below(fault_interval) } else { u64::MAX };
-        let slots = (0..count).map(|_| Slot::Down { until: 0 }).collect();
+        let slots = (0..count).map(|_| Slot::Down { until: 0, previous: None }).collect();
         Self { settings, rng, slots, ended: Vec::new(), starts: 0, fault_interval, next_fault_at, faults_end }
     }
 
@@ -95,7 +112,7 @@ impl<S: Service> Servers<S> {
 
     /// Adds a process that starts at the time `at`.
     pub(super) fn add(&mut self, at: u64) {
-        self.slots.push(Slot::Down { until: at });
+        self.slots.push(Slot::Down { until: at, previous: None });
     }
 
     /// Queues a message for the next [`Servers::run`]. Returns false if the process is down.
@@ -120,7 +137,7 @@ impl<S: Service> Servers<S> {
 
     /// Ends all processes after the simulator has killed their client and closed its connections.
     pub(super) fn on_client_killed(&mut self) {
-        self.slots.iter_mut().for_each(|slot| *slot = Slot::Down { until: 0 });
+        self.slots.iter_mut().for_each(|slot| slot.end(0));
         self.ended.extend(0..self.slots.len());
     }
 
@@ -130,10 +147,11 @@ impl<S: Service> Servers<S> {
     }
 
     fn kill(&mut self, index: usize, until: u64, cx: &mut WorkloadContext<'_>) {
-        if let Slot::Up(mut process) = std::mem::replace(&mut self.slots[index], Slot::Down { until }) {
+        if let Slot::Up(process) = &mut self.slots[index] {
             process.connections.close_all(cx.now, &mut cx.net_effects);
             self.ended.push(index);
         }
+        self.slots[index].end(until);
     }
 
     fn inject_fault(&mut self, cx: &mut WorkloadContext<'_>) {
@@ -168,14 +186,19 @@ impl<S: Service> Servers<S> {
         }
         let mut reports: Vec<_> = self.ended.drain(..).map(|index| (index, Report::Ended)).collect();
         for (index, slot) in self.slots.iter_mut().enumerate() {
-            if matches!(slot, Slot::Down { until } if *until <= cx.now) {
+            if let Slot::Down { until, previous } = slot
+                && *until <= cx.now
+            {
                 self.starts += 1;
+                let mut service = S::start(&self.settings, self.rng.next_u64());
+                previous.take().into_iter().for_each(|previous| service.inherit(previous));
                 *slot = Slot::Up(Box::new(Process {
-                    service: S::start(&self.settings, self.rng.next_u64()),
+                    service,
                     connections: Connections::new(index, self.starts),
                     inbox: VecDeque::from([Event::Wake]),
                     alarm: None,
                     paused_until: 0,
+                    has_exited: false,
                 }));
             }
             if let Slot::Up(process) = slot
@@ -184,13 +207,19 @@ impl<S: Service> Servers<S> {
                 reports.extend(process.run(index, cx).into_iter().map(|output| (index, Report::Output(output))));
             }
         }
+        for index in 0..self.slots.len() {
+            if matches!(&self.slots[index], Slot::Up(process) if process.has_exited) {
+                let until = cx.now + self.rng.between(DOWNTIME_MAX / 10, DOWNTIME_MAX);
+                self.kill(index, until, cx);
+            }
+        }
         reports
     }
 
     /// Returns when [`Servers::run`] must be called next.
     pub(super) fn next_step(&self) -> u64 {
         let next_of = |slot: &Slot<S>| match slot {
-            Slot::Down { until } => Some(*until),
+            Slot::Down { until, .. } => Some(*until),
             Slot::Up(process) => {
                 let queued = (!process.inbox.is_empty()).then_some(0);
                 let next = [process.alarm, process.connections.next_flush(), queued].into_iter().flatten().min();
@@ -208,7 +237,7 @@ impl<S: Service> Process<S> {
         let mut actions = Vec::new();
         loop {
             let inputs = self.connections.flush(cx.now, &mut cx.net_effects);
-            self.inbox.extend(inputs.into_iter().map(|(_, input)| Event::Net(input)));
+            self.inbox.extend(inputs.into_iter().map(|(owner, input)| Event::Net(owner, input)));
             let next = self.inbox.pop_front().or_else(|| self.alarm.take_if(|at| *at <= cx.now).map(|_| Event::Wake));
             let Some(event) = next else { return outputs };
             self.service.handle(cx.clocks, event, &mut actions);
@@ -219,7 +248,12 @@ impl<S: Service> Process<S> {
                     Action::Log(line) => {
                         cx.shared.servers.lines.push((None, format!("{}: {line}", Servers::<S>::name(index))));
                     }
+                    Action::Close(owner) => self.connections.close(owner),
                     Action::Output(output) => outputs.push(output),
+                    Action::Exit => {
+                        self.has_exited = true;
+                        return outputs;
+                    }
                 }
             }
         }

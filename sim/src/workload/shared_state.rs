@@ -97,12 +97,29 @@ pub(super) struct SharedMirror {
     pub(super) is_finished: bool,
 }
 
+/// The state that the clients of the SQL workload share.
+#[derive(Debug, Default)]
+pub(super) struct SharedSql {
+    /// The ends of the input partitions before the queries are created, once that may begin.
+    pub(super) first_ends: Option<BTreeMap<Partition, i64>>,
+    /// Whether all input is committed.
+    pub(super) is_written: bool,
+    /// Whether all queries exist, and none will be paused again.
+    pub(super) has_queries: bool,
+    /// The error topic of each query, by the topic of its results.
+    pub(super) error_topics: BTreeMap<String, String>,
+    /// Once the results are verified, the rows of the tables that no pull query has been compared with, by topic.
+    pub(super) tables: Option<BTreeMap<String, Vec<serde_json::Value>>>,
+    pub(super) is_finished: bool,
+}
+
 /// The state that the workloads of the HTTP services share with each other and with the simulator.
 #[derive(Debug, Default)]
 pub(crate) struct SharedServers {
     /// The topics of the services that exist.
     pub(super) topics: BTreeSet<&'static str>,
     pub(super) registry: RegistryExchange,
+    pub(super) sql: SharedSql,
     /// The lines that the simulator has yet to add to the trace. A line with the name of a fault is also counted, and
     /// added to the timeline.
     pub(crate) lines: Vec<(Option<&'static str>, String)>,

@@ -13,6 +13,8 @@ pub(crate) const LINES_TOPIC: &str = "connect";
 pub(super) const ROWS_TOPIC: &str = "txn-connect-rows";
 /// The topic that the mirror copies in every run.
 pub(super) const MIRRORED_TOPIC: &str = "txn-mirrored";
+/// The prefixes of the topics of SQL queries, and of the servers' own topics, groups and transactional ids.
+pub(crate) const SQL_PREFIXES: [&str; 2] = ["sql_", "_tidelog-sql-sim"];
 
 pub(super) fn is_compacted(topic: &str) -> bool {
     [TableSpec::TOPIC, ACCOUNTS].contains(&topic)

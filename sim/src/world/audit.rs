@@ -33,6 +33,7 @@ impl World {
             || self.scenario.table.is_some()
             || self.scenario.variations.mirror.is_some()
             || self.scenario.variations.registry.is_some()
+            || self.scenario.variations.sql.is_some()
             || self.scenario.transaction_spec().topic_changes;
         let limit = crate::machine::host::segment_bytes(&self.scenario, 1);
         for host in &self.hosts {

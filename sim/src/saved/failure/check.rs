@@ -60,6 +60,7 @@ pub(super) fn check(scenario: &Scenario, plan: &Plan) -> Result<(), Invalid> {
     }
     check_registry(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     check_proxy(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
+    check_sql(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     check_scaling(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     check_aimed_faults(scenario).map_err(|reason| (Location::Field("variations"), reason))?;
     for (nth, topic) in scenario.topics.iter().enumerate() {
@@ -266,6 +267,26 @@ fn check_proxy(scenario: &Scenario) -> Result<(), String> {
     within("pause (microseconds)", spec.pause, 1_000..=SECOND)?;
     within("faults (microseconds)", spec.faults, 0..=DURATION_MAX)?;
     within("lost_responses", spec.lost_responses, PER_MILLE)
+}
+
+fn check_sql(scenario: &Scenario) -> Result<(), String> {
+    let Some(spec) = scenario.variations.sql else { return Ok(()) };
+    if scenario.older {
+        return Err("older cannot be combined with sql; remove one".to_owned());
+    }
+    let is_reserved = |name: &str| crate::workload::topic_names::SQL_PREFIXES.iter().any(|it| name.starts_with(it));
+    if let Some(topic) = scenario.topics.iter().find(|topic| is_reserved(&topic.name)) {
+        return Err(format!("invalid topic name `{}`: the SQL servers use its prefix", topic.name));
+    }
+    within("servers", u64::from(spec.servers), 1..=8)?;
+    within("queries", u64::from(spec.queries), 1..=10)?;
+    within("kinds", u64::from(spec.kinds), 0..=(1 << tidelog_properties::sql::KINDS.len()) - 1)?;
+    within("records", u64::from(spec.records), 1..=2_000)?;
+    within("preloaded", spec.preloaded, PER_MILLE)?;
+    within("cache_bytes", u64::from(spec.cache_bytes), 1_024..=1 << 30)?;
+    within("faults (microseconds)", spec.faults, 0..=DURATION_MAX)?;
+    within("task_faults (microseconds)", spec.task_faults, 0..=DURATION_MAX)?;
+    within("pause (microseconds)", spec.pause, 1_000..=DURATION_MAX)
 }
 
 fn check_connect_cluster(scenario: &Scenario, spec: &ConnectClusterSpec) -> Result<(), String> {

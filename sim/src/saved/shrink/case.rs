@@ -38,6 +38,7 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.mirror = None,
     |it| it.variations.proxy = None,
     |it| it.variations.registry = None,
+    |it| it.variations.sql = None,
     |it| it.variations.scaling = None,
     |it| scaling(it, |spec| spec.moves = 0),
     |it| scaling(it, |spec| (spec.members, spec.voter_timeout) = (0, 0)),
@@ -63,9 +64,9 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| {
         let Variations { disk_faults, lasting_fault, scaling, .. } = it.variations;
         let Variations { transactions, connect_cluster, security, bulk_files, volume, focus, .. } = it.variations;
-        let Variations { mirror, registry, proxy, logins, shared_topics, offset_resets, .. } = it.variations;
+        let Variations { mirror, registry, proxy, sql, logins, shared_topics, offset_resets, .. } = it.variations;
         let pairs =
-            Variations { mirror, registry, proxy, logins, shared_topics, offset_resets, ..Variations::default() };
+            Variations { mirror, registry, proxy, sql, logins, shared_topics, offset_resets, ..Variations::default() };
         it.variations = Variations { transactions, connect_cluster, security, bulk_files, volume, focus, ..pairs };
         (it.variations.disk_faults, it.variations.lasting_fault) = (disk_faults, lasting_fault);
         it.variations.scaling = scaling;
@@ -105,6 +106,10 @@ pub(super) const SIMPLER: &[fn(&mut Scenario)] = &[
     |it| it.variations.registry.iter_mut().for_each(|spec| spec.converter = None),
     |it| it.variations.proxy.iter_mut().for_each(|spec| spec.faults = 0),
     |it| it.variations.proxy.iter_mut().for_each(|spec| spec.lost_responses = 0),
+    |it| it.variations.sql.iter_mut().for_each(|spec| spec.faults = 0),
+    |it| it.variations.sql.iter_mut().for_each(|spec| spec.task_faults = 0),
+    |it| it.variations.sql.iter_mut().for_each(|spec| spec.servers = 1),
+    |it| it.variations.sql.iter_mut().for_each(|spec| spec.queries = 1),
     |it| it.variations.logins.iter_mut().for_each(|spec| spec.changes = 0),
     |it| it.inquiries = 0,
     |it| it.groups.iter_mut().for_each(|group| group.strays = 0),

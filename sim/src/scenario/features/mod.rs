@@ -75,6 +75,17 @@ macro_rules! register {
 }
 
 register! {
+    Sql, "sql", "SQL servers that run drawn queries, whose results are compared with a batch evaluation.", Entry {
+        excludes: &[(Feature::Upgrade, NEEDS_CURRENT_LEVEL)],
+        work: &[("sql_query_checked", 1)],
+        weight: 2,
+        profile: Profile {
+            seconds: 16,
+            faults: Rates { kill: 6, power: 6, partition: 8, pause: 4, reset: 12, clock: 3, client_kill: 4, ..Rates::NONE },
+            ..PROFILE
+        },
+        ..ENTRY
+    };
     Moves, "moves", "Replicas that move, with throttles, cancellations, the balancer and forced recoveries.", Entry {
         brokers_min: 3,
         work: &[("move_finished", 1)],

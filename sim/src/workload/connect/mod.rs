@@ -6,10 +6,10 @@ pub(crate) mod mirror;
 pub(super) mod standalone;
 
 /// The maximum latency of a message between threads, and of a durable write, in microseconds.
-const MESSAGE_DELAY_MAX: u64 = 3_000;
+pub(super) const MESSAGE_DELAY_MAX: u64 = 3_000;
 const SAVE_DELAY_MAX: u64 = 40_000;
 /// This many task steps in one second indicate a busy loop.
-const SPIN_STEPS: u64 = 50_000;
+pub(super) const SPIN_STEPS: u64 = 50_000;
 /// The dead letter queue of the standalone worker's sink.
 pub(super) const LETTERS_TOPIC: &str = "letters";
 
@@ -21,6 +21,6 @@ const SHARED_SINK_SETTINGS: [&str; 3] = [
 ];
 
 /// Whether the failure of a worker or a task is a rejected login or a denied request.
-fn is_denial(why: &str) -> bool {
+pub(super) fn is_denial(why: &str) -> bool {
     ["not authorized", "Authentication failed", "AUTHORIZATION_FAILED"].iter().any(|text| why.contains(text))
 }

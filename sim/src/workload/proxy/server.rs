@@ -65,7 +65,7 @@ impl Service for Proxy {
     fn handle(&mut self, now: Now, event: Event<Input>, out: &mut Vec<Action<Output>>) {
         let input = match event {
             Event::Wake => Input::Wake,
-            Event::Net(input) => Input::Net(input),
+            Event::Net(_, input) => Input::Net(input),
             Event::Message(input) => input,
         };
         let mut effects = Vec::new();

@@ -40,7 +40,7 @@ impl Service for Server {
     fn handle(&mut self, now: Now, event: Event<(u64, Call)>, out: &mut Vec<Action<Output>>) {
         let input = match event {
             Event::Wake => Input::Wake,
-            Event::Net(input) => Input::Net(input),
+            Event::Net(_, input) => Input::Net(input),
             Event::Message((id, call)) => {
                 self.deadlines.insert(id, now.mono + self.timeout);
                 Input::Request(id, call)

@@ -21,12 +21,12 @@ use crate::scenario::{LoginSpec, Scenario, TableSpec};
 use crate::workload::connect::cluster::{self, GROUP, WORKER_TOPICS};
 use crate::workload::connect::{LETTERS_TOPIC, mirror};
 use crate::workload::shared_state::Passwords;
-use crate::workload::topic_names::{LINES_TOPIC, ROWS_TOPIC, TOPIC_PREFIX};
+use crate::workload::topic_names::{LINES_TOPIC, ROWS_TOPIC, SQL_PREFIXES, TOPIC_PREFIX};
 use crate::workload::transactions::COPY_GROUP;
-use crate::workload::{offset_reset, proxy, registry};
+use crate::workload::{offset_reset, proxy, registry, sql};
 
 /// Each user with the client ids of its clients.
-const ACCOUNTS: [(&str, &[&str]); 11] = [
+const ACCOUNTS: [(&str, &[&str]); 12] = [
     ("writer", &["producer"]),
     ("reader", &["consumer", "member"]),
     ("lagging", &[offset_reset::CLIENT_ID]),
@@ -38,6 +38,7 @@ const ACCOUNTS: [(&str, &[&str]); 11] = [
     (MIRROR_USER, &[mirror::CLIENT_ID]),
     ("registry", &[registry::CLIENT_ID]),
     (proxy::USERS[0], &[proxy::CLIENT_ID]),
+    (sql::SERVER_USER, &[sql::CLIENT_ID]),
 ];
 
 pub(super) const MECHANISM: ScramMechanism = ScramMechanism::Sha256;
@@ -157,5 +158,16 @@ fn add_server_grants(scenario: &Scenario, all: &mut Grants) {
             all.add(user, &[Read], (Topic, Literal, proxy::TOPIC));
             all.add(user, &[Read], (Group, Literal, user));
         }
+    }
+    if scenario.variations.sql.is_some() {
+        let [topics, own] = SQL_PREFIXES;
+        let [author, guest] = sql::USERS;
+        all.add(sql::SERVER_USER, &[Read, Write, DescribeConfigs], (Topic, Prefixed, topics));
+        all.add(sql::SERVER_USER, &[Create, Read, Write, Delete, DescribeConfigs], (Topic, Prefixed, own));
+        all.add(sql::SERVER_USER, &[Read, Delete], (Group, Prefixed, own));
+        all.add(sql::SERVER_USER, &[Write], (TransactionalId, Prefixed, own));
+        all.add(sql::SERVER_USER, &[Write], (TransactionalId, Literal, &format!("connect-cluster-{own}")));
+        all.add(author, &[Read, Write], (Topic, Prefixed, topics));
+        all.add(guest, &[Describe], (Topic, Prefixed, topics));
     }
 }

@@ -1,0 +1,79 @@
+//! The SQL workload: servers run drawn queries on drawn records.
+
+use serde::{Deserialize, Serialize};
+use tidelog_core::rng::Rng;
+
+use super::features::Feature;
+use super::shape::Shape;
+use super::{LivenessCheck, SECOND, Scenario};
+use crate::random::streams;
+
+/// The share of runs that have SQL servers.
+const SQL_PER_MILLE: u64 = 60;
+/// The time to settle. The last windows close only after their partitions have been idle for ten seconds.
+const SETTLE: u64 = 75 * SECOND;
+
+/// The SQL servers, their queries and their input. Durations are in microseconds.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+#[non_exhaustive]
+pub struct SqlSpec {
+    /// The number of servers.
+    pub servers: u32,
+    /// The number of persistent queries.
+    pub queries: u32,
+    /// The kinds of query to draw from, with a bit for each of `tidelog_properties::sql::KINDS`. 0 stands for all.
+    pub kinds: u32,
+    /// The number of input records of each query.
+    pub records: u32,
+    /// The share of those, per thousand, that are committed before the queries are created.
+    pub preloaded: u64,
+    /// The size of each query's cache.
+    pub cache_bytes: u32,
+    /// The mean time between two kills, pauses or network stalls of a server. 0 disables them.
+    pub faults: u64,
+    /// The mean time between two shutdowns, crashes in the middle of a step, or faults of a local store. 0 disables them.
+    pub task_faults: u64,
+    /// The mean time between two pull queries, or statements that pause or resume the queries.
+    pub pause: u64,
+}
+
+impl Default for SqlSpec {
+    fn default() -> Self {
+        Self {
+            servers: 2,
+            queries: 2,
+            kinds: 0,
+            records: 80,
+            preloaded: 300,
+            cache_bytes: 1 << 20,
+            faults: 0,
+            task_faults: 0,
+            pause: SECOND,
+        }
+    }
+}
+
+impl Scenario {
+    /// Adds SQL servers to some runs. The liveness checks must have been drawn before.
+    pub(super) fn draw_sql(&mut self, shape: &Shape) {
+        let mut rng = Rng::stream(self.seed, &[streams::SQL]);
+        if self.older || !shape.has(Feature::Sql, rng.per_mille(SQL_PER_MILLE)) {
+            return;
+        }
+        self.variations.sql = Some(SqlSpec {
+            servers: rng.between(1, 2) as u32,
+            queries: rng.between(1, 3) as u32,
+            kinds: 0,
+            records: rng.between(40, 120) as u32,
+            preloaded: [0, 200, 500, 900][rng.below(4) as usize],
+            cache_bytes: [2 << 10, 16 << 10, 1 << 20][rng.below(3) as usize],
+            faults: self.paced(rng.between(16 * SECOND, 48 * SECOND)),
+            task_faults: self.paced(rng.between(8 * SECOND, 32 * SECOND)),
+            pause: self.paced(rng.between(2 * SECOND, 6 * SECOND)),
+        });
+        self.settle = self.settle.max(SETTLE);
+        // Compaction and the timeout of a killed task's transaction are writes that follow the last client by seconds.
+        self.ending.retain(|check| !matches!(check, LivenessCheck::Silence { .. }));
+    }
+}

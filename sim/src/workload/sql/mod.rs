@@ -1,0 +1,35 @@
+//! Runs SQL servers with drawn queries. The service, the workers, the tasks and the engine are the production code.
+//!
+//! A writer commits and aborts the input, and callers create, pause and read the queries. After the faults, a verifier
+//! compares the committed output and error records with a batch evaluation of the committed input.
+
+mod callers;
+mod server;
+mod setup;
+mod stores;
+mod verifier;
+mod writer;
+
+use std::sync::Arc;
+
+use tidelog_core::client::Config;
+use tidelog_core::mutants::Mutants;
+use tidelog_core::rng::Rng;
+
+use super::program::{Program, client_config};
+use crate::random::streams;
+use crate::scenario::Scenario;
+pub(super) use setup::{CLIENT_ID, SERVER_USER, USERS};
+
+/// Creates the client that hosts the servers and their callers, the writer and the verifier.
+pub(super) fn programs(scenario: &Scenario, mutants: Mutants) -> Vec<Box<dyn Program>> {
+    let Some(spec) = scenario.variations.sql else { return Vec::new() };
+    let stream = |part| Rng::stream(scenario.seed, &[streams::SQL, part]);
+    let config = |name, part| client_config(scenario, name, &mut stream(part));
+    let setup = Arc::new(setup::Setup::new(scenario, spec, Config { mutants, ..config(CLIENT_ID, 1) }, stream(2)));
+    vec![
+        Box::new(callers::Callers::new(Arc::clone(&setup), stream(3), stream(4))),
+        Box::new(writer::Writer::new(Arc::clone(&setup), config("sql-writer", 5), stream(6))),
+        Box::new(verifier::Verifier::new(setup, config("sql-verifier", 7))),
+    ]
+}
