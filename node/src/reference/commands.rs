@@ -47,7 +47,8 @@ fn subcommands(command: &Command) -> impl Iterator<Item = &Command> {
 }
 
 fn sections<'a>(command: &'a Command, path: &str, inherited: &[Argument]) -> Vec<Section<'a>> {
-    let arguments = accepted_arguments(command).into_iter().filter(|it| !inherited.contains(it)).collect();
+    let listed = if runs_alone(command) { own_arguments(command) } else { accepted_arguments(command) };
+    let arguments = listed.into_iter().filter(|it| !inherited.contains(it)).collect();
     let mut all = vec![Section { path: path.to_owned(), command, arguments }];
     let accepted = accepted_arguments(command);
     for subcommand in subcommands(command) {
@@ -56,17 +57,29 @@ fn sections<'a>(command: &'a Command, path: &str, inherited: &[Argument]) -> Vec
     all
 }
 
-/// Returns the arguments of a command, or, if it has subcommands, the flags that all of them accept.
-fn accepted_arguments(command: &Command) -> Vec<Argument> {
+/// Whether a command that has subcommands also runs without one, with arguments of its own.
+fn runs_alone(command: &Command) -> bool {
+    command.is_args_conflicts_with_subcommands_set()
+}
+
+fn own_arguments(command: &Command) -> Vec<Argument> {
     let is_listed =
         |arg: &&Arg| !arg.is_hide_set() && !matches!(arg.get_action(), ArgAction::Help | ArgAction::Version);
     let to_argument = |arg: &Arg| Argument { long: arg.get_long().map(str::to_owned), row: argument_row(arg) };
-    let own: Vec<Argument> = command.get_arguments().filter(is_listed).map(to_argument).collect();
+    command.get_arguments().filter(is_listed).map(to_argument).collect()
+}
+
+/// Returns the arguments of a command, or, if it has subcommands, the flags that all of them accept.
+fn accepted_arguments(command: &Command) -> Vec<Argument> {
+    let own = own_arguments(command);
     let common = subcommands(command).map(accepted_arguments).reduce(|mut common, next| {
         common.retain(|it| it.long.is_some() && next.contains(it));
         common
     });
     let Some(common) = common else { return own };
+    if runs_alone(command) {
+        return own.into_iter().filter(|it| common.contains(it)).collect();
+    }
     assert!(own.iter().all(|it| common.contains(it)), "{command} has an argument that is not global");
     common
 }
@@ -100,7 +113,10 @@ fn render_section(page: &mut Page, section: &Section, shared: &[&Argument]) {
         page.block(format!("Commands: {}.", subcommands(command).map(link).collect::<Vec<_>>().join(", ")));
     }
     if command.has_subcommands() && !arguments.is_empty() {
-        page.block("All these commands accept the following flags.");
+        page.block(match runs_alone(command) {
+            true => "Without a command, it accepts the following flags.",
+            false => "All these commands accept the following flags.",
+        });
     }
     let (named, described): (Vec<_>, Vec<_>) = arguments.iter().partition(|it| shared.contains(it));
     page.table(HEADER, described.iter().map(|it| it.row.clone()));
