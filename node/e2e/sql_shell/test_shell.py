@@ -117,6 +117,10 @@ def test_scripts_share_a_session_and_stop_at_the_first_error(node: Node) -> None
     )
     assert node.sql(query, "--json", "-d", "factor=2") == '{"K":"a","D":14}\n'
 
+    assert node.sql("SHOW VARIABLES; DESCRIBE FUNCTION ucase;", "-d", "a=1").startswith(
+        "Variable | Value\n---------+------\na        | 1\n\nUCASE("
+    )
+
     script.write_text("SHOW VARIABLES;\n\n  SELECT nope FROM scripted; DROP STREAM scripted;")
     _, errors = node.tidelog("sql", "-f", script, status=1)
     assert f"{script}: Line 3, column 10: " in errors and errors.endswith("scripted;\n         ^\n")

@@ -196,11 +196,12 @@ fn topics(topics: &Json) -> Block {
 }
 
 fn function(entity: &Json) -> Vec<Block> {
+    let example = |it: &Json| format!("{} returns {}", text(&it["expression"]), text(&it["result"]));
     let lines = |lines: Vec<String>| Block::Text(lines.join("\n"));
     vec![
         lines(items(&entity["functions"]).map(|variant| text(&variant["signature"])).collect()),
         Block::Text(text(&entity["description"])),
-        lines(items(&entity["examples"]).map(text).collect()),
+        lines(items(&entity["examples"]).map(example).collect()),
     ]
 }
 

@@ -67,6 +67,8 @@ impl Grid {
 #[derive(Default)]
 pub(super) struct Printer {
     is_json: bool,
+    /// Whether stdout ends with a table of an earlier statement, so that a blank line must come next.
+    follows_table: bool,
     columns: Vec<Column>,
     grid: Option<Grid>,
     is_pull: bool,
@@ -74,8 +76,8 @@ pub(super) struct Printer {
 }
 
 impl Printer {
-    pub(super) fn new(is_json: bool) -> Self {
-        Self { is_json, ..Self::default() }
+    pub(super) fn new(is_json: bool, follows_table: bool) -> Self {
+        Self { is_json, follows_table, ..Self::default() }
     }
 
     /// Whether rows of a push query are waiting. Those of a pull query wait for its end.
@@ -85,9 +87,16 @@ impl Printer {
 
     pub(super) fn print(&mut self, event: Event) -> io::Result<()> {
         let mut out = output::stdout();
+        if matches!(event, Event::Entity(_) | Event::Header { .. }) && std::mem::take(&mut self.follows_table) {
+            writeln!(out)?;
+        }
         match event {
             Event::Entity(entity) if self.is_json => print_json(&mut out, &entity)?,
-            Event::Entity(entity) => print_blocks(&mut out, Block::of(&entity))?,
+            Event::Entity(entity) => {
+                let blocks = Block::of(&entity);
+                self.follows_table = !matches!(blocks[..], [Block::Text(_)]);
+                print_blocks(&mut out, blocks)?;
+            }
             Event::Header { columns, is_pull } => {
                 if !self.is_json && !columns.is_empty() {
                     self.grid = Some(Grid::new(columns.iter().map(|column| (column.name.clone(), column.is_number))));
@@ -121,13 +130,13 @@ impl Printer {
         out.flush()
     }
 
-    /// Ends the table of a query.
-    pub(super) fn finish(self) -> io::Result<()> {
-        let Some(mut grid) = self.grid else { return Ok(()) };
+    /// Ends the table of a query. Returns whether stdout now ends with a table.
+    pub(super) fn finish(self) -> io::Result<bool> {
+        let Some(mut grid) = self.grid else { return Ok(self.follows_table) };
         let mut out = output::stdout();
         grid.print(&mut out)?;
         writeln!(out, "({} {})", self.rows, if self.rows == 1 { "row" } else { "rows" })?;
-        out.flush()
+        out.flush().map(|()| true)
     }
 }
 

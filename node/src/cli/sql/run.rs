@@ -28,6 +28,8 @@ pub(super) struct Runner {
     session: Session,
     is_json: bool,
     depth: usize,
+    /// Whether stdout ends with a table.
+    pub(super) follows_table: bool,
     runtime: Runtime,
 }
 
@@ -44,7 +46,7 @@ impl Runner {
             runtime.map_err(|error| format!("could not start the async runtime ({error}): check the limits"))?;
         let mut session = Session::default();
         session.variables.extend(variables);
-        Ok(Self { client, is_interactive: false, session, is_json, depth: 0, runtime })
+        Ok(Self { client, is_interactive: false, session, is_json, depth: 0, follows_table: false, runtime })
     }
 
     pub(super) fn run_file(&mut self, file: &Path) -> Result<(), CommandError> {
@@ -65,7 +67,12 @@ impl Runner {
             let ending = match prepare(&piece, &mut self.session) {
                 Ok(Step::Done) => Ending::Finished,
                 Ok(Step::RunScript(path)) => self.run_file(Path::new(&path)).map(|()| Ending::Finished)?,
-                Ok(Step::Send(request)) => self.runtime.block_on(self.send(request))?,
+                Ok(Step::Send(request)) => {
+                    let mut printer = Printer::new(self.is_json, self.follows_table);
+                    let ending = self.runtime.block_on(self.send(request, &mut printer))?;
+                    self.follows_table = printer.finish()?;
+                    ending
+                }
                 Err(failure) => Ending::Failed(failure),
             };
             match ending {
@@ -82,9 +89,8 @@ impl Runner {
         Ok(())
     }
 
-    async fn send(&self, request: Request) -> io::Result<Ending> {
+    async fn send(&self, request: Request, printer: &mut Printer) -> io::Result<Ending> {
         let mut running = self.client.start(request);
-        let mut printer = Printer::new(self.is_json);
         let mut interrupted = std::pin::pin!(self.interrupted());
         let mut flush_at = None;
         let mut is_query = false;
@@ -114,7 +120,7 @@ impl Runner {
                 log::report_notice("The shell has stopped waiting. The server may still run the statement.");
             }
         }
-        printer.finish().map(|()| ending)
+        Ok(ending)
     }
 
     async fn interrupted(&self) {
@@ -128,7 +134,9 @@ impl Runner {
 fn report(failure: &Failure, script: &str, file: Option<&str>) {
     let (message, pointer) = failure.explain(script);
     log::report_error(&file.map_or_else(|| message.clone(), |file| format!("{file}: {message}")));
-    if let Some(pointer) = pointer.filter(|_| !log::is_json()) {
+    if let Some(pointer) = pointer
+        && !log::is_json()
+    {
         // The pointer has no control characters.
         _ = writeln!(io::stderr(), "{pointer}");
     }

@@ -122,6 +122,7 @@ pub(super) fn run(mut runner: Runner) -> Result<(), CommandError> {
     writeln!(io::stdout(), "Connected to {}. Type help for examples, or exit to leave.", runner.client.url())?;
     while let Some(script) = shell.read()? {
         shell.remember(&script);
+        runner.follows_table = false;
         match runner.run_script(&script, None) {
             Ok(()) | Err(CommandError::Reported) => {}
             Err(CommandError::Failed(message)) => log::report_error(&message),
