@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 import pytest
-from harness import Broker, free_address
+from harness import Broker, free_address, write_properties
 from playwright.sync_api import Browser, expect
 
 from .console_node import SETTINGS
@@ -52,3 +52,29 @@ def test_editor_works_without_its_script(browser: Browser, node: Broker) -> None
         submit(page, "Run", {"Statements": script})
         shows(page, "<b id=injected>", "#results td")
         shows(page, "The results end here", "#results")
+
+
+def test_statements_run_with_the_rights_of_the_user(browser: Browser) -> None:
+    users = 'PlainLoginModule required user_admin="secret" user_guest="secret";'
+    settings = {
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": "User:admin",
+        "sasl.enabled.mechanisms": "PLAIN",
+        "listener.name.sasl_plaintext.plain.sasl.jaas.config": f"org.apache.kafka.common.security.plain.{users}",
+    }
+    flags = [f"--sql={free_address()}", "--sql-config=sql.properties"]
+    node = Broker(*flags, settings={**SETTINGS, **settings}, listeners=["SASL_PLAINTEXT"])
+    login = {"sasl.mechanism": "PLAIN", "sasl.username": "admin", "sasl.password": "secret"}
+    write_properties(node.directory / "sql.properties", {"security.protocol": "SASL_PLAINTEXT", **login})
+    url = f"http://{node.admin_address}"
+    steps = [("admin", DECLARATION, "ok"), ("guest", "SELECT * FROM notes;", "error")]
+    with node:
+        for user, statement, outcome in steps:
+            credentials = {"username": user, "password": "secret"}
+            with checked_page(browser, url + "/", base_url=url, http_credentials=credentials) as page:
+                page.goto("/sql")
+                page.get_by_label("Statements").fill(statement)
+                page.get_by_role("button", name="Run").click()
+                expect(page.locator(f"#results .{outcome}")).to_be_visible()
+                page.reload()
+                expect(page.get_by_role("link", name="NOTES", exact=True)).to_have_count(int(user == "admin"))

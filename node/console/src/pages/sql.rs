@@ -275,7 +275,8 @@ fn render(parts: &[Part]) -> Markup {
         html! {
             @for part in rest.iter().take_while(|part| !matches!(part, Part::Table(_))) {
                 @if let Part::Row(cells) = part {
-                    tr { @for (cell, heading) in cells.iter().zip(headings) { td.number[heading.starts_with('#')] { (cell) } } }
+                    @let columns = cells.iter().zip(headings);
+                    tr { @for (cell, heading) in columns { td.number[heading.starts_with('#')] { (cell) } } }
                 }
             }
         }
