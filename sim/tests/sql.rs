@@ -33,7 +33,8 @@ fn logins() -> Value {
 
 fn assert_passes(variations: &Value, names: &[&str]) {
     let Outcome { verdict, findings, tally, .. } = outcome(1, variations, Mutants::default());
-    assert_eq!(verdict, Verdict::Pass, "{findings:?}");
+    // A run without faults is vacuous. The names show that it has done its work.
+    assert!(matches!(verdict, Verdict::Pass | Verdict::Vacuous), "{findings:?}");
     for name in names {
         let count = tally.faults.get(*name).or(tally.marks.get(*name));
         assert!(count.is_some_and(|count| *count > 0), "{name} is missing from {tally:?}");

@@ -19,6 +19,7 @@ use tidelog_properties::producers::Producers;
 use super::findings::Findings;
 use super::hooks::{Context, Emitted, Oracle, Received, RequestKey, Responded, Run};
 use crate::scenario::{Scenario, Variations};
+use crate::workload::lasting_fault::has_transactions;
 use crate::workload::topic_names::{LINES_TOPIC, SQL_PREFIXES, TOPIC_PREFIX};
 
 pub(super) struct ProducersOracle {
@@ -57,10 +58,9 @@ impl Oracle for ProducersOracle {
 
     fn new(scenario: &Scenario) -> Self {
         let checker = Producers::new(scenario.sizes.producers as usize, scenario.sizes.producer_silence / 1_000);
-        let Variations { transactions, connect_cluster, mirror, shared_topics, .. } = scenario.variations;
+        let Variations { transactions, shared_topics, .. } = scenario.variations;
         let mut marked = Vec::new();
-        marked
-            .extend((transactions.is_some() || connect_cluster.is_some() || mirror.is_some()).then_some(TOPIC_PREFIX));
+        marked.extend(has_transactions(scenario).then_some(TOPIC_PREFIX));
         marked.extend((transactions.is_some() && shared_topics).then_some(LINES_TOPIC));
         marked.extend(scenario.variations.sql.iter().flat_map(|_| SQL_PREFIXES));
         marked.extend(scenario.variations.registry.map(|_| tidelog_registry::DEFAULT_TOPIC));
