@@ -1,9 +1,13 @@
 """Runs the queries of `cases` on Flink across a kill of the server, a failure, a pause and a rescale. Their results
-must equal those of the native engine, which reads the same topics at the end."""
+must equal those of the native engine, which reads the same topics at the end.
+
+All jobs together need two idle cores. FLINK_QUERIES=sessions,paid runs only those and the two that the test needs.
+"""
 
 import contextlib
 import decimal
 import json
+import os
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
@@ -15,12 +19,15 @@ from harness import TIMEOUT, Broker, Registry, Settings, http_request, scratch_d
 from harness.flink import Flink
 from harness.sql import SqlServer
 
-from .cases import OWN_TIMES, PARTITIONS, QUERIES, SOURCES, Record, records, statement
+from . import cases
+from .cases import OWN_TIMES, PARTITIONS, SOURCES, Record, records, statement
 
 #: Flink plans and compiles all jobs at once.
 SLOW = 10 * TIMEOUT
 #: The query that starts on the native engine, and the one whose job is canceled.
 MOVED, CANCELED = "filtered", "totals"
+CHOSEN = [MOVED, CANCELED, *os.environ.get("FLINK_QUERIES", ",".join(cases.QUERIES)).split(",")]
+QUERIES = {name: query for name, query in cases.QUERIES.items() if name in CHOSEN}
 PASSWORD = "a secret of Flink's"
 FROM_START: Settings = {"auto.offset.reset": "earliest"}
 
@@ -92,7 +99,7 @@ def servers() -> Iterator[Servers]:
     password = scratch_directory() / "password"
     password.write_text(PASSWORD)
     login = {"tidelog.bootstrap.user": "flink", "tidelog.bootstrap.password.file": password}
-    login["sasl.enabled.mechanisms"] = "SCRAM-SHA-512"
+    login |= {"sasl.enabled.mechanisms": "SCRAM-SHA-512", "tidelog.authentication.timeout.ms": 1000 * TIMEOUT}
     broker = Broker(settings=login, listeners=["PLAINTEXT", "SASL_PLAINTEXT"])
     with broker, Registry(broker.address) as registry, Flink() as flink:
         settings = {

@@ -107,8 +107,10 @@ pub(super) fn read(endpoint: Endpoint, result: Result<Response, String>) -> Resu
 
 /// Returns the first line of the innermost exception in a Java stack trace.
 pub(super) fn cause(trace: &str) -> String {
-    let innermost = trace.rsplit("\nCaused by: ").next().unwrap_or_default().trim_start();
-    let line = innermost.trim_start_matches("<Exception on server side:\n").lines().next().unwrap_or_default();
+    let innermost = trace.rsplit("\nCaused by: ").next().unwrap_or_default();
+    // The gateway's exception may quote the JobManager's.
+    let innermost = innermost.rsplit("<Exception on server side:\n").next().unwrap_or_default();
+    let line = innermost.lines().next().unwrap_or_default();
     line.trim_end_matches('.').chars().take(CAUSE_CHARS_MAX).collect()
 }
 
