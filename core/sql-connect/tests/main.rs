@@ -9,6 +9,7 @@ mod support {
     pub(crate) mod wire;
 }
 
+mod flink;
 mod process;
 mod scenarios;
 mod world;
