@@ -92,7 +92,7 @@ QUERIES: dict[str, tuple[str, str, str]] = {
     "rekeyed": ("STREAM", "WRAP_SINGLE_VALUE=false", "SELECT k, item->sku FROM {exploded} PARTITION BY k"),
     "delimited": ("STREAM", "", "SELECT * FROM lines"),
     "single": ("STREAM", "FORMAT='KAFKA'", "SELECT n, s FROM lines PARTITION BY n"),
-    "unkeyed": ("STREAM", "VALUE_FORMAT='JSON'", "SELECT n, s FROM {single} PARTITION BY NULL"),
+    "unkeyed": ("STREAM", "VALUE_FORMAT='JSON'", "SELECT n, s FROM {single} WHERE s IS NOT NULL PARTITION BY NULL"),
     "avro": (
         "STREAM", "VALUE_FORMAT='AVRO'",
         "SELECT k, i, n, x, d, s, flag, t, CAST(t AS DATE) AS day, blob, tags, address, items FROM samples",

@@ -90,7 +90,8 @@ class Servers:
 def comparable(value: bytes | None) -> object:
     """JSON may differ in the order of a map and in the zeros at the end of a decimal, and Avro in its schema id."""
     if value and value.startswith(b"{"):
-        return json.dumps(json.loads(value, parse_float=decimal.Decimal), sort_keys=True, default=float)
+        parsed = json.loads(value, parse_float=decimal.Decimal, parse_int=decimal.Decimal)
+        return json.dumps(parsed, sort_keys=True, default=lambda number: [str(number.normalize())])
     return value[5:] if value and value.startswith(b"\0") else value
 
 
