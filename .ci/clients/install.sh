@@ -37,18 +37,23 @@ installed_from() {
 
 # Leaves in $python one that has all clients for Python, and what frames.py judges with.
 need_python_clients() {
-    local list=$clients/python/requirements.txt
+    need_python_packages python venv
+}
+
+# need_python_packages DIRECTORY NAME: the same for the requirements.txt of another directory of .ci/clients.
+need_python_packages() {
+    local list=$clients/$1/requirements.txt venv=$cache/$2
     need_python
-    python=$cache/venv/bin/python
-    installed "$cache/venv" "$list" && return
+    python=$venv/bin/python
+    installed "$venv" "$list" && return
     mkdir -p "$cache"
     # Without python3-venv, Debian's Python has the module but cannot finish a venv with it.
-    python3 -m venv --clear "$cache/venv" >"$tmp/venv.log" 2>&1 || {
+    python3 -m venv --clear "$venv" >"$tmp/venv.log" 2>&1 || {
         apt_install python3-venv
-        python3 -m venv --clear "$cache/venv"
+        python3 -m venv --clear "$venv"
     }
     "$python" -m pip install --quiet --disable-pip-version-check --requirement "$list"
-    installed_from "$list" >"$cache/venv/installed-from"
+    installed_from "$list" >"$venv/installed-from"
 }
 
 # Leaves in $NODE_PATH what js/package-lock.json names.

@@ -26,11 +26,13 @@ from .process import (
 )
 from .proxy import Proxy
 from .registry import Registry
+from .sql import SqlClient, SqlError, SqlServer
 from .worker import BYTES, DEAD_LETTERS, LARGE_ROWS, SCHEMALESS, Worker, plugin_directory
 
 __all__ = [
     "BYTES", "CACHE", "DEAD_LETTERS", "LARGE_ROWS", "ROOT", "SCHEMALESS", "TIDELOG", "TIMEOUT", "Broker",
-    "Certificates", "Cluster", "JavaWorker", "Kafka", "Program", "Proxy", "Registry", "Server", "Settings", "Worker",
+    "Certificates", "Cluster", "JavaWorker", "Kafka", "Program", "Proxy", "Registry", "Server", "Settings",
+    "SqlClient", "SqlError", "SqlServer", "Worker",
     "as_text", "attempt", "free_address", "free_port", "http_request", "jars", "java", "need", "plugin_directory",
     "run", "scratch_directory", "start_all", "stop_all", "wait_until", "wait_while_running", "write_properties",
 ]

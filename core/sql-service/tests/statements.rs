@@ -1,0 +1,185 @@
+//! `/ksql` and the endpoints without statements.
+
+use serde_json::{Value as Json, json};
+use tidelog_client::Operation;
+use tidelog_connect::shared::SharedResponse;
+use tidelog_sql_service::Input;
+
+use crate::fixture::{Fixture, STREAM};
+
+const COUNTS: &str = "CREATE TABLE counts AS SELECT k, COUNT(*) AS n FROM s GROUP BY k;";
+
+fn names(list: &Json) -> Json {
+    list.as_array().unwrap().iter().map(|item| item["name"].clone()).collect()
+}
+
+#[test]
+fn error_has_its_position_and_the_results_before_it() {
+    let mut it = Fixture::new(|_| {});
+    let error =
+        it.fails("CREATE TYPE a AS INT;\n  CREATE STREAM t AS SELECT k, vv FROM s; CREATE TYPE b AS INT;", 40001);
+    assert_eq!([&error["line"], &error["column"], &error["hint"]], [&json!(2), &json!(32), &json!("Did you mean V?")]);
+    assert_eq!(error["statementText"], "CREATE STREAM t AS SELECT k, vv FROM s;");
+    assert_eq!(error["entities"][0]["commandId"], "type/`A`/create");
+
+    it.fails("CREATE TYPE c AS INT; SHOW SOMETHING;", 40001);
+    it.fails("CREATE TYPE d AS INT; SELECT * FROM s;", 40002);
+    let types = it.ok("SHOW TYPES;")["types"].take();
+    assert_eq!(Vec::from_iter(types.as_object().unwrap().keys()), ["A"]);
+    assert_eq!(it.call("GET /status/type/A/create", &Json::Null).json()["status"], "SUCCESS");
+}
+
+#[test]
+fn request_carries_settings_and_variables() {
+    let mut it = Fixture::new(|settings| settings.session.set("ksql.output.topic.name.prefix", Some("x-")).unwrap());
+    let body = json!({
+        "ksql": "DEFINE low = '3'; CREATE STREAM ${name} AS SELECT * FROM s WHERE v > ${low}; EXPLAIN CSAS_T_0;",
+        "sessionVariables": { "name": "t" },
+        "streamsProperties": { "ksql.streams.auto.offset.reset": "earliest", "cache.max.bytes.buffering": 0 },
+    });
+    let query = it.call("POST /ksql", &body).json()[1]["queryDescription"].take();
+    assert_eq!(query["statementText"], "CREATE STREAM t AS SELECT * FROM s WHERE v > 3;");
+    assert_eq!(query["sinkKafkaTopics"], json!(["x-T"]));
+    assert_eq!(query["overriddenProperties"]["auto.offset.reset"], "earliest");
+    assert_eq!(it.ok("SHOW VARIABLES;")["variables"], json!([]));
+}
+
+#[test]
+fn variables_cannot_multiply_the_size_of_a_request() {
+    let mut it = Fixture::new(|_| {});
+    let script = format!("DEFINE a = '{}';{}", "x".repeat(500_000), "INSERT INTO s (k) VALUES ('${a}');".repeat(100));
+    it.fails(&script, 40000);
+    assert_eq!(it.rows("SELECT k FROM s;"), json!([]));
+}
+
+#[test]
+fn listings_and_descriptions_follow_the_catalog() {
+    let mut it = Fixture::new(|_| {});
+    it.ok(COUNTS);
+    assert_eq!(names(&it.ok("SHOW STREAMS;")["streams"]), json!(["S"]));
+    assert_eq!(names(&it.ok("DESCRIBE TABLES;")["sourceDescriptions"]), json!(["COUNTS"]));
+    assert_eq!(names(&it.ok("SHOW TOPICS EXTENDED;")["topics"]), json!(["COUNTS", "s"]));
+    let source = it.ok("DESCRIBE s EXTENDED;")["sourceDescription"].take();
+    assert_eq!(source["readQueries"][0]["id"], "CTAS_COUNTS_0");
+    assert_eq!([&source["fields"][0]["type"], &source["fields"][1]["schema"]["type"]], ["KEY", "INTEGER"]);
+    it.ok("PAUSE CTAS_COUNTS_0;");
+    assert_eq!(it.ok("SHOW QUERIES;")["queries"][0]["statusCount"], json!({ "PAUSED": 1 }));
+    let plan = it.ok("EXPLAIN SELECT v FROM s EMIT CHANGES;")["queryDescription"].take();
+    assert_eq!(names(&plan["fields"]), json!(["V"]));
+    for function in it.ok("SHOW FUNCTIONS;")["functions"].as_array().unwrap() {
+        let described = it.ok(&format!("DESCRIBE FUNCTION `{}`;", function["name"].as_str().unwrap()));
+        assert_eq!(described["type"], function["type"]);
+    }
+    assert_eq!(names(&it.ok("DESCRIBE FUNCTION REDUCE;")["functions"][0]["arguments"]).as_array().unwrap().len(), 3);
+}
+
+#[test]
+fn concurrent_changes_take_turns_and_a_conflict_is_analyzed_again() {
+    let mut it = Fixture::new(|_| {});
+    it.worker.faults.push_back(SharedResponse::Conflict(Box::default()));
+    let ids = ["a", "b", "a"].map(|name| it.submit(&format!("CREATE STREAM {name} AS SELECT * FROM s;")));
+    let mut statuses = ids.map(|id| it.response(id).status);
+    statuses.sort_unstable();
+    assert_eq!(statuses, [200, 200, 400]);
+    assert_eq!(it.ok("SHOW QUERIES;")["queries"].as_array().unwrap().len(), 2);
+}
+
+#[test]
+fn topic_is_deleted_only_after_the_catalog_has_dropped_it_and_its_query_has_stopped() {
+    let mut it = Fixture::new(|_| {});
+    it.ok(COUNTS);
+    let all = it.topics();
+    assert_eq!(all.len(), 4, "{all:?}");
+    it.worker.faults.push_back(SharedResponse::Failed("the brokers are down".to_owned()));
+    it.fails("DROP TABLE counts DELETE TOPIC;", 50302);
+    assert_eq!(it.topics(), all);
+
+    it.worker.is_slow_to_stop = true;
+    let id = it.submit("DROP TABLE counts DELETE TOPIC;");
+    it.pass(1_000);
+    it.step(Some(Input::Closed(id)));
+    assert_eq!((it.topics(), it.ok("SHOW TABLES;")["tables"].take()), (all, json!([])));
+    it.worker.state.stopping.clear();
+    it.response(id);
+    assert_eq!(it.topics(), ["s"]);
+}
+
+#[test]
+fn leader_deletes_the_topics_of_a_query_whose_drop_was_not_completed() {
+    let mut it = Fixture::new(|_| {});
+    it.ok(COUNTS);
+    it.worker.is_slow_to_stop = true;
+    assert_eq!(it.ok("TERMINATE ALL;")["warnings"].as_array().unwrap().len(), 1);
+    it.worker.state.stopping.clear();
+    it.pass(6_000);
+    assert_eq!(it.topics().len(), 4);
+    it.worker.state.is_leader = true;
+    it.pass(6_000);
+    assert_eq!(it.topics(), ["COUNTS", "s"]);
+}
+
+#[test]
+fn stale_catalog_is_never_used() {
+    let mut it = Fixture::new(|_| {});
+    it.worker.state.is_stale = true;
+    it.fails("SHOW STREAMS;", 50302);
+    assert!(!it.service.status().is_ready);
+    let id = it.submit("SHOW STREAMS;");
+    it.worker.state.is_stale = false;
+    assert_eq!(it.response(id).status, 200);
+    assert_eq!(it.call("GET /healthcheck", &Json::Null).json()["isHealthy"], true);
+}
+
+#[test]
+fn statement_that_lacks_a_service_says_so_and_leaves_nothing() {
+    let avro = "CREATE STREAM a (v INT) WITH (KAFKA_TOPIC='a', VALUE_FORMAT='AVRO', PARTITIONS=1);";
+    let mut it = Fixture::new(|_| {});
+    assert!(it.fails(avro, 40001)["message"].as_str().unwrap().contains("registry"));
+    assert!(it.fails("SHOW CONNECTORS;", 40001)["hint"].as_str().unwrap().contains("ksql.connect.url"));
+    it.fails("RUN SCRIPT 'a.sql';", 40001);
+    assert_eq!(it.topics(), ["s"]);
+    let mut it = Fixture::new(|settings| settings.has_registry = true);
+    assert!(it.fails(avro, 50302)["message"].as_str().unwrap().contains("connection refused"));
+}
+
+#[test]
+fn topics_of_the_server_are_read_only() {
+    let mut it = Fixture::new(|_| {});
+    it.ok(COUNTS);
+    let topic = it.ok("SHOW QUERIES;")["queries"][0]["tidelog"]["errorTopic"].take().to_string().replace('"', "'");
+    it.ok(&format!("CREATE STREAM errors (problem STRING) WITH (KAFKA_TOPIC={topic}, VALUE_FORMAT='JSON');"));
+    it.fails("INSERT INTO errors VALUES ('none');", 40001);
+    it.fails("DROP STREAM errors DELETE TOPIC;", 40001);
+}
+
+#[test]
+fn assertion_waits_for_its_condition() {
+    let mut it = Fixture::new(|_| {});
+    it.fails("ASSERT TOPIC s WITH (PARTITIONS=2);", 41700);
+    let id = it.submit("ASSERT NOT EXISTS TOPIC s TIMEOUT 1 MINUTE;");
+    it.pass(2_000);
+    assert!(!it.received[id as usize].has_ended);
+    it.admin(Operation::DeleteTopic { name: "s".to_owned() });
+    assert_eq!(it.response(id).json()[0]["exists"], false);
+    it.fails("INSERT INTO s VALUES ('a', 1);", 40001);
+}
+
+#[test]
+fn termination_of_the_service_empties_the_catalog() {
+    let mut it = Fixture::new(|_| {});
+    it.ok(&format!("{COUNTS} CREATE STREAM kept AS SELECT * FROM s;"));
+    assert_eq!(it.call("POST /ksql/terminate", &json!({ "deleteTopicList": ["C.*", "s"] })).status, 200);
+    assert_eq!(it.topics(), ["KEPT", "s"]);
+    it.ok(STREAM);
+}
+
+#[test]
+fn invalid_requests_get_errors_in_json() {
+    let mut it = Fixture::new(|_| {});
+    let cases =
+        [("GET /ksql", 40500), ("GET /other", 40400), ("POST /ksql", 40000), ("GET /is_valid_property/x", 40000)];
+    for (line, code) in cases {
+        assert_eq!(it.call(line, &json!({})).json()["error_code"], code, "{line}");
+    }
+    assert_eq!(it.call("GET /info", &Json::Null).json()["KsqlServerInfo"]["ksqlServiceId"], "test");
+}
