@@ -1,6 +1,8 @@
 // Uses a SQL server through ksqldb-client, which speaks HTTP/2. Usage: node client.js HOST:PORT
 "use strict";
 const assert = require("node:assert/strict");
+const http2 = require("node:http2");
+const { once } = require("node:events");
 const KsqldbClient = require("ksqldb-client");
 
 async function main(host, port) {
@@ -44,6 +46,12 @@ async function main(host, port) {
   assert((await client.listTopics()).some((topic) => topic.name === "js"));
   assert.deepEqual((await client.describeSource("js")).fields.map((field) => field.name), ["ID", "N"]);
   await client.disconnect();
+
+  // The check of the host name also applies to HTTP/2, which has no Host header.
+  const session = http2.connect(`http://${host}:${port}`);
+  const [headers] = await once(session.request({ ":path": "/info", ":authority": "page.example" }), "response");
+  assert.equal(headers[":status"], 403);
+  session.destroy();
 }
 
 main(...process.argv[2].split(":")).catch((error) => {

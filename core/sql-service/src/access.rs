@@ -115,8 +115,8 @@ pub(crate) fn open(cx: &mut Context<'_>, needed: &[(&str, Right)]) -> Poll<Resul
     Poll::Ready(Ok(topics))
 }
 
-/// Repeats an operation until it needs nothing more from the schema registry. The registry sees only the server's login,
-/// so the caller needs the rights on the topic of each subject that it reads or adds to.
+/// Repeats an operation until it needs nothing more from the schema registry. The registry sees only the server's
+/// login, so the caller needs the rights on the topic of each subject that it reads or adds to.
 pub(crate) fn with_schemas<T>(
     cx: &mut Context<'_>,
     mut operation: impl FnMut(&mut dyn Registry) -> T,

@@ -1,7 +1,7 @@
 //! The server's copy of the catalog, and its requests to the worker that stores it.
 //!
-//! Only reads update the copy, and one is in flight at a time, so the copy never goes back. All jobs that wait share the
-//! next read.
+//! Only reads update the copy, and one is in flight at a time, so the copy never goes back. All jobs that wait share
+//! the next read.
 
 use std::collections::{BTreeMap, BTreeSet};
 

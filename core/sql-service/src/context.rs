@@ -1,8 +1,8 @@
 //! What a job may use while it advances.
 //!
-//! A job is polled: it starts from the top of its current stage, and returns `Pending` at the first result that it lacks.
-//! The context remembers the job's calls, so asking again for the same operation returns the result of the first time,
-//! until the job [forgets](Context::forget) them.
+//! A job is polled: it starts from the top of its current stage, and returns `Pending` at the first result that it
+//! lacks. The context remembers the job's calls, so asking again for the same operation returns the result of the first
+//! time, until the job [forgets](Context::forget) them.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;

@@ -4,11 +4,12 @@
 //! # Guarantees
 //!
 //! - A request sees every change of the catalog that any server has acknowledged before the request arrived.
-//! - A caller reads, writes and learns the columns of a topic only with its own rights, which each request checks again.
+//! - A caller reads, writes and learns the columns of a topic only with its own rights, which each request checks
+//!   again.
 //! - Topics are created before the catalog names them, and deleted after it no longer does. A change that has begun is
 //!   completed even if its caller disconnects.
-//! - A pull query sees every record that was committed before its request arrived, and a push query every record that is
-//!   produced after its header was sent.
+//! - A pull query sees every record that was committed before its request arrived, and a push query every record that
+//!   is produced after its header was sent.
 //! - A query makes no progress while its caller does not read.
 //!
 //! # Hosting it

@@ -1,6 +1,8 @@
 """Callers have the rights of their Kafka users, and the server needs only those that the manual lists."""
 
 import json
+import socket
+import ssl
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -9,12 +11,14 @@ import pytest
 from harness import (
     TIDELOG,
     Broker,
+    Certificates,
     Settings,
     SqlClient,
     SqlError,
     SqlServer,
     attempt,
     free_address,
+    free_port,
     scratch_directory,
     wait_until,
     write_properties,
@@ -114,7 +118,8 @@ def test_callers_have_their_own_rights(setup: Setup) -> None:
 
 def test_separate_server_runs_with_the_documented_acls(setup: Setup) -> None:
     own = "_tidelog-sql-own"
-    setup.acl("add", "server", "All", f"--topic={own}", f"--group={own}", f"--transactional-id={own}")
+    setup.acl("add", "server", "All", f"--topic={own}", f"--group={own}", f"--transactional-id={own}",
+              f"--transactional-id=connect-cluster-{own}")
     setup.acl("add", "server", "Read Write DescribeConfigs", "--topic=A")
     with SqlServer(setup.broker.address, settings={**login("server"), "ksql.service.id": "own"}) as server:
         alice = client(server.address, "alice")
@@ -129,6 +134,19 @@ def test_separate_server_runs_with_the_documented_acls(setup: Setup) -> None:
         alice.run("DROP TABLE a2_sums DELETE TOPIC;")
         topics = client(server.address, "admin").run("SHOW ALL TOPICS;")["topics"]
         assert not [topic for topic in topics if "A2_SUMS" in topic["name"]]
+
+
+def test_https_offers_both_versions_of_http() -> None:
+    certificates = Certificates()
+    https = {"listeners": "https://127.0.0.1:0", "ssl.keystore.type": "PEM"}
+    file = write_properties(certificates.directory / "sql", https | {"ssl.keystore.location": certificates["server.pem"]})
+    port = free_port()
+    with Broker(f"--sql=127.0.0.1:{port}", f"--sql-config={file}", settings=SMALL):
+        for protocol in ("h2", "http/1.1"):
+            context = ssl.create_default_context(cafile=certificates["ca.crt"])
+            context.set_alpn_protocols([protocol])
+            with context.wrap_socket(socket.create_connection(("127.0.0.1", port)), server_hostname="localhost") as tls:
+                assert tls.selected_alpn_protocol() == protocol
 
 
 @pytest.mark.parametrize(("line", "message"), [

@@ -32,7 +32,7 @@ class Load:
         self.thread.start()
 
     def produce(self) -> None:
-        producer = self.observer.producer({"delivery.report.only.error": "true", "linger.ms": "50"})
+        producer = self.observer.producer({"linger.ms": "200"})
         while not self.ended.wait(0.02):
             value = json.dumps({"n": self.sent})
             producer.produce("events", value, f"k{self.sent % KEYS}", on_delivery=lambda it, _: self.errors.append(it))
@@ -53,7 +53,7 @@ class Load:
     def check(self, sql: SqlClient) -> None:
         self.ended.set()
         self.thread.join()
-        assert not self.errors
+        assert self.sent and not any(self.errors)
         counts = collections.Counter(f"k{n % KEYS}" for n in range(self.sent))
         sql.await_rows("SELECT * FROM counts;", [list(it) for it in counts.items()])
         sql.await_rows("SELECT MAX(n) FROM even;", [[(self.sent - 1) // 2 * 2]])

@@ -41,6 +41,7 @@ pub(crate) const BEARER_TOKEN: &str = "bearer.auth.token";
 pub(crate) const CREDENTIALS_SOURCE: &str = "basic.auth.credentials.source";
 const UNSUPPORTED_KEYS: [&str; 3] =
     ["ksql.security.extension.class", "ksql.authentication.plugin.class", "ksql.resource.extension.class"];
+const FAIL_ON_BAD_RECORD: &str = "ksql.fail.on.deserialization.error";
 const QUERIES_FILE: &str = "ksql.queries.file";
 
 /// How the server reaches the schema registry or a Connect worker.
@@ -101,11 +102,7 @@ impl Config {
         }
         let mut settings = Settings::new(names, default_client());
         settings.queries_max = reader.optional_number(QUERIES_MAX, 0..=500).unwrap_or(settings.queries_max);
-        for (key, value) in pairs().filter(|(key, _)| is_session_setting(key)) {
-            if let Err(error) = settings.session.set(key, Some(value)) {
-                reader.fail(key, error.to_string().trim_end_matches('.'));
-            }
-        }
+        settings.session = session(&reader);
         if reader.is_set(QUERIES_FILE) {
             reader.reject(QUERIES_FILE, "is not supported: remove it, and run the file with `tidelog apply`");
         }
@@ -118,8 +115,10 @@ impl Config {
         let advertised = reader.parse(ADVERTISED, |url| parse_url(url).map(|(_, address)| address.to_owned()));
         let state_dir = streams("state.dir").map(PathBuf::from);
         let port = PortConfig::parse(&reader, all, &UNSUPPORTED_KEYS)?;
-        // The key of the port is no client certificate.
-        let of_client = pairs().filter(|(key, _)| !(port.has_plain_tls_keys && is_key_store(key)));
+        // As in ksqlDB, the key of the port is also the client certificate, but only if the brokers need TLS.
+        let has_tls =
+            streams("security.protocol").is_some_and(|protocol| protocol.to_ascii_uppercase().ends_with("SSL"));
+        let of_client = pairs().filter(|(key, _)| has_tls || !tls::is_setting(key));
         let client = ClientProperties::default().overlay(of_client).scoped(STREAMS_PREFIX);
         if let Some(id) = client.get("client.id").filter(|id| id.len() <= i16::MAX as usize) {
             id.clone_into(&mut settings.client.client_id);
@@ -139,8 +138,16 @@ fn default_client() -> tidelog_client::Config {
     }
 }
 
-fn is_key_store(key: &str) -> bool {
-    key.starts_with("ssl.key") || key == "ssl.client.auth"
+/// Returns the settings that each request starts with.
+fn session(reader: &Reader<'_>) -> Session {
+    let mut session = Session::default();
+    let strict = reader.flag_or(FAIL_ON_BAD_RECORD, false).then_some(("errors.tolerance", "none"));
+    for (key, value) in strict.into_iter().chain(reader.iter().filter(|(key, _)| is_session_setting(key))) {
+        if let Err(error) = session.set(key, Some(value)) {
+            reader.fail(key, error.to_string().trim_end_matches('.'));
+        }
+    }
+    session
 }
 
 /// Returns whether SET has an effect with this name, and whatever value.
@@ -156,7 +163,7 @@ fn is_used(key: &str) -> bool {
         || ClientProperties::is_known(plain)
         || flink::Settings::is_known(key)
         || key.strip_prefix(flink::PREFIX).is_some_and(tls::is_setting)
-        || plain == "state.dir"
+        || ["state.dir", FAIL_ON_BAD_RECORD].contains(&plain)
         || WORKER_KEYS.iter().any(|(known, _)| *known == plain)
         || is_session_setting(key)
 }

@@ -53,7 +53,7 @@ impl Rows for Printer {
         reader.advance(cx, event, |record, schemas| {
             let is_taken = may_send
                 && *limit != Some(writer.rows)
-                && (*records % *interval != 0 || print(record, schemas, formats, writer).is_some());
+                && (!records.is_multiple_of(*interval) || print(record, schemas, formats, writer).is_some());
             *records += u64::from(is_taken);
             is_taken
         })?;

@@ -3,8 +3,8 @@
 use std::collections::VecDeque;
 use std::task::Poll;
 
-use tidelog_client::Input;
 use tidelog_client::link::Link;
+use tidelog_client::{Config, Input};
 use tidelog_schemas::client::Request;
 use tidelog_sql::engine::{self, Engine, Progress, QueryError, Record, Store};
 use tidelog_sql::plan::Plan;
@@ -14,6 +14,9 @@ use super::writer::Writer;
 use crate::context::Context;
 use crate::effect::{Effect, HttpRequest};
 use crate::response::{Error, Result, code};
+
+/// Less than a persistent query fetches, because a server may run hundreds of these.
+const FETCH_BYTES: i32 = 1024 * 1024;
 
 /// How far a source of rows has come.
 #[derive(Default)]
@@ -36,7 +39,8 @@ pub(super) trait Rows {
 
 /// Creates the job's own link, which has the caller's login.
 pub(super) fn open_link(cx: &mut Context<'_>) -> Link {
-    Link::new(cx.job.number, feed_config(&cx.shared.client_config(cx.job.caller.login)))
+    let config = feed_config(&cx.shared.client_config(cx.job.caller.login));
+    Link::new(cx.job.number, Config { fetch_max_bytes: FETCH_BYTES, ..config })
 }
 
 /// Passes on an event, starts the queued calls, and runs the timers. Returns whether there were calls or timers.

@@ -1,6 +1,7 @@
 //! The statements on connectors, which are requests to a Connect worker.
 //!
-//! A connector runs with its worker's rights, and its settings may hold passwords. So all of them need Alter on the cluster.
+//! A connector runs with its worker's rights, and its settings may hold passwords. So all of them need Alter on the
+//! cluster.
 
 use std::task::{Poll, ready};
 

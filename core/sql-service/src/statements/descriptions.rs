@@ -64,6 +64,7 @@ impl View {
         let lines = |line: fn(&Query, &QueryStatus) -> String| {
             statuses.iter().map(|(query, status)| line(query, status)).collect::<Vec<_>>().join("\n")
         };
+        let offsets: Json = statuses.iter().map(|(query, status)| self.offset_summary(query, status)).collect();
         json!({
             "name": source.name,
             "type": kind(source),
@@ -84,7 +85,7 @@ impl View {
                 format!("{}: read {}, written {}", query.id, status.counters.read, status.counters.written)
             }),
             "errorStats": lines(|query, status| format!("{}: {} errors", query.id, error_count(status))),
-            "queryOffsetSummaries": statuses.iter().map(|(query, status)| self.offset_summary(query, status)).collect::<Json>(),
+            "queryOffsetSummaries": offsets,
             "clusterStatistics": [],
             "clusterErrorStats": [],
         })

@@ -61,5 +61,6 @@ fn split_parameters(parameters: &str) -> impl Iterator<Item = &str> {
 
 fn argument(parameter: &str) -> Json {
     let (name, ty) = parameter.split_once(' ').unwrap_or(("", parameter));
-    json!({ "name": name, "type": ty.trim_end_matches(['.', '?']), "description": "", "isVariadic": ty.ends_with("...") })
+    let is_variadic = ty.ends_with("...");
+    json!({ "name": name, "type": ty.trim_end_matches(['.', '?']), "description": "", "isVariadic": is_variadic })
 }

@@ -31,7 +31,7 @@ const HISTORY_MAX: usize = 1_000;
 
 enum Stage {
     Analyzing,
-    Running(Action, Attempts),
+    Running(Box<Action>, Attempts),
     Producing(Batch),
     /// With the id of the command.
     Changing(Box<Changing>, String),
@@ -79,20 +79,20 @@ impl Statements {
                             let id = command_id(cx, statement, &change);
                             Stage::Changing(Box::new(Changing::new(cx, change, Vec::new())), id)
                         }
-                        action => Stage::Running(action, Attempts::new(cx)),
+                        action => Stage::Running(Box::new(action), Attempts::new(cx)),
                     }
                 }
-                Stage::Running(Action::Insert(record), _) => {
-                    ready!(access::open(cx, &[(&record.topic, Right::Write)]))?;
-                    Stage::Producing(cx.start(cx.job.caller.login, vec![inserts::produce(record.clone())]))
-                }
-                Stage::Running(Action::Command(command), attempts) => {
-                    return run_command(cx, command, &self.session, attempts).map_ok(Some);
-                }
-                Stage::Running(Action::Explain(plan, id), _) => {
-                    return descriptions::explain(cx, plan, id.as_deref(), statement.text()).map_ok(Some);
-                }
-                Stage::Running(..) => return Poll::Ready(Ok(self.session.apply(statement).map(|_| None)?)),
+                Stage::Running(action, attempts) => match &**action {
+                    Action::Insert(record) => {
+                        ready!(access::open(cx, &[(&record.topic, Right::Write)]))?;
+                        Stage::Producing(cx.start(cx.job.caller.login, vec![inserts::produce(record.clone())]))
+                    }
+                    Action::Command(command) => return run_command(cx, command, &self.session, attempts).map_ok(Some),
+                    Action::Explain(plan, id) => {
+                        return descriptions::explain(cx, plan, id.as_deref(), statement.text()).map_ok(Some);
+                    }
+                    _ => return Poll::Ready(Ok(self.session.apply(statement).map(|_| None)?)),
+                },
                 Stage::Producing(batch) => {
                     ready!(cx.take(*batch)).remove(0).map_err(|failure| Error::kafka("insert the row", &failure))?;
                     cx.shared.status.inserted_rows += 1;
@@ -122,9 +122,11 @@ impl Statements {
     /// Returns whether the first statement can be given up without leaving anything half done or unaudited.
     fn is_interruptible(&self) -> bool {
         match &self.stage {
-            Stage::Running(Action::Command(Command::CreateConnector { .. } | Command::DropConnector { .. }), _)
-            | Stage::Changing(..) => false,
-            Stage::Analyzing | Stage::Running(..) | Stage::Producing(_) => true,
+            Stage::Running(action, _) => {
+                !matches!(**action, Action::Command(Command::CreateConnector { .. } | Command::DropConnector { .. }))
+            }
+            Stage::Changing(..) => false,
+            Stage::Analyzing | Stage::Producing(_) => true,
         }
     }
 
