@@ -27,7 +27,7 @@ use crate::response::{Error, Response, Result};
 use crate::settings::{Settings, Stores};
 
 /// How long a request waits for the current catalog.
-const CATALOG_TIMEOUT: Duration = Duration::from_secs(20);
+const CATALOG_TIMEOUT: Duration = Duration::from_secs(30);
 /// A response gets no more rows while this many of its chunks wait for the connection.
 const UNSENT_CHUNKS_MAX: usize = 2;
 

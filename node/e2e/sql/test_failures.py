@@ -32,7 +32,7 @@ class Load:
         self.thread.start()
 
     def produce(self) -> None:
-        producer = self.observer.producer({"linger.ms": "200"})
+        producer = self.observer.producer({"linger.ms": "500"})
         while not self.ended.wait(0.02):
             value = json.dumps({"n": self.sent})
             producer.produce("events", value, f"k{self.sent % KEYS}", on_delivery=lambda it, _: self.errors.append(it))

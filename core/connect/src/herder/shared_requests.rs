@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::cluster::Cluster;
 use super::config_store::Update;
-use super::requests::{self, STALE_AFTER, STARTUP_WAIT};
+use super::requests::{self, STARTUP_WAIT};
 use crate::TaskId;
 use crate::api::WorkerEffect;
 use crate::client::compacted::{End, Ticket, Written};
@@ -14,11 +14,13 @@ use crate::connectors::{Change, Connectors};
 use crate::offset_admin::REQUEST_TIMEOUT;
 use crate::rest::Tasks;
 use crate::shared::{SharedRequest, SharedResponse, SharedState, SharedTask, SharedWrite};
-use crate::time::Instant;
+use crate::time::{Duration, Instant};
 
 const RECORD: &str = "tidelog-shared-";
 /// Each write has this key, whose offset is the version.
 const VERSION: &str = "tidelog-version-of-shared";
+/// A service cannot use a stale state, so a read must succeed even if the brokers are slow.
+const STALE_AFTER: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 struct Pending<T> {
