@@ -121,7 +121,8 @@ def test_separate_server_runs_with_the_documented_acls(setup: Setup) -> None:
     setup.acl("add", "server", "All", f"--topic={own}", f"--group={own}", f"--transactional-id={own}",
               f"--transactional-id=connect-cluster-{own}")
     setup.acl("add", "server", "Read Write DescribeConfigs", "--topic=A")
-    with SqlServer(setup.broker.address, settings={**login("server"), "ksql.service.id": "own"}) as server:
+    settings = {**login("server"), "ksql.service.id": "own", "compression.type": "snappy"}
+    with SqlServer(setup.broker.address, settings) as server:
         alice = client(server.address, "alice")
         alice.run("""
             CREATE STREAM a2 (k STRING KEY, n INT) WITH (KAFKA_TOPIC='A2', VALUE_FORMAT='JSON', PARTITIONS=1);
@@ -139,7 +140,8 @@ def test_separate_server_runs_with_the_documented_acls(setup: Setup) -> None:
 def test_https_offers_both_versions_of_http() -> None:
     certificates = Certificates()
     https = {"listeners": "https://127.0.0.1:0", "ssl.keystore.type": "PEM"}
-    file = write_properties(certificates.directory / "sql", https | {"ssl.keystore.location": certificates["server.pem"]})
+    https["ssl.keystore.location"] = certificates["server.pem"]
+    file = write_properties(certificates.directory / "sql", https)
     port = free_port()
     with Broker(f"--sql=127.0.0.1:{port}", f"--sql-config={file}", settings=SMALL):
         for protocol in ("h2", "http/1.1"):

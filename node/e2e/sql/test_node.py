@@ -50,7 +50,8 @@ def node() -> Iterator[Node]:
 def take_a_tour(sql: SqlClient) -> None:
     """A stream, a table of its latest rows, an aggregate of that table, a push query and a pull query."""
     sql.run("""
-        CREATE STREAM readings (buoy VARCHAR, height DOUBLE) WITH (kafka_topic='sea', value_format='json', partitions=1);
+        CREATE STREAM readings (buoy VARCHAR, height DOUBLE)
+          WITH (kafka_topic='sea', value_format='json', partitions=1);
         CREATE TABLE latest AS SELECT buoy, LATEST_BY_OFFSET(height) AS height FROM readings GROUP BY buoy EMIT CHANGES;
         CREATE TABLE bands AS SELECT ROUND(height, 0) AS band, COLLECT_LIST(buoy) AS buoys, COUNT(*) AS count
           FROM latest GROUP BY ROUND(height, 0);
@@ -119,7 +120,8 @@ def test_connector_statements_use_the_worker_of_the_node(node: Node, tmp_path: P
     assert [source["name"] for source in described] == ["LINES"]
     assert node.sql.run("SHOW SOURCE CONNECTORS;")["connectors"][0]["state"] == "RUNNING (1/1 tasks RUNNING)"
     assert node.sql.run("SHOW SINK CONNECTORS;")["connectors"] == []
-    assert any("FileStreamSource" in it["className"] for it in node.sql.run("SHOW CONNECTOR PLUGINS;")["connectorsPlugins"])
+    plugins = node.sql.run("SHOW CONNECTOR PLUGINS;")["connectorsPlugins"]
+    assert any("FileStreamSource" in it["className"] for it in plugins)
     node.sql.run("DROP CONNECTOR `a file`; DROP CONNECTOR IF EXISTS `a file`;")
     with pytest.raises(SqlError, match="a file"):
         node.sql.run("DROP CONNECTOR `a file`;")
