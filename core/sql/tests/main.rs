@@ -5,8 +5,11 @@
 mod cases;
 mod catalog;
 mod engine;
+mod flink;
 mod formats;
 mod functions;
+mod fuzzing;
 mod host;
 mod recovery;
 mod syntax;
+mod test_files;

@@ -37,6 +37,21 @@ impl Statement {
         if let Body::Create(create) = &self.body { Some(&create.name.text) } else { None }
     }
 
+    /// Returns whether [`Self::creates`] names a stream or a table.
+    pub fn created_kind(&self) -> Option<SourceKind> {
+        if let Body::Create(create) = &self.body { Some(create.kind) } else { None }
+    }
+
+    /// Returns the type that the statement creates.
+    pub fn creates_type(&self) -> Option<&str> {
+        if let Body::CreateType { name, .. } = &self.body { Some(&name.text) } else { None }
+    }
+
+    /// Returns the stream that the statement's query inserts into.
+    pub fn inserts_into(&self) -> Option<&str> {
+        if let Body::InsertSelect { target, .. } = &self.body { Some(&target.text) } else { None }
+    }
+
     /// Returns the streams and tables that the statement's query reads.
     pub fn reads(&self) -> Vec<&str> {
         let query = match &self.body {
@@ -47,12 +62,55 @@ impl Statement {
         query.iter().flat_map(|query| query.relations()).map(|relation| &*relation.source.text).collect()
     }
 
-    /// Makes a CREATE of a stream or table idempotent: OR REPLACE, or IF NOT EXISTS for a read-only one.
-    pub fn allow_replacing(&mut self) {
-        if let Body::Create(create) = &mut self.body {
-            create.if_not_exists |= create.is_read_only;
-            create.or_replace |= !create.if_not_exists;
+    /// Returns all streams and tables that the statement names, also within EXPLAIN.
+    pub fn sources(&self) -> Vec<&str> {
+        let body = if let Body::Explain(body) = &self.body { body } else { &self.body };
+        let (target, query) = match body {
+            Body::Query(query) => (None, Some(&**query)),
+            Body::Create(create) => (Some(&create.name.text), create.query.as_ref()),
+            Body::InsertSelect { target, query, .. } => (Some(&target.text), Some(&**query)),
+            Body::InsertValues { target: name, .. } | Body::Alter { name, .. } | Body::Drop { name, .. } => {
+                (Some(&name.text), None)
+            }
+            Body::Command(Command::Describe { name, .. }) => (Some(name), None),
+            _ => (None, None),
+        };
+        let inputs = query.iter().flat_map(|query| query.relations()).map(|relation| &relation.source.text);
+        target.into_iter().chain(inputs).map(String::as_str).collect()
+    }
+
+    /// Returns the query or the type that the statement names.
+    pub fn query_or_type(&self) -> Option<&str> {
+        match &self.body {
+            Body::Control(_, Some(name))
+            | Body::ExplainQuery(name)
+            | Body::CreateType { name, .. }
+            | Body::DropType { name, .. } => Some(&name.text),
+            _ => None,
         }
+    }
+
+    /// Returns the first keyword in upper case.
+    pub fn keyword(&self) -> String {
+        self.text.chars().take_while(char::is_ascii_alphabetic).collect::<String>().to_uppercase()
+    }
+
+    /// Returns where the statement starts in its script.
+    pub fn position(&self) -> Position {
+        self.position
+    }
+
+    /// Makes a CREATE of a stream or table idempotent: OR REPLACE, or IF NOT EXISTS for a read-only one.
+    /// Returns whether the statement, and also its text, now has OR REPLACE.
+    pub fn allow_replacing(&mut self) -> bool {
+        let Body::Create(create) = &mut self.body else { return false };
+        create.if_not_exists |= create.is_read_only;
+        if !create.if_not_exists && !create.or_replace {
+            create.or_replace = true;
+            let keyword = self.text.find(|it: char| !it.is_ascii_alphabetic()).unwrap_or(0);
+            self.text.insert_str(keyword, " OR REPLACE");
+        }
+        create.or_replace
     }
 }
 
