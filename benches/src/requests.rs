@@ -55,12 +55,20 @@ pub const fn version(body: &RequestBody) -> i16 {
         | RequestBody::AlterClientQuotas(_)
         | RequestBody::AlterUserScramCredentials(_)
         | RequestBody::ConsumerGroupHeartbeat(_)
-        | RequestBody::ShareGroupHeartbeat(_)
+        | RequestBody::ConsumerGroupDescribe(_)
+        | RequestBody::DescribeShareGroupOffsets(_)
+        | RequestBody::AlterShareGroupOffsets(_)
+        | RequestBody::DeleteShareGroupOffsets(_)
         | RequestBody::DescribeClusterV2(_)
         | RequestBody::DescribeTransactions(_)
         | RequestBody::ListTransactions(_)
         | RequestBody::DescribeProducers(_) => 0,
-        RequestBody::WriteTxnMarkers(_) => 1,
+        RequestBody::WriteTxnMarkers(_)
+        | RequestBody::ListConfigResources(_)
+        | RequestBody::ShareGroupHeartbeat(_)
+        | RequestBody::ShareGroupDescribe(_)
+        | RequestBody::ShareFetch(_)
+        | RequestBody::ShareAcknowledge(_) => 1,
         RequestBody::AddPartitionsToTxn(_)
         | RequestBody::AddOffsetsToTxn(_)
         | RequestBody::EndTxn(_)

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use crate::controller::command::Defaults;
 use crate::controller::configs::{Overrides, TopicConfig};
 use crate::controller::describe::StartupSetting;
+use crate::controller::group_configs::GroupProtocolSettings;
 use crate::id::{DirectoryId, NodeId};
 use crate::level::FeatureLevel;
 use crate::limits::{COPY_RETRY_TICKS, PRODUCER_EXPIRES_AFTER_MS, PRODUCERS_MAX};
@@ -79,6 +80,8 @@ pub struct Options {
     /// Whether the controller evens out replicas and leaders while this broker leads it (`tidelog.balancer.enable`).
     /// `None` means on, unless the cluster was created below feature level 9. The dynamic config takes precedence.
     pub balancer: Option<bool>,
+    /// Settings of the consumer protocol (KIP-848) and of share groups.
+    pub groups: GroupProtocolSettings,
 }
 
 /// Settings of the transaction coordinator. Start from [`TransactionSettings::default`].
@@ -129,6 +132,7 @@ impl Default for Options {
             membership: MembershipSettings::default(),
             follower_fetching: true,
             balancer: None,
+            groups: GroupProtocolSettings::default(),
         }
     }
 }

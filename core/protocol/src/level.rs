@@ -63,7 +63,7 @@ impl FeatureLevel {
     /// The level written by versions that predate feature levels.
     pub const FIRST: Self = Self(0);
     /// The newest level that this version supports.
-    pub const NEWEST: Self = Self(9);
+    pub const NEWEST: Self = Self(11);
     /// The first level with retention, compaction and alterable topic configs.
     #[doc(hidden)]
     pub const RETENTION: Self = Self(4);
@@ -82,6 +82,12 @@ impl FeatureLevel {
     /// The first level at which brokers can join and leave, and replicas can move.
     #[doc(hidden)]
     pub const SCALING: Self = Self(9);
+    /// The first level with the consumer protocol of KIP-848, and with group configs.
+    #[doc(hidden)]
+    pub const CONSUMER_GROUPS: Self = Self(10);
+    /// The first level with share groups (KIP-932).
+    #[doc(hidden)]
+    pub const SHARE_GROUPS: Self = Self(11);
 
     /// Returns the formats written at this level.
     ///
@@ -135,6 +141,8 @@ impl FeatureLevel {
                 formation: 11,
                 ..Self::BULK_FILES.formats()
             },
+            10 => Formats { envelope: 12, image: 7, command: 8, formation: 12, ..Self::SCALING.formats() },
+            11 => Formats { envelope: 13, formation: 13, ..Self::CONSUMER_GROUPS.formats() },
             _ => panic!("unsupported feature level"),
         }
     }

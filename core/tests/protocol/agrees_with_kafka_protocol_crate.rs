@@ -101,6 +101,16 @@ fn any_request_through(api_key: ApiKey, bytes: Bytes, version: i16) -> Vec<u8> {
         ApiKey::DescribeTransactions => request_through::<theirs::DescribeTransactionsRequest>(bytes, version),
         ApiKey::ListTransactions => request_through::<theirs::ListTransactionsRequest>(bytes, version),
         ApiKey::ShareGroupHeartbeat => request_through::<theirs::ShareGroupHeartbeatRequest>(bytes, version),
+        ApiKey::ConsumerGroupDescribe => request_through::<theirs::ConsumerGroupDescribeRequest>(bytes, version),
+        ApiKey::ListConfigResources => request_through::<theirs::ListConfigResourcesRequest>(bytes, version),
+        ApiKey::ShareGroupDescribe => request_through::<theirs::ShareGroupDescribeRequest>(bytes, version),
+        ApiKey::ShareFetch => request_through::<theirs::ShareFetchRequest>(bytes, version),
+        ApiKey::ShareAcknowledge => request_through::<theirs::ShareAcknowledgeRequest>(bytes, version),
+        ApiKey::DescribeShareGroupOffsets => {
+            request_through::<theirs::DescribeShareGroupOffsetsRequest>(bytes, version)
+        }
+        ApiKey::AlterShareGroupOffsets => request_through::<theirs::AlterShareGroupOffsetsRequest>(bytes, version),
+        ApiKey::DeleteShareGroupOffsets => request_through::<theirs::DeleteShareGroupOffsetsRequest>(bytes, version),
     }
 }
 
@@ -169,6 +179,16 @@ fn any_answer_through(api_key: ApiKey, bytes: Bytes, version: i16) -> Vec<u8> {
         ApiKey::DescribeTransactions => answer_through::<theirs::DescribeTransactionsResponse>(bytes, version),
         ApiKey::ListTransactions => answer_through::<theirs::ListTransactionsResponse>(bytes, version),
         ApiKey::ShareGroupHeartbeat => answer_through::<theirs::ShareGroupHeartbeatResponse>(bytes, version),
+        ApiKey::ConsumerGroupDescribe => answer_through::<theirs::ConsumerGroupDescribeResponse>(bytes, version),
+        ApiKey::ListConfigResources => answer_through::<theirs::ListConfigResourcesResponse>(bytes, version),
+        ApiKey::ShareGroupDescribe => answer_through::<theirs::ShareGroupDescribeResponse>(bytes, version),
+        ApiKey::ShareFetch => answer_through::<theirs::ShareFetchResponse>(bytes, version),
+        ApiKey::ShareAcknowledge => answer_through::<theirs::ShareAcknowledgeResponse>(bytes, version),
+        ApiKey::DescribeShareGroupOffsets => {
+            answer_through::<theirs::DescribeShareGroupOffsetsResponse>(bytes, version)
+        }
+        ApiKey::AlterShareGroupOffsets => answer_through::<theirs::AlterShareGroupOffsetsResponse>(bytes, version),
+        ApiKey::DeleteShareGroupOffsets => answer_through::<theirs::DeleteShareGroupOffsetsResponse>(bytes, version),
     }
 }
 
@@ -177,7 +197,8 @@ fn versions_of_both() -> impl Iterator<Item = (ApiKey, i16)> {
     every_version().filter(|(api_key, version)| match api_key {
         ApiKey::OffsetCommit | ApiKey::OffsetFetch => *version < 10,
         ApiKey::DescribeLogDirs => *version < 5,
-        ApiKey::WriteTxnMarkers => *version < 2,
+        ApiKey::WriteTxnMarkers | ApiKey::ShareFetch | ApiKey::ShareAcknowledge => *version < 2,
+        ApiKey::DescribeShareGroupOffsets => *version < 1,
         _ => true,
     })
 }

@@ -63,9 +63,17 @@ pub(crate) fn draw_request(api_key: ApiKey, d: &mut Drawer) -> RequestBody {
         ApiKey::DescribeTransactions => RequestBody::DescribeTransactions(d.draw()),
         ApiKey::ListTransactions => RequestBody::ListTransactions(d.draw()),
         ApiKey::ConsumerGroupHeartbeat => RequestBody::ConsumerGroupHeartbeat(d.draw()),
+        ApiKey::ConsumerGroupDescribe => RequestBody::ConsumerGroupDescribe(d.draw()),
+        ApiKey::ListConfigResources => RequestBody::ListConfigResources(d.draw()),
         ApiKey::ShareGroupHeartbeat => RequestBody::ShareGroupHeartbeat(d.draw()),
+        ApiKey::ShareGroupDescribe => RequestBody::ShareGroupDescribe(d.draw()),
+        ApiKey::ShareFetch => RequestBody::ShareFetch(d.draw()),
+        ApiKey::ShareAcknowledge => RequestBody::ShareAcknowledge(d.draw()),
         ApiKey::AddRaftVoter => RequestBody::AddRaftVoter(d.draw()),
         ApiKey::RemoveRaftVoter => RequestBody::RemoveRaftVoter(d.draw()),
+        ApiKey::DescribeShareGroupOffsets => RequestBody::DescribeShareGroupOffsets(d.draw()),
+        ApiKey::AlterShareGroupOffsets => RequestBody::AlterShareGroupOffsets(d.draw()),
+        ApiKey::DeleteShareGroupOffsets => RequestBody::DeleteShareGroupOffsets(d.draw()),
     }
 }
 
@@ -124,9 +132,17 @@ pub(crate) fn draw_response(api_key: ApiKey, d: &mut Drawer) -> ResponseBody {
         ApiKey::DescribeTransactions => ResponseBody::DescribeTransactions(d.draw()),
         ApiKey::ListTransactions => ResponseBody::ListTransactions(d.draw()),
         ApiKey::ConsumerGroupHeartbeat => ResponseBody::ConsumerGroupHeartbeat(d.draw()),
+        ApiKey::ConsumerGroupDescribe => ResponseBody::ConsumerGroupDescribe(d.draw()),
+        ApiKey::ListConfigResources => ResponseBody::ListConfigResources(d.draw()),
         ApiKey::ShareGroupHeartbeat => ResponseBody::ShareGroupHeartbeat(d.draw()),
+        ApiKey::ShareGroupDescribe => ResponseBody::ShareGroupDescribe(d.draw()),
+        ApiKey::ShareFetch => ResponseBody::ShareFetch(d.draw()),
+        ApiKey::ShareAcknowledge => ResponseBody::ShareAcknowledge(d.draw()),
         ApiKey::AddRaftVoter => ResponseBody::AddRaftVoter(d.draw()),
         ApiKey::RemoveRaftVoter => ResponseBody::RemoveRaftVoter(d.draw()),
+        ApiKey::DescribeShareGroupOffsets => ResponseBody::DescribeShareGroupOffsets(d.draw()),
+        ApiKey::AlterShareGroupOffsets => ResponseBody::AlterShareGroupOffsets(d.draw()),
+        ApiKey::DeleteShareGroupOffsets => ResponseBody::DeleteShareGroupOffsets(d.draw()),
     }
 }
 
@@ -2905,6 +2921,106 @@ impl Draw for GroupHeartbeatAssignment {
     }
 }
 
+impl Draw for ConsumerGroupDescribeRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.group_ids = d.draw();
+        this.include_authorized_operations = d.draw();
+        this
+    }
+}
+
+impl Draw for ConsumerGroupDescribeResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.groups = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribedConsumerGroup {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this.group_id = d.draw();
+        this.group_state = d.draw();
+        this.group_epoch = d.draw();
+        this.assignment_epoch = d.draw();
+        this.assignor_name = d.draw();
+        this.members = d.draw();
+        this.authorized_operations = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribedConsumerGroupMember {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.member_id = d.draw();
+        this.instance_id = d.draw();
+        this.rack_id = d.draw();
+        this.member_epoch = d.draw();
+        this.client_id = d.draw();
+        this.client_host = d.draw();
+        this.subscribed_topic_names = d.draw();
+        this.subscribed_topic_regex = d.draw();
+        this.assignment = d.draw();
+        this.target_assignment = d.draw();
+        this.member_type = d.draw_if(v >= 1, -1);
+        this
+    }
+}
+
+impl Draw for DescribedAssignment {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic_partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribedAssignmentTopic {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic_id = d.draw();
+        this.topic_name = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for ListConfigResourcesRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.resource_types = d.draw_if(v >= 1, Vec::new());
+        this
+    }
+}
+
+impl Draw for ListConfigResourcesResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.error_code = d.draw();
+        this.config_resources = d.draw();
+        this
+    }
+}
+
+impl Draw for ListedConfigResource {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.resource_name = d.draw();
+        this.resource_type = d.draw_if(v >= 1, 16);
+        this
+    }
+}
+
 impl Draw for ShareGroupHeartbeatRequest {
     fn draw(d: &mut Drawer) -> Self {
         let mut this = Self::default();
@@ -2927,6 +3043,205 @@ impl Draw for ShareGroupHeartbeatResponse {
         this.member_epoch = d.draw();
         this.heartbeat_interval_ms = d.draw();
         this.assignment = d.draw();
+        this
+    }
+}
+
+impl Draw for ShareGroupDescribeRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.group_ids = d.draw();
+        this.include_authorized_operations = d.draw();
+        this
+    }
+}
+
+impl Draw for ShareGroupDescribeResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.groups = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribedShareGroup {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this.group_id = d.draw();
+        this.group_state = d.draw();
+        this.group_epoch = d.draw();
+        this.assignment_epoch = d.draw();
+        this.assignor_name = d.draw();
+        this.members = d.draw();
+        this.authorized_operations = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribedShareGroupMember {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.member_id = d.draw();
+        this.rack_id = d.draw();
+        this.member_epoch = d.draw();
+        this.client_id = d.draw();
+        this.client_host = d.draw();
+        this.subscribed_topic_names = d.draw();
+        this.assignment = d.draw();
+        this
+    }
+}
+
+impl Draw for ShareFetchRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.group_id = d.draw();
+        this.member_id = d.draw();
+        this.share_session_epoch = d.draw();
+        this.max_wait_ms = d.draw();
+        this.min_bytes = d.draw();
+        this.max_bytes = d.draw();
+        this.max_records = d.draw();
+        this.batch_size = d.draw();
+        this.share_acquire_mode = d.draw_if(v >= 2, 0);
+        this.is_renew_ack = d.draw_if(v >= 2, false);
+        this.topics = d.draw();
+        this.forgotten_topics_data = d.draw();
+        this
+    }
+}
+
+impl Draw for ShareFetchTopic {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic_id = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for ShareFetchPartition {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.partition_index = d.draw();
+        this.acknowledgement_batches = d.draw();
+        this
+    }
+}
+
+impl Draw for AcknowledgementBatch {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.first_offset = d.draw();
+        this.last_offset = d.draw();
+        this.acknowledge_types = d.draw();
+        this
+    }
+}
+
+impl Draw for ShareForgottenTopic {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic_id = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for ShareFetchResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this.acquisition_lock_timeout_ms = d.draw();
+        this.responses = d.draw();
+        this.node_endpoints = d.draw();
+        this
+    }
+}
+
+impl Draw for ShareFetchTopicResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic_id = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for ShareFetchPartitionResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.partition_index = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this.acknowledge_error_code = d.draw();
+        this.acknowledge_error_message = d.draw();
+        this.current_leader = d.draw();
+        this.records = d.draw();
+        this.acquired_records = d.draw();
+        this
+    }
+}
+
+impl Draw for AcquiredRecords {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.first_offset = d.draw();
+        this.last_offset = d.draw();
+        this.delivery_count = d.draw();
+        this
+    }
+}
+
+impl Draw for ShareAcknowledgeRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.group_id = d.draw();
+        this.member_id = d.draw();
+        this.share_session_epoch = d.draw();
+        this.is_renew_ack = d.draw_if(v >= 2, false);
+        this.topics = d.draw();
+        this
+    }
+}
+
+impl Draw for ShareAcknowledgeResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this.acquisition_lock_timeout_ms = d.draw_if(v >= 2, 0);
+        this.responses = d.draw();
+        this.node_endpoints = d.draw();
+        this
+    }
+}
+
+impl Draw for ShareAcknowledgeTopicResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic_id = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for ShareAcknowledgePartitionResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.partition_index = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this.current_leader = d.draw();
         this
     }
 }
@@ -2977,6 +3292,173 @@ impl Draw for RemoveRaftVoterResponse {
     fn draw(d: &mut Drawer) -> Self {
         let mut this = Self::default();
         this.throttle_time_ms = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribeShareGroupOffsetsRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.groups = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribeShareGroupOffsetsRequestGroup {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.group_id = d.draw();
+        this.topics = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribeShareGroupOffsetsRequestTopic {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic_name = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribeShareGroupOffsetsResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.groups = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribeShareGroupOffsetsResponseGroup {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.group_id = d.draw();
+        this.topics = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribeShareGroupOffsetsResponseTopic {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic_name = d.draw();
+        this.topic_id = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for DescribeShareGroupOffsetsResponsePartition {
+    fn draw(d: &mut Drawer) -> Self {
+        let v = d.version;
+        let mut this = Self::default();
+        this.partition_index = d.draw();
+        this.start_offset = d.draw();
+        this.leader_epoch = d.draw();
+        this.lag = d.draw_if(v >= 1, -1);
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this
+    }
+}
+
+impl Draw for AlterShareGroupOffsetsRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.group_id = d.draw();
+        this.topics = d.draw();
+        this
+    }
+}
+
+impl Draw for AlterShareGroupOffsetsRequestTopic {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic_name = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for AlterShareGroupOffsetsRequestPartition {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.partition_index = d.draw();
+        this.start_offset = d.draw();
+        this
+    }
+}
+
+impl Draw for AlterShareGroupOffsetsResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this.responses = d.draw();
+        this
+    }
+}
+
+impl Draw for AlterShareGroupOffsetsResponseTopic {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic_name = d.draw();
+        this.topic_id = d.draw();
+        this.partitions = d.draw();
+        this
+    }
+}
+
+impl Draw for AlterShareGroupOffsetsResponsePartition {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.partition_index = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this
+    }
+}
+
+impl Draw for DeleteShareGroupOffsetsRequest {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.group_id = d.draw();
+        this.topics = d.draw();
+        this
+    }
+}
+
+impl Draw for DeleteShareGroupOffsetsRequestTopic {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic_name = d.draw();
+        this
+    }
+}
+
+impl Draw for DeleteShareGroupOffsetsResponse {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.throttle_time_ms = d.draw();
+        this.error_code = d.draw();
+        this.error_message = d.draw();
+        this.responses = d.draw();
+        this
+    }
+}
+
+impl Draw for DeleteShareGroupOffsetsResponseTopic {
+    fn draw(d: &mut Drawer) -> Self {
+        let mut this = Self::default();
+        this.topic_name = d.draw();
+        this.topic_id = d.draw();
         this.error_code = d.draw();
         this.error_message = d.draw();
         this

@@ -3,6 +3,7 @@
 use tidelog_core::controller::configs::DEFINITIONS;
 
 use super::{Page, code, escape};
+use crate::kafka_settings::groups::GROUP_SETTINGS;
 use crate::kafka_settings::security_table::SECURITY_SETTINGS;
 use crate::kafka_settings::table::{DefaultValue, Parser, REJECTIONS, SCALED_TOPIC_DEFAULTS, SETTINGS, Setting};
 
@@ -20,6 +21,13 @@ fn broker_settings_page_is_current() {
 
     page.block("## Supported settings");
     page.table(["Setting", "Default", "Description"], SETTINGS.iter().map(setting_row));
+
+    page.block("## The consumer protocol and share groups");
+    page.block(
+        "A setting that has a `min` and a `max` is the default of a [group config](../use/share-groups.md#group-configs), \
+         and must lie between them.",
+    );
+    page.table(["Setting", "Default", "Description"], GROUP_SETTINGS.iter().map(setting_row));
 
     page.block("## Security settings");
     page.block(

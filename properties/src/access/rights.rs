@@ -1,7 +1,7 @@
 //! The rights that each request needs. The match has no wildcard arm, so a new API must be added here.
 
 use tidelog_core::id::TopicId;
-use tidelog_core::kafka::messages::{FindCoordinatorRequest, MetadataRequest, OffsetFetchRequest};
+use tidelog_core::kafka::messages::{FindCoordinatorRequest, MetadataRequest, OffsetFetchRequest, ShareFetchTopic};
 use tidelog_core::kafka::{Request, RequestBody};
 use tidelog_core::security::AclOperation::{
     self, Alter, AlterConfigs, ClusterAction, Create, Delete, Describe, DescribeConfigs, IdempotentWrite, Read, Write,
@@ -14,6 +14,9 @@ use super::Topics;
 const ADD_PARTITIONS_FOR_BROKERS_FROM: i16 = 4;
 /// The first version of FindCoordinator with a list of keys.
 const SEVERAL_KEYS_FROM: i16 = 4;
+/// The types of config resources that have rights of their own.
+const TOPIC_CONFIGS: i8 = 2;
+const GROUP_CONFIGS: i8 = 32;
 
 #[derive(Clone, Debug)]
 pub(super) struct Right {
@@ -49,7 +52,11 @@ pub(super) fn cluster(operation: AclOperation) -> AnyOf {
 }
 
 pub(super) fn config(operation: AclOperation, kind: i8, name: &str) -> AnyOf {
-    if kind == ResourceType::Topic.code() { topic(operation, name) } else { cluster(operation) }
+    match kind {
+        TOPIC_CONFIGS => topic(operation, name),
+        GROUP_CONFIGS => group(operation, name),
+        _ => cluster(operation),
+    }
 }
 
 fn each<T>(items: &[T], condition: impl Fn(&T) -> AnyOf) -> Vec<Item> {
@@ -119,8 +126,27 @@ pub(super) fn required(request: &Request, topics: &Topics, auto_create: bool) ->
         Api::SyncGroup(it) => whole(group(Read, &it.group_id)),
         Api::Heartbeat(it) => whole(group(Read, &it.group_id)),
         Api::LeaveGroup(it) => whole(group(Read, &it.group_id)),
-        Api::ConsumerGroupHeartbeat(it) => whole(group(Read, &it.group_id)),
-        Api::ShareGroupHeartbeat(it) => whole(group(Read, &it.group_id)),
+        Api::ConsumerGroupHeartbeat(it) => subscription(&it.group_id, it.subscribed_topic_names.as_deref()),
+        Api::ShareGroupHeartbeat(it) => subscription(&it.group_id, it.subscribed_topic_names.as_deref()),
+        Api::ConsumerGroupDescribe(it) => each(&it.group_ids, |name| group(Describe, name)),
+        Api::ShareGroupDescribe(it) => each(&it.group_ids, |name| group(Describe, name)),
+        Api::ShareFetch(it) => share_partitions(it.group_id.as_deref(), &it.topics, topics),
+        Api::ShareAcknowledge(it) => share_partitions(it.group_id.as_deref(), &it.topics, topics),
+        Api::DescribeShareGroupOffsets(it) => {
+            let items = it.groups.iter().flat_map(|of| {
+                let named = of.topics.iter().flatten().map(|it| Some(topic(Describe, &it.topic_name)));
+                within(&[group(Describe, &of.group_id)], named.chain([None]))
+            });
+            items.collect()
+        }
+        Api::AlterShareGroupOffsets(it) => {
+            let named = it.topics.iter().map(|it| Some(topic(Read, &it.topic_name)));
+            within(&[group(Read, &it.group_id)], named.chain([None]))
+        }
+        Api::DeleteShareGroupOffsets(it) => {
+            let named = it.topics.iter().map(|it| Some(topic(Read, &it.topic_name)));
+            within(&[group(Delete, &it.group_id)], named.chain([None]))
+        }
         Api::OffsetCommit(it) => within(
             &[group(Read, &it.group_id)],
             it.topics.iter().map(|it| resolved(topics, Read, &it.name, it.topic_id)),
@@ -160,7 +186,7 @@ pub(super) fn required(request: &Request, topics: &Topics, auto_create: bool) ->
         | Api::DescribeUserScramCredentials(_)
         | Api::DescribeMoves(_)
         | Api::ListPartitionReassignments(_) => whole(cluster(Describe)),
-        Api::DescribeClientQuotas(_) => whole(cluster(DescribeConfigs)),
+        Api::DescribeClientQuotas(_) | Api::ListConfigResources(_) => whole(cluster(DescribeConfigs)),
         Api::AlterClientQuotas(_) => whole(cluster(AlterConfigs)),
         Api::CreateAcls(_)
         | Api::DeleteAcls(_)
@@ -181,6 +207,17 @@ pub(super) fn required(request: &Request, topics: &Topics, auto_create: bool) ->
         | Api::ListGroups(_)
         | Api::ListTransactions(_) => Vec::new(),
     }
+}
+
+/// One topic that is denied fails the whole heartbeat.
+fn subscription(group_id: &str, names: Option<&[String]>) -> Vec<Item> {
+    let topics = names.unwrap_or_default().iter().map(|name| topic(Describe, name));
+    vec![[group(Read, group_id)].into_iter().chain(topics).collect()]
+}
+
+fn share_partitions(group_id: Option<&str>, requested: &[ShareFetchTopic], topics: &Topics) -> Vec<Item> {
+    let named = requested.iter().map(|it| topics.get(&it.topic_id).map(|name| topic(Read, name)));
+    within(&[group(Read, group_id.unwrap_or_default())], named.chain([None]))
 }
 
 fn metadata(request: &MetadataRequest, topics: &Topics, auto_create: bool) -> Vec<Item> {

@@ -386,12 +386,10 @@ fn missing_features() -> Vec<Case> {
     let elected = with::<ElectLeadersTopic>(|it| (it.topic, it.partitions) = (MISSING.into(), vec![0]));
     let placed = with::<AlterReplicaLogDirTopic>(|it| (it.name, it.partitions) = (MISSING.into(), vec![0]));
     let directory = with::<AlterReplicaLogDir>(|it| (it.path, it.topics) = ("/missing".into(), vec![placed]));
-    let (disabled, unsupported) = (ErrorCode::SecurityDisabled, ErrorCode::UnsupportedVersion);
+    let disabled = ErrorCode::SecurityDisabled;
     let unknown = ErrorCode::UnknownTopicOrPartition;
     vec![
         (SaslHandshakeRequest::default().into(), ErrorCode::IllegalSaslState),
-        (ConsumerGroupHeartbeatRequest::default().into(), unsupported),
-        (ShareGroupHeartbeatRequest::default().into(), unsupported),
         (with::<CreateAclsRequest>(|it| it.creations.push(Default::default())).into(), disabled),
         (with::<DeleteAclsRequest>(|it| it.filters.push(Default::default())).into(), disabled),
         (with::<AlterClientQuotasRequest>(|it| it.entries.push(Default::default())).into(), ErrorCode::InvalidRequest),

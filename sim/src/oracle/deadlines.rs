@@ -85,6 +85,7 @@ pub(super) fn allowed(request: &Request, request_timeout: u64) -> u64 {
             millis(join.rebalance_timeout_ms).max(REBALANCE) + request_timeout + COORDINATOR_WAIT
         }
         RequestBody::SyncGroup(_) => REBALANCE + request_timeout + COORDINATOR_WAIT,
+        RequestBody::ShareFetch(fetch) => millis(fetch.max_wait_ms) + request_timeout + COORDINATOR_WAIT,
         // A heartbeat never waits for a write.
         RequestBody::Heartbeat(_) => COORDINATOR_WAIT,
         RequestBody::FindCoordinator(_)
@@ -102,6 +103,14 @@ pub(super) fn allowed(request: &Request, request_timeout: u64) -> u64 {
         | RequestBody::TxnOffsetCommit(_)
         | RequestBody::DescribeTransactions(_)
         | RequestBody::ListTransactions(_)
+        | RequestBody::ConsumerGroupHeartbeat(_)
+        | RequestBody::ConsumerGroupDescribe(_)
+        | RequestBody::ShareGroupHeartbeat(_)
+        | RequestBody::ShareGroupDescribe(_)
+        | RequestBody::ShareAcknowledge(_)
+        | RequestBody::DescribeShareGroupOffsets(_)
+        | RequestBody::AlterShareGroupOffsets(_)
+        | RequestBody::DeleteShareGroupOffsets(_)
         | RequestBody::OffsetDelete(_) => request_timeout + COORDINATOR_WAIT,
         RequestBody::Metadata(_)
         | RequestBody::ApiVersions(_)
@@ -117,8 +126,7 @@ pub(super) fn allowed(request: &Request, request_timeout: u64) -> u64 {
         | RequestBody::SaslAuthenticate(_)
         | RequestBody::DescribeMoves(_)
         | RequestBody::AlterReplicaLogDirs(_)
-        | RequestBody::ConsumerGroupHeartbeat(_)
-        | RequestBody::ShareGroupHeartbeat(_)
+        | RequestBody::ListConfigResources(_)
         | RequestBody::DescribeClusterV2(_)
         | RequestBody::DescribeProducers(_)
         | RequestBody::DescribeQuorum(_) => 0,

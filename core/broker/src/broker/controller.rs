@@ -142,6 +142,7 @@ impl Broker {
                 | Applied::TopicDeleted { .. }
                 | Applied::BrokerFenced { .. }
                 | Applied::BrokerConfigsAltered { .. }
+                | Applied::GroupConfigsAltered { .. }
                 | Applied::SecurityAltered(_)
                 | Applied::ListenersRegistered { .. }
                 | Applied::ProducerIds { .. },

@@ -88,6 +88,10 @@ use tidelog_protocol::security::ScramCredentials;
 
 pub use crate::config::{Boot, Config, GroupSettings, Options, Settings, TransactionSettings};
 pub use crate::controller::command::Defaults;
+pub use crate::controller::group_configs::{
+    Bounded, ConsumerGroupSettings, GroupProtocolSettings, MemberSettings, MigrationPolicy, ServerAssignor,
+    ShareGroupSettings,
+};
 pub use crate::coordinator::{ConsumerGroups, TransactionMetrics};
 pub use crate::requests::traffic::Traffic;
 pub use audit::{Audit, Cleanup, DiskUsage, GroupAudit, Inspection};

@@ -6,8 +6,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::command::{AlterBrokerConfigs, AlterConfigs, Change, Command, CreatePartitions, Origin, TopicKind};
-use super::describe::{BROKER, BROKER_LOGGER, TOPIC, validate_broker_name};
+use super::command::{
+    AlterBrokerConfigs, AlterConfigs, AlterGroupConfigs, Change, Command, CreatePartitions, Origin, TopicKind,
+};
+use super::describe::{BROKER, BROKER_LOGGER, GROUP, TOPIC, validate_broker_name};
+use super::group_configs::{self, GroupProtocolSettings};
 use super::image::{Image, Rejection};
 use super::{COMMAND_BYTES_MAX, apply, configs, names};
 use crate::kafka::errors::ErrorCode;
@@ -41,6 +44,16 @@ fn invalid(message: impl Into<String>) -> Rejection {
 
 /// Returns one step per resource of an AlterConfigs request. `next_origin` must return a unique origin on each call.
 pub fn alter_steps(image: &Image, request: &AlterConfigsRequest, next_origin: impl FnMut() -> Origin) -> Vec<Step> {
+    alter_steps_within(image, &GroupProtocolSettings::default(), request, next_origin)
+}
+
+/// Like [`alter_steps`], on a broker with these bounds for group configs.
+pub(crate) fn alter_steps_within(
+    image: &Image,
+    groups: &GroupProtocolSettings,
+    request: &AlterConfigsRequest,
+    next_origin: impl FnMut() -> Origin,
+) -> Vec<Step> {
     let requested = request.resources.iter().map(|resource| {
         let changes = resource.configs.iter().map(|config| {
             let value = config.value.clone().map(Change::Set);
@@ -49,13 +62,23 @@ pub fn alter_steps(image: &Image, request: &AlterConfigsRequest, next_origin: im
         let name = &resource.resource_name;
         ResourceChanges { kind: resource.resource_type, name, changes: changes.collect(), replaces: true }
     });
-    steps(image, requested.collect(), request.validate_only, next_origin)
+    steps(image, groups, requested.collect(), request.validate_only, next_origin)
 }
 
 /// Returns one step per resource of an IncrementalAlterConfigs request (KIP-339). `next_origin` must return a unique
 /// origin on each call.
 pub fn incremental_steps(
     image: &Image,
+    request: &IncrementalAlterConfigsRequest,
+    next_origin: impl FnMut() -> Origin,
+) -> Vec<Step> {
+    incremental_steps_within(image, &GroupProtocolSettings::default(), request, next_origin)
+}
+
+/// Like [`incremental_steps`], on a broker with these bounds for group configs.
+pub(crate) fn incremental_steps_within(
+    image: &Image,
+    groups: &GroupProtocolSettings,
     request: &IncrementalAlterConfigsRequest,
     next_origin: impl FnMut() -> Origin,
 ) -> Vec<Step> {
@@ -74,7 +97,7 @@ pub fn incremental_steps(
         let name = &resource.resource_name;
         ResourceChanges { kind: resource.resource_type, name, changes: changes.collect(), replaces: false }
     });
-    steps(image, requested.collect(), request.validate_only, next_origin)
+    steps(image, groups, requested.collect(), request.validate_only, next_origin)
 }
 
 fn null_value(name: &str) -> Rejection {
@@ -84,6 +107,7 @@ fn null_value(name: &str) -> Rejection {
 
 fn steps(
     image: &Image,
+    groups: &GroupProtocolSettings,
     requested: Vec<ResourceChanges<'_>>,
     validate_only: bool,
     mut next_origin: impl FnMut() -> Origin,
@@ -96,13 +120,14 @@ fn steps(
         if occurrences[&(item.kind, item.name)] > 1 {
             return Err(invalid("Each resource must appear at most once."));
         }
-        step(image, item, validate_only, &mut next_origin)
+        step(image, groups, item, validate_only, &mut next_origin)
     };
     requested.into_iter().map(step).map(|step| step.unwrap_or_else(|rejection| Step::Answer(Err(rejection)))).collect()
 }
 
 fn step(
     image: &Image,
+    groups: &GroupProtocolSettings,
     requested: ResourceChanges<'_>,
     validate_only: bool,
     next_origin: &mut impl FnMut() -> Origin,
@@ -126,12 +151,24 @@ fn step(
             image.validate_dynamic_configs_level(&alter)?;
             Command::AlterBrokerConfigs(alter)
         }
+        GROUP => {
+            let alter = AlterGroupConfigs {
+                origin: next_origin(),
+                group: name.to_owned(),
+                changes: by_name(changes)?,
+                replaces,
+            };
+            // Brokers can have different bounds, so the bounds cannot be checked when the command is applied.
+            group_configs::validate_bounds(&image.altered_group_configs(&alter)?, groups)?;
+            Command::AlterGroupConfigs(alter)
+        }
         BROKER_LOGGER => return Err(invalid("The log level cannot change at runtime. Restart the broker with --log.")),
         other => return Err(invalid(format!("Unsupported resource type: {other}"))),
     };
     let validate = || match &command {
         Command::AlterConfigs(alter) => image.altered_configs(alter).map(drop),
         Command::AlterBrokerConfigs(alter) => image.altered_broker_configs(alter).map(drop),
+        Command::AlterGroupConfigs(_) => Ok(()),
         other => unreachable!("{other:?} alters no configs"),
     };
     if validate_only {

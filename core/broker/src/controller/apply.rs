@@ -65,6 +65,9 @@ impl Image {
             Command::RaiseLevel(raise) => self.raise_level(&raise),
             Command::AlterConfigs(alter) => self.alter_configs(&alter),
             Command::AlterBrokerConfigs(alter) => self.alter_broker_configs(&alter),
+            Command::AlterGroupConfigs(alter) => {
+                self.admit(alter.origin).and_then(|()| self.alter_group_configs(alter))
+            }
             Command::CreatePartitions(create) => self.create_partitions(index, &create),
             Command::AlterSecurity(alter) => self.admit(alter.origin).and_then(|()| self.alter_security(alter.change)),
             Command::RegisterListeners(register) => self.register_listeners(register),
@@ -137,11 +140,8 @@ impl Image {
             Ok(Applied::Members(applied)) => applied.digest(digest.u64(15)),
             Ok(Applied::Moves(applied)) => applied.digest(digest.u64(16)),
             Ok(Applied::LevelRaised { level }) => digest.u64(9).u64(u64::from(level.0)),
-            Ok(Applied::BrokerConfigsAltered { broker }) => {
-                let configs = self.broker_configs.get(broker).into_iter().flatten();
-                configs
-                    .fold(digest.u64(12), |digest, (name, value)| digest.bytes(name.as_bytes()).bytes(value.as_bytes()))
-            }
+            Ok(Applied::BrokerConfigsAltered { broker }) => digest.u64(12).configs(self.broker_configs.get(broker)),
+            Ok(Applied::GroupConfigsAltered { group }) => digest.u64(17).configs(self.group_configs.get(group)),
             Ok(Applied::BrokerFenced { node, fenced, repeated }) => {
                 digest.u64(11).u64(u64::from(node.0)).u64(u64::from(*fenced)).u64(u64::from(*repeated))
             }

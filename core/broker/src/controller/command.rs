@@ -57,6 +57,8 @@ pub enum Command {
     Members(MembersCommand),
     /// Start, cancel or finish moves of replicas.
     Moves(MovesCommand),
+    /// Change the configs of a group.
+    AlterGroupConfigs(AlterGroupConfigs),
 }
 
 /// Registers a broker's id, address and data directory.
@@ -275,6 +277,16 @@ impl AlterBrokerConfigs {
     }
 }
 
+/// Changes the configs of a group, which need not exist. Only the broker builds it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AlterGroupConfigs {
+    pub(crate) origin: Origin,
+    pub(crate) group: String,
+    pub(crate) changes: BTreeMap<String, Change>,
+    /// Whether configs not listed in `changes` revert to their defaults, as in AlterConfigs.
+    pub(crate) replaces: bool,
+}
+
 /// An operation on one config (KIP-339).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
@@ -362,6 +374,7 @@ impl Command {
             Self::RaiseLevel(raise) => Some(raise.origin),
             Self::AlterConfigs(alter) => Some(alter.origin),
             Self::AlterBrokerConfigs(alter) => Some(alter.origin),
+            Self::AlterGroupConfigs(alter) => Some(alter.origin),
             Self::CreatePartitions(create) => Some(create.origin),
         }
     }
@@ -369,6 +382,7 @@ impl Command {
     /// Returns the lowest format version that can represent the command.
     fn version(&self) -> u32 {
         match self {
+            Self::AlterGroupConfigs(_) => 8,
             Self::Members(_) | Self::Moves(_) => 7,
             Self::AlterSecurity(_) | Self::RegisterListeners(_) => 6,
             Self::FenceBroker(_) | Self::AlterBrokerConfigs(_) => 5,
@@ -452,6 +466,7 @@ impl Command {
             }
             Self::AlterConfigs(alter) => wire::Kind::AlterConfigs(alter.into()),
             Self::AlterBrokerConfigs(alter) => wire::Kind::AlterBrokerConfigs(alter.into()),
+            Self::AlterGroupConfigs(alter) => wire::Kind::AlterGroupConfigs(alter.into()),
             Self::CreatePartitions(create) => wire::Kind::CreatePartitions(create.into()),
             Self::AlterSecurity(alter) => wire::Kind::AlterSecurity(alter.into()),
             Self::RegisterListeners(register) => wire::Kind::RegisterListeners(register.into()),
@@ -550,6 +565,7 @@ impl Command {
             }
             wire::Kind::AlterConfigs(alter) => Self::AlterConfigs(alter.try_into()?),
             wire::Kind::AlterBrokerConfigs(alter) => Self::AlterBrokerConfigs(alter.try_into()?),
+            wire::Kind::AlterGroupConfigs(alter) => Self::AlterGroupConfigs(alter.try_into()?),
             wire::Kind::CreatePartitions(create) => Self::CreatePartitions(create.try_into()?),
             wire::Kind::AlterSecurity(alter) => Self::AlterSecurity(alter.try_into()?),
             wire::Kind::RegisterListeners(register) => Self::RegisterListeners(register.try_into()?),
@@ -601,6 +617,26 @@ impl TryFrom<wire::AlterBrokerConfigs> for AlterBrokerConfigs {
     fn try_from(alter: wire::AlterBrokerConfigs) -> Result<Self, CommandError> {
         let broker = alter.broker.map(node_id).transpose()?;
         Ok(Self::new(origin(alter.origin)?, broker, decode_changes(alter.changes)?, alter.replaces))
+    }
+}
+
+impl From<&AlterGroupConfigs> for wire::AlterGroupConfigs {
+    fn from(alter: &AlterGroupConfigs) -> Self {
+        Self {
+            origin: Some(alter.origin.into()),
+            group: alter.group.clone(),
+            changes: encode_changes(&alter.changes),
+            replaces: alter.replaces,
+        }
+    }
+}
+
+impl TryFrom<wire::AlterGroupConfigs> for AlterGroupConfigs {
+    type Error = CommandError;
+
+    fn try_from(alter: wire::AlterGroupConfigs) -> Result<Self, CommandError> {
+        let changes = decode_changes(alter.changes)?;
+        Ok(Self { origin: origin(alter.origin)?, group: alter.group, changes, replaces: alter.replaces })
     }
 }
 

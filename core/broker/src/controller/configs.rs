@@ -423,7 +423,7 @@ pub fn changed(
 }
 
 /// Truncates a name or value for an error message. Client input can be megabytes long.
-fn truncated(text: &str) -> String {
+pub(super) fn truncated(text: &str) -> String {
     text.chars().take(CONFIG_VALUE_BYTES_MAX).collect()
 }
 

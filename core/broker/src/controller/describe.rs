@@ -4,12 +4,14 @@
 //! tidelog does not use, which is reported as it was given. As in Kafka, a broker describes only its own broker configs.
 
 mod broker;
+mod group;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 pub use broker::StartupSetting;
 pub(crate) use broker::{BrokerDetails, StaticConfig};
+pub(crate) use group::list_resources;
 
 use super::command::Defaults;
 use super::configs::dynamic::DYNAMIC_CONFIGS;
@@ -28,9 +30,11 @@ use crate::level::FeatureLevel;
 pub(super) const TOPIC: i8 = 2;
 pub(super) const BROKER: i8 = 4;
 pub(super) const BROKER_LOGGER: i8 = 8;
+const CLIENT_METRICS: i8 = 16;
+pub(super) const GROUP: i8 = 32;
 
 /// The details of a broker whose host reports none.
-static NO_DETAILS: BrokerDetails<'static> = BrokerDetails { startup: &BTreeMap::new(), log_level: None };
+static NO_DETAILS: BrokerDetails<'static> = BrokerDetails { startup: &BTreeMap::new(), log_level: None, groups: None };
 
 /// The broker settings that DescribeConfigs reports and that are not in the metadata image.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -167,6 +171,8 @@ fn describe(
             let configs = DEFINITIONS.iter().filter(|config| wanted(config.name));
             Ok(configs.map(|config| topic_config(config, &topic.configs, defaults, details, image.level())).collect())
         }
+        GROUP if name.is_empty() => Err(invalid("Group name must not be empty".to_owned())),
+        GROUP => Ok(group::configs(image, name, details)),
         BROKER if name.is_empty() => Ok(cluster_defaults(defaults)),
         BROKER => {
             validate_broker_name(name, settings.node)?;

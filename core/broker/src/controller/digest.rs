@@ -1,5 +1,7 @@
 //! A 64-bit FNV-1a hash that is stable across builds. It detects diverged images and is not cryptographic.
 
+use std::collections::BTreeMap;
+
 /// The running state of the hash.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Digest(u64);
@@ -26,6 +28,14 @@ impl Digest {
     pub(super) fn bytes(self, bytes: &[u8]) -> Self {
         let state = bytes.iter().fold(self.0, |state, byte| (state ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3));
         Self(state).u64(bytes.len() as u64)
+    }
+
+    /// Adds the name and value of each config.
+    pub(super) fn configs(self, configs: Option<&BTreeMap<String, String>>) -> Self {
+        configs
+            .into_iter()
+            .flatten()
+            .fold(self, |digest, (name, value)| digest.bytes(name.as_bytes()).bytes(value.as_bytes()))
     }
 
     pub(super) const fn value(self) -> u64 {

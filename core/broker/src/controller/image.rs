@@ -315,6 +315,11 @@ pub enum Applied {
     Members(MembershipChange),
     /// Moves of replicas were started, cancelled or finished.
     Moves(MovesApplied),
+    /// A group's configs changed.
+    GroupConfigsAltered {
+        /// The group id.
+        group: String,
+    },
 }
 
 impl Applied {
@@ -335,6 +340,7 @@ impl Applied {
             Self::BrokerRegistered { .. }
             | Self::BrokerFenced { .. }
             | Self::ProducerIds { .. }
+| Self::GroupConfigsAltered { .. }
             | Self::SecurityAltered(_)
             | Self::ListenersRegistered { .. } => false,
         }
@@ -368,6 +374,8 @@ pub struct Image {
     pub(super) level: FeatureLevel,
     /// The dynamic configs of each broker that has any, and the cluster-wide defaults under `None`.
     pub(super) broker_configs: BTreeMap<Option<NodeId>, Overrides>,
+    /// The configs of each group that has any. They outlive the group, as in Kafka.
+    pub(super) group_configs: BTreeMap<String, Overrides>,
     pub(super) security: SecurityState,
     pub(super) members: MembersState,
     pub(super) moves: MovesState,
@@ -404,6 +412,7 @@ impl Image {
             next_controller: ReplicaId(1),
             level: FeatureLevel::FIRST,
             broker_configs: BTreeMap::new(),
+            group_configs: BTreeMap::new(),
             security: SecurityState::default(),
             members: MembersState::default(),
             moves: MovesState::default(),

@@ -22,6 +22,7 @@
 
 pub mod alter;
 mod apply;
+mod apply_group_configs;
 mod apply_members;
 mod apply_moves;
 mod apply_recovery;
@@ -31,6 +32,7 @@ pub mod command;
 pub mod configs;
 pub mod describe;
 mod digest;
+pub(crate) mod group_configs;
 pub mod image;
 mod member_queries;
 pub mod members;

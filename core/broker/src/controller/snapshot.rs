@@ -3,7 +3,7 @@
 //! Decoding checks the image's invariants and rejects newer versions. Re-encoding a decoded image gives the same bytes,
 //! provided they used the version of the image's feature level. Version 2 added `former_deleted`. Version 3 added the
 //! feature level and topic kinds. Version 4 added fencing and dynamic broker configs. Version 5 added listeners, ACLs,
-//! SCRAM credentials and quotas. Version 6 added the state of members and moves.
+//! SCRAM credentials and quotas. Version 6 added the state of members and moves. Version 7 added group configs.
 //!
 //! Snapshots have no checksum. The code that stores or sends them adds one.
 
@@ -97,6 +97,11 @@ impl Image {
             security: StateRecord::new(&self.security),
             members: members::wire::StateRecord::new(&self.members),
             moves: moves::wire::StateRecord::new(&self.moves),
+            group_configs: self
+                .group_configs
+                .iter()
+                .map(|(group, configs)| GroupConfigs { group: group.clone(), configs: configs.clone() })
+                .collect(),
             broker_configs: self
                 .broker_configs
                 .iter()
@@ -180,7 +185,19 @@ impl Image {
             }
             image.add_tombstone(index, tombstone);
         }
-        image.with_scaling_state(snapshot.members, snapshot.moves)
+        image.with_scaling_state(snapshot.members, snapshot.moves)?.with_group_configs(snapshot.group_configs)
+    }
+
+    /// Adds the state of version 7 to an image that is otherwise decoded.
+    fn with_group_configs(mut self, groups: Vec<GroupConfigs>) -> Result<Self, SnapshotError> {
+        for GroupConfigs { group, configs } in groups {
+            ascending(self.group_configs.last_key_value().map(|(last, _)| last), &group, "group config")?;
+            if !self.may_have_group_configs(&group, &configs) {
+                return Err(SnapshotError::Field("group config"));
+            }
+            self.group_configs.insert(group, configs);
+        }
+        Ok(self)
     }
 
     /// Adds the state of version 6 to an image that is otherwise decoded.
@@ -446,6 +463,17 @@ struct Snapshot {
     /// Since version 6.
     #[prost(message, optional, tag = "14")]
     moves: Option<moves::wire::StateRecord>,
+    /// Since version 7.
+    #[prost(message, repeated, tag = "15")]
+    group_configs: Vec<GroupConfigs>,
+}
+
+#[derive(Clone, PartialEq, Message)]
+struct GroupConfigs {
+    #[prost(string, tag = "1")]
+    group: String,
+    #[prost(btree_map = "string, string", tag = "2")]
+    configs: BTreeMap<String, String>,
 }
 
 #[derive(Clone, PartialEq, Message)]

@@ -94,8 +94,9 @@ impl Alterations {
     pub(super) fn alter(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, request: &AlterConfigsRequest) {
         let resources =
             request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.clone())).collect();
+        let groups = &cx.options.groups;
         self.start(cx, key, (caller, Api::AlterConfigs, TIMEOUT_MS), resources, |image, next_origin| {
-            alter::alter_steps(image, request, next_origin)
+            alter::alter_steps_within(image, groups, request, next_origin)
         });
     }
 
@@ -108,8 +109,9 @@ impl Alterations {
     ) {
         let resources =
             request.resources.iter().map(|resource| (resource.resource_type, resource.resource_name.clone())).collect();
+        let groups = &cx.options.groups;
         self.start(cx, key, (caller, Api::IncrementalAlterConfigs, TIMEOUT_MS), resources, |image, next_origin| {
-            alter::incremental_steps(image, request, next_origin)
+            alter::incremental_steps_within(image, groups, request, next_origin)
         });
     }
 

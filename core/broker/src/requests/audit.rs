@@ -100,6 +100,14 @@ pub(super) fn details(body: &RequestBody) -> Option<Details> {
         RequestBody::OffsetDelete(request) => {
             Some(Details::from([(request.group_id.clone(), join(&mut request.topics.iter().map(|it| &*it.name)))]))
         }
+        RequestBody::AlterShareGroupOffsets(request) => Some(Details::from([(
+            request.group_id.clone(),
+            join(&mut request.topics.iter().map(|it| &*it.topic_name)),
+        )])),
+        RequestBody::DeleteShareGroupOffsets(request) => Some(Details::from([(
+            request.group_id.clone(),
+            join(&mut request.topics.iter().map(|it| &*it.topic_name)),
+        )])),
         RequestBody::UpdateFeatures(request) if !request.validate_only => {
             of_cluster(join(&mut request.feature_updates.iter().map(|it| &*it.feature)))
         }
@@ -201,6 +209,15 @@ pub(super) fn results(cx: &mut Cx<'_>, caller: &Caller, details: &Details, body:
         ResponseBody::OffsetDelete(response) => {
             let partitions = response.topics.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
             let code = any_error(&mut partitions.chain([response.error_code]));
+            details.iter().for_each(|(group, topics)| log(Delete, (Group, group), topics, code));
+        }
+        ResponseBody::AlterShareGroupOffsets(response) => {
+            let codes = response.responses.iter().flat_map(|topic| &topic.partitions).map(|it| it.error_code);
+            let code = any_error(&mut codes.chain([response.error_code]));
+            details.iter().for_each(|(group, topics)| log(AclOperation::Read, (Group, group), topics, code));
+        }
+        ResponseBody::DeleteShareGroupOffsets(response) => {
+            let code = any_error(&mut response.responses.iter().map(|it| it.error_code).chain([response.error_code]));
             details.iter().for_each(|(group, topics)| log(Delete, (Group, group), topics, code));
         }
         ResponseBody::WriteTxnMarkers(response) => {

@@ -1,4 +1,5 @@
-//! DescribeConfigs. This module supplies the broker's settings, and [`describe`] builds the response.
+//! DescribeConfigs and ListConfigResources. This module supplies the broker's settings, and [`describe`] builds the
+//! responses.
 
 use super::coordinator::find::replication_factor;
 use super::{Caller, Cx};
@@ -6,8 +7,9 @@ use crate::config::{GroupSettings, Options, Settings, TransactionSettings};
 use crate::controller::configs::ConfigType::{self, Boolean, Int, List, Long};
 use crate::controller::configs::Source;
 use crate::controller::describe::{self, BrokerDetails, BrokerSettings, StaticConfig};
+use crate::controller::group_configs::{BOUNDED_CONFIGS, GroupProtocolSettings};
 use crate::controller::image::Image;
-use crate::kafka::messages::DescribeConfigsRequest;
+use crate::kafka::messages::{DescribeConfigsRequest, ListConfigResourcesRequest};
 use crate::limits::{FETCH_RESPONSE_BYTES_MAX, REQUEST_BYTES_MAX};
 use crate::mutants::Mutant;
 
@@ -24,14 +26,26 @@ pub(super) fn describe_configs(cx: &mut Cx<'_>, caller: &Caller, request: &Descr
         defaults: cx.config.settings.defaults,
         topics: cx.config.settings.topics.clone(),
     };
-    let details = BrokerDetails { startup: &cx.options.startup_settings, log_level: cx.options.log_level.as_deref() };
+    let details = BrokerDetails {
+        startup: &cx.options.startup_settings,
+        log_level: cx.options.log_level.as_deref(),
+        groups: Some(&cx.options.groups),
+    };
     let coordinators = || groups(cx, image).into_iter().chain(offsets(cx, image)).chain(transactions(cx, image));
-    let more = || storage(cx).into_iter().chain(coordinators()).chain(fixed(cx)).collect();
+    let more = || storage(cx).into_iter().chain(coordinators()).chain(group_protocols(cx)).chain(fixed(cx)).collect();
     let mut response = describe::describe_configs_in_detail(image, &settings, &details, &more, request);
     if cx.planted(Mutant::SettingsCalledDefault) {
         let configs = response.results.iter_mut().flat_map(|result| &mut result.configs);
         configs.for_each(|config| config.config_source = Source::Default as i8);
     }
+    cx.respond(caller, response);
+}
+
+pub(super) fn list_resources(cx: &mut Cx<'_>, caller: &Caller, request: &ListConfigResourcesRequest) {
+    let Some(image) = cx.view.image() else {
+        return cx.close_as_starting(caller);
+    };
+    let response = describe::list_resources(image, request, caller.header.api_version);
     cx.respond(caller, response);
 }
 
@@ -101,6 +115,62 @@ fn groups(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 4] {
             "The most members that a group may have.",
         ),
     ]
+}
+
+/// The settings of the consumer protocol and of share groups.
+fn group_protocols(cx: &Cx<'_>) -> Vec<StaticConfig> {
+    let set = &cx.options.groups;
+    let default = &GroupProtocolSettings::default();
+    let config = |name, kind, value: &dyn Fn(&GroupProtocolSettings) -> String, doc| {
+        StaticConfig::new(name, kind, value(set), value(default), doc)
+    };
+    let mut configs = vec![
+        config(
+            "group.coordinator.rebalance.protocols",
+            List,
+            &|it| if it.consumer.enabled { "classic,consumer" } else { "classic" }.to_owned(),
+            "The protocols that consumers may use.",
+        ),
+        config(
+            "group.consumer.assignors",
+            List,
+            &|it| it.consumer.assignors.iter().map(|assignor| assignor.name()).collect::<Vec<_>>().join(","),
+            "The assignors that consumers may request. The first is the default.",
+        ),
+        config(
+            "group.consumer.migration.policy",
+            ConfigType::String,
+            &|it| it.consumer.migration_policy.name().to_owned(),
+            "In which directions a group with members may change its protocol.",
+        ),
+        config(
+            "group.consumer.max.size",
+            Int,
+            &|it| it.consumer.members.size_max.to_string(),
+            "The most members that a group of the consumer protocol may have.",
+        ),
+        config("group.share.assignors", List, &|_| "simple".to_owned(), "The assignor of share groups."),
+        config(
+            "group.share.max.size",
+            Int,
+            &|it| it.share.members.size_max.to_string(),
+            "The most members that a share group may have.",
+        ),
+        config(
+            "group.share.max.share.sessions",
+            Int,
+            &|it| it.share.sessions_max.to_string(),
+            "The most share sessions on this broker.",
+        ),
+    ];
+    for bounded in BOUNDED_CONFIGS {
+        let [name, min, max] = bounded.broker_names;
+        let of = bounded.setting;
+        configs.push(config(name, Int, &|it| of(it).default.to_string(), bounded.doc));
+        configs.push(config(min, Int, &|it| of(it).min.to_string(), "The lowest value that a group config may have."));
+        configs.push(config(max, Int, &|it| of(it).max.to_string(), "The highest value that a group config may have."));
+    }
+    configs
 }
 
 /// The settings for committed offsets and their topic.
@@ -193,10 +263,9 @@ fn transactions(cx: &Cx<'_>, image: &Image) -> [StaticConfig; 5] {
 /// lists it with its other unused settings instead.
 fn fixed(cx: &Cx<'_>) -> Vec<StaticConfig> {
     let producer_expiration = cx.config.settings.producer_expires_after.as_millis();
-    let settings: [(&str, ConfigType, &dyn ToString, &str); 8] = [
+    let settings: [(&str, ConfigType, &dyn ToString, &str); 7] = [
         ("auto.leader.rebalance.enable", Boolean, &true, "Whether leadership returns to preferred replicas."),
         ("fetch.max.bytes", Int, &FETCH_RESPONSE_BYTES_MAX, "The maximum size of a Fetch response."),
-        ("group.coordinator.rebalance.protocols", List, &"classic", "The supported consumer group protocols."),
         ("log.cleaner.enable", Boolean, &true, "Whether logs are compacted."),
         ("process.roles", List, &"broker,controller", "The roles of this node."),
         ("producer.id.expiration.ms", Int, &producer_expiration, "How long the state of an idle producer is kept."),

@@ -21,9 +21,13 @@ use crate::time::Instant;
 
 /// Kafka's `upgrade_type` for raising a level.
 const UPGRADE: i8 = 1;
-/// The feature by which clients learn that they may use the transaction protocol of KIP-890. It cannot be changed.
-const TRANSACTION_FEATURE: &str = "transaction.version";
-const TRANSACTION_VERSION: i16 = 2;
+/// Kafka's features, each with its version and the level that provides it. Clients learn from them that they may use
+/// KIP-890, KIP-848 and share groups. They cannot be changed on their own.
+const KAFKA_FEATURES: [(&str, i16, FeatureLevel); 3] = [
+    ("transaction.version", 2, FeatureLevel::TRANSACTIONS),
+    ("group.version", 1, FeatureLevel::CONSUMER_GROUPS),
+    ("share.version", 1, FeatureLevel::SHARE_GROUPS),
+];
 
 /// Adds the cluster's finalized level and this broker's highest supported level to an ApiVersions response.
 pub(super) fn describe(cx: &Cx<'_>, response: &mut ApiVersionsResponse) {
@@ -35,13 +39,9 @@ pub(super) fn describe(cx: &Cx<'_>, response: &mut ApiVersionsResponse) {
     // Kafka's clients treat level 0 as an absent feature, so the range starts at 1.
     let supported = SupportedFeatureKey { name: FEATURE.into(), min_version: 1, max_version: wire(newest) };
     response.supported_features.push(supported);
-    if newest >= FeatureLevel::TRANSACTIONS {
-        let name = TRANSACTION_FEATURE.into();
-        response.supported_features.push(SupportedFeatureKey {
-            name,
-            min_version: 1,
-            max_version: TRANSACTION_VERSION,
-        });
+    let provided_at = |level: FeatureLevel| KAFKA_FEATURES.into_iter().filter(move |(_, _, first)| level >= *first);
+    for (name, max_version, _) in provided_at(newest) {
+        response.supported_features.push(SupportedFeatureKey { name: name.into(), min_version: 1, max_version });
     }
     let Some(image) = cx.view.image() else { return };
     response.finalized_features_epoch = i64::try_from(image.applied().0).unwrap_or(i64::MAX);
@@ -51,13 +51,10 @@ pub(super) fn describe(cx: &Cx<'_>, response: &mut ApiVersionsResponse) {
             FinalizedFeatureKey { name: FEATURE.into(), max_version_level: level, min_version_level: level };
         response.finalized_features.push(finalized);
     }
-    if image.level() >= FeatureLevel::TRANSACTIONS {
-        let (name, level) = (TRANSACTION_FEATURE.into(), TRANSACTION_VERSION);
-        response.finalized_features.push(FinalizedFeatureKey {
-            name,
-            max_version_level: level,
-            min_version_level: level,
-        });
+    for (name, version, _) in provided_at(image.level()) {
+        let finalized =
+            FinalizedFeatureKey { name: name.into(), max_version_level: version, min_version_level: version };
+        response.finalized_features.push(finalized);
     }
 }
 

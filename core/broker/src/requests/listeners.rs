@@ -32,6 +32,8 @@ pub(super) fn rewrite_addresses(cx: &Cx<'_>, caller: &Caller, body: &mut Respons
     match body {
         ResponseBody::Produce(response) => response.node_endpoints.retain_mut(hint),
         ResponseBody::Fetch(response) => response.node_endpoints.retain_mut(hint),
+        ResponseBody::ShareFetch(response) => response.node_endpoints.retain_mut(hint),
+        ResponseBody::ShareAcknowledge(response) => response.node_endpoints.retain_mut(hint),
         ResponseBody::Metadata(response) => addresses.metadata(response, caller.header.api_version),
         ResponseBody::FindCoordinator(response) => addresses.coordinators(response),
         ResponseBody::DescribeCluster(response) => {

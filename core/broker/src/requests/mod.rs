@@ -64,6 +64,7 @@ use bytes::Bytes;
 use crate::compute::{Job, Output};
 use crate::config::{Config, Options};
 use crate::controller::command::{Command, Origin, TopicKind};
+use crate::controller::group_configs::GroupConfig;
 use crate::controller::image::{Applied, Rejection};
 use crate::coordinator::sequence::TxnSequence;
 use crate::coordinator::{ConsumerGroups, TransactionMetrics};
@@ -324,6 +325,12 @@ impl Cx<'_> {
         self.connections.reply(caller.conn, caller.id, Reply::Close("the broker is starting".into()), self.out);
     }
 
+    /// Returns the values in effect for a group: its own configs, or else this broker's defaults.
+    fn group_config(&self, group: &str) -> GroupConfig {
+        let settings = &self.options.groups;
+        self.view.image().map_or_else(|| GroupConfig::new(None, settings), |image| image.group_config(group, settings))
+    }
+
     fn planted(&self, mutant: Mutant) -> bool {
         self.config.mutants.planted(mutant)
     }
@@ -380,11 +387,17 @@ impl Requests {
     #[expect(clippy::too_many_lines, reason = "one arm for each API")]
     fn dispatch(&mut self, cx: &mut Cx<'_>, caller: Caller, request: Authorized) {
         let (body, batches) = request.into_parts();
+        if let Some(message) = unsupported::disabled_group_type(cx, &body) {
+            return unsupported::group_request(cx, &caller, &body, &message);
+        }
         let key = self.key();
         let handlers = &mut self.handlers;
         match body {
             RequestBody::Produce(request) => handlers.produces.start(cx, key, caller, request, batches),
             RequestBody::Fetch(request) => handlers.fetches.start(cx, key, caller, request),
+            body @ (RequestBody::ShareFetch(_) | RequestBody::ShareAcknowledge(_)) => {
+                unsupported::group_request(cx, &caller, &body, "tidelog does not support share groups.");
+            }
             RequestBody::ListOffsets(request) => handlers.offsets.list(cx, key, caller, request),
             RequestBody::OffsetForLeaderEpoch(request) => handlers.offsets.epoch_ends(cx, key, caller, request),
             RequestBody::Metadata(request) => handlers.auto_creates.metadata(cx, key, &caller, &request),
@@ -437,8 +450,17 @@ impl Requests {
             RequestBody::ElectLeaders(request) => handlers.elections.start(cx, key, caller, request),
             RequestBody::SaslHandshake(_) => unsupported::sasl_handshake(cx, &caller),
             RequestBody::SaslAuthenticate(_) => unsupported::sasl_authenticate(cx, &caller),
-            RequestBody::ConsumerGroupHeartbeat(_) => unsupported::consumer_group_heartbeat(cx, &caller),
-            RequestBody::ShareGroupHeartbeat(_) => unsupported::share_group_heartbeat(cx, &caller),
+            body @ (RequestBody::ConsumerGroupHeartbeat(_) | RequestBody::ConsumerGroupDescribe(_)) => {
+                unsupported::group_request(cx, &caller, &body, "tidelog does not support group.protocol=consumer.");
+            }
+            RequestBody::ListConfigResources(request) => describe_configs::list_resources(cx, &caller, &request),
+            body @ (RequestBody::ShareGroupHeartbeat(_)
+            | RequestBody::ShareGroupDescribe(_)
+            | RequestBody::DescribeShareGroupOffsets(_)
+            | RequestBody::AlterShareGroupOffsets(_)
+            | RequestBody::DeleteShareGroupOffsets(_)) => {
+                unsupported::group_request(cx, &caller, &body, "tidelog does not support share groups.");
+            }
             RequestBody::DescribeUserScramCredentials(request) => users::describe(cx, &caller, &request),
             RequestBody::InitProducerId(request) => match request.transactional_id {
                 Some(_) => handlers.transactions.init(cx, key, caller, request),

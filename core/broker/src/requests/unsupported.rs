@@ -1,33 +1,25 @@
-//! APIs for features that tidelog does not have.
+//! Responses to requests for features that are off, because of a setting or the cluster's feature level.
 //!
-//! Each is advertised because some client would otherwise wait forever or report only a closed connection. Admin UIs
-//! also send the read-only requests first, and treat a failure as an unhealthy broker. Where a Kafka broker can have the
-//! feature turned off, the error code is the one that it returns then.
-//!
-//! ConsumerGroupDescribe must stay unadvertised or fail with UNSUPPORTED_VERSION, so that admin clients fall back to
-//! DescribeGroups.
+//! Their APIs are advertised all the same, because some clients would otherwise wait forever or report only a closed
+//! connection. The error code is the one that Kafka returns when the feature is off. After UNSUPPORTED_VERSION, admin
+//! clients fall back from ConsumerGroupDescribe to DescribeGroups.
 
 use super::{Caller, Cx};
 use crate::event::Event;
-use crate::kafka::ErrorCode;
 use crate::kafka::messages::*;
+use crate::kafka::{ErrorCode, RequestBody, ResponseBody};
+use crate::level::FeatureLevel;
 use crate::security::Login;
 
 const NO_SASL: &str = "this listener does not use SASL. Check the port and security.protocol in the client.";
-const NO_CONSUMER_PROTOCOL: &str =
-    "tidelog does not support group.protocol=consumer. Set group.protocol=classic in the consumer.";
-const NO_SHARE_GROUPS: &str = "tidelog does not support share groups. Use a consumer group instead.";
+const NO_CONSUMER_PROTOCOL: &str = "The broker's group.coordinator.rebalance.protocols does not list consumer. Set \
+                                    group.protocol=classic in the consumer.";
 
 /// Builds a non-exhaustive message, which has no struct literal outside its crate.
 pub(super) fn build<T: Default>(set: impl FnOnce(&mut T)) -> T {
     let mut message = T::default();
     set(&mut message);
     message
-}
-
-/// The `error_code` and `error_message` of a response.
-fn error(code: ErrorCode, message: &str) -> (i16, Option<String>) {
-    (code.code(), Some(message.to_owned()))
 }
 
 /// Logs a rejection that some clients report without its message. The text names no client, so that the host can
@@ -49,16 +41,66 @@ pub(super) fn sasl_authenticate(cx: &mut Cx<'_>, caller: &Caller) {
     cx.respond(caller, build::<SaslAuthenticateResponse>(|it| it.error_code = ErrorCode::IllegalSaslState.code()));
 }
 
-pub(super) fn consumer_group_heartbeat(cx: &mut Cx<'_>, caller: &Caller) {
-    log_rejection(cx, NO_CONSUMER_PROTOCOL);
-    let mut response = ConsumerGroupHeartbeatResponse::default();
-    (response.error_code, response.error_message) = error(ErrorCode::UnsupportedVersion, NO_CONSUMER_PROTOCOL);
-    cx.respond(caller, response);
+/// Returns the reason if the request is for a type of group that is off.
+pub(super) fn disabled_group_type(cx: &Cx<'_>, body: &RequestBody) -> Option<String> {
+    let (feature, needed) = match body {
+        RequestBody::ConsumerGroupHeartbeat(_) | RequestBody::ConsumerGroupDescribe(_) => {
+            if !cx.options.groups.consumer.enabled {
+                return Some(NO_CONSUMER_PROTOCOL.to_owned());
+            }
+            ("Consumers with group.protocol=consumer", FeatureLevel::CONSUMER_GROUPS)
+        }
+        RequestBody::ShareGroupHeartbeat(_)
+        | RequestBody::ShareGroupDescribe(_)
+        | RequestBody::ShareFetch(_)
+        | RequestBody::ShareAcknowledge(_)
+        | RequestBody::DescribeShareGroupOffsets(_)
+        | RequestBody::AlterShareGroupOffsets(_)
+        | RequestBody::DeleteShareGroupOffsets(_) => ("Share groups", FeatureLevel::SHARE_GROUPS),
+        _ => return None,
+    };
+    // A broker without an image leads no partition, so the handler returns a retriable error.
+    let level = cx.view.image()?.level();
+    (level < needed).then(|| level.too_low_for(feature, needed))
 }
 
-pub(super) fn share_group_heartbeat(cx: &mut Cx<'_>, caller: &Caller) {
-    log_rejection(cx, NO_SHARE_GROUPS);
-    let mut response = ShareGroupHeartbeatResponse::default();
-    (response.error_code, response.error_message) = error(ErrorCode::UnsupportedVersion, NO_SHARE_GROUPS);
+/// Responds with UNSUPPORTED_VERSION to a request for which [`disabled_group_type`] has a reason.
+pub(super) fn group_request(cx: &mut Cx<'_>, caller: &Caller, body: &RequestBody, message: &str) {
+    macro_rules! failed {
+        ($type:ty $(, $group_id:expr)?) => {
+            build::<$type>(|it| {
+                it.error_code = ErrorCode::UnsupportedVersion.code();
+                it.error_message = Some(message.to_owned());
+                $(it.group_id = $group_id.clone();)?
+            })
+        };
+    }
+    let response: ResponseBody = match body {
+        RequestBody::ConsumerGroupHeartbeat(_) => {
+            log_rejection(cx, message);
+            failed!(ConsumerGroupHeartbeatResponse).into()
+        }
+        RequestBody::ShareGroupHeartbeat(_) => {
+            log_rejection(cx, message);
+            failed!(ShareGroupHeartbeatResponse).into()
+        }
+        RequestBody::ConsumerGroupDescribe(request) => {
+            let groups = request.group_ids.iter().map(|id| failed!(DescribedConsumerGroup, id));
+            build::<ConsumerGroupDescribeResponse>(|it| it.groups = groups.collect()).into()
+        }
+        RequestBody::ShareGroupDescribe(request) => {
+            let groups = request.group_ids.iter().map(|id| failed!(DescribedShareGroup, id));
+            build::<ShareGroupDescribeResponse>(|it| it.groups = groups.collect()).into()
+        }
+        RequestBody::DescribeShareGroupOffsets(request) => {
+            let groups = request.groups.iter().map(|of| failed!(DescribeShareGroupOffsetsResponseGroup, of.group_id));
+            build::<DescribeShareGroupOffsetsResponse>(|it| it.groups = groups.collect()).into()
+        }
+        RequestBody::ShareFetch(_) => failed!(ShareFetchResponse).into(),
+        RequestBody::ShareAcknowledge(_) => failed!(ShareAcknowledgeResponse).into(),
+        RequestBody::AlterShareGroupOffsets(_) => failed!(AlterShareGroupOffsetsResponse).into(),
+        RequestBody::DeleteShareGroupOffsets(_) => failed!(DeleteShareGroupOffsetsResponse).into(),
+        other => unreachable!("{:?} is not an API of one group type", other.api_key()),
+    };
     cx.respond(caller, response);
 }

@@ -115,12 +115,28 @@ pub enum ApiKey {
     ListTransactions = 66,
     /// ConsumerGroupHeartbeat (68).
     ConsumerGroupHeartbeat = 68,
+    /// ConsumerGroupDescribe (69).
+    ConsumerGroupDescribe = 69,
+    /// ListConfigResources (74).
+    ListConfigResources = 74,
     /// ShareGroupHeartbeat (76).
     ShareGroupHeartbeat = 76,
+    /// ShareGroupDescribe (77).
+    ShareGroupDescribe = 77,
+    /// ShareFetch (78).
+    ShareFetch = 78,
+    /// ShareAcknowledge (79).
+    ShareAcknowledge = 79,
     /// AddRaftVoter (80).
     AddRaftVoter = 80,
     /// RemoveRaftVoter (81).
     RemoveRaftVoter = 81,
+    /// DescribeShareGroupOffsets (90).
+    DescribeShareGroupOffsets = 90,
+    /// AlterShareGroupOffsets (91).
+    AlterShareGroupOffsets = 91,
+    /// DeleteShareGroupOffsets (92).
+    DeleteShareGroupOffsets = 92,
 }
 
 /// The APIs advertised in ApiVersions, in key order, with their lowest and highest versions.
@@ -177,9 +193,17 @@ pub const SUPPORTED: &[(ApiKey, i16, i16)] = &[
     (ApiKey::DescribeTransactions, 0, 0),
     (ApiKey::ListTransactions, 0, 2),
     (ApiKey::ConsumerGroupHeartbeat, 0, 1),
+    (ApiKey::ConsumerGroupDescribe, 0, 1),
+    (ApiKey::ListConfigResources, 0, 1),
     (ApiKey::ShareGroupHeartbeat, 1, 1),
+    (ApiKey::ShareGroupDescribe, 1, 1),
+    (ApiKey::ShareFetch, 1, 2),
+    (ApiKey::ShareAcknowledge, 1, 2),
     (ApiKey::AddRaftVoter, 0, 0),
     (ApiKey::RemoveRaftVoter, 0, 0),
+    (ApiKey::DescribeShareGroupOffsets, 0, 1),
+    (ApiKey::AlterShareGroupOffsets, 0, 0),
+    (ApiKey::DeleteShareGroupOffsets, 0, 0),
 ];
 
 impl ApiKey {
@@ -238,9 +262,17 @@ impl ApiKey {
             65 => Some(Self::DescribeTransactions),
             66 => Some(Self::ListTransactions),
             68 => Some(Self::ConsumerGroupHeartbeat),
+            69 => Some(Self::ConsumerGroupDescribe),
+            74 => Some(Self::ListConfigResources),
             76 => Some(Self::ShareGroupHeartbeat),
+            77 => Some(Self::ShareGroupDescribe),
+            78 => Some(Self::ShareFetch),
+            79 => Some(Self::ShareAcknowledge),
             80 => Some(Self::AddRaftVoter),
             81 => Some(Self::RemoveRaftVoter),
+            90 => Some(Self::DescribeShareGroupOffsets),
+            91 => Some(Self::AlterShareGroupOffsets),
+            92 => Some(Self::DeleteShareGroupOffsets),
             _ => None,
         }
     }
@@ -300,9 +332,17 @@ impl ApiKey {
             Self::DescribeTransactions => 0..=0,
             Self::ListTransactions => 0..=2,
             Self::ConsumerGroupHeartbeat => 0..=1,
+            Self::ConsumerGroupDescribe => 0..=1,
+            Self::ListConfigResources => 0..=1,
             Self::ShareGroupHeartbeat => 1..=1,
+            Self::ShareGroupDescribe => 1..=1,
+            Self::ShareFetch => 1..=2,
+            Self::ShareAcknowledge => 1..=2,
             Self::AddRaftVoter => 0..=0,
             Self::RemoveRaftVoter => 0..=0,
+            Self::DescribeShareGroupOffsets => 0..=1,
+            Self::AlterShareGroupOffsets => 0..=0,
+            Self::DeleteShareGroupOffsets => 0..=0,
         }
     }
 
@@ -361,9 +401,17 @@ impl ApiKey {
             Self::DescribeTransactions => 0,
             Self::ListTransactions => 0,
             Self::ConsumerGroupHeartbeat => 0,
+            Self::ConsumerGroupDescribe => 0,
+            Self::ListConfigResources => 0,
             Self::ShareGroupHeartbeat => 0,
+            Self::ShareGroupDescribe => 0,
+            Self::ShareFetch => 0,
+            Self::ShareAcknowledge => 0,
             Self::AddRaftVoter => 0,
             Self::RemoveRaftVoter => 0,
+            Self::DescribeShareGroupOffsets => 0,
+            Self::AlterShareGroupOffsets => 0,
+            Self::DeleteShareGroupOffsets => 0,
         }
     }
 }
@@ -479,12 +527,28 @@ pub enum RequestBody {
     ListTransactions(ListTransactionsRequest),
     /// ConsumerGroupHeartbeat (68).
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatRequest),
+    /// ConsumerGroupDescribe (69).
+    ConsumerGroupDescribe(ConsumerGroupDescribeRequest),
+    /// ListConfigResources (74).
+    ListConfigResources(ListConfigResourcesRequest),
     /// ShareGroupHeartbeat (76).
     ShareGroupHeartbeat(ShareGroupHeartbeatRequest),
+    /// ShareGroupDescribe (77).
+    ShareGroupDescribe(ShareGroupDescribeRequest),
+    /// ShareFetch (78).
+    ShareFetch(ShareFetchRequest),
+    /// ShareAcknowledge (79).
+    ShareAcknowledge(ShareAcknowledgeRequest),
     /// AddRaftVoter (80).
     AddRaftVoter(AddRaftVoterRequest),
     /// RemoveRaftVoter (81).
     RemoveRaftVoter(RemoveRaftVoterRequest),
+    /// DescribeShareGroupOffsets (90).
+    DescribeShareGroupOffsets(DescribeShareGroupOffsetsRequest),
+    /// AlterShareGroupOffsets (91).
+    AlterShareGroupOffsets(AlterShareGroupOffsetsRequest),
+    /// DeleteShareGroupOffsets (92).
+    DeleteShareGroupOffsets(DeleteShareGroupOffsetsRequest),
     /// An unsupported ApiVersions version. It gets error 35 in a version 0 response (KIP-511).
     ApiVersionsUnsupported,
 }
@@ -547,9 +611,17 @@ impl RequestBody {
             Self::DescribeTransactions(_) => ApiKey::DescribeTransactions,
             Self::ListTransactions(_) => ApiKey::ListTransactions,
             Self::ConsumerGroupHeartbeat(_) => ApiKey::ConsumerGroupHeartbeat,
+            Self::ConsumerGroupDescribe(_) => ApiKey::ConsumerGroupDescribe,
+            Self::ListConfigResources(_) => ApiKey::ListConfigResources,
             Self::ShareGroupHeartbeat(_) => ApiKey::ShareGroupHeartbeat,
+            Self::ShareGroupDescribe(_) => ApiKey::ShareGroupDescribe,
+            Self::ShareFetch(_) => ApiKey::ShareFetch,
+            Self::ShareAcknowledge(_) => ApiKey::ShareAcknowledge,
             Self::AddRaftVoter(_) => ApiKey::AddRaftVoter,
             Self::RemoveRaftVoter(_) => ApiKey::RemoveRaftVoter,
+            Self::DescribeShareGroupOffsets(_) => ApiKey::DescribeShareGroupOffsets,
+            Self::AlterShareGroupOffsets(_) => ApiKey::AlterShareGroupOffsets,
+            Self::DeleteShareGroupOffsets(_) => ApiKey::DeleteShareGroupOffsets,
             Self::ApiVersionsUnsupported => ApiKey::ApiVersions,
         }
     }
@@ -610,9 +682,17 @@ impl RequestBody {
             Self::DescribeTransactions(body) => w.put(body),
             Self::ListTransactions(body) => w.put(body),
             Self::ConsumerGroupHeartbeat(body) => w.put(body),
+            Self::ConsumerGroupDescribe(body) => w.put(body),
+            Self::ListConfigResources(body) => w.put(body),
             Self::ShareGroupHeartbeat(body) => w.put(body),
+            Self::ShareGroupDescribe(body) => w.put(body),
+            Self::ShareFetch(body) => w.put(body),
+            Self::ShareAcknowledge(body) => w.put(body),
             Self::AddRaftVoter(body) => w.put(body),
             Self::RemoveRaftVoter(body) => w.put(body),
+            Self::DescribeShareGroupOffsets(body) => w.put(body),
+            Self::AlterShareGroupOffsets(body) => w.put(body),
+            Self::DeleteShareGroupOffsets(body) => w.put(body),
             Self::ApiVersionsUnsupported => {}
         }
     }
@@ -671,9 +751,17 @@ impl RequestBody {
             ApiKey::DescribeTransactions => r.get().map(Self::DescribeTransactions),
             ApiKey::ListTransactions => r.get().map(Self::ListTransactions),
             ApiKey::ConsumerGroupHeartbeat => r.get().map(Self::ConsumerGroupHeartbeat),
+            ApiKey::ConsumerGroupDescribe => r.get().map(Self::ConsumerGroupDescribe),
+            ApiKey::ListConfigResources => r.get().map(Self::ListConfigResources),
             ApiKey::ShareGroupHeartbeat => r.get().map(Self::ShareGroupHeartbeat),
+            ApiKey::ShareGroupDescribe => r.get().map(Self::ShareGroupDescribe),
+            ApiKey::ShareFetch => r.get().map(Self::ShareFetch),
+            ApiKey::ShareAcknowledge => r.get().map(Self::ShareAcknowledge),
             ApiKey::AddRaftVoter => r.get().map(Self::AddRaftVoter),
             ApiKey::RemoveRaftVoter => r.get().map(Self::RemoveRaftVoter),
+            ApiKey::DescribeShareGroupOffsets => r.get().map(Self::DescribeShareGroupOffsets),
+            ApiKey::AlterShareGroupOffsets => r.get().map(Self::AlterShareGroupOffsets),
+            ApiKey::DeleteShareGroupOffsets => r.get().map(Self::DeleteShareGroupOffsets),
         }
     }
 }
@@ -1002,9 +1090,39 @@ impl From<ConsumerGroupHeartbeatRequest> for RequestBody {
     }
 }
 
+impl From<ConsumerGroupDescribeRequest> for RequestBody {
+    fn from(body: ConsumerGroupDescribeRequest) -> Self {
+        Self::ConsumerGroupDescribe(body)
+    }
+}
+
+impl From<ListConfigResourcesRequest> for RequestBody {
+    fn from(body: ListConfigResourcesRequest) -> Self {
+        Self::ListConfigResources(body)
+    }
+}
+
 impl From<ShareGroupHeartbeatRequest> for RequestBody {
     fn from(body: ShareGroupHeartbeatRequest) -> Self {
         Self::ShareGroupHeartbeat(body)
+    }
+}
+
+impl From<ShareGroupDescribeRequest> for RequestBody {
+    fn from(body: ShareGroupDescribeRequest) -> Self {
+        Self::ShareGroupDescribe(body)
+    }
+}
+
+impl From<ShareFetchRequest> for RequestBody {
+    fn from(body: ShareFetchRequest) -> Self {
+        Self::ShareFetch(body)
+    }
+}
+
+impl From<ShareAcknowledgeRequest> for RequestBody {
+    fn from(body: ShareAcknowledgeRequest) -> Self {
+        Self::ShareAcknowledge(body)
     }
 }
 
@@ -1017,6 +1135,24 @@ impl From<AddRaftVoterRequest> for RequestBody {
 impl From<RemoveRaftVoterRequest> for RequestBody {
     fn from(body: RemoveRaftVoterRequest) -> Self {
         Self::RemoveRaftVoter(body)
+    }
+}
+
+impl From<DescribeShareGroupOffsetsRequest> for RequestBody {
+    fn from(body: DescribeShareGroupOffsetsRequest) -> Self {
+        Self::DescribeShareGroupOffsets(body)
+    }
+}
+
+impl From<AlterShareGroupOffsetsRequest> for RequestBody {
+    fn from(body: AlterShareGroupOffsetsRequest) -> Self {
+        Self::AlterShareGroupOffsets(body)
+    }
+}
+
+impl From<DeleteShareGroupOffsetsRequest> for RequestBody {
+    fn from(body: DeleteShareGroupOffsetsRequest) -> Self {
+        Self::DeleteShareGroupOffsets(body)
     }
 }
 
@@ -1131,12 +1267,28 @@ pub enum ResponseBody {
     ListTransactions(ListTransactionsResponse),
     /// ConsumerGroupHeartbeat (68).
     ConsumerGroupHeartbeat(ConsumerGroupHeartbeatResponse),
+    /// ConsumerGroupDescribe (69).
+    ConsumerGroupDescribe(ConsumerGroupDescribeResponse),
+    /// ListConfigResources (74).
+    ListConfigResources(ListConfigResourcesResponse),
     /// ShareGroupHeartbeat (76).
     ShareGroupHeartbeat(ShareGroupHeartbeatResponse),
+    /// ShareGroupDescribe (77).
+    ShareGroupDescribe(ShareGroupDescribeResponse),
+    /// ShareFetch (78).
+    ShareFetch(ShareFetchResponse),
+    /// ShareAcknowledge (79).
+    ShareAcknowledge(ShareAcknowledgeResponse),
     /// AddRaftVoter (80).
     AddRaftVoter(AddRaftVoterResponse),
     /// RemoveRaftVoter (81).
     RemoveRaftVoter(RemoveRaftVoterResponse),
+    /// DescribeShareGroupOffsets (90).
+    DescribeShareGroupOffsets(DescribeShareGroupOffsetsResponse),
+    /// AlterShareGroupOffsets (91).
+    AlterShareGroupOffsets(AlterShareGroupOffsetsResponse),
+    /// DeleteShareGroupOffsets (92).
+    DeleteShareGroupOffsets(DeleteShareGroupOffsetsResponse),
 }
 
 impl ResponseBody {
@@ -1197,9 +1349,17 @@ impl ResponseBody {
             Self::DescribeTransactions(_) => ApiKey::DescribeTransactions,
             Self::ListTransactions(_) => ApiKey::ListTransactions,
             Self::ConsumerGroupHeartbeat(_) => ApiKey::ConsumerGroupHeartbeat,
+            Self::ConsumerGroupDescribe(_) => ApiKey::ConsumerGroupDescribe,
+            Self::ListConfigResources(_) => ApiKey::ListConfigResources,
             Self::ShareGroupHeartbeat(_) => ApiKey::ShareGroupHeartbeat,
+            Self::ShareGroupDescribe(_) => ApiKey::ShareGroupDescribe,
+            Self::ShareFetch(_) => ApiKey::ShareFetch,
+            Self::ShareAcknowledge(_) => ApiKey::ShareAcknowledge,
             Self::AddRaftVoter(_) => ApiKey::AddRaftVoter,
             Self::RemoveRaftVoter(_) => ApiKey::RemoveRaftVoter,
+            Self::DescribeShareGroupOffsets(_) => ApiKey::DescribeShareGroupOffsets,
+            Self::AlterShareGroupOffsets(_) => ApiKey::AlterShareGroupOffsets,
+            Self::DeleteShareGroupOffsets(_) => ApiKey::DeleteShareGroupOffsets,
         }
     }
 
@@ -1259,9 +1419,17 @@ impl ResponseBody {
             Self::DescribeTransactions(body) => w.put(body),
             Self::ListTransactions(body) => w.put(body),
             Self::ConsumerGroupHeartbeat(body) => w.put(body),
+            Self::ConsumerGroupDescribe(body) => w.put(body),
+            Self::ListConfigResources(body) => w.put(body),
             Self::ShareGroupHeartbeat(body) => w.put(body),
+            Self::ShareGroupDescribe(body) => w.put(body),
+            Self::ShareFetch(body) => w.put(body),
+            Self::ShareAcknowledge(body) => w.put(body),
             Self::AddRaftVoter(body) => w.put(body),
             Self::RemoveRaftVoter(body) => w.put(body),
+            Self::DescribeShareGroupOffsets(body) => w.put(body),
+            Self::AlterShareGroupOffsets(body) => w.put(body),
+            Self::DeleteShareGroupOffsets(body) => w.put(body),
         }
     }
 
@@ -1319,9 +1487,17 @@ impl ResponseBody {
             ApiKey::DescribeTransactions => r.get().map(Self::DescribeTransactions),
             ApiKey::ListTransactions => r.get().map(Self::ListTransactions),
             ApiKey::ConsumerGroupHeartbeat => r.get().map(Self::ConsumerGroupHeartbeat),
+            ApiKey::ConsumerGroupDescribe => r.get().map(Self::ConsumerGroupDescribe),
+            ApiKey::ListConfigResources => r.get().map(Self::ListConfigResources),
             ApiKey::ShareGroupHeartbeat => r.get().map(Self::ShareGroupHeartbeat),
+            ApiKey::ShareGroupDescribe => r.get().map(Self::ShareGroupDescribe),
+            ApiKey::ShareFetch => r.get().map(Self::ShareFetch),
+            ApiKey::ShareAcknowledge => r.get().map(Self::ShareAcknowledge),
             ApiKey::AddRaftVoter => r.get().map(Self::AddRaftVoter),
             ApiKey::RemoveRaftVoter => r.get().map(Self::RemoveRaftVoter),
+            ApiKey::DescribeShareGroupOffsets => r.get().map(Self::DescribeShareGroupOffsets),
+            ApiKey::AlterShareGroupOffsets => r.get().map(Self::AlterShareGroupOffsets),
+            ApiKey::DeleteShareGroupOffsets => r.get().map(Self::DeleteShareGroupOffsets),
         }
     }
 }
@@ -1650,9 +1826,39 @@ impl From<ConsumerGroupHeartbeatResponse> for ResponseBody {
     }
 }
 
+impl From<ConsumerGroupDescribeResponse> for ResponseBody {
+    fn from(body: ConsumerGroupDescribeResponse) -> Self {
+        Self::ConsumerGroupDescribe(body)
+    }
+}
+
+impl From<ListConfigResourcesResponse> for ResponseBody {
+    fn from(body: ListConfigResourcesResponse) -> Self {
+        Self::ListConfigResources(body)
+    }
+}
+
 impl From<ShareGroupHeartbeatResponse> for ResponseBody {
     fn from(body: ShareGroupHeartbeatResponse) -> Self {
         Self::ShareGroupHeartbeat(body)
+    }
+}
+
+impl From<ShareGroupDescribeResponse> for ResponseBody {
+    fn from(body: ShareGroupDescribeResponse) -> Self {
+        Self::ShareGroupDescribe(body)
+    }
+}
+
+impl From<ShareFetchResponse> for ResponseBody {
+    fn from(body: ShareFetchResponse) -> Self {
+        Self::ShareFetch(body)
+    }
+}
+
+impl From<ShareAcknowledgeResponse> for ResponseBody {
+    fn from(body: ShareAcknowledgeResponse) -> Self {
+        Self::ShareAcknowledge(body)
     }
 }
 
@@ -1665,5 +1871,23 @@ impl From<AddRaftVoterResponse> for ResponseBody {
 impl From<RemoveRaftVoterResponse> for ResponseBody {
     fn from(body: RemoveRaftVoterResponse) -> Self {
         Self::RemoveRaftVoter(body)
+    }
+}
+
+impl From<DescribeShareGroupOffsetsResponse> for ResponseBody {
+    fn from(body: DescribeShareGroupOffsetsResponse) -> Self {
+        Self::DescribeShareGroupOffsets(body)
+    }
+}
+
+impl From<AlterShareGroupOffsetsResponse> for ResponseBody {
+    fn from(body: AlterShareGroupOffsetsResponse) -> Self {
+        Self::AlterShareGroupOffsets(body)
+    }
+}
+
+impl From<DeleteShareGroupOffsetsResponse> for ResponseBody {
+    fn from(body: DeleteShareGroupOffsetsResponse) -> Self {
+        Self::DeleteShareGroupOffsets(body)
     }
 }

@@ -64,9 +64,17 @@ impl Response {
             ResponseBody::DescribeTransactions(body) => describe_transactions_response(body, self.api_version, &mut visit),
             ResponseBody::ListTransactions(body) => list_transactions_response(body, self.api_version, &mut visit),
             ResponseBody::ConsumerGroupHeartbeat(body) => consumer_group_heartbeat_response(body, self.api_version, &mut visit),
+            ResponseBody::ConsumerGroupDescribe(body) => consumer_group_describe_response(body, self.api_version, &mut visit),
+            ResponseBody::ListConfigResources(body) => list_config_resources_response(body, self.api_version, &mut visit),
             ResponseBody::ShareGroupHeartbeat(body) => share_group_heartbeat_response(body, self.api_version, &mut visit),
+            ResponseBody::ShareGroupDescribe(body) => share_group_describe_response(body, self.api_version, &mut visit),
+            ResponseBody::ShareFetch(body) => share_fetch_response(body, self.api_version, &mut visit),
+            ResponseBody::ShareAcknowledge(body) => share_acknowledge_response(body, self.api_version, &mut visit),
             ResponseBody::AddRaftVoter(body) => add_raft_voter_response(body, self.api_version, &mut visit),
             ResponseBody::RemoveRaftVoter(body) => remove_raft_voter_response(body, self.api_version, &mut visit),
+            ResponseBody::DescribeShareGroupOffsets(body) => describe_share_group_offsets_response(body, self.api_version, &mut visit),
+            ResponseBody::AlterShareGroupOffsets(body) => alter_share_group_offsets_response(body, self.api_version, &mut visit),
+            ResponseBody::DeleteShareGroupOffsets(body) => delete_share_group_offsets_response(body, self.api_version, &mut visit),
         }
     }
 }
@@ -564,7 +572,54 @@ fn consumer_group_heartbeat_response(this: &ConsumerGroupHeartbeatResponse, _: i
     visit(this.error_code);
 }
 
+fn consumer_group_describe_response(this: &ConsumerGroupDescribeResponse, v: i16, visit: &mut impl FnMut(i16)) {
+    this.groups.iter().for_each(|it| described_consumer_group(it, v, visit));
+}
+
+fn described_consumer_group(this: &DescribedConsumerGroup, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
+fn list_config_resources_response(this: &ListConfigResourcesResponse, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
 fn share_group_heartbeat_response(this: &ShareGroupHeartbeatResponse, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
+fn share_group_describe_response(this: &ShareGroupDescribeResponse, v: i16, visit: &mut impl FnMut(i16)) {
+    this.groups.iter().for_each(|it| described_share_group(it, v, visit));
+}
+
+fn described_share_group(this: &DescribedShareGroup, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
+fn share_fetch_response(this: &ShareFetchResponse, v: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+    this.responses.iter().for_each(|it| share_fetch_topic_response(it, v, visit));
+}
+
+fn share_fetch_topic_response(this: &ShareFetchTopicResponse, v: i16, visit: &mut impl FnMut(i16)) {
+    this.partitions.iter().for_each(|it| share_fetch_partition_response(it, v, visit));
+}
+
+fn share_fetch_partition_response(this: &ShareFetchPartitionResponse, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+    visit(this.acknowledge_error_code);
+}
+
+fn share_acknowledge_response(this: &ShareAcknowledgeResponse, v: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+    this.responses.iter().for_each(|it| share_acknowledge_topic_response(it, v, visit));
+}
+
+fn share_acknowledge_topic_response(this: &ShareAcknowledgeTopicResponse, v: i16, visit: &mut impl FnMut(i16)) {
+    this.partitions.iter().for_each(|it| share_acknowledge_partition_response(it, v, visit));
+}
+
+fn share_acknowledge_partition_response(this: &ShareAcknowledgePartitionResponse, _: i16, visit: &mut impl FnMut(i16)) {
     visit(this.error_code);
 }
 
@@ -573,5 +628,44 @@ fn add_raft_voter_response(this: &AddRaftVoterResponse, _: i16, visit: &mut impl
 }
 
 fn remove_raft_voter_response(this: &RemoveRaftVoterResponse, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
+fn describe_share_group_offsets_response(this: &DescribeShareGroupOffsetsResponse, v: i16, visit: &mut impl FnMut(i16)) {
+    this.groups.iter().for_each(|it| describe_share_group_offsets_response_group(it, v, visit));
+}
+
+fn describe_share_group_offsets_response_group(this: &DescribeShareGroupOffsetsResponseGroup, v: i16, visit: &mut impl FnMut(i16)) {
+    this.topics.iter().for_each(|it| describe_share_group_offsets_response_topic(it, v, visit));
+    visit(this.error_code);
+}
+
+fn describe_share_group_offsets_response_topic(this: &DescribeShareGroupOffsetsResponseTopic, v: i16, visit: &mut impl FnMut(i16)) {
+    this.partitions.iter().for_each(|it| describe_share_group_offsets_response_partition(it, v, visit));
+}
+
+fn describe_share_group_offsets_response_partition(this: &DescribeShareGroupOffsetsResponsePartition, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
+fn alter_share_group_offsets_response(this: &AlterShareGroupOffsetsResponse, v: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+    this.responses.iter().for_each(|it| alter_share_group_offsets_response_topic(it, v, visit));
+}
+
+fn alter_share_group_offsets_response_topic(this: &AlterShareGroupOffsetsResponseTopic, v: i16, visit: &mut impl FnMut(i16)) {
+    this.partitions.iter().for_each(|it| alter_share_group_offsets_response_partition(it, v, visit));
+}
+
+fn alter_share_group_offsets_response_partition(this: &AlterShareGroupOffsetsResponsePartition, _: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+}
+
+fn delete_share_group_offsets_response(this: &DeleteShareGroupOffsetsResponse, v: i16, visit: &mut impl FnMut(i16)) {
+    visit(this.error_code);
+    this.responses.iter().for_each(|it| delete_share_group_offsets_response_topic(it, v, visit));
+}
+
+fn delete_share_group_offsets_response_topic(this: &DeleteShareGroupOffsetsResponseTopic, _: i16, visit: &mut impl FnMut(i16)) {
     visit(this.error_code);
 }

@@ -205,6 +205,17 @@ impl Wire for Option<Records> {
     }
 }
 
+impl Wire for Records {
+    fn write(&self, w: &mut Writer) {
+        w.length(Some(self.len()));
+        self.0.iter().for_each(|slice| w.slice(slice));
+    }
+
+    fn read(r: &mut Reader) -> Result<Self, Flaw> {
+        r.get::<Option<Records>>()?.ok_or(Flaw::Null)
+    }
+}
+
 impl Wire for Bytes {
     fn write(&self, w: &mut Writer) {
         w.length(Some(self.len()));

@@ -4,6 +4,8 @@
 //! secured broker must never get an open one.
 
 mod environment;
+#[doc(hidden)]
+pub mod groups;
 mod listeners;
 mod membership;
 mod peer;
@@ -84,6 +86,7 @@ impl KafkaSettings {
         options.balancer = errors.ok(self.parsed(table::BALANCER_ENABLE, values::boolean)).flatten();
         options.security = self.security(&mut errors);
         self.apply_membership(&mut options, &mut errors);
+        self.apply_group_protocols(&mut options.groups, &mut errors);
         errors.or_value(options)
     }
 
@@ -219,7 +222,7 @@ fn intended_key<'a>(key: &str, known: &[&'a str]) -> Option<&'a str> {
 }
 
 fn setting(key: &str) -> Option<&'static Setting> {
-    SETTINGS.iter().find(|setting| setting.name == key)
+    SETTINGS.iter().chain(groups::GROUP_SETTINGS).find(|setting| setting.name == key)
 }
 
 /// Returns the topic config whose default `key` sets, and the factor that converts to that config's unit.
@@ -302,7 +305,7 @@ log.retention.hours=168
 
     #[test]
     fn documented_defaults_match_the_default_options() {
-        for Setting { name, default, .. } in SETTINGS {
+        for Setting { name, default, .. } in SETTINGS.iter().chain(groups::GROUP_SETTINGS) {
             if let table::DefaultValue::Literal(value) = default {
                 assert_eq!(parse(&format!("{name}={value}")).expect(name).options, Options::default(), "{name}");
                 let mut broker = KafkaSettings::parse(&format!("{name}={value}")).broker_options().expect(name);

@@ -192,6 +192,19 @@ fn body(api: ApiKey, version: i16, on: &Targets, rng: &mut Rng) -> Option<Reques
         }
         ApiKey::ConsumerGroupHeartbeat => build::<ConsumerGroupHeartbeatRequest>(|it| it.group_id = group_id).into(),
         ApiKey::ShareGroupHeartbeat => build::<ShareGroupHeartbeatRequest>(|it| it.group_id = group_id).into(),
+        ApiKey::ConsumerGroupDescribe => {
+            build::<ConsumerGroupDescribeRequest>(|it| it.group_ids = on.groups.clone()).into()
+        }
+        ApiKey::ShareGroupDescribe => build::<ShareGroupDescribeRequest>(|it| it.group_ids = on.groups.clone()).into(),
+        ApiKey::ShareFetch => build::<ShareFetchRequest>(|it| it.group_id = Some(group_id)).into(),
+        ApiKey::ShareAcknowledge => build::<ShareAcknowledgeRequest>(|it| it.group_id = Some(group_id)).into(),
+        ApiKey::DescribeShareGroupOffsets => {
+            let group = build::<DescribeShareGroupOffsetsRequestGroup>(|it| it.group_id = group_id);
+            build::<DescribeShareGroupOffsetsRequest>(|it| it.groups.push(group)).into()
+        }
+        ApiKey::AlterShareGroupOffsets => build::<AlterShareGroupOffsetsRequest>(|it| it.group_id = group_id).into(),
+        ApiKey::DeleteShareGroupOffsets => build::<DeleteShareGroupOffsetsRequest>(|it| it.group_id = group_id).into(),
+        ApiKey::ListConfigResources => ListConfigResourcesRequest::default().into(),
         ApiKey::OffsetCommit => {
             let offset = OffsetCommitRequestPartition { committed_offset: FORBIDDEN_NUMBER, ..Default::default() };
             let topics = on.topics(|name, topic_id| OffsetCommitRequestTopic {

@@ -12,7 +12,7 @@ use crate::security::wire::{ChangeRecord, ListenersRecord};
 pub(in crate::controller) struct Command {
     #[prost(uint32, tag = "1")]
     pub(in crate::controller) version: u32,
-    #[prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17")]
+    #[prost(oneof = "Kind", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18")]
     pub(in crate::controller) kind: Option<Kind>,
 }
 
@@ -50,6 +50,8 @@ pub(in crate::controller) enum Kind {
     Members(members::wire::CommandRecord),
     #[prost(message, tag = "17")]
     Moves(moves::wire::CommandRecord),
+    #[prost(message, tag = "18")]
+    AlterGroupConfigs(AlterGroupConfigs),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -80,6 +82,18 @@ pub(in crate::controller) struct AlterBrokerConfigs {
     pub(in crate::controller) origin: Option<Origin>,
     #[prost(uint32, optional, tag = "2")]
     pub(in crate::controller) broker: Option<u32>,
+    #[prost(btree_map = "string, message", tag = "3")]
+    pub(in crate::controller) changes: BTreeMap<String, Change>,
+    #[prost(bool, tag = "4")]
+    pub(in crate::controller) replaces: bool,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(in crate::controller) struct AlterGroupConfigs {
+    #[prost(message, optional, tag = "1")]
+    pub(in crate::controller) origin: Option<Origin>,
+    #[prost(string, tag = "2")]
+    pub(in crate::controller) group: String,
     #[prost(btree_map = "string, message", tag = "3")]
     pub(in crate::controller) changes: BTreeMap<String, Change>,
     #[prost(bool, tag = "4")]

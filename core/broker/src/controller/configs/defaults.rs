@@ -22,6 +22,7 @@ pub(crate) enum Source {
     Startup = 4,
     Default = 5,
     Logger = 6,
+    Group = 8,
 }
 
 /// The topic defaults of one broker.

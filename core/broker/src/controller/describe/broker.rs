@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use super::{BrokerSettings, Described, Synonym, default_synonyms, other_dynamic_configs};
 use crate::controller::command::Defaults;
 use crate::controller::configs::{ConfigType, DEFINITIONS, Definition, Source};
+use crate::controller::group_configs::GroupProtocolSettings;
 use crate::controller::image::{BrokerInfo, Image};
 use crate::level::FeatureLevel;
 
@@ -73,6 +74,8 @@ pub(crate) struct BrokerDetails<'a> {
     pub(crate) startup: &'a BTreeMap<String, StartupSetting>,
     /// The level of the broker's log, if the host has one.
     pub(crate) log_level: Option<&'a str>,
+    /// The defaults and bounds of group configs, or `None` for Kafka's.
+    pub(crate) groups: Option<&'a GroupProtocolSettings>,
 }
 
 /// The startup settings that give the default of a topic config in a larger unit, in order of precedence. Each has its

@@ -9,6 +9,7 @@
 
 mod check;
 mod cluster;
+mod group_protocols;
 mod groups;
 mod response;
 mod topics;
@@ -91,6 +92,7 @@ pub(super) fn finish(cx: &Cx<'_>, caller: &Caller, body: &mut ResponseBody) {
 
 /// The table of which API needs which operation on which resource.
 #[deny(clippy::wildcard_enum_match_arm)]
+#[expect(clippy::too_many_lines, reason = "one arm for each API")]
 fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) -> Decision {
     use RequestBody as Api;
     match body {
@@ -108,6 +110,10 @@ fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) 
 
         Api::Produce(it) => topics::produce(check, it, batches),
         Api::Fetch(it) => topics::fetch(check, it),
+        Api::ShareFetch(it) => denied!(check.group(Read, it.group_id.as_deref().unwrap_or("")), ShareFetchResponse),
+        Api::ShareAcknowledge(it) => {
+            denied!(check.group(Read, it.group_id.as_deref().unwrap_or("")), ShareAcknowledgeResponse)
+        }
         Api::Metadata(it) => topics::metadata(check, it),
         Api::ListOffsets(it) => topics::list_offsets(check, it),
         Api::OffsetForLeaderEpoch(it) => topics::epoch_offsets(check, it),
@@ -124,8 +130,13 @@ fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) 
         Api::SyncGroup(it) => denied!(check.group(Read, &it.group_id), SyncGroupResponse),
         Api::Heartbeat(it) => denied!(check.group(Read, &it.group_id), HeartbeatResponse),
         Api::LeaveGroup(it) => denied!(check.group(Read, &it.group_id), LeaveGroupResponse),
-        Api::ConsumerGroupHeartbeat(it) => denied!(check.group(Read, &it.group_id), ConsumerGroupHeartbeatResponse),
-        Api::ShareGroupHeartbeat(it) => denied!(check.group(Read, &it.group_id), ShareGroupHeartbeatResponse),
+        Api::ConsumerGroupHeartbeat(it) => group_protocols::consumer_heartbeat(check, it),
+        Api::ConsumerGroupDescribe(it) => group_protocols::describe_consumer_groups(check, it),
+        Api::ShareGroupHeartbeat(it) => group_protocols::share_heartbeat(check, it),
+        Api::ShareGroupDescribe(it) => group_protocols::describe_share_groups(check, it),
+        Api::DescribeShareGroupOffsets(it) => group_protocols::describe_offsets(check, it),
+        Api::AlterShareGroupOffsets(it) => group_protocols::alter_offsets(check, it),
+        Api::DeleteShareGroupOffsets(it) => group_protocols::delete_offsets(check, it),
         Api::FindCoordinator(it) => groups::find_coordinator(check, it),
         Api::OffsetCommit(it) => groups::commit_offsets(check, it),
         Api::OffsetFetch(it) => groups::fetch_offsets(check, it),
@@ -150,6 +161,7 @@ fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) 
         Api::ListPartitionReassignments(_) => denied!(check.cluster(Describe), ListPartitionReassignmentsResponse),
         Api::DescribeMoves(_) => denied!(check.cluster(Describe), ListPartitionReassignmentsResponse),
         Api::DescribeClientQuotas(_) => denied!(check.cluster(DescribeConfigs), DescribeClientQuotasResponse),
+        Api::ListConfigResources(_) => denied!(check.cluster(DescribeConfigs), ListConfigResourcesResponse),
         Api::UpdateFeatures(_) => denied!(check.cluster(Alter), UpdateFeaturesResponse),
         Api::AddRaftVoter(_) => denied!(check.cluster(Alter), AddRaftVoterResponse),
         Api::RemoveRaftVoter(_) => denied!(check.cluster(Alter), RemoveRaftVoterResponse),

@@ -6,6 +6,7 @@ use tidelog_protocol::security::AclOperation::{Describe, DescribeConfigs, Read};
 use tidelog_protocol::security::CLUSTER_RESOURCE;
 use tidelog_protocol::security::ResourceType::{self, Cluster, Group, Topic, TransactionalId};
 
+use super::group_protocols;
 use super::topics::failed_fetch;
 use crate::kafka::messages::{FetchResponse, OffsetFetchResponse};
 use crate::kafka::{ErrorCode, ResponseBody};
@@ -43,6 +44,21 @@ pub(super) fn filter(cx: &Cx<'_>, authorizer: Authorizer<'_>, body: &mut Respons
         Api::DescribeClusterV2(it) => narrow(&mut it.cluster_authorized_operations, Cluster, CLUSTER_RESOURCE),
         Api::DescribeGroups(response) => {
             response.groups.iter_mut().for_each(|it| narrow(&mut it.authorized_operations, Group, &it.group_id));
+        }
+        Api::ConsumerGroupDescribe(response) => {
+            for group in &mut response.groups {
+                narrow(&mut group.authorized_operations, Group, &group.group_id);
+                group_protocols::hide_consumer_group(group, |name| sees(Topic, name));
+            }
+        }
+        Api::ShareGroupDescribe(response) => {
+            for group in &mut response.groups {
+                narrow(&mut group.authorized_operations, Group, &group.group_id);
+                group_protocols::hide_share_group(group, |name| sees(Topic, name));
+            }
+        }
+        Api::DescribeShareGroupOffsets(response) => {
+            response.groups.iter_mut().for_each(|group| group.topics.retain(|it| sees(Topic, &it.topic_name)));
         }
         Api::ListGroups(_) if sees(Cluster, CLUSTER_RESOURCE) => {}
         Api::ListGroups(response) => response.groups.retain(|it| sees(Group, &it.group_id)),
@@ -110,6 +126,11 @@ pub(super) fn filter(cx: &Cx<'_>, authorizer: Authorizer<'_>, body: &mut Respons
         | Api::DescribeProducers(_)
         | Api::ConsumerGroupHeartbeat(_)
         | Api::ShareGroupHeartbeat(_)
+        | Api::ShareFetch(_)
+        | Api::ShareAcknowledge(_)
+        | Api::AlterShareGroupOffsets(_)
+        | Api::DeleteShareGroupOffsets(_)
+        | Api::ListConfigResources(_)
         | Api::UnregisterBroker(_)
         | Api::RemoveRaftVoter(_)
         | Api::AddRaftVoter(_) => {}
@@ -130,9 +151,14 @@ pub(super) fn append(body: &mut ResponseBody, denied: ResponseBody) {
         ($($api:ident.$list:ident),+) => {
             match (body, denied) {
                 (ResponseBody::OffsetDelete(response), _) if response.error_code != 0 => {}
+                (ResponseBody::AlterShareGroupOffsets(response), _) if response.error_code != 0 => {}
+                (ResponseBody::DeleteShareGroupOffsets(response), _) if response.error_code != 0 => {}
                 $((ResponseBody::$api(response), ResponseBody::$api(denied)) => response.$list.extend(denied.$list),)+
                 (ResponseBody::OffsetFetch(response), ResponseBody::OffsetFetch(denied)) => {
                     append_offsets(response, denied)
+                }
+                (ResponseBody::DescribeShareGroupOffsets(response), ResponseBody::DescribeShareGroupOffsets(denied)) => {
+                    group_protocols::append_offsets(response, denied)
                 }
                 _ => unreachable!("every API that is denied per item is listed here"),
             }
@@ -155,6 +181,10 @@ pub(super) fn append(body: &mut ResponseBody, denied: ResponseBody) {
         OffsetCommit.topics,
         OffsetDelete.topics,
         DescribeGroups.groups,
+        ConsumerGroupDescribe.groups,
+        ShareGroupDescribe.groups,
+        AlterShareGroupOffsets.responses,
+        DeleteShareGroupOffsets.responses,
         DeleteGroups.results,
         TxnOffsetCommit.topics,
         DescribeTransactions.transaction_states
