@@ -3,11 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::api::{
-    Broker, ConfigEntry, GroupOffset, IsolationLevel, NodeOperation, OffsetSpec, Operation, Outcome, Partition,
-    QuorumMember, Resource, ScanFetch, SecurityOperation, Topic,
+    Broker, GroupOffset, IsolationLevel, NodeOperation, OffsetSpec, Operation, Outcome, Partition, QuorumMember,
+    Resource, ScanFetch, SecurityOperation, Topic,
 };
 use super::connections::Outgoing;
 use super::coordinator::CoordinatorKey;
+use super::group_admin::GroupAdminRequest;
 use super::groups::{self, GroupRequest};
 use super::limits::FETCH_VERSION_WITH_NAMES;
 use super::node_admin;
@@ -20,10 +21,10 @@ use super::transaction_admin::{self, TransactionRequest};
 use tidelog_protocol::id::{DirectoryId, NodeId, Offset, TopicId};
 use tidelog_protocol::kafka::messages::{
     AddRaftVoterRequest, ApiVersionsRequest, ApiVersionsResponse, CreatableTopic, CreatableTopicConfig,
-    CreateTopicsRequest, DeleteTopicState, DeleteTopicsRequest, DescribeConfigsRequest, DescribeConfigsResource,
-    DescribeConfigsResponse, DescribeQuorumPartition, DescribeQuorumPartitionState, DescribeQuorumReplica,
-    DescribeQuorumRequest, DescribeQuorumResponse, DescribeQuorumTopic, FeatureUpdateKey, ListOffsetsPartition,
-    ListOffsetsRequest, ListOffsetsResponse, ListOffsetsTopic, MetadataRequest, MetadataRequestTopic, MetadataResponse,
+    CreateTopicsRequest, DeleteTopicState, DeleteTopicsRequest, DescribeConfigsRequest, DescribeConfigsResponse,
+    DescribeQuorumPartition, DescribeQuorumPartitionState, DescribeQuorumReplica, DescribeQuorumRequest,
+    DescribeQuorumResponse, DescribeQuorumTopic, FeatureUpdateKey, ListOffsetsPartition, ListOffsetsRequest,
+    ListOffsetsResponse, ListOffsetsTopic, MetadataRequest, MetadataRequestTopic, MetadataResponse,
     UpdateFeaturesRequest, UpdateFeaturesResponse,
 };
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
@@ -37,8 +38,6 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 /// The DescribeConfigs source of a value that is set on the topic.
 const TOPIC_CONFIG: i8 = 1;
-/// The DescribeConfigs source of a value that was never set.
-const DEFAULT_CONFIG: i8 = 5;
 /// Kafka's name for the controller's log.
 const CONTROLLER_TOPIC: &str = "__cluster_metadata";
 
@@ -57,6 +56,7 @@ pub(super) enum AdminRequest {
     Features,
     Upgrade { level: FeatureLevel },
     Group(GroupRequest),
+    GroupAdmin(Box<GroupAdminRequest>),
     Nodes(NodeOperation),
     Read(ReadRequest),
     Security(Box<SecurityOperation>),
@@ -113,6 +113,7 @@ impl AdminRequest {
             Operation::DescribeTopicConfigs { name } => {
                 Self::Configs { resource: Resource::Topic(name), with_overrides: true }
             }
+            Operation::Groups(operation) => Self::GroupAdmin(GroupAdminRequest::new(*operation).into()),
             Operation::Nodes(operation) => Self::Nodes(operation),
             Operation::DescribeQuorum => Self::Quorum,
             Operation::DescribeRegisteredBrokers => Self::RegisteredBrokers,
@@ -153,6 +154,7 @@ impl AdminRequest {
             | Self::Admit { .. }
             | Self::Upgrade { .. } => true,
             Self::Group(request) => request.is_mutation(),
+            Self::GroupAdmin(request) => request.is_mutation(),
             Self::Nodes(operation) => *operation != NodeOperation::Describe,
             Self::Security(operation) => security_admin::is_mutation(operation),
             Self::Topic(request) => request.is_mutation(),
@@ -172,7 +174,7 @@ impl AdminRequest {
     /// Whether the request should go to the controller.
     pub(super) fn is_for_controller(&self) -> bool {
         (self.is_mutation()
-            || matches!(self, Self::Nodes(_) | Self::Partitions(_))
+            || matches!(self, Self::Nodes(_) | Self::Partitions(_) | Self::GroupAdmin(_))
             || matches!(self, Self::Quorum | Self::RegisteredBrokers | Self::ValidateOnly(_) | Self::Security(_)))
             && self.coordinator().is_none()
     }
@@ -200,6 +202,7 @@ impl AdminRequest {
                 | ReadRequest::Fetch(ScanFetch { broker, .. }),
             )
             | Self::Transaction(TransactionRequest::List { broker, .. }) => Some(*broker),
+            Self::GroupAdmin(request) => request.broker(),
             _ => None,
         }
     }
@@ -208,6 +211,9 @@ impl AdminRequest {
     pub(super) fn coordinator(&self) -> Option<CoordinatorKey> {
         match self {
             Self::Group(request) => request.group().map(|group| CoordinatorKey::Group(group.to_owned())),
+            Self::GroupAdmin(request) => {
+                request.coordinated_group().map(|group| CoordinatorKey::Group(group.to_owned()))
+            }
             Self::Transaction(request) => request.coordinator(),
             _ => None,
         }
@@ -277,6 +283,7 @@ fn to_body(request: &AdminRequest, leader_epoch: i32, timeout: Duration) -> Requ
         .into(),
         AdminRequest::Configs { resource, .. } => configs_request(resource).into(),
         AdminRequest::Group(request) => groups::to_body(request),
+        AdminRequest::GroupAdmin(request) => request.to_body(),
         AdminRequest::Nodes(operation) => node_admin::to_body(operation, timeout_ms),
         AdminRequest::Read(request) => reads::to_body(request),
         AdminRequest::Security(operation) => security_admin::to_body(operation),
@@ -363,17 +370,14 @@ fn configs_request(resource: &Resource) -> DescribeConfigsRequest {
         Resource::Topic(name) => (TOPIC, name.clone()),
         Resource::Broker(id) => (BROKER, id.to_string()),
     };
-    DescribeConfigsRequest {
-        resources: vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }],
-        include_synonyms: false,
-        include_documentation: false,
-    }
+    topics::describe_configs(resource_type, resource_name)
 }
 
 /// Converts a response into an outcome, a rejection or a retry.
 pub(super) fn interpret(request: &AdminRequest, body: &ResponseBody) -> AdminReply {
     match (request, body) {
         (AdminRequest::Group(request), _) => groups::interpret(request, body),
+        (AdminRequest::GroupAdmin(request), _) => request.interpret(body),
         (AdminRequest::Nodes(operation), _) => node_admin::interpret(operation, body),
         (AdminRequest::Read(request), _) => reads::interpret(request, body),
         (AdminRequest::Security(_), _) => security_admin::interpret(body),
@@ -465,15 +469,9 @@ fn interpret_configs(resource: &Resource, with_overrides: bool, response: &Descr
     };
     // An unknown topic is a final result here, so it is not retried.
     classify_error(result.error_code, result.error_message.as_ref(), &name, true).unwrap_or_else(|| {
-        let entries = result.configs.iter().map(|config| ConfigEntry {
-            name: config.name.clone(),
-            value: config.value.clone(),
-            is_default: config.config_source == DEFAULT_CONFIG,
-        });
-        let entries = entries.collect();
-        let overrides = result.configs.iter().filter(|it| it.config_source == TOPIC_CONFIG).map(|it| it.name.clone());
+        let (entries, overrides) = topics::config_entries(result, TOPIC_CONFIG);
         AdminReply::Done(match with_overrides {
-            true => Outcome::TopicConfigs { entries, overrides: overrides.collect() },
+            true => Outcome::TopicConfigs { entries, overrides },
             false => Outcome::Configs { entries },
         })
     })

@@ -4,6 +4,7 @@
 //! Every other case is [`Failure::Unknown`].
 
 mod config;
+mod group_admin;
 mod login;
 mod membership;
 mod nodes;
@@ -18,6 +19,7 @@ use std::fmt;
 
 use bytes::Bytes;
 pub use config::{Assignor, Config, GroupConfig};
+pub use group_admin::{GroupDescription, GroupListing, GroupOperation, GroupType, ShareOffset};
 pub use login::Login;
 pub use membership::{Membership, MembershipConfig};
 pub use nodes::{NodeDescription, NodeOperation};

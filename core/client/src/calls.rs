@@ -222,6 +222,11 @@ impl Calls {
             }
             Err(lost) => lost.into(),
         };
+        if let AdminRequest::GroupAdmin(request) = &mut call.request
+            && request.try_next_type(&reply)
+        {
+            return;
+        }
         // Only voters know which brokers wait for admission. A broker that knew no controller may have named an observer.
         if let AdminReply::Done(Outcome::Quorum { members, .. }) = &reply
             && members
@@ -231,15 +236,7 @@ impl Calls {
             metadata.mark_stale();
         }
         let outcome = match reply {
-            AdminReply::Done(Outcome::Group { state, kind, protocol, members, .. }) => {
-                let coordinator = call.coordinator.unwrap_or(-1);
-                Ok(Outcome::Group { state, kind, protocol, coordinator, members })
-            }
-            AdminReply::Done(Outcome::Transaction { mut description }) => {
-                description.coordinator = call.coordinator.unwrap_or(-1);
-                Ok(Outcome::Transaction { description })
-            }
-            AdminReply::Done(outcome) => Ok(outcome),
+            AdminReply::Done(outcome) => Ok(with_coordinator(outcome, call.coordinator.unwrap_or(-1))),
             // The rejection may be the result of an earlier attempt that succeeded, as with TOPIC_ALREADY_EXISTS.
             AdminReply::Rejected(_, message) if call.maybe_applied => Err(Failure::unknown(message)),
             AdminReply::PartlyApplied(message) => Err(Failure::unknown(message)),
@@ -278,6 +275,17 @@ impl Calls {
         let calls = self.calls.values();
         calls.flat_map(|call| [call.deadline, call.not_before]).filter(|at| *at > now).min()
     }
+}
+
+/// Completes a description with the broker that returned it.
+fn with_coordinator(mut outcome: Outcome, node: Node) -> Outcome {
+    match &mut outcome {
+        Outcome::Group { coordinator, .. } => *coordinator = node,
+        Outcome::GroupDescription { description } => description.coordinator = node,
+        Outcome::Transaction { description } => description.coordinator = node,
+        _ => {}
+    }
+    outcome
 }
 
 impl Call {

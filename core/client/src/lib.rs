@@ -48,6 +48,7 @@ mod decode;
 mod deliver;
 mod fetch;
 mod group;
+mod group_admin;
 mod groups;
 mod limits;
 #[doc(hidden)]
@@ -80,6 +81,7 @@ pub use api::{
     TransactionFilter, TransactionListing, TransactionProtocol,
 };
 pub use api::{Candidate, Election, Moves, PartitionMove, PartitionOperation, PartitionResult, Reassignment};
+pub use api::{GroupDescription, GroupListing, GroupOperation, GroupType, ShareOffset};
 pub use api::{NodeDescription, NodeOperation};
 
 #[doc(hidden)]

@@ -1,11 +1,14 @@
 //! Builds the admin requests that alter an existing topic or report its size and damage, and interprets their responses.
 
-use super::api::{DamagedReplica, Outcome, PartitionSize};
+use std::collections::BTreeSet;
+
+use super::api::{ConfigEntry, DamagedReplica, Outcome, PartitionSize};
 use super::replies::{AdminReply, classify_error, incomplete_response};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::messages::{
     CreatePartitionsRequest, CreatePartitionsTopic, DeleteRecordsPartition, DeleteRecordsRequest, DeleteRecordsTopic,
-    DescribeLogDirsPartition, DescribeLogDirsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
+    DescribeConfigsRequest, DescribeConfigsResource, DescribeConfigsResult, DescribeLogDirsPartition,
+    DescribeLogDirsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResource,
     IncrementalAlterableConfig,
 };
 use tidelog_protocol::kafka::{ErrorCode, RequestBody, ResponseBody};
@@ -14,6 +17,8 @@ use tidelog_protocol::level::{FeatureLevel, UPGRADE_HINT};
 const TOPIC: i8 = 2;
 const SET: i8 = 0;
 const DELETE: i8 = 1;
+/// The DescribeConfigs source of a value that was never set.
+const DEFAULT_CONFIG: i8 = 5;
 /// The DeleteRecords offset that means the high watermark.
 const END: i64 = -1;
 
@@ -48,6 +53,26 @@ pub(super) fn to_body(request: &TopicRequest, timeout_ms: i32) -> RequestBody {
         }
         TopicRequest::Sizes { .. } | TopicRequest::Damage { .. } => DescribeLogDirsRequest { topics: None }.into(),
     }
+}
+
+/// Builds a request for all configs of a resource.
+pub(super) fn describe_configs(resource_type: i8, resource_name: String) -> DescribeConfigsRequest {
+    DescribeConfigsRequest {
+        resources: vec![DescribeConfigsResource { resource_type, resource_name, configuration_keys: None }],
+        include_synonyms: false,
+        include_documentation: false,
+    }
+}
+
+/// Returns the configs of a resource, and the names of those whose source is `own_source`.
+pub(super) fn config_entries(result: &DescribeConfigsResult, own_source: i8) -> (Vec<ConfigEntry>, BTreeSet<String>) {
+    let entries = result.configs.iter().map(|config| ConfigEntry {
+        name: config.name.clone(),
+        value: config.value.clone(),
+        is_default: config.config_source == DEFAULT_CONFIG,
+    });
+    let overrides = result.configs.iter().filter(|it| it.config_source == own_source).map(|it| it.name.clone());
+    (entries.collect(), overrides.collect())
 }
 
 /// Builds a request that sets the configs of a resource, or removes those without a value.

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::api::{Failure, GroupOffset, Operation, Resource};
-use super::{limits, partition_admin, security_admin};
+use super::api::{Failure, GroupOffset, GroupOperation, Operation, Resource};
+use super::{group_admin, limits, partition_admin, security_admin};
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX;
 
@@ -51,6 +51,7 @@ pub(super) fn validate(operation: &Operation) -> Option<Failure> {
         Operation::ReadWatermarks { partitions, .. } => partitions.iter().find_map(|it| check_name(&it.0)),
         Operation::Security(it) => security_admin::names(it).into_iter().find_map(|name| check_length("name", name)),
         Operation::Partitions(it) => partition_admin::names(it).into_iter().find_map(|name| check_length("name", name)),
+        Operation::Groups(it) => group_admin::names(it).into_iter().find_map(|name| check_length("name", name)),
         Operation::ListGroupOffsets { group } => check_length("group id", group),
         Operation::AlterGroupOffsets { group, offsets } => check_group_offsets(group, offsets),
         Operation::SendHeartbeat
@@ -107,6 +108,7 @@ fn check_validate_only(operation: &Operation) -> Option<Failure> {
         Operation::CreateTopic { .. } | Operation::AlterTopic { .. } | Operation::CreatePartitions { .. } => {
             validate(operation)
         }
+        Operation::Groups(it) if matches!(**it, GroupOperation::AlterConfigs(..)) => validate(operation),
         _ => Some(Failure::definite(ErrorCode::InvalidRequest, "only creating or altering a topic can be validated")),
     }
 }

@@ -113,7 +113,7 @@ pub enum Operation {
     /// Asks the controller whether it would accept a change to a topic, without making it. Returns the outcome or the
     /// failure that the change would have.
     ValidateOnly {
-        /// A [`Self::CreateTopic`], [`Self::AlterTopic`] or [`Self::CreatePartitions`].
+        /// A [`Self::CreateTopic`], [`Self::AlterTopic`], [`Self::CreatePartitions`], or a change of group configs.
         operation: Box<Operation>,
     },
     /// Deletes the oldest records of a partition. Returns [`Outcome::RecordsDeleted`].
@@ -161,7 +161,7 @@ pub enum Operation {
         /// The broker id.
         broker: i32,
     },
-    /// Describes a consumer group and its members. Returns [`Outcome::Group`].
+    /// Describes a classic group and its members. Returns [`Outcome::Group`]. [`Operation::Groups`] covers all types.
     DescribeGroup {
         /// The group id.
         group: String,
@@ -368,6 +368,8 @@ pub enum Operation {
         /// The reason, for the failures of the records.
         reason: String,
     },
+    /// Lists or describes groups of any type, or manages share group offsets or group configs.
+    Groups(Box<super::GroupOperation>),
     /// Describes or changes the members of the cluster.
     Nodes(super::NodeOperation),
 }

@@ -267,6 +267,21 @@ pub enum Outcome {
     },
     /// The unsent records for a topic have failed.
     RecordsDiscarded,
+    /// The groups that a broker coordinates.
+    GroupListings {
+        /// The groups, sorted by id.
+        groups: Vec<super::GroupListing>,
+    },
+    /// A group of any type.
+    GroupDescription {
+        /// Its state and members.
+        description: super::GroupDescription,
+    },
+    /// The progress of a share group.
+    ShareOffsets {
+        /// The partitions, sorted by topic and index.
+        offsets: Vec<super::ShareOffset>,
+    },
     /// The members of the cluster.
     Nodes {
         /// The members, sorted by id.

@@ -39,6 +39,7 @@ use crate::api::{
     TransactionDescription, TransactionFilter, TransactionListing,
 };
 use crate::api::{Election, Moves, PartitionOperation, PartitionResult, Reassignment};
+use crate::api::{GroupDescription, GroupListing, GroupOperation, ShareOffset};
 
 /// An operation whose result is a `T`.
 #[derive(Clone, Debug)]
@@ -71,6 +72,12 @@ macro_rules! calls {
         #[doc = concat!("See [`PartitionOperation::", stringify!($variant), "`].")]
         pub fn $name($($($field: $type),+)?) -> Call<$output> {
             Call(Operation::Partitions(Box::new(PartitionOperation::$variant $(($($field),+))?)), PhantomData)
+        }
+    )*};
+    (GroupOperation: $($name:ident = $variant:ident($field:ident: $type:ty) -> $output:ty;)*) => {$(
+        #[doc = concat!("See [`GroupOperation::", stringify!($variant), "`].")]
+        pub fn $name($field: $type) -> Call<$output> {
+            Call(Operation::Groups(Box::new(GroupOperation::$variant($field.into()))), PhantomData)
         }
     )*};
     (SecurityOperation: $($name:ident = $variant:ident $(($field:ident: $type:ty))? -> $output:ty;)*) => {$(
@@ -148,4 +155,12 @@ calls! {
     list_moves = ListMoves -> Moves;
     elect = Elect(election: Election, partitions: Option<Vec<(String, i32)>>) -> Vec<PartitionResult>;
     describe_cluster_configs = DescribeClusterConfigs -> BTreeMap<String, String>;
+}
+
+calls! {
+    GroupOperation:
+    list_all_groups = List(broker: i32) -> Vec<GroupListing>;
+    describe_any_group = Describe(group: &str) -> GroupDescription;
+    list_share_offsets = ListShareOffsets(group: &str) -> Vec<ShareOffset>;
+    describe_group_configs = DescribeConfigs(group: &str) -> TopicConfigs;
 }

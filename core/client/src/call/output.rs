@@ -13,7 +13,7 @@ use crate::api::{
     GroupOffset, NodeDescription, Outcome, PartitionOffset, PartitionSize, Progress, QuorumMember, Quotas, ScanFetched,
     Topic, TransactionDescription, TransactionListing, TransactionProtocol,
 };
-use crate::api::{Moves, PartitionResult};
+use crate::api::{GroupDescription, GroupListing, Moves, PartitionResult, ShareOffset};
 
 /// The result of a successful [`Call`](super::Call).
 pub trait Output: Sized {
@@ -107,6 +107,9 @@ outputs! {
     Vec<Quotas>: Outcome::Quotas { quotas } => quotas;
     BTreeSet<AclOperation>: Outcome::Rights { operations } => operations;
     Vec<PartitionResult>: Outcome::PartitionResults { results } => results;
+    Vec<GroupListing>: Outcome::GroupListings { groups } => groups;
+    GroupDescription: Outcome::GroupDescription { description } => description;
+    Vec<ShareOffset>: Outcome::ShareOffsets { offsets } => offsets;
     Moves: Outcome::Moves { moves } => moves;
     BTreeMap<String, String>: Outcome::ClusterConfigs { values } => values;
 }
