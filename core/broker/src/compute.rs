@@ -1,8 +1,9 @@
 //! Pure computations that are too slow for the thread that drives the broker: timestamp lookups, which decompress
-//! batches, compaction, and the recompression of produced batches.
+//! batches, compaction, the recompression of produced batches, and the assignments and patterns of groups.
 
 use bytes::Bytes;
 
+pub use crate::coordinator::groups::jobs::{GroupJob, GroupJobOutput};
 use crate::id::Offset;
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::{self, Batch, Compressor, Damage, LastOffsets, Survivors};
@@ -50,6 +51,8 @@ pub enum Job {
         /// The topic's `max.message.bytes`.
         bytes_max: usize,
     },
+    /// Assigns the partitions of a group, or finds the topics that match a member's pattern.
+    Group(GroupJob),
 }
 
 /// The result of a [`Job`].
@@ -63,6 +66,8 @@ pub enum Output {
     Compacted(Result<Bytes, Damage>),
     /// The recompressed batch, or the error for its producer.
     Recompressed(Result<Batch, ErrorCode>),
+    /// The result for a group coordinator.
+    Group(GroupJobOutput),
 }
 
 impl Job {
@@ -78,6 +83,7 @@ impl Job {
             Job::Recompress { batch, compressor, bytes_max } => {
                 Output::Recompressed(batch.recompressed(compressor, bytes_max))
             }
+            Job::Group(job) => Output::Group(job.run()),
         }
     }
 }

@@ -259,7 +259,9 @@ impl Log {
                 None
             }
             Output::LastOffsets(Err(damage)) | Output::Compacted(Err(damage)) => Some(damage),
-            Output::FoundTimestamp(_) | Output::Recompressed(_) => unreachable!("compaction starts no such job"),
+            Output::FoundTimestamp(_) | Output::Recompressed(_) | Output::Group(_) => {
+                unreachable!("compaction starts no such job")
+            }
         };
         if let Some(damage) = damage {
             compaction.step = Step::Next;

@@ -143,7 +143,9 @@ impl Content {
             EntryKind::Groups if !newest.formats().groups => return None,
             EntryKind::Groups => {
                 let writes = GroupWrite::decode(entry.data.clone()).ok()?;
-                let is_supported = has_transactions || writes.iter().all(|write| write.writer().is_none());
+                let is_known =
+                    |it: &GroupWrite| newest >= it.kind.level() && (has_transactions || it.writer().is_none());
+                let is_supported = writes.iter().all(is_known);
                 Self::Groups(stamp, rolls == Some(true), is_supported.then_some(writes)?)
             }
             EntryKind::LogStart(_) if !newest.formats().retention || !entry.data.is_empty() => return None,

@@ -103,7 +103,7 @@ register_handlers! {
     upgrades: features::Upgrades => Upgrade = 8;
     auto_creates: metadata::AutoCreates => AutoCreate = 5;
     finds: coordinator::find::Finds => Coordinator = 9;
-    groups: groups::GroupCoordinator => Groups = 10, GroupsQuery = 11;
+    groups: groups::GroupCoordinator => Groups = 10, GroupsQuery = 11, GroupJob = 44;
     producer_ids: producer_ids::ProducerIds => ProducerIds = 6;
     markers: markers::Markers => Markers = 14;
     transactions: transactions::TransactionCoordinator => Transactions = 15, TransactionsQuery = 16, TransactionalIds = 17;
@@ -450,9 +450,6 @@ impl Requests {
             RequestBody::ElectLeaders(request) => handlers.elections.start(cx, key, caller, request),
             RequestBody::SaslHandshake(_) => unsupported::sasl_handshake(cx, &caller),
             RequestBody::SaslAuthenticate(_) => unsupported::sasl_authenticate(cx, &caller),
-            body @ (RequestBody::ConsumerGroupHeartbeat(_) | RequestBody::ConsumerGroupDescribe(_)) => {
-                unsupported::group_request(cx, &caller, &body, "tidelog does not support group.protocol=consumer.");
-            }
             RequestBody::ListConfigResources(request) => describe_configs::list_resources(cx, &caller, &request),
             body @ (RequestBody::ShareGroupHeartbeat(_)
             | RequestBody::ShareGroupDescribe(_)
@@ -490,6 +487,8 @@ impl Requests {
             | RequestBody::SyncGroup(_)
             | RequestBody::Heartbeat(_)
             | RequestBody::LeaveGroup(_)
+            | RequestBody::ConsumerGroupHeartbeat(_)
+            | RequestBody::ConsumerGroupDescribe(_)
             | RequestBody::OffsetCommit(_)
             | RequestBody::TxnOffsetCommit(_)
             | RequestBody::OffsetFetch(_)

@@ -419,7 +419,7 @@ const GROUPS: &[Metric<Source>] = &[
         "tidelog_consumer_groups",
         Gauge,
         "Consumer groups that this broker coordinates. The state label is Empty, PreparingRebalance, \
-         CompletingRebalance or Stable; states without groups are omitted.",
+         CompletingRebalance, Assigning, Reconciling or Stable; states without groups are omitted.",
         Source::BrokerSeries(|it| {
             it.consumer_groups.states.iter().map(|(state, count)| number([(*state).into()], *count)).collect()
         }),

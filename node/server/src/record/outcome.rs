@@ -132,6 +132,7 @@ fn effect(digest: &mut Digest, effect: &Effect) {
                     digest.words(&[4, compressor.codec() as u64, compressor.level() as u64, *bytes_max as u64]);
                     digest.bytes(&batch.bytes());
                 }
+                Job::Group(_) => digest.words(&[5]),
             }
         }
         Effect::WakeAt(deadline) => digest.words(&[7, deadline.0]),

@@ -1,5 +1,5 @@
 //! The records of `__consumer_offsets` in Apache Kafka's formats (`OffsetCommitKey`, `OffsetCommitValue`,
-//! `GroupMetadataKey` and `GroupMetadataValue`).
+//! `GroupMetadataKey` and `GroupMetadataValue`). Those of the other group types are in [`entries`](super::entries).
 //!
 //! Decoding accepts every version of these formats. Encoding picks a version that can hold the record's fields, so
 //! records round-trip. Malformed bytes produce an error, never a panic.
@@ -7,6 +7,8 @@
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::encode_length_delimiter;
 
+use super::entries::{Entry, Key};
+use super::kind::GroupType;
 use crate::id::TopicId;
 use crate::kafka::Flaw;
 use crate::kafka::wire::Reader;
@@ -64,6 +66,7 @@ pub(crate) struct GroupMetadata {
     pub(crate) generation: i32,
     /// The selected protocol. `None` if the group has no members.
     pub(crate) protocol: Option<String>,
+    /// `None` in a group with members means that it must rebalance.
     pub(crate) leader: Option<String>,
     /// When the group entered this state.
     pub(crate) since: Timestamp,
@@ -78,13 +81,20 @@ pub(crate) enum Record {
     Offset { group: String, topic: String, partition: i32, value: Option<CommittedOffset> },
     /// A group's metadata. A `None` value is a tombstone.
     Group { group: String, value: Option<GroupMetadata> },
+    /// A part of a consumer group (KIP-848) or a share group.
+    Modern { group: String, kind: GroupType, entry: Entry },
 }
 
 impl Record {
     /// The consumer group that the record belongs to.
     pub(crate) fn group(&self) -> &str {
-        let (Self::Offset { group, .. } | Self::Group { group, .. }) = self;
+        let (Self::Offset { group, .. } | Self::Group { group, .. } | Self::Modern { group, .. }) = self;
         group
+    }
+
+    /// The oldest group type that has records of this kind.
+    pub(crate) fn kind(&self) -> GroupType {
+        if let Self::Modern { kind, .. } = self { *kind } else { GroupType::Classic }
     }
 
     pub(crate) fn key(&self) -> Bytes {
@@ -92,6 +102,7 @@ impl Record {
         match self {
             Self::Offset { group, topic, partition, .. } => put_offset_key(&mut key, group, topic, *partition),
             Self::Group { group, .. } => put_group_key(&mut key, group),
+            Self::Modern { group, kind, entry } => return entry.key().encode(*kind, group),
         }
         key.freeze()
     }
@@ -101,6 +112,7 @@ impl Record {
         match self {
             Self::Offset { value, .. } => value.as_ref()?.put(&mut bytes),
             Self::Group { value, .. } => value.as_ref()?.put(&mut bytes),
+            Self::Modern { kind, entry, .. } => return entry.encode(*kind),
         }
         Some(bytes.freeze())
     }
@@ -124,7 +136,11 @@ impl Record {
                 group: r.get()?,
                 value: value.map(|value| GroupMetadata::read(value.clone())).transpose()?,
             },
-            _ => return Err(Flaw::Trailing),
+            record_type => {
+                let group = r.get()?;
+                let (kind, key) = Key::read(record_type, &mut r)?;
+                Self::Modern { group, kind, entry: Entry::read(kind, key, value)? }
+            }
         };
         r.finish()?;
         Ok(record)

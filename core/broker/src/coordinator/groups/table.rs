@@ -1,7 +1,8 @@
 //! The group table: the replicated state of one partition of `__consumer_offsets`. It holds each consumer group's
-//! latest generation and committed offsets.
+//! membership and committed offsets.
 //!
 //! - A rejected write changes nothing.
+//! - Committed offsets are not part of the membership, so they stay when a group changes its type.
 //! - A committed offset is bound to the topic's id, not to its name.
 //! - Replaying the exported records into an empty table yields the same groups and offsets.
 //! - An offset that a transaction commits is pending until the transaction's marker is applied.
@@ -13,19 +14,26 @@ use std::ops::Bound;
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 
+use super::entries::{Entry, Key};
+use super::kind::GroupType;
 use super::pending::PendingOffsets;
 use super::records::{CommittedOffset, GroupMember, GroupMetadata, Record, put_group_key, put_offset_key};
+use super::state::State;
 use super::write::{GroupWrite, Guard, Identity, WriteId};
 use crate::halt::{Unreadable, decode_exact};
 use crate::id::{Index, ProducerId};
 use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
+use crate::level::FeatureLevel;
 use crate::mutants::{Mutant, Mutants};
 
 /// The format version of [`Groups::encode`].
-pub(crate) const VERSION: u32 = 1;
+const VERSION: u32 = 1;
 /// The format version of a table with pending offsets.
-pub(crate) const PENDING_VERSION: u32 = 2;
+const PENDING_VERSION: u32 = 2;
+/// The format versions of a table with a consumer group (KIP-848), and with a share group.
+const CONSUMER_VERSION: u32 = 3;
+const SHARE_VERSION: u32 = 4;
 /// Most offset records fit in this many bytes.
 const SCRATCH_BYTES: usize = 512;
 
@@ -48,17 +56,51 @@ pub(crate) struct OffsetEntry {
 /// A group's committed offsets, by topic and partition.
 type Offsets = BTreeMap<(String, i32), OffsetEntry>;
 
-/// The stored state of one group. It has a generation or at least one offset.
+/// The stored members of a group, by its type.
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum Membership {
+    Classic(Box<Generation>),
+    /// A consumer group or a share group, and the last write that changed it.
+    Modern(Box<State>, WriteId),
+}
+
+/// The stored state of one group. It has a membership or at least one offset.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 struct StoredGroup {
-    generation: Option<Box<Generation>>,
+    membership: Option<Membership>,
     offsets: Offsets,
 }
 
 impl StoredGroup {
     /// The group's share of [`Groups::size`].
     fn size(&self) -> usize {
-        self.offsets.len() + self.generation.as_ref().map_or(0, |generation| 1 + generation.metadata.members.len())
+        let membership = match &self.membership {
+            Some(Membership::Classic(generation)) => 1 + generation.metadata.members.len(),
+            Some(Membership::Modern(state, _)) => state.size(),
+            None => 0,
+        };
+        self.offsets.len() + membership
+    }
+
+    /// Stores or deletes the generation. A tombstone does not affect a group of another type.
+    fn set_generation(&mut self, generation: Option<Generation>) {
+        if generation.is_some() || matches!(self.membership, Some(Membership::Classic(_))) {
+            self.membership = generation.map(|generation| Membership::Classic(Box::new(generation)));
+        }
+    }
+
+    /// Stores or deletes an entry. A tombstone does not affect a group of another type.
+    fn apply_entry(&mut self, kind: GroupType, entry: Entry, write_id: WriteId) {
+        let mut state = match self.membership.take() {
+            Some(Membership::Modern(state, _)) if state.kind() == kind => state,
+            other if entry.is_tombstone() => {
+                self.membership = other;
+                return;
+            }
+            Some(_) | None => Box::new(State::new(kind)),
+        };
+        state.apply(entry);
+        self.membership = (state.size() > 0).then_some(Membership::Modern(state, write_id));
     }
 }
 
@@ -95,9 +137,80 @@ struct WireRecord {
 }
 
 impl Groups {
-    /// The latest generation of a group, if it has one.
+    fn membership(&self, group: &str) -> Option<&Membership> {
+        self.groups.get(group)?.membership.as_ref()
+    }
+
+    /// The latest generation of a classic group, if it has one.
     pub(crate) fn generation(&self, group: &str) -> Option<&Generation> {
-        self.groups.get(group)?.generation.as_deref()
+        if let Membership::Classic(generation) = self.membership(group)? { Some(generation) } else { None }
+    }
+
+    /// The state of a consumer group (KIP-848) or a share group.
+    pub(crate) fn modern(&self, group: &str) -> Option<&State> {
+        if let Membership::Modern(state, _) = self.membership(group)? { Some(state) } else { None }
+    }
+
+    /// The type of a group. One that has only committed offsets is classic.
+    pub(crate) fn group_type(&self, group: &str) -> Option<GroupType> {
+        self.contains(group).then(|| self.modern(group).map_or(GroupType::Classic, State::kind))
+    }
+
+    /// The last write that changed the membership of a group.
+    pub(crate) fn write_id(&self, group: &str) -> Option<WriteId> {
+        self.membership(group).map(|membership| match membership {
+            Membership::Classic(generation) => generation.write_id,
+            Membership::Modern(_, write_id) => *write_id,
+        })
+    }
+
+    /// The number of stored members of a group.
+    pub(crate) fn members(&self, group: &str) -> usize {
+        self.membership(group).map_or(0, |membership| match membership {
+            Membership::Classic(generation) => generation.metadata.members.len(),
+            Membership::Modern(state, _) => state.members().len(),
+        })
+    }
+
+    /// The records that delete the membership of a group.
+    pub(crate) fn tombstones(&self, group: &str) -> Vec<Record> {
+        match self.membership(group) {
+            Some(Membership::Classic(_)) => vec![Record::Group { group: group.to_owned(), value: None }],
+            Some(Membership::Modern(state, _)) => {
+                let record =
+                    |key: Key| Record::Modern { group: group.to_owned(), kind: state.kind(), entry: key.tombstone() };
+                state.keys().map(record).collect()
+            }
+            None => Vec::new(),
+        }
+    }
+
+    /// Checks that the sender may commit the offsets in `records`. `claimed` is the generation or member epoch in the
+    /// request, negative for a standalone consumer.
+    pub(crate) fn validate_sender(
+        &self,
+        group: &str,
+        identity: &Identity,
+        claimed: i32,
+        records: &[Record],
+        is_transactional: bool,
+    ) -> Result<(), ErrorCode> {
+        let Some(state) = self.modern(group) else {
+            let validate = if is_transactional { validate_txn_commit } else { validate_commit };
+            return validate(self.generation(group), identity, claimed);
+        };
+        if is_transactional && claimed < 0 && *identity == Identity::default() && state.kind() == GroupType::Consumer {
+            return Ok(());
+        }
+        let partitions = records.iter().filter_map(|record| match record {
+            Record::Offset { partition, value, .. } => Some((value.as_ref()?.topic, *partition)),
+            Record::Group { .. } | Record::Modern { .. } => None,
+        });
+        match state.validate_commit(&identity.member, claimed, partitions) {
+            // Producers do not know the error of KIP-848.
+            Err(ErrorCode::StaleMemberEpoch) if is_transactional => Err(ErrorCode::IllegalGeneration),
+            result => result,
+        }
     }
 
     /// The number of groups.
@@ -120,7 +233,7 @@ impl Groups {
         self.groups.range::<str, _>(keys_after(after)).map(|(name, _)| name)
     }
 
-    /// Whether the group has a generation or any committed offset.
+    /// Whether the group has a membership or any committed offset.
     pub(crate) fn contains(&self, group: &str) -> bool {
         self.groups.contains_key(group)
     }
@@ -198,16 +311,16 @@ impl Groups {
 
     fn check_guard(&self, write: &GroupWrite, records: &[Record], mutants: Mutants) -> Result<(), ErrorCode> {
         let generation = self.generation(&write.group);
-        let last_write = generation.map(|generation| generation.write_id);
+        let last_write = self.write_id(&write.group);
         let holds = match &write.guard {
             Guard::Commit { .. } if mutants.planted(Mutant::JudgedWhenProposed) => true,
             Guard::Commit { identity, generation: claimed } => {
                 let any = mutants.planted(Mutant::CommitAnyGeneration);
                 let claimed = generation.filter(|_| any).map_or(*claimed, |generation| generation.metadata.generation);
-                return validate_commit(generation, identity, claimed);
+                return self.validate_sender(&write.group, identity, claimed, records, false);
             }
             Guard::TxnCommit { identity, generation: claimed, .. } => {
-                return validate_txn_commit(generation, identity, *claimed);
+                return self.validate_sender(&write.group, identity, *claimed, records, true);
             }
             Guard::Membership { from, .. } => last_write == *from,
             Guard::Unchanged { generation, offsets, all } => {
@@ -225,7 +338,7 @@ impl Groups {
                 let is_stable = self.pending(group, topic, *partition).next().is_none();
                 Some(self.offset_entry(group, topic, *partition).filter(|_| is_stable))
             }
-            Record::Group { .. } => None,
+            Record::Group { .. } | Record::Modern { .. } => None,
         });
         removed.map(|entry| entry.map(|entry| entry.write_id)).eq(offsets.iter().copied().map(Some))
     }
@@ -244,7 +357,11 @@ impl Groups {
         self.size -= stored.size();
         let name = match record {
             Record::Group { group, value } => {
-                stored.generation = value.map(|metadata| Box::new(Generation { metadata, write_id, awaits_sync }));
+                stored.set_generation(value.map(|metadata| Generation { metadata, write_id, awaits_sync }));
+                group
+            }
+            Record::Modern { group, kind, entry } => {
+                stored.apply_entry(kind, entry, write_id);
                 group
             }
             Record::Offset { group, topic, partition, value } => {
@@ -263,7 +380,26 @@ impl Groups {
 
     /// The lowest format version that can represent the table.
     pub(crate) fn version(&self) -> u32 {
-        if self.pending.is_empty() { VERSION } else { PENDING_VERSION }
+        let kind = |group: &StoredGroup| match &group.membership {
+            Some(Membership::Modern(state, _)) => state.kind(),
+            Some(Membership::Classic(_)) | None => GroupType::Classic,
+        };
+        match self.groups.values().map(kind).max() {
+            Some(GroupType::Share) => SHARE_VERSION,
+            Some(GroupType::Consumer) => CONSUMER_VERSION,
+            Some(GroupType::Classic) | None if self.pending.is_empty() => VERSION,
+            Some(GroupType::Classic) | None => PENDING_VERSION,
+        }
+    }
+
+    /// The highest format version that a broker reads if it supports feature levels up to `newest`.
+    pub(crate) fn newest_version(newest: FeatureLevel) -> u32 {
+        let versions = [
+            (FeatureLevel::SHARE_GROUPS, SHARE_VERSION),
+            (FeatureLevel::CONSUMER_GROUPS, CONSUMER_VERSION),
+            (FeatureLevel::TRANSACTIONS, PENDING_VERSION),
+        ];
+        versions.into_iter().find(|(level, _)| newest >= *level).map_or(VERSION, |(_, version)| version)
     }
 
     /// Encodes the whole table for a checkpoint.
@@ -276,11 +412,21 @@ impl Groups {
             wire.records.clear();
         };
         for (name, stored) in &self.groups {
-            if let Some(Generation { metadata, write_id, awaits_sync }) = stored.generation.as_deref() {
-                put_group_key(&mut scratch, name);
-                let key = scratch.split().freeze();
-                metadata.put(&mut scratch);
-                append(key, scratch.split().freeze(), *write_id, *awaits_sync, None);
+            match &stored.membership {
+                Some(Membership::Classic(generation)) => {
+                    put_group_key(&mut scratch, name);
+                    let key = scratch.split().freeze();
+                    generation.metadata.put(&mut scratch);
+                    append(key, scratch.split().freeze(), generation.write_id, generation.awaits_sync, None);
+                }
+                Some(Membership::Modern(state, write_id)) => {
+                    for key in state.keys() {
+                        let encoded_key = key.encode(state.kind(), name);
+                        let value = state.entry(key).encode(state.kind()).expect("a listed key has a value");
+                        append(encoded_key, value, *write_id, false, None);
+                    }
+                }
+                None => {}
             }
         }
         let committed = self.groups.iter().flat_map(|(name, stored)| {
@@ -326,11 +472,7 @@ pub(crate) fn keys_after(after: Option<&str>) -> (Bound<&str>, Bound<&str>) {
 
 /// Checks that the sender may commit offsets. `claimed` is the generation in the request, negative for a standalone
 /// consumer.
-pub(crate) fn validate_commit(
-    generation: Option<&Generation>,
-    identity: &Identity,
-    claimed: i32,
-) -> Result<(), ErrorCode> {
+fn validate_commit(generation: Option<&Generation>, identity: &Identity, claimed: i32) -> Result<(), ErrorCode> {
     let Some(Generation { metadata, awaits_sync, .. }) = generation else {
         return if claimed < 0 { Ok(()) } else { Err(ErrorCode::IllegalGeneration) };
     };
@@ -352,11 +494,7 @@ pub(crate) fn validate_commit(
 
 /// Checks that the sender may commit offsets in a transaction. Unlike [`validate_commit`], this accepts a request that
 /// names no member, as producers before KIP-447 send it, and one that arrives before the group's assignment.
-pub(crate) fn validate_txn_commit(
-    generation: Option<&Generation>,
-    identity: &Identity,
-    claimed: i32,
-) -> Result<(), ErrorCode> {
+fn validate_txn_commit(generation: Option<&Generation>, identity: &Identity, claimed: i32) -> Result<(), ErrorCode> {
     if claimed < 0 && *identity == Identity::default() {
         return Ok(());
     }
@@ -475,7 +613,7 @@ mod tests {
                 partition,
                 value: committed.filter(|_| value.is_some()),
             },
-            other @ Record::Group { .. } => other,
+            other @ (Record::Group { .. } | Record::Modern { .. }) => other,
         }
     }
 

@@ -8,6 +8,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 
+use super::kind::GroupType;
 use super::records::Record;
 use crate::coordinator::sequence::{TxnSequence, WireSequence};
 use crate::halt::{Unreadable, decode_exact};
@@ -19,6 +20,8 @@ use crate::time::Timestamp;
 const VERSION: u32 = 1;
 /// The version of entries with a [`Guard::TxnCommit`].
 const TRANSACTIONAL_VERSION: u32 = 2;
+/// The version of entries with records of consumer groups (KIP-848) or share groups.
+const MODERN_VERSION: u32 = 3;
 
 /// Uniquely identifies a write by its Raft entry and its ordinal within that entry. Guards use it as a version number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -67,8 +70,8 @@ pub(crate) enum Guard {
     /// The sender is a member of `generation` or names no member, and the producer's transaction has not ended. The
     /// offsets stay pending until it does.
     TxnCommit { identity: Identity, generation: i32, writer: TxnWriter },
-    /// The group's metadata was last written by `from` (`None`: the group does not exist). The write stores a new
-    /// generation or an assignment. `awaits_sync` is set if the group leader has yet to send the assignment.
+    /// The group's metadata was last written by `from` (`None`: the group does not exist). The write changes the
+    /// membership, possibly to another group type. `awaits_sync` is set if the group leader has yet to send the assignment.
     Membership { from: Option<WriteId>, awaits_sync: bool },
     /// The group's metadata and the offsets being deleted were last written by these writes, so they have not changed
     /// since the coordinator read them. If `all` is set, the group must have no other offsets.
@@ -80,6 +83,8 @@ pub(crate) enum Guard {
 pub(crate) struct GroupWrite {
     pub(crate) group: String,
     pub(crate) guard: Guard,
+    /// The newest group type among the records, which determines the feature level that can apply them.
+    pub(crate) kind: GroupType,
     /// One uncompressed batch. It has a producer id only under [`Guard::TxnCommit`].
     pub(crate) batch: Bytes,
 }
@@ -121,6 +126,9 @@ struct WireWrite {
     epoch: i32,
     #[prost(message, optional, tag = "13")]
     sequence: Option<WireSequence>,
+    /// 0: classic, 1: consumer, 2: share. Since version 3.
+    #[prost(uint32, tag = "14")]
+    kind: u32,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -155,12 +163,22 @@ impl GroupWrite {
         for record in records {
             batch.push(now, Some(&record.key()), record.value().as_deref(), &[]);
         }
-        Self { group, guard, batch: batch.build() }
+        let kind = records.iter().map(Record::kind).max().unwrap_or(GroupType::Classic);
+        Self { group, guard, kind, batch: batch.build() }
     }
 
     /// The transaction that the write belongs to, if any.
     pub(crate) fn writer(&self) -> Option<TxnWriter> {
         if let Guard::TxnCommit { writer, .. } = self.guard { Some(writer) } else { None }
+    }
+
+    /// The lowest format version that can represent the write.
+    fn version(&self) -> u32 {
+        match self.kind {
+            GroupType::Consumer | GroupType::Share => MODERN_VERSION,
+            GroupType::Classic if self.writer().is_some() => TRANSACTIONAL_VERSION,
+            GroupType::Classic => VERSION,
+        }
     }
 
     /// Parses the batch and its records. Returns `None` for a malformed batch, which a correct leader never proposes.
@@ -177,9 +195,11 @@ impl GroupWrite {
 
     /// Encodes writes as the payload of one Raft entry.
     pub(crate) fn encode(writes: &[&Self]) -> Bytes {
-        let version = if writes.iter().any(|write| write.writer().is_some()) { TRANSACTIONAL_VERSION } else { VERSION };
+        let version = writes.iter().map(|write| write.version()).max().unwrap_or(VERSION);
         let writes = writes.iter().map(|write| {
-            let wire = WireWrite { group: write.group.clone(), batch: write.batch.clone(), ..WireWrite::default() };
+            let kind = write.kind as u32;
+            let wire =
+                WireWrite { group: write.group.clone(), kind, batch: write.batch.clone(), ..WireWrite::default() };
             match &write.guard {
                 Guard::Commit { identity: Identity { member, instance }, generation } => {
                     let (member, instance) = (member.clone(), instance.clone());
@@ -214,7 +234,7 @@ impl GroupWrite {
     /// Fails if the data has an unsupported version, or an unknown field or guard type.
     pub(crate) fn decode(data: Bytes) -> Result<Vec<Self>, Unreadable> {
         let wire: WireWrites = decode_exact(data)?;
-        Unreadable::version(wire.version, TRANSACTIONAL_VERSION)?;
+        Unreadable::version(wire.version, MODERN_VERSION)?;
         let write = |write: WireWrite| {
             let from = write.from.map(WriteId::from);
             let guard = match write.guard {
@@ -242,7 +262,13 @@ impl GroupWrite {
                     return Err(Unreadable::Newer(format!("unknown guard type {other} in a consumer group write")));
                 }
             };
-            Ok(Self { group: write.group, guard, batch: write.batch })
+            let kind = match write.kind {
+                0 => GroupType::Classic,
+                1 => GroupType::Consumer,
+                2 => GroupType::Share,
+                other => return Err(Unreadable::Newer(format!("unknown group type {other} in a group write"))),
+            };
+            Ok(Self { group: write.group, guard, kind, batch: write.batch })
         };
         wire.writes.into_iter().map(write).collect()
     }

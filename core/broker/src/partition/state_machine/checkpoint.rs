@@ -7,7 +7,7 @@ use super::{Machine, ReplicatedState, producers};
 use crate::controller::image::Image;
 use crate::controller::snapshot::SnapshotError;
 use crate::coordinator::Coordinator;
-use crate::coordinator::groups::table::{self, Groups};
+use crate::coordinator::groups::table::Groups;
 use crate::coordinator::transactions::table::{self as txn_table, Transactions};
 use crate::halt::{Unreadable, decode_exact};
 use crate::id::{Index, Term};
@@ -73,10 +73,9 @@ impl WireState {
                 0 => return Err(Unreadable::malformed("a part of the checkpoint state has no kind")),
                 IMAGE => Unreadable::version(part.version, newest.formats().image)?,
                 PRODUCERS if has_transactions => Unreadable::version(part.version, TRANSACTIONAL_VERSION)?,
-                GROUPS if has_transactions => Unreadable::version(part.version, table::PENDING_VERSION)?,
                 TRANSACTIONS if has_transactions => Unreadable::version(part.version, txn_table::VERSION)?,
                 PRODUCERS => Unreadable::version(part.version, PRODUCERS_VERSION)?,
-                GROUPS if newest.formats().groups => Unreadable::version(part.version, table::VERSION)?,
+                GROUPS if newest.formats().groups => Unreadable::version(part.version, Groups::newest_version(newest))?,
                 GOAL if newest.formats().retention => Unreadable::version(part.version, GOAL_VERSION)?,
                 kind => {
                     return Err(Unreadable::Newer(format!(
@@ -215,7 +214,7 @@ mod tests {
             let parts = state.parts.iter().chain(more.iter().copied()).cloned().collect();
             WireState { parts, ..state.clone() }
         };
-        let groups = WirePart { kind: GROUPS, version: table::VERSION, bytes: Groups::default().encode() };
+        let groups = WirePart { kind: GROUPS, version: Groups::default().version(), bytes: Groups::default().encode() };
         let goal = WirePart { kind: GOAL, version: GOAL_VERSION, bytes: Goal::default().encode() };
         let ids = WirePart { kind: TRANSACTIONS, version: txn_table::VERSION, bytes: Transactions::default().encode() };
         let pending = WirePart { version: table::PENDING_VERSION, ..groups.clone() };

@@ -14,6 +14,7 @@ use super::shard::{Scan, WriteWaiter};
 use super::slices::Budget;
 use super::{Cx, GroupCoordinator};
 use crate::coordinator::groups::classic::Group;
+use crate::coordinator::groups::kind::GroupType;
 use crate::coordinator::groups::records::CommittedOffset;
 use crate::coordinator::groups::subscription::{is_consumer_protocol, subscribed_by};
 use crate::id::RaftGroupId;
@@ -46,9 +47,9 @@ impl GroupCoordinator {
             let mut names = table.names_after(scan.after.as_deref()).peekable();
             let mut last = None;
             while let Some(name) = names.next_if(|_| !budget.is_spent()) {
-                let members = table.generation(name).map_or(0, |stored| stored.metadata.members.len());
-                if members > 0 && self.shards.get(&partition).is_some_and(|shard| !shard.groups.contains_key(name)) {
-                    self.with_group(cx, partition, name, |_, _, _, _| ());
+                let members = table.members(name);
+                if members > 0 && self.shards.get(&partition).is_some_and(|shard| !shard.is_loaded(name)) {
+                    self.load_group(cx, partition, name);
                     budget.spend(Self::GROUP_UNITS + 4 * members);
                 }
                 budget.spend(2 + table.count(name) / OFFSETS_PER_UNIT);
@@ -72,10 +73,12 @@ impl GroupCoordinator {
         let retention = i64::try_from(cx.config.settings.groups.offsets_retention.as_millis()).unwrap_or(i64::MAX);
         let group_time = cx.planted(Mutant::DueByGroupTimeAlone).then(|| cx.view.group_time(partition));
         // Nothing expires by age while the wall clock is untrusted, or a transaction has pending offsets in the group.
-        let by_age = by_age && !table.has_pending(name);
+        // A share group never does, because its start offsets are stored in the partitions that it reads.
+        let by_age = by_age && !table.has_pending(name) && table.group_type(name) != Some(GroupType::Share);
         let wall = group_time.or(cx.clock.trusted()).filter(|_| by_age);
         let generation = table.generation(name).map(|generation| &generation.metadata);
-        let has_members = shard.has_members(table, name) || generation.is_some_and(|it| !it.members.is_empty());
+        let has_members = shard.has_members(table, name) || table.members(name) > 0;
+        let modern = shard.modern.get(name).map(|loaded| loaded.state()).or_else(|| table.modern(name));
         let empty = !has_members || cx.planted(Mutant::ExpireWhileRebalancing);
         let loaded = shard.groups.get(name);
         // During a rebalance, a joining member may subscribe to topics that the last generation did not.
@@ -92,6 +95,15 @@ impl GroupCoordinator {
             // In an empty group, retention runs from the later of the commit and the time the group became empty. For
             // standalone consumers and unsubscribed topics, it runs from the commit.
             let is_expired = |since: Timestamp| since.0.saturating_add(retention) <= wall.0;
+            if let Some(state) = modern {
+                let since = state.group_epoch().map_or(offset.committed_at, |epoch| epoch.since);
+                let is_unread = || loaded.is_none() && !subscribed.get_or_init(|| state.subscription()).covers(topic);
+                return if empty {
+                    is_expired(offset.committed_at.max(since))
+                } else {
+                    is_expired(offset.committed_at) && is_unread()
+                };
+            }
             match generation {
                 Some(_) if empty && cx.planted(Mutant::OffsetsExpireFromCommit) => is_expired(offset.committed_at),
                 Some(_) if stable && cx.planted(Mutant::SubscribedOffsetsExpire) => is_expired(offset.committed_at),
@@ -106,7 +118,7 @@ impl GroupCoordinator {
             }
         };
         // An empty group stays loaded while a consumer is about to join it.
-        let is_unused = by_age && empty && (loaded.is_none() || has_members);
+        let is_unused = by_age && empty && (!shard.is_loaded(name) || has_members);
         let delete_group = is_unused && table.offsets(name).all(|(topic, _, entry)| is_obsolete(topic, &entry.offset));
         let obsolete = table.offsets(name).filter(|(topic, _, entry)| is_obsolete(topic, &entry.offset));
         let Some((write, tombstones)) = build_tombstones(table, name, obsolete, delete_group, cx.now.wall) else {

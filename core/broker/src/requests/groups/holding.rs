@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Caller, Cx, GroupCoordinator, Key, offsets, queries};
+use super::membership::MembershipApi;
+use super::{Caller, Cx, GroupCoordinator, Key, offset_fetch, offsets, queries};
 use crate::controller::command::TopicKind;
 use crate::id::ConnId;
 use crate::kafka::{ErrorCode, RequestBody};
@@ -21,16 +22,49 @@ pub(super) struct Held {
     key: Key,
     pub(super) caller: Caller,
     body: RequestBody,
+    /// Whether it was held for a pending write of its group.
+    awaits_write: bool,
 }
 
 impl GroupCoordinator {
     /// Serves a consumer group request, or holds it if it cannot be served yet.
     pub(in crate::requests) fn start(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, body: RequestBody) {
         let behind = is_ordered(&body) && self.holds_request_of(caller.conn);
-        if behind || must_hold(cx, &caller, &body) || self.is_behind_commit(cx, caller.conn, &body) {
-            self.held.push(Held { until: cx.now.mono + MAX_HOLD, key, caller, body });
+        let awaits_write = self.awaits_write(cx, &body);
+        if behind || awaits_write || must_hold(cx, &caller, &body) || self.is_behind_commit(cx, caller.conn, &body) {
+            self.held.push(Held { until: cx.now.mono + MAX_HOLD, key, caller, body, awaits_write });
         } else {
             self.serve(cx, key, caller, body);
+        }
+    }
+
+    /// Whether the request's group is changing its type. An OffsetFetch with a stale member epoch also waits for a
+    /// pending write, which may carry the member's next epoch. Some clients skip records if the error arrives first.
+    fn awaits_write(&self, cx: &Cx<'_>, body: &RequestBody) -> bool {
+        let partition = |group: &str| served(cx.view, TopicKind::Offsets, group).ok();
+        let (group, api) = match body {
+            RequestBody::JoinGroup(request) => (&request.group_id, MembershipApi::Join(String::new())),
+            RequestBody::SyncGroup(request) => (&request.group_id, MembershipApi::Sync),
+            RequestBody::Heartbeat(request) => (&request.group_id, MembershipApi::Heartbeat),
+            RequestBody::LeaveGroup(request) => (&request.group_id, MembershipApi::Leave),
+            RequestBody::ConsumerGroupHeartbeat(request) => (&request.group_id, MembershipApi::GroupHeartbeat),
+            RequestBody::OffsetFetch(request) => {
+                return request.groups.iter().filter(|group| group.member_id.is_some()).any(|group| {
+                    let Some(at) = partition(&group.group_id) else { return false };
+                    let loaded = self.shards.get(&at).and_then(|shard| shard.modern.get(&group.group_id));
+                    let is_stale = |table| offset_fetch::validate_member(table, group).is_err();
+                    loaded.is_some_and(|loaded| loaded.is_writing()) && cx.view.groups(at).is_some_and(is_stale)
+                });
+            }
+            _ => return false,
+        };
+        partition(group).is_some_and(|partition| self.is_changing_type(partition, group, &api))
+    }
+
+    /// Serves the held requests after writes were applied, if any of them waited for one.
+    pub(super) fn serve_held_for_writes(&mut self, cx: &mut Cx<'_>) {
+        if self.held.iter().any(|held| held.awaits_write) {
+            self.serve_held(cx, None);
         }
     }
 
@@ -43,13 +77,14 @@ impl GroupCoordinator {
     pub(super) fn serve_held(&mut self, cx: &mut Cx<'_>, only: Option<ConnId>) {
         let mut waiting = BTreeSet::new();
         let candidates = self.held.extract_if(.., |held| only.is_none_or(|only| only == held.caller.conn));
-        for Held { until, key, caller, body } in candidates.collect::<Vec<_>>() {
+        for Held { until, key, caller, body, .. } in candidates.collect::<Vec<_>>() {
             let conn = caller.conn;
-            let blocked =
-                || self.is_behind_commit(cx, conn, &body) || (cx.now.mono < until && must_hold(cx, &caller, &body));
+            let awaits_write = self.awaits_write(cx, &body);
+            let is_unready = || cx.now.mono < until && (awaits_write || must_hold(cx, &caller, &body));
+            let blocked = || self.is_behind_commit(cx, conn, &body) || is_unready();
             if (is_ordered(&body) && waiting.contains(&conn)) || blocked() {
                 waiting.insert(conn);
-                self.held.push(Held { until, key, caller, body });
+                self.held.push(Held { until, key, caller, body, awaits_write });
             } else {
                 self.serve(cx, key, caller, body);
             }
@@ -60,7 +95,7 @@ impl GroupCoordinator {
 /// Whether the request must wait for earlier held requests on its connection. Heartbeats do not, so that a slow disk
 /// cannot expire a session.
 fn is_ordered(body: &RequestBody) -> bool {
-    !matches!(body, RequestBody::Heartbeat(_))
+    !matches!(body, RequestBody::Heartbeat(_) | RequestBody::ConsumerGroupHeartbeat(_))
 }
 
 /// Whether to hold a request: either this broker leads the partition but is not ready yet, or a commit names a topic
@@ -73,6 +108,7 @@ fn must_hold(cx: &Cx<'_>, caller: &Caller, body: &RequestBody) -> bool {
         RequestBody::SyncGroup(request) => is_loading(&request.group_id),
         RequestBody::Heartbeat(request) => is_loading(&request.group_id),
         RequestBody::LeaveGroup(request) => is_loading(&request.group_id),
+        RequestBody::ConsumerGroupHeartbeat(request) => is_loading(&request.group_id),
         RequestBody::OffsetDelete(request) => is_loading(&request.group_id),
         RequestBody::OffsetCommit(request) => {
             is_loading(&request.group_id) || offsets::names_unknown_topic(cx, request)

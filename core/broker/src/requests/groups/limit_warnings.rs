@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::config::GroupSettings;
 use crate::coordinator::groups::limit::Limit;
+use crate::coordinator::groups::modern::PATTERNS_MAX;
 use crate::limits::{
     CONSUMER_GROUP_BYTES_MAX, GROUP_NAME_BYTES_MAX, GROUP_POSITIONS_MAX, GROUP_PROTOCOLS_MAX, OFFSET_COMMIT_BYTES_MAX,
     PENDING_MEMBER_IDS_MAX,
@@ -24,6 +25,16 @@ impl Limit {
             Self::Members => {
                 format!("rejected a member: the group has {} members; raise group.max.size", settings.size_max)
             }
+            Self::ModernMembers(kind) => {
+                format!("rejected a member: the group is full; raise group.{}.max.size", kind.name())
+            }
+            Self::Patterns => {
+                format!("rejected a member: the group has {PATTERNS_MAX} different patterns; split the group")
+            }
+            Self::MatchedBytes => format!(
+                "ignored the new topics of a pattern: the matching names would exceed {CONSUMER_GROUP_BYTES_MAX} bytes; \
+                 use fewer patterns"
+            ),
             Self::PendingIds => format!(
                 "dropped an unused member id: {} ids are pending; look for a consumer that never completes its join",
                 PENDING_MEMBER_IDS_MAX.min(settings.size_max as usize)

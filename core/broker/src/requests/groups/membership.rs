@@ -1,7 +1,7 @@
 //! Converts between the membership APIs (JoinGroup, SyncGroup, Heartbeat and LeaveGroup) and the version-independent
 //! types of the group state machine.
 
-use super::{Caller, Cx};
+use super::{Caller, Cx, heartbeats};
 use crate::coordinator::groups::classic::{Join, Reply};
 use crate::coordinator::groups::write::Identity;
 use crate::kafka::ErrorCode;
@@ -28,11 +28,20 @@ pub(super) enum MembershipApi {
     Sync,
     Heartbeat,
     Leave,
+    /// ConsumerGroupHeartbeat or ShareGroupHeartbeat.
+    GroupHeartbeat,
 }
 
 /// Whether this LeaveGroup version names a single member, the sender.
 pub(super) fn is_single_leave(caller: &Caller) -> bool {
     caller.header.api_version < BATCH_LEAVE_FROM
+}
+
+/// Returns a member id that starts with `name`. It is unique because an origin is never issued twice.
+pub(super) fn new_member_id(cx: &mut Cx<'_>, name: &str) -> String {
+    let origin = cx.ids.next_origin();
+    let (boot, high, low) = (origin.boot as u32, (origin.sequence >> 48) as u16, origin.sequence & 0xffff_ffff_ffff);
+    format!("{name}-{:08x}-{:04x}-{:04x}-{high:04x}-{low:012x}", origin.node.0, boot >> 16, boot & 0xffff)
 }
 
 /// Validates a JoinGroup request. Returns the group id and the parsed request, or else the member id and the error.
@@ -55,12 +64,7 @@ pub(super) fn join(
         return Err((request.member_id, error));
     }
     let client_id = caller.header.client_id.clone().unwrap_or_default();
-    let name = request.group_instance_id.as_ref().unwrap_or(&client_id);
-    // The member id is unique because an origin is never issued twice.
-    let origin = cx.ids.next_origin();
-    let (boot, high, low) = (origin.boot as u32, (origin.sequence >> 48) as u16, origin.sequence & 0xffff_ffff_ffff);
-    let new_member_id =
-        format!("{name}-{:08x}-{:04x}-{:04x}-{high:04x}-{low:012x}", origin.node.0, boot >> 16, boot & 0xffff);
+    let new_member_id = new_member_id(cx, request.group_instance_id.as_ref().unwrap_or(&client_id));
     let join = Join {
         identity: Identity { member: request.member_id, instance: request.group_instance_id },
         new_member_id,
@@ -90,6 +94,7 @@ pub(super) fn respond(cx: &mut Cx<'_>, caller: &Caller, api: MembershipApi, repl
     let error_code = error.code();
     match api {
         MembershipApi::Join(member) => cx.respond(caller, joined(caller.header.api_version, member, reply)),
+        MembershipApi::GroupHeartbeat => heartbeats::respond(cx, caller, Err(heartbeats::plain(error))),
         MembershipApi::Sync => {
             let response = SyncGroupResponse { error_code, ..SyncGroupResponse::default() };
             let response = match reply {

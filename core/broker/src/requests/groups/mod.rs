@@ -2,22 +2,27 @@
 //! [`queries`], delete requests in [`removals`], and obsolete offsets and groups in [`expiry`]. Work that grows with
 //! the number of groups runs in [`slices`].
 //!
-//! Each active consumer group has its own [`Group`] state machine. This module feeds it events and sends its replies.
+//! Each active classic group has its own [`Group`] state machine. This module feeds it events and sends its replies, and
+//! [`modern`] does the same for the other group types.
 //! All writes to a partition of `__consumer_offsets` go through the batcher of that partition's [`Shard`].
 
+mod consumer_describe;
 mod expiry;
+mod heartbeats;
 mod holding;
 mod limit_warnings;
 mod membership;
+mod modern;
 pub(super) mod offset_fetch;
 mod offsets;
 mod queries;
 mod removals;
 mod shard;
 mod slices;
+mod topic_names;
 mod txn_offsets;
 
-use std::collections::{BTreeMap, BTreeSet, btree_map};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::coordinator::{partition_of, partitions, served};
 use super::handler::Handler;
@@ -25,9 +30,11 @@ use super::pending::{Key, Table, Wait};
 use super::verification::Verifications;
 use super::view::View;
 use super::{Action, Caller, Cx, Kind, Outcome, Waiter};
+use crate::compute;
 use crate::controller::command::TopicKind;
 use crate::coordinator::ConsumerGroups;
 use crate::coordinator::groups::classic::{self, Group, GroupConfig, Output, Reply, Sync, Ticket};
+use crate::coordinator::groups::kind::GroupType;
 use crate::coordinator::groups::limit::Limit;
 use crate::coordinator::groups::records::Record;
 use crate::coordinator::groups::write::{GroupWrite, Guard, Identity};
@@ -43,7 +50,8 @@ use limit_warnings::LimitWarnings;
 use membership::{MembershipApi, reject, respond};
 use queries::Query;
 use shard::{Shard, WriteWaiter};
-use slices::NEXT_SLICE;
+use slices::{NEXT_SLICE, Retired};
+use topic_names::TopicNames;
 
 /// The first SyncGroup version in which a member must name the protocol (KIP-559).
 const SYNC_PROTOCOL_FROM: i16 = 5;
@@ -78,7 +86,9 @@ pub(super) struct GroupCoordinator {
     /// The cumulative counters. State and member counts are computed on demand.
     counters: ConsumerGroups,
     /// The groups of lost partitions, whose memory has yet to be freed.
-    retired: Vec<btree_map::IntoIter<String, Group>>,
+    retired: Vec<Retired>,
+    jobs: modern::Jobs,
+    topic_names: TopicNames,
     next_slice: Option<Instant>,
     warnings: LimitWarnings,
 }
@@ -124,6 +134,12 @@ impl GroupCoordinator {
                 let members = if membership::is_single_leave(&caller) { vec![one] } else { several.collect() };
                 (group_id, MembershipApi::Leave, classic::Event::Leave { ticket, members })
             }
+            RequestBody::ConsumerGroupHeartbeat(request) => {
+                return match heartbeats::parse(cx, &caller, request) {
+                    Ok((group, heartbeat)) => self.heartbeat(cx, key, caller, group, GroupType::Consumer, heartbeat),
+                    Err(rejection) => heartbeats::respond(cx, &caller, Err(rejection)),
+                };
+            }
             RequestBody::OffsetCommit(request) => return self.commit(cx, key, caller, request, None),
             RequestBody::TxnOffsetCommit(request) => return self.commit_in_transaction(cx, key, caller, request),
             RequestBody::DeleteGroups(request) => return self.delete_groups(cx, key, caller, request),
@@ -132,7 +148,7 @@ impl GroupCoordinator {
         };
         let valid = if group.is_empty() { Err(ErrorCode::InvalidGroupId) } else { self.validate_name(cx, &group) };
         match valid.and_then(|()| served(cx.view, TopicKind::Offsets, &group)) {
-            Ok(partition) if self.would_stall_group(cx, partition, &group, &event) => {
+            Ok(at) if self.would_stall_group(cx, at, &group, &event) || self.is_changing_type(at, &group, &api) => {
                 reject(cx, &caller, api, ErrorCode::CoordinatorNotAvailable);
             }
             Ok(partition) => {
@@ -169,11 +185,36 @@ impl GroupCoordinator {
 
     /// Delivers an event to a group's state machine.
     fn deliver(&mut self, cx: &mut Cx<'_>, partition: RaftGroupId, group: &str, event: classic::Event) {
-        self.with_group(cx, partition, group, |group, now, wall, out| group.handle(now, wall, event, out));
+        match self.modern_type(cx, partition, group) {
+            Some(kind) => {
+                self.with_modern(cx, partition, group, kind, |it, env, out| it.handle_classic(env, event, out))
+            }
+            None => self.with_group(cx, partition, group, |group, now, wall, out| group.handle(now, wall, event, out)),
+        };
     }
 
-    /// Runs `work` on a group, loading it from the group table if necessary. Then updates its deadline, proposes its
-    /// change and sends its replies.
+    /// Loads a group of any type if necessary, and handles its expired timers. Returns its number of members.
+    fn run_group(&mut self, cx: &mut Cx<'_>, partition: RaftGroupId, name: &str) -> usize {
+        let size = match self.modern_type(cx, partition, name) {
+            Some(kind) => self.with_modern(cx, partition, name, kind, |group, _, _| group.state().members().len()),
+            None => self.with_group(cx, partition, name, |group, now, wall, out| {
+                group.proceed(now, wall, out);
+                group.size()
+            }),
+        };
+        size.unwrap_or(0)
+    }
+
+    /// Loads a group of any type, which starts its timers.
+    fn load_group(&mut self, cx: &mut Cx<'_>, partition: RaftGroupId, name: &str) {
+        match self.modern_type(cx, partition, name) {
+            Some(kind) => self.with_modern(cx, partition, name, kind, |_, _, _| ()),
+            None => self.with_group(cx, partition, name, |_, _, _, _| ()),
+        };
+    }
+
+    /// Runs `work` on a classic group, loading it from the group table if necessary. Then updates its deadline,
+    /// proposes its change and sends its replies. Does nothing if the group has another type.
     fn with_group<T>(
         &mut self,
         cx: &mut Cx<'_>,
@@ -181,8 +222,12 @@ impl GroupCoordinator {
         name: &str,
         work: impl FnOnce(&mut Group, Instant, Timestamp, &mut Output) -> T,
     ) -> Option<T> {
+        if self.modern_type(cx, partition, name).is_some() {
+            return None;
+        }
         let shard = self.shards.get_mut(&partition)?;
-        let stored = cx.view.groups(partition).and_then(|groups| groups.generation(name));
+        let table = cx.view.groups(partition);
+        let stored = table.and_then(|table| table.generation(name));
         let (config, now) = (group_config(cx), shard.clock(cx.now.mono));
         let group = shard.groups.entry(name.to_owned()).or_insert_with(|| Group::new(stored, config, now));
         let before = group.deadline();
@@ -190,18 +235,18 @@ impl GroupCoordinator {
         let wall = cx.now.wall.max(cx.view.group_time(partition));
         let result = work(group, now, wall, &mut output);
         let (after, idle) = (group.deadline(), group.is_idle());
-        if before != after {
-            before.map(|at| shard.deadlines.remove(&(at, name.to_owned())));
-        }
-        shard.deadlines.extend(after.map(|at| (at, name.to_owned())));
+        shard.reschedule(name, before, after);
         if idle {
             shard.groups.remove(name);
         }
         if let Some(change) = output.change {
-            let guard =
-                Guard::Membership { from: stored.map(|stored| stored.write_id), awaits_sync: change.awaits_sync };
-            let record = Record::Group { group: name.to_owned(), value: Some(change.metadata) };
-            let write = GroupWrite::new(name.to_owned(), guard, &[record], wall);
+            let from = table.and_then(|table| table.write_id(name));
+            let guard = Guard::Membership { from, awaits_sync: change.awaits_sync };
+            // The first generation replaces an empty consumer group (KIP-848).
+            let mut records =
+                table.filter(|it| it.modern(name).is_some()).map_or_else(Vec::new, |it| it.tombstones(name));
+            records.push(Record::Group { group: name.to_owned(), value: Some(change.metadata) });
+            let write = GroupWrite::new(name.to_owned(), guard, &records, wall);
             shard.batcher.enqueue(write, WriteWaiter::Group);
         }
         for (member, is_static, missed) in output.removed {
@@ -262,6 +307,7 @@ impl GroupCoordinator {
                 for ((write, recipient), result) in shard.batcher.on_applied().into_iter().zip(results) {
                     self.on_write_applied(cx, partition, &write.group, recipient, result);
                 }
+                self.serve_held_for_writes(cx);
             }
             _ if !shard.is_current(cx.view, partition) => return self.resign(cx, partition),
             _ if cx.planted(Mutant::LostFlightForgotten) => return,
@@ -290,6 +336,9 @@ impl GroupCoordinator {
     ) {
         match (recipient, result) {
             (WriteWaiter::Group, Ok(())) => {
+                if let Some(kind) = self.modern_type(cx, partition, name) {
+                    return self.on_modern_applied(cx, partition, name, kind);
+                }
                 let starts_generation =
                     cx.view.groups(partition).and_then(|it| it.generation(name)).is_some_and(|it| it.awaits_sync);
                 self.counters.rebalances += u64::from(starts_generation);
@@ -300,8 +349,9 @@ impl GroupCoordinator {
                 if let Some(shard) = self.shards.get_mut(&partition) {
                     shard.groups.remove(name);
                 }
+                self.unload_modern(partition, name);
                 self.fail_parked(cx, |parked| parked.partition == partition && parked.group == name);
-                self.with_group(cx, partition, name, |_, _, _, _| ());
+                self.load_group(cx, partition, name);
             }
             (WriteWaiter::Commit(key), result) => self.finish_commit(cx, partition, key, result),
             (WriteWaiter::Removal(key, slot, tombstones), result) => {
@@ -346,7 +396,8 @@ impl GroupCoordinator {
     fn resign(&mut self, cx: &mut Cx<'_>, partition: RaftGroupId) {
         let Some(shard) = self.shards.remove(&partition) else { return };
         self.fail_parked(cx, |parked| parked.partition == partition);
-        self.retired.push(shard.groups.into_iter());
+        self.jobs.abandon(partition, None);
+        self.retired.push(Retired { classic: shard.groups.into_iter(), modern: shard.modern.into_iter() });
         for recipient in shard.batcher.into_waiters() {
             self.fail_write(cx, partition, &recipient, ErrorCode::NotCoordinator);
         }
@@ -438,6 +489,12 @@ impl GroupCoordinator {
                 counters.members += group.size() as u64;
                 empty = empty.saturating_sub(1);
             }
+            for state in shard.modern.keys().filter_map(|name| table.modern(name)).filter(|it| !it.members().is_empty())
+            {
+                *counters.states.entry(state.name()).or_default() += 1;
+                counters.members += state.members().len() as u64;
+                empty = empty.saturating_sub(1);
+            }
             if empty > 0 {
                 *counters.states.entry(Group::EMPTY).or_default() += empty;
             }
@@ -448,9 +505,10 @@ impl GroupCoordinator {
 
 impl Handler for GroupCoordinator {
     fn resume(&mut self, cx: &mut Cx<'_>, waiter: Waiter, outcome: Outcome) {
-        match waiter.kind {
-            Kind::GroupsQuery => self.resume_query(cx, waiter, &outcome),
-            _ => self.resume_proposal(cx, waiter, outcome),
+        match (waiter.kind, outcome) {
+            (Kind::GroupsQuery, outcome) => self.resume_query(cx, waiter, &outcome),
+            (_, Outcome::Computed(compute::Output::Group(output))) => self.resume_job(cx, waiter.key, output),
+            (_, outcome) => self.resume_proposal(cx, waiter, outcome),
         }
     }
 
@@ -477,6 +535,7 @@ impl Handler for GroupCoordinator {
     fn waits(&self, now: Instant, all: &mut Vec<Wait>) {
         self.queries.check(now, Query::waits, all);
         assert!(self.responding.is_empty() || self.next_slice.is_some(), "an unfinished response must get a slice");
+        all.extend(self.jobs.waits());
         for (partition, shard) in &self.shards {
             shard.check();
             all.extend(shard.batcher.is_in_flight().then(|| Wait::Group(shard.waiter(*partition), *partition)));

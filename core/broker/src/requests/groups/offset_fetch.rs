@@ -19,13 +19,21 @@ use crate::mutants::Mutant;
 /// The first version with a top-level error code.
 const TOP_LEVEL_ERROR_FROM: i16 = 2;
 
+/// Checks the member id and epoch that a request has from version 9 on. Classic groups ignore them.
+pub(super) fn validate_member(table: &table::Groups, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode> {
+    let state = table.modern(&request.group_id);
+    state.map_or(Ok(()), |state| state.validate_fetch(request.member_id.as_deref(), request.member_epoch))
+}
+
 /// The result for one group of a request from version 8 on. `table` is an error if this broker is not its coordinator.
 pub(super) fn group(
     cx: &Cx<'_>,
     table: Result<&table::Groups, ErrorCode>,
     require_stable: bool,
-    OffsetFetchRequestGroup { group_id, topics, .. }: OffsetFetchRequestGroup,
+    request: OffsetFetchRequestGroup,
 ) -> OffsetFetchResponseGroup {
+    let table = table.and_then(|table| validate_member(table, &request).map(|()| table));
+    let OffsetFetchRequestGroup { group_id, topics, .. } = request;
     let (mut topics, error) = match (table, topics) {
         (Ok(table), None) => (all_offsets(cx, table, &group_id), ErrorCode::None),
         (Ok(table), Some(topics)) => {

@@ -5,6 +5,7 @@ use super::{Caller, Cx, GroupCoordinator, Key, WriteWaiter, served, txn_offsets}
 use crate::controller::command::TopicKind;
 use crate::controller::image::{Image, TopicInfo};
 use crate::coordinator::groups::classic;
+use crate::coordinator::groups::kind::GroupType;
 use crate::coordinator::groups::limit::Limit;
 use crate::coordinator::groups::records::{CommittedOffset, Record};
 use crate::coordinator::groups::table;
@@ -19,8 +20,8 @@ use crate::limits::{GROUP_POSITIONS_MAX, OFFSET_COMMIT_BYTES_MAX};
 use crate::mutants::Mutant;
 use crate::time::{Instant, Timestamp};
 
-/// The first version that may return GROUP_ID_NOT_FOUND (KIP-848). Older versions get ILLEGAL_GENERATION.
-const GROUP_NOT_FOUND_FROM: i16 = 9;
+/// The first version that may carry a member epoch, and may return GROUP_ID_NOT_FOUND in place of ILLEGAL_GENERATION.
+const KIP_848_FROM: i16 = 9;
 
 /// An OffsetCommit request whose write is pending.
 #[derive(Debug)]
@@ -192,8 +193,8 @@ impl GroupCoordinator {
         let mut response = OffsetCommitResponse { topics, ..OffsetCommitResponse::default() };
         let Some(shard) = partition.ok().filter(|_| !records.is_empty()).and_then(|at| self.shards.get_mut(&at)) else {
             // There is no write whose guard would validate the sender.
-            let validate = if transaction.is_some() { table::validate_txn_commit } else { table::validate_commit };
-            let validated = table.map(|it| validate(it.generation(&group), &identity, generation));
+            let validated =
+                table.map(|it| it.validate_sender(&group, &identity, generation, &[], transaction.is_some()));
             if let Some(Err(error)) = validated {
                 fail_known_partitions(&mut response, error);
             }
@@ -240,6 +241,14 @@ impl GroupCoordinator {
     ) -> Result<(), ErrorCode> {
         let shard = self.shards.get(&partition).ok_or(ErrorCode::NotCoordinator)?;
         let table = cx.view.groups(partition).ok_or(ErrorCode::NotCoordinator)?;
+        let loaded = shard.modern.get(group).map(|loaded| loaded.state());
+        if let Some(state) = loaded.or_else(|| shard.stored_modern(table, group)) {
+            let knows_epochs =
+                caller.header.api_key == ApiKey::TxnOffsetCommit || caller.header.api_version >= KIP_848_FROM;
+            let has_epoch = state.kind() == GroupType::Consumer
+                && state.members().get(&identity.member).is_some_and(|member| member.classic.is_none());
+            return if has_epoch && !knows_epochs { Err(ErrorCode::UnsupportedVersion) } else { Ok(()) };
+        }
         match shard.groups.get(group) {
             Some(loaded) if !loaded.is_empty() => {
                 loaded.validate_member(identity)?;
@@ -248,7 +257,7 @@ impl GroupCoordinator {
             _ if generation < 0 || shard.has_members(table, group) => Ok(()),
             Some(_) => Err(ErrorCode::UnknownMemberId),
             None if table.contains(group) => Err(ErrorCode::UnknownMemberId),
-            None if caller.header.api_version >= GROUP_NOT_FOUND_FROM => Err(ErrorCode::GroupIdNotFound),
+            None if caller.header.api_version >= KIP_848_FROM => Err(ErrorCode::GroupIdNotFound),
             None => Err(ErrorCode::IllegalGeneration),
         }
     }

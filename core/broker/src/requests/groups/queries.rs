@@ -1,4 +1,4 @@
-//! OffsetFetch, DescribeGroups and ListGroups.
+//! OffsetFetch, DescribeGroups, ConsumerGroupDescribe and ListGroups.
 //!
 //! These requests read the group table after a read barrier has confirmed leadership. A response therefore reflects
 //! every commit that completed before the request was sent. A large response is built in slices: each group in it is
@@ -6,20 +6,30 @@
 
 use std::collections::BTreeSet;
 
+use super::heartbeats::plain;
+use super::modern::not_found;
 use super::slices::Budget;
-use super::{Caller, Cx, GroupCoordinator, Key, Outcome, View, Wait, Waiter, group_config, offset_fetch, partition_of};
+use super::{
+    Caller, Cx, GroupCoordinator, Key, Outcome, View, Wait, Waiter, consumer_describe, group_config, offset_fetch,
+    partition_of,
+};
 use crate::controller::command::TopicKind;
+use crate::controller::image::Rejection;
 use crate::coordinator::groups::classic::Group;
+use crate::coordinator::groups::kind::GroupType;
+use crate::coordinator::groups::state::State;
 use crate::coordinator::groups::table::{self, keys_after};
 use crate::id::RaftGroupId;
 use crate::kafka::messages::{
-    DescribeGroupsResponse, DescribedGroup, DescribedGroupMember, ListGroupsRequest, ListGroupsResponse, ListedGroup,
-    OffsetFetchResponse, OffsetFetchResponseGroup,
+    ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsResponse, DescribedConsumerGroup,
+    DescribedGroup, DescribedGroupMember, ListGroupsRequest, ListGroupsResponse, ListedGroup, OffsetFetchResponse,
+    OffsetFetchResponseGroup,
 };
 use crate::kafka::{ErrorCode, RequestBody, ResponseBody};
 use crate::requests::Kind;
 use crate::requests::coordinator::leadership::Leadership;
 use crate::requests::coordinator::{partitions, partitions_of};
+use crate::requests::unsupported::build;
 
 /// The first OffsetFetch version that takes several groups.
 const BATCH_FETCH_FROM: i16 = 8;
@@ -29,8 +39,6 @@ const GROUP_NOT_FOUND_FROM: i16 = 6;
 /// because there are no ACLs.
 const OPERATIONS: i32 = 1 << 3 | 1 << 6 | 1 << 8 | 1 << 10 | 1 << 11;
 const OPERATIONS_OMITTED: i32 = i32::MIN;
-/// The type of the groups that use JoinGroup and SyncGroup.
-const CLASSIC: &str = "classic";
 /// The number of offsets that are fetched per unit of work.
 const OFFSETS_PER_UNIT: usize = 4;
 
@@ -49,6 +57,7 @@ fn table_of<'a>(
 #[derive(Debug, Default)]
 struct Partial {
     described: Vec<DescribedGroup>,
+    consumer_groups: Vec<DescribedConsumerGroup>,
     fetched: Vec<OffsetFetchResponseGroup>,
     listed: Vec<ListedGroup>,
     /// The number of partitions that are completely listed, and the last group visited in the next one.
@@ -79,6 +88,7 @@ pub(super) fn requested_partitions(view: &dyn View, caller: &Caller, body: &Requ
         }
         RequestBody::OffsetFetch(request) => partitions_of(view, kind, request.groups.iter().map(|it| &it.group_id)),
         RequestBody::DescribeGroups(request) => partitions_of(view, kind, &request.groups),
+        RequestBody::ConsumerGroupDescribe(request) => partitions_of(view, kind, &request.group_ids),
         RequestBody::DeleteGroups(request) => partitions_of(view, kind, &request.groups_names),
         _ => partitions(view, kind).iter().map(|partition| partition.group).collect(),
     }
@@ -86,7 +96,19 @@ pub(super) fn requested_partitions(view: &dyn View, caller: &Caller, body: &Requ
 
 impl GroupCoordinator {
     /// Starts a read barrier on each partition that the request needs.
-    pub(super) fn start_query(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, body: RequestBody) {
+    pub(super) fn start_query(&mut self, cx: &mut Cx<'_>, key: Key, caller: Caller, mut body: RequestBody) {
+        if let RequestBody::OffsetFetch(request) = &mut body {
+            // A member epoch that is valid now is not checked again: a later heartbeat may raise it during the barrier.
+            for group in request.groups.iter_mut().filter(|group| group.member_id.is_some()) {
+                let table =
+                    partition_of(cx.view, TopicKind::Offsets, &group.group_id).and_then(|it| cx.view.groups(it));
+                let state = table.and_then(|table| table.modern(&group.group_id));
+                if state.is_some_and(|it| it.validate_fetch(group.member_id.as_deref(), group.member_epoch).is_ok()) {
+                    group.member_id = None;
+                    group.member_epoch = -1;
+                }
+            }
+        }
         let leadership = Leadership::confirm(cx, Kind::GroupsQuery, key, requested_partitions(cx.view, &caller, &body));
         let (conn, deadline) = (caller.conn, cx.now.mono + cx.config.settings.request_timeout);
         let query = Query { caller, body, leadership, partial: Partial::default() };
@@ -165,9 +187,65 @@ impl GroupCoordinator {
                 }
                 DescribeGroupsResponse { groups: std::mem::take(&mut partial.described), ..Default::default() }.into()
             }
+            RequestBody::ConsumerGroupDescribe(request) => {
+                self.describe_consumer_groups(cx, leadership, request, &mut partial.consumer_groups, budget)?.into()
+            }
             RequestBody::ListGroups(request) => self.list(cx, leadership, request, partial, budget)?.into(),
             other => unreachable!("{:?} is not a group query", other.api_key()),
         })
+    }
+
+    /// The stored state of a group that has the type `kind`, which is not classic.
+    fn find_modern<'a>(
+        &self,
+        cx: &Cx<'a>,
+        leadership: &Leadership,
+        name: &str,
+        kind: GroupType,
+    ) -> Result<&'a State, Rejection> {
+        if name.is_empty() {
+            return Err(plain(ErrorCode::InvalidGroupId));
+        }
+        let (partition, table) = table_of(cx, leadership, name).map_err(plain)?;
+        let state = self.stored_modern(partition, table, name).filter(|state| state.kind() == kind);
+        state.ok_or_else(|| not_found(name, kind, self.exists(partition, table, name)))
+    }
+
+    fn stored_modern<'a>(&self, partition: RaftGroupId, table: &'a table::Groups, name: &str) -> Option<&'a State> {
+        self.shards.get(&partition).map_or(table.modern(name), |shard| shard.stored_modern(table, name))
+    }
+
+    /// Whether a group is stored, or its first classic members are joining.
+    fn exists(&self, partition: RaftGroupId, table: &table::Groups, name: &str) -> bool {
+        let loaded = self.shards.get(&partition).and_then(|shard| shard.groups.get(name));
+        table.contains(name) || loaded.is_some_and(|group| !group.is_empty())
+    }
+
+    /// Continues a ConsumerGroupDescribe response, and returns it once it is complete.
+    fn describe_consumer_groups(
+        &self,
+        cx: &Cx<'_>,
+        leadership: &Leadership,
+        request: &mut ConsumerGroupDescribeRequest,
+        described: &mut Vec<DescribedConsumerGroup>,
+        budget: &mut Budget,
+    ) -> Option<ConsumerGroupDescribeResponse> {
+        for name in &mut request.group_ids[described.len()..] {
+            budget.remaining()?;
+            let mut group = match self.find_modern(cx, leadership, name, GroupType::Consumer) {
+                Ok(state) => consumer_describe::group(cx, name, state),
+                Err(rejection) => build::<DescribedConsumerGroup>(|it| {
+                    it.error_code = rejection.error.code();
+                    it.error_message = Some(rejection.message);
+                }),
+            };
+            budget.spend(consumer_describe::units(&group));
+            group.group_id = std::mem::take(name);
+            let has_operations = request.include_authorized_operations && group.error_code == 0;
+            group.authorized_operations = if has_operations { OPERATIONS } else { OPERATIONS_OMITTED };
+            described.push(group);
+        }
+        Some(build::<ConsumerGroupDescribeResponse>(|it| it.groups = std::mem::take(described)))
     }
 
     /// Calls `inspect` with the group's state machine, or with a temporary one loaded from the group table.
@@ -188,11 +266,12 @@ impl GroupCoordinator {
             Ok(found) => found,
             Err(error) => return DescribedGroup { error_code: error.code(), ..DescribedGroup::default() },
         };
-        if !table.contains(name) && !self.shards.get(&partition).is_some_and(|shard| shard.has_members(table, name)) {
+        let exists = self.exists(partition, table, name);
+        if !exists || self.stored_modern(partition, table, name).is_some() {
             let error = if version >= GROUP_NOT_FOUND_FROM { ErrorCode::GroupIdNotFound } else { ErrorCode::None };
             return DescribedGroup {
                 error_code: error.code(),
-                error_message: (error != ErrorCode::None).then(|| format!("Group {name} not found.")),
+                error_message: (error != ErrorCode::None).then(|| not_found(name, GroupType::Classic, exists).message),
                 group_state: "Dead".to_owned(),
                 ..DescribedGroup::default()
             };
@@ -236,8 +315,10 @@ impl GroupCoordinator {
         let wanted = |filter: &[String], value: &str| {
             filter.is_empty() || filter.iter().any(|wanted| wanted.trim().eq_ignore_ascii_case(value))
         };
+        let all_types = [GroupType::Classic, GroupType::Consumer, GroupType::Share].into_iter();
+        let types: Vec<GroupType> = all_types.filter(|kind| wanted(&request.types_filter, kind.name())).collect();
         for partition in leadership.confirmed().skip(*complete) {
-            if let Some(table) = cx.view.groups(partition).filter(|_| wanted(&request.types_filter, CLASSIC)) {
+            if let Some(table) = cx.view.groups(partition).filter(|_| !types.is_empty()) {
                 let mut last: Option<&String> = None;
                 for name in self.names_after(partition, table, after.as_deref()) {
                     if budget.is_spent() {
@@ -246,14 +327,22 @@ impl GroupCoordinator {
                     }
                     budget.spend(2 + request.states_filter.len() / 16);
                     last = Some(name);
-                    listed.extend(self.peek(cx, partition, name, |group| {
-                        wanted(&request.states_filter, group.state()).then(|| ListedGroup {
-                            group_id: name.clone(),
-                            protocol_type: group.protocol().0.to_owned(),
-                            group_state: group.state().to_owned(),
-                            group_type: CLASSIC.to_owned(),
-                        })
-                    }));
+                    let mut add = |kind: GroupType, protocol_type: &str, state: &str| {
+                        if types.contains(&kind) && wanted(&request.states_filter, state) {
+                            listed.push(ListedGroup {
+                                group_id: name.clone(),
+                                protocol_type: protocol_type.to_owned(),
+                                group_state: state.to_owned(),
+                                group_type: kind.name().to_owned(),
+                            });
+                        }
+                    };
+                    match self.stored_modern(partition, table, name) {
+                        Some(state) => add(state.kind(), state.kind().name(), state.name()),
+                        None => {
+                            self.peek(cx, partition, name, |it| add(GroupType::Classic, it.protocol().0, it.state()))
+                        }
+                    }
                 }
             }
             (*complete, *after) = (*complete + 1, None);

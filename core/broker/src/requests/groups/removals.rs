@@ -11,6 +11,7 @@ use super::slices::Budget;
 use super::{Caller, Cx, GroupCoordinator, Key, served};
 use crate::controller::command::TopicKind;
 use crate::controller::image::TopicInfo;
+use crate::coordinator::groups::kind::GroupType;
 use crate::coordinator::groups::records::Record;
 use crate::coordinator::groups::subscription::{CONSUMER, Subscribed, subscribed_by};
 use crate::coordinator::groups::table::{self, OffsetEntry};
@@ -136,6 +137,9 @@ impl GroupCoordinator {
             return Err(ErrorCode::GroupIdNotFound);
         }
         let write = match target {
+            Target::Offsets(_) if table.group_type(group) == Some(GroupType::Share) => {
+                return Err(ErrorCode::GroupIdNotFound);
+            }
             Target::Groups if has_members => return Err(ErrorCode::NonEmptyGroup),
             Target::Groups => build_tombstones(table, group, table.offsets(group), true, cx.now.wall),
             Target::Offsets(response) => {
@@ -190,6 +194,9 @@ impl GroupCoordinator {
 ///
 /// NON_EMPTY_GROUP if the members are not consumers.
 fn subscription(shard: &Shard, table: &table::Groups, name: &str) -> Result<Subscribed, ErrorCode> {
+    if let Some(state) = shard.modern.get(name).map(|it| it.state()).or_else(|| shard.stored_modern(table, name)) {
+        return Ok(state.subscription());
+    }
     let stored = table.generation(name).map(|generation| &generation.metadata);
     let loaded = shard.groups.get(name).map(|group| group.protocol().0);
     if loaded.or(stored.map(|stored| stored.protocol_type.as_str())) != Some(CONSUMER) {
@@ -244,10 +251,10 @@ pub(super) fn build_tombstones<'a>(
         offsets.push(entry.write_id);
         records.push(Record::Offset { group: group.to_owned(), topic: topic.to_owned(), partition, value: None });
     }
-    let generation = table.generation(group).map(|generation| generation.write_id);
+    let generation = table.write_id(group);
     let delete_group = delete_group && is_last;
-    if delete_group && generation.is_some() {
-        records.push(Record::Group { group: group.to_owned(), value: None });
+    if delete_group {
+        records.extend(table.tombstones(group));
     }
     let tombstones = Tombstones { offsets: offsets.len(), is_last };
     let guard = Guard::Unchanged { generation, offsets, all: delete_group };

@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Cx, Key, Kind, View, Waiter};
 use crate::coordinator::groups::classic::Group;
-use crate::coordinator::groups::table;
+use crate::coordinator::groups::state::State;
 use crate::coordinator::groups::write::GroupWrite;
+use crate::coordinator::groups::{modern, table};
 use crate::id::{Index, RaftGroupId, Term};
 use crate::requests::coordinator::batcher::ProposalBatcher;
 use crate::requests::coordinator::stale_connections::NewestConnections;
@@ -53,9 +54,11 @@ pub(super) struct Scan {
 #[derive(Debug)]
 pub(super) struct Shard {
     pub(super) batcher: ProposalBatcher<GroupWrite, WriteWaiter>,
-    /// The groups that have members, pending member ids or a pending change. Right after an election, some groups with
-    /// members are not loaded yet.
+    /// The classic groups that have members, pending member ids or a pending change. Right after an election, some
+    /// groups with members are not loaded yet.
     pub(super) groups: BTreeMap<String, Group>,
+    /// Likewise the consumer groups (KIP-848) and share groups. No name is in both maps.
+    pub(super) modern: BTreeMap<String, modern::Group>,
     /// The next deadline of each group that has one, on [`Shard::clock`].
     pub(super) deadlines: BTreeSet<(Instant, String)>,
     /// For how long the broker was paused during this term.
@@ -75,6 +78,7 @@ impl Shard {
         Self {
             batcher: ProposalBatcher::new(term),
             groups: BTreeMap::new(),
+            modern: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             paused: Duration::ZERO,
             is_stuck: false,
@@ -105,8 +109,25 @@ impl Shard {
     pub(super) fn has_members(&self, table: &table::Groups, name: &str) -> bool {
         match self.groups.get(name) {
             Some(group) => !group.is_empty(),
-            None => table.generation(name).is_some_and(|stored| !stored.metadata.members.is_empty()),
+            None => table.members(name) > 0 || self.modern.get(name).is_some_and(|group| !group.is_empty()),
         }
+    }
+
+    pub(super) fn is_loaded(&self, name: &str) -> bool {
+        self.groups.contains_key(name) || self.modern.contains_key(name)
+    }
+
+    /// The stored state of a consumer group (KIP-848) or share group, unless classic members are replacing it.
+    pub(super) fn stored_modern<'a>(&self, table: &'a table::Groups, name: &str) -> Option<&'a State> {
+        if self.groups.get(name).is_some_and(|classic| !classic.is_empty()) { None } else { table.modern(name) }
+    }
+
+    /// Replaces the deadline of a group.
+    pub(super) fn reschedule(&mut self, name: &str, before: Option<Instant>, after: Option<Instant>) {
+        if before != after {
+            before.map(|at| self.deadlines.remove(&(at, name.to_owned())));
+        }
+        self.deadlines.extend(after.map(|at| (at, name.to_owned())));
     }
 
     /// Removes and returns the next group whose deadline has passed.
@@ -129,6 +150,11 @@ impl Shard {
         self.batcher.check();
         for (name, group) in &self.groups {
             assert!(!group.is_idle(), "idle group {name} must be dropped from memory");
+            let woken = |due| self.deadlines.contains(&(due, name.clone()));
+            assert!(group.deadline().is_none_or(woken), "the deadline of group {name} must be scheduled");
+        }
+        for (name, group) in &self.modern {
+            assert!(!group.is_idle() && !self.groups.contains_key(name), "group {name} must not be loaded");
             let woken = |due| self.deadlines.contains(&(due, name.clone()));
             assert!(group.deadline().is_none_or(woken), "the deadline of group {name} must be scheduled");
         }

@@ -2,8 +2,11 @@
 //!
 //! Work is counted in units of roughly half a microsecond, because the broker cannot read a clock during a step.
 
+use std::collections::btree_map;
+
 use super::shard::Shard;
 use super::{Cx, GroupCoordinator, Key};
+use crate::coordinator::groups::{classic, modern};
 use crate::time::Duration;
 
 /// The key of the deadline at which the next slice runs. No request has it.
@@ -40,6 +43,21 @@ impl Budget {
     }
 }
 
+/// The groups of a lost partition, whose memory has yet to be freed.
+#[derive(Debug)]
+pub(super) struct Retired {
+    pub(super) classic: btree_map::IntoIter<String, classic::Group>,
+    pub(super) modern: btree_map::IntoIter<String, modern::Group>,
+}
+
+impl Retired {
+    /// Frees one group, and returns its size.
+    fn free_next(&mut self) -> Option<usize> {
+        let classic = self.classic.next().map(|(_, group)| group.size());
+        classic.or_else(|| self.modern.next().map(|(_, group)| group.state().size()))
+    }
+}
+
 impl GroupCoordinator {
     /// Makes sure that another slice will run.
     pub(super) fn schedule_slice(&mut self, cx: &Cx<'_>) {
@@ -68,11 +86,7 @@ impl GroupCoordinator {
         let mut budget = Budget::SLICE;
         for partition in self.shards.keys().copied().collect::<Vec<_>>() {
             while let Some(name) = self.shards.get_mut(&partition).and_then(|shard| shard.take_due(cx.now.mono)) {
-                let size = self.with_group(cx, partition, &name, |group, now, wall, out| {
-                    group.proceed(now, wall, out);
-                    group.size()
-                });
-                budget.spend(Self::GROUP_UNITS + size.unwrap_or(0));
+                budget.spend(Self::GROUP_UNITS + self.run_group(cx, partition, &name));
                 if budget.is_spent() {
                     return self.schedule_slice(cx);
                 }
@@ -84,8 +98,8 @@ impl GroupCoordinator {
     fn free_retired_groups(&mut self, cx: &Cx<'_>) {
         let mut budget = Budget::SLICE;
         while let Some(groups) = self.retired.last_mut() {
-            match groups.next() {
-                Some((_, group)) => budget.spend(1 + group.size()),
+            match groups.free_next() {
+                Some(size) => budget.spend(1 + size),
                 None => drop(self.retired.pop()),
             }
             if budget.is_spent() {

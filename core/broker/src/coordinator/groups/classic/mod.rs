@@ -193,6 +193,15 @@ pub(crate) struct DescribedMember {
     pub(crate) assignment: Bytes,
 }
 
+/// A member of a group that becomes a consumer group (KIP-848).
+#[derive(Debug)]
+pub(crate) struct ExportedMember {
+    /// The member's last JoinGroup, with the selected protocol first.
+    pub(crate) join: Join,
+    /// Empty if the member has no assignment in the current generation.
+    pub(crate) assignment: Bytes,
+}
+
 /// One consumer group on its coordinator.
 #[derive(Debug)]
 pub(crate) struct Group {
@@ -260,6 +269,10 @@ impl Group {
         group.phase = match (group.members.is_empty(), awaits_sync) {
             (true, _) => Phase::Empty,
             (false, true) => Phase::CompletingRebalance,
+            // The group was a consumer group, and a member has left it.
+            (false, false) if group.leader.is_none() => {
+                Phase::PreparingRebalance { earliest: now, until: group.sync_until }
+            }
             (false, false) => Phase::Stable,
         };
         group
@@ -278,6 +291,39 @@ impl Group {
     /// Whether the group has no members. The group table may still list the last member that left.
     pub(crate) fn is_empty(&self) -> bool {
         self.members.is_empty()
+    }
+
+    /// Whether a change is being replicated.
+    pub(crate) fn is_writing(&self) -> bool {
+        self.pending_change.is_some()
+    }
+
+    /// The generation and the members, except those that have not been sent their id and can never learn it.
+    pub(crate) fn export(&self) -> (i32, Vec<ExportedMember>) {
+        let export = |(id, Member { profile, session }): (&String, &Member)| {
+            let mut protocols = profile.protocols.clone();
+            protocols.sort_by_key(|(name, _)| Some(name) != self.protocol.as_ref());
+            let join = Join {
+                identity: Identity { member: id.clone(), instance: profile.instance.clone() },
+                new_member_id: String::new(),
+                requires_member_id: false,
+                supports_skip_assignment: false,
+                client_id: profile.client_id.clone(),
+                client_host: profile.client_host.clone(),
+                session_timeout: profile.session_timeout,
+                rebalance_timeout: profile.rebalance_timeout,
+                protocol_type: self.protocol_type.clone(),
+                protocols,
+            };
+            ExportedMember { join, assignment: session.assignment.clone() }
+        };
+        let reachable = self.members.iter().filter(|(_, it)| it.session.knows_id || it.profile.instance.is_some());
+        (self.generation, reachable.map(export).collect())
+    }
+
+    /// The requests that wait for a rebalance.
+    pub(crate) fn parked(&self) -> Vec<Ticket> {
+        self.members.tickets()
     }
 
     /// Whether the group is in the `Stable` state.

@@ -1,0 +1,123 @@
+//! Converts between ConsumerGroupHeartbeat and the version-independent types of the group state machine.
+
+use super::{Caller, Cx};
+use crate::controller::image::Rejection;
+use crate::coordinator::groups::modern::{Accepted, Heartbeat, JOIN_EPOCH, MEMBER_ID_BYTES_MAX, STATIC_LEAVE_EPOCH};
+use crate::coordinator::groups::partitions::{Partitions, by_topic};
+use crate::kafka::ErrorCode;
+use crate::kafka::messages::{
+    ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupHeartbeatAssignment, GroupHeartbeatTopic,
+};
+use crate::requests::unsupported::build;
+
+/// The first version in which the consumer generates its member id (KIP-1082).
+const OWN_MEMBER_ID_FROM: i16 = 1;
+/// The maximum number of topic names in a request, and likewise of owned partitions.
+const LISTED_MAX: usize = 200_000;
+
+/// The reason why a request is malformed, if it is.
+fn flaw(request: &ConsumerGroupHeartbeatRequest, version: i16) -> Option<String> {
+    let joins = request.member_epoch == JOIN_EPOCH;
+    let may_lack_id = joins && version < OWN_MEMBER_ID_FROM && request.member_id.is_empty();
+    let ids = [
+        ("MemberId", (!may_lack_id).then_some(&request.member_id)),
+        ("GroupId", Some(&request.group_id)),
+        ("InstanceId", request.instance_id.as_ref()),
+        ("RackId", request.rack_id.as_ref()),
+    ];
+    for (field, value) in ids {
+        if value.is_some_and(|value| value.trim().is_empty()) {
+            return Some(format!("{field} cannot be empty."));
+        }
+        if field != "GroupId" && value.is_some_and(|value| value.len() > MEMBER_ID_BYTES_MAX) {
+            return Some(format!("{field} cannot be longer than {MEMBER_ID_BYTES_MAX} bytes."));
+        }
+    }
+    let owned: usize = request.topic_partitions.iter().flatten().map(|topic| topic.partitions.len()).sum();
+    if owned > LISTED_MAX || request.subscribed_topic_names.as_ref().is_some_and(|names| names.len() > LISTED_MAX) {
+        return Some(format!("A heartbeat cannot list more than {LISTED_MAX} topics or partitions."));
+    }
+    let message = if joins && request.rebalance_timeout_ms == -1 {
+        "A member that joins must send RebalanceTimeoutMs."
+    } else if joins && request.topic_partitions.as_ref().is_none_or(|topics| !topics.is_empty()) {
+        "A member that joins must send an empty TopicPartitions."
+    } else if joins && request.subscribed_topic_names.is_none() && request.subscribed_topic_regex.is_none() {
+        "A member that joins must send SubscribedTopicNames or SubscribedTopicRegex."
+    } else if request.member_epoch == STATIC_LEAVE_EPOCH && request.instance_id.is_none() {
+        "A member that leaves with epoch -2 must send InstanceId."
+    } else if request.member_epoch < STATIC_LEAVE_EPOCH {
+        "MemberEpoch cannot be below -2."
+    } else {
+        return None;
+    };
+    Some(message.to_owned())
+}
+
+/// Validates the fields of a request. Returns the group id and the heartbeat, whose member id is empty if the
+/// coordinator must generate one.
+pub(super) fn parse(
+    cx: &Cx<'_>,
+    caller: &Caller,
+    request: ConsumerGroupHeartbeatRequest,
+) -> Result<(String, Heartbeat), Rejection> {
+    if let Some(message) = flaw(&request, caller.header.api_version) {
+        return Err(Rejection::new(ErrorCode::InvalidRequest, message));
+    }
+    let offered = || cx.options.groups.consumer.assignors.iter().map(|assignor| assignor.name());
+    if let Some(name) = request.server_assignor.as_ref().filter(|name| offered().all(|it| it != *name)) {
+        let offered = offered().collect::<Vec<_>>().join(", ");
+        let message = format!("Unknown assignor {name:.100}. Set group.remote.assignor to one of: {offered}.");
+        return Err(Rejection::new(ErrorCode::UnsupportedAssignor, message));
+    }
+    let partitions = |topics: Vec<GroupHeartbeatTopic>| -> Partitions {
+        topics.iter().flat_map(|topic| topic.partitions.iter().map(|index| (topic.topic_id, *index))).collect()
+    };
+    let heartbeat = Heartbeat {
+        conn: caller.conn,
+        member: request.member_id,
+        epoch: request.member_epoch,
+        client_id: caller.header.client_id.clone().unwrap_or_default(),
+        client_host: cx.connections.host(caller.conn),
+        instance: request.instance_id,
+        rack: request.rack_id,
+        rebalance_timeout_ms: (request.rebalance_timeout_ms != -1).then_some(request.rebalance_timeout_ms),
+        topics: request.subscribed_topic_names.map(|names| names.into_iter().collect()),
+        pattern: request.subscribed_topic_regex,
+        assignor: request.server_assignor,
+        owned: request.topic_partitions.map(partitions),
+        topics_version: 0,
+    };
+    Ok((request.group_id, heartbeat))
+}
+
+fn assignment(partitions: Partitions) -> GroupHeartbeatAssignment {
+    let topic = |(topic_id, partitions)| {
+        build::<GroupHeartbeatTopic>(|it| {
+            it.topic_id = topic_id;
+            it.partitions = partitions;
+        })
+    };
+    build::<GroupHeartbeatAssignment>(|it| it.topic_partitions = by_topic(partitions).into_iter().map(topic).collect())
+}
+
+/// A rejection that has nothing to add to its error code.
+pub(super) fn plain(error: ErrorCode) -> Rejection {
+    Rejection::new(error, error.to_string())
+}
+
+pub(super) fn respond(cx: &mut Cx<'_>, caller: &Caller, result: Result<Accepted, Rejection>) {
+    let mut response = ConsumerGroupHeartbeatResponse::default();
+    match result {
+        Ok(accepted) => {
+            response.member_id = Some(accepted.member);
+            response.member_epoch = accepted.epoch;
+            response.heartbeat_interval_ms = i32::try_from(accepted.interval.as_millis()).unwrap_or(i32::MAX);
+            response.assignment = accepted.assignment.map(assignment);
+        }
+        Err(rejection) => {
+            response.error_code = rejection.error.code();
+            response.error_message = Some(rejection.message);
+        }
+    }
+    cx.respond(caller, response);
+}
