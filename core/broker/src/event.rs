@@ -4,6 +4,7 @@
 //! them.
 
 use std::fmt;
+use std::ops::RangeInclusive;
 
 use crate::controller::command::Origin;
 use crate::controller::image::{Applied, Rejection};
@@ -308,6 +309,16 @@ pub enum Event {
     MembershipChanged(crate::membership::MembershipChange),
     /// A step in a move or a forced recovery of a partition.
     Placement(PlacementEvent),
+    /// A partition's leader archived records that a share group had received too often without accepting or rejecting
+    /// them. After a leader change, the new leader may report the same records again.
+    DeliveryLimitReached {
+        /// The share group.
+        group: String,
+        /// The partition's Raft group.
+        partition: RaftGroupId,
+        /// The offsets of the records, in ascending order.
+        offsets: Vec<RangeInclusive<Offset>>,
+    },
 }
 
 /// A step in a move or a forced recovery of a partition.

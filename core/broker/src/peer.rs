@@ -7,6 +7,7 @@
 
 pub(crate) mod members;
 pub(crate) mod moves;
+mod share;
 mod snapshot;
 mod status;
 mod transactions;
@@ -20,10 +21,11 @@ use crate::level::FeatureLevel;
 use crate::limits::ENVELOPE_BYTES_MAX;
 use snapshot::{decode_snapshot_message, encode_snapshot_message, piece};
 
+pub(crate) use share::{CallId, ShareBody, ShareChange, ShareMessage, ShareOffsets, StartAt};
 pub use snapshot::{Offer, SnapshotBody, SnapshotMessage};
 pub use status::BrokerStatus;
+pub(crate) use transactions::TxnBody;
 pub use transactions::TxnMessage;
-pub(crate) use transactions::{CallId, TxnBody};
 
 #[doc(hidden)]
 pub use self::{SnapshotBody as CopyBody, SnapshotMessage as CopyMessage};
@@ -56,7 +58,8 @@ pub struct Envelope {
     pub quiescent: Option<Vec<(RaftGroupId, Term)>>,
     /// The sender's status, which accompanies `leading` and is sent periodically. Requires feature level 5.
     pub status: Option<Box<BrokerStatus>>,
-    /// Verifications and marker requests of transactions, and their responses. Requires feature level 6.
+    /// The messages between coordinators and partition leaders: verifications and marker requests of transactions (from
+    /// feature level 6), share state requests (from level 11), and their responses.
     pub transactions: Vec<TxnMessage>,
 }
 
@@ -430,11 +433,13 @@ impl Envelope {
         if header.status.as_ref().is_some_and(|status| level < status.level()) {
             return Err(BadEnvelope::Header(format!("envelope format {version} cannot carry this broker status")));
         }
-        if !header.transactions.is_empty() && level < FeatureLevel::TRANSACTIONS {
+        let transactions: Vec<_> =
+            header.transactions.into_iter().map(TxnMessage::from_wire).collect::<Result<_, _>>()?;
+        if transactions.iter().any(|message| level < message.level()) {
             return Err(BadEnvelope::Header(format!("envelope format {version} cannot carry transaction messages")));
         }
         Ok(Self {
-            transactions: header.transactions.into_iter().map(TxnMessage::from_wire).collect::<Result<_, _>>()?,
+            transactions,
             status: header.status.map(|wire| Box::new(BrokerStatus::from_wire(wire))),
             cluster: ClusterId(cluster),
             from: NodeId(header.from),

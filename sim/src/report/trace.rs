@@ -264,9 +264,10 @@ pub(crate) fn event(digest: &mut Digest, event: &Event) {
             hash(&[13]);
             digest.bytes(text.as_bytes());
         }
-        Event::MemberRemoved { .. } | Event::MembershipChanged(_) | Event::Placement(_) => {
-            digest.bytes(format!("{event:?}").as_bytes())
-        }
+        Event::MemberRemoved { .. }
+        | Event::MembershipChanged(_)
+        | Event::Placement(_)
+        | Event::DeliveryLimitReached { .. } => digest.bytes(format!("{event:?}").as_bytes()),
         Event::NoRoom { needed, starting } => hash(&[18, *needed, u64::from(*starting)]),
         Event::Audit(record) => hash(&[30, record.denied.into()]),
         Event::LevelRaised { level } => hash(&[19, u64::from(level.0)]),

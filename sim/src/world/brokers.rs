@@ -272,6 +272,7 @@ impl World {
                 self.story.record(self.now, self.steps, Some(node), format!("broker {node}: {text}"))
             }
             Event::Recovered { .. } | Event::Persisted { .. } | Event::Audit(_) | Event::Placement(_) => {}
+            Event::DeliveryLimitReached { .. } => {}
             Event::Judged { group, judged, .. } => self.observe_connect_batch(broker_index, *group, judged.fate),
             Event::MembershipChanged(it) => self.scaling.iter_mut().for_each(|run| run.on_membership_change(it)),
             Event::Appended { group, index, .. } => self.liveness_on_appended(broker_index, *group, *index),

@@ -93,6 +93,7 @@ pub use crate::controller::group_configs::{
     ShareGroupSettings,
 };
 pub use crate::coordinator::{ConsumerGroups, TransactionMetrics};
+pub use crate::requests::share_partitions::SharePartitionMetrics;
 pub use crate::requests::traffic::Traffic;
 pub use audit::{Audit, Cleanup, DiskUsage, GroupAudit, Inspection};
 pub use check::BeforeStep;
@@ -258,6 +259,7 @@ impl Broker {
                 self.connections.closed(conn);
                 self.buckets.closed(conn);
                 self.requests.closed(conn);
+                self.with_requests(out, |requests, cx| requests.end_share_sessions(cx, conn));
             }
             Input::Request { conn, id, request } => self.request(conn, id, request, out),
             Input::Flushed { conn } => self.with_requests(out, |requests, cx| requests.flushed(cx, conn)),

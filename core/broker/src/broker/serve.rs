@@ -14,7 +14,6 @@ use crate::id::{ConnId, Index, NodeId, RaftGroupId, RequestId};
 use crate::kafka::batch::Batch;
 use crate::kafka::batch::crc::append_batch;
 use crate::kafka::{ErrorCode, Request, RequestBody};
-use crate::level::FeatureLevel;
 use crate::log::{Lookup, Read};
 use crate::mutants::Mutant;
 use crate::partition::entry::{EntryHead, EntryKind};
@@ -98,6 +97,7 @@ impl Broker {
             actions: asks,
             out,
         };
+        self.requests.balance_fetch_memory();
         work(&mut self.requests, &mut cx)
     }
 
@@ -119,6 +119,9 @@ impl Broker {
             }
             Action::Send { to, message } => self.send_txn_message(to, message),
             Action::ProposeGroupWrites { group, waiter, writes: parts } => self.coordinate(group, waiter, parts),
+            Action::ProposeShareOperations { group, waiter, operations } => {
+                self.propose_share(group, waiter, operations)
+            }
             Action::StartLogAt { group, waiter, offset } => {
                 let stamp = self.stamp();
                 if let Some(replica) = self.replicas.touch(group) {
@@ -234,6 +237,15 @@ impl Broker {
         None
     }
 
+    fn propose_share(&mut self, group: RaftGroupId, waiter: Waiter, operations: Bytes) -> Option<(Waiter, Outcome)> {
+        let head = EntryHead { kind: EntryKind::Share, stamp: self.stamp(), rolls: None };
+        let replica = self.replicas.touch(group)?;
+        // Share entries can follow each other without a pause, in which a new leader would measure its segment.
+        replica.measure_active_segment();
+        replica.raft.propose(waiter.into(), head.encode(), operations);
+        None
+    }
+
     /// Queues a message for another broker, or returns it for delivery to this one.
     fn send_txn_message(&mut self, to: NodeId, message: TxnMessage) -> Option<(Waiter, Outcome)> {
         if to == self.config.node {
@@ -241,7 +253,7 @@ impl Broker {
         }
         // Just after an upgrade, the envelope may still have the old format. The message is then lost, and repeated.
         let envelope = self.cluster.envelope(&self.config, to);
-        if envelope.level >= FeatureLevel::TRANSACTIONS {
+        if envelope.level >= message.level() {
             envelope.transactions.push(message);
         }
         None
@@ -251,6 +263,9 @@ impl Broker {
     pub(super) fn wake_fetches(&mut self, group: RaftGroupId, out: &mut Effects) {
         for fetch in self.requests.take_watchers(group) {
             self.with_requests(out, |requests, cx| requests.wake(cx, fetch));
+        }
+        if self.requests.has_share_groups(group) {
+            self.with_requests(out, |requests, cx| requests.wake_share_groups(cx, group));
         }
     }
 }

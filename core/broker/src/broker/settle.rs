@@ -19,6 +19,7 @@ use crate::mutants::Mutant;
 use crate::partition::state_machine::{AppendInfo, Outcome};
 use crate::peer::Envelope;
 use crate::replica::{self, AppliedEntry, Installed, Message, Part, Replicas, Settled, Tokens};
+use crate::requests::view::View;
 use crate::requests::{self, Requests, Waiter};
 
 impl Broker {
@@ -197,6 +198,14 @@ impl Broker {
                 (Outcome::Transaction(result), Some(token)) => {
                     self.resume(token.into(), requests::Outcome::TransactionApplied(result), out);
                 }
+                (Outcome::Share(results), token) => {
+                    // A new leader reports the records that the last entries of its predecessor archive.
+                    let leads = self.replicas.get(group).is_some_and(|replica| replica.raft.leading());
+                    let inherited = leads.then(|| Waiter::of_inherited_share_entry(group));
+                    if let Some(waiter) = token.map(Waiter::from).or(inherited) {
+                        self.resume(waiter, requests::Outcome::ShareApplied(results), out);
+                    }
+                }
                 (Outcome::Nothing, _) | (_, None) => {}
             }
         }
@@ -205,6 +214,9 @@ impl Broker {
             self.requests.changed = true;
             if group == RaftGroupId::CONTROLLER {
                 self.register();
+            }
+            if self.view().shares(group).is_some_and(|shares| !shares.is_empty()) {
+                self.with_requests(out, |requests, cx| requests.wake_share_groups(cx, group));
             }
         }
         if self.config.mutants.planted(Mutant::FetchesNotWoken) {

@@ -12,6 +12,7 @@ use crate::kafka::ErrorCode;
 use crate::kafka::batch::Batch;
 use crate::level::FeatureLevel;
 use crate::partition::producers::Producers;
+use crate::partition::share::ShareState;
 use crate::peer::moves::MoveReports;
 use crate::replica::Replicas;
 use crate::requests::view::{ControllerView, Damage, PartitionView, View};
@@ -162,6 +163,10 @@ impl View for BrokerView<'_> {
 
     fn producers(&self, group: RaftGroupId) -> Option<&Producers> {
         self.replicas.get(group)?.machine.producers()
+    }
+
+    fn shares(&self, group: RaftGroupId) -> Option<&ShareState> {
+        self.replicas.get(group)?.machine.shares()
     }
 
     fn damage(&self, group: RaftGroupId) -> Option<Damage> {

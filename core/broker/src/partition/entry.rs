@@ -32,6 +32,8 @@ pub(crate) enum EntryKind {
     TxnWrite,
     /// Such a change that ends a transaction. It is part of the header and the entry has no data, so a full disk accepts it.
     TxnEnd(Bytes),
+    /// Operations of share groups ([`Operation`](super::share::Operation)).
+    Share,
 }
 
 /// The header of a Raft entry.
@@ -97,6 +99,7 @@ impl EntryHead {
             }
             EntryKind::TxnWrite => of(9),
             EntryKind::TxnEnd(ref write) => Wire { write: Some(write.clone()), ..of(10) },
+            EntryKind::Share => of(11),
         };
         wire.encode_to_vec().into()
     }
@@ -129,6 +132,7 @@ impl EntryHead {
             }
             (9, None, None, None, None) => EntryKind::TxnWrite,
             (10, None, None, None, Some(write)) => EntryKind::TxnEnd(write),
+            (11, None, None, None, None) => EntryKind::Share,
             _ => return None,
         };
         if log_start != 0 && !matches!(kind, EntryKind::LogStart(_)) {
@@ -168,6 +172,7 @@ mod tests {
             TxnProduce(sequence),
             Marker(super::Marker::new(ProducerId(1), 2, true, 3), sequence),
             TxnWrite,
+            Share,
             TxnEnd(Bytes::from_static(b"write")),
         ] {
             for rolls in [None, Some(false), Some(true)] {
@@ -187,7 +192,7 @@ mod tests {
             of(7),
             of(8),
             of(10),
-            of(11),
+            of(12),
             Wire { write: Some(Bytes::new()), ..of(9) },
             Wire { rolls: 3, ..of(1) },
             Wire { log_start: 1, ..of(1) },

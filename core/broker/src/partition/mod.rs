@@ -13,17 +13,20 @@
 //! - `entry` defines the header of an entry.
 //! - `state_machine` applies entries and encodes the state for checkpoints. It also applies the controller's log.
 //! - [`producers`] deduplicates the batches of idempotent producers, and tracks their open transactions.
+//! - `share` tracks which records the members of share groups hold and have acknowledged.
 //! - `retention` and `compaction` compute what the leader should propose to delete or compact.
 
 pub(crate) mod compaction;
 pub(crate) mod entry;
 pub mod producers;
 pub(crate) mod retention;
+pub(crate) mod share;
 pub(crate) mod state_machine;
 
 use crate::coordinator::Coordinator;
 use compaction::Goal;
 use producers::Producers;
+use share::ShareState;
 
 /// The replicated state of a partition, apart from its records.
 #[derive(Debug)]
@@ -34,11 +37,13 @@ pub(crate) struct Partition {
     pub(crate) coordinator: Option<Coordinator>,
     /// The compaction target.
     pub(crate) goal: Goal,
+    /// The delivery state of the share groups that read the partition.
+    pub(crate) shares: ShareState,
 }
 
 impl From<Producers> for Partition {
     /// Creates the state of an ordinary, non-internal partition.
     fn from(producers: Producers) -> Self {
-        Self { producers, coordinator: None, goal: Goal::default() }
+        Self { producers, coordinator: None, goal: Goal::default(), shares: ShareState::default() }
     }
 }

@@ -5,6 +5,7 @@
 //! changes reach each broker at a different time.
 
 mod checkpoint;
+mod share;
 mod transactions;
 
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use bytes::Bytes;
 use super::Partition;
 use super::compaction::Goal;
 use super::entry::{EntryHead, EntryKind};
+use super::share::{Operation, OperationResult};
 use crate::controller::command::{Command, Origin, TopicKind};
 use crate::controller::image::{Applied as ImageApplied, Image, Rejection};
 use crate::coordinator::Coordinator;
@@ -74,6 +76,8 @@ pub(crate) enum Outcome {
     LogStart(Offset),
     /// A marker or the write of a transaction coordinator was applied or rejected.
     Transaction(Result<(), ErrorCode>),
+    /// The result of each share group operation in the entry.
+    Share(Vec<OperationResult>),
 }
 
 impl Outcome {
@@ -87,7 +91,8 @@ impl Outcome {
             | Self::Nothing
             | Self::Command(..)
             | Self::GroupChanges(_)
-            | Self::Transaction(_) => None,
+            | Self::Transaction(_)
+            | Self::Share(_) => None,
             Self::LogStart(_) => Some(coverage::LOG_START_MOVED),
         }
     }
@@ -120,6 +125,8 @@ enum Content {
     Marker(Timestamp, bool, Marker, TxnSequence),
     /// A change to a transactional id.
     TxnWrite(Timestamp, bool, Box<TxnWrite>),
+    /// Operations of share groups.
+    Share(Vec<Operation>),
 }
 
 impl Content {
@@ -154,6 +161,8 @@ impl Content {
             EntryKind::Compact(goal) => Self::Compact(stamp, goal),
             EntryKind::ExpireProducers if newest < FeatureLevel::BROKER_STATE || !entry.data.is_empty() => return None,
             EntryKind::ExpireProducers => Self::ExpireProducers(stamp),
+            EntryKind::Share if newest < FeatureLevel::SHARE_GROUPS => return None,
+            EntryKind::Share => Self::Share(Operation::decode(entry.data.clone()).ok()?),
             _ if !has_transactions => return None,
             EntryKind::TxnProduce(sequence) => Self::Batch(stamp, rolls, Some(sequence)),
             EntryKind::TxnWrite => txn_write(entry.data.clone())?,
@@ -264,6 +273,7 @@ impl Machine {
     pub(crate) fn state_size(&self) -> usize {
         let ReplicatedState::Partition(partition) = &self.replicated else { return 0 };
         partition.producers.len()
+            + partition.shares.size()
             + self.groups().map_or(0, Groups::size)
             + self.transactions().map_or(0, Transactions::len)
     }
@@ -319,6 +329,7 @@ impl Machine {
                 self.group_time = self.group_time.max(stamp);
                 self.apply_txn_write(entry, rolls, *write)
             }
+            Content::Share(operations) => self.apply_share_operations(entry.index, &operations),
         };
         let result_hash = match &outcome {
             Outcome::Nothing => 0,
@@ -332,6 +343,7 @@ impl Machine {
             Outcome::Transaction(result) => {
                 mix(self.last_stable().0 as u64) ^ result.err().map_or(0, |it| it.code() as u16 as u64)
             }
+            Outcome::Share(results) => share::hash(results),
         };
         self.digest =
             [entry.index.0, entry.term.0, crate::raft::digest(entry), result_hash, self.log.next_offset().0 as u64]
@@ -478,11 +490,12 @@ impl Machine {
     /// Advances the log start offset to `offset`, capped at the log end offset. Only these entries move it, so all
     /// replicas serve the same range.
     fn advance_log_start(&mut self, index: Index, ends_segment: bool, offset: Offset) -> Outcome {
-        let ReplicatedState::Partition(_) = &self.replicated else { return self.pass(index) };
+        let ReplicatedState::Partition(partition) = &mut self.replicated else { return self.pass(index) };
         if ends_segment {
             self.log.roll();
         }
         self.log.set_log_start(offset.min(self.log.next_offset()));
+        partition.shares.advance_log_start(self.log.log_start());
         Outcome::LogStart(self.log.log_start())
     }
 

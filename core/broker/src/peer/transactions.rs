@@ -1,12 +1,15 @@
 //! The messages between a transaction coordinator and the leaders of the partitions in its transactions.
+//! [Share state requests](super::share) travel as such messages too.
 //!
 //! Any of them may be lost, delayed or duplicated. A sender repeats its request until it has a response.
 
 use super::BadEnvelope;
+use super::share::{self, CallId, ShareBody, ShareMessage};
 use crate::id::{Index, ProducerId, RaftGroupId};
 use crate::kafka::ErrorCode;
+use crate::level::FeatureLevel;
 
-/// A message about one producer's transaction in one partition.
+/// A message about one producer's transaction in one partition, or about a share group's state there.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct TxnMessage {
     /// The partition of `__transaction_state` that coordinates the producer.
@@ -15,9 +18,6 @@ pub struct TxnMessage {
     pub(crate) producer: ProducerId,
     pub(crate) body: TxnBody,
 }
-
-/// Pairs a verification with its response: the sender's boot counter, and a number that is unique in that incarnation.
-pub(crate) type CallId = (u64, u64);
 
 /// The contents of a [`TxnMessage`]. Each `sequence` is the index of the entry that began the transaction.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -33,11 +33,19 @@ pub(crate) enum TxnBody {
     MarkerApplied { sequence: Index },
     /// Asks the coordinator to abort the transaction for an operator. Its marker serves as the response.
     Abort { sequence: Index },
+    /// The rest of a [`ShareMessage`]. The producer is unused.
+    Share { group: String, body: ShareBody },
+}
+
+impl From<ShareMessage> for TxnMessage {
+    fn from(ShareMessage { coordinator, partition, group, body }: ShareMessage) -> Self {
+        Self { coordinator, partition, producer: ProducerId(0), body: TxnBody::Share { group, body } }
+    }
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
 pub(super) struct Wire {
-    /// 1 verify, 2 verified, 3 marker, 4 marker applied, 5 abort.
+    /// 1 verify, 2 verified, 3 marker, 4 marker applied, 5 abort, 6 share.
     #[prost(uint32, tag = "1")]
     kind: u32,
     #[prost(uint64, tag = "2")]
@@ -66,9 +74,21 @@ pub(super) struct Wire {
     committed: bool,
     #[prost(int32, tag = "14")]
     coordinator_epoch: i32,
+    #[prost(message, optional, tag = "15")]
+    share: Option<share::Wire>,
 }
 
 impl TxnMessage {
+    /// Returns whether the message is about a share group instead of a transaction.
+    pub fn is_about_share_group(&self) -> bool {
+        matches!(self.body, TxnBody::Share { .. })
+    }
+
+    /// Returns the lowest feature level whose envelopes can carry the message.
+    pub(crate) fn level(&self) -> FeatureLevel {
+        if self.is_about_share_group() { FeatureLevel::SHARE_GROUPS } else { FeatureLevel::TRANSACTIONS }
+    }
+
     /// Returns whether the message asks a partition's leader to end a transaction.
     pub fn is_marker_request(&self) -> bool {
         matches!(self.body, TxnBody::Marker { .. })
@@ -107,6 +127,7 @@ impl TxnMessage {
             }
             TxnBody::MarkerApplied { sequence } => Wire { sequence: sequence.0, ..of(4) },
             TxnBody::Abort { sequence } => Wire { sequence: sequence.0, ..of(5) },
+            TxnBody::Share { group, body } => Wire { share: Some(share::Wire::new(group, body)), ..of(6) },
         }
     }
 
@@ -127,6 +148,10 @@ impl TxnMessage {
             3 if wire.producer >= 0 && epoch >= 0 => TxnBody::Marker { sequence, epoch, committed, coordinator_epoch },
             4 => TxnBody::MarkerApplied { sequence },
             5 => TxnBody::Abort { sequence },
+            6 => {
+                let (group, body) = wire.share.and_then(share::Wire::parse).ok_or_else(invalid)?;
+                TxnBody::Share { group, body }
+            }
             _ => return Err(invalid()),
         };
         let (coordinator, partition) = (RaftGroupId(wire.coordinator), RaftGroupId(wire.partition));
@@ -149,6 +174,7 @@ mod tests {
             TxnBody::Marker { sequence, epoch: 4, committed: true, coordinator_epoch: 5 },
             TxnBody::MarkerApplied { sequence },
             TxnBody::Abort { sequence },
+            TxnBody::Share { group: "g".into(), body: ShareBody::Describe { call } },
         ] {
             let (coordinator, partition) = (RaftGroupId(1), RaftGroupId(2));
             let message = TxnMessage { coordinator, partition, producer: ProducerId(3), body };

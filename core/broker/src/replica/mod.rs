@@ -242,10 +242,8 @@ impl Replica {
         true
     }
 
-    /// Returns whether a batch of `bytes` proposed now starts a new segment, because the active one is full or too old,
-    /// and adds the batch to the projection. Proposals in flight must be counted, or every batch in a full pipeline
-    /// would start a segment.
-    pub(crate) fn ends_segment(&mut self, bytes: u64, stamp: Timestamp, now: Instant) -> bool {
+    /// Takes the projection of the active segment from the log, unless proposals in flight may add to it.
+    pub(crate) fn measure_active_segment(&mut self) {
         let log = &self.machine.log;
         if !self.raft.awaits_proposals() || self.mutants.planted(Mutant::RollByAppliedSize) {
             let (base, since) = (log.active_base(), log.active_since());
@@ -253,6 +251,13 @@ impl Replica {
             let known = self.active_segment.known.filter(|_| same);
             self.active_segment = ActiveSegment { bytes: log.active_bytes(), since, known, base };
         }
+    }
+
+    /// Returns whether a batch of `bytes` proposed now starts a new segment, because the active one is full or too old,
+    /// and adds the batch to the projection. Proposals in flight must be counted, or every batch in a full pipeline
+    /// would start a segment.
+    pub(crate) fn ends_segment(&mut self, bytes: u64, stamp: Timestamp, now: Instant) -> bool {
+        self.measure_active_segment();
         let ActiveSegment { bytes: filled, since, known, base } = self.active_segment;
         // Only sealed segments are compacted, so the maximum compaction lag also limits a segment's age.
         let lag = if self.config.compacts { self.config.max_compaction_lag_ms } else { i64::MAX };

@@ -13,7 +13,7 @@ use super::sequence_gaps::{Behind, PartitionName, Sequence, SequenceGaps};
 use crate::coordinator::sequence::TxnSequence;
 use crate::effect::{Effect, Effects};
 use crate::id::{ConnId, ProducerId, RequestId};
-use crate::kafka::{ErrorCode, Response};
+use crate::kafka::{ApiKey, ErrorCode, Response};
 use crate::limits::{CONNECTION_BYTES_MAX, CONNECTION_REQUESTS_MAX, TURNED_AWAY_MAX};
 use crate::mutants::{Mutant, Mutants};
 use crate::security::Identity;
@@ -63,8 +63,8 @@ struct Connection {
     over_quota: bool,
     /// The connection has been muted for a quota at some time.
     has_exceeded_quota: bool,
-    /// A flush notification from the host is outstanding.
-    flushing: bool,
+    /// The API of each sent response whose flush notification from the host is outstanding.
+    flushes: VecDeque<ApiKey>,
     closing: bool,
     gaps: SequenceGaps,
     /// The transaction of the last transactional batch that was appended, and was no duplicate.
@@ -99,6 +99,7 @@ impl Connection {
             match reply {
                 Reply::Respond(response) => out.push(Effect::Respond { conn, id, response }),
                 Reply::Flush(response) => {
+                    self.flushes.push_back(response.api_key);
                     out.push(Effect::Respond { conn, id, response });
                     out.push(Effect::Flush { conn });
                 }
@@ -281,21 +282,21 @@ impl Connections {
             return;
         };
         assert!(in_flight.reply.is_none(), "request {id:?} was completed twice");
-        connection.flushing |= matches!(reply, Reply::Flush(_));
         in_flight.reply = Some(reply);
         connection.send_due(conn, self.mutants, out);
     }
 
-    /// Records that the host has reported the outstanding flush.
-    pub(super) fn flushed(&mut self, conn: ConnId) {
-        if let Some(connection) = self.open.get_mut(&conn) {
-            connection.flushing = false;
-        }
+    /// Records that the host has reported the oldest outstanding flush. Returns the API of its response.
+    pub(super) fn flushed(&mut self, conn: ConnId) -> Option<ApiKey> {
+        self.open.get_mut(&conn)?.flushes.pop_front()
     }
 
     /// Whether the host is due to report a flush, or the closing of the connection. Used by invariant checks.
     pub(crate) fn is_flushing(&self, conn: ConnId) -> bool {
-        self.open.get(&conn).is_some_and(|connection| connection.flushing || connection.closing)
+        let is_unsent = |in_flight: &InFlight| matches!(in_flight.reply, Some(Reply::Flush(_)));
+        self.open
+            .get(&conn)
+            .is_some_and(|it| it.closing || !it.flushes.is_empty() || it.in_flight.iter().any(is_unsent))
     }
 
     /// See [`SequenceGaps::on_batch`].

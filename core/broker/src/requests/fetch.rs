@@ -193,6 +193,11 @@ impl Fetches {
         }
     }
 
+    /// Takes what share groups use of the memory budget, and returns what fetches use.
+    pub(super) fn exchange_memory_use(&mut self, others: u64) -> u64 {
+        self.memory.exchange_use(others)
+    }
+
     /// Starts a new pass over all partitions.
     fn begin_round(&mut self, cx: &mut Cx<'_>, key: Key) {
         let Some(fetch) = self.requests.get_mut(key) else { return };

@@ -23,11 +23,13 @@ struct Share<T> {
 pub(super) struct MemoryPool<T> {
     shares: BTreeMap<ConnId, Share<T>>,
     bytes: u64,
+    /// What share groups use of the same budget.
+    others: u64,
 }
 
 impl<T> Default for MemoryPool<T> {
     fn default() -> Self {
-        Self { shares: BTreeMap::new(), bytes: 0 }
+        Self { shares: BTreeMap::new(), bytes: 0, others: 0 }
     }
 }
 
@@ -50,7 +52,13 @@ impl<T> MemoryPool<T> {
     /// The bytes that one fetch may use now, in a pool of `capacity` bytes. This is only a fraction of the free memory,
     /// so that slow clients cannot starve the others.
     pub(super) fn budget(&self, capacity: u64) -> u64 {
-        capacity.saturating_sub(self.bytes) / FETCH_SHARE
+        capacity.saturating_sub(self.bytes + self.others) / FETCH_SHARE
+    }
+
+    /// Takes what others use of the budget, and returns what the shares use.
+    pub(super) fn exchange_use(&mut self, others: u64) -> u64 {
+        self.others = others;
+        self.bytes
     }
 
     /// Sets the size of the connection's share.

@@ -47,6 +47,7 @@ mod replicas;
 mod resend;
 mod security;
 mod sequence_gaps;
+pub(crate) mod share_partitions;
 #[cfg(test)]
 mod tests;
 pub(crate) mod throttle;
@@ -72,12 +73,13 @@ use crate::disk::DiskSpace;
 use crate::effect::Effects;
 use crate::id::{ConnId, DirectoryId, Index, JobId, NodeId, Offset, RaftGroupId, RequestId};
 use crate::kafka::batch::{Batch, Marker};
-use crate::kafka::{ErrorCode, RequestBody, RequestHeader, Response, ResponseBody};
+use crate::kafka::{ApiKey, ErrorCode, RequestBody, RequestHeader, Response, ResponseBody};
 use crate::log::{AbortedTxn, Candidate, Fetched, Lookup, Read, ReadError, ReadId};
 use crate::mutants::Mutant;
+use crate::partition::share::OperationResult;
 use crate::partition::state_machine::AppendInfo;
 use crate::peer::moves::MovesStatus;
-use crate::peer::{CallId, TxnBody, TxnMessage};
+use crate::peer::{CallId, ShareBody, ShareMessage, TxnBody, TxnMessage};
 use crate::raft::Token;
 use crate::security::authorizer::Session;
 use crate::time::{Duration, Instant, Now, Timestamp, WallClock};
@@ -111,6 +113,7 @@ register_handlers! {
     members: members::MemberChanges => Members = 30;
     reassignments: reassignments::Reassignments => Reassignments = 19;
     elections: elections::Elections => Elections = 20;
+    shares: share_partitions::SharePartitions => ShareEntry = 50, ShareRead = 51, ShareState = 52;
 }
 
 /// Identifies a client request, so that its response can be encoded and routed.
@@ -144,6 +147,11 @@ pub(crate) struct Waiter {
 impl Waiter {
     /// The waiter for proposals whose outcome no request needs.
     pub(crate) const NOTHING: Self = Self { kind: Kind::Nothing, key: Key(0), slot: 0 };
+
+    /// The waiter for the results of a share entry that an earlier leader of the partition proposed.
+    pub(crate) fn of_inherited_share_entry(partition: RaftGroupId) -> Self {
+        Self { kind: Kind::ShareEntry, key: Key(partition.0), slot: 0 }
+    }
 
     fn new(kind: Kind, key: Key, slot: usize) -> Self {
         Self { kind, key, slot: u32::try_from(slot).expect("a request has fewer than 2^32 parts") }
@@ -185,6 +193,9 @@ pub(crate) enum Action {
     /// [`Outcome::GroupWritesApplied`], or [`Outcome::Applied`] with an error if the proposal failed or its result is
     /// unknown.
     ProposeGroupWrites { group: RaftGroupId, waiter: Waiter, writes: Bytes },
+    /// Proposes encoded operations of share groups to a partition led by this broker. Yields [`Outcome::ShareApplied`],
+    /// or [`Outcome::Applied`] with an error if the result is unknown.
+    ProposeShareOperations { group: RaftGroupId, waiter: Waiter, operations: Bytes },
     /// Proposes a new log start offset to a partition led by this broker. Yields [`Outcome::LogStartApplied`], or
     /// [`Outcome::Applied`] with an error if the result is unknown.
     StartLogAt { group: RaftGroupId, waiter: Waiter, offset: Offset },
@@ -233,6 +244,8 @@ pub(crate) enum Outcome {
     GroupWritesApplied(Vec<Result<(), ErrorCode>>),
     /// The result of a marker or of a write to `__transaction_state`.
     TransactionApplied(Result<(), ErrorCode>),
+    /// The result of each share group operation, in order.
+    ShareApplied(Vec<OperationResult>),
     /// A message from [`Action::Send`] arrived. Its waiter is [`Waiter::NOTHING`].
     Received {
         from: NodeId,
@@ -396,7 +409,7 @@ impl Requests {
             RequestBody::Produce(request) => handlers.produces.start(cx, key, caller, request, batches),
             RequestBody::Fetch(request) => handlers.fetches.start(cx, key, caller, request),
             body @ (RequestBody::ShareFetch(_) | RequestBody::ShareAcknowledge(_)) => {
-                unsupported::group_request(cx, &caller, &body, "tidelog does not support share groups.");
+                handlers.shares.start(cx, key, &caller, &body);
             }
             RequestBody::ListOffsets(request) => handlers.offsets.list(cx, key, caller, request),
             RequestBody::OffsetForLeaderEpoch(request) => handlers.offsets.epoch_ends(cx, key, caller, request),
@@ -521,6 +534,19 @@ impl Requests {
             TxnBody::Verify { .. } | TxnBody::MarkerApplied { .. } | TxnBody::Abort { .. } => {
                 handlers.transactions.receive(cx, from, message);
             }
+            TxnBody::Share { group, body } => {
+                let message =
+                    ShareMessage { coordinator: message.coordinator, partition: message.partition, group, body };
+                self.receive_share(cx, from, message);
+            }
+        }
+    }
+
+    /// Dispatches a share state request or its response.
+    fn receive_share(&mut self, cx: &mut Cx<'_>, from: NodeId, message: ShareMessage) {
+        match message.body {
+            ShareBody::Change { .. } | ShareBody::Describe { .. } => self.handlers.shares.receive(cx, from, message),
+            ShareBody::Changed { .. } | ShareBody::Described { .. } => {}
         }
     }
 
@@ -543,14 +569,45 @@ impl Requests {
 
     /// Handles the host's notification that a [`Reply::Flush`] response was written.
     pub(crate) fn flushed(&mut self, cx: &mut Cx<'_>, conn: ConnId) {
-        cx.connections.flushed(conn);
-        self.handlers.fetches.flushed(cx, conn);
+        if cx.connections.flushed(conn) == Some(ApiKey::ShareFetch) {
+            self.handlers.shares.memory().flushed(conn);
+        } else {
+            self.handlers.fetches.flushed(cx, conn);
+        }
+    }
+
+    /// Shows Fetch and ShareFetch what the other uses of their common memory budget.
+    #[inline]
+    pub(crate) fn balance_fetch_memory(&mut self) {
+        let shares = self.handlers.shares.memory();
+        shares.used_by_others = self.handlers.fetches.exchange_memory_use(shares.bytes);
+    }
+
+    /// Ends the share sessions and share requests of a closed connection.
+    pub(crate) fn end_share_sessions(&mut self, cx: &mut Cx<'_>, conn: ConnId) {
+        self.handlers.shares.disconnected(cx, conn);
+    }
+
+    /// Whether share groups use a partition, so that changes of its log or leader need [`Self::wake_share_groups`].
+    pub(crate) fn has_share_groups(&self, group: RaftGroupId) -> bool {
+        self.handlers.shares.watches(group)
+    }
+
+    /// Serves the share groups of a partition after its log or its leader has changed.
+    pub(crate) fn wake_share_groups(&mut self, cx: &mut Cx<'_>, group: RaftGroupId) {
+        self.handlers.shares.wake(cx, group);
+    }
+
+    /// Statistics on the share sessions, and on what share groups have done in this broker's partitions.
+    pub(crate) fn share_partitions(&self) -> share_partitions::SharePartitionMetrics {
+        self.handlers.shares.metrics()
     }
 
     /// Reports that the broker took no step for `gap`, so client requests may be waiting unread.
     pub(crate) fn paused(&mut self, gap: Duration) {
         self.handlers.groups.paused(gap);
         self.handlers.transactions.paused(gap);
+        self.handlers.shares.paused(gap);
     }
 
     /// Drops the read-only requests of a closed connection.

@@ -131,10 +131,14 @@ impl<T: Debug> Table<T> {
         }
     }
 
+    /// The keys of a connection's read-only requests.
+    pub(super) fn readers_of(&self, conn: ConnId) -> Vec<Key> {
+        self.readers.get(&conn).into_iter().flatten().copied().collect()
+    }
+
     /// Removes and returns the read-only requests of a closed connection.
     pub(super) fn closed(&mut self, conn: ConnId) -> Vec<(Key, T)> {
-        let keys = self.readers.get(&conn).cloned().unwrap_or_default();
-        keys.into_iter().filter_map(|key| Some((key, self.remove(key)?))).collect()
+        self.readers_of(conn).into_iter().filter_map(|key| Some((key, self.remove(key)?))).collect()
     }
 
     /// The request's deadline, if it is still scheduled. Used by invariant checks.

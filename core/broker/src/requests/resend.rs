@@ -12,11 +12,16 @@ pub(super) struct Resend(Option<(Leader, Instant)>);
 
 impl Resend {
     /// Sends the message if the Raft group has a new leader, or the last attempt has had no response for a while.
-    pub(super) fn poll(&mut self, cx: &mut Cx<'_>, group: RaftGroupId, message: impl FnOnce() -> TxnMessage) {
+    pub(super) fn poll<M: Into<TxnMessage>>(
+        &mut self,
+        cx: &mut Cx<'_>,
+        group: RaftGroupId,
+        message: impl FnOnce() -> M,
+    ) {
         let Some(leader) = cx.view.leader(group) else { return };
         if self.0.is_none_or(|(previous, due)| previous != leader || due <= cx.now.mono) {
             self.0 = Some((leader, cx.now.mono + cx.config.settings.gossip_every));
-            cx.actions.push(Action::Send { to: leader.node, message: message() });
+            cx.actions.push(Action::Send { to: leader.node, message: message().into() });
         }
     }
 }

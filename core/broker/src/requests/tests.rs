@@ -56,6 +56,10 @@ impl View for FakeView {
         None
     }
 
+    fn shares(&self, _: RaftGroupId) -> Option<&crate::partition::share::ShareState> {
+        None
+    }
+
     fn compacted(&self, _: RaftGroupId) -> Option<(Offset, u64)> {
         unreachable!()
     }

@@ -174,7 +174,15 @@ pub(super) fn limit_fetch(cx: &mut Cx<'_>, caller: &Caller, request: &mut FetchR
     }
 }
 
-/// Counts the records of a Fetch response, and sets the throttle time.
+/// Returns the most bytes that a ShareFetch may acquire: one second of its quota. Returns `None` while the bucket is in
+/// debt, because a long mute would keep the member from acknowledging its records before their locks expire.
+pub(super) fn share_fetch_allowance(cx: &mut Cx<'_>, caller: &Caller) -> Option<u64> {
+    let Some(key) = bucket_of(cx, caller, QuotaType::Fetch) else { return Some(u64::MAX) };
+    let rate = key.rate;
+    (cx.buckets.take(key, 0, cx.now.mono) == Duration::ZERO).then_some(rate)
+}
+
+/// Counts the records of a Fetch or ShareFetch response, and sets the throttle time.
 pub(super) fn finish(cx: &mut Cx<'_>, caller: &Caller, body: &mut ResponseBody) {
     let throttle_time_ms = match body {
         ResponseBody::Produce(response) => &mut response.throttle_time_ms,
@@ -182,6 +190,13 @@ pub(super) fn finish(cx: &mut Cx<'_>, caller: &Caller, body: &mut ResponseBody) 
             if let Some(bucket) = bucket_of(cx, caller, QuotaType::Fetch) {
                 let records = response.responses.iter().flat_map(|topic| &topic.partitions).flat_map(|it| &it.records);
                 charge(cx, caller, bucket, records.map(Records::len).sum::<usize>() as u64, LONG_DEBT);
+            }
+            &mut response.throttle_time_ms
+        }
+        ResponseBody::ShareFetch(response) => {
+            if let Some(bucket) = bucket_of(cx, caller, QuotaType::Fetch) {
+                let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+                charge(cx, caller, bucket, partitions.map(|it| it.records.len() as u64).sum(), LONG_DEBT);
             }
             &mut response.throttle_time_ms
         }

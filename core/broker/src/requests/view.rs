@@ -11,6 +11,7 @@ use crate::kafka::batch::Batch;
 use crate::kafka::messages::{LeaderIdAndEpoch, NodeEndpoint};
 use crate::level::FeatureLevel;
 use crate::partition::producers::Producers;
+use crate::partition::share::ShareState;
 use crate::peer::moves::MoveReports;
 use crate::time::{Instant, Timestamp};
 
@@ -133,6 +134,9 @@ pub(crate) trait View {
 
     /// The producer state of a local replica.
     fn producers(&self, group: RaftGroupId) -> Option<&Producers>;
+
+    /// The state of the share groups in a local replica.
+    fn shares(&self, group: RaftGroupId) -> Option<&ShareState>;
 
     /// The known damage of the local replica of a partition.
     fn damage(&self, group: RaftGroupId) -> Option<Damage>;

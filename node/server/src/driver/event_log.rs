@@ -1,11 +1,12 @@
 //! Writes the broker's events to the node's log.
 
 use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use tidelog_core::event::Event;
-use tidelog_core::id::{NodeId, RaftGroupId, Term};
+use tidelog_core::id::{NodeId, Offset, RaftGroupId, Term};
 use tidelog_core::time::{Duration, Instant};
 use tidelog_service::{debug, info, trace, warn};
 use tidelog_text::escape;
@@ -106,6 +107,12 @@ impl EventLog {
             Event::MemberRemoved { group, member, missed, .. } => {
                 info!(group = %escape(&group), member = %escape(&member), "removed a consumer group member: {missed}")
             }
+            Event::DeliveryLimitReached { group, partition, offsets } => warn!(
+                group = %escape(&group),
+                partition = %group_name(partition, machine),
+                offsets = %offset_list(&offsets),
+                "archived records that reached the delivery limit of a share group"
+            ),
             Event::Chartered { cluster, replica, level, .. } if replica.0 > 0 => {
                 info!(%cluster, feature_level = %level, "joined the cluster")
             }
@@ -155,6 +162,18 @@ fn group_name(group: RaftGroupId, machine: &impl Machine) -> String {
         return "the metadata Raft group".to_owned();
     }
     machine.partition_name(group).unwrap_or_else(|| format!("Raft group {group}"))
+}
+
+/// Formats ranges as in `3,7-9`.
+fn offset_list(ranges: &[RangeInclusive<Offset>]) -> String {
+    let text = |range: &RangeInclusive<Offset>| {
+        if range.start() == range.end() {
+            range.start().to_string()
+        } else {
+            format!("{}-{}", range.start(), range.end())
+        }
+    };
+    ranges.iter().map(text).collect::<Vec<_>>().join(",")
 }
 
 fn leader_line(node: NodeId, group: RaftGroupId, term: Term, change: Change, machine: &impl Machine) -> String {

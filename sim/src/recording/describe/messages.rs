@@ -13,6 +13,7 @@ impl Describer<'_> {
         let snapshots = envelope.copies.iter().map(|message| self.snapshot_message(message));
         let transactions = envelope.transactions.iter().map(|message| {
             let kind = if message.is_marker_request() { "a request for a marker" } else { "a transaction message" };
+            let kind = if message.is_about_share_group() { "a share state message" } else { kind };
             let text = format!("{kind} for {}", self.group(message.partition()));
             Description::new(text).tagged([message.partition(), message.coordinator()].map(Tag::Group))
         });

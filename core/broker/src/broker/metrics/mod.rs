@@ -5,6 +5,7 @@
 
 mod largest;
 
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use super::Broker;
@@ -14,6 +15,7 @@ use crate::coordinator::groups::table::Groups;
 use crate::coordinator::{self, ConsumerGroups, TransactionMetrics};
 use crate::disk::DiskSpace;
 use crate::id::{Offset, RaftGroupId, TopicId};
+use crate::requests::share_partitions::SharePartitionMetrics;
 use crate::requests::traffic::Traffic;
 use crate::requests::view::View;
 use largest::Largest;
@@ -63,7 +65,7 @@ pub struct Metrics {
     pub omitted_topics: u64,
     /// The consumer groups that this broker coordinates.
     pub consumer_groups: ConsumerGroups,
-    /// The lags of those groups: at most [`Self::LAGS_MAX`], largest first.
+    /// The lags of those groups, and of share groups in the partitions that this broker leads: at most [`Self::LAGS_MAX`], largest first.
     pub lags: Vec<ConsumerLag>,
     /// The number of lags that did not fit into `lags`.
     pub omitted_lags: u64,
@@ -79,6 +81,8 @@ pub struct Metrics {
     pub move_remaining_bytes: u64,
     /// Whether the balancer cannot start a move that is due, such as one for a decommission.
     pub is_balancer_blocked: bool,
+    /// The share groups that read the partitions that this broker leads.
+    pub share_partitions: SharePartitionMetrics,
 }
 
 impl Metrics {
@@ -108,7 +112,8 @@ pub struct ConsumerLag {
     pub group: String,
     /// The topic's name.
     pub topic: String,
-    /// The high watermark minus the committed offset, summed over the partitions for which both are known.
+    /// The high watermark minus the committed offset, summed over the partitions for which both are known. For a share
+    /// group, it is the number of records that are neither acknowledged nor archived.
     pub lag: u64,
 }
 
@@ -188,6 +193,9 @@ impl Broker {
         metrics.is_disk_full = self.storage.full.is_some() || self.storage.alarm.is_on();
         metrics.traffic = self.traffic.total;
         metrics.consumer_groups = self.requests.consumer_groups(&self.view());
+        let SharePartitionMetrics { partitions, acquired_records, .. } = metrics.share_partitions;
+        metrics.share_partitions =
+            SharePartitionMetrics { partitions, acquired_records, ..self.requests.share_partitions() };
         metrics.transactions = self.requests.transactions(&self.view(), self.now.wall);
     }
 
@@ -195,7 +203,7 @@ impl Broker {
         let mut items = 0;
         for (id, topic) in image.topics().range((after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)) {
             self.read_topic(image, topic, scan);
-            items += topic.partitions.len();
+            items += topic.partitions.len() + self.read_share_groups(topic, scan);
             if items >= ITEMS_PER_CALL {
                 return Cursor::Topics { after: Some(*id) };
             }
@@ -229,6 +237,26 @@ impl Broker {
             let weight = log_bytes.saturating_add(traffic.bytes_in).saturating_add(traffic.bytes_out);
             scan.topics.offer(weight, || TopicMetrics { name: topic.name.clone(), traffic, log_bytes });
         }
+    }
+
+    /// Reads the share groups in the topic's led partitions. Returns the number of ranges that it has read.
+    fn read_share_groups(&self, topic: &TopicInfo, scan: &mut MetricsScan) -> usize {
+        let metrics = &mut scan.metrics.share_partitions;
+        let mut lags: BTreeMap<&str, u64> = BTreeMap::new();
+        let mut items = 0;
+        let replicas = topic.partitions.iter().filter_map(|partition| self.replicas.get(partition.group));
+        for machine in replicas.filter(|replica| replica.raft.serving()).map(|replica| &replica.machine) {
+            for (group, records) in machine.shares().into_iter().flat_map(|shares| shares.groups()) {
+                *lags.entry(group).or_default() += records.lag(machine.log.next_offset());
+                metrics.partitions += 1;
+                metrics.acquired_records += records.locks().map(|(range, _)| range.len()).sum::<u64>();
+                items += 1 + records.ranges().len();
+            }
+        }
+        for (group, lag) in lags {
+            scan.lags.offer(lag, || ConsumerLag { group: group.to_owned(), topic: topic.name.clone(), lag });
+        }
+        items
     }
 
     fn read_replication(&self, image: &Image, partition: &PartitionInfo, metrics: &mut Metrics) {

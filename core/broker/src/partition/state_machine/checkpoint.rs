@@ -16,6 +16,7 @@ use crate::mutants::Mutant;
 use crate::partition::Partition;
 use crate::partition::compaction::Goal;
 use crate::partition::producers::{Producers, TRANSACTIONAL_VERSION};
+use crate::partition::share::{self, ShareState};
 use crate::time::Timestamp;
 
 /// The encoding of a state machine in a checkpoint, excluding the records.
@@ -60,6 +61,8 @@ const GOAL: u32 = 4;
 const GOAL_VERSION: u32 = 1;
 /// The transactional ids that a partition coordinates. It takes the place of [`GROUPS`] in the order of parts.
 const TRANSACTIONS: u32 = 5;
+/// The state of the share groups that read a partition.
+const SHARES: u32 = 6;
 
 impl WireState {
     /// Returns the kind and bytes of each part, after checking that this broker supports it.
@@ -77,6 +80,7 @@ impl WireState {
                 PRODUCERS => Unreadable::version(part.version, PRODUCERS_VERSION)?,
                 GROUPS if newest.formats().groups => Unreadable::version(part.version, Groups::newest_version(newest))?,
                 GOAL if newest.formats().retention => Unreadable::version(part.version, GOAL_VERSION)?,
+                SHARES if newest >= FeatureLevel::SHARE_GROUPS => Unreadable::version(part.version, share::VERSION)?,
                 kind => {
                     return Err(Unreadable::Newer(format!(
                         "the checkpoint state has a part of kind {kind}, which this broker does not support"
@@ -103,7 +107,8 @@ impl Machine {
     /// Returns the lowest checkpoint version that can represent the state.
     pub(crate) fn version_min(&self) -> u32 {
         let has_transactions = self.producers().is_some_and(Producers::has_transactions);
-        if self.is_coordinator() || has_transactions || self.goal() != Goal::default() { 2 } else { 1 }
+        let has_shares = self.shares().is_some_and(|shares| !shares.is_empty());
+        if self.is_coordinator() || has_transactions || has_shares || self.goal() != Goal::default() { 2 } else { 1 }
     }
 
     /// Encodes the state for a checkpoint in format `version`. [`Machine::read`] is the inverse.
@@ -122,6 +127,8 @@ impl Machine {
         parts.extend(self.transactions().map(|table| part(TRANSACTIONS, txn_table::VERSION, table.encode())));
         let goal = Some(self.goal()).filter(|goal| *goal != Goal::default());
         parts.extend(goal.map(|goal| part(GOAL, GOAL_VERSION, goal.encode())));
+        let shares = self.shares().filter(|shares| !shares.is_empty());
+        parts.extend(shares.map(|shares| part(SHARES, share::VERSION, shares.encode())));
         let group_time = if self.mutants.planted(Mutant::GroupTimeUnsaved) { 0 } else { self.group_time.0 };
         let state = WireState { version, digest: self.digest, group_time, ..WireState::default() };
         let state = match version {
@@ -161,7 +168,11 @@ impl Machine {
                     Some((_, bytes)) => Goal::decode(bytes)?,
                     None => Goal::default(),
                 };
-                ReplicatedState::Partition(Partition { producers: table, coordinator, goal })
+                let shares = match parts.next_if(|(kind, _)| *kind == SHARES) {
+                    Some((_, bytes)) => ShareState::decode(bytes)?,
+                    None => ShareState::default(),
+                };
+                ReplicatedState::Partition(Partition { producers: table, coordinator, goal, shares })
             }
             (ReplicatedState::Controller(_) | ReplicatedState::Partition(_), _) => {
                 return Err(Unreadable::malformed("the checkpoint state belongs to a different kind of Raft group"));
@@ -218,7 +229,8 @@ mod tests {
         let goal = WirePart { kind: GOAL, version: GOAL_VERSION, bytes: Goal::default().encode() };
         let ids = WirePart { kind: TRANSACTIONS, version: txn_table::VERSION, bytes: Transactions::default().encode() };
         let pending = WirePart { version: table::PENDING_VERSION, ..groups.clone() };
-        for (part, since) in [(&groups, 3), (&goal, 4), (&ids, 6), (&pending, 6)] {
+        let shares = WirePart { kind: SHARES, version: share::VERSION, bytes: ShareState::default().encode() };
+        for (part, since) in [(&groups, 3), (&goal, 4), (&ids, 6), (&pending, 6), (&shares, 11)] {
             assert!(with(&[part]).parts(FeatureLevel(since)).is_ok());
             assert!(matches!(with(&[part]).parts(FeatureLevel(since - 1)), Err(Unreadable::Newer(_))));
         }

@@ -19,6 +19,7 @@ use std::sync::Arc;
 
 use tidelog_protocol::security::AclOperation::{Alter, AlterConfigs, Describe, DescribeConfigs, Read, Write};
 
+use super::audit::Resource;
 use super::connections::Reply;
 use super::reassignments::log_dir_results;
 use super::{Caller, Cx};
@@ -76,6 +77,17 @@ pub(super) fn authorize(
     Some(Authorized { body, batches })
 }
 
+/// Checks that the client may read a resource now. The topics of ShareFetch and ShareAcknowledge are checked this way,
+/// because a share session remembers partitions that later requests do not name.
+pub(super) fn check_read(cx: &mut Cx<'_>, caller: &Caller, resource: Resource<'_>) -> Result<(), ErrorCode> {
+    let settings = &cx.options.security;
+    let image = cx.view.image().ok_or(ErrorCode::NotLeaderOrFollower)?;
+    let Some(authorizer) = Authorizer::new(settings, &image.security().acls, &caller.session, cx.config.mutants) else {
+        return Ok(());
+    };
+    Check::new(authorizer, image, cx.config, caller, settings.audit.then_some(&mut *cx.out)).resource(Read, resource)
+}
+
 /// Completes a response: hides what the client may not see by the current ACLs, and adds the denied items.
 pub(super) fn finish(cx: &Cx<'_>, caller: &Caller, body: &mut ResponseBody) {
     if cx.options.security.authorizer
@@ -110,6 +122,7 @@ fn decide(check: &mut Check<'_>, body: &mut RequestBody, batches: &mut Batches) 
 
         Api::Produce(it) => topics::produce(check, it, batches),
         Api::Fetch(it) => topics::fetch(check, it),
+        // The handler checks the topics with `check_read`.
         Api::ShareFetch(it) => denied!(check.group(Read, it.group_id.as_deref().unwrap_or("")), ShareFetchResponse),
         Api::ShareAcknowledge(it) => {
             denied!(check.group(Read, it.group_id.as_deref().unwrap_or("")), ShareAcknowledgeResponse)

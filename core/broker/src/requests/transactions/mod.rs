@@ -106,7 +106,7 @@ impl TransactionCoordinator {
             }
             TxnBody::MarkerApplied { sequence } => shard.marker_applied(cx, shared, producer, sequence, partition),
             TxnBody::Abort { sequence } => shard.abort(cx, shared, producer, sequence),
-            TxnBody::Verified { .. } | TxnBody::Marker { .. } => {}
+            TxnBody::Verified { .. } | TxnBody::Marker { .. } | TxnBody::Share { .. } => {}
         });
     }
 
