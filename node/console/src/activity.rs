@@ -2,10 +2,10 @@
 
 use std::time::{Duration, Instant};
 
-use tidelog_client::Topic;
+use tidelog_client::{GroupType, Topic};
 
 use super::history::{History, Sample, Subject};
-use super::kafka::{ByPartition, Client, Pool, total};
+use super::kafka::{ByPartition, Client, GroupProgress, Pool, total};
 use super::problem::Problem;
 
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -15,16 +15,12 @@ const OFFSETS_PER_INTERVAL: usize = 2_500;
 const COMMITTED_OFFSETS_MAX: usize = 20_000;
 const GROUPS_PER_ROUND_TRIP: usize = 5;
 
-pub(super) fn lag(committed: i64, end: i64) -> i64 {
-    (end - committed).max(0)
-}
-
-/// Returns `None` if the end of any partition is unknown.
-pub(super) fn group_sample(committed: &ByPartition<i64>, ends: &ByPartition<i64>) -> Option<Sample> {
-    let mut sample = Sample { at: Instant::now(), offsets: 0, partitions: committed.len(), lag: 0 };
-    for (partition, offset) in committed {
-        sample.offsets = sample.offsets.saturating_add(*offset);
-        sample.lag = sample.lag.saturating_add(lag(*offset, *ends.get(partition)?));
+/// Returns `None` if the lag in any partition is unknown.
+pub(super) fn group_sample(progress: &GroupProgress, ends: &ByPartition<i64>) -> Option<Sample> {
+    let mut sample = Sample { at: Instant::now(), offsets: 0, partitions: progress.offsets.len(), lag: 0 };
+    for partition in progress.partitions() {
+        sample.offsets = sample.offsets.saturating_add(*progress.offsets.get(partition)?);
+        sample.lag = sample.lag.saturating_add(progress.lag(partition, ends)?);
     }
     Some(sample)
 }
@@ -34,19 +30,23 @@ pub(super) fn topic_sample(topic: &Topic, ends: &ByPartition<i64>) -> Option<Sam
 }
 
 /// Returns a sample for each group, or `None` if it cannot be read or the groups before it have used up the limit.
-pub(super) async fn measure_groups(client: &mut Client<'_>, groups: &[&str]) -> Result<Vec<Option<Sample>>, Problem> {
-    let mut committed: Vec<Option<ByPartition<i64>>> = Vec::new();
+pub(super) async fn measure_groups(
+    client: &mut Client<'_>,
+    groups: &[(&str, GroupType)],
+) -> Result<Vec<Option<Sample>>, Problem> {
+    let mut committed: Vec<Option<GroupProgress>> = Vec::new();
     for some in groups.chunks(GROUPS_PER_ROUND_TRIP) {
-        let results = client.committed(some).await;
+        let results = client.progress(some).await;
         // Each further round trip could wait for the same unreachable coordinator.
         let has_failed = results.iter().any(|result| result.as_ref().is_err_and(|it| !it.is_unauthorized()));
         committed.extend(results.into_iter().map(Result::ok));
-        if has_failed || committed.iter().flatten().map(ByPartition::len).sum::<usize>() >= COMMITTED_OFFSETS_MAX {
+        if has_failed || committed.iter().flatten().map(|it| it.offsets.len()).sum::<usize>() >= COMMITTED_OFFSETS_MAX {
             break;
         }
     }
     committed.resize(groups.len(), None);
-    let partitions = committed.iter().flatten().flat_map(ByPartition::keys).map(|key| (key.clone(), ())).collect();
+    let partitions =
+        committed.iter().flatten().flat_map(GroupProgress::partitions).map(|key| (key.clone(), ())).collect();
     let topics = client.locate(&partitions).await?;
     let (_, ends) = client.watermarks(&topics).await;
     Ok(committed.iter().map(|offsets| group_sample(offsets.as_ref()?, &ends)).collect())
@@ -70,12 +70,12 @@ async fn sample(clients: &Pool, subjects: &[Subject]) -> Result<Vec<(Subject, Op
     for subject in subjects {
         match subject {
             Subject::Topic(name) => topics.push(name.clone()),
-            Subject::Group(name) => groups.push(name.as_str()),
+            Subject::Group(name, group_type) => groups.push((name.as_str(), *group_type)),
         }
     }
     let mut client = clients.lease().await?;
     let of_groups = measure_groups(&mut client, &groups).await?;
-    let of_groups = groups.iter().map(|name| Subject::Group((*name).to_owned())).zip(of_groups);
+    let of_groups = groups.iter().map(|&(name, group_type)| Subject::Group(name.to_owned(), group_type)).zip(of_groups);
     let topics = client.topics(Some(topics)).await?;
     let (_, ends) = client.watermarks(&topics).await;
     Ok(of_groups.chain(topics.iter().map(|it| (Subject::Topic(it.name.clone()), topic_sample(it, &ends)))).collect())

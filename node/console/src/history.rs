@@ -5,6 +5,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
 
+use tidelog_client::GroupType;
+
 /// How long samples are kept, and how long a subject is sampled after it was last viewed.
 const WINDOW: Duration = Duration::from_secs(15 * 60);
 /// Page views add samples too. Samples that are closer than this would give noisy rates.
@@ -14,7 +16,7 @@ const SUBJECTS_MAX: usize = 200;
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Subject {
     Topic(String),
-    Group(String),
+    Group(String, GroupType),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -91,7 +93,8 @@ mod tests {
 
     #[test]
     fn rates_skip_rewinds_and_a_subject_is_forgotten_once_it_is_not_viewed() {
-        let (history, subject, start) = (History::default(), Subject::Group("g".to_owned()), Instant::now());
+        let (history, subject, start) =
+            (History::default(), Subject::Group("g".to_owned(), GroupType::Classic), Instant::now());
         for (seconds, offsets) in [(0, 0), (1, 7), (5, 50), (10, 0), (15, 100)] {
             let at = start + Duration::from_secs(seconds);
             history.view(&subject, Some(Sample { at, offsets, partitions: 1, lag: 0 }));

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use tidelog_client::call::{self, Call, Output};
-use tidelog_client::{Config, Failure, IsolationLevel, OffsetSpec, Outcome, Partition, Topic};
+use tidelog_client::{Config, Failure, GroupType, IsolationLevel, OffsetSpec, Outcome, Partition, ShareOffset, Topic};
 use tidelog_protocol::id::Offset;
 use tidelog_protocol::kafka::ErrorCode;
 use tidelog_protocol::time;
@@ -241,11 +241,50 @@ impl Client<'_> {
         Ok(topics)
     }
 
-    /// Reads the committed offsets of each group.
-    pub(super) async fn committed(&mut self, groups: &[&str]) -> Vec<Result<ByPartition<i64>, Failure>> {
-        let results = self.read_all(groups.iter().copied().map(call::group_positions)).await;
-        let entry = |(topic, partition, Offset(offset))| ((topic, partition), offset);
-        results.into_iter().map(|offsets| Ok(offsets?.into_iter().map(entry).collect())).collect()
+    /// Reads the progress of each group.
+    pub(super) async fn progress(&mut self, groups: &[(&str, GroupType)]) -> Vec<Result<GroupProgress, Failure>> {
+        let calls = groups.iter().map(|&(name, group_type)| match group_type {
+            GroupType::Share => call::list_share_offsets(name).into_operation().into(),
+            _ => call::group_positions(name).into_operation().into(),
+        });
+        self.run_all(calls.collect()).await.into_iter().map(GroupProgress::from_result).collect()
+    }
+}
+
+/// How far a group has read.
+#[derive(Clone, Default, Debug)]
+pub(super) struct GroupProgress {
+    /// The committed offsets, or the start offsets of a share group.
+    pub(super) offsets: ByPartition<i64>,
+    /// The lag of a share group in each of its partitions, unless the leader is unavailable.
+    pub(super) share_lags: ByPartition<Option<i64>>,
+}
+
+impl GroupProgress {
+    fn from_result(result: OperationResult) -> Result<Self, Failure> {
+        let mut progress = Self::default();
+        if let Ok(Outcome::ShareOffsets { offsets }) = result {
+            for ShareOffset { topic, partition, start, lag, .. } in offsets {
+                progress.offsets.extend(start.map(|start| ((topic.clone(), partition), start.0)));
+                progress.share_lags.insert((topic, partition), lag.and_then(|lag| lag.try_into().ok()));
+            }
+        } else {
+            let positions = Vec::<(String, i32, Offset)>::from_result(result)?;
+            progress.offsets.extend(positions.into_iter().map(|(topic, index, offset)| ((topic, index), offset.0)));
+        }
+        Ok(progress)
+    }
+
+    pub(super) fn partitions(&self) -> impl Iterator<Item = &(String, i32)> {
+        self.offsets.keys().chain(self.share_lags.keys().filter(|key| !self.offsets.contains_key(*key)))
+    }
+
+    /// A share group's lag leaves out the records after its start offset that it has already acknowledged.
+    pub(super) fn lag(&self, partition: &(String, i32), ends: &ByPartition<i64>) -> Option<i64> {
+        match self.share_lags.get(partition) {
+            Some(lag) => *lag,
+            None => Some((ends.get(partition)? - self.offsets.get(partition)?).max(0)),
+        }
     }
 }
 

@@ -1,16 +1,23 @@
-//! `tidelog group`: lists, describes and deletes consumer groups, and resets their offsets.
+//! `tidelog group`: lists, describes and deletes groups of all types, and manages their offsets and configs.
+
+mod configs;
+mod share;
 
 use std::collections::BTreeMap;
 use std::io::Write;
 
 use clap::{Args, Subcommand};
-use serde_json::json;
-use tidelog_core::client::call::{self, Group};
-use tidelog_core::client::{GroupMember, OffsetSpec, Operation};
+use serde_json::{Value as Json, json};
+use tidelog_core::client::call;
+use tidelog_core::client::{
+    Failure, GroupDescription, GroupListing, GroupMember, GroupOperation, GroupType, OffsetSpec, Operation,
+};
 use tidelog_core::id::Offset;
+use tidelog_core::kafka::ErrorCode;
 use tidelog_core::time::Timestamp;
 use tidelog_service::availability::{OFFSETS_TOPIC, Unavailable};
 
+use self::share::or_dash;
 use super::client::lookup::{
     Listing, TopicPartition, UNREACHABLE_MAX, diagnose, find_topic, list_offsets, list_on_coordinators,
     require_available,
@@ -18,6 +25,7 @@ use super::client::lookup::{
 use super::client::{ClientArgs, operation_error, print_json, print_result, request};
 use super::error::CommandError;
 use super::output;
+use super::topic::key_value;
 use crate::client::Driver;
 use crate::limits;
 
@@ -32,28 +40,65 @@ pub struct GroupArgs {
 /// Subcommands of `tidelog group`.
 #[derive(Clone, Debug, Subcommand)]
 pub enum GroupCommand {
-    /// List the consumer groups and their states
+    /// List the groups and their states
     List {
         /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Show a consumer group's state and members, and its committed offset and lag in each partition
+    /// Show a group's state and members, and its offset and lag in each partition
     Describe {
-        /// Name of the consumer group
+        /// Name of the group
         #[arg(value_name = "GROUP")]
         name: String,
         /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
     },
-    /// Reset the committed offsets of a consumer group that has no active members; a dry run without --execute
+    /// Reset the offsets of a group that has no active members; a dry run without --execute
     ResetOffsets(ResetArgs),
-    /// Delete a consumer group that has no active members, together with its committed offsets
+    /// Delete a group that has no active members, together with its offsets
     Delete {
-        /// Name of the consumer group
+        /// Name of the group
         #[arg(value_name = "GROUP")]
         name: String,
+        /// Connection and output flags.
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Delete a group's offsets in whole topics, so that it starts anew there
+    DeleteOffsets {
+        /// Name of the group
+        #[arg(value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        name: String,
+        /// Delete the offsets in this topic; can be repeated
+        #[arg(long = "topic", value_name = "TOPIC", required = true)]
+        topics: Vec<String>,
+        /// Connection and output flags.
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Show a group's configs
+    Configs {
+        /// Name of the group
+        #[arg(value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        name: String,
+        /// Connection and output flags.
+        #[command(flatten)]
+        client: ClientArgs,
+    },
+    /// Change the configs of a group, which need not exist yet
+    #[command(group = clap::ArgGroup::new("change").required(true).multiple(true))]
+    Alter {
+        /// Name of the group
+        #[arg(value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+        name: String,
+        /// Set a group config; can be repeated
+        #[arg(long = "config", group = "change", value_name = "KEY=VALUE", value_parser = key_value)]
+        configs: Vec<(String, String)>,
+        /// Reset a group config to its default; can be repeated
+        #[arg(long = "delete-config", group = "change", value_name = "KEY")]
+        defaults: Vec<String>,
         /// Connection and output flags.
         #[command(flatten)]
         client: ClientArgs,
@@ -64,7 +109,7 @@ pub enum GroupCommand {
 #[derive(Clone, Debug, Args)]
 #[command(group = clap::ArgGroup::new("to").required(true))]
 pub struct ResetArgs {
-    /// Name of the consumer group
+    /// Name of the group
     #[arg(value_name = "GROUP", value_parser = clap::builder::NonEmptyStringValueParser::new())]
     pub name: String,
     /// Reset only this topic or partition; can be repeated [default: every partition with a committed offset]
@@ -86,6 +131,9 @@ pub struct ResetArgs {
     /// Move the committed offsets forward by N, or back if N is negative
     #[arg(long, group = "to", value_name = "N", allow_negative_numbers = true)]
     pub shift_by: Option<i64>,
+    /// Create the group as a share group if it does not exist
+    #[arg(long)]
+    pub share: bool,
     /// Commit the new offsets instead of only printing them
     #[arg(long)]
     pub execute: bool,
@@ -121,25 +169,47 @@ pub(super) fn run(args: GroupArgs) -> Result<(), CommandError> {
             driver.run(operation).await.map_err(|failure| operation_error(&action, &failure))?;
             print_result(client.json, &json!({"group": name, "deleted": true}), &format!("deleted group {name}"))
         }),
+        GroupCommand::DeleteOffsets { name, topics, client } => {
+            client.run_on_brokers(client.config(), async |mut driver| {
+                delete_offsets(&mut driver, &name, &topics).await?;
+                let text = format!("deleted the offsets of group {name} in {}", topics.join(", "));
+                print_result(client.json, &json!({"group": name, "topics": topics, "deleted": true}), &text)
+            })
+        }
+        GroupCommand::Configs { name, client } => {
+            client.run(client.config(), async |mut driver| configs::show(&mut driver, &name, client.json).await)
+        }
+        GroupCommand::Alter { name, configs, defaults, client } => client.run(client.config(), async |mut driver| {
+            configs::alter(&mut driver, &name, configs, defaults).await?;
+            print_result(client.json, &json!({"group": name, "changed": true}), &format!("changed group {name}"))
+        }),
     }
 }
 
 async fn list(driver: &mut Driver, json: bool) -> Result<(), CommandError> {
     let Listing { items: mut all, completeness } =
-        list_on_coordinators(driver, "list the consumer groups", OFFSETS_TOPIC, call::list_groups).await?;
+        list_on_coordinators(driver, "list the consumer groups", OFFSETS_TOPIC, call::list_all_groups).await?;
     all.sort_unstable();
     // Two brokers can list a group while its coordinator moves.
-    all.dedup_by(|(a, _), (b, _)| a.0 == b.0);
+    all.dedup_by(|(a, _), (b, _)| a.id == b.id);
     let mut out = output::stdout();
-    for ((name, kind, state), _) in all {
+    for (GroupListing { id: name, group_type, protocol_type, state, .. }, _) in all {
         if json {
-            print_json(&mut out, &json!({"group": name, "kind": kind, "state": state}))?;
+            print_json(
+                &mut out,
+                &json!({"group": name, "type": group_type.name(), "kind": protocol_type, "state": state}),
+            )?;
         } else {
-            writeln!(out, "{name}  {state}")?;
+            writeln!(out, "{name}  {state}{}", type_label(group_type))?;
         }
     }
     out.flush()?;
     completeness
+}
+
+/// The end of a line that names a group. A classic group has none.
+fn type_label(group_type: GroupType) -> String {
+    if group_type == GroupType::Classic { String::new() } else { format!("  type {}", group_type.name()) }
 }
 
 /// A group's committed offset (`position`) in one partition, and the range of its log unless that is unavailable.
@@ -167,8 +237,46 @@ impl PartitionLag {
 }
 
 async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), CommandError> {
-    let Group { state, kind, protocol, coordinator, members, .. } =
-        request(driver, &format!("describe group {name}"), call::describe_group(name)).await?;
+    let group = request(driver, &format!("describe group {name}"), call::describe_any_group(name)).await?;
+    let (rows, lines) = match group.group_type {
+        GroupType::Share => share::describe_partitions(driver, name, &group.members).await?,
+        _ => describe_partitions(driver, name, &group.members).await?,
+    };
+    let GroupDescription { group_type, state, coordinator, members, .. } = &group;
+    let mut out = output::stdout();
+    if json {
+        let members = members.iter().map(|member| {
+json!({"id": member.id, "instance": member.instance, "client": member.client_id, "host": member.host})
+});
+        let value = json!({
+            "group": name,
+            "type": group_type.name(),
+            "state": state,
+            "kind": group.protocol_type,
+            "protocol": group.assignor,
+            "epoch": group.epoch,
+            "coordinator": coordinator,
+            "members": members.collect::<Vec<_>>(),
+            "positions": rows,
+        });
+        print_json(&mut out, &value)?;
+        return Ok(out.flush()?);
+    }
+    let label = type_label(*group_type);
+    writeln!(out, "group {name}  {state}  members {}  coordinator {coordinator}{label}", members.len())?;
+    lines.iter().try_for_each(|line| writeln!(out, "{line}"))?;
+    for idle in members.iter().filter(|member| member.partitions.is_empty()) {
+        writeln!(out, "no partitions assigned to {}", member_label(idle))?;
+    }
+    Ok(out.flush()?)
+}
+
+/// Describes each partition of a consumer group, as JSON and as a line of text.
+async fn describe_partitions(
+    driver: &mut Driver,
+    name: &str,
+    members: &[GroupMember],
+) -> Result<(Vec<Json>, Vec<String>), CommandError> {
     let assignees: BTreeMap<&TopicPartition, &GroupMember> =
         members.iter().flat_map(|member| member.partitions.iter().map(move |partition| (partition, member))).collect();
     let committed = committed_offsets(driver, name).await?;
@@ -190,47 +298,23 @@ async fn describe(driver: &mut Driver, name: &str, json: bool) -> Result<(), Com
     let rows: Vec<PartitionLag> = partitions.into_iter().map(row).collect();
     let assignee = |row: &PartitionLag| assignees.get(&(row.topic.clone(), row.partition)).copied();
     let lag = |row: &PartitionLag| row.position.zip(row.end).map(|(position, end)| (end - position).max(0));
-    let mut out = output::stdout();
-    if json {
-        let rows = rows.iter().map(|row| {
-            json!({
-                "topic": row.topic,
-                "partition": row.partition,
-                "position": row.position,
-                "end": row.end,
-                "lag": lag(row),
-                "note": row.note(),
-                "member": assignee(row).map(|member| &member.id),
-            })
-        });
-        let members = members.iter().map(|member| {
-            json!({"id": member.id, "instance": member.instance, "client": member.client_id, "host": member.host})
-        });
-        let value = json!({
-            "group": name,
-            "state": state,
-            "kind": kind,
-            "protocol": protocol,
-            "coordinator": coordinator,
-            "members": members.collect::<Vec<_>>(),
-            "positions": rows.collect::<Vec<_>>(),
-        });
-        print_json(&mut out, &value)?;
-        return Ok(out.flush()?);
-    }
-    writeln!(out, "group {name}  {state}  members {}  coordinator {coordinator}", members.len())?;
-    let number = |number: Option<i64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
-    for row in &rows {
+    let described = rows.iter().map(|row| {
         let PartitionLag { topic, partition, position, end, .. } = row;
+        let value = json!({
+            "topic": topic,
+            "partition": partition,
+            "position": position,
+            "end": end,
+            "lag": lag(row),
+            "note": row.note(),
+            "member": assignee(row).map(|member| &member.id),
+        });
         let note = row.note().map(|note| format!("  ({note})")).unwrap_or_default();
-        let (position, end, lag) = (number(*position), number(*end), number(lag(row)));
-        let assignee = assignee(row).map_or_else(|| "-".to_owned(), member_label);
-        writeln!(out, "{topic} {partition}  committed {position}  end {end}  lag {lag}  read by {assignee}{note}")?;
-    }
-    for idle in members.iter().filter(|member| member.partitions.is_empty()) {
-        writeln!(out, "no partitions assigned to {}", member_label(idle))?;
-    }
-    Ok(out.flush()?)
+        let [position, end, lag] = [*position, *end, lag(row)].map(or_dash);
+        let assignee = or_dash(assignee(row).map(member_label));
+        (value, format!("{topic} {partition}  committed {position}  end {end}  lag {lag}  read by {assignee}{note}"))
+    });
+    Ok(described.unzip())
 }
 
 fn member_label(member: &GroupMember) -> String {
@@ -275,18 +359,52 @@ async fn named_partitions(driver: &mut Driver, args: &ResetArgs) -> Result<Vec<(
     Ok(rows)
 }
 
+async fn delete_offsets(driver: &mut Driver, name: &str, topics: &[String]) -> Result<(), CommandError> {
+    let action = format!("delete the offsets of group {name}");
+    let operation = match request(driver, &action, call::describe_any_group(name)).await?.group_type {
+        GroupType::Share => {
+            Operation::Groups(Box::new(GroupOperation::DeleteShareOffsets(name.to_owned(), topics.to_vec())))
+        }
+        _ => {
+            let committed = committed_offsets(driver, name).await?;
+            if let Some(topic) = topics.iter().find(|topic| committed.keys().all(|(it, _)| it != *topic)) {
+                return Err(CommandError::Failed(format!("group {name} has no committed offsets in topic {topic}")));
+            }
+            let places = committed.into_keys().filter(|(topic, _)| topics.contains(topic)).collect();
+            Operation::ForgetGroupPositions { group: name.to_owned(), places }
+        }
+    };
+    request(driver, &action, operation.into()).await.map(drop)
+}
+
+/// Returns whether the reset is for a share group. Fails if the group has members.
+async fn is_idle_share_group(driver: &mut Driver, args: &ResetArgs) -> Result<bool, CommandError> {
+    let name = &args.name;
+    let group = match driver.request(call::describe_any_group(name)).await {
+        Ok(group) => group,
+        // A group that does not exist has no members, and the broker checks those of a group that it does not describe.
+        Err(Failure::Definite { error: ErrorCode::GroupIdNotFound | ErrorCode::TopicAuthorizationFailed, .. }) => {
+            return Ok(args.share);
+        }
+        Err(failure) => return Err(operation_error(&format!("describe group {name}"), &failure)),
+    };
+    let why = match group.members.first().map(member_label) {
+        Some(first) => {
+            format!("cannot reset the offsets of group {name} while it has members, such as {first}: stop them first")
+        }
+        None if args.share && group.group_type != GroupType::Share => {
+            format!("group {name} is not a share group: remove --share, or choose another name")
+        }
+        None => return Ok(group.group_type == GroupType::Share),
+    };
+    Err(CommandError::Failed(why))
+}
+
 async fn reset(driver: &mut Driver, args: &ResetArgs) -> Result<(), CommandError> {
     let name = &args.name;
-    // An error is ignored here, because a group that does not exist yet has no members.
-    if let Ok(Group { members, .. }) = driver.request(call::describe_group(name)).await
-        && !members.is_empty()
-    {
-        let first = member_label(&members[0]);
-        let why =
-            format!("cannot reset the offsets of group {name} while it has members, such as {first}: stop them first");
-        return Err(CommandError::Failed(why));
-    }
-    let committed = committed_offsets(driver, name).await?;
+    let is_share = is_idle_share_group(driver, args).await?;
+    let committed =
+        if is_share { share::start_offsets(driver, name).await? } else { committed_offsets(driver, name).await? };
     let mut rows = named_partitions(driver, args).await?;
     if args.topics.is_empty() {
         rows.extend(committed.keys().cloned());
@@ -328,7 +446,11 @@ async fn reset(driver: &mut Driver, args: &ResetArgs) -> Result<(), CommandError
     }
     if args.execute {
         let positions = plan.iter().map(|(topic, partition, _, to)| (topic.clone(), *partition, Offset(*to))).collect();
-        let operation = Operation::SetGroupPositions { group: name.clone(), positions };
+        let operation = if is_share {
+            Operation::Groups(Box::new(GroupOperation::AlterShareOffsets(name.clone(), positions)))
+        } else {
+            Operation::SetGroupPositions { group: name.clone(), positions }
+        };
         driver
             .run(operation)
             .await
@@ -345,8 +467,7 @@ fn print_plan(args: &ResetArgs, plan: &[(String, i32, Option<i64>, i64)]) -> Res
             let value = json!({"topic": topic, "partition": partition, "from": now, "to": to, "done": args.execute});
             print_json(&mut out, &value)?;
         } else {
-            let now = now.map_or_else(|| "-".to_owned(), |now| now.to_string());
-            writeln!(out, "{topic} {partition}  {now} -> {to}")?;
+            writeln!(out, "{topic} {partition}  {} -> {to}", or_dash(*now))?;
         }
     }
     if !args.execute && !args.client.json {

@@ -1,17 +1,17 @@
-//! One consumer group: its lag over time and by partition, and its members.
+//! One group of any type: its lag over time and by partition, its members, and its configs.
 
 use std::cmp::Reverse;
 
 use maud::{Markup, html};
-use tidelog_client::call::{self, Group};
-use tidelog_client::{GroupMember, Operation};
+use tidelog_client::call::{self, TopicConfigs};
+use tidelog_client::{GroupDescription, GroupMember, GroupType, Operation};
 use tidelog_html::escape;
 use tidelog_protocol::limits::TOPIC_NAME_BYTES_MAX;
 
-use crate::activity::{group_sample, lag};
+use crate::activity::group_sample;
 use crate::context::Cx;
 use crate::history::Subject;
-use crate::kafka::ByPartition;
+use crate::kafka::{ByPartition, GroupProgress};
 use crate::params::named;
 use crate::problem::Problem;
 use crate::view::chart::{chart, latest};
@@ -23,34 +23,45 @@ use crate::view::widgets::{self, card, link, live, optional_warning, stat, table
 
 pub(crate) async fn show(cx: &Cx) -> Result<View, Problem> {
     let (name, history, mut client) = (cx.name()?, &cx.session.history, cx.client().await?);
-    let Group { state, protocol, coordinator, members, .. } = client.read(call::describe_group(name)).await?;
-    let committed = client.committed(&[name]).await.remove(0)?;
-    let mut owners: ByPartition<_> = committed.keys().map(|partition| (partition.clone(), None)).collect();
-    owners.extend(members.iter().flat_map(|member| member.partitions.iter().map(move |it| (it.clone(), Some(member)))));
+    let GroupDescription { group_type, state, assignor, coordinator, members, .. } =
+        client.read(call::describe_any_group(name)).await?;
+    let progress = client.progress(&[(name, group_type)]).await.remove(0)?;
+    let committed = &progress.offsets;
+    let mut owners: ByPartition<Vec<&GroupMember>> = progress.partitions().map(|it| (it.clone(), Vec::new())).collect();
+    for member in &members {
+        member.partitions.iter().for_each(|partition| owners.entry(partition.clone()).or_default().push(member));
+    }
     // The broker does not validate the assignment, which the group's leader wrote.
     owners.retain(|(topic, _), _| (1..=TOPIC_NAME_BYTES_MAX).contains(&topic.len()));
     let topics = client.locate(&owners).await?;
     let (starts, ends) = client.watermarks(&topics).await;
-    let (subject, sample) = (Subject::Group(name.to_owned()), group_sample(&committed, &ends));
+    let (subject, sample) = (Subject::Group(name.to_owned(), group_type), group_sample(&progress, &ends));
     history.view(&subject, sample);
     let rates = history.rates(&subject);
     // The lag of a partition without a committed offset is unknown.
     let bound = if owners.len() > committed.len() { "at least " } else { "" };
     let total_lag = sample.filter(|it| it.partitions > 0).map(|it| format!("{bound}{}", count(it.lag)));
+    // Classic groups have no configs, and a user may lack the right to read them.
+    let configs = match group_type {
+        GroupType::Consumer | GroupType::Share => client.read(call::describe_group_configs(name)).await.ok(),
+        _ => None,
+    };
     let current = html! {
         (optional_warning(client.unreachable().as_deref()))
-        (optional_warning(outside_the_log(&committed, &starts, &ends).as_deref()))
+        (optional_warning(outside_the_log(committed, &starts, &ends).as_deref()))
         dl.stats {
             (stat("State", widgets::state(&state)))
+            (stat("Type", group_type.name()))
             (stat("Total lag", or_dash(total_lag)))
             (stat("Messages/s", latest(&rates)))
             (stat("Members", count(members.len())))
-            (stat("Assignor", or_dash(Some(escape(&protocol)).filter(|it| !it.is_empty()))))
+            (stat("Assignor", or_dash(Some(escape(&assignor)).filter(|it| !it.is_empty()))))
             (stat("Coordinator", format!("Broker {coordinator}")))
         }
         div.columns { (chart("Lag", &history.lags(&subject))) (chart("Messages committed per second", &rates)) }
-        (offsets(cx, &owners, &committed, &ends)?)
+        (offsets(cx, &owners, &progress, &ends, group_type)?)
         (member_table(&members))
+        @if let Some(configs) = configs { (config_table(&configs, group_type)) }
     };
     let consequence = "This deletes its committed offsets. The group must have no members.";
     let body = html! { (live(current)) @if cx.can_write() { (deletion("group", name, "", consequence)) } };
@@ -71,12 +82,13 @@ fn outside_the_log(committed: &ByPartition<i64>, starts: &ByPartition<i64>, ends
 /// Lists the partitions, those with the most lag first.
 fn offsets(
     cx: &Cx,
-    owners: &ByPartition<Option<&GroupMember>>,
-    committed: &ByPartition<i64>,
+    owners: &ByPartition<Vec<&GroupMember>>,
+    progress: &GroupProgress,
     ends: &ByPartition<i64>,
+    group_type: GroupType,
 ) -> Result<Markup, Problem> {
-    let lag_of = |key| Some(lag(*committed.get(key)?, *ends.get(key)?));
-    let mut all: Vec<_> = owners.iter().map(|(key, owner)| (lag_of(key), key, owner)).collect();
+    let is_share = group_type == GroupType::Share;
+    let mut all: Vec<_> = owners.iter().map(|(key, owner)| (progress.lag(key, ends), key, owner)).collect();
     all.sort_by_key(|(lag, ..)| Reverse(*lag));
     let largest = all.first().and_then(|(lag, ..)| *lag).unwrap_or(0).max(1);
     let (shown, pager) = paginate(&cx.query, &all)?;
@@ -91,15 +103,21 @@ fn offsets(
                         span { (or_dash(lag.map(count))) }
                     }
                 }
-                td.number { (or_dash(committed.get(key))) }
+                td.number { (or_dash(progress.offsets.get(key))) }
                 td.number { @match ends.get(key) { Some(end) => (end), None => span.badge.error { "unavailable" } } }
-                td.name title=[owner.map(|member| escape(&member.id))] {
-                    (or_dash(owner.map(|member| escape(member.instance.as_ref().unwrap_or(&member.client_id)))))
+                @if is_share {
+                    td.number { (count(owner.len())) }
+                } @else {
+                    @let owner = owner.last();
+                    td.name title=[owner.map(|member| escape(&member.id))] {
+                        (or_dash(owner.map(|member| escape(member.instance.as_ref().unwrap_or(&member.client_id)))))
+                    }
                 }
             }
         }
     };
-    let columns = ["Topic", "#Partition", "#Lag", "#Committed offset", "#End offset", "Consumer"];
+    let [offset, readers] = if is_share { ["#Start offset", "#Consumers"] } else { ["#Committed offset", "Consumer"] };
+    let columns = ["Topic", "#Partition", "#Lag", offset, "#End offset", readers];
     Ok(card("Partitions", html! { (table(&columns, rows, "The group has no committed offsets.")) (pager) }))
 }
 
@@ -118,6 +136,20 @@ fn member_table(members: &[GroupMember]) -> Markup {
         }
     };
     card("Members", table(&["Member", "Client id", "Host", "Partitions"], rows, "The group has no members."))
+}
+
+/// Lists the configs that apply to a group's type.
+fn config_table(configs: &TopicConfigs, group_type: GroupType) -> Markup {
+    let rows = html! {
+        @for entry in configs.entries.iter().filter(|entry| entry.name.starts_with(group_type.name())) {
+            tr {
+                td.mono { (escape(&entry.name)) }
+                td.mono { (escape(entry.value.as_deref().unwrap_or_default())) }
+                td { @if configs.overrides.contains(&entry.name) { "Group" } @else { "Broker" } }
+            }
+        }
+    };
+    card("Configs", table(&["Config", "Value", "Set by"], rows, "The group has no configs."))
 }
 
 pub(crate) async fn delete(cx: &Cx) -> Result<Reply, Problem> {

@@ -1,7 +1,7 @@
-//! The list of consumer groups.
+//! The list of groups of all types.
 
 use maud::html;
-use tidelog_client::call;
+use tidelog_client::{GroupListing, GroupType, call};
 use tidelog_html::escape;
 use tidelog_service::availability::OFFSETS_TOPIC;
 
@@ -17,21 +17,25 @@ use crate::view::widgets::{link, live, optional_warning, state, table};
 
 pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
     let (history, mut client) = (&cx.session.history, cx.client().await?);
-    let results = client.on_each_broker(call::list_groups).await?;
+    let results = client.on_each_broker(call::list_all_groups).await?;
     let missing = client.missing_coordinators(OFFSETS_TOPIC, &results).await?;
     let mut all = Vec::new();
     for (broker, result) in &results {
         let Ok(groups) = result else { continue };
-        all.extend(groups.iter().map(|(name, kind, state)| (name.as_str(), kind, state, broker)));
+        all.extend(groups.iter().map(|group| (group.id.as_str(), group, broker)));
     }
     filter(&cx.query, &mut all, |group| group.0);
     all.sort();
     // Two brokers can list a group while its coordinator moves.
     all.dedup_by_key(|group| group.0);
     let (shown, pager) = paginate(&cx.query, &all)?;
-    let samples = measure_groups(&mut client, &shown.iter().map(|group| group.0).collect::<Vec<_>>()).await?;
-    let rows = shown.iter().zip(samples).map(|(&(name, kind, group_state, coordinator), sample)| {
-        let subject = Subject::Group(name.to_owned());
+    let samples = measure_groups(
+        &mut client,
+        &shown.iter().map(|(name, group, _)| (*name, group.group_type)).collect::<Vec<_>>(),
+    )
+    .await?;
+    let rows = shown.iter().zip(samples).map(|(&(name, group, coordinator), sample)| {
+        let subject = Subject::Group(name.to_owned(), group.group_type);
         history.view(&subject, sample);
         let rates = history.rates(&subject);
         // A group without committed offsets has no known lag.
@@ -40,9 +44,9 @@ pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
             tr {
                 td {
                     (link("/group", name))
-                    @if !matches!(kind.as_str(), "" | "consumer") { " " span.badge { (escape(kind)) } }
+                    @if let Some(badge) = badge(group) { " " span.badge { (escape(badge)) } }
                 }
-                td { (state(group_state)) }
+                td { (state(&group.state)) }
                 (sparkline("Lag", &history.lags(&subject), &or_dash(lag)))
                 (sparkline("Messages per second", &rates, &latest(&rates)))
                 td.number { (or_dash(sample.map(|it| count(it.partitions)))) }
@@ -56,4 +60,13 @@ pub(crate) async fn list(cx: &Cx) -> Result<View, Problem> {
     let list =
         live(html! { (optional_warning(missing.or(client.unreachable()).as_deref())) div.card { (table) (pager) } });
     Ok(View::new("Consumer groups", html! { (filter_form(&cx.query, "Group id")) (list) }))
+}
+
+/// Names what sets a group apart from a classic consumer group.
+fn badge(group: &GroupListing) -> Option<&str> {
+    match (group.group_type, group.protocol_type.as_str()) {
+        (GroupType::Classic, "" | "consumer") => None,
+        (GroupType::Consumer, _) => Some("consumer protocol"),
+        (_, protocol_type) => Some(protocol_type),
+    }
 }

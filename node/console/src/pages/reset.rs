@@ -4,7 +4,7 @@
 use std::ops::RangeInclusive;
 
 use maud::{Markup, html};
-use tidelog_client::{Operation, Topic, call};
+use tidelog_client::{GroupDescription, GroupOperation, GroupType, Operation, Topic, call};
 use tidelog_protocol::id::Offset;
 use tidelog_service::availability::Unavailable;
 
@@ -46,14 +46,14 @@ fn page(cx: &Cx, preview: Markup) -> Result<View, Problem> {
 
 pub(crate) async fn submit(cx: &Cx) -> Result<Reply, Problem> {
     let (name, mut client) = (cx.name()?, cx.client().await?);
-    let members = client.read(call::describe_group(name)).await?.members;
+    let GroupDescription { group_type, members, .. } = client.read(call::describe_any_group(name)).await?;
     if !members.is_empty() {
         let members = list(members.iter().map(|it| format!("{} ({})", it.client_id, it.host.trim_start_matches('/'))));
         let message =
             format!("Cannot reset offsets while the group has members. Stop these consumers first: {members}.");
         return Err(Problem::invalid(message));
     }
-    let committed = client.committed(&[name]).await.remove(0)?;
+    let committed = client.progress(&[(name, group_type)]).await.remove(0)?.offsets;
     if cx.form.text("do") != "commit" {
         let (planned, ranges) = plan(cx, &mut client, &committed).await?;
         return Ok(page(cx, preview(name, &planned, &committed, &ranges))?.into());
@@ -66,7 +66,13 @@ pub(crate) async fn submit(cx: &Cx) -> Result<Reply, Problem> {
         Problem::invalid(format!("Offset {offset} is outside the log of {topic}-{partition}. Nothing was changed."))
     } else {
         let positions = planned.iter().map(|((topic, index), to)| (topic.clone(), *index, Offset(*to))).collect();
-        match client.write(Operation::SetGroupPositions { group: name.to_owned(), positions }).await {
+        let operation = match group_type {
+            GroupType::Share => {
+                Operation::Groups(Box::new(GroupOperation::AlterShareOffsets(name.to_owned(), positions)))
+            }
+            _ => Operation::SetGroupPositions { group: name.to_owned(), positions },
+        };
+        match client.write(operation).await {
             Ok(_) => return Ok(Reply::done("saved", "/group", name)),
             Err(problem) => problem,
         }

@@ -1,5 +1,5 @@
-//! Reads the files of `tidelog apply`, and decides by their keys whether each declares a topic, a subject or a
-//! connector.
+//! Reads the files of `tidelog apply`, and decides by their keys whether each declares a topic, a group, a subject
+//! or a connector.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -9,6 +9,7 @@ use tidelog_core::connect::Settings;
 use tracing::warn;
 
 use super::files::{Search, canonical, warn_skipped};
+use super::group_plan::{DeclaredGroup, GROUP};
 use super::repeated_keys;
 use super::schema_file::{self, DeclaredSchema, SCHEMA_FILE, SUBJECT};
 use super::topic_file::{self, DeclaredTopic};
@@ -18,10 +19,11 @@ use crate::text_file;
 /// A file with one of these keys and neither a topic nor a connector configures a worker or a broker.
 const PROCESS_KEYS: [&str; 4] = ["bootstrap.servers", "listeners", "key.converter", "offset.storage.file.filename"];
 
-/// The topics, subjects and connectors that a set of files declares. Each name occurs once.
+/// The topics, groups, subjects and connectors that a set of files declares. Each name occurs once.
 #[derive(Default)]
 pub(super) struct Declarations {
     pub(super) topics: Vec<DeclaredTopic>,
+    pub(super) groups: Vec<DeclaredGroup>,
     pub(super) schemas: Vec<DeclaredSchema>,
     pub(super) connectors: Vec<DeclaredConnector>,
     /// The file of each declaration, by a name such as `topic orders`.
@@ -60,7 +62,8 @@ impl Declarations {
         let has = |key: &str| settings.get(key).is_some();
         let is_connector = has("connector.class") || !settings.misspelling_of("connector.class").is_empty();
         let is_schema = !is_connector && (has(SCHEMA_FILE) || has(SUBJECT) && !has("topic"));
-        if !is_connector && !is_schema && !has("topic") {
+        let is_group = !is_connector && !is_schema && has(GROUP) && !has("topic");
+        if !is_connector && !is_schema && !is_group && !has("topic") {
             return skip_or_reject(file, &settings).map_err(in_file);
         }
         if let Some(key) = repeated_keys::first_conflict(text) {
@@ -72,6 +75,10 @@ impl Declarations {
             let schema = DeclaredSchema::new(file, &settings).map_err(in_file)?;
             self.claim(format!("subject {}", schema.subject), file).map_err(in_file)?;
             self.schemas.push(schema);
+        } else if is_group {
+            let group = DeclaredGroup::new(file, &settings).map_err(in_file)?;
+            self.claim(format!("group {}", group.name), file).map_err(in_file)?;
+            self.groups.push(group);
         } else if is_connector || has("name") {
             let connector = DeclaredConnector::parse(file, text)?;
             self.claim(format!("connector {}", connector.name), file).map_err(in_file)?;

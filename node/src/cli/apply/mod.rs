@@ -1,12 +1,14 @@
-//! `tidelog apply`: creates or changes topics, subjects and connectors to match configuration files.
+//! `tidelog apply`: creates or changes topics, group configs, subjects and connectors to match configuration files.
 //!
 //! The command first reads every file and has the brokers, the registry and the worker validate it. It changes nothing
 //! unless all files are valid. It then applies topics and subjects before connectors, because a source would create
 //! them with defaults.
 //! It never deletes anything, and a second run with the same files makes no change.
 
+mod config_changes;
 mod declarations;
 mod files;
+mod group_plan;
 mod repeated_keys;
 mod schema_file;
 mod schema_plan;
@@ -30,6 +32,7 @@ use super::error::CommandError;
 use super::schema::rest::RegistryClient;
 use super::{log, output};
 use declarations::Declarations;
+use group_plan::GroupPlan;
 use topic_file::DeclaredTopic;
 use topic_plan::TopicPlan;
 
@@ -70,6 +73,13 @@ pub(super) fn run(args: &ApplyArgs) -> Result<(), CommandError> {
     let declared = Declarations::read(&files::find(&args.files)?, &mut errors);
     require_valid(&errors)?;
     let topics = plan_topics(&args.client, declared.topics, &mut errors)?;
+    let mut groups = Vec::new();
+    if !declared.groups.is_empty() {
+        args.client.run(args.client.config(), async |mut driver| {
+            groups = group_plan::plan_all(&mut driver, declared.groups, &mut errors).await?;
+            Ok(())
+        })?;
+    }
     let mut subjects = None;
     if !declared.schemas.is_empty() {
         let mut registry = RegistryClient::new(args.schema_registry.as_deref(), args.client.command_config.as_deref())?;
@@ -79,10 +89,17 @@ pub(super) fn run(args: &ApplyArgs) -> Result<(), CommandError> {
     require_valid(&errors)?;
 
     let report = Report { json: args.client.json, dry_run: args.dry_run };
-    if args.dry_run || topics.iter().all(|topic| topic.effect == Effect::Unchanged) {
+    let mut effects = topics.iter().map(|topic| topic.effect).chain(groups.iter().map(GroupPlan::effect));
+    if args.dry_run || effects.all(|effect| effect == Effect::Unchanged) {
+        groups.iter().try_for_each(|group| report.group(group))?;
         topics.iter().try_for_each(|topic| report.topic(topic))?;
     } else {
         args.client.run(args.client.config(), async |mut driver| {
+            // A share group that waits for a topic must know where to start before the topic exists.
+            for group in &groups {
+                group.apply(&mut driver).await.map_err(incomplete)?;
+                report.group(group)?;
+            }
             for topic in &topics {
                 topic.apply(&mut driver).await.map_err(incomplete)?;
                 report.topic(topic)?;
@@ -165,7 +182,7 @@ fn plan_connectors(
     Ok(plans)
 }
 
-/// Prints what happens to each topic, subject and connector.
+/// Prints what happens to each topic, group, subject and connector.
 struct Report {
     json: bool,
     dry_run: bool,
@@ -174,6 +191,10 @@ struct Report {
 impl Report {
     fn topic(&self, topic: &TopicPlan) -> Result<(), CommandError> {
         self.print(("topic", &topic.name), &topic.file, topic.effect, &topic.changes)
+    }
+
+    fn group(&self, group: &GroupPlan) -> Result<(), CommandError> {
+        self.print(("group", &group.declared.name), &group.declared.file, group.effect(), &group.changes)
     }
 
     fn print(

@@ -8,13 +8,12 @@ use tidelog_core::connect::Settings;
 use tidelog_core::controller::configs::DEFINITIONS;
 use tidelog_spi::definition::nearest;
 
+use super::config_changes::{DEFAULT, parse_value};
+use super::group_plan::GROUP;
+
 const TOPIC: &str = "topic";
 pub(super) const PARTITIONS: &str = "partitions";
 pub(super) const REPLICATION_FACTOR: &str = "replication.factor";
-
-/// The value that selects the broker's default. An empty value cannot do that: it is a valid list, and a template
-/// with an unset variable must not shorten a topic's retention.
-const DEFAULT: &str = "default";
 
 /// The names that other tools and the broker's settings use for the keys above.
 const SYNONYMS: [(&str, &str); 4] = [
@@ -48,7 +47,7 @@ impl DeclaredTopic {
                 REPLICATION_FACTOR => topic.replication_factor = count(key, value, i16::MAX)?,
                 _ => {
                     check_spelling(key)?;
-                    topic.configs.insert(key.to_owned(), (value != DEFAULT).then(|| value.to_owned()));
+                    topic.configs.insert(key.to_owned(), parse_value(value));
                 }
             }
         }
@@ -75,11 +74,12 @@ fn check_spelling(key: &str) -> Result<(), String> {
     }
 }
 
-/// Reads a topic in the shape `{"topic": ..., "config": {...}}` as flat settings. Returns `None` for any other text.
+/// Reads a topic or a group in the shape `{"topic": ..., "config": {...}}` as flat settings. Returns `None` for any
+/// other text.
 pub(super) fn flatten_json(text: &str) -> Option<Result<Settings, String>> {
     let mut object: BTreeMap<String, Json> = serde_json::from_str(&tidelog_text::json::strict(text)).ok()?;
     let Json::Object(configs) = object.remove("config").or_else(|| object.remove("configs"))? else { return None };
-    if !object.contains_key(TOPIC) || configs.contains_key("connector.class") {
+    if !(object.contains_key(TOPIC) || object.contains_key(GROUP)) || configs.contains_key("connector.class") {
         return None;
     }
     if let Some(key) = configs.keys().find(|key| object.contains_key(*key)) {

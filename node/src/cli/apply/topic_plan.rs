@@ -2,16 +2,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidelog_core::client::call::{self, TopicConfigs};
-use tidelog_core::client::{Failure, Operation, Reassignment, Topic};
+use tidelog_core::client::call;
+use tidelog_core::client::{Operation, Reassignment, Topic};
 use tidelog_core::kafka::ErrorCode;
 use tidelog_core::level::FeatureLevel;
-use tracing::warn;
 
+use super::config_changes::{config_changes, overrides, rejection};
 use super::topic_file::{DeclaredTopic, PARTITIONS, REPLICATION_FACTOR};
 use crate::cli::change::{Change, Effect};
 use crate::cli::client::lookup::{find_topic, select_topics};
-use crate::cli::client::{failure_message, operation_error, request};
+use crate::cli::client::{failure_message, request};
 use crate::cli::error::CommandError;
 use crate::cli::partition::first_failure;
 use crate::client::Driver;
@@ -120,9 +120,7 @@ async fn factor_obstacle(driver: &mut Driver, before: usize, factor: i16) -> Res
 /// Returns the configs that are set on the topic itself.
 async fn read_overrides(driver: &mut Driver, name: &str) -> Result<BTreeMap<String, String>, CommandError> {
     let action = format!("read the configs of topic {name}");
-    let TopicConfigs { entries, overrides, .. } = request(driver, &action, call::describe_topic_configs(name)).await?;
-    let entries = entries.into_iter().filter(|entry| overrides.contains(&entry.name));
-    Ok(entries.map(|entry| (entry.name, entry.value.unwrap_or_default())).collect())
+    request(driver, &action, call::describe_topic_configs(name)).await.map(overrides)
 }
 
 impl TopicPlan {
@@ -173,24 +171,10 @@ impl TopicPlan {
             }
             _ => {}
         }
-        let mut configs = Vec::new();
-        for (key, value) in &topic.configs {
-            match (overrides.get(key), value) {
-                (None, None) => {}
-                (Some(before), Some(after)) if is_same_value(before, after) => {}
-                (before, after) => {
-                    changes.push(Change::new(key, before.map(String::as_str), after.as_deref()));
-                    configs.push((key.clone(), after.clone()));
-                }
-            }
-        }
+        let (changed, configs) = config_changes(&topic.file, &format!("topic {name}"), &topic.configs, overrides);
+        changes.extend(changed);
         if !configs.is_empty() {
             operations.push(Operation::AlterTopic { name: name.clone(), configs });
-        }
-        // Removing an override such as retention.ms=-1 would delete records, so the file must ask for it.
-        for (key, value) in overrides.iter().filter(|(key, _)| !topic.configs.contains_key(*key)) {
-            let file = &topic.file;
-            warn!("{file}: topic {name} keeps {key}={value}: add that to the file, or {key}=default to remove it");
         }
         Ok(Self::new(topic, true, changes, operations))
     }
@@ -202,13 +186,9 @@ impl TopicPlan {
     /// Has the controller validate the changes, and returns its reason for rejecting one.
     async fn rejection(&self, driver: &mut Driver) -> Result<Option<(ErrorCode, String)>, CommandError> {
         for operation in &self.operations {
-            match driver.run(Operation::ValidateOnly { operation: Box::new(operation.clone()) }).await {
-                Ok(_) => {}
-                Err(Failure::Definite { error, message }) if !error.is_retriable() => {
-                    let message = message.strip_prefix(&format!("{}: ", self.name)).unwrap_or(&message);
-                    return Ok(Some((error, format!("cannot {}: {message}", self.action()))));
-                }
-                Err(failure) => return Err(operation_error(&format!("validate topic {}", self.name), &failure)),
+            if let Some((error, message)) = rejection(driver, &format!("topic {}", self.name), operation).await? {
+                let message = message.strip_prefix(&format!("{}: ", self.name)).unwrap_or(&message);
+                return Ok(Some((error, format!("cannot {}: {message}", self.action()))));
             }
         }
         Ok(None)
@@ -224,32 +204,5 @@ impl TopicPlan {
         let results = driver.request(call::reassign(self.reassignments.clone())).await;
         let results = results.map_err(|failure| failure_message(&self.action(), &failure))?;
         first_failure(&results, "change the replication factor of").map_or(Ok(()), Err)
-    }
-}
-
-/// Whether two config values mean the same. Brokers return values in their own spelling, such as `0.5` for `.50`.
-fn is_same_value(left: &str, right: &str) -> bool {
-    let normalize = |item: &str| match (item.parse::<i64>(), item.parse::<f64>()) {
-        (Ok(integer), _) => integer.to_string(),
-        (_, Ok(number)) => number.to_string(),
-        _ if item.eq_ignore_ascii_case("true") || item.eq_ignore_ascii_case("false") => item.to_lowercase(),
-        _ => item.to_owned(),
-    };
-    let items = |value: &str| value.split(',').map(|item| normalize(item.trim())).collect::<BTreeSet<_>>();
-    items(left) == items(right)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn spelling_of_a_value_is_not_a_change() {
-        for (left, right) in [("0.5", ".50"), ("1.0", "1"), ("true", "TRUE"), ("compact,delete", "delete, compact")] {
-            assert!(is_same_value(left, right), "{left} and {right}");
-        }
-        for (left, right) in [("9223372036854775807", "9223372036854775806"), ("compact", "compact,delete")] {
-            assert!(!is_same_value(left, right), "{left} and {right}");
-        }
     }
 }
