@@ -2,6 +2,7 @@
 //!
 //! Any of them may be lost, delayed or duplicated. A sender repeats its request until it has a response.
 
+pub(crate) use crate::coordinator::groups::share_topics::{ShareChange, StartAt};
 use crate::coordinator::groups::write::WriteId;
 use crate::id::{Index, Offset, RaftGroupId};
 use crate::kafka::ErrorCode;
@@ -32,25 +33,6 @@ pub(crate) enum ShareBody {
     Describe { call: CallId },
     /// The response to `Describe`. It holds `None` if the group has no state in the partition.
     Described { call: CallId, result: Result<Option<ShareOffsets>, ErrorCode> },
-}
-
-/// A change to a group's state in a partition.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum ShareChange {
-    /// Creates the state. An existing one is kept.
-    Initialize(StartAt),
-    /// Creates or replaces the state. An offset outside the log is replaced by the nearer end of the log.
-    Alter(Offset),
-    Delete,
-}
-
-/// Where a group starts to read a partition (`share.auto.offset.reset`).
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum StartAt {
-    Earliest,
-    Latest,
-    /// At the first record with at least this timestamp, or at the end of the log if there is none.
-    Since(Timestamp),
 }
 
 /// A group's progress in a partition.

@@ -47,6 +47,7 @@ mod replicas;
 mod resend;
 mod security;
 mod sequence_gaps;
+mod share_offsets;
 pub(crate) mod share_partitions;
 #[cfg(test)]
 mod tests;
@@ -114,6 +115,7 @@ register_handlers! {
     reassignments: reassignments::Reassignments => Reassignments = 19;
     elections: elections::Elections => Elections = 20;
     shares: share_partitions::SharePartitions => ShareEntry = 50, ShareRead = 51, ShareState = 52;
+    share_offsets: share_offsets::ShareOffsetQueries => ShareOffsets = 43;
 }
 
 /// Identifies a client request, so that its response can be encoded and routed.
@@ -464,13 +466,7 @@ impl Requests {
             RequestBody::SaslHandshake(_) => unsupported::sasl_handshake(cx, &caller),
             RequestBody::SaslAuthenticate(_) => unsupported::sasl_authenticate(cx, &caller),
             RequestBody::ListConfigResources(request) => describe_configs::list_resources(cx, &caller, &request),
-            body @ (RequestBody::ShareGroupHeartbeat(_)
-            | RequestBody::ShareGroupDescribe(_)
-            | RequestBody::DescribeShareGroupOffsets(_)
-            | RequestBody::AlterShareGroupOffsets(_)
-            | RequestBody::DeleteShareGroupOffsets(_)) => {
-                unsupported::group_request(cx, &caller, &body, "tidelog does not support share groups.");
-            }
+            RequestBody::DescribeShareGroupOffsets(request) => handlers.share_offsets.start(cx, key, caller, request),
             RequestBody::DescribeUserScramCredentials(request) => users::describe(cx, &caller, &request),
             RequestBody::InitProducerId(request) => match request.transactional_id {
                 Some(_) => handlers.transactions.init(cx, key, caller, request),
@@ -508,6 +504,10 @@ impl Requests {
             | RequestBody::DescribeGroups(_)
             | RequestBody::ListGroups(_)
             | RequestBody::DeleteGroups(_)
+            | RequestBody::ShareGroupHeartbeat(_)
+            | RequestBody::ShareGroupDescribe(_)
+            | RequestBody::AlterShareGroupOffsets(_)
+            | RequestBody::DeleteShareGroupOffsets(_)
             | RequestBody::OffsetDelete(_)) => handlers.groups.start(cx, key, caller, body),
         }
     }
@@ -546,7 +546,10 @@ impl Requests {
     fn receive_share(&mut self, cx: &mut Cx<'_>, from: NodeId, message: ShareMessage) {
         match message.body {
             ShareBody::Change { .. } | ShareBody::Describe { .. } => self.handlers.shares.receive(cx, from, message),
-            ShareBody::Changed { .. } | ShareBody::Described { .. } => {}
+            ShareBody::Changed { epoch, result } => {
+                self.handlers.groups.share_state_changed(cx, &message, epoch, result)
+            }
+            ShareBody::Described { call, result } => self.handlers.share_offsets.described(cx, call, result),
         }
     }
 

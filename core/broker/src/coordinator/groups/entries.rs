@@ -10,6 +10,7 @@ use bytes::Bytes;
 
 use super::kind::GroupType;
 use super::partitions::{Partition, Partitions, by_topic};
+use super::share_topics::ShareTopics;
 use crate::id::{Index, TopicId};
 use crate::kafka::Flaw;
 use crate::kafka::wire::{Reader, Wire, Writer};
@@ -104,6 +105,7 @@ pub(crate) enum Key {
     TargetEpoch,
     Member(String),
     Pattern(String),
+    ShareTopics,
     Epoch,
 }
 
@@ -115,6 +117,7 @@ pub(crate) enum Entry {
     TargetEpoch(Option<TargetEpoch>),
     Member(String, Option<Arc<Member>>),
     Pattern(String, Option<Arc<Matches>>),
+    ShareTopics(Option<Arc<ShareTopics>>),
     Epoch(Option<GroupEpoch>),
 }
 
@@ -126,6 +129,7 @@ impl Key {
             Self::TargetEpoch => Entry::TargetEpoch(None),
             Self::Member(member) => Entry::Member(member, None),
             Self::Pattern(pattern) => Entry::Pattern(pattern, None),
+            Self::ShareTopics => Entry::ShareTopics(None),
             Self::Epoch => Entry::Epoch(None),
         }
     }
@@ -137,6 +141,7 @@ impl Key {
             Self::TargetEpoch => (6, 12, None),
             Self::Target(member) => (7, 13, Some(member)),
             Self::Assignment(member) => (8, 14, Some(member)),
+            Self::ShareTopics => (15, 15, None),
             Self::Pattern(pattern) => (16, 16, Some(pattern)),
         };
         let mut w = Writer::new(0, false);
@@ -154,6 +159,7 @@ impl Key {
             6 | 12 => Self::TargetEpoch,
             7 | 13 => Self::Target(r.get()?),
             8 | 14 => Self::Assignment(r.get()?),
+            15 => Self::ShareTopics,
             16 => Self::Pattern(r.get()?),
             _ => return Err(Flaw::Trailing),
         };
@@ -169,6 +175,7 @@ impl Entry {
             Self::TargetEpoch(_) => Key::TargetEpoch,
             Self::Member(member, _) => Key::Member(member.clone()),
             Self::Pattern(pattern, _) => Key::Pattern(pattern.clone()),
+            Self::ShareTopics(_) => Key::ShareTopics,
             Self::Epoch(_) => Key::Epoch,
         }
     }
@@ -191,6 +198,7 @@ impl Entry {
             Self::TargetEpoch(value) => w.put(value.as_ref()?),
             Self::Member(_, value) => value.as_ref()?.write(kind, &mut w),
             Self::Pattern(_, value) => w.put::<Matches>(value.as_ref()?),
+            Self::ShareTopics(value) => w.put::<ShareTopics>(value.as_ref()?),
             Self::Epoch(value) => value.as_ref()?.write(kind, &mut w),
         }
         Some(w.into_bytes())
@@ -212,6 +220,7 @@ impl Entry {
             Key::TargetEpoch => Self::TargetEpoch(Some(r.get()?)),
             Key::Member(member) => Self::Member(member, Some(Arc::new(Member::read(kind, &mut r)?))),
             Key::Pattern(pattern) => Self::Pattern(pattern, Some(Arc::new(r.get()?))),
+            Key::ShareTopics => Self::ShareTopics(Some(Arc::new(r.get()?))),
             Key::Epoch => Self::Epoch(Some(GroupEpoch::read(kind, &mut r)?)),
         };
         r.finish()?;

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::assignors::{Assignor, MemberSpec, Spec};
+use super::assignors::{Assignor, MemberSpec, Spec, simple};
 use super::entries::{Matches, Member};
 use super::partitions::Partitions;
 use super::pattern;
+use super::share_topics::ShareTopics;
 use crate::id::{Index, TopicId};
 
 /// A computation for a group coordinator.
@@ -41,6 +42,8 @@ pub(crate) struct AssignmentInput {
     pub(crate) epoch: i32,
     /// The id, name and partition count of each topic to assign.
     pub(crate) topics: Vec<(TopicId, String, i32)>,
+    /// Set for a share group, which has its own assignor and is assigned only the partitions that are ready.
+    pub(crate) share_topics: Option<ShareTopics>,
     pub(crate) patterns: BTreeMap<String, Arc<Matches>>,
     /// Each member with its previous target, in the order of their ids.
     pub(crate) members: Vec<(String, Arc<Member>, Option<Arc<Partitions>>)>,
@@ -70,7 +73,14 @@ impl GroupJob {
 impl AssignmentInput {
     pub(crate) fn assign(mut self) -> Targets {
         self.topics.sort_unstable();
-        let targets = self.assignor.assign(&self.spec());
+        let targets = match &self.share_topics {
+            Some(known) => {
+                let ready = |id: TopicId| known.get(id).into_iter().flat_map(|it| it.ready()).map(move |it| (id, *it));
+                let ready: Vec<Vec<_>> = self.topics.iter().map(|(id, ..)| ready(*id).collect()).collect();
+                simple::assign(&self.spec(), &ready)
+            }
+            None => self.assignor.assign(&self.spec()),
+        };
         let members = self.members.into_iter().zip(targets);
         let changed = members.filter(|((.., previous), target)| previous.as_deref() != Some(target));
         Targets { epoch: self.epoch, changed: changed.map(|((id, ..), target)| (id, Arc::new(target))).collect() }

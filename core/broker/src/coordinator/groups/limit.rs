@@ -11,6 +11,9 @@ pub(crate) enum Limit {
     ModernMembers(GroupType),
     Patterns,
     MatchedBytes,
+    ShareTopics,
+    /// The share groups of one partition.
+    SharePartitionGroups,
     PendingIds,
     Protocols,
     MetadataBytes,

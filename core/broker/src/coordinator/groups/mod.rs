@@ -5,6 +5,7 @@
 //! - [`mod@write`]: the guarded writes that change that state.
 //! - [`records`]: the Kafka record formats in which the state is exported.
 //! - [`state`] and [`entries`]: the state and the records of a consumer group (KIP-848) or a share group.
+//! - [`share_topics`]: the partitions in which a share group has state.
 //! - [`classic`]: the rebalance protocol of one classic group, which runs on its coordinator.
 //! - [`modern`]: the same for one consumer group or share group, with its [`assignors`] and [`jobs`].
 //! - [`limit`]: the warnings for groups that reach a limit.
@@ -22,6 +23,7 @@ pub(crate) mod partitions;
 pub(crate) mod pattern;
 mod pending;
 pub(crate) mod records;
+pub(crate) mod share_topics;
 pub(crate) mod state;
 pub(crate) mod subscription;
 pub(crate) mod table;

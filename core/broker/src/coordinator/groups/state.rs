@@ -10,6 +10,7 @@ use std::sync::Arc;
 use super::entries::{Assignment, Entry, GroupEpoch, Key, Matches, Member, Progress, TargetEpoch};
 use super::kind::GroupType;
 use super::partitions::{Partition, Partitions};
+use super::share_topics::ShareTopics;
 use super::subscription::Subscribed;
 use crate::kafka::ErrorCode;
 
@@ -110,6 +111,7 @@ pub(crate) struct State {
     targets: BTreeMap<String, Arc<Partitions>>,
     assignments: BTreeMap<String, Arc<Assignment>>,
     patterns: BTreeMap<String, Arc<Matches>>,
+    share_topics: Option<Arc<ShareTopics>>,
     indexes: Indexes,
 }
 
@@ -123,17 +125,22 @@ impl State {
             targets: BTreeMap::new(),
             assignments: BTreeMap::new(),
             patterns: BTreeMap::new(),
+            share_topics: None,
             indexes: Indexes::default(),
         }
     }
 
-    /// Stores or deletes an entry. Returns whether that changed [`Self::subscribed_topics`].
+    /// Stores or deletes an entry. Returns whether that may have changed the partitions to assign.
     pub(crate) fn apply(&mut self, entry: Entry) -> bool {
         let indexes = &mut self.indexes;
         // A new value is counted before the old one is removed, so that a topic in both does not look changed.
         match entry {
             Entry::Epoch(value) => self.epoch = value,
             Entry::TargetEpoch(value) => self.target_epoch = value,
+            Entry::ShareTopics(value) => {
+                self.share_topics = value;
+                return true;
+            }
             Entry::Target(id, value) => drop(replace(&mut self.targets, id, value)),
             Entry::Assignment(id, value) => {
                 let old = replace(&mut self.assignments, id, value.clone());
@@ -175,6 +182,7 @@ impl State {
             Key::TargetEpoch => Entry::TargetEpoch(self.target_epoch),
             Key::Member(id) => Entry::Member(id.clone(), self.members.get(&id).cloned()),
             Key::Pattern(pattern) => Entry::Pattern(pattern.clone(), self.patterns.get(&pattern).cloned()),
+            Key::ShareTopics => Entry::ShareTopics(self.share_topics.clone()),
             Key::Epoch => Entry::Epoch(self.epoch),
         }
     }
@@ -187,13 +195,19 @@ impl State {
             .chain(self.target_epoch.map(|_| Key::TargetEpoch))
             .chain(self.members.keys().cloned().map(Key::Member))
             .chain(self.patterns.keys().cloned().map(Key::Pattern))
+            .chain(self.share_topics.as_ref().map(|_| Key::ShareTopics))
             .chain(self.epoch.map(|_| Key::Epoch))
     }
 
     /// The number of keys that have a value.
     pub(crate) fn size(&self) -> usize {
         let epochs = usize::from(self.epoch.is_some()) + usize::from(self.target_epoch.is_some());
-        epochs + self.members.len() + self.targets.len() + self.assignments.len() + self.patterns.len()
+        epochs
+            + usize::from(self.share_topics.is_some())
+            + self.members.len()
+            + self.targets.len()
+            + self.assignments.len()
+            + self.patterns.len()
     }
 
     pub(crate) fn kind(&self) -> GroupType {
@@ -224,6 +238,11 @@ impl State {
     /// A member's epoch and partitions. Every member has them.
     pub(crate) fn assignment(&self, member: &str) -> Option<&Arc<Assignment>> {
         self.assignments.get(member)
+    }
+
+    /// The partitions in which a share group has state.
+    pub(crate) fn share_topics(&self) -> &ShareTopics {
+        self.share_topics.as_deref().unwrap_or(ShareTopics::none())
     }
 
     /// The patterns that have been evaluated.

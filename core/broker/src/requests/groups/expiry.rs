@@ -2,6 +2,7 @@
 //!
 //! - It loads the groups that have members, so that their sessions expire even if no request arrives.
 //! - It deletes the offsets of deleted topics.
+//! - It resumes the intents of share groups.
 //! - Every `offsets.retention.check.interval.ms`, it also deletes expired offsets, and groups that have neither members
 //!   nor offsets.
 //!
@@ -51,6 +52,10 @@ impl GroupCoordinator {
                 if members > 0 && self.shards.get(&partition).is_some_and(|shard| !shard.is_loaded(name)) {
                     self.load_group(cx, partition, name);
                     budget.spend(Self::GROUP_UNITS + 4 * members);
+                }
+                if let Some(state) = table.modern(name).filter(|state| state.kind() == GroupType::Share) {
+                    budget.spend(state.share_topics().iter().count());
+                    self.resume_share_group(cx, partition, name);
                 }
                 budget.spend(2 + table.count(name) / OFFSETS_PER_UNIT);
                 budget.spend(self.expire_group(cx, partition, name, scan.by_age));

@@ -4,10 +4,11 @@ use super::{Caller, Cx};
 use crate::controller::image::Rejection;
 use crate::coordinator::groups::modern::{Accepted, Heartbeat, JOIN_EPOCH, MEMBER_ID_BYTES_MAX, STATIC_LEAVE_EPOCH};
 use crate::coordinator::groups::partitions::{Partitions, by_topic};
-use crate::kafka::ErrorCode;
 use crate::kafka::messages::{
     ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse, GroupHeartbeatAssignment, GroupHeartbeatTopic,
+    ShareGroupHeartbeatResponse,
 };
+use crate::kafka::{ApiKey, ErrorCode};
 use crate::requests::unsupported::build;
 
 /// The first version in which the consumer generates its member id (KIP-1082).
@@ -119,5 +120,20 @@ pub(super) fn respond(cx: &mut Cx<'_>, caller: &Caller, result: Result<Accepted,
             response.error_message = Some(rejection.message);
         }
     }
+    if caller.header.api_key == ApiKey::ShareGroupHeartbeat {
+        return cx.respond(caller, share_response(response));
+    }
     cx.respond(caller, response);
+}
+
+/// The two responses have the same fields.
+fn share_response(response: ConsumerGroupHeartbeatResponse) -> ShareGroupHeartbeatResponse {
+    build::<ShareGroupHeartbeatResponse>(|it| {
+        it.error_code = response.error_code;
+        it.error_message = response.error_message;
+        it.member_id = response.member_id;
+        it.member_epoch = response.member_epoch;
+        it.heartbeat_interval_ms = response.heartbeat_interval_ms;
+        it.assignment = response.assignment;
+    })
 }

@@ -95,7 +95,10 @@ impl GroupCoordinator {
 /// Whether the request must wait for earlier held requests on its connection. Heartbeats do not, so that a slow disk
 /// cannot expire a session.
 fn is_ordered(body: &RequestBody) -> bool {
-    !matches!(body, RequestBody::Heartbeat(_) | RequestBody::ConsumerGroupHeartbeat(_))
+    !matches!(
+        body,
+        RequestBody::Heartbeat(_) | RequestBody::ConsumerGroupHeartbeat(_) | RequestBody::ShareGroupHeartbeat(_)
+    )
 }
 
 /// Whether to hold a request: either this broker leads the partition but is not ready yet, or a commit names a topic
@@ -109,6 +112,9 @@ fn must_hold(cx: &Cx<'_>, caller: &Caller, body: &RequestBody) -> bool {
         RequestBody::Heartbeat(request) => is_loading(&request.group_id),
         RequestBody::LeaveGroup(request) => is_loading(&request.group_id),
         RequestBody::ConsumerGroupHeartbeat(request) => is_loading(&request.group_id),
+        RequestBody::ShareGroupHeartbeat(request) => is_loading(&request.group_id),
+        RequestBody::AlterShareGroupOffsets(request) => is_loading(&request.group_id),
+        RequestBody::DeleteShareGroupOffsets(request) => is_loading(&request.group_id),
         RequestBody::OffsetDelete(request) => is_loading(&request.group_id),
         RequestBody::OffsetCommit(request) => {
             is_loading(&request.group_id) || offsets::names_unknown_topic(cx, request)

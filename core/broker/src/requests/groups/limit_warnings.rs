@@ -5,10 +5,12 @@ use std::collections::BTreeMap;
 use crate::config::GroupSettings;
 use crate::coordinator::groups::limit::Limit;
 use crate::coordinator::groups::modern::PATTERNS_MAX;
+use crate::coordinator::groups::share_topics::SHARE_TOPICS_MAX;
 use crate::limits::{
     CONSUMER_GROUP_BYTES_MAX, GROUP_NAME_BYTES_MAX, GROUP_POSITIONS_MAX, GROUP_PROTOCOLS_MAX, OFFSET_COMMIT_BYTES_MAX,
     PENDING_MEMBER_IDS_MAX,
 };
+use crate::partition::share::GROUPS_MAX;
 use crate::time::{Duration, Instant};
 
 /// The shortest interval between two warnings about one limit, whichever groups reach it.
@@ -34,6 +36,12 @@ impl Limit {
             Self::MatchedBytes => format!(
                 "ignored the new topics of a pattern: the matching names would exceed {CONSUMER_GROUP_BYTES_MAX} bytes; \
                  use fewer patterns"
+            ),
+            Self::ShareTopics => format!(
+                "did not assign a topic: the group has offsets in {SHARE_TOPICS_MAX} topics; delete unused offsets"
+            ),
+            Self::SharePartitionGroups => format!(
+                "cannot use a partition that has {GROUPS_MAX} share groups already; delete an unused share group"
             ),
             Self::PendingIds => format!(
                 "dropped an unused member id: {} ids are pending; look for a consumer that never completes its join",

@@ -18,6 +18,7 @@ mod offsets;
 mod queries;
 mod removals;
 mod shard;
+mod share;
 mod slices;
 mod topic_names;
 mod txn_offsets;
@@ -139,6 +140,11 @@ impl GroupCoordinator {
                     Ok((group, heartbeat)) => self.heartbeat(cx, key, caller, group, GroupType::Consumer, heartbeat),
                     Err(rejection) => heartbeats::respond(cx, &caller, Err(rejection)),
                 };
+            }
+            RequestBody::ShareGroupHeartbeat(request) => return self.share_heartbeat(cx, key, caller, request),
+            RequestBody::AlterShareGroupOffsets(request) => return self.alter_share_offsets(cx, key, caller, request),
+            RequestBody::DeleteShareGroupOffsets(request) => {
+                return self.delete_share_offsets(cx, key, caller, request);
             }
             RequestBody::OffsetCommit(request) => return self.commit(cx, key, caller, request, None),
             RequestBody::TxnOffsetCommit(request) => return self.commit_in_transaction(cx, key, caller, request),
@@ -352,6 +358,10 @@ impl GroupCoordinator {
                 self.unload_modern(partition, name);
                 self.fail_parked(cx, |parked| parked.partition == partition && parked.group == name);
                 self.load_group(cx, partition, name);
+                if let Some(work) = self.shards.get_mut(&partition).and_then(|shard| shard.share_work.remove(name)) {
+                    self.abandon_share_work(cx, work);
+                    self.resume_share_group(cx, partition, name);
+                }
             }
             (WriteWaiter::Commit(key), result) => self.finish_commit(cx, partition, key, result),
             (WriteWaiter::Removal(key, slot, tombstones), result) => {
@@ -397,6 +407,7 @@ impl GroupCoordinator {
         let Some(shard) = self.shards.remove(&partition) else { return };
         self.fail_parked(cx, |parked| parked.partition == partition);
         self.jobs.abandon(partition, None);
+        shard.share_work.into_values().for_each(|work| self.abandon_share_work(cx, work));
         self.retired.push(Retired { classic: shard.groups.into_iter(), modern: shard.modern.into_iter() });
         for recipient in shard.batcher.into_waiters() {
             self.fail_write(cx, partition, &recipient, ErrorCode::NotCoordinator);
@@ -415,6 +426,7 @@ impl GroupCoordinator {
         if self.expire_commits(cx) | self.expire_removals(cx) {
             self.withdraw_abandoned_writes(cx);
         }
+        self.poll_share_groups(cx);
         self.serve_held(cx, None);
         let failed = self.verifications.poll(cx);
         self.commit_verified(cx, failed);

@@ -73,9 +73,10 @@ impl Jobs {
 /// The broker settings and group configs that apply to a group.
 pub(super) fn modern_config(cx: &Cx<'_>, kind: GroupType, name: &str) -> Config {
     let settings = &cx.options.groups;
+    let config = cx.group_config(name);
     let (timers, members) = match kind {
-        GroupType::Share => (cx.group_config(name).share, &settings.share.members),
-        GroupType::Classic | GroupType::Consumer => (cx.group_config(name).consumer, &settings.consumer.members),
+        GroupType::Share => (config.share, &settings.share.members),
+        GroupType::Classic | GroupType::Consumer => (config.consumer, &settings.consumer.members),
     };
     let assignor = settings.consumer.assignors.first().and_then(|assignor| Assignor::named(assignor.name()));
     Config {
@@ -84,6 +85,7 @@ pub(super) fn modern_config(cx: &Cx<'_>, kind: GroupType, name: &str) -> Config 
         assignment_interval: timers.assignment_interval,
         size_max: members.size_max as usize,
         assignor: assignor.unwrap_or(Assignor::Uniform),
+        auto_offset_reset: config.auto_offset_reset,
         may_upgrade: settings.consumer.migration_policy.allows_upgrade(),
         may_downgrade: settings.consumer.migration_policy.allows_downgrade(),
         classic_size_max: cx.config.settings.groups.size_max as usize,
@@ -219,6 +221,9 @@ impl GroupCoordinator {
         if was_downgraded == Some(true) {
             self.unload_modern(partition, name);
             self.run_group(cx, partition, name);
+        }
+        if kind == GroupType::Share {
+            self.resume_share_group(cx, partition, name);
         }
     }
 

@@ -1,4 +1,4 @@
-//! OffsetFetch, DescribeGroups, ConsumerGroupDescribe and ListGroups.
+//! OffsetFetch, DescribeGroups, ConsumerGroupDescribe, ShareGroupDescribe and ListGroups.
 //!
 //! These requests read the group table after a read barrier has confirmed leadership. A response therefore reflects
 //! every commit that completed before the request was sent. A large response is built in slices: each group in it is
@@ -11,7 +11,7 @@ use super::modern::not_found;
 use super::slices::Budget;
 use super::{
     Caller, Cx, GroupCoordinator, Key, Outcome, View, Wait, Waiter, consumer_describe, group_config, offset_fetch,
-    partition_of,
+    partition_of, share,
 };
 use crate::controller::command::TopicKind;
 use crate::controller::image::Rejection;
@@ -22,8 +22,8 @@ use crate::coordinator::groups::table::{self, keys_after};
 use crate::id::RaftGroupId;
 use crate::kafka::messages::{
     ConsumerGroupDescribeRequest, ConsumerGroupDescribeResponse, DescribeGroupsResponse, DescribedConsumerGroup,
-    DescribedGroup, DescribedGroupMember, ListGroupsRequest, ListGroupsResponse, ListedGroup, OffsetFetchResponse,
-    OffsetFetchResponseGroup,
+    DescribedGroup, DescribedGroupMember, DescribedShareGroup, ListGroupsRequest, ListGroupsResponse, ListedGroup,
+    OffsetFetchResponse, OffsetFetchResponseGroup, ShareGroupDescribeRequest, ShareGroupDescribeResponse,
 };
 use crate::kafka::{ErrorCode, RequestBody, ResponseBody};
 use crate::requests::Kind;
@@ -58,6 +58,7 @@ fn table_of<'a>(
 struct Partial {
     described: Vec<DescribedGroup>,
     consumer_groups: Vec<DescribedConsumerGroup>,
+    share_groups: Vec<DescribedShareGroup>,
     fetched: Vec<OffsetFetchResponseGroup>,
     listed: Vec<ListedGroup>,
     /// The number of partitions that are completely listed, and the last group visited in the next one.
@@ -89,6 +90,7 @@ pub(super) fn requested_partitions(view: &dyn View, caller: &Caller, body: &Requ
         RequestBody::OffsetFetch(request) => partitions_of(view, kind, request.groups.iter().map(|it| &it.group_id)),
         RequestBody::DescribeGroups(request) => partitions_of(view, kind, &request.groups),
         RequestBody::ConsumerGroupDescribe(request) => partitions_of(view, kind, &request.group_ids),
+        RequestBody::ShareGroupDescribe(request) => partitions_of(view, kind, &request.group_ids),
         RequestBody::DeleteGroups(request) => partitions_of(view, kind, &request.groups_names),
         _ => partitions(view, kind).iter().map(|partition| partition.group).collect(),
     }
@@ -190,6 +192,9 @@ impl GroupCoordinator {
             RequestBody::ConsumerGroupDescribe(request) => {
                 self.describe_consumer_groups(cx, leadership, request, &mut partial.consumer_groups, budget)?.into()
             }
+            RequestBody::ShareGroupDescribe(request) => {
+                self.describe_share_groups(cx, leadership, request, &mut partial.share_groups, budget)?.into()
+            }
             RequestBody::ListGroups(request) => self.list(cx, leadership, request, partial, budget)?.into(),
             other => unreachable!("{:?} is not a group query", other.api_key()),
         })
@@ -246,6 +251,28 @@ impl GroupCoordinator {
             described.push(group);
         }
         Some(build::<ConsumerGroupDescribeResponse>(|it| it.groups = std::mem::take(described)))
+    }
+
+    /// Continues a ShareGroupDescribe response, and returns it once it is complete.
+    fn describe_share_groups(
+        &self,
+        cx: &Cx<'_>,
+        leadership: &Leadership,
+        request: &mut ShareGroupDescribeRequest,
+        described: &mut Vec<DescribedShareGroup>,
+        budget: &mut Budget,
+    ) -> Option<ShareGroupDescribeResponse> {
+        for name in &mut request.group_ids[described.len()..] {
+            budget.remaining()?;
+            let mut group = share::describe(cx, self.find_modern(cx, leadership, name, GroupType::Share));
+            budget.spend(2 + group.members.iter().map(|it| 4 + 2 * it.subscribed_topic_names.len()).sum::<usize>());
+            group.group_id = std::mem::take(name);
+            if request.include_authorized_operations && group.error_code == 0 {
+                group.authorized_operations = OPERATIONS;
+            }
+            described.push(group);
+        }
+        Some(build::<ShareGroupDescribeResponse>(|it| it.groups = std::mem::take(described)))
     }
 
     /// Calls `inspect` with the group's state machine, or with a temporary one loaded from the group table.

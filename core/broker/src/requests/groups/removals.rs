@@ -110,7 +110,12 @@ impl GroupCoordinator {
 
     /// Queues the deletion for one group of a request, based on the group's current state. Returns the work that this
     /// took.
-    fn remove_one(&mut self, cx: &mut Cx<'_>, key: Key, slot: usize) -> usize {
+    pub(super) fn remove_one(&mut self, cx: &mut Cx<'_>, key: Key, slot: usize) -> usize {
+        let group =
+            self.removals.get(&key).filter(|it| it.deletes_groups()).map(|it| it.results[slot].group_id.clone());
+        if group.is_some_and(|group| self.delete_share_state(cx, &group, (key, slot))) {
+            return Self::GROUP_UNITS;
+        }
         match self.queue_removal(cx, key, slot) {
             Ok(Some(tombstones)) => return tombstones.units(),
             Ok(None) => self.finish_removal(cx, key, slot, ErrorCode::None),

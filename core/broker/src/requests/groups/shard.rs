@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::share::ShareWork;
 use super::{Cx, Key, Kind, View, Waiter};
 use crate::coordinator::groups::classic::Group;
 use crate::coordinator::groups::state::State;
@@ -59,6 +60,8 @@ pub(super) struct Shard {
     pub(super) groups: BTreeMap<String, Group>,
     /// Likewise the consumer groups (KIP-848) and share groups. No name is in both maps.
     pub(super) modern: BTreeMap<String, modern::Group>,
+    /// The share groups that have intents to deliver, or requests that wait for them.
+    pub(super) share_work: BTreeMap<String, ShareWork>,
     /// The next deadline of each group that has one, on [`Shard::clock`].
     pub(super) deadlines: BTreeSet<(Instant, String)>,
     /// For how long the broker was paused during this term.
@@ -79,6 +82,7 @@ impl Shard {
             batcher: ProposalBatcher::new(term),
             groups: BTreeMap::new(),
             modern: BTreeMap::new(),
+            share_work: BTreeMap::new(),
             deadlines: BTreeSet::new(),
             paused: Duration::ZERO,
             is_stuck: false,

@@ -1,8 +1,10 @@
 //! The assignors with which the coordinator computes a target assignment. They are pure functions.
 //!
-//! Every partition of a subscribed topic goes to exactly one member that subscribes to it.
+//! In a consumer group, every partition of a subscribed topic goes to exactly one member that subscribes to it. In a
+//! share group it can go to several ([`simple`]).
 
 mod range;
+pub(super) mod simple;
 #[cfg(test)]
 mod tests;
 mod uniform;

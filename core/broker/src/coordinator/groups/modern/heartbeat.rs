@@ -21,6 +21,8 @@ use crate::time::Duration;
 
 /// The longest heartbeat interval of a consumer that waits for partitions. A heartbeat is its only way to get them.
 const WAITING_INTERVAL_MAX: Duration = Duration::from_secs(1);
+/// The same for a member that has just joined a share group whose partitions are being initialized.
+const INITIALIZING_INTERVAL_MAX: Duration = Duration::from_millis(100);
 
 /// A change to a member that has passed validation.
 pub(super) struct Update {
@@ -203,7 +205,9 @@ impl Group {
         let sends_assignment = has_changed || is_behind || needs_all || !is_informed;
         let is_waiting = current.progress == Progress::Unreleased || self.awaits_target();
         let mut interval = env.config.heartbeat_interval;
-        if is_waiting {
+        if request.epoch == JOIN_EPOCH && self.awaits_share_state() {
+            interval = interval.min(INITIALIZING_INTERVAL_MAX);
+        } else if is_waiting || self.awaits_share_state() {
             interval = interval.min(WAITING_INTERVAL_MAX);
         }
         let assignment = sends_assignment.then(|| current.assigned.keys().copied().collect());

@@ -12,6 +12,7 @@ mod heartbeat;
 mod migration;
 mod reconcile;
 mod sessions;
+mod share;
 mod targets;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -26,6 +27,7 @@ use super::limit::Limit;
 use super::partitions::Partitions;
 use super::records::GroupMetadata;
 use super::state::State;
+use crate::controller::group_configs::AutoOffsetReset;
 use crate::controller::image::{Image, Rejection};
 use crate::event::Missed;
 use crate::id::{ConnId, Index};
@@ -57,6 +59,8 @@ pub(crate) struct Config {
     pub(crate) size_max: usize,
     /// The assignor to use if no member names one.
     pub(crate) assignor: Assignor,
+    /// Where a share group starts in a new topic.
+    pub(crate) auto_offset_reset: AutoOffsetReset,
     pub(crate) may_upgrade: bool,
     pub(crate) may_downgrade: bool,
     /// The maximum number of members after a downgrade.

@@ -12,6 +12,7 @@ use crate::controller::image::{Image, TopicInfo};
 use crate::coordinator::groups::assignors::Assignor;
 use crate::coordinator::groups::entries::{Entry, GroupEpoch, Matches, TargetEpoch};
 use crate::coordinator::groups::jobs::{AssignmentInput, Targets};
+use crate::coordinator::groups::kind::GroupType;
 use crate::coordinator::groups::limit::Limit;
 use crate::coordinator::groups::state::FIRST_EPOCH;
 use crate::id::Index;
@@ -28,7 +29,13 @@ impl Group {
     /// The subscribed topics that exist, each with the number of its partitions to assign.
     fn assignable_topics<'a>(&'a self, image: &'a Image) -> impl Iterator<Item = (&'a TopicInfo, i32)> {
         let topics = self.state.subscribed_topics().filter_map(|name| image.topic_named(name));
-        topics.map(|topic| (topic, topic.partition_count()))
+        topics.filter_map(|topic| match self.state.kind() {
+            GroupType::Share => {
+                let ready = self.state.share_topics().get(topic.id)?.ready().len();
+                (ready > 0).then_some((topic, ready as i32))
+            }
+            GroupType::Classic | GroupType::Consumer => Some((topic, topic.partition_count())),
+        })
     }
 
     pub(super) fn assignor(&self, env: &Env<'_>) -> Assignor {
@@ -54,6 +61,9 @@ impl Group {
         });
         let mut hash = stored.hash;
         if self.checked_image != Some(env.image.applied()) && !self.is_image_behind(env) {
+            if self.state.kind() == GroupType::Share {
+                self.initialize_subscribed(env, out);
+            }
             self.checked_image = Some(env.image.applied());
             hash = self.assignable_topics(env.image).fold(0, hash_topic).cast_signed();
         }
@@ -87,17 +97,21 @@ impl Group {
         }
         // The stored hash must be that of the topics that are assigned.
         self.update_epoch(env, false, out);
-        self.next_assignment = env.now + env.config.assignment_interval;
         let topics = self.assignable_topics(env.image).map(|(topic, count)| (topic.id, topic.name.clone(), count));
         let members = self.state.members().iter();
         let input = AssignmentInput {
             assignor: self.assignor(env),
             epoch: self.state.epoch(),
             topics: topics.collect(),
+            share_topics: (self.state.kind() == GroupType::Share).then(|| self.state.share_topics().clone()),
             patterns: self.state.patterns().clone(),
             members: members.map(|(id, it)| (id.clone(), Arc::clone(it), self.state.target(id).cloned())).collect(),
         };
         let partitions: usize = input.topics.iter().map(|(.., count)| count.unsigned_abs() as usize).sum();
+        // A share group's first partitions become ready just after its first assignment, and should not have to wait.
+        if partitions > 0 || input.share_topics.is_none() {
+            self.next_assignment = env.now + env.config.assignment_interval;
+        }
         let work = partitions.saturating_mul(input.members.len());
         if work <= INLINE_WORK_MAX && self.state.member_bytes() <= INLINE_BYTES_MAX {
             self.assigning = Assigning::Idle;
