@@ -20,6 +20,7 @@ mod released;
 mod replicas;
 mod responses;
 mod security;
+mod share_coordinator;
 mod storage_faults;
 mod support;
 mod topics;

@@ -5,5 +5,5 @@ mod faults;
 mod offsets;
 mod partitions;
 mod storage;
-mod support;
+pub(crate) mod support;
 mod tools;

@@ -12,8 +12,8 @@ use crate::support::requests;
 use crate::support::test_cluster::TestCluster;
 
 pub(super) const STATE: &str = "__transaction_state";
-pub(super) const OFFSETS: &str = "__consumer_offsets";
-pub(super) const OK: ErrorCode = ErrorCode::None;
+pub(crate) const OFFSETS: &str = "__consumer_offsets";
+pub(crate) const OK: ErrorCode = ErrorCode::None;
 pub(super) const TIMEOUT_MS: i32 = 10_000;
 
 /// Unwraps a response of the given type.
@@ -25,16 +25,16 @@ macro_rules! unwrap {
         }
     };
 }
-pub(super) use unwrap;
+pub(crate) use unwrap;
 
 /// Builds a non-exhaustive message.
-pub(super) fn build<T: Default>(set: impl FnOnce(&mut T)) -> T {
+pub(crate) fn build<T: Default>(set: impl FnOnce(&mut T)) -> T {
     let mut message = T::default();
     set(&mut message);
     message
 }
 
-pub(super) fn code(code: i16) -> ErrorCode {
+pub(crate) fn code(code: i16) -> ErrorCode {
     ErrorCode::from_code(code).expect("a known code")
 }
 
@@ -86,13 +86,13 @@ pub(super) fn init_request(name: &str, current: Option<Producer>, timeout_ms: i3
 }
 
 /// A cluster with the topics `t` and `u`. All topics have one partition, with a replica on every broker.
-pub(super) struct Fixture {
-    pub(super) cluster: TestCluster,
+pub(crate) struct Fixture {
+    pub(crate) cluster: TestCluster,
     conns: u64,
 }
 
 impl Fixture {
-    pub(super) fn new(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> Self {
+    pub(crate) fn new(nodes: u32, prepare: impl FnOnce(&mut TestCluster)) -> Self {
         let mut cluster = TestCluster::empty(nodes);
         (cluster.settings.groups.offsets_partitions, cluster.options.transactions.log_partitions) = (1, 1);
         prepare(&mut cluster);
@@ -123,12 +123,12 @@ impl Fixture {
         assert_eq!(unwrap!(CreateTopics, self.request_to(NodeId(1), 7, request)).topics[0].error_code, 0);
     }
 
-    pub(super) fn pass(&mut self, millis: u64) {
+    pub(crate) fn pass(&mut self, millis: u64) {
         self.cluster.pass(Duration::from_millis(millis));
     }
 
     /// Waits until a topic has a leader that is not cut off.
-    pub(super) fn leader(&mut self, topic: &str) -> NodeId {
+    pub(crate) fn leader(&mut self, topic: &str) -> NodeId {
         for _ in 0..500 {
             let leader = self.cluster.nodes.iter().find(|(node, it)| {
                 let group = it.broker.inspect().topic(topic).map(|(_, groups)| groups[0]);
@@ -149,13 +149,13 @@ impl Fixture {
     }
 
     /// Sends a request on a new connection, and waits for the response.
-    pub(super) fn request_to(&mut self, node: NodeId, version: i16, body: impl Into<RequestBody>) -> ResponseBody {
+    pub(crate) fn request_to(&mut self, node: NodeId, version: i16, body: impl Into<RequestBody>) -> ResponseBody {
         let conn = self.connect(node);
         self.cluster.ask(node, conn, version, body)
     }
 
     /// The same for the leader of a topic.
-    pub(super) fn request(&mut self, topic: &str, version: i16, body: impl Into<RequestBody>) -> ResponseBody {
+    pub(crate) fn request(&mut self, topic: &str, version: i16, body: impl Into<RequestBody>) -> ResponseBody {
         let node = self.leader(topic);
         self.request_to(node, version, body)
     }

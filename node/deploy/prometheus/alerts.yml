@@ -127,8 +127,9 @@ groups:
           summary: Broker {{ $labels.instance }} uses {{ $value | humanizePercentage }} of its client connections.
 
       # The aggregation drops the instance, so the alert continues when another broker becomes the coordinator.
+      # For a share group, each broker reports the partitions that it leads.
       - alert: TidelogConsumerLag
-        expr: max by (job, group, topic) (tidelog_consumer_group_lag) > 100000
+        expr: sum by (job, group, topic) (tidelog_consumer_group_lag) > 100000
         for: 15m
         labels: { severity: warning }
         annotations:

@@ -22,6 +22,10 @@ Operation = enum.IntEnum("Operation", "Any All Read Write Create Delete Alter De
                          "AlterConfigs IdempotentWrite CreateTokens DescribeTokens TwoPhaseCommit")
 
 TIMEOUT_MS = TIMEOUT * 1000
+#: The share groups without members.
+QUEUES = ("a-queue", "b-queue")
+#: Kafka reads the id of a share group's member as a UUID.
+MEMBER = "bWVtYmVyLW9mLWEtZ3JvdQ"
 #: NOT_LEADER_OR_FOLLOWER, the three errors of a coordinator that is not ready, and CONCURRENT_TRANSACTIONS.
 TRANSIENT = {6, 14, 15, 16, 51}
 ANY_ACL: Message = {"ResourceTypeFilter": Resource.Any, "ResourceNameFilter": None, "PatternTypeFilter": Pattern.Any,
@@ -120,6 +124,20 @@ class Fixture:
     def commit(self, group: str) -> None:
         topics = [{"Name": name, "Partitions": [{"CommittedOffset": 1}]} for name in ("a-topic", "b-topic")]
         self.admin("OffsetCommit", 8, GroupId=group, Topics=topics)
+
+    def set_share_offsets(self) -> None:
+        topics = [{"TopicName": name, "Partitions": [{"StartOffset": 0}]} for name in ("a-topic", "b-topic")]
+        for group in QUEUES:
+            self.admin("AlterShareGroupOffsets", 0, GroupId=group, Topics=topics)
+
+    def join(self, kind: str, group: str, topic: str) -> None:
+        """Adds a member to a group of the kind Consumer or Share, and waits until it is assigned the topic."""
+        def assigned() -> Any:
+            response = self.admin(f"{kind}GroupHeartbeat", 1, GroupId=group, MemberId=MEMBER, RebalanceTimeoutMs=1000,
+                                  SubscribedTopicNames=[topic], TopicPartitions=[])
+            return response["Assignment"] and response["Assignment"]["TopicPartitions"]
+
+        wait_for("an assignment", assigned, 0.02)
 
     def producer(self, name: str | None) -> Message:
         """Starts a new producer, and returns the three fields that identify it in requests."""

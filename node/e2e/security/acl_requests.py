@@ -6,7 +6,7 @@ and restore the broker's state around it.
 
 from collections.abc import Callable, Iterator, Sequence
 
-from .acl_fixture import ANY_ACL, TIMEOUT_MS, Fixture, acl, errors, version_3_fields
+from .acl_fixture import ANY_ACL, MEMBER, QUEUES, TIMEOUT_MS, Fixture, acl, errors, version_3_fields
 from .wire import Message, batch
 
 Requests = Iterator[tuple[str, Message]]
@@ -168,10 +168,62 @@ fixed("JoinGroup", **each_group(MemberId="m", SessionTimeoutMs=30_000, Rebalance
 fixed("SyncGroup", **each_group(MemberId="m", ProtocolType="consumer", ProtocolName="range"))
 fixed("Heartbeat", **each_group(MemberId="m"))
 fixed("LeaveGroup", **each_group(MemberId="m", Members=[{"MemberId": "m"}]))
-fixed("ConsumerGroupHeartbeat", unknown={"GroupId": "a-missing", "MemberId": "m", "MemberEpoch": 1})
-fixed("ShareGroupHeartbeat", unknown={"GroupId": "a-missing", "MemberId": "m", "MemberEpoch": 1})
+for heartbeat in ("ConsumerGroupHeartbeat", "ShareGroupHeartbeat"):
+    fixed(heartbeat, **{f"{group} {topic}": {"GroupId": group, "MemberId": "m", "MemberEpoch": 1,
+                                             "SubscribedTopicNames": ["a-topic", topic]}
+                        for group in GROUPS[2:] for topic in TOPICS[:2]})
 fixed("DescribeGroups", 3, mixed={"Groups": GROUPS, "IncludeAuthorizedOperations": True})
 fixed("ListGroups", all={})
+fixed("ListConfigResources", groups={"ResourceTypes": [32]})
+
+
+def describe_members(kind: str) -> None:
+    @case(f"{kind}GroupDescribe")
+    def describe(fixture: Fixture, _version: int) -> Requests:
+        # Each group is assigned one of the two topics.
+        groups = [f"{side}-{kind.lower()}-{topic}" for side, topic in ("aa", "ab", "ba")]
+        for group in groups:
+            fixture.join(kind, group, f"{group[-1]}-topic")
+        yield "mixed", {"GroupIds": [*groups, "a-group", *GROUPS[2:]], "IncludeAuthorizedOperations": True}
+
+
+describe_members("Consumer")
+describe_members("Share")
+
+
+@case("DescribeShareGroupOffsets")
+def describe_share_offsets(fixture: Fixture, _version: int) -> Requests:
+    fixture.set_share_offsets()
+    for label, named in (("named", topics("TopicName", Partitions=[0])), ("all", None)):
+        yield label, {"Groups": [{"GroupId": group, "Topics": named} for group in (*QUEUES, *GROUPS[2:])]}
+
+
+@case("DeleteShareGroupOffsets")
+def delete_share_offsets(fixture: Fixture, _version: int) -> Requests:
+    for group in (*QUEUES, *GROUPS[2:]):
+        yield group, {"GroupId": group, "Topics": topics("TopicName")}
+    fixture.set_share_offsets()
+
+
+fixed("AlterShareGroupOffsets", **{
+    group: {"GroupId": group, "Topics": topics("TopicName", Partitions=[{"StartOffset": 0}])} for group in QUEUES})
+
+
+@case("ShareFetch")
+def share_fetch(fixture: Fixture, _version: int) -> Requests:
+    partitions = [{"TopicId": fixture.topic_ids[name], "Partitions": [{}]} for name in TOPICS]
+    for group in QUEUES:
+        yield group, {"GroupId": group, "MemberId": MEMBER, "MaxRecords": 1, "BatchSize": 1, "Topics": partitions}
+
+
+@case("ShareAcknowledge")
+def share_acknowledge(fixture: Fixture, _version: int) -> Requests:
+    # It closes the session of the case above, and acknowledges a record that the member does not hold.
+    batches = [{"FirstOffset": 10**9, "LastOffset": 10**9, "AcknowledgeTypes": [1]}]
+    partitions = [{"TopicId": fixture.topic_ids[name], "Partitions": [{"AcknowledgementBatches": batches}]}
+                  for name in TOPICS]
+    for group in QUEUES:
+        yield group, {"GroupId": group, "MemberId": MEMBER, "ShareSessionEpoch": -1, "Topics": partitions}
 
 
 @case("InitProducerId")

@@ -181,6 +181,8 @@ def settings(allow_everyone: bool) -> dict[str, object]:
 def record_kafka(protocol: Protocol, apis: dict[str, list[int]], everyone: bool) -> Results:
     # The broker's connections to itself are anonymous. The other settings only save time.
     own = {"super.users": "User:admin;User:ANONYMOUS", "controller.quorum.append.linger.ms": 0,
+           "share.coordinator.state.topic.replication.factor": 1, "share.coordinator.state.topic.min.isr": 1,
+           "share.coordinator.state.topic.num.partitions": 1, "share.coordinator.append.linger.ms": 0,
            "group.coordinator.append.linger.ms": 0, "log.index.size.max.bytes": 65536}
     with Kafka(listeners=["SASL_PLAINTEXT"], settings=settings(everyone) | own) as broker:
         return record(protocol, broker, apis, everyone)

@@ -75,6 +75,7 @@ pub const METRICS: &[(&str, &[Metric<Source>])] = &[
     ("Replication", REPLICATION),
     ("Storage", STORAGE),
     ("Consumer groups", GROUPS),
+    ("Share groups", SHARE_GROUPS),
     ("Transactions", TRANSACTIONS),
     ("Scrapes", SCRAPES),
 ];
@@ -409,7 +410,8 @@ const GROUPS: &[Metric<Source>] = &[
         "tidelog_consumer_group_lag",
         Gauge,
         "The high watermark minus the committed offset, summed over the partitions of a topic for which a group has \
-         committed an offset. Only the group's coordinator reports it.",
+         committed an offset. Only the group's coordinator reports it. For a share group, each broker reports the \
+         records that are neither acknowledged nor archived in the partitions that it leads.",
         Source::BrokerSeries(|it| {
             it.lags.iter().map(|it| number([it.group.as_str().into(), it.topic.as_str().into()], it.lag)).collect()
         }),
@@ -449,6 +451,63 @@ const GROUPS: &[Metric<Source>] = &[
         "Committed offsets that were removed because they expired or their topic was deleted.",
         Source::Broker(|it| it.consumer_groups.expired),
     ),
+];
+
+const SHARE_GROUPS: &[Metric<Source>] = &[
+    metric(
+        "tidelog_share_sessions",
+        Gauge,
+        "Share sessions on this broker.",
+        Source::Broker(|it| it.share_partitions.sessions),
+    ),
+    metric(
+        "tidelog_share_partitions",
+        Gauge,
+        "Pairs of a share group and a partition that this broker leads.",
+        Source::Broker(|it| it.share_partitions.partitions),
+    ),
+    metric(
+        "tidelog_share_acquired_records",
+        Gauge,
+        "Records that members of share groups hold in the partitions that this broker leads.",
+        Source::Broker(|it| it.share_partitions.acquired_records),
+    ),
+    metric(
+        "tidelog_share_deliveries_total",
+        Counter,
+        "Records delivered to members of share groups.",
+        Source::Broker(|it| it.share_partitions.delivered),
+    ),
+    metric(
+        "tidelog_share_redeliveries_total",
+        Counter,
+        "Those of the deliveries that were not the first of their record.",
+        Source::Broker(|it| it.share_partitions.redelivered),
+    ),
+    metric(
+        "tidelog_share_lock_expiries_total",
+        Counter,
+        "Records that became available again because their lock expired.",
+        Source::Broker(|it| it.share_partitions.lock_expiries),
+    ),
+    metric(
+        "tidelog_share_delivery_limit_reached_total",
+        Counter,
+        "Records that were archived because they reached the delivery limit. The log has their offsets.",
+        Source::Broker(|it| it.share_partitions.delivery_limit_reached),
+    ),
+    metric(
+        "tidelog_share_acknowledgements_total",
+        Counter,
+        "Records acknowledged by members of share groups. The type label is accept, release, reject or renew.",
+        Source::BrokerSeries(|it| {
+            let it = &it.share_partitions;
+            let counts =
+                [("accept", it.accepted), ("release", it.released), ("reject", it.rejected), ("renew", it.renewed)];
+            counts.into_iter().map(|(kind, count)| number([kind.into()], count)).collect()
+        }),
+    )
+    .by(&["type"]),
 ];
 
 const TRANSACTIONS: &[Metric<Source>] = &[

@@ -1,0 +1,95 @@
+//! Group configs are validated, stored in the metadata image, and limited by each broker's settings.
+
+use tidelog_core::id::NodeId;
+use tidelog_core::kafka::ErrorCode::*;
+use tidelog_core::kafka::messages::*;
+use tidelog_core::level::FeatureLevel;
+
+use super::{GROUP, OFFSETS, OK, Queues, build, code, unwrap};
+
+/// Returns a config's value and source.
+fn describe(queues: &mut Queues, group: &str, name: &str) -> (String, i8) {
+    let configuration_keys = Some(vec![name.into()]);
+    let resources =
+        vec![DescribeConfigsResource { resource_type: GROUP, resource_name: group.into(), configuration_keys }];
+    let request = DescribeConfigsRequest { resources, ..Default::default() };
+    let config = unwrap!(DescribeConfigs, queues.0.request(OFFSETS, 4, request)).results.remove(0).configs.remove(0);
+    (config.value.unwrap(), config.config_source)
+}
+
+fn list(queues: &mut Queues, resource_type: i8) -> Result<Vec<String>, i16> {
+    let request = build::<ListConfigResourcesRequest>(|it| it.resource_types.push(resource_type));
+    let response = unwrap!(ListConfigResources, queues.0.request(OFFSETS, 1, request));
+    let names = response.config_resources.into_iter().map(|resource| resource.resource_name);
+    if response.error_code == 0 { Ok(names.collect()) } else { Err(response.error_code) }
+}
+
+#[test]
+fn config_takes_effect_and_is_clamped_to_the_bounds_after_a_restart() {
+    const INTERVAL: &str = "share.heartbeat.interval.ms";
+    let mut queues = Queues::single();
+    assert_eq!(describe(&mut queues, "g", INTERVAL), ("5000".into(), 5));
+    assert_eq!(queues.configure("g", INTERVAL, " 9000").0, OK);
+    queues.join("g", "a", "t");
+    assert_eq!(queues.heartbeat("g", "a", 0, &["t"]).heartbeat_interval_ms, 9_000);
+    assert_eq!((list(&mut queues, GROUP), list(&mut queues, 4)), (Ok(vec!["g".into()]), Ok(vec!["1".into()])));
+    assert_eq!(list(&mut queues, 3), Err(UnsupportedVersion.code()));
+
+    let bounds = &mut queues.0.cluster.options.groups.share.members.heartbeat_interval_ms;
+    bounds.default = 6_000;
+    bounds.max = 7_000;
+    queues.0.cluster.restart(NodeId(1));
+    queues.0.cluster.ready();
+    assert_eq!(describe(&mut queues, "g", INTERVAL), ("7000".into(), 8));
+    assert_eq!(queues.configure("g", INTERVAL, "").0, OK);
+    assert_eq!(describe(&mut queues, "g", INTERVAL), ("6000".into(), 4));
+    assert_eq!(list(&mut queues, GROUP), Ok(vec![]));
+}
+
+#[test]
+fn invalid_configs_are_rejected() {
+    let mut queues = Queues::new(1, |cluster| cluster.options.groups.consumer.members.session_timeout_ms.min = 1);
+    for (name, value, reason) in [
+        ("retention.ms", "1", "Unknown group config name: retention.ms"),
+        ("share.record.lock.duration.ms", "14999", "group.share.min.record.lock.duration.ms (15000)"),
+        ("share.delivery.count.limit", "11", "group.share.max.delivery.count.limit (10)"),
+        ("share.delivery.count.limit", "-5", "must be at least 2"),
+        ("share.partition.max.record.locks", "1e3", "Not a number"),
+        ("consumer.session.timeout.ms", "5000", "greater than consumer.heartbeat.interval.ms"),
+        ("share.isolation.level", "READ_COMMITTED", "must be one of"),
+        ("share.renew.acknowledge.enable", "yes", "true or false"),
+    ] {
+        let (error, message) = queues.configure("g", name, value);
+        assert!(error == InvalidConfig && message.contains(reason), "{name}={value}: {error} {message}");
+    }
+    assert_eq!(queues.configure("", "share.isolation.level", "read_committed").0, InvalidRequest);
+    assert_eq!(list(&mut queues, GROUP), Ok(vec![]));
+}
+
+#[test]
+fn durations_have_javas_syntax() {
+    let mut queues = Queues::single();
+    let mut result = |text: &str| queues.configure("g", "share.auto.offset.reset", &format!("by_duration:{text}")).0;
+    for valid in ["P2D", "PT0S", "P1DT2H3M4.5S", "pt15m", "PT1,123456789S", "PT2H-30M", "-PT-1S", "P999999999999D"] {
+        assert_eq!(result(valid), OK, "{valid}");
+    }
+    for invalid in
+        ["", "P", "PT", "P1DT", "1H", "P1H", "P1M", "P1W", "PT1S1M", "PT-1S", "-P1D", "PT1.5H", "PT.5S", "PT1"]
+    {
+        assert_eq!(result(invalid), InvalidConfig, "{invalid}");
+    }
+}
+
+#[test]
+fn lower_levels_name_the_upgrade() {
+    let mut queues = Queues::new(1, |cluster| _ = cluster.newest.insert(NodeId(1), FeatureLevel::SCALING));
+    let (error, message) = queues.configure("g", "share.isolation.level", "read_committed");
+    assert!(error == UnsupportedVersion && message.contains("need feature level 10"), "{message}");
+    let response = queues.heartbeat("g", "a", 0, &["t"]);
+    assert_eq!(code(response.error_code), UnsupportedVersion);
+    assert!(response.error_message.unwrap().contains("need feature level 11"));
+    // Admin clients fall back to DescribeGroups after this error.
+    let request = build::<ConsumerGroupDescribeRequest>(|it| it.group_ids.push("g".into()));
+    let group = unwrap!(ConsumerGroupDescribe, queues.0.request(OFFSETS, 1, request)).groups.remove(0);
+    assert_eq!((code(group.error_code), &*group.group_id), (UnsupportedVersion, "g"));
+}
